@@ -4,13 +4,12 @@
 //! A head's index is its number in the chain, not in the Raft log: 0 is the beginning, whose head is
 //! the site's digest; every record adds one. So a missing record shows as a gap.
 
-use std::collections::VecDeque;
-
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Generation, Millis, SiteId};
 use crate::basics::limits::{ANCHOR_KEEP_MS, ANCHORS, IDLE_HEAD_MS};
+use crate::basics::shared::Sequence;
 use crate::orders::intent::Anchor;
 use crate::orders::outcome::Outcome;
 use crate::signing::dsse::{TICK_TYPE, digest_of};
@@ -87,21 +86,21 @@ impl Head {
 /// The recent heads that intents may name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnchorRing {
-    heads: VecDeque<Head>,
+    heads: Sequence<Head>,
 }
 
 impl AnchorRing {
     /// A ring that knows the beginning.
     pub fn new(site: SiteId) -> Self {
-        Self { heads: VecDeque::from([Head::beginning(site)]) }
+        Self { heads: Sequence::from_iter([Head::beginning(site)]) }
     }
 
     /// Remembers a head, which follows the newest one, and forgets those too old to be named.
     pub fn push(&mut self, head: Head) {
-        self.heads.push_back(head);
+        self.heads.push(head);
         let old = |h: &Head| h.log_time.plus(ANCHOR_KEEP_MS) < head.log_time;
-        while self.heads.len() > 1 && (self.heads.len() > ANCHORS || self.heads.front().is_some_and(old)) {
-            self.heads.pop_front();
+        while self.heads.len() > 1 && (self.heads.len() > ANCHORS || self.heads.first().is_some_and(old)) {
+            self.heads.drop_first();
         }
     }
 
@@ -112,12 +111,12 @@ impl AnchorRing {
 
     /// Forgets every head: the next one is the first that an intent may name.
     pub fn forget(&mut self) {
-        self.heads.clear();
+        self.heads = Sequence::default();
     }
 
     /// The newest head.
     pub fn newest(&self) -> Option<&Head> {
-        self.heads.back()
+        self.heads.last()
     }
 
     /// How many heads are remembered.
@@ -132,7 +131,7 @@ impl AnchorRing {
 
     /// The head that an anchor names, if it is one of this site's.
     pub fn find(&self, anchor: &Anchor) -> Option<&Head> {
-        let first = self.heads.front()?.index;
+        let first = self.heads.first()?.index;
         let at = usize::try_from(anchor.index.checked_sub(first)?).ok()?;
         self.heads.get(at).filter(|h| h.index == anchor.index && h.hash == anchor.hash)
     }

@@ -8,6 +8,7 @@ mod node_report;
 mod still;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +48,8 @@ pub const MAX_NODES: usize = 10_000;
 /// The latest report of every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Board {
-    reports: BTreeMap<NodeId, ReceivedReport>,
+    /// Shared between copies: every reader takes one.
+    reports: BTreeMap<NodeId, Arc<ReceivedReport>>,
     /// Nodes that a majority of the voters considers gone, and since when.
     gone: BTreeMap<NodeId, Millis>,
 }
@@ -74,7 +76,7 @@ impl Board {
             None => self.reports.len() < MAX_NODES && report.incarnation <= MAX_STARTS,
         };
         if newer {
-            self.reports.insert(report.node, ReceivedReport { report, at, whole });
+            self.reports.insert(report.node, Arc::new(ReceivedReport { report, at, whole }));
         }
         newer
     }
@@ -101,12 +103,12 @@ impl Board {
 
     /// The latest report of a node.
     pub fn get(&self, node: &NodeId) -> Option<&ReceivedReport> {
-        self.reports.get(node)
+        self.reports.get(node).map(Arc::as_ref)
     }
 
     /// All reports.
     pub fn iter(&self) -> impl Iterator<Item = &ReceivedReport> {
-        self.reports.values()
+        self.reports.values().map(Arc::as_ref)
     }
 
     /// Drops nodes that `keep` does not name.
@@ -117,7 +119,7 @@ impl Board {
 
     /// Copies newer reports from another board, but not the nodes that are gone: each node computes these itself.
     pub fn merge(&mut self, other: Self, skew: impl Fn(Millis) -> Millis) {
-        for heard in other.reports.into_values() {
+        for heard in other.reports.into_values().map(Arc::unwrap_or_clone) {
             let at = skew(heard.at);
             self.renew(heard.report, heard.whole, at);
         }

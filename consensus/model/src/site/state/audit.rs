@@ -9,14 +9,17 @@ use serde::{Deserialize, Serialize};
 
 use super::MAX_AUDIT;
 use crate::basics::limits::{AUDIT_BYTES, REFUSED_BYTES, REFUSED_ENTRY_BYTES};
+use crate::basics::shared::Sequence;
 use crate::judgement::chain::AuditRecord;
+
+type Records = Sequence<Arc<AuditRecord>>;
 
 /// Records in order. Refused intents have a budget of their own, so that a flood of them does not displace the bodies
 /// that prove who may do what.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Vec<Arc<AuditRecord>>", into = "Vec<Arc<AuditRecord>>")]
+#[serde(from = "Records", into = "Records")]
 pub(super) struct Audit {
-    records: Vec<Arc<AuditRecord>>,
+    records: Records,
     refused: Bodies,
     others: Bodies,
 }
@@ -38,7 +41,7 @@ impl Bodies {
     }
 
     /// Counts the record at the end, and drops the oldest bodies until the rest fits.
-    fn add(&mut self, records: &mut [Arc<AuditRecord>], most: usize) {
+    fn add(&mut self, records: &mut Records, most: usize) {
         if let Some(last) = records.last().filter(|last| self.has(last)) {
             self.bytes += last.body.len();
         }
@@ -51,7 +54,7 @@ impl Bodies {
         }
     }
 
-    fn seek(&mut self, records: &[Arc<AuditRecord>]) {
+    fn seek(&mut self, records: &Records) {
         while records.get(self.first).is_some_and(|record| !self.has(record)) {
             self.first += 1;
         }
@@ -67,16 +70,16 @@ impl Bodies {
 }
 
 impl Audit {
-    pub(super) fn records(&self) -> &[Arc<AuditRecord>] {
+    pub(super) fn records(&self) -> &Records {
         &self.records
     }
 
     /// Adds the next record. The oldest one falls out if there are too many.
     pub(super) fn push(&mut self, record: AuditRecord) {
-        if self.records.len() >= MAX_AUDIT {
-            let oldest = self.records.remove(0);
-            self.refused.leaves(&oldest);
-            self.others.leaves(&oldest);
+        if let Some(oldest) = self.records.first().filter(|_| self.records.len() >= MAX_AUDIT) {
+            self.refused.leaves(oldest);
+            self.others.leaves(oldest);
+            self.records.drop_first();
         }
         let padded = record.is_refused() && record.body.len() > REFUSED_ENTRY_BYTES;
         self.records.push(Arc::new(if padded { record.without_body() } else { record }));
@@ -87,12 +90,12 @@ impl Audit {
 
 impl Default for Audit {
     fn default() -> Self {
-        Vec::new().into()
+        Records::default().into()
     }
 }
 
-impl From<Vec<Arc<AuditRecord>>> for Audit {
-    fn from(records: Vec<Arc<AuditRecord>>) -> Self {
+impl From<Records> for Audit {
+    fn from(records: Records) -> Self {
         let count = |refused: bool| {
             let of_kind = records.iter().filter(|record| record.is_refused() == refused);
             let bytes = of_kind.map(|record| record.body.len()).sum();
@@ -105,7 +108,7 @@ impl From<Vec<Arc<AuditRecord>>> for Audit {
     }
 }
 
-impl From<Audit> for Vec<Arc<AuditRecord>> {
+impl From<Audit> for Records {
     fn from(audit: Audit) -> Self {
         audit.records
     }

@@ -158,10 +158,10 @@ impl SiteState {
         }
         let mut next = newest.clone();
         next.clusters.clone_from(&backup.clusters);
-        for (digest, live) in &backup.intents {
+        for (digest, live) in backup.intents.iter() {
             next.intents.entry(*digest).or_insert_with(|| live.clone());
         }
-        for (object, generation) in &backup.generations {
+        for (object, generation) in backup.generations.iter() {
             let slot = next.generations.entry(object.clone()).or_default();
             *slot = (*slot).max(*generation);
         }
@@ -195,7 +195,7 @@ impl SiteState {
         for name in self.clusters.keys().filter(|name| !newest.clusters.contains_key(*name)) {
             all.push(format!("+ cluster {name}  was deleted since: the site knows it again"));
         }
-        for (id, node) in &self.nodes {
+        for (id, node) in self.nodes.iter() {
             let word = |phase: &NodePhase| phase.cluster().map_or("the pool".to_owned(), ToString::to_string);
             let was = newest.nodes.get(id).map(|n| word(&n.phase));
             let is = word(&node.phase);

@@ -32,6 +32,7 @@ mod restore;
 mod room;
 mod snapshot;
 mod standing;
+mod sweep;
 mod time;
 mod tokens;
 mod upgrade;
@@ -59,6 +60,7 @@ pub use upgrade::{AgentUpgrade, Agents, NodeUpgrade, UpgradePhase};
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, RaftId, SiteId};
 use crate::basics::limits::FEATURE_LEVEL;
+use crate::basics::shared::{CopyOnWrite, Sequence};
 use crate::basics::wire;
 use crate::judgement::chain::{AnchorRing, AuditRecord};
 use crate::judgement::replay::ReplayTable;
@@ -117,11 +119,11 @@ pub struct SiteState {
     anchors: AnchorRing,
     chain: Digest,
     chained: u64,
-    nodes: BTreeMap<NodeId, NodeRecord>,
-    tombstones: BTreeMap<NodeId, Tombstone>,
+    nodes: CopyOnWrite<BTreeMap<NodeId, NodeRecord>>,
+    tombstones: CopyOnWrite<BTreeMap<NodeId, Tombstone>>,
     clusters: BTreeMap<Name, Cluster>,
-    generations: BTreeMap<ObjectRef, Generation>,
-    intents: BTreeMap<Digest, LiveIntent>,
+    generations: CopyOnWrite<BTreeMap<ObjectRef, Generation>>,
+    intents: CopyOnWrite<BTreeMap<Digest, LiveIntent>>,
     seats: BTreeMap<RaftId, Seat>,
     agents: Agents,
     tokens: BTreeMap<PublicKey, JoinToken>,
@@ -205,11 +207,11 @@ impl SiteState {
             anchors: AnchorRing::new(site),
             chain: site.0,
             chained: 0,
-            nodes: BTreeMap::new(),
-            tombstones: BTreeMap::new(),
+            nodes: CopyOnWrite::default(),
+            tombstones: CopyOnWrite::default(),
             clusters: BTreeMap::new(),
-            generations: BTreeMap::new(),
-            intents: BTreeMap::new(),
+            generations: CopyOnWrite::default(),
+            intents: CopyOnWrite::default(),
             seats: BTreeMap::new(),
             agents: Agents::default(),
             tokens: BTreeMap::new(),
@@ -383,7 +385,7 @@ impl SiteState {
         &self.seats
     }
     /// The audit log. Of old records the bodies are not kept.
-    pub fn audit(&self) -> &[Arc<AuditRecord>] {
+    pub fn audit(&self) -> &Sequence<Arc<AuditRecord>> {
         self.audit.records()
     }
     /// The generation of an object: 0 if it never existed.
@@ -395,33 +397,5 @@ impl SiteState {
         let slot = self.generations.entry(object).or_default();
         *slot = slot.next();
         *slot
-    }
-
-    /// Drops intents that are finished and that nothing rests on.
-    fn sweep_intents(&mut self) {
-        let mut cited: std::collections::BTreeSet<Digest> = std::collections::BTreeSet::new();
-        for node in self.nodes.values() {
-            cited.insert(node.authorized.digest);
-            cited.extend(node.phase.cites().map(|c| c.digest));
-            // Also the intent that created the cluster: an absent node carries its order out much later.
-            cited.extend(node.assignment.iter().flat_map(|a| [a.cites.digest, a.created_by.digest]));
-        }
-        cited.extend(self.agents.upgrade.iter().map(|u| u.cites.digest));
-        cited.extend(self.tokens.values().map(|t| t.cites.digest));
-        cited.extend(self.standing.values().map(|ordered| ordered.cites.digest));
-        cited.extend(self.tombstones.values().map(|t| t.cites.digest));
-        for cluster in self.clusters.values() {
-            cited.insert(cluster.created.digest);
-            cited.insert(cluster.installed.digest);
-            cited.extend(cluster.upgrade.iter().map(|u| u.cites.digest));
-            cited.extend(cluster.backup.iter().map(|b| b.cites.digest));
-            cited.extend(cluster.restore.iter().map(|r| r.cites.digest));
-            cited.extend(cluster.attach.iter().map(|a| a.cites.digest));
-            cited.extend(cluster.deleting.iter().map(|c| c.digest));
-            cited.extend(cluster.releases.values().map(|r| r.cites.digest));
-            cited.extend(cluster.marks.values().map(|m| m.cites.digest));
-            cited.extend(cluster.addons.values().map(|a| a.cites.digest));
-        }
-        self.intents.retain(|digest, live| live.finished.is_none() || cited.contains(digest));
     }
 }

@@ -38,12 +38,12 @@ impl SiteState {
     pub(super) fn check_foundations(&self) -> Result<(), SnapshotError> {
         let unfounded = |what: String| Err(SnapshotError::Unfounded { what });
         let mut cited = Cited { state: self, verified: BTreeMap::new() };
-        for (id, node) in &self.nodes {
+        for (id, node) in self.nodes.iter() {
             if *id != node.node || !node_stands(&mut cited, node) {
                 return unfounded(format!("node {}", node.host));
             }
         }
-        for (id, tomb) in &self.tombstones {
+        for (id, tomb) in self.tombstones.iter() {
             if !cited.rests(&tomb.cites, |a| matches!(a, Action::NodeRevoke { node, .. } if node == id)) {
                 return unfounded(format!("tombstone of {}", tomb.host));
             }

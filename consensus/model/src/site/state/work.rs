@@ -303,7 +303,7 @@ impl SiteState {
         let upgrading: Vec<Digest> = clusters.map(|u| u.cites.digest).chain(agents).collect();
         let restores = self.clusters.values().filter_map(|c| c.restore.as_ref());
         let restoring: Vec<Digest> = restores.filter(|r| r.is_open()).map(|r| r.cites.digest).collect();
-        for (digest, live) in &mut self.intents {
+        for (digest, live) in self.intents.iter_mut() {
             let open = [&busy, &attaching, &deleting, &releasing, &minted, &upgrading, &restoring]
                 .iter()
                 .any(|list| list.contains(digest));
