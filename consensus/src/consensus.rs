@@ -110,6 +110,7 @@ impl Consensus {
             reserve,
             hints: watch::Sender::default(),
             known: AtomicU64::default(),
+            gather_ms: AtomicU64::default(),
             fatal: watch::Sender::default(),
         });
         let inner = Inner {
@@ -200,6 +201,7 @@ impl Consensus {
             hints: old.hints.clone(),
             // A new epoch may start with fewer entries.
             known: AtomicU64::default(),
+            gather_ms: AtomicU64::default(),
             fatal: old.fatal.clone(),
         });
         *self.inner.context.write().unwrap_or_else(PoisonError::into_inner) = context;
@@ -332,6 +334,11 @@ impl Consensus {
     /// Records how far a voter has applied. A follower switches from a voter that is behind this and has nothing new.
     pub fn note_applied(&self, index: u64) {
         self.context().known.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Sets how many nodes the site has. The more there are, the more entries a follower takes at a time.
+    pub fn set_site_size(&self, nodes: usize) {
+        self.context().gather_ms.store(crate::limits::gather_ms(nodes), Ordering::Relaxed);
     }
 
     /// The last connection to `peer` closed. If it leads, this node finds out at once whether it is

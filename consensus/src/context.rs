@@ -76,6 +76,8 @@ pub(crate) struct Context {
     pub(crate) hints: watch::Sender<Vec<NodeId>>,
     /// The highest index that a voter of this epoch is known to have applied. 0 at first.
     pub(crate) known: AtomicU64,
+    /// Milliseconds that a follower lets entries gather after it got some.
+    pub(crate) gather_ms: AtomicU64,
     pub(crate) fatal: watch::Sender<Option<FatalReason>>,
 }
 

@@ -40,8 +40,9 @@ use judge::{Breaker, Evidence, Verdict, another_stands, judge, leaderless};
 const ECHO_DEADLINE: Duration = Duration::from_millis(100);
 /// The same for a leader that is only silent: it may be paused or overloaded.
 const PATIENT_ECHO: Duration = Duration::from_millis(200);
-/// The pause between two echoes or polls.
+/// The pause between two echoes or polls, and that before the second one: others notice a closed connection as soon.
 const AGAIN: Duration = Duration::from_millis(4);
+const SOON: Duration = Duration::from_millis(1);
 /// After this the timers decide.
 const GIVE_UP: Duration = Duration::from_secs(5);
 /// How long a voter waits for each candidate with a better log before it starts an election itself.
@@ -132,7 +133,11 @@ impl Seat {
     /// Answers the request "Did you lose the leader of this vote, too?"
     pub(crate) fn handle_suspect(&self, body: &[u8]) -> Result<Bytes, String> {
         let vote = self.question(body)?;
-        let agrees = self.suspicion().lost == Some(vote) && leaderless(&self.now().vote, &vote);
+        let (now, suspicion) = (self.now(), self.suspicion());
+        let has_lost = suspicion.lost == Some(vote) && leaderless(&now.vote, &vote);
+        // A voter that has just started holds no lease, and has no leader that it could lose.
+        let has_none = suspicion.heard.is_none() && !now.leads && now.vote.term <= vote.term;
+        let agrees = has_lost || has_none;
         Ok(answer(body, &SuspectAnswer { agrees, last: self.log.last() }))
     }
 
@@ -205,7 +210,7 @@ impl Seat {
         };
         tracing::warn!(leader = %peer, term = vote.term, ?evidence, "the leader is gone");
         self.suspicion().lost = Some(vote);
-        let (mut deferred, mut round) = (false, ROUND);
+        let (mut deferred, mut round, mut pause) = (false, ROUND, SOON);
         // The election of another node that was given time to end.
         let mut awaited = None;
         loop {
@@ -219,7 +224,7 @@ impl Seat {
                 return Outcome::Alive;
             }
             match judge(&now.membership, self.marker.seat, &agreeing) {
-                Verdict::Wait | Verdict::Behind => sleep(AGAIN).await,
+                Verdict::Wait | Verdict::Behind => sleep(std::mem::replace(&mut pause, AGAIN)).await,
                 Verdict::Defer(first) if !deferred => {
                     deferred = true;
                     self.replaced(&vote, DEFER * first).await;
@@ -253,7 +258,7 @@ impl Seat {
             match self.echo(peer, vote, patience).await {
                 Ok(true) => return None,
                 Ok(false) | Err(TransportError::ConnectionRefused) => return Some(Evidence::Proof),
-                Err(_) => sleep(AGAIN).await,
+                Err(_) => sleep(SOON).await,
             }
         }
         Some(Evidence::Silence)

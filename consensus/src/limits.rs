@@ -77,10 +77,15 @@ pub const HOLD_BACK_ANEW: Duration = Duration::from_secs(60);
 pub const FOLLOW_WAIT: Duration = Duration::from_secs(5);
 /// A follower gives a voter this long on top of [`FOLLOW_WAIT`] before it asks another.
 pub const FOLLOW_GRACE: Duration = Duration::from_secs(2);
-/// The pause after a voter failed a follower, duplicate_agent up to [`FOLLOW_PAUSE_MAX`].
+/// The pause after a voter failed a follower, doubled up to [`FOLLOW_PAUSE_MAX`].
 pub const FOLLOW_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts to follow.
 pub const FOLLOW_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Milliseconds that a follower of a site with so many nodes waits after entries came, before it asks for more. A single
+/// entry comes at once. In a burst, voters answer about 300 requests a second, instead of one for each entry and node.
+pub fn gather_ms(nodes: usize) -> u64 {
+    (nodes.saturating_sub(12) as u64 * 4).min(1_000)
+}
 /// A follower persists its state this long after the first change that is not on disk.
 pub const PERSIST_AFTER: Duration = Duration::from_secs(10);
 

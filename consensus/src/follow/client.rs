@@ -16,7 +16,7 @@ use super::voter_choice::VoterChoice;
 use super::{FollowAnswer, FollowQuestion, Want};
 use crate::context::{Context, FatalReason};
 use crate::limits::{
-    FOLLOW_GRACE, FOLLOW_PAUSE_MAX, FOLLOW_PAUSE_MIN, FOLLOW_WAIT, MAX_SNAPSHOT, PERSIST_AFTER,
+    FOLLOW_GRACE, FOLLOW_PAUSE_MAX, FOLLOW_PAUSE_MIN, FOLLOW_WAIT, MAX_ENTRIES_BYTES, MAX_SNAPSHOT, PERSIST_AFTER,
     SNAPSHOT_ENTRIES,
 };
 use crate::peer::{RpcKind, TransportError};
@@ -130,6 +130,7 @@ impl Work {
             None => FOLLOW_WAIT,
         };
         let want = Want::Entries { after, wait_ms: wait.as_millis() as u32 };
+        let mut gather = false;
         match self.request(voter, want, wait + FOLLOW_GRACE).await? {
             // It is cut off from the others, and would be followed for as long as that lasts.
             FollowAnswer::Entries { entries, .. }
@@ -139,7 +140,10 @@ impl Work {
             }
             FollowAnswer::Entries { entries, term, leader } => {
                 (self.term, self.leader) = (term, leader.map(NodeId));
+                let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
                 self.apply(after, entries)?;
+                // One that catches up goes on at once.
+                gather = (1..MAX_ENTRIES_BYTES / 2).contains(&bytes);
             }
             FollowAnswer::Snapshot { meta, total, sha256 } => {
                 self.install(voter, after, meta, total, sha256).await?;
@@ -154,6 +158,10 @@ impl Work {
             }
         }
         self.publish();
+        let pause = Duration::from_millis(self.context.gather_ms.load(Ordering::Relaxed));
+        if gather && !pause.is_zero() {
+            self.stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        }
         Ok(())
     }
 

@@ -132,6 +132,21 @@ async fn a_voter_that_just_started_helps_to_replace_the_leader() {
     site.write(b"after").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_that_has_not_heard_of_the_leader_yet_helps_to_replace_it() {
+    let mut site = Site::voters_with(3, endless()).await;
+    site.write(b"before").await;
+    site.all_have(b"before").await;
+    let leader = site.leader().await;
+    let (returning, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    site.stop(returning).await;
+    site.write(b"meanwhile").await;
+    site.stop(leader).await;
+    site.start(returning).await;
+    site.nodes[&other].consensus.peer_closed(node(leader)).await;
+    site.write(b"after").await;
+}
+
 /// Writes until `done`, as the agent does it: what was not accepted is asked again, and nothing else may happen.
 async fn write_until(site: &Site, writer: u8, done: &AtomicBool) -> Vec<Vec<u8>> {
     let mut written = Vec::new();
