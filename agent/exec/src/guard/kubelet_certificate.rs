@@ -40,6 +40,8 @@ const FILE_BYTES: u64 = 64 * 1024;
 const VALID_MS: u64 = 365 * DAY_MS;
 /// How far back it begins, since clocks differ.
 const EARLIER_MS: u64 = 5 * 60_000;
+/// The group of kubelets.
+const NODES: &str = "system:nodes";
 
 /// A kubelet's certificate: whose it is, and when it ends.
 struct KubeletCertificate {
@@ -127,7 +129,7 @@ pub(super) async fn renew_ended(host: &Host) -> Result<bool, StepError> {
     if !crate::kubernetes::api::has(host, &format!("{AUTHORITY}/ca.key"))? {
         return bootstrap(host).await;
     }
-    let pem = Zeroizing::new(make(&host.root, &held.user, now)?);
+    let pem = Zeroizing::new(make(&host.root, (NODES, &held.user), now)?);
     let name = format!("kubelet-client-renewed-{}.pem", now.0);
     let disk = |e: std::io::Error| StepError::disk(format!("/{FOLDER}"), &e);
     folder.write(&rel_path(&name)?, pem.as_bytes(), 0o600).map_err(disk)?;
@@ -143,11 +145,11 @@ fn current(folder: &Dir) -> Result<Option<Zeroizing<Vec<u8>>>, StepError> {
     Ok(folder.read(&rel_path(name)?, FILE_BYTES).map_err(disk)?.map(Zeroizing::new))
 }
 
-/// A certificate for this user with its key, signed by the cluster's authority.
-fn make(root: &Dir, user: &str, now: Millis) -> Result<String, StepError> {
+/// A certificate for this group and user, then its key, signed by the cluster's authority.
+pub(super) fn make(root: &Dir, user: (&str, &str), now: Millis) -> Result<String, StepError> {
     let lacks = || {
         StepError::new(
-            "the certificate of its kubelet has ended while it was off",
+            "a certificate must be renewed, and the files of the cluster's authority are missing",
             "detach this node from its cluster, and attach it again",
         )
     };
@@ -155,14 +157,14 @@ fn make(root: &Dir, user: &str, now: Millis) -> Result<String, StepError> {
     let key = read_key(&folder, &rel_path("ca.key")?)?.ok_or_else(lacks)?;
     let authority = read_certificate(&folder, &rel_path("ca.crt")?)?.ok_or_else(lacks)?;
     sign(key.expose_secret(), &String::from_utf8_lossy(&authority), user, now).map_err(|e| {
-        StepError::new(format!("no certificate for the kubelet: {e}"), "detach this node and attach it again")
+        StepError::new(format!("no certificate for {}: {e}", user.1), "detach this node and attach it again")
     })
 }
 
-fn sign(key: &str, authority: &str, user: &str, now: Millis) -> Result<String, PkiError> {
+fn sign(key: &str, authority: &str, (group, user): (&str, &str), now: Millis) -> Result<String, PkiError> {
     let issuer = Issuer::from_ca_cert_pem(authority, pki::signing_key(key)?)?;
     let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+    params.distinguished_name.push(DnType::OrganizationName, group);
     params.distinguished_name.push(DnType::CommonName, user);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -188,7 +190,7 @@ mod tests {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = params.self_signed(&key).unwrap().pem();
         let now = Millis(1_800_000_000_000);
-        let pem = sign(&key.serialize_pem(), &authority, "system:node:web-1", now).unwrap();
+        let pem = sign(&key.serialize_pem(), &authority, (NODES, "system:node:web-1"), now).unwrap();
         let made = held(pem.as_bytes()).unwrap();
         assert_eq!((made.user.as_str(), made.ends), ("system:node:web-1", Millis(now.0 + VALID_MS)));
         assert!(pem.contains("PRIVATE KEY"), "the kubelet wants both in one file");

@@ -12,9 +12,11 @@
 //! | `on_host.rs` | in the helper: compares and repairs |
 //! | `record.rs` | the recorded repairs, and when they are a problem. Pure |
 //! | `kubelet_certificate.rs` | makes a new one after a machine was off for long |
+//! | `admin_credential.rs` | takes `admin.conf` out of `system:masters` |
 //! | `logs.rs` | faults in the kernel's log, last lines of services |
 //! | `culprit.rs` | who on this host sets something else |
 
+mod admin_credential;
 mod culprit;
 mod kubelet_certificate;
 pub(crate) mod logs;

@@ -5,7 +5,7 @@ use qb_drivers::kubeadm::kernel_settings;
 use qb_drivers::kubeadm::upkeep::is_turn;
 
 use super::record::{self, Repair};
-use super::{culprit, kubelet_certificate};
+use super::{admin_credential, culprit, kubelet_certificate};
 use crate::clock;
 use crate::host::Host;
 use crate::kubernetes::{images, kernel_settings as kernel, kubelet};
@@ -32,6 +32,9 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
     }
     if kubelet_certificate::renew_ended(host).await? {
         add("certificate of the kubelet".to_owned(), String::new());
+    }
+    if admin_credential::limit(host).await? {
+        eprintln!("admin.conf is no longer in the group system:masters");
     }
     // A restart of the kubelet ends no pod. Still the nodes of a cluster take turns.
     let is_turn = network::on_host::own_slot(host)?.is_some_and(|slot| is_turn(slot, clock::now()));

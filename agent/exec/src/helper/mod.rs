@@ -55,7 +55,8 @@ pub fn host(file: &Path) -> Result<(), HelperError> {
     let dir = Dir::open(folder).map_err(|e| wrong(&e.to_string()))?;
     let bytes = read(&dir, lane).map_err(|e| wrong(&e.to_string()))?;
     let mark = Digest(Sha256::digest(&bytes).into());
-    let root = folder.parent().ok_or_else(|| wrong("it is in no directory"))?;
+    let elsewhere = std::env::var_os(crate::jobs::runner::ROOT).map(PathBuf::from);
+    let root = elsewhere.as_deref().or(folder.parent()).ok_or_else(|| wrong("it is in no directory"))?;
     if lane == Lane::Survey {
         let request = serde_json::from_slice(&bytes).map_err(|e| wrong(&e.to_string()))?;
         let found = privileged::survey(Path::new("/"), root, &request);

@@ -29,6 +29,9 @@ use crate::progress::StepError;
 /// How often the status line is read.
 const STATUS_EVERY: Duration = Duration::from_millis(500);
 
+/// The variable that names the executor's directory to a helper whose job lies elsewhere.
+pub(crate) const ROOT: &str = "QB_EXEC_ROOT";
+
 /// The systemd unit of a helper.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HelperUnit {
@@ -42,6 +45,8 @@ pub(crate) struct HelperUnit {
     pub(crate) mark: Digest,
     /// Time limit.
     pub(crate) limit: Duration,
+    /// Set for jobs that run every half minute: the executor's directory, since their files lie elsewhere.
+    pub(crate) frequent: Option<PathBuf>,
 }
 
 /// Starts helpers. systemd does; tests use a task.
@@ -61,6 +66,8 @@ pub(crate) trait Helpers: Send + Sync {
 pub(crate) struct Runner {
     /// The directory of jobs and results.
     dir: Dir,
+    /// The same in memory, for [`Lane::Peers`], so that a node at rest writes to no disk. Services have one.
+    volatile: Option<Dir>,
     lanes: [Mutex<()>; Lane::ALL.len()],
 }
 
@@ -79,7 +86,16 @@ impl Runner {
     pub(crate) fn open(root: &Dir) -> std::io::Result<Self> {
         let at: RelPath = "host".parse().map_err(std::io::Error::other)?;
         root.make_dirs(&at)?;
-        Ok(Self { dir: root.sub(&at)?, lanes: Default::default() })
+        let in_memory = |dir: std::ffi::OsString| {
+            let dir = Dir::open(dir.as_ref())?;
+            dir.make_dirs(&at).and_then(|()| dir.sub(&at))
+        };
+        let volatile = std::env::var_os("RUNTIME_DIRECTORY").map(in_memory).transpose()?;
+        Ok(Self { dir: root.sub(&at)?, volatile, lanes: Default::default() })
+    }
+
+    fn dir_of(&self, lane: Lane) -> &Dir {
+        self.volatile.as_ref().filter(|_| lane == Lane::Peers).unwrap_or(&self.dir)
     }
 
     /// Runs a job in a helper. If the future is dropped or cancelled, the helper continues: the same job later waits
@@ -114,7 +130,8 @@ impl Runner {
             }
         };
         tokio::pin!(ended);
-        let (mut ticks, shown) = (interval(STATUS_EVERY), self.dir.path().join(task.lane.status_file()));
+        let (mut ticks, shown) =
+            (interval(STATUS_EVERY), self.dir_of(task.lane).path().join(task.lane.status_file()));
         let word = loop {
             tokio::select! {
                 ended = &mut ended => break ended?,
@@ -143,13 +160,14 @@ impl Runner {
             file: self.dir.path().join(lane.file()),
             mark: Digest(Sha256::digest(&bytes).into()),
             limit: privileged::TIME_LIMIT,
+            frequent: None,
         };
         if helpers.running(&unit.name).await?.is_some() {
             helpers.stop(&unit.name).await?;
         }
         self.place(lane, &bytes)?;
         let word = helpers.run(&unit).await?;
-        let bytes = self.dir.read(&path(lane.result())?, RESULT_BYTES);
+        let bytes = self.dir_of(lane).read(&path(lane.result())?, RESULT_BYTES);
         let bytes = bytes.map_err(|e| StepError::disk("the helper's result", &e))?.unwrap_or_default();
         let found =
             serde_json::from_slice::<SurveyResult>(&bytes).ok().filter(|found| found.mark == unit.mark);
@@ -165,9 +183,10 @@ impl Runner {
         HelperUnit {
             name: task.lane.unit().to_owned(),
             title: format!("{}, cluster {}", task.title, task.job.cluster),
-            file: self.dir.path().join(task.lane.file()),
+            file: self.dir_of(task.lane).path().join(task.lane.file()),
             mark: Digest(Sha256::digest(bytes).into()),
             limit: task.limit,
+            frequent: self.dir.path().parent().filter(|_| task.lane == Lane::Peers).map(Into::into),
         }
     }
 
@@ -175,13 +194,13 @@ impl Runner {
     fn place(&self, lane: Lane, bytes: &[u8]) -> Result<(), StepError> {
         let error = |e: std::io::Error| StepError::disk("the helper's order", &e);
         for name in [lane.result(), lane.status_file()] {
-            self.dir.remove(&path(name)?).map_err(error)?;
+            self.dir_of(lane).remove(&path(name)?).map_err(error)?;
         }
-        self.dir.write(&path(lane.file())?, bytes, 0o600).map_err(error)
+        self.dir_of(lane).write(&path(lane.file())?, bytes, 0o600).map_err(error)
     }
 
     fn result(&self, unit: &HelperUnit, lane: Lane, word: &str) -> Result<Outcome, StepError> {
-        let bytes = self.dir.read(&path(lane.result())?, RESULT_BYTES);
+        let bytes = self.dir_of(lane).read(&path(lane.result())?, RESULT_BYTES);
         let bytes = bytes.map_err(|e| StepError::disk("the helper's result", &e))?.unwrap_or_default();
         let result = serde_json::from_slice::<JobResult>(&bytes).ok();
         match result.filter(|result| result.mark == unit.mark) {

@@ -287,6 +287,7 @@ async fn a_helper_runs_with_the_whole_host_and_is_found_by_its_mark() {
     let (systemd, _bus) = systemd(&fake, "/run/qb/bin/qb-exec").await;
     let name = "qb-host-order.service";
     let unit = HelperUnit {
+        frequent: None,
         name: name.to_owned(),
         title: "files, cluster c1".to_owned(),
         file: "/var/lib/qb/exec/host/order.json".into(),

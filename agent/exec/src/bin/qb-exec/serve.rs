@@ -18,7 +18,7 @@ use crate::user::{User, UserName};
 /// Enrolment files. The administrator's has precedence over the package's.
 const ENROLMENTS: [&str; 2] = ["/etc/qb/site.enroll.json", "/usr/share/qb/site.enroll.json"];
 /// How often the status text is updated.
-const STATUS_EVERY: Duration = Duration::from_secs(2);
+const STATUS_EVERY: Duration = Duration::from_secs(5);
 /// How long a step may take to reach a safe point when the executor is stopped. The step continues when its order is
 /// given again.
 const GRACE: Duration = Duration::from_secs(20);

@@ -11,13 +11,15 @@ use zbus::Variant;
 use super::{
     ANSWER, MARK, Properties, SLICE, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit,
 };
-use crate::jobs::runner::{HelperUnit, Helpers};
+use crate::jobs::runner::{HelperUnit, Helpers, ROOT};
 use crate::progress::StepError;
 
 /// How often a helper of an earlier executor is checked.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// Time for the job besides the unit's time limit, which systemd enforces.
 const MARGIN: Duration = Duration::from_secs(30);
+/// The priority `notice` of syslog.
+const NOTICE: i32 = 5;
 
 impl Helpers for Systemd {
     fn running<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Option<Digest>>, StepError>> {
@@ -81,12 +83,16 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
     let word = |word: &str| Variant::from(word.to_owned());
     let exec = vec![(text(program), vec![text(program), "host".to_owned(), text(&unit.file)], false)];
     let limit = u64::try_from(unit.limit.as_micros()).unwrap_or(u64::MAX);
-    vec![
+    let root = unit.frequent.iter().map(|root| format!("{ROOT}={}", text(root)));
+    let environment: Vec<String> = [format!("{MARK}={}", unit.mark)].into_iter().chain(root).collect();
+    // The journal gets what the helper prints, but not systemd's three lines about each start.
+    let quiet = ["SyslogLevel", "LogLevelMax"].map(|name| (name, Variant::I32(NOTICE)));
+    let mut all = vec![
         ("Description", Variant::from(format!("qb: {}", unit.title))),
         // The job ends when the service has ended.
         ("Type", word("oneshot")),
         ("ExecStart", Variant::from(exec)),
-        ("Environment", Variant::from(vec![format!("{MARK}={}", unit.mark)])),
+        ("Environment", Variant::from(environment)),
         ("Slice", word(SLICE)),
         ("TimeoutStartUSec", Variant::U64(limit)),
         // All processes that it started end with it.
@@ -98,5 +104,7 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
         ("LimitCORE", Variant::U64(0)),
         ("UMask", Variant::U32(0o022)),
         ("CollectMode", word("inactive-or-failed")),
-    ]
+    ];
+    all.extend(quiet.into_iter().filter(|_| unit.frequent.is_some()));
+    all
 }
