@@ -25,10 +25,12 @@ const MESH: usize = 4;
 const MESH_HIGH: usize = 8;
 /// Neighbours that this node chose itself, so that nobody can surround it.
 const MESH_OUTBOUND: usize = 1;
-/// How often neighbours are adjusted; costs at most 0.13 % of a core at this interval.
-const HEARTBEAT: Duration = Duration::from_secs(1);
-/// How long a fact is remembered. Longer than its way through the mesh (neighbours offer what they
-/// heard in the last five heartbeats), and short, since until then it cannot be published again.
+/// How often neighbours are adjusted. Facts do not wait for it: who publishes one sends it to all its peers.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// For how many heartbeats neighbours offer what they heard.
+const OFFERED: usize = 2;
+/// How long a fact is remembered. Longer than its way through the mesh (see
+/// [`OFFERED`]), and short, since until then it cannot be published again.
 const REMEMBERED: Duration = Duration::from_secs(15);
 /// Until the first adjustment after start.
 const FIRST_HEARTBEAT: Duration = Duration::from_millis(200);
@@ -67,6 +69,8 @@ pub(crate) fn build(key: &Keypair, site: &[u8; 32]) -> Result<Gossip, MeshError>
         .mesh_outbound_min(MESH_OUTBOUND)
         .flood_publish(true)
         .heartbeat_interval(HEARTBEAT)
+        .history_length(OFFERED)
+        .history_gossip(OFFERED)
         .heartbeat_initial_delay(FIRST_HEARTBEAT)
         .duplicate_cache_time(REMEMBERED)
         .max_transmit_size(GOSSIP_MESSAGE)

@@ -71,7 +71,7 @@ pub const YAMUX_STREAMS: usize = 64;
 pub const CONNECTION_IDLE: Duration = Duration::from_secs(3600);
 /// Time between two pings of a connection. They find dead connections that nobody uses, and firewalls forget none that
 /// speaks so often. A connection in use is checked as soon as a request on it waits in vain.
-pub const PING_INTERVAL: Duration = Duration::from_secs(30);
+pub const PING_INTERVAL: Duration = Duration::from_secs(60);
 /// A ping unanswered for this long has failed, and the connection is checked.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// A check of a connection unanswered for this long has failed.

@@ -91,6 +91,7 @@ fn backends(state: &SiteState, me: &NodeId) -> Option<Backends> {
         cluster: cluster.name.clone(),
         authority_pem: cluster.public.clone(),
         own: servers.iter().find(|(node, _)| node == me).map(|(_, at)| *at),
+        nodes: state.members(&cluster.name).count(),
         backends: servers.into_iter().map(|(_, at)| at).collect(),
     })
 }

@@ -81,7 +81,7 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
             continue;
         }
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = node.next_round(pause) => {}
             changed = state.changed() => {
                 if changed.is_err() {
                     return;

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
 
@@ -16,7 +16,7 @@ pub const FILE: &str = "membership";
 /// The admission of this node.
 pub struct Admission {
     path: PathBuf,
-    record: Mutex<Membership>,
+    record: Mutex<Arc<Membership>>,
     /// True once the node is a member: an administrator or a join token admitted it, or it founded the site.
     pub admitted: watch::Sender<bool>,
     /// The knock port at which a member of the founded site answered while this node was not admitted.
@@ -30,13 +30,13 @@ impl Admission {
         let admitted = record.as_ref().is_some_and(|record| record.admit.is_some());
         Self {
             path: state.join(FILE),
-            record: Mutex::new(record.unwrap_or_default()),
+            record: Mutex::new(Arc::new(record.unwrap_or_default())),
             admitted: watch::channel(admitted).0,
             founded_at: Mutex::default(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Membership> {
+    fn lock(&self) -> MutexGuard<'_, Arc<Membership>> {
         self.record.lock().expect("no code that holds the lock can panic")
     }
 
@@ -45,8 +45,8 @@ impl Admission {
         *self.admitted.borrow()
     }
 
-    /// A copy of the stored record.
-    pub fn record(&self) -> Membership {
+    /// The stored record as it is now.
+    pub fn record(&self) -> Arc<Membership> {
         self.lock().clone()
     }
 
@@ -55,9 +55,10 @@ impl Admission {
     /// # Errors
     /// The file cannot be written.
     pub fn update(&self, change: impl FnOnce(&mut Membership)) -> Result<(), FileError> {
-        let mut record = self.lock();
+        let mut held = self.lock();
+        let record = Arc::make_mut(&mut held);
         let before = postcard::to_stdvec(&*record).unwrap_or_default();
-        change(&mut record);
+        change(record);
         if postcard::to_stdvec(&*record).unwrap_or_default() != before {
             record.write(&self.path)?;
         }

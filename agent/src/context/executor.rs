@@ -436,7 +436,7 @@ pub async fn watch(node: Arc<Node>) {
             changed
         });
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = node.next_round(pause) => {}
             () = node.cancel.cancelled() => return,
         }
     }

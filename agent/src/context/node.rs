@@ -169,6 +169,15 @@ impl Node {
         Millis(u64::try_from(self.started_monotonic.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
+    /// Waits for the next multiple of `period` since the agent started. All periodic tasks use this, so that they wake
+    /// the process together: at rest, waking costs more than what they do.
+    pub async fn next_round(&self, period: Duration) {
+        let (uptime, period) = (self.started_monotonic.elapsed(), period.max(Duration::from_millis(1)));
+        let past = Duration::from_nanos((uptime.as_nanos() % period.as_nanos()) as u64);
+        tokio::time::sleep_until((self.started_monotonic + uptime + period.saturating_sub(past)).into())
+            .await;
+    }
+
     /// The Raft group as this node sees it. Consensus keeps naming the last leader until another one is
     /// elected, so this returns no leader if the node has no connection to the one that consensus names.
     pub fn raft(&self) -> Arc<RaftView> {
@@ -242,8 +251,9 @@ impl Node {
     pub fn voters(&self) -> Vec<NodeId> {
         let view = self.raft();
         let mut voters: Vec<NodeId> = view.leader.into_iter().collect();
+        let record = self.admission.record();
         let more =
-            view.voters.values().copied().chain(self.epoch_founder()).chain(self.admission.record().voters);
+            view.voters.values().copied().chain(self.epoch_founder()).chain(record.voters.iter().copied());
         for node in more {
             if !voters.contains(&node) {
                 voters.push(node);

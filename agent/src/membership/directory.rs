@@ -24,8 +24,9 @@ const MAX_SENT: usize = 2;
 /// addresses.
 const MAX_STORED: usize = 4;
 
-/// How old the directory may be before it is collected again. Every node asks for it once a second.
-const LIST_AGE: Duration = Duration::from_millis(200);
+/// How old the directory may be before it is collected again, at least and for each member. Every node asks for it once a
+/// second, and collecting takes longer the more there are.
+const LIST_AGE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(10));
 
 /// The directory that this node sends to others, and when it was last collected.
 #[derive(Default)]
@@ -41,7 +42,8 @@ impl Directory {
     ) -> Option<Members> {
         let mut list = self.0.lock().expect("no code that holds the lock can panic");
         let now = Instant::now();
-        if list.0.is_none_or(|at| now.duration_since(at) >= LIST_AGE) {
+        let age = LIST_AGE.0.max(LIST_AGE.1 * list.1.addresses.len().min(200) as u32);
+        if list.0.is_none_or(|at| now.duration_since(at) >= age) {
             let state = node.site();
             let mut known = node.mesh().map(Mesh::addresses).unwrap_or_default();
             known.entry(node.id()).or_default().insert(0, node.mesh_address());

@@ -117,7 +117,7 @@ fn check_intent(node: &Node, envelope: &[u8]) -> Result<(), FoundingError> {
 /// Starts a Raft group with this node as its only voter, and writes charter and founding intent into its log.
 /// Does nothing if this node is not founding a site.
 pub async fn resume(node: &Node, proposer: &Proposer) -> Result<(), FoundingError> {
-    let Some(envelope) = node.admission.record().founding else { return Ok(()) };
+    let Some(envelope) = node.admission.record().founding.clone() else { return Ok(()) };
     let failed = |e: String| FoundingError::Failed(e);
     let consensus = node.consensus.get().ok_or_else(|| failed("consensus is not running yet".into()))?;
     if !node.site().founded() {

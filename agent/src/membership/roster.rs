@@ -51,8 +51,9 @@ pub fn apply(node: &Node, duplicates: &Duplicates) {
     let me = node.id();
     let admission = node.admission.record();
     if let Some(admit) = &admission.admit {
+        let known = mesh.addresses();
         for (peer, addresses) in super::record::parse_addresses(&admit.members) {
-            if peer != me && !mesh.addresses().contains_key(&peer) {
+            if peer != me && !known.contains_key(&peer) {
                 mesh.learn_addresses(peer, addresses);
             }
         }
@@ -68,9 +69,11 @@ pub fn apply(node: &Node, duplicates: &Duplicates) {
         peers.extend(after.take(PEERS));
     }
     peers.remove(&me);
+    let size = members.len();
     mesh.set_roster(members);
     mesh.set_wanted(peers);
     if let Some(consensus) = node.consensus.get() {
+        consensus.set_site_size(size);
         consensus.set_voter_hints(voters.into_iter().filter(|v| *v != me).collect());
     }
 }

@@ -148,7 +148,7 @@ pub async fn run(alerts: Arc<Alerts>) {
     loop {
         update(&alerts).await;
         tokio::select! {
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = alerts.node.next_round(INTERVAL) => {}
             () = alerts.state.newer.notified() => {}
             () = alerts.node.cancel.cancelled() => return,
         }

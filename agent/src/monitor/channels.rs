@@ -125,7 +125,7 @@ impl Channels {
     pub async fn run(self: Arc<Self>) {
         let node = &self.alerts.node;
         let (mut tasks, mut led) = (BTreeMap::<Name, JoinHandle<_>>::new(), node.site_now());
-        while node.cancel.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+        while node.cancel.run_until_cancelled(node.next_round(INTERVAL)).await.is_some() {
             let (state, now) = (node.site(), node.site_now());
             let own: Vec<_> =
                 state.alert_channels().filter(|c| c.senders.iter().any(|s| s.node == node.id())).collect();

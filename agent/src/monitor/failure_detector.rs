@@ -137,7 +137,8 @@ pub async fn run(node: Arc<Node>, detector: Arc<FailureDetector>, duplicates: Ar
             changed = peers.changed() => if changed.is_err() { return },
             () = detector.changed.notified() => {}
             () = other_leader(&node, leader) => {}
-            () = tokio::time::sleep(next) => {}
+            () = tokio::time::sleep(next), if next < CHECK_INTERVAL => {}
+            () = node.next_round(CHECK_INTERVAL) => {}
             () = node.cancel.cancelled() => return,
         }
     }
@@ -163,13 +164,14 @@ fn run_round(
 ) -> Round {
     let (me, raft) = (node.id(), node.raft());
     let voters: BTreeSet<NodeId> = raft.voters.values().copied().collect();
-    let members = crate::membership::duplicates::without_duplicates(node, duplicates, node.members());
+    let members = (voters.contains(&me) && raft.raft_id.is_some())
+        .then(|| crate::membership::duplicates::without_duplicates(node, duplicates, node.members()));
     let now = detector.now();
     let mut inner = detector.lock();
     let inner = &mut *inner;
     let (mut peers_to_probe, mut silent) = (Vec::new(), Vec::new());
     let (mut statement, mut next) = (None, CHECK_INTERVAL);
-    if voters.contains(&me) && raft.raft_id.is_some() {
+    if let Some(members) = members {
         let others = |all: &BTreeSet<NodeId>| all.iter().copied().filter(|n| *n != me).collect();
         let since = |info: &PeerInfo| now.saturating_sub(info.connected_since.elapsed());
         let watch = inner.watch.get_or_insert_default();

@@ -30,7 +30,7 @@ pub async fn run(
 ) {
     let (mut vitals, mut clock, mut of_executor) = (Vitals::default(), None::<Measure>, Vec::new());
     for turn in 0_u32.. {
-        tokio::time::sleep(MEASURE_EVERY).await;
+        node.next_round(MEASURE_EVERY).await;
         let state = node.config.state.clone();
         let measure = move || (vitals.measure(Path::new("/"), &state, Instant::now()), vitals);
         let Ok((mut all, counters)) = tokio::task::spawn_blocking(measure).await else { return };

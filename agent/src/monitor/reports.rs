@@ -67,7 +67,7 @@ pub async fn run(reports: Arc<Reports>, sources: Sources) {
         send(&reports, report, &voters);
         let sent = Instant::now();
         tokio::select! {
-            () = tokio::time::sleep(liveness::REPORT) => {}
+            () = reports.node.next_round(liveness::REPORT) => {}
             () = reports.node.report_now.notified() => lock(&voters).expect_all(),
             // A node goes on reporting whatever becomes of the task that carries out its orders.
             Ok(()) = work.changed() => {}

@@ -22,7 +22,7 @@ pub async fn watch(node: Arc<Node>) {
     let (mut missing, mut alone) = (0, 0_u32);
     let why = loop {
         tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = node.next_round(CHECK_INTERVAL) => {}
             () = node.cancel.cancelled() => return,
         }
         missing = if host::has_address(address) { 0 } else { missing + 1 };

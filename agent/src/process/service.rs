@@ -230,7 +230,7 @@ pub async fn run(status: Arc<Status>) {
         }
         console.show(issue(&observation));
         tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = status.node.next_round(CHECK_INTERVAL) => {}
             () = status.node.cancel.cancelled() => return,
         }
     }
@@ -252,7 +252,7 @@ pub async fn watchdog(node: Arc<Node>) {
             ),
         }
         tokio::select! {
-            () = tokio::time::sleep(every) => {}
+            () = node.next_round(every) => {}
             () = node.cancel.cancelled() => return,
         }
     }

@@ -91,7 +91,7 @@ pub async fn run(leader: Arc<Leader>) {
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = raft.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(IDLE) => {}
+            () = leader.node.next_round(if lead.is_some() { IDLE } else { IDLE * 2 }) => {}
             () = leader.node.cancel.cancelled() => return,
         }
     }

@@ -89,23 +89,23 @@ pub async fn announce(node: Arc<Node>, commands: Arc<NodeCommands>) {
     let address = node.config.address.to_string();
     let mut state = node.state.clone();
     loop {
-        let site = node.site();
+        let is_known = node.site().node(&me).map(|record| {
+            record.address.as_deref() == Some(address.as_str())
+                && record.seal.is_some_and(|(sealed, _)| Some(sealed) == node.seal_key())
+        });
         // The executor may not have sent its key yet. The next round checks again.
-        if let (Some(record), Some(key), Some(seal_key)) =
-            (site.node(&me), node.seal_key(), seal_record(&node))
+        if is_known == Some(false)
+            && let Some(seal_key) = seal_record(&node)
         {
-            let known = record.address.as_deref() == Some(address.as_str())
-                && record.seal.is_some_and(|(sealed, _)| sealed == key);
-            if !known {
-                let hello = NodeResult::Hello { seal_key: seal_key.to_bytes(), address: address.clone() };
-                if let Err(why) = commands.submit(None, &hello).await {
-                    tracing::debug!("cannot announce this node's address and key: {why}");
-                }
+            let hello = NodeResult::Hello { seal_key: seal_key.to_bytes(), address: address.clone() };
+            if let Err(why) = commands.submit(None, &hello).await {
+                tracing::debug!("cannot announce this node's address and key: {why}");
             }
         }
+        let pause = if is_known == Some(false) { RETRY_PAUSE } else { RETRY_PAUSE * 2 };
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(RETRY_PAUSE) => {}
+            () = node.next_round(pause) => {}
             () = node.cancel.cancelled() => return,
         }
     }

@@ -21,7 +21,7 @@ use crate::messages::{Propose, ProposeAnswer, kind};
 
 /// How long one attempt may take.
 const TRY: Duration = Duration::from_secs(4);
-/// Pause between attempts. A new leader accepts proposals some milliseconds after its election.
+/// Longest pause between attempts. The first ones are shorter: a new leader accepts proposals within milliseconds.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Submits intents, commands and other signed documents to the site's log.
@@ -50,7 +50,7 @@ impl Proposer {
         let node = &*self.node;
         let until = Instant::now() + deadline;
         let mut hint: Option<NodeId> = None;
-        let mut unknown = false;
+        let (mut unknown, mut pause) = (false, Duration::from_millis(1));
         let mut last = ProposeAnswer::Unavailable("the site has no leader".into());
         while Instant::now() < until {
             let left = until.saturating_duration_since(Instant::now()).min(TRY);
@@ -76,7 +76,8 @@ impl Proposer {
                 ProposeAnswer::Held(_) => return answer,
                 settled => return earlier_outcome(settled, unknown),
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
+            pause = PAUSE.min(pause + Duration::from_micros(100));
         }
         if unknown { ProposeAnswer::Unknown } else { last }
     }

@@ -243,7 +243,7 @@ pub async fn follow(seats: Arc<Seats>) {
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = seats.node.next_round(CHECK_INTERVAL) => {}
             () = seats.node.cancel.cancelled() => return,
         }
     }

@@ -294,7 +294,7 @@ pub async fn maintain(bundles: Arc<Bundles>) {
         let pause = if missing { RETRY_PAUSE } else { CHECK_INTERVAL };
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            () = bundles.node.next_round(pause) => {}
             () = bundles.node.cancel.cancelled() => return,
         }
     }

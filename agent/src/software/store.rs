@@ -24,6 +24,7 @@ pub mod retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
@@ -69,6 +70,7 @@ struct Inner {
     dir: PathBuf,
     /// The bundles that were used since the start, with their open files.
     open: Mutex<Open>,
+    changes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +83,7 @@ impl Blobs {
     /// Opens the folder; creates it if it is missing.
     pub fn open(dir: PathBuf) -> Result<Self, FileError> {
         files::make_dir(&dir)?;
-        Ok(Self(Arc::new(Inner { dir, open: Mutex::default() })))
+        Ok(Self(Arc::new(Inner { dir, open: Mutex::default(), changes: AtomicU64::new(0) })))
     }
 
     fn state(&self) -> MutexGuard<'_, Open> {
@@ -182,6 +184,7 @@ impl Blobs {
         }
         partial.verify()?;
         files::rename(&self.file(&digest, "part"), &self.path(&digest))?;
+        self.0.changes.fetch_add(1, Ordering::Relaxed);
         self.state().partial.remove(&digest);
         files::remove(&self.file(&digest, "map"))?;
         Ok(())
@@ -192,6 +195,11 @@ impl Blobs {
         let mut all = self.of_kind(".qbb");
         all.sort();
         all
+    }
+
+    /// A number that rises whenever this agent changes [`Self::list`]. Asks no disk.
+    pub fn changes(&self) -> u64 {
+        self.0.changes.load(Ordering::Relaxed)
     }
 
     fn of_kind(&self, kind: &str) -> Vec<Digest> {
@@ -221,6 +229,7 @@ impl Blobs {
         open.partial.remove(digest);
         for kind in ["qbb", "map", "part"] {
             files::remove(&self.file(digest, kind))?;
+            self.0.changes.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }

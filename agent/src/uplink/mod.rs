@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::{NodeId, PublicKey};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use crate::api::services::Services;
 use receipts::Receipts;
@@ -46,7 +46,7 @@ use holders::View;
 use link::Link;
 
 /// How often this node checks whether it must hold a link.
-const CHECK_INTERVAL: Duration = Duration::from_millis(300);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an admitted node may be without the site's state before it asks relays again for the addresses of
 /// members.
 const JOIN_PATIENCE: Duration = Duration::from_secs(5);
@@ -79,15 +79,13 @@ pub async fn run(uplink: Arc<Uplink>) {
     let node = uplink.node.clone();
     let mut state = node.state.clone();
     let mut admitted = node.admission.admitted.subscribe();
-    let mut tick = interval(CHECK_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut manager = LinkManager { uplink, relays: BTreeMap::new(), settled: Instant::now() };
     loop {
         manager.update();
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = admitted.changed() => if changed.is_err() { return },
-            _ = tick.tick() => {}
+            () = node.next_round(CHECK_INTERVAL) => {}
             () = node.cancel.cancelled() => return,
         }
     }
@@ -191,7 +189,9 @@ impl RelayLink {
         };
         let vacant = since(&mut self.vacant, holders.len() < holders::LINKS);
         let crowded = since(&mut self.crowded, up && holders.len() >= holders::LINKS);
-        holders::holds(&View { me, up, alive: &alive(node), holders: &holders, vacant, crowded })
+        // They matter only while a place is free, and a large site has many.
+        let alive = if holders.len() < holders::LINKS { alive(node) } else { BTreeSet::new() };
+        holders::holds(&View { me, up, alive: &alive, holders: &holders, vacant, crowded })
     }
 }
 

@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use super::limits::{
-    CALM_PROBE_EVERY, CALM_READY_EVERY, FRESH, MISSES, PATIENCE, PROBE_EVERY, READY_EVERY, SETTLED,
-    SETTLED_EVERY, UNANSWERED,
+    CALM_NODES, CALM_PROBE_EVERY, CALM_READY_EVERY, CALM_SPREAD, FRESH, MISSES, PATIENCE, PROBE_EVERY,
+    READY_EVERY, SETTLED, SETTLED_EVERY, UNANSWERED,
 };
 
 /// A moment, as the time since the balancer started. It never goes back.
@@ -66,6 +66,13 @@ pub struct Pace {
 impl Pace {
     /// While something may be wrong.
     pub const FAST: Self = Self { connect: PROBE_EVERY, ready: READY_EVERY };
+
+    /// The pace of one among so many nodes. Only probes of a server that seems well become rarer.
+    pub fn among(self, nodes: usize) -> Self {
+        let times =
+            if self.ready < CALM_READY_EVERY { 1 } else { nodes.div_ceil(CALM_NODES).clamp(1, CALM_SPREAD) };
+        Self { connect: self.connect * times as u32, ready: self.ready * times as u32 }
+    }
 }
 
 /// How suitable a server is for new connections, best first.
@@ -419,5 +426,13 @@ mod tests {
             let health = after(events);
             assert_eq!((health.rank(), health.verdict(others, ms(now))), want, "{what}");
         }
+    }
+
+    #[test]
+    fn a_server_gets_no_more_calm_probes_from_a_larger_cluster() {
+        let calm = Pace { connect: CALM_PROBE_EVERY, ready: CALM_READY_EVERY };
+        let per_second = |nodes: usize| nodes as f64 / calm.among(nodes).ready.as_secs_f64();
+        assert_eq!([10, 50, 250].map(per_second), [5.0, 12.5, 12.5]);
+        assert_eq!(Pace::FAST.among(250), Pace::FAST);
     }
 }

@@ -9,6 +9,10 @@ pub const UNANSWERED: Duration = Duration::from_millis(50);
 pub const CALM_READY_EVERY: Duration = Duration::from_secs(2);
 /// Interval between two connection probes while nothing is wrong. Answers about readiness show the same.
 pub const CALM_PROBE_EVERY: Duration = Duration::from_secs(10);
+/// From so many nodes on, a cluster's calm probes are spread out, so that an API server gets no more of them.
+pub const CALM_NODES: usize = 25;
+/// The most by which they are spread out.
+pub const CALM_SPREAD: usize = 10;
 /// After this time a server that is dead or not ready is probed less often, since it is probably off.
 pub const SETTLED: Duration = Duration::from_secs(10);
 /// Interval of both probes from then on.

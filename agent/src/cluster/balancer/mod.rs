@@ -70,6 +70,8 @@ pub struct Backends {
     pub backends: Vec<SocketAddr>,
     /// This node's own API server, if the node is a control plane member.
     pub own: Option<SocketAddr>,
+    /// How many nodes the cluster has. All of them probe the same servers.
+    pub nodes: usize,
 }
 
 /// The API servers of this node's cluster, and the state of the balancer.

@@ -294,7 +294,7 @@ impl Shared {
             }
             let asked = server.last_traffic.asked().map(At::from_millis);
             state.pool.record_asked(at, asked);
-            let pace = state.pool.pace(at, now);
+            let pace = state.pool.pace(at, now).among(backends.nodes);
             server.pace.send_if_modified(|current| std::mem::replace(current, pace) != pace);
             awake |= pace == Pace::FAST || asked.is_some_and(|at| now.saturating_sub(at) < AWAKE);
         }

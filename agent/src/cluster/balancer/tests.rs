@@ -85,7 +85,13 @@ struct Running {
 }
 
 fn backends(list: &[SocketAddr]) -> Backends {
-    Backends { cluster: "c1".parse().unwrap(), authority_pem: Vec::new(), backends: list.to_vec(), own: None }
+    Backends {
+        cluster: "c1".parse().unwrap(),
+        authority_pem: Vec::new(),
+        backends: list.to_vec(),
+        own: None,
+        nodes: 1,
+    }
 }
 
 /// A port that was free a moment ago: nothing listens there.

@@ -104,7 +104,7 @@ pub async fn check_membership(node: Arc<Node>) {
     let mut reported = String::new();
     loop {
         let refused = tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => None,
+            () = node.next_round(CHECK_INTERVAL) => None,
             changed = refusals.changed() => {
                 if changed.is_err() { return }
                 *refusals.borrow_and_update()

@@ -63,7 +63,9 @@ pub(super) struct Collector {
     units_at: Instant,
     units_query: Pending<Vec<Unit>>,
     units: Vec<Unit>,
-    bundles_query: Pending<Vec<Digest>>,
+    bundles_query: Pending<(Option<u64>, Vec<Digest>)>,
+    /// How often the store had changed when it was listed.
+    bundles_seen: Option<u64>,
     bundles: Vec<Digest>,
 }
 
@@ -79,6 +81,7 @@ impl Collector {
             units_query: Pending::default(),
             units: Vec::new(),
             bundles_query: Pending::default(),
+            bundles_seen: None,
             bundles: Vec::new(),
         }
     }
@@ -87,7 +90,8 @@ impl Collector {
     pub(super) async fn next_report(&mut self, reports: &Reports) -> NodeReport {
         let node = &reports.node;
         self.sequence += 1;
-        if self.facts_query.is_running() || self.facts_at.elapsed() >= FACTS_EVERY {
+        let are_facts_due = self.facts_at.elapsed() >= FACTS_EVERY;
+        if self.facts_query.is_running() || are_facts_due {
             self.facts_at = Instant::now();
             let at = node.clone();
             let read = || tokio::task::spawn_blocking(move || crate::host::facts(&at.config));
@@ -95,7 +99,8 @@ impl Collector {
                 node.set_facts(facts);
             }
         }
-        let well = !self.units.is_empty() && self.units.iter().all(|unit| unit.well);
+        let is_in_cluster = node.site().node(&node.id()).is_some_and(|own| own.phase.cluster().is_some());
+        let well = self.units.is_empty() != is_in_cluster && self.units.iter().all(|unit| unit.well);
         if self.units_query.is_running() || !well || self.units_at.elapsed() >= UNITS_EVERY {
             self.units_at = Instant::now();
             let at = node.clone();
@@ -108,10 +113,13 @@ impl Collector {
                 self.units = units;
             }
         }
-        let store = self.sources.store.clone();
-        let list = || tokio::task::spawn_blocking(move || store.list());
-        if let Some(bundles) = self.bundles_query.result_within(REQUEST_DEADLINE, list).await {
-            self.bundles = bundles;
+        let (store, changes) = (self.sources.store.clone(), self.sources.store.changes());
+        // With the facts, too: somebody may delete a file.
+        if self.bundles_query.is_running() || self.bundles_seen != Some(changes) || are_facts_due {
+            let list = || tokio::task::spawn_blocking(move || (Some(changes), store.list()));
+            if let Some(listed) = self.bundles_query.result_within(REQUEST_DEADLINE, list).await {
+                (self.bundles_seen, self.bundles) = listed;
+            }
         }
         self.report(reports)
     }

@@ -73,6 +73,9 @@ pub async fn run(attestor: Arc<Attestor>) {
             () = attestor.node.cancel.cancelled() => return,
         }
         let pause = async {
+            if !raft.borrow_and_update().is_leader() {
+                return raft.changed().await.is_ok();
+            }
             // Changes in quick succession are signed together, at most twice a second, unless somebody waits
             // for signatures.
             tokio::time::sleep(LEAST).await;
@@ -83,7 +86,7 @@ pub async fn run(attestor: Arc<Attestor>) {
             tokio::select! {
                 changed = state.changed() => changed.is_ok(),
                 changed = raft.changed() => changed.is_ok(),
-                () = tokio::time::sleep(RETRY_PAUSE) => true,
+                () = attestor.node.next_round(RETRY_PAUSE) => true,
             }
         };
         tokio::select! {

@@ -70,7 +70,7 @@ pub async fn run(manager: Arc<EpochManager>) {
         }
         turn = turn.wrapping_add(1);
         tokio::select! {
-            () = tokio::time::sleep(EVERY) => {}
+            () = manager.node.next_round(EVERY) => {}
             () = manager.changed.notified() => {}
             () = manager.node.cancel.cancelled() => return,
         }

@@ -99,6 +99,7 @@ async fn who_is_not_ready_gets_nothing_new_and_is_drained_after_a_while() {
     let authority = Authority::new();
     let (a, b) = (Apiserver::new(&authority).await, Apiserver::new(&authority).await);
     let list = Backends {
+        nodes: 1,
         authority_pem: authority.pem.clone().into_bytes(),
         own: Some(a.at),
         ..backends(&[a.at, b.at])
