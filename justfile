@@ -144,13 +144,14 @@ test-kubernetes FILTER="" CLUSTERS="1": build
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" cargo test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
 
-# What happens to people's machines, done to the nodes of a cluster, which repair themselves. As root
-test-machines: (test-kubernetes "are_repaired")
+# Machines as people have them: preflight names each condition, and nodes of a cluster survive each event. As root
+test-machines: (test-kubernetes "all_events")
+    QB_BIN_DIR="$PWD/target/portable" cargo test {{ all }} --test lab each_fault_is_named -- --nocapture
 
-# A cluster's short life on Debian 12 and 13, with old and new releases of Kubernetes, containerd and etcd. As root
+# A cluster's short life on Debian 11 and 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd. As root
 test-versions:
-    QB_DEBIAN=bookworm QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
-    QB_DEBIAN=trixie QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_three_members
+    QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_three_members
+    QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
 # Grants, options, drains, updates and restarts on a real cluster. As root
 test-care: (test-kubernetes "is_cared_for")
@@ -186,7 +187,7 @@ bench *ARGS: web
         exec target/release/qb-bench "$@"; \
     fi; \
     cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests --bins; \
-    case "${1:-}" in site) .ci/setup bench;; rest) ;; *) exec target/release/qb-bench "$@";; esac; \
+    case "${1:-}" in site) .ci/setup bench;; rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"
 

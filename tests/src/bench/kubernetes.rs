@@ -1,6 +1,7 @@
 //! What real Kubernetes by qb costs on hosts of a laboratory: an attach of three control plane nodes with what of it
 //! is qb's own, the same work by a script, and how long clients are interrupted when such a node is lost.
 
+mod costs;
 mod script;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{ms, print, spread};
-use crate::fleet::{AGENT, ENTER, EXEC, Fleet, LATE};
+use crate::fleet::{ENTER, EXEC, Fleet, LATE};
 use crate::lab::Host;
 use crate::signals;
 
@@ -26,13 +27,11 @@ const OTHERS: [&str; 6] =
 /// How long writers write before a fault, and after it.
 const BEFORE: Duration = Duration::from_secs(4);
 const AFTER: Duration = Duration::from_secs(12);
-/// How long nodes at rest are measured, and left alone before.
-const REST: Duration = Duration::from_secs(60);
 /// Pause between two looks at what is awaited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Where the writers' program is on the worker.
 const WRITERS: &str = "/root/qb-writers";
-/// Heartbeat and election timeout of etcd in milliseconds: as Kubernetes has it, and as qb sets it.
+/// Heartbeat and election timeout of etcd in milliseconds: as qb sets it, and as Kubernetes has it.
 const TIMINGS: [(&str, u32, u32); 2] = [("tuned", 50, 500), ("default", 100, 1_000)];
 
 /// Measures.
@@ -42,8 +41,10 @@ const TIMINGS: [(&str, u32, u32); 2] = [("tuned", 50, 500), ("default", 100, 1_0
 pub fn run(runs: u32) -> Result<()> {
     let (fleet, hosts) = Fleet::of_kubernetes("bench-k8s", "lyon", 2..=WORKER)?;
     let measured = attach(&fleet, &hosts)
-        .and_then(|()| rest(&hosts))
+        .and_then(|()| equip(&fleet, &hosts))
+        .and_then(|()| costs::at_rest(&fleet, &hosts))
         .and_then(|()| if runs == 0 { Ok(()) } else { interruptions(&fleet, &hosts, runs) })
+        .and_then(|()| costs::of_many_pods(&fleet, &hosts))
         .and_then(|()| script::measure(&fleet, &hosts));
     measured
         .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
@@ -78,29 +79,6 @@ pub(super) fn steps(host: &Host) -> Result<Vec<Step>> {
         })
     };
     Ok(said.lines().filter_map(step).collect())
-}
-
-/// What agent and executor take of a core while nothing is ordered.
-fn rest(hosts: &[Host]) -> Result<()> {
-    // In microseconds, from ticks of 10 ms: not every kernel counts what a service takes.
-    let used = |host: &Host| -> Result<u64> {
-        let read = format!(
-            "for unit in {AGENT} {EXEC}; do cut -d ' ' -f 14,15 /proc/$(systemctl show -p MainPID --value $unit)/stat; done"
-        );
-        let ticks = host.shell(&read)?.stdout;
-        ticks.split_whitespace().map(|ticks| Ok(ticks.parse::<u64>()? * 10_000)).sum()
-    };
-    // What follows an attach, such as a first backup, is over.
-    std::thread::sleep(REST);
-    let (began, before) = (Instant::now(), hosts.iter().map(used).collect::<Result<Vec<_>>>()?);
-    std::thread::sleep(REST);
-    let micros = began.elapsed().as_micros() as f64;
-    for (host, before) in hosts.iter().zip(before) {
-        let percent = (used(host)?.saturating_sub(before) as f64 / micros * 10_000.0).round() / 100.0;
-        let role = if CONTROL.contains(&host.index()) { "control plane" } else { "worker" };
-        print("at_rest", &json!({ "role": role, "percent_of_a_core": percent }))?;
-    }
-    Ok(())
 }
 
 /// Three nodes become a cluster. What others' programs took on the way that all waited for is not qb's own: of the
@@ -156,13 +134,18 @@ enum Fault {
     Silent,
 }
 
-/// Clients on the worker write through its balancer while a control plane node goes.
-fn interruptions(fleet: &Fleet, hosts: &[Host], runs: u32) -> Result<()> {
+/// Gives the worker the writers' program and its credential.
+fn equip(fleet: &Fleet, hosts: &[Host]) -> Result<()> {
     let worker = fleet.lab.host(WORKER);
     let program = std::env::current_exe()?.with_file_name("qb-writers");
     worker.push(&program, WRITERS)?;
     let conf = hosts[0].read_file("/etc/kubernetes/admin.conf")?;
-    worker.write_file("/root/admin.conf", &conf, 0o600)?;
+    worker.write_file("/root/admin.conf", &conf, 0o600)
+}
+
+/// Clients on the worker write through its balancer while a control plane node goes.
+fn interruptions(fleet: &Fleet, hosts: &[Host], runs: u32) -> Result<()> {
+    let worker = fleet.lab.host(WORKER);
     for (timing, beat, election) in TIMINGS {
         for host in &hosts[..CONTROL.len()] {
             retime(host, beat, election)?;

@@ -7,10 +7,12 @@ mod attach;
 mod builds;
 pub mod bundles;
 pub mod detection;
+pub mod growth;
 pub mod hosts;
 mod idle;
 pub mod kubernetes;
 mod links;
+mod outages;
 mod package;
 mod portal;
 pub mod preflight;
@@ -98,7 +100,7 @@ pub fn run(options: Options) -> Result<()> {
 /// The figures of a site that is complete.
 fn steady(bench: &mut Bench, options: Options) -> Result<()> {
     bench.wait_voters()?;
-    idle::measure(bench)?;
+    idle::by_role(&mut bench.site, Duration::from_secs(20), &json!({}))?;
     writes::latency(bench)?;
     through::measure(bench)?;
     attach::measure(bench)?;

@@ -1,25 +1,15 @@
 //! The web portal in a real browser: what a visit loads, and how long until it shows a site and takes
 //! input. Through `qb portal`, which needs no login; the pages are the same everywhere.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result};
-use qb_model::NodeId;
-use qb_model::action::{Action, AuthorizedNode};
-use qb_model::{Digest, HostName};
 use serde_json::{Value, json};
 
 use super::{Bench, LIMIT, NAME, print};
 use crate::browser::Browser;
-use crate::http;
-use crate::signing::Signatory;
-use crate::views::Head;
 use crate::wait::eventually;
 
-/// Nodes of the large site, besides the ones that run.
-const CROWD: usize = 995;
-/// Nodes that one intent names.
-const AT_ONCE: usize = 250;
+/// Nodes of a large site.
+const CROWD: usize = 1_000;
 /// Visits of a page.
 const VISITS: usize = 7;
 /// Says when the page first showed what it is for and had nothing left to do.
@@ -64,7 +54,7 @@ pub(super) fn measure(bench: &mut Bench) -> Result<()> {
     let first = browser.js(LOOK, &[])?;
     print("portal_first_visit", &json!({ "page_bytes": first["pages"], "data_bytes": first["data"] }))?;
     visits(&mut browser, &origin, bench.site.agents.len())?;
-    crowd(bench)?;
+    super::growth::crowd(bench, CROWD)?;
     let all = bench.site.nodes()?.len();
     visits(&mut browser, &origin, all)?;
     let unfolded = browser.js(UNFOLD, &[])?;
@@ -96,30 +86,4 @@ fn visits(browser: &mut Browser, origin: &str, nodes: usize) -> Result<()> {
         )?;
     }
     Ok(())
-}
-
-/// Authorizes many nodes that do not exist: the site lists them and hears nothing of them.
-fn crowd(bench: &mut Bench) -> Result<()> {
-    let path = bench.site.path("/intents?wait=30s");
-    for part in 0..CROWD.div_ceil(AT_ONCE) {
-        let numbers = part * AT_ONCE..CROWD.min((part + 1) * AT_ONCE);
-        let mut nodes = numbers
-            .map(|n| {
-                let node = NodeId(Signatory::fresh("nobody")?.public_key().0);
-                let host: HostName = format!("crowd-{n:04}").parse()?;
-                Ok(AuthorizedNode { node, host, knock: Digest([1; 32]) })
-            })
-            .collect::<Result<Vec<_>>>()?;
-        nodes.sort_by_key(|n| n.node);
-        let head: Head = bench.site.head()?;
-        let intent = bench.owner.intent(bench.id, &head, Action::NodeAuthorize { nodes })?;
-        let answer = http::post(&bench.site.door()?, &path, &bench.owner.sign(&intent)?)?;
-        super::through::done(&answer)?;
-    }
-    let all = CROWD + bench.site.agents.len();
-    eventually(Duration::from_secs(30), "all nodes are shown", || {
-        let shown = bench.site.nodes()?.len();
-        anyhow::ensure!(shown == all, "{shown} of {all}");
-        Ok(())
-    })
 }

@@ -69,8 +69,9 @@ fn measure(binaries: &Binaries, version: &str, agents: u8) -> Result<()> {
     site.ports_free()?;
     site.create()?;
     let watched = gather(&mut site, agents)
-        .and_then(|()| watch(&site, version))
-        .and_then(|()| attach_half(&mut site, version));
+        .and_then(|()| watch(&mut site, version))
+        .and_then(|()| attach_half(&mut site, version))
+        .and_then(|()| super::outages::measure(&mut site));
     watched.inspect_err(|_| eprintln!("{}", site.tails(3)))?;
     site.stop()
 }
@@ -88,14 +89,14 @@ fn gather(site: &mut Site, agents: u8) -> Result<()> {
     idle::leave_alone(SETTLE)
 }
 
-fn watch(site: &Site, version: &str) -> Result<()> {
+fn watch(site: &mut Site, version: &str) -> Result<()> {
     let pids = site.agents.iter().map(|a| a.pid()).collect::<Result<Vec<_>>>()?;
     let look = || -> Result<_> {
         let written = pids.iter().map(|pid| written(*pid)).collect::<Result<Vec<_>>>()?;
         Ok((super::site::loopback_bytes()?, idle::ticks(&pids)?, written))
     };
     let (before, began) = (look()?, Instant::now());
-    idle::leave_alone(SPAN)?;
+    idle::by_role(site, SPAN, &json!({ "agents": pids.len(), "version": version }))?;
     let (after, took) = (look()?, began.elapsed().as_secs_f64());
     let writing = before.2.iter().zip(&after.2).filter(|(before, after)| after > before).count();
     let written: u64 = after.2.iter().sum::<u64>() - before.2.iter().sum::<u64>();

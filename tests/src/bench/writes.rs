@@ -11,6 +11,8 @@ use rustix::process::{Pid, Signal};
 
 use super::{Bench, LIMIT, spread};
 use crate::http;
+use crate::signing::Signatory;
+use crate::site::Site;
 use crate::views::Head;
 use crate::wait::eventually;
 
@@ -26,8 +28,8 @@ pub(super) fn latency(bench: &mut Bench) -> Result<()> {
     for (figure, name) in [("intent_to_applied_leader", leader), ("intent_to_applied_follower", follower)] {
         let socket = bench.site.agent(&name)?.socket();
         let mut samples = Vec::with_capacity(WRITES);
-        for n in 0..WRITES {
-            let signed = bench.label(&socket, n)?;
+        for _ in 0..WRITES {
+            let signed = bench.label(&socket)?;
             let began = Instant::now();
             bench.write(&socket, &signed)?;
             samples.push(began.elapsed());
@@ -56,16 +58,25 @@ pub(super) fn interruptions(bench: &mut Bench, end: End, times: u32) -> Result<V
     let mut samples = Vec::new();
     for n in 0..times as usize {
         bench.wait_voters()?;
-        let leader = bench.site.leader()?;
-        let voters = bench.site.view()?.voters;
-        let others = voters.into_iter().filter(|v| v.host != leader);
-        let sockets = others.map(|v| Ok(bench.site.agent(&v.host)?.socket())).collect::<Result<Vec<_>>>()?;
-        // One that has just come back has not heard of this leader, and cannot say that it is gone.
-        for socket in &sockets {
-            eventually(LIMIT, "every voter follows the leader", || settled(bench, socket, &leader))?;
+        // One that was just woken may still name itself, or nobody.
+        let leader = eventually(LIMIT, "all voters know the same leader", || {
+            let leader = bench.site.leader()?;
+            for voter in bench.site.view()?.voters {
+                let socket = bench.site.agent(&voter.host)?.socket();
+                settled(bench, &socket, &leader)?;
+            }
+            Ok(leader)
+        })?;
+        let voters: Vec<_> = bench.site.view()?.voters.into_iter().filter(|v| v.host != leader).collect();
+        let sockets =
+            voters.iter().map(|v| Ok(bench.site.agent(&v.host)?.socket())).collect::<Result<Vec<_>>>()?;
+        let socket = sockets.first().context("the leader votes alone")?.clone();
+        let signed = bench.label(&socket)?;
+        // Every tenth time the third voter has just come back.
+        if let Some(third) = voters.last().filter(|_| end == End::Killed && n % 10 == 9) {
+            bench.site.agent(&third.host)?.kill();
+            bench.site.start_one(&third.host)?;
         }
-        let socket = sockets.into_iter().next().context("the leader votes alone")?;
-        let signed = bench.label(&socket, n)?;
         let pid = i32::try_from(bench.site.agent(&leader)?.pid()?)?;
         let pid = Pid::from_raw(pid).context("no such process")?;
         match end {
@@ -88,7 +99,7 @@ pub(super) fn interruptions(bench: &mut Bench, end: End, times: u32) -> Result<V
 pub(super) fn signed_per_second(bench: &mut Bench, count: usize, clients: usize) -> Result<f64> {
     let leader = bench.site.leader()?;
     let socket = bench.site.agent(&leader)?.socket();
-    let signed = (0..count).map(|n| bench.label(&socket, n)).collect::<Result<Vec<_>>>()?;
+    let signed = bench.labels(&socket, count)?;
     let next = AtomicUsize::new(0);
     let bench = &*bench;
     let began = Instant::now();
@@ -115,27 +126,39 @@ fn settled(bench: &Bench, socket: &Path, leader: &str) -> Result<()> {
 }
 
 impl Bench {
-    /// A signed order of a label, anchored where a door stands.
-    fn label(&self, socket: &Path, n: usize) -> Result<Vec<u8>> {
-        let head: Head = http::get(socket, &self.site.path("/head"))?;
-        let nodes: Vec<crate::views::Node> = http::get(socket, &self.site.path("/nodes"))?;
-        let node: NodeId = nodes.first().context("the site has no node")?.id.parse()?;
-        let labels = vec![Label { key: "bench".to_owned(), value: format!("n{n}") }];
-        let intent = self.owner.intent(self.id, &head, Action::NodeLabel { node, labels })?;
-        self.owner.sign(&intent)
+    /// So many signed orders of a label, anchored where a door stands. Each changes the label.
+    pub(super) fn labels(&self, socket: &Path, count: usize) -> Result<Vec<Vec<u8>>> {
+        labels(&self.site, &self.owner, socket, count)
     }
 
-    /// Sends it, and expects it to be in force.
-    fn write(&self, socket: &Path, signed: &[u8]) -> Result<()> {
-        let wait = Duration::from_secs(10).as_secs();
-        let answer = http::post(socket, &self.site.path(&format!("/intents?wait={wait}s")), signed)?;
-        let state = answer.text("state");
-        ensure!(
-            answer.status == 200 && state == "done",
-            "{} {state} {}",
-            answer.status,
-            answer.text("detail")
-        );
-        Ok(())
+    fn label(&self, socket: &Path) -> Result<Vec<u8>> {
+        self.labels(socket, 1)?.pop().context("nothing was signed")
     }
+
+    fn write(&self, socket: &Path, signed: &[u8]) -> Result<()> {
+        write(&self.site, socket, signed)
+    }
+}
+
+/// The same for any site.
+pub(super) fn labels(site: &Site, owner: &Signatory, socket: &Path, count: usize) -> Result<Vec<Vec<u8>>> {
+    static SIGNED: AtomicUsize = AtomicUsize::new(0);
+    let head: Head = http::get(socket, &site.path("/head"))?;
+    let view: crate::views::Site = http::get(socket, &site.path(""))?;
+    let nodes: Vec<crate::views::Node> = http::get(socket, &site.path("/nodes"))?;
+    let node: NodeId = nodes.first().context("the site has no node")?.id.parse()?;
+    let sign = |_| {
+        let value = format!("n{:06}", SIGNED.fetch_add(1, Ordering::Relaxed));
+        let labels = vec![Label { key: "bench".to_owned(), value }];
+        owner.sign(&owner.intent(view.id.parse()?, &head, Action::NodeLabel { node, labels })?)
+    };
+    (0..count).map(sign).collect()
+}
+
+/// Sends an intent, and expects it to be in force.
+pub(super) fn write(site: &Site, socket: &Path, signed: &[u8]) -> Result<()> {
+    let answer = http::post(socket, &site.path("/intents?wait=10s"), signed)?;
+    let state = answer.text("state");
+    ensure!(answer.status == 200 && state == "done", "{} {state} {}", answer.status, answer.text("detail"));
+    Ok(())
 }

@@ -63,6 +63,12 @@ enum Only {
         #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "10,60,100", value_parser = clap::value_parser!(u8).range(1..=200))]
         agents: Vec<u8>,
     },
+    /// Measures what a large state costs instead: five agents, and nodes that are authorized and do not exist
+    Growth {
+        /// Nodes; several sizes by commas
+        #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "10,50,500,5000")]
+        nodes: Vec<usize>,
+    },
     /// Measures mesh and consensus instead, beside etcd and serf; half an hour, and `--rounds 2 --kills 5` takes minutes
     Site {
         /// Rounds of writes; qb and etcd take turns in each
@@ -90,6 +96,7 @@ fn main() -> ExitCode {
             bench::site::run(bench::site::Options { rounds, span, kills, silences })
         }
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),
+        (Some(Only::Growth { nodes }), ..) => bench::growth::run(&nodes),
         (Some(Only::Rest { agents }), ..) => bench::rest::run(&agents),
         (Some(Only::Preflight { nodes, rounds, alone }), ..) => bench::preflight::run(&nodes, rounds, !alone),
         (None, Some(runs), _) => bench::kubernetes::run(runs),

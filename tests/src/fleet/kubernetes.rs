@@ -53,6 +53,7 @@ impl Fleet {
         let nodes = self.explained(|fleet| {
             fleet.create_site()?;
             let nodes = fleet.machines(hosts.clone(), &Kind::chosen_for_kubernetes()?)?;
+            nodes.iter().try_for_each(|node| crate::kubernetes::adapt(&fleet.lab, node))?;
             install(fleet, &nodes)?;
             let numbers: Vec<_> = hosts.collect();
             fleet.await_knocks(&numbers)?;

@@ -56,14 +56,27 @@ impl Debian {
         system::run(command, b"", DOWNLOAD)?.ok().map(drop)
     }
 
+    /// Downloads binary packages into a folder of the same disk, and returns their files.
+    ///
+    /// # Errors
+    /// One cannot be had.
+    pub(super) fn download(&self, packages: &[&str], to: &Path) -> Result<Vec<PathBuf>> {
+        self.apt(&[&["download"], packages].concat())?;
+        let take = |package: &&str| {
+            let deb = self.only(&format!("{package}_"), ".deb")?;
+            let moved = to.join(deb.file_name().unwrap_or_default());
+            fs::rename(&deb, &moved)?;
+            Ok(moved)
+        };
+        packages.iter().map(take).collect()
+    }
+
     /// Unpacks binary packages over each other and over what is there.
     ///
     /// # Errors
     /// One cannot be had.
     pub(super) fn unpack(&self, packages: &[&str], to: &Path) -> Result<()> {
-        self.apt(&[&["download"], packages].concat())?;
-        for package in packages {
-            let deb = self.only(&format!("{package}_"), ".deb")?;
+        for deb in self.download(packages, &self.dir)? {
             let mut command = system::program("dpkg-deb");
             command.arg("--extract").arg(&deb).arg(to);
             system::run(command, b"", UNPACK)?.ok()?;

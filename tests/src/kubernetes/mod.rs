@@ -10,7 +10,8 @@
 //!                     debian.rs        packages of Debian's, from the mirror that apt uses here
 //! ```
 //!
-//! `mirror.rs` publishes the same parts as a company's mirror of registries and files does.
+//! `mirror.rs` publishes the same parts as a company's mirror of registries and files does. `hosts.rs` makes hosts stand for
+//! other systems.
 //!
 //! conda-forge has the programs of Kubernetes 1.17 to 1.34, Debian has containerd, runc, CNI plugins and etcd.
 //! Nothing is installed on this machine, nothing comes from a registry of images, and everything is made once
@@ -20,6 +21,7 @@ mod closure;
 mod debian;
 mod folder;
 mod forge;
+mod hosts;
 mod image;
 mod images;
 mod mirror;
@@ -34,6 +36,7 @@ use anyhow::{Context as _, Error, Result};
 use crate::lab::Place;
 
 pub use folder::ensure_folder;
+pub use hosts::adapt;
 pub use images::WEB;
 pub use mirror::Mirror;
 pub use sham::sham_folder;

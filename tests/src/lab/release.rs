@@ -76,15 +76,17 @@ impl Kind {
         Self { kubernetes: true, ..Self::default() }
     }
 
-    /// The same with the release that `QB_DEBIAN` names, if it is set.
+    /// The same with the release that `QB_DEBIAN` names, if it is set, and with dnf if `QB_RPM` is.
     ///
     /// # Errors
     /// It names none.
     pub fn chosen_for_kubernetes() -> anyhow::Result<Self> {
-        let Ok(name) = std::env::var("QB_DEBIAN") else { return Ok(Self::kubernetes()) };
+        let kind =
+            Self::kubernetes().with(std::env::var_os("QB_RPM").map(|_| ["dnf", "rpm"]).into_iter().flatten());
+        let Ok(name) = std::env::var("QB_DEBIAN") else { return Ok(kind) };
         let release = Release::from_str(&name, true)
             .map_err(|_| anyhow::anyhow!("QB_DEBIAN is {name}: choose bullseye, bookworm or trixie"))?;
-        Ok(Self { release, ..Self::kubernetes() })
+        Ok(Self { release, ..kind })
     }
 
     /// The same with more packages.

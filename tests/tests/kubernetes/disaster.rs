@@ -82,14 +82,16 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     first.exec_within(ENTER * 2, &["qb", "cluster", "set", MAIN, "encrypt-secrets=on", "--yes"])?.ended(0)?;
     // A backup by schedule may have been copied before the Secret was made.
     let since = first.shell("date +%s%3N")?.stdout.trim().parse()?;
+    let ordered = Instant::now();
     qb(first, &["cluster", "backup", MAIN, "--yes"])?.ended(0)?;
     let digest = first.eventually(LATE, "another machine keeps the backup", |host| copied(host, since))?;
     qb(first, &["backup", "save", &digest, "-o", FILE])?.ended(0)?;
-    let drilled = qb(first, &["backup", "drill", FILE, "--with", SPARE])?.ended(0)?.stdout;
-    ensure!(drilled.starts_with("Cluster main comes back"), "{drilled}");
     first.eventually(LATE, "S3 has the same backup", |host| {
         at_target(host, &s3, "fetch", &format!("{MAIN} -o /root/fetched && cmp /root/fetched {FILE}"))
     })?;
+    eprintln!("from the order of a backup to its copy at S3: {:.1} s", ordered.elapsed().as_secs_f32());
+    let drilled = qb(first, &["backup", "drill", FILE, "--with", SPARE])?.ended(0)?.stdout;
+    ensure!(drilled.starts_with("Cluster main comes back"), "{drilled}");
     eprintln!("{drilled}{}", qb(first, &["backup", "list"])?.ended(0)?.stdout);
     first.kill()?;
     second.kill()?;

@@ -4,17 +4,18 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Kind, Lab, MACHINE, address};
 
 use super::up::{self, MAIN};
 
 /// How long a repair may take, and how long all may take to be well after it.
 const REPAIR: Duration = Duration::from_secs(240);
-/// What scripts can use: `images` asks the runtime about those of Kubernetes.
-const TOOLS: &str = "images() { /var/lib/qb/exec/clusters/main/current/bin/ctr -a /run/qb/containerd/containerd.sock -n k8s.io images \"$@\"; }\n";
+/// What scripts can use: `images` asks the runtime about those of Kubernetes, and `k` is kubectl.
+const TOOLS: &str = "k() { /var/lib/qb/exec/clusters/main/current/bin/kubectl --kubeconfig=/etc/kubernetes/admin.conf \"$@\"; }
+    images() { /var/lib/qb/exec/clusters/main/current/bin/ctr -a /run/qb/containerd/containerd.sock -n k8s.io images \"$@\"; }\n";
 
 /// Each event's name, what is done to a host as root, and a script that succeeds when it is repaired.
-const EVENTS: [[&str; 3]; 6] = [
+const EVENTS: [[&str; 3]; 7] = [
     [
         "all firewall rules are dropped",
         "nft flush ruleset",
@@ -35,6 +36,15 @@ const EVENTS: [[&str; 3]; 6] = [
         "the kubelet's certificate has ended",
         "cd /var/lib/kubelet/pki; mv /root/ended.pem .; ln -sf ended.pem kubelet-client-current.pem",
         "openssl x509 -in /var/lib/kubelet/pki/kubelet-client-current.pem -noout -checkend 86400",
+    ],
+    [
+        "admin.conf is that of Kubernetes 1.28",
+        r#"cd /etc/kubernetes; test -e admin.conf || exit 0
+        openssl req -new -newkey rsa:2048 -nodes -keyout /root/old.key -subj /O=system:masters/CN=kubernetes-admin |
+            openssl x509 -req -CA pki/ca.crt -CAkey pki/ca.key -set_serial 7 -days 300 -out /root/old.crt
+        sed -i -e "s|\(client-certificate-data:\).*|\1 $(base64 -w0 /root/old.crt)|" \
+            -e "s|\(client-key-data:\).*|\1 $(base64 -w0 /root/old.key)|" admin.conf"#,
+        "test ! -e /etc/kubernetes/admin.conf || k auth whoami | grep -q kubeadm:cluster-admins",
     ],
     [
         "the host is renamed",
@@ -63,7 +73,72 @@ pub(super) fn well(host: &Host) -> Result<()> {
     })
 }
 
+/// What both hosts are like before qb comes.
+const BEFORE: [&str; 2] =
+    ["ln -sf /run/absent/resolv.conf /etc/resolv.conf", "echo nameserver 127.0.0.1 >/etc/resolv.conf"];
+
+/// A pod on each node reaches an address outside the cluster, which sees the node's own.
+fn reach_outside(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let outside = lab.in_net(|| Ok(std::net::TcpListener::bind((address(MACHINE), 0))?))?;
+    outside.set_nonblocking(true)?;
+    let at = outside.local_addr()?;
+    for (pod, node) in ["a", "b"].into_iter().zip(hosts) {
+        node.eventually(REPAIR, "its pod reaches an address outside", |node| {
+            let ask = format!("k -n x exec {pod} -- busybox timeout 1 busybox nc {} {}", at.ip(), at.port());
+            let said = hosts[0].exec(&["sh", "-c", &format!("{TOOLS}{ask}")])?.stderr;
+            let from = outside.accept().context(said)?.1.ip();
+            ensure!(from.to_string() == node.address(), "it comes from {from}");
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Hosts share one disk, so the worker's kubelet is told that nearly any use of it is too much.
+fn fill_the_disk_for_a_moment(hosts: &[Host]) -> Result<()> {
+    let (begun, worker) = (Instant::now(), &hosts[1]);
+    let images = || worker.shell(&format!("{TOOLS}images ls -q")).map(|ran| ran.stdout);
+    let before = images()?;
+    worker.shell(
+        "cd /var/lib/kubelet; cp config.yaml /root/; sed -i '/^evictionHard:/,/^[a-z]/{/^evictionHard:/d;/^ /d}' config.yaml
+        echo 'evictionHard: {imagefs.available: 99%, nodefs.available: 99%}' >>config.yaml; systemctl restart kubelet",
+    )?;
+    hosts[0].eventually(REPAIR, "the full disk is told", |host| {
+        host.shell("qb alert list | grep 'h2: DiskPressure'")
+    })?;
+    eprintln!("{:>40}: told after {:5.1} s", "the disk is full", begun.elapsed().as_secs_f32());
+    worker.shell("mv /root/config.yaml /var/lib/kubelet/; systemctl restart kubelet")?;
+    worker.eventually(REPAIR, "it has all its images", |_| {
+        ensure!(images()? == before, "it has {}", images()?);
+        Ok(())
+    })?;
+    hosts[0].eventually(REPAIR, "the node has room again", |host| {
+        host.shell(&format!("{TOOLS}k wait --timeout=5s --for=condition=DiskPressure=false node/h2"))
+    })?;
+    hosts[0].shell(&format!("{TOOLS}k delete pod h2 --now --ignore-not-found"))?;
+    up::resolves(&hosts[0], worker)?;
+    eprintln!("{:>40}: after {:5.1} s", "pods run there again", begun.elapsed().as_secs_f32());
+    Ok(())
+}
+
+/// A program that is not the cluster's keeps a volume busy. The node leaves, and the program stays.
+fn leave_with_a_busy_volume(hosts: &[Host]) -> Result<()> {
+    hosts[0].shell(&format!(
+        "{TOOLS}k delete pod h2 --now; for n in x y z; do k -n $n delete pods --all --now; done"
+    ))?;
+    hosts[1].shell(
+        "at=/var/lib/kubelet/plugins/theirs; mkdir -p $at; mount -t tmpfs volume $at
+        systemd-run --unit=theirs --working-directory=$at sleep infinity",
+    )?;
+    let begun = Instant::now();
+    up::qb(&hosts[0], &["cluster", "detach", MAIN, "h2", "--yes"])?.ended(0)?;
+    hosts[1].shell("systemctl is-active theirs && ! grep /var/lib/kubelet/ /proc/mounts")?;
+    eprintln!("{:>40}: after {:5.1} s", "a node with a busy volume has left", begun.elapsed().as_secs_f32());
+    Ok(())
+}
+
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    hosts.iter().zip(BEFORE).try_for_each(|(host, script)| host.shell(script).map(drop))?;
     up::two_machines(lab, hosts)?;
     // On this cluster, since making one takes minutes.
     let pods = super::policies::Pods::start(&hosts[0])?;
@@ -84,7 +159,9 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     // The cluster's DNS runs on the first: a Service on the same node, and one on another.
     hosts.iter().try_for_each(|node| up::resolves(&hosts[0], node))?;
     eprintln!("{:>40}: after {:5.1} s", "pods reach names and Services", begun.elapsed().as_secs_f32());
-    pods.are_still_shielded()
+    pods.are_still_shielded()?;
+    hosts[0].shell(&format!("{TOOLS}k -n x delete networkpolicies --all"))?;
+    reach_outside(lab, hosts)
 }
 
 #[test]
@@ -92,4 +169,14 @@ fn machines_are_repaired() -> Result<()> {
     let lab = Lab::create("t-events")?;
     let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
     story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+}
+
+#[test]
+fn machines_survive_all_events() -> Result<()> {
+    let lab = Lab::create("t-all-events")?;
+    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    story(&lab, &hosts)
+        .and_then(|()| fill_the_disk_for_a_moment(&hosts))
+        .and_then(|()| leave_with_a_busy_volume(&hosts))
+        .map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

@@ -22,6 +22,7 @@ type Fault = (&'static str, usize, &'static str, &'static str, &'static str);
 const FAULTS: &[Fault] = &[
     ("kubelet stopped", 2, "systemctl stop kubelet", "systemctl start kubelet", "h2 has kubelet stopped"),
     ("kubelet frozen", 2, "pkill -STOP -x kubelet", "pkill -CONT -x kubelet", "h2 has kubelet silent"),
+    ("runtime stopped", 2, "systemctl stop qb-containerd", "systemctl start qb-containerd kubelet", "h2 has qb-containerd stopped"),
     ("runtime frozen", 2, "pkill -STOP -x containerd", "pkill -CONT -x containerd", "h2 has qb-containerd silent"),
     ("agent paused", 2, "pkill -STOP -x qb-agent", "pkill -CONT -x qb-agent || true", "is silent"),
     ("host silent", 2, "iptables -I INPUT -i eth0 -j DROP; iptables -I OUTPUT -o eth0 -j DROP",
@@ -39,6 +40,12 @@ const FAULTS: &[Fault] = &[
     ("certificate near its end", 2, "cd /var/lib/kubelet/pki; cp -P kubelet-client-current.pem kept
         cp /root/nearly.pem .; ln -sf nearly.pem kubelet-client-current.pem",
         "cd /var/lib/kubelet/pki; mv kept kubelet-client-current.pem", "a kubelet whose certificate ends"),
+    ("disk full", 2, "mount -t tmpfs -o size=1m full /var/lib/etcd; head -c 1M /dev/zero >/var/lib/etcd/all",
+        "umount /var/lib/etcd", "has a disk that is 100 % full"),
+    ("clock off", 2, "mkdir -p /run/systemd/system/qb-agent.service.d; cd /run/systemd/system/qb-agent.service.d
+        printf '[Service]\\nEnvironment=LD_PRELOAD=%s FAKETIME=+20s FAKETIME_DONT_FAKE_MONOTONIC=1\\n' /usr/lib/*/faketime/libfaketime.so.1 >clock.conf
+        systemctl daemon-reload; systemctl restart qb-agent",
+        "rm -r /run/systemd/system/qb-agent.service.d; systemctl daemon-reload; systemctl restart qb-agent", "has a clock that is"),
     ("unit failed", 2, "systemd-run --unit=theirs false", "systemctl reset-failed theirs", "theirs.service"),
     ("API server frozen", 1, "pkill -STOP -x kube-apiserver", "pkill -CONT -x kube-apiserver || true", "API server silent"),
     ("store frozen", 1, "pkill -STOP -x etcd", "pkill -CONT -x etcd || true", "etcd silent"),
@@ -94,6 +101,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn faults_are_told_while_they_last() -> Result<()> {
     let lab = Lab::create("t-health")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = lab.boot(1..=2, &Kind::kubernetes().with(["libfaketime"]))?;
     story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

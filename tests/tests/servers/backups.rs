@@ -7,6 +7,7 @@ use qb_tests::servers::Server;
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 
+use super::line::Line;
 use super::{SOON, ok, place, qb};
 
 fn new_key(site: &Site, name: &str, kind: &str) -> Result<String> {
@@ -71,6 +72,40 @@ fn refusals(site: &Site, [minio, garage, ssh]: &[Server; 3]) -> Result<()> {
     ok(site, "backup target remove bad -y").map(drop)
 }
 
+/// A line that breaks in the middle of a copy and a share that is full are told, and leave nothing that passes for a
+/// backup. When that is over, the copy comes without another order.
+fn setbacks(site: &Site, garage: &Server) -> Result<()> {
+    let line = Line::to(([127, 0, 87, 1], 3900).into(), 3_000)?;
+    let share = site.dir.join("full");
+    fs::create_dir(&share)?;
+    let other =
+        fs::read_dir(site.dir.join("share #1"))?.next().context("the first share is empty")??.file_name();
+    let name = other.to_string_lossy().split('.').next().unwrap_or_default().to_owned();
+    std::os::unix::fs::symlink("/dev/full", share.join(format!("{name}.site.part")))?;
+    let targets = [
+        ("cut", format!("http://{}/backups/cut", line.at), &*garage.secret, "connection"),
+        ("full", share.display().to_string(), "", "No space left"),
+    ];
+    for (name, url, secret, why) in &targets {
+        let place = place(site, url, secret, "")?;
+        let said = qb(site, &format!("backup target add -y {name}"), &place)?.ended(1)?.stderr;
+        ensure!(said.to_lowercase().contains(&why.to_lowercase()), "{name}: {said}");
+        let listed = qb(site, "backup fetch", &place)?.stdout;
+        ensure!(!listed.contains("lyon"), "{name}: {listed}");
+    }
+    line.repair();
+    let file = site.dir.join("late.backup").display().to_string();
+    for (name, url, secret, _) in &targets {
+        let from = [place(site, url, secret, "")?, vec!["lyon".into()]].concat();
+        eventually(SOON * 2, "the copy comes", || {
+            qb(site, &format!("backup fetch -o {file}"), &from)?.ended(0)
+        })?;
+        ok(site, &format!("backup drill {file} --with spare"))?;
+        ok(site, &format!("backup target remove {name} -y"))?;
+    }
+    Ok(())
+}
+
 /// Orders something that needs both owners, at a door.
 fn by_both(site: &Site, door: &str, words: &str) -> Result<()> {
     let first = qb(site, &format!("{door}{words}"), &[])?.ended(7)?.stderr;
@@ -128,6 +163,7 @@ fn story(site: &mut Site) -> Result<()> {
     ok(site, &format!("recovery set -y {}", new_key(site, "spare", "recovery")?))?;
     copies(site, &servers)?;
     refusals(site, &servers)?;
+    setbacks(site, &servers[1])?;
     burnt(site, &servers[0])
 }
 

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod backups;
+mod line;
 
 use std::fs;
 use std::time::Duration;

@@ -38,7 +38,40 @@ pub(super) async fn measure(qb: &mut Group, etcd: &mut Group, options: Options) 
         print("group_failover", &Spread::new(theirs).json(&format!("etcd_{name}_p50_ms")))?;
         print("group_failover", &ratio.json(&format!("failover_{name}_faster_than_etcd")))?;
     }
+    for (group, name) in [(qb, "qb"), (etcd, "etcd")] {
+        print(
+            "slow_disk",
+            &serde_json::json!({ "system": name, "each_write_ms": with_a_slow_disk(group).await? }),
+        )?;
+    }
     Ok(())
+}
+
+/// Milliseconds of ten writes in a row while each sync of the leader takes four seconds.
+async fn with_a_slow_disk(group: &Group) -> Result<Vec<u128>> {
+    let leader = group.whole().await?;
+    let pid = group.pids()[usize::from(leader) - 1].to_string();
+    let strace = crate::lab::system::on_path("strace").context("strace is missing: .ci/setup bench")?;
+    let args = ["-f", "-p", &pid, "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=4000000"];
+    let log = group.log(0);
+    let _slow = crate::process::Process::spawn(&strace, args, &log)?;
+    crate::wait::eventually(LIMIT, "strace is attached", || {
+        crate::process::tail(&log, 9).find("attached").context("it has not said so")
+    })?;
+    let mut clients = Vec::new();
+    for number in 1..=VOTERS {
+        clients.push(Client::connect(group.client(number)).await?);
+    }
+    let mut times = Vec::new();
+    for _ in 0..10 {
+        let began = Instant::now();
+        let written = async {
+            tokio::select! { () = write(&clients[0]) => {}, () = write(&clients[1]) => {}, () = write(&clients[2]) => {} }
+        };
+        tokio::time::timeout(LIMIT, written).await.context("no write is acknowledged")?;
+        times.push(began.elapsed().as_millis());
+    }
+    Ok(times)
 }
 
 async fn one(group: &mut Group, end: End) -> Result<f64> {

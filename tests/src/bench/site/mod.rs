@@ -79,7 +79,7 @@ impl Spread {
     }
 
     /// The value below which so many thousandths lie.
-    fn at(&self, part: usize) -> Option<f64> {
+    pub(super) fn at(&self, part: usize) -> Option<f64> {
         let last = self.sorted.len().checked_sub(1)?;
         self.sorted.get((self.sorted.len() * part / 1000).min(last)).map(|v| (v * 1e3).round() / 1e3)
     }
