@@ -16,8 +16,8 @@ use super::voter_choice::VoterChoice;
 use super::{FollowAnswer, FollowQuestion, Want};
 use crate::context::{Context, FatalReason};
 use crate::limits::{
-    FOLLOW_GRACE, FOLLOW_PAUSE_MAX, FOLLOW_PAUSE_MIN, FOLLOW_WAIT, MAX_ENTRIES_BYTES, MAX_SNAPSHOT, PERSIST_AFTER,
-    SNAPSHOT_ENTRIES,
+    FOLLOW_GRACE, FOLLOW_PAUSE_MAX, FOLLOW_PAUSE_MIN, FOLLOW_WAIT, MAX_ENTRIES_BYTES, MAX_SNAPSHOT,
+    PERSIST_AFTER, SNAPSHOT_ENTRIES,
 };
 use crate::peer::{RpcKind, TransportError};
 use crate::state::ApplyError;

@@ -1,10 +1,13 @@
 //! What administrators do to a running cluster of two machines: grants, options and maintenance.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::{ENTER, LATE};
-use qb_tests::lab::{Host, Kind, Lab, State};
+use qb_tests::lab::{Host, Kind, Lab, MACHINE, State, address};
+use qb_tests::wait::eventually;
 
 use super::events::well;
 use super::up;
@@ -85,6 +88,42 @@ END
         "test $(k get node h2 -o jsonpath={.status.capacity.pods}) = 150",
     )?;
     second.shell("grep 'maxPods: 150' /var/lib/kubelet/config.yaml").map(drop)
+}
+
+/// The profile of the CIS benchmark, and images from a mirror and through a proxy.
+fn hardening(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
+    let [mirror, proxy] = [(); 2].map(|()| lab.in_net(|| Ok(TcpListener::bind((address(MACHINE), 0))?)));
+    let (mirror, proxy) = (mirror?, proxy?);
+    let (to_mirror, to_proxy) = (mirror.local_addr()?, proxy.local_addr()?);
+    let set = format!(
+        "cis=on image-cleanup=on registry.mirror=http://{to_mirror} registry.proxy=http://{to_proxy}"
+    );
+    run(first, "the CIS profile", &format!("qb cluster set main {set} -y"))?;
+    for node in ["h1", "h2"] {
+        until(first, "kubelets are verified", &format!("k get --raw /api/v1/nodes/{node}/proxy/healthz"))?;
+    }
+    run(
+        first,
+        "it counts",
+        r#"grep -q kubelet-certificate-authority /etc/kubernetes/manifests/kube-apiserver.yaml
+        test $(curl -sk -o /dev/null -w %{http_code} https://127.0.0.1:6443/api/v1/namespaces/kube-public/configmaps/cluster-info) = 403
+        k run shop --image=shop.example/cart:1 --overrides='{"spec":{"nodeName":"h2"}}'"#,
+    )?;
+    let modes =
+        second.shell("stat -c %a /etc/systemd/system/kubelet.service /var/lib/kubelet/config.yaml")?.stdout;
+    ensure!(modes == "600\n600\n", "{modes}");
+    // The mirror has no such image, so the registry itself is asked next.
+    for (server, expected) in
+        [(mirror, "/v2/cart/manifests/1?ns=shop.example"), (proxy, "CONNECT shop.example:443")]
+    {
+        server.set_nonblocking(true)?;
+        let (mut client, _) = eventually(LATE, expected, || Ok(server.accept()?))?;
+        let mut request = String::new();
+        BufReader::new(&client).read_line(&mut request)?;
+        ensure!(request.contains(expected), "{request}");
+        client.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
+    }
+    run(first, "the pod goes", "k delete pod shop --now")
 }
 
 fn rotation(first: &Host) -> Result<()> {
@@ -181,6 +220,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     options(first, second)?;
     rotation(first)?;
     full_store(first)?;
+    hardening(lab, first, second)?;
 
     // The one control plane node, which also votes: it comes back with its options, and uncordons itself.
     first.shell("qb node reboot h1 -y --no-wait")?;

@@ -40,7 +40,7 @@ pub(super) const SYSCTLS: [(&str, &str); 3] = [
 /// Percent of disk usage at which the kubelet starts and stops deleting images. Images come from the bundle and cannot
 /// be pulled again. A full disk makes the kubelet delete them all the same, unless the runtime protects them: the
 /// executor sees to both.
-const IMAGES_DELETED: (u8, u8) = (100, 99);
+pub(crate) const IMAGES_DELETED: (u8, u8) = (100, 99);
 /// Free disk space below which the kubelet evicts pods. The defaults of Kubernetes are percentages: on a large disk
 /// that also holds other data, they would evict pods while there is plenty of space.
 const MUST_BE_LEFT: [(&str, &str); 4] = [

@@ -37,6 +37,7 @@ use crate::bundle::{self, ArtifactKind};
 use crate::host_step::{HostAction, HostUnit, Kubeadm as Run, KubeadmVerb};
 use crate::step::{Step, StepAction};
 use crate::{Driver, DriverError, Observed, Served};
+pub(crate) use files::IMAGES_DELETED;
 pub use files::{CONTAINERD_ROOT, CONTAINERD_SOCKET, CONTAINERD_STATE};
 use release::Release;
 

@@ -5,13 +5,15 @@
 //! | `table.rs` | every option with the values that it takes |
 //! | `published.rs` | what the cluster tells its nodes, and the order in which keys for Secrets change |
 //! | `render.rs` | flags, files and the kubelet's settings of one node |
+//! | `runtime.rs` | mirror and proxy of its container runtime |
 
 mod published;
 pub mod render;
+mod runtime;
 mod table;
 
 pub use published::Published;
-pub use table::{ENCRYPT, KEY, OPTIONS, Row, WORKLOADS, check, read};
+pub use table::{CIS, CIS_NEEDS, ENCRYPT, KEY, KUBELET_CERTIFICATES, OPTIONS, Row, WORKLOADS, check, read};
 
 /// Values by the name of their option.
 pub type Options = std::collections::BTreeMap<String, String>;

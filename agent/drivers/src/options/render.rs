@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::Published;
-use super::table::{AUDIT, POD_SECURITY, PROFILING};
+use super::table::{AUDIT, CIS, IMAGE_CLEANUP, KUBELET_CERTIFICATES, POD_SECURITY, PROFILING};
 
 /// The components that options concern, as kubeadm names their manifests. The API server comes first.
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -16,16 +16,29 @@ const LOGS: &str = "/var/log/kubernetes";
 const VOLUME: &str = "qb-audit-log";
 const ENCRYPTION_FLAG: &str = "encryption-provider-config";
 
+/// Cipher suites of TLS 1.2 with forward secrecy and authenticated encryption. Those of TLS 1.3 cannot be chosen.
+const CIPHERS: [&str; 4] = [
+    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+];
+
 /// A flag that qb manages, and its value; none if it is to be absent.
 type Flag = (String, Option<String>);
 
 impl Published {
-    fn value(&self, name: &str) -> Option<&str> {
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
 
+    /// Whether an option that is a switch is on.
+    pub fn is_on(&self, name: &str) -> bool {
+        self.value(name) == Some("on")
+    }
+
     fn audits(&self) -> bool {
-        self.value(AUDIT) == Some("on")
+        self.is_on(AUDIT)
     }
 
     fn encryption_file(&self) -> Option<String> {
@@ -42,6 +55,7 @@ impl Published {
         let path = |name: String| format!("/{FILES}/{name}");
         let is_server = component == COMPONENTS[0];
         for name in &self.managed {
+            let if_on = |value: &str| self.is_on(name).then(|| value.to_owned());
             match name.as_str() {
                 PROFILING => add(PROFILING, self.value(name).map(|value| (value == "on").to_string())),
                 AUDIT if is_server => {
@@ -57,6 +71,14 @@ impl Published {
                     {
                         add(flag, self.audits().then(|| value.to_owned()));
                     }
+                }
+                CIS if is_server => {
+                    add("service-account-extend-token-expiration", if_on("false"));
+                    add("tls-cipher-suites", if_on(&CIPHERS.join(",")));
+                }
+                CIS if component == COMPONENTS[1] => add("terminated-pod-gc-threshold", if_on("1000")),
+                KUBELET_CERTIFICATES if is_server => {
+                    add("kubelet-certificate-authority", if_on("/etc/kubernetes/pki/ca.crt"));
                 }
                 POD_SECURITY if is_server => {
                     add("admission-control-config-file", self.admission_file().map(path));
@@ -147,18 +169,35 @@ impl Published {
         self.write_key > 0 && !manifest.contains(ENCRYPTION_FLAG)
     }
 
+    /// The fields of the kubelet's configuration that an option sets; without a value if they are to be absent.
+    fn kubelet_fields<'a>(&self, name: &'a str) -> Vec<(&'a str, Option<Value>)> {
+        let is_on = self.is_on(name);
+        match name {
+            CIS => vec![("tlsCipherSuites", is_on.then(|| json!(CIPHERS)))],
+            KUBELET_CERTIFICATES => vec![("serverTLSBootstrap", is_on.then_some(Value::Bool(true)))],
+            IMAGE_CLEANUP => {
+                let (high, low) = if is_on { (85, 80) } else { crate::kubeadm::IMAGES_DELETED };
+                vec![
+                    ("imageGCHighThresholdPercent", Some(high.into())),
+                    ("imageGCLowThresholdPercent", Some(low.into())),
+                ]
+            }
+            other => {
+                let value = self
+                    .value(name)
+                    .map(|value| value.parse::<u32>().map_or_else(|_| json!(value), Value::from));
+                Vec::from_iter(other.strip_prefix("kubelet.").map(|path| (path, value)))
+            }
+        }
+    }
+
     /// The kubelet's configuration with these options; none if it has them.
     ///
     /// # Errors
     /// It is not such a configuration.
     pub fn kubelet(&self, text: &str) -> Result<Option<String>, String> {
         edit(text, |config| {
-            for (name, path) in
-                self.managed.iter().filter_map(|name| Some((name, name.strip_prefix("kubelet.")?)))
-            {
-                let value = self
-                    .value(name)
-                    .map(|value| value.parse::<u32>().map_or_else(|_| json!(value), Value::from));
+            for (path, value) in self.managed.iter().flat_map(|name| self.kubelet_fields(name)) {
                 let mut fields = config.as_object_mut();
                 let field = match path.split_once('.') {
                     Some((group, field)) => {

@@ -15,6 +15,10 @@ enum Form {
     Ports,
     /// `https://HOST/PATH`.
     Url,
+    /// `http://HOST:PORT` or the same with https.
+    Server,
+    /// Names, addresses and networks, with commas between them.
+    Hosts,
     /// Printable ASCII without blanks.
     Text,
 }
@@ -38,6 +42,19 @@ pub const WORKLOADS: &str = "control-plane-workloads";
 pub(super) const AUDIT: &str = "audit-log";
 pub(super) const POD_SECURITY: &str = "pod-security";
 pub(super) const PROFILING: &str = "profiling";
+/// Whether the cluster follows the CIS benchmark.
+pub const CIS: &str = "cis";
+/// Whether kubelets serve with certificates of the cluster's authority.
+pub const KUBELET_CERTIFICATES: &str = "kubelet-certificates";
+/// The options that [`CIS`] rests on.
+pub const CIS_NEEDS: [(&str, &str); 4] =
+    [(AUDIT, "on"), (ENCRYPT, "on"), (KUBELET_CERTIFICATES, "on"), (PROFILING, "off")];
+pub(super) const IMAGE_CLEANUP: &str = "image-cleanup";
+pub(super) const MIRROR: &str = "registry.mirror";
+pub(super) const PROXY: &str = "registry.proxy";
+pub(super) const NO_PROXY: &str = "registry.no-proxy";
+/// The first minor version of Kubernetes whose kubelet spares pinned images.
+const FIRST_WITH_PINS: u32 = 23;
 /// The first minor version of Kubernetes whose admission of pods is stable.
 const FIRST_WITH_POD_SECURITY: u32 = 25;
 
@@ -49,10 +66,13 @@ const fn row(name: &'static str, form: Form, meaning: &'static str) -> Row {
 }
 
 /// All options.
-pub const OPTIONS: [Row; 23] = [
+pub const OPTIONS: [Row; 29] = [
     row(AUDIT, SWITCH, "API servers log who did what, in /var/log/kubernetes"),
+    row(CIS, SWITCH, "what the CIS benchmark asks for; sets the options that it needs, too"),
     row(WORKLOADS, SWITCH, "control plane nodes run ordinary pods"),
     row(ENCRYPT, SWITCH, "Secrets are encrypted in the store"),
+    row(IMAGE_CLEANUP, SWITCH, "kubelets delete unused images when their disk is 85 % full"),
+    row(KUBELET_CERTIFICATES, SWITCH, "API servers verify kubelets, which get certificates of the cluster"),
     row(
         POD_SECURITY,
         Form::Word(&["privileged", "baseline", "restricted"]),
@@ -85,6 +105,9 @@ pub const OPTIONS: [Row; 23] = [
     row("kubelet.podPidsLimit", Form::Number(256, 4_194_304), "processes of a pod"),
     row("kubelet.systemReserved.cpu", Form::Amount(&["m"]), "processor that pods cannot request"),
     row("kubelet.systemReserved.memory", BYTES, "memory that pods cannot request"),
+    row(MIRROR, Form::Server, "a mirror that is asked first, for images of all registries"),
+    row(NO_PROXY, Form::Hosts, "registries that are reached without the proxy"),
+    row(PROXY, Form::Server, "the proxy through which images are pulled"),
 ];
 
 impl Row {
@@ -96,6 +119,8 @@ impl Row {
             Form::Amount(units) => format!("a number with {}", units.join(" or ")),
             Form::Ports => "FIRST-LAST, from 10300 on".to_owned(),
             Form::Url => "an address with https://".to_owned(),
+            Form::Server => "an address with http:// or https://".to_owned(),
+            Form::Hosts => "names and networks, with commas".to_owned(),
             Form::Text => "text without blanks".to_owned(),
         }
     }
@@ -132,10 +157,26 @@ impl Row {
                 (is_plain && rest.starts_with(char::is_alphanumeric) && !rest.contains(['?', '#', '@', '%']))
                     .then(|| value.to_owned())
             }
+            // Options are public, so there is no place for a password.
+            Form::Server => {
+                let server = lower.trim_end_matches('/');
+                let host = server.strip_prefix("https://").or(server.strip_prefix("http://"))?;
+                (is_plain && is_made_of(host, ".-:")).then(|| server.to_owned())
+            }
+            Form::Hosts => {
+                let all: Vec<&str> = lower.split([',', ';', ' ']).filter(|host| !host.is_empty()).collect();
+                let are_hosts = !all.is_empty() && all.iter().all(|host| is_made_of(host, ".-:/*"));
+                (are_hosts && value.len() <= 512).then(|| all.join(","))
+            }
             // The kubelet would replace `$(NAME)` in a command.
             Form::Text => (is_plain && !value.contains('$')).then(|| value.to_owned()),
         }
     }
+}
+
+/// Whether a text has only letters, digits and these marks, and is not empty.
+fn is_made_of(text: &str, marks: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
 }
 
 /// Reads an option's name as somebody typed it, and its value if there is one.
@@ -162,10 +203,14 @@ pub fn check(options: &Options, minor: u32) -> Result<(), String> {
             return Err(format!("{name}={value} is not in the form that `qb cluster set` signs"));
         }
     }
-    if options.contains_key(POD_SECURITY) && minor < FIRST_WITH_POD_SECURITY {
-        return Err(format!(
-            "{POD_SECURITY} needs Kubernetes 1.{FIRST_WITH_POD_SECURITY}, and this is 1.{minor}"
-        ));
+    for (name, first) in [(POD_SECURITY, FIRST_WITH_POD_SECURITY), (IMAGE_CLEANUP, FIRST_WITH_PINS)] {
+        if options.contains_key(name) && minor < first {
+            return Err(format!("{name} needs Kubernetes 1.{first}, and this is 1.{minor}"));
+        }
+    }
+    let has = |name: &str, value: &str| options.get(name).is_some_and(|set| set == value);
+    if let Some((name, value)) = CIS_NEEDS.iter().find(|(name, value)| has(CIS, "on") && !has(name, value)) {
+        return Err(format!("{CIS}=on needs {name}={value}"));
     }
     let needed = ["api-server.oidc-issuer-url", "api-server.oidc-client-id"];
     if options.keys().any(|name| name.starts_with("api-server.oidc-"))

@@ -36,6 +36,11 @@ fn values_are_read_as_people_type_them() {
         ("api-server.service-node-port-range", "80-32767", None),
         ("api-server.oidc-issuer-url", "http://login.example", None),
         ("api-server.oidc-client-id", "$(HOME)", None),
+        ("registry.mirror", "HTTPS://Mirror.example:5000/", Some("https://mirror.example:5000")),
+        ("registry.proxy", "http://user:secret@proxy.example", None),
+        ("registry.proxy", "proxy.example:3128", None),
+        ("registry.no-proxy", ".corp.example; 100.64.0.0/10", Some(".corp.example,100.64.0.0/10")),
+        ("registry.no-proxy", "a\nExecStart=b", None),
         ("api-server.anonymous-auth", "true", None),
     ] {
         assert_eq!(
@@ -48,6 +53,9 @@ fn values_are_read_as_people_type_them() {
         ("pod-security=baseline", 25, true),
         ("pod-security=baseline", 24, false),
         ("api-server.oidc-groups-claim=groups", 33, false),
+        ("cis=on audit-log=on encrypt-secrets=on kubelet-certificates=on profiling=off", 33, true),
+        ("cis=on audit-log=on encrypt-secrets=on kubelet-certificates=on", 33, false),
+        ("image-cleanup=on", 22, false),
         ("audit-log=yes", 33, false),
     ] {
         assert_eq!(check(&options(text), minor).is_ok(), is_fine, "{text}");
@@ -111,4 +119,47 @@ fn encryption_that_was_set_up_by_hand_is_not_replaced() {
     let theirs = SERVER.replace("--event-ttl=9h", "--encryption-provider-config=/etc/kms.yaml");
     assert!(settled(&Published::default(), "encrypt-secrets=on").manifest(COMPONENTS[0], &theirs).is_err());
     assert!(settled(&Published::default(), "profiling=off").manifest(COMPONENTS[0], &theirs).is_ok());
+}
+
+#[test]
+fn mirror_and_proxy_come_and_go() {
+    let unit = "[Unit]\n[Service]\nType=notify\n";
+    let never = Published::default();
+    assert_eq!(
+        (never.mirror_file(), never.runtime_config("", "/c"), never.runtime_unit(unit)),
+        (None, None, None)
+    );
+    let set = settled(
+        &never,
+        "registry.mirror=https://m.example registry.proxy=http://p:3128 registry.no-proxy=.corp",
+    );
+    let hosts = |published: &Published| published.mirror_file().unwrap().1.parse::<toml::Table>().unwrap();
+    assert_eq!(hosts(&set)["host"]["https://m.example"]["capabilities"][0].as_str(), Some("pull"));
+    let config = set.runtime_config("version = 2\n", "/c").unwrap();
+    assert!(config.parse::<toml::Table>().is_ok() && config.contains("/c/config/registries"), "{config}");
+    let with_proxy = set.runtime_unit(unit).unwrap();
+    assert!(
+        with_proxy.contains("[Service]\nEnvironment=HTTPS_PROXY=http://p:3128 ")
+            && with_proxy.contains(",.corp\n")
+    );
+    assert_eq!((set.runtime_config(&config, "/c"), set.runtime_unit(&with_proxy)), (None, None));
+    let reset = settled(&set, "");
+    assert!(hosts(&reset).is_empty());
+    assert_eq!(reset.runtime_unit(&with_proxy).as_deref(), Some(unit));
+}
+
+#[test]
+fn switches_leave_the_kubelet_as_it_was() {
+    let before = "imageGCHighThresholdPercent: 100\nimageGCLowThresholdPercent: 99\n";
+    let on = settled(&Published::default(), "cis=on image-cleanup=on kubelet-certificates=on");
+    let changed = on.kubelet(before).unwrap().unwrap();
+    for line in [
+        "HighThresholdPercent: 85",
+        "LowThresholdPercent: 80",
+        "serverTLSBootstrap: true",
+        "tlsCipherSuites:",
+    ] {
+        assert!(changed.contains(line), "{changed}");
+    }
+    assert_eq!(settled(&on, "").kubelet(&changed).unwrap().as_deref(), Some(before));
 }

@@ -84,6 +84,10 @@ impl Exec {
         let before = self.0.reported_peers().insert(peers.cluster.clone(), others.clone());
         if before.as_ref() != Some(&others) {
             self.start_network_update(peers.cluster.clone());
+            // A new member's kubelet may soon ask for a certificate.
+            if before.is_some() {
+                self.0.options_changed.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
         }
         Ok(())
     }

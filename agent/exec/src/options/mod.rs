@@ -12,9 +12,11 @@
 //! |---|---|
 //! | `mod.rs` | in every executor: reads what is published, and waits for this node's turn |
 //! | `publish.rs` | in one executor: publishes, waits for all nodes, writes Secrets anew |
+//! | `hardening.rs` | on control plane nodes: approves certificates of kubelets, closes `cluster-info` |
 //! | `stored.rs` | what was applied last, and the patches that keep it through an upgrade |
 //! | `on_host.rs` | in the helper: changes the files, and puts them back if the API server does not start |
 
+mod hardening;
 pub(crate) mod on_host;
 pub(crate) mod publish;
 pub(crate) mod stored;
@@ -157,13 +159,17 @@ impl Exec {
         };
         let is_turn =
             earlier.iter().all(|other| name_of(other) >= name.as_str() || has_applied(other, &published));
+        if let Some(node) = &control {
+            hardening::keep(&self.0, node, &name, &mut api, &published).await?;
+        }
         // A restored store knows less than this node has done since.
         if let Some(stored) = &stored {
             published.read_keys = published.read_keys.max(stored.read_keys);
             published.managed.extend(stored.managed.iter().cloned());
         }
         let root = Dir::open(Path::new("/")).map_err(|e| StepError::disk("/", &e))?;
-        let has_changes = on_host::changes(&root, &published).map(|changes| !changes.is_empty());
+        let home = self.0.root.path().join(cluster_dir(cluster).map_err(StepError::damaged)?.as_str());
+        let has_changes = on_host::changes(&root, &home, &published).map(|changes| !changes.is_empty());
         if has_changes.as_ref().is_ok_and(|has| !has) && stored.as_ref() == Some(&published) {
             self.0.watched().entry(cluster.clone()).or_default().of_options = None;
             if !is_marked {

@@ -1,6 +1,7 @@
 //! Writes what published options mean on this host. If the API server served before and does not with them, the old
 //! manifests are put back.
 
+use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -23,6 +24,10 @@ use crate::kubernetes::kubeadm::MANIFESTS;
 use crate::progress::StepError;
 
 const KUBELET: &str = "var/lib/kubelet/config.yaml";
+const KUBELET_UNIT: &str = "etc/systemd/system/kubelet.service";
+const RUNTIME_UNIT: &str = "etc/systemd/system/qb-containerd.service";
+/// The runtime's configuration, below the cluster's directory.
+const RUNTIME_CONFIG: &str = "config/containerd.toml";
 /// The key that signs tokens of service accounts. All control plane nodes and every backup have the same.
 const SEED: &str = "etc/kubernetes/pki/sa.key";
 /// How long an API server may take to end and to serve again.
@@ -58,8 +63,9 @@ fn secrets_key(seed: &str, number: u32) -> String {
     STANDARD.encode(hash.finalize())
 }
 
-/// The files that are not as the options want them, in the order in which they are written.
-pub(super) fn changes(root: &Dir, published: &Published) -> Result<Vec<Change>, StepError> {
+/// The files that are not as the options want them, in the order in which they are written. `home` is the cluster's
+/// directory.
+pub(super) fn changes(root: &Dir, home: &Path, published: &Published) -> Result<Vec<Change>, StepError> {
     let wrong = |what: &str, text: String| {
         StepError::new(format!("{what}: {text}"), "correct that; it is tried again")
     };
@@ -80,6 +86,16 @@ pub(super) fn changes(root: &Dir, published: &Published) -> Result<Vec<Change>, 
             all.extend((before.as_ref() != Some(&after)).then_some(Change { path, before, after }));
         }
     }
+    let home = home.to_string_lossy();
+    let below_home = |path: &str| format!("{}/{path}", home.trim_start_matches('/'));
+    if let Some((path, text)) = published.mirror_file() {
+        let (before, after) = (read(root, &below_home(path))?, Zeroizing::new(text));
+        all.extend((before.as_ref() != Some(&after)).then_some(Change {
+            path: below_home(path),
+            before,
+            after,
+        }));
+    }
     let mut edit = |path: String, with: &dyn Fn(&str) -> Result<Option<String>, String>| {
         let Some(before) = read(root, &path)? else { return Ok(()) };
         let after = with(&before).map_err(|text| wrong(&path, text))?;
@@ -89,13 +105,22 @@ pub(super) fn changes(root: &Dir, published: &Published) -> Result<Vec<Change>, 
     for component in COMPONENTS {
         edit(manifest_path(component), &|text| published.manifest(component, text))?;
     }
-    edit(KUBELET.to_owned(), &|text| published.kubelet(text))?;
+    edit(below_home(RUNTIME_CONFIG), &|text| Ok(published.runtime_config(text, &home)))?;
+    edit(RUNTIME_UNIT.to_owned(), &|text| Ok(published.runtime_unit(text)))?;
+    // Whatever is written here is root's alone.
+    let hide = |path: &str, text: &str| {
+        let is_open =
+            rel_path(path).is_ok_and(|at| matches!(root.mode(&at), Ok(Some(mode)) if mode & 0o077 != 0));
+        (published.is_on(options::CIS) && is_open).then(|| text.to_owned())
+    };
+    edit(KUBELET_UNIT.to_owned(), &|text| Ok(hide(KUBELET_UNIT, text)))?;
+    edit(KUBELET.to_owned(), &|text| Ok(published.kubelet(text)?.or_else(|| hide(KUBELET, text))))?;
     Ok(all)
 }
 
 /// Applies the options. `server` is the address of this node's API server; none on a worker.
 pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&str>) -> Result<(), StepError> {
-    let all = changes(&host.root, published)?;
+    let all = changes(&host.root, host.dir.path(), published)?;
     let changes = |path: &str| all.iter().any(|change| change.path == path);
     let server = server.filter(|_| changes(&manifest_path(COMPONENTS[0])));
     let (mut served, mut old) = (false, Default::default());
@@ -107,6 +132,13 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
         old = running(host, COMPONENTS[0]).await?;
     }
     all.iter().try_for_each(|change| write(&host.root, &change.path, &change.after))?;
+    if changes(RUNTIME_UNIT) || changes(KUBELET_UNIT) {
+        host.units.reload().await?;
+    }
+    // Containers outlive their runtime.
+    if changes(RUNTIME_UNIT) || all.iter().any(|change| change.path.ends_with(RUNTIME_CONFIG)) {
+        host.units.restart(HostUnit::Containerd.name()).await?;
+    }
     if changes(KUBELET) {
         host.units.restart(HostUnit::Kubelet.name()).await?;
     }

@@ -65,6 +65,7 @@ pub(super) fn steps(mut is: SiteFile, wanted: &SiteFile) -> Result<Vec<Step>, Cl
     for (name, cluster) in &wanted.clusters {
         let now = is.clusters.get(name);
         steps.extend(create_or_upgrade(name, now, cluster)?);
+        steps.extend(options(name, now, cluster)?);
         // Before nodes join: an attach waits for a pod network, which an add-on may bring.
         for (addon, spec) in &cluster.addons {
             let manifest = manifest_lines(&spec.manifest)?;
@@ -161,6 +162,19 @@ fn create_or_upgrade(
     Ok(flag.filter(|_| version != now.version).map(|flag| Step::new(&["cluster", "upgrade", name], [flag])))
 }
 
+fn options(name: &str, now: Option<&ClusterSpec>, wanted: &ClusterSpec) -> Result<Option<Step>, CliError> {
+    let mut words = Vec::new();
+    for (option, value) in &wanted.options {
+        let (option, value) = qb_drivers::options::read(option, value.as_deref()).or_else(|why| {
+            refuse(&format!("Cluster {name}: {why}."), &format!("qb cluster options {name}"))
+        })?;
+        if now.and_then(|now| now.options.get(option)?.as_ref()) != value.as_ref() {
+            words.push(value.map_or(format!("{option}-"), |value| format!("{option}={value}")));
+        }
+    }
+    Ok((!words.is_empty()).then(|| Step::new(&["cluster", "set", name], words)))
+}
+
 fn attach(
     name: &str,
     now: &ClusterSpec,
@@ -209,7 +223,7 @@ mod tests {
 
     const IS: &str = "{site: lyon, policy: {owners_needed: 1, cosigned: [a, b]},
         nodes: {a: {labels: {rack: '1'}}, b: {}, c: {labels: {rack: '1', own: x}}, d: {}},
-        clusters: {prod: {driver: kubeadm, version: 1.34.3, pods: 10.8.0.0/16, control_plane: [a], nodes: [b],
+        clusters: {prod: {driver: kubeadm, version: 1.34.3, pods: 10.8.0.0/16, control_plane: [a], nodes: [b], options: {audit-log: on},
             addons: {web: {manifest: \"kind: A\\n\"}}}}}";
 
     #[test]
@@ -236,6 +250,12 @@ mod tests {
                 "{policy: {cosigned: []}, nodes: {d: {labels: {rack: 1}}}, clusters: {new: {selector: {rack: 1}}}}",
                 "qb node label d rack=1; qb cluster create new --driver=kubeadm; qb cluster attach new c d; qb policy set --cosigned=none",
             ),
+            ("clusters: {prod: {options: {Audit-Log: true, profiling: null}}}", ""),
+            (
+                "clusters: {prod: {options: {audit-log: null, kubelet.maxPods: 200}}}",
+                "qb cluster set prod audit-log- kubelet.maxPods=200",
+            ),
+            ("clusters: {prod: {options: {cis: 1}}}", r#"Cluster prod: cis is "1", and takes on, off."#),
             ("site: nice", "The file describes site nice, and this is lyon."),
             ("clusters: {new: {nodes: [b]}}", "b would belong to prod and to new."),
             (

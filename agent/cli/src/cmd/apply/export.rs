@@ -52,6 +52,10 @@ fn cluster(view: &ClusterView, nodes: &[NodeView]) -> ClusterSpec {
         endpoints,
         control_plane: named(true),
         nodes: named(false),
+        options: crate::cmd::cluster::options::current(view)
+            .into_iter()
+            .map(|(name, value)| (name, Some(value)))
+            .collect(),
         ..ClusterSpec::default()
     }
 }

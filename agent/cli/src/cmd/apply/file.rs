@@ -64,6 +64,9 @@ pub(super) struct ClusterSpec {
     /// Machines of the pool that have all these labels join, too.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub selector: BTreeMap<String, String>,
+    /// What `qb cluster options` lists; null resets one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, Option<String>>,
     /// Add-ons by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub addons: BTreeMap<String, AddonSpec>,

@@ -136,6 +136,7 @@ async fn carry_out(
         Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => {
             cluster::addon::set(session, &args, manifest).await
         }
+        Some(Command::Cluster(ClusterCommand::Set(args))) => cluster::options::set(session, &args).await,
         Some(Command::Policy(verb)) => policy::run(session, verb).await,
         _ => Err(CliError::failed("A file cannot order that.")),
     }

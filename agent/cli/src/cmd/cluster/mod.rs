@@ -11,7 +11,7 @@ pub mod health;
 pub mod kubeconfig;
 pub mod label;
 pub mod list;
-mod options;
+pub(super) mod options;
 pub mod proxy;
 pub mod show;
 pub mod upgrade;

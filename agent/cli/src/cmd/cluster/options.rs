@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use qb_drivers::options::{self, ENCRYPT, KEY, OPTIONS, Options, Published};
+use qb_drivers::options::{self, CIS, CIS_NEEDS, ENCRYPT, KEY, OPTIONS, Options, Published};
 use qb_model::Name;
 use qb_model::action::{Action, Label};
 use qb_model::care::ClusterOptions;
@@ -21,7 +21,7 @@ use crate::text::{clean, nearest, typed_command};
 /// How long the command waits: five API servers restart twice.
 const TIME_LIMIT: Duration = Duration::from_secs(20 * 60);
 
-fn current(cluster: &ClusterView) -> Options {
+pub(in crate::cmd) fn current(cluster: &ClusterView) -> Options {
     cluster
         .options
         .iter()
@@ -47,6 +47,9 @@ fn changed(mut all: Options, args: &SetArgs) -> Result<Options, CliError> {
             let near = near.map(|near| format!(" Did you mean {near}?")).unwrap_or_default();
             CliError::usage(format!("Cannot set that: {}.{near}", clean(&why))).remedy(&list)
         })?;
+        if read == (CIS, Some("on".to_owned())) {
+            all.extend(CIS_NEEDS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
         match read {
             (name, Some(value)) => all.insert(name.to_owned(), value),
             (name, None) => all.remove(name),
@@ -63,7 +66,7 @@ fn changed(mut all: Options, args: &SetArgs) -> Result<Options, CliError> {
     Ok(all)
 }
 
-pub(super) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
+pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
     let cluster = session.api.cluster(&args.cluster).await?;
     let (wanted, list) = (changed(current(&cluster), args)?, format!("qb cluster options {}", cluster.name));
     let minor = cluster

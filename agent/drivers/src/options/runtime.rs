@@ -1,0 +1,47 @@
+//! What published options become for a node's container runtime: where it pulls images that are in no bundle.
+
+use super::Published;
+use super::table::{MIRROR, NO_PROXY, PROXY};
+
+/// The folder of containerd's settings for registries, and the file for all that have none of their own, below the
+/// cluster's directory.
+const REGISTRIES: &str = "config/registries";
+const HOSTS: &str = "config/registries/_default/hosts.toml";
+/// What is never reached through a proxy: the runtime's own streams, and private networks.
+const NEAR: &str = "localhost,127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16";
+const PROXY_LINE: &str = "Environment=HTTPS_PROXY=";
+
+impl Published {
+    /// The path of the file that names the mirror, below the cluster's directory, and its text. None if no mirror was
+    /// ever set.
+    pub fn mirror_file(&self) -> Option<(&'static str, String)> {
+        let host = |url| format!("[host.\"{url}\"]\ncapabilities = [\"pull\", \"resolve\"]\n");
+        let text = format!(
+            "# qb cluster set CLUSTER {MIRROR}=URL\n{}",
+            self.value(MIRROR).map(host).unwrap_or_default()
+        );
+        self.managed.contains(MIRROR).then_some((HOSTS, text))
+    }
+
+    /// containerd's configuration with the folder of that file; none if it has it or needs none. `home` is the cluster's
+    /// directory.
+    pub fn runtime_config(&self, text: &str, home: &str) -> Option<String> {
+        let table = format!(
+            "[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"{home}/{REGISTRIES}\"\n"
+        );
+        (self.managed.contains(MIRROR) && !text.contains(&table)).then(|| format!("{text}\n{table}"))
+    }
+
+    /// containerd's unit with the proxy; none if it is so.
+    pub fn runtime_unit(&self, text: &str) -> Option<String> {
+        let direct = self.value(NO_PROXY).map_or_else(|| NEAR.to_owned(), |more| format!("{NEAR},{more}"));
+        let proxy =
+            self.value(PROXY).map(|url| format!("{PROXY_LINE}{url} HTTP_PROXY={url} NO_PROXY={direct}\n"));
+        let lines = text.split_inclusive('\n').filter(|line| !line.starts_with(PROXY_LINE));
+        let new: String = lines
+            .flat_map(|line| [Some(line), proxy.as_deref().filter(|_| line.trim() == "[Service]")])
+            .flatten()
+            .collect();
+        (self.managed.contains(PROXY) && new != text).then_some(new)
+    }
+}
