@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 /// Longest path in bytes. It is far below `PATH_MAX`, so that it fits behind the node's own directory.
 const PATH_BYTES: usize = 255;
 /// Most parts of a path. No driver needs more.
-const PATH_DEPTH: usize = 8;
+const PATH_DEPTH: usize = 10;
 
 /// Why a text is not a path inside the cluster's directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -92,7 +92,7 @@ mod tests {
             "a\n",
             "~",
             "$(x)",
-            "a/b/c/d/e/f/g/h/i",
+            "a/b/c/d/e/f/g/h/i/j/k",
             long.as_str(),
             "ä",
         ];

@@ -86,6 +86,11 @@ impl Dir {
         Ok(rustix::fs::fchmod(&self.fd, OPEN_DIR_MODE)?)
     }
 
+    /// Lets its owner alone into it.
+    pub(crate) fn close_to_others(&self) -> io::Result<()> {
+        Ok(rustix::fs::fchmod(&self.fd, Mode::RWXU)?)
+    }
+
     /// Syncs everything on its file system.
     pub(crate) fn sync_all(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(&self.fd)?)

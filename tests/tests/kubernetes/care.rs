@@ -107,6 +107,7 @@ fn hardening(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
         "it counts",
         r#"grep -q kubelet-certificate-authority /etc/kubernetes/manifests/kube-apiserver.yaml
         test $(curl -sk -o /dev/null -w %{http_code} https://127.0.0.1:6443/api/v1/namespaces/kube-public/configmaps/cluster-info) = 403
+        test $(stat -c %a /var/lib/etcd) = 700
         k run shop --image=shop.example/cart:1 --overrides='{"spec":{"nodeName":"h2"}}'"#,
     )?;
     let modes =

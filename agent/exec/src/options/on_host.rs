@@ -24,6 +24,7 @@ use crate::kubernetes::kubeadm::MANIFESTS;
 use crate::progress::StepError;
 
 const KUBELET: &str = "var/lib/kubelet/config.yaml";
+const STORE: &str = "var/lib/etcd";
 const KUBELET_UNIT: &str = "etc/systemd/system/kubelet.service";
 const RUNTIME_UNIT: &str = "etc/systemd/system/qb-containerd.service";
 /// The runtime's configuration, below the cluster's directory.
@@ -122,6 +123,13 @@ pub(super) fn changes(root: &Dir, home: &Path, published: &Published) -> Result<
 pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&str>) -> Result<(), StepError> {
     let all = changes(&host.root, host.dir.path(), published)?;
     let changes = |path: &str| all.iter().any(|change| change.path == path);
+    if server.is_some() && published.is_on(options::CIS) {
+        // kubeadm leaves the mode of a folder that was there, as that of a disk for the store.
+        let closed = host.root.sub(&rel_path(STORE)?).and_then(|store| store.close_to_others());
+        closed.map_err(|e| {
+            StepError::new(format!("cannot set the mode of /{STORE}: {e}"), "it is tried again")
+        })?;
+    }
     let server = server.filter(|_| changes(&manifest_path(COMPONENTS[0])));
     let (mut served, mut old) = (false, Default::default());
     if let Some(server) = server {
