@@ -167,7 +167,7 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
     let grounds = grounds(&state, order)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
     set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying, String::new()));
-    let supplies = supplies(reconciler, order).await?;
+    let supplies = supplies(reconciler, order, tries).await?;
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = tokio::spawn(publish_progress(reconciler.clone(), order.clone(), tries, shown));
     let done = exec.carry_out(&reconciler.node, (order.clone(), grounds), supplies, progress).await;
@@ -213,11 +213,20 @@ fn plain_reason(error: &StageError) -> String {
     line
 }
 
-async fn supplies(reconciler: &Arc<Reconciler>, order: &Assignment) -> Result<Supplies, StageFailure> {
+async fn supplies(
+    reconciler: &Arc<Reconciler>,
+    order: &Assignment,
+    tries: u32,
+) -> Result<Supplies, StageFailure> {
     let mut supplies = Supplies::default();
     match order.stage {
         Stage::Prepare | Stage::Upgrade => {
-            let bundle = bundles::get(&reconciler.bundles, &order.bundle).await;
+            let go_on = |progress: &str| {
+                let title = format!("get the bundle: {progress}");
+                set_work(reconciler, order, tries, (1, 1), (&title, Shown::Applying, String::new()));
+                open_order(&reconciler.node.site(), reconciler).as_ref() == Some(order)
+            };
+            let bundle = bundles::get_while(&reconciler.bundles, &order.bundle, go_on).await;
             supplies.bundle =
                 Some(bundle.map_err(|why| StageFailure::new("get the bundle", why, "qb bundle push FILE"))?);
         }

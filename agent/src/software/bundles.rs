@@ -21,6 +21,7 @@ pub(crate) mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -101,6 +102,8 @@ impl Default for Fetches {
 pub struct Fetching {
     /// The progress, or the last error, as text; none when fetching has ended.
     progress: watch::Sender<Option<String>>,
+    /// How many chunks are here.
+    received: AtomicU32,
     /// What other nodes are told of it.
     shared: Mutex<SharedStatus>,
 }
@@ -115,6 +118,19 @@ struct SharedStatus {
 }
 
 impl Fetching {
+    /// Waits until fetching ends. Returns its progress if it stands still before, or if `go_on` says no.
+    async fn wait(&self, go_on: impl Fn(&str) -> bool) -> Option<String> {
+        let mut progress = self.progress.subscribe();
+        loop {
+            let before = self.received.load(Ordering::Relaxed);
+            let _ = tokio::time::timeout(MAX_WAIT, progress.wait_for(Option::is_none)).await;
+            let words = progress.borrow().clone()?;
+            if self.received.load(Ordering::Relaxed) <= before || !go_on(&words) {
+                return Some(words);
+            }
+        }
+    }
+
     fn shared(&self) -> std::sync::MutexGuard<'_, SharedStatus> {
         // The value is replaced as a whole, so it is valid after a panic, too.
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
@@ -179,18 +195,25 @@ fn publish_arrival(bundles: &Bundles, digest: &Digest) {
 /// # Errors
 /// The bundle is not complete yet: the progress, or why it cannot be fetched.
 pub async fn get(bundles: &Arc<Bundles>, digest: &Digest) -> Result<Arc<File>, String> {
+    get_while(bundles, digest, |_| false).await
+}
+
+/// As [`get`], but a slow line is no failure: while chunks arrive, `go_on` is told the progress and decides.
+///
+/// # Errors
+/// As for [`get`].
+pub async fn get_while(
+    bundles: &Arc<Bundles>,
+    digest: &Digest,
+    go_on: impl Fn(&str) -> bool,
+) -> Result<Arc<File>, String> {
     let open = || bundles.store.open_file(digest).map_err(|e| e.to_string());
     if let Some(file) = open()? {
         return Ok(file);
     }
     let fetching = start_fetch(bundles, digest);
-    let mut progress = fetching.progress.subscribe();
-    let ended = tokio::time::timeout(MAX_WAIT, progress.wait_for(Option::is_none)).await.is_ok();
-    if let Some(file) = open()? {
-        return Ok(file);
-    }
-    let words = if ended { None } else { progress.borrow().clone() };
-    Err(words.unwrap_or_else(|| "fetching the bundle was interrupted".to_owned()))
+    let stopped = fetching.wait(go_on).await;
+    open()?.ok_or_else(|| stopped.unwrap_or_else(|| "fetching the bundle was interrupted".to_owned()))
 }
 
 /// Starts to fetch a bundle in the background, unless that is under way.
@@ -201,7 +224,7 @@ fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
     }
     let progress = watch::Sender::new(Some("no node was asked for the bundle yet".to_owned()));
     let shared = Mutex::new(SharedStatus { reaches: true, coming: Bitmap::default() });
-    let fetching = Arc::new(Fetching { progress, shared });
+    let fetching = Arc::new(Fetching { progress, received: AtomicU32::new(0), shared });
     all.insert(*digest, Arc::clone(&fetching));
     let (task_bundles, digest, fetched) = (bundles.clone(), *digest, Arc::clone(&fetching));
     bundles.node.tasks.spawn(async move {
@@ -343,6 +366,32 @@ fn delete_unused(bundles: &Bundles) {
         match bundles.store.remove(&digest) {
             Ok(()) => tracing::info!(%digest, "deleted a bundle that is not used any more"),
             Err(error) => tracing::warn!("{error}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_line_is_waited_for_and_a_dead_one_is_not() {
+        for (chunks, ends, expected) in [(9, true, None), (2, false, Some("slow")), (0, false, Some("slow"))]
+        {
+            let shared = Mutex::new(SharedStatus { reaches: true, coming: Bitmap::default() });
+            let progress = watch::Sender::new(Some("slow".to_owned()));
+            let fetching = Fetching { progress, received: AtomicU32::new(0), shared };
+            let line = async {
+                for _ in 0..chunks {
+                    tokio::time::sleep(MAX_WAIT * 3 / 4).await;
+                    fetching.received.fetch_add(1, Ordering::Relaxed);
+                }
+                if ends {
+                    fetching.progress.send_replace(None);
+                }
+            };
+            let (stopped, ()) = tokio::join!(fetching.wait(|_| true), line);
+            assert_eq!(stopped.as_deref(), expected, "{chunks} chunks");
         }
     }
 }

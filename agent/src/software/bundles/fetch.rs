@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use qb_mesh::Lane;
@@ -241,6 +242,7 @@ impl Fetch<'_> {
     }
 
     fn publish_progress(&self) {
+        self.fetching.received.store(self.partial.have().count(), Ordering::Relaxed);
         self.fetching.progress.send_replace(Some(self.progress()));
     }
 
