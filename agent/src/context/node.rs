@@ -178,6 +178,15 @@ impl Node {
             .await;
     }
 
+    /// Pauses a task that has looked at every node, so that in a large site it takes a bounded share of a core, however often
+    /// the state changes: 0.1 s with 5,000 nodes, and not at all below 50.
+    pub async fn yield_by_size(&self) {
+        let pause = Duration::from_millis(self.site().nodes().len() as u64 / 50);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
     /// The Raft group as this node sees it. Consensus keeps naming the last leader until another one is
     /// elected, so this returns no leader if the node has no connection to the one that consensus names.
     pub fn raft(&self) -> Arc<RaftView> {

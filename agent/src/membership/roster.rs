@@ -31,6 +31,7 @@ pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>) {
         if let Some(tomb) = node.site().tombstones().get(&node.id()) {
             node.handle_revocation(tomb.mode);
         }
+        node.yield_by_size().await;
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = raft.changed() => if changed.is_err() { return },

@@ -133,6 +133,9 @@ pub async fn run(node: Arc<Node>, detector: Arc<FailureDetector>, duplicates: Ar
             }
         }
         publish(&node, &detector, &news);
+        if node.votes() {
+            node.yield_by_size().await;
+        }
         tokio::select! {
             changed = peers.changed() => if changed.is_err() { return },
             () = detector.changed.notified() => {}

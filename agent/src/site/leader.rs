@@ -86,6 +86,7 @@ pub async fn run(leader: Arc<Leader>) {
                 // The proposed commands are applied by now, so the planner may have more to do at once.
                 continue;
             }
+            leader.node.yield_by_size().await;
         }
         while jobs.try_join_next().is_some() {}
         tokio::select! {

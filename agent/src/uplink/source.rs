@@ -103,18 +103,19 @@ impl Source for OwnState {
 /// The intents that admitted current members and revoked former ones, after a record of the audit chain. The
 /// state stores them as long as they are in force, even where the audit's oldest records are deleted.
 fn roster_after(state: &SiteState, index: u64) -> Vec<RosterEntry> {
-    let joined = state.nodes().values().map(|node| node.authorized.digest);
-    let gone = state.tombstones().values().map(|tomb| tomb.cites.digest);
-    let entries: BTreeMap<u64, RosterEntry> = joined
-        .chain(gone)
-        .filter_map(|digest| state.intents().get(&digest))
-        .filter(|live| live.cites.index > index)
-        .map(|live| {
-            let (index, log_time) = (live.cites.index, live.at);
-            (index, RosterEntry { index, log_time, envelope: live.envelope.clone() })
+    let joined = state.nodes().values().map(|node| node.authorized);
+    let gone = state.tombstones().values().map(|tomb| tomb.cites);
+    let later =
+        joined.chain(gone).filter(|cites| cites.index > index).map(|cites| (cites.index, cites.digest));
+    let later: BTreeMap<u64, Digest> = later.collect();
+    let intents = later.values().filter_map(|digest| state.intents().get(digest));
+    intents
+        .map(|live| RosterEntry {
+            index: live.cites.index,
+            log_time: live.at,
+            envelope: live.envelope.clone(),
         })
-        .collect();
-    entries.into_values().collect()
+        .collect()
 }
 
 /// Accepts an admission after verifying it like one from a knock port: a relay is not trusted more than that.
