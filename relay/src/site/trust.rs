@@ -7,8 +7,7 @@ use qb_link::RosterEntry;
 use qb_model::action::Action;
 use qb_model::charter::{Charter, CharterError};
 use qb_model::judge::{LoggedError, verify_logged};
-use qb_model::outcome::Reason;
-use qb_model::trust::{TrustEntry, TrustError, TrustState, replay_log, step};
+use qb_model::trust::{TrustEntry, TrustError, TrustState, may_turn_time, replay_log, step};
 use qb_model::{Digest, HostName, Millis, NodeId, token};
 
 use crate::limits::ROSTER;
@@ -27,8 +26,6 @@ pub(crate) enum VerifyError {
     Fork,
     #[error("roster entry {index}: {why}")]
     Signed { index: u64, why: LoggedError },
-    #[error("roster entry {index}: {why}")]
-    Replayed { index: u64, why: Reason },
     #[error("roster entry {index}: {why}")]
     Token { index: u64, why: token::TokenError },
     #[error("roster entry {index}: {why}")]
@@ -230,7 +227,8 @@ impl<'a> TrustHistory<'a> {
         let (index, at) = (entry.index, entry.log_time);
         let split = log.partition_point(|e| e.index < index);
         let early = split > 0 && log[split - 1].log_time > at;
-        if early || log.get(split).is_some_and(|later| later.log_time < at) {
+        if early || log.get(split).is_some_and(|later| later.log_time < at && !may_turn_time(&later.envelope))
+        {
             return Err(VerifyError::Entry {
                 index,
                 why: "its time does not fit its place in the audit chain",
@@ -239,13 +237,13 @@ impl<'a> TrustHistory<'a> {
         if split == log.len() {
             return Ok(&self.known_site.trust);
         }
-        while let Some(step) = log.get(self.next).filter(|_| self.next < split) {
+        while let Some(earlier) = log.get(self.next).filter(|_| self.next < split) {
             // The log was verified before. It is applied again to get the states in between.
-            let verified = verify_logged(&self.state, &step.envelope, step.log_time)
-                .map_err(|why| VerifyError::Signed { index: step.index, why })?;
-            self.state
-                .apply(&verified, step.index, step.log_time, &|_| None)
-                .map_err(|why| VerifyError::Replayed { index: step.index, why })?;
+            step(&mut self.state, earlier).map_err(|why| TrustError {
+                at: self.next,
+                index: earlier.index,
+                why,
+            })?;
             self.next += 1;
         }
         Ok(&self.state)

@@ -233,3 +233,18 @@ async fn t39_a_member_that_does_not_know_it_yet_takes_no_place() {
     assert!(second.down().await.contains("full"), "two places are taken");
     assert!(matches!(*standby.link.state().borrow(), qb_link::LinkState::Up { .. }));
 }
+
+#[tokio::test]
+async fn a_node_that_came_after_a_recovery_of_keys_is_believed() {
+    let world = World::new().await;
+    let site = world.site(1, "plant", "acme").await;
+    site.recover_keys();
+    site.must(Action::NodeAuthorize { nodes: vec![site.authorized(140)] });
+    site.must(Action::RecoverySet { recovery: None });
+    let _gateway = FakeAgent::start(&site, 140, &world.url).up().await;
+    let olga = Client::log_in(&world, 1, OLGA).await;
+    eventually("a gateway", || async {
+        olga.get("/v1/sites/plant/head").await.status.is_success().then_some(())
+    })
+    .await;
+}

@@ -6,8 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use qb_model::action::{Action, AuthorizedNode, KeyClass, NewKey, RevokeMode, Role};
 use qb_model::chain::AuditKind;
-use qb_model::charter::{CharterBody, CharterRelay, Founder};
+use qb_model::charter::{CharterBody, CharterRelay, Founder, Recovery};
 use qb_model::command::{Command, Found};
+use qb_model::document::{Document as _, TrustRecover};
 use qb_model::dsse::{SecretKey, Signer};
 use qb_model::intent::{Anchor, Expect, Intent};
 use qb_model::outcome::Outcome;
@@ -158,6 +159,18 @@ impl FakeSite {
         let envelope = self.sign("olga", action, OLGA);
         let (_, outcome, _) = self.judge(envelope).unwrap();
         assert!(matches!(outcome, Outcome::Accepted { .. }), "{outcome:?}");
+    }
+
+    /// Recovery key number 91 is set, and gives olga her place anew.
+    pub(crate) fn recover_keys(&self) {
+        let recovery = Some(Recovery { threshold: 1, keys: vec![public(self.base, 91)] });
+        self.must(Action::RecoverySet { recovery: recovery.clone() });
+        let keys = vec![NewKey { key: public(self.base, OLGA), class: KeyClass::Cli, expires_ms: None }];
+        let owners = vec![Founder { admin: "olga".parse().unwrap(), name: "Olga".into(), keys }];
+        let (site, trust) = (self.id(), self.lock().trust().head());
+        let document = TrustRecover { v: 1, site, trust, owners, recovery, issued_ms: Millis(now()) };
+        let applied = self.commit(Command::Recover(document.sign(&[&key(self.base, 91)]).to_bytes()));
+        assert!(matches!(applied, Applied::Intent { outcome: Outcome::Accepted { .. }, .. }), "{applied:?}");
     }
 
     /// Puts an envelope into the log.

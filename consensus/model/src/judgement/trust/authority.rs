@@ -105,7 +105,7 @@ fn subject(action: &Action) -> Option<&Name> {
 }
 
 /// Whether as many admins must sign an action as the policy says.
-pub(crate) fn takes_many(trust: &TrustState, class: &ActionClass) -> bool {
+pub fn takes_many(trust: &TrustState, class: &ActionClass) -> bool {
     #[cfg(mutant)]
     if crate::mutant::planted("one-owner-is-enough") {
         return false;

@@ -144,7 +144,7 @@ fn is_recovery(envelope: &[u8]) -> bool {
 }
 
 /// Whether an entry of the log may turn the site's time back.
-pub(crate) fn may_turn_time(envelope: &[u8]) -> bool {
+pub fn may_turn_time(envelope: &[u8]) -> bool {
     let Ok(envelope) = Envelope::parse(envelope) else { return false };
     let resets =
         || Intent::parse(envelope.payload()).is_ok_and(|i| matches!(i.action, Action::TimeReset { .. }));

@@ -20,9 +20,8 @@ mod recovery;
 mod state;
 
 pub use crate::orders::action::{ACTIONS, ActionClass, KeyRule, KeyUse, required, required_by_name};
-pub use authority::{Authority, Shortfall, Signatory, authority};
-pub(crate) use authority::{counts, is_own, takes_many};
-pub(crate) use log::may_turn_time;
-pub use log::{TrustEntry, TrustError, TrustFault, next_trust_head, replay_log, step};
+pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
+pub(crate) use authority::{counts, is_own};
+pub use log::{TrustEntry, TrustError, TrustFault, may_turn_time, next_trust_head, replay_log, step};
 pub use recovery::{RecoverError, Recovered};
 pub use state::{Admin, AdminKey, EpochRoot, NextRecovery, Publisher, Relay, TrustState};
