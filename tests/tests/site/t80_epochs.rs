@@ -138,8 +138,12 @@ fn restored(site: &mut Site) -> Result<()> {
     let done = site.qb.ok(&["--door", &door, "site", "restore", &path, "--force", "--confirm", "lyon"])?;
     ensure!(done.stderr.contains("- cluster clus101"), "what is undone is not said: {}", done.stderr);
     all_in_epoch(site, 1, 4)?;
-    let clusters: Vec<String> = site.clusters()?.into_iter().map(|c| c.name).collect();
-    ensure!(clusters == ["clus100"], "{clusters:?}");
+    // A door knows of the epoch before it has that epoch's state.
+    eventually(SOON, "the cluster of the backup is back, and no other", || {
+        let clusters: Vec<String> = site.clusters()?.into_iter().map(|c| c.name).collect();
+        ensure!(clusters == ["clus100"], "{clusters:?}");
+        Ok(())
+    })?;
     let revoked = site.nodes()?.into_iter().find(|n| n.name == out).context("it is shown")?;
     ensure!(revoked.state == "revoked", "{out} is {}", revoked.state);
 

@@ -147,6 +147,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_reserve_of_a_disk_is_not_part_of_its_size() {
+        let mut disk = rustix::fs::statvfs("/").unwrap();
+        (disk.f_blocks, disk.f_bfree, disk.f_bavail) = (1_000, 700, 200);
+        assert_eq!(usable_blocks(&disk), 500);
+    }
+
+    #[test]
     fn this_machine_has_facts() {
         let name: HostName = "lyon-r1-01".parse().unwrap();
         let facts = gather_facts(FactsConfig {

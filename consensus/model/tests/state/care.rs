@@ -111,6 +111,22 @@ fn maintenance_needs_machines_that_it_can_be_done_to_and_ends() {
 }
 
 #[test]
+fn a_grant_ends_at_its_time() {
+    let mut site = blue();
+    let until = site.now.plus(60_000);
+    let grant = RoleGrant {
+        cluster: name("blue"),
+        admin: name("vera"),
+        namespace: None,
+        role: "edit".into(),
+        until_ms: Some(until),
+    };
+    site.must("olga", Action::ClusterGrant(grant), &[OLGA]);
+    let at = |time| site.state.grants(&name("blue"), time).len();
+    assert_eq!((at(site.now), at(until)), (1, 0));
+}
+
+#[test]
 fn nobody_inherits_grants_or_options() {
     let mut site = blue();
     let grant = |admin: &str| {

@@ -1,5 +1,5 @@
 //! A seeded simulation: replicas that lag and are restored, a leader whose proposals are dropped,
-//! duplicate_agent and delayed, nodes that crash and repeat, admins who change their minds. Then everything
+//! doubled and delayed, nodes that crash and repeat, admins who change their minds. Then everything
 //! heals, and what is open must end or wait for a person.
 //!
 //! `QB_SIM_SEEDS=n` runs n seeds, `QB_SIM_SEED=n` that one.
