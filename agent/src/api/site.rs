@@ -314,9 +314,17 @@ impl Site for AgentSite {
             Problem::refused("login", why, "qb key list shows your keys, qb admin list the site's")
         };
         let parsed = Envelope::parse(&envelope).map_err(|e| no(e.to_string()))?;
-        let (kind, key, admin, role) = self
-            .key_of(&parsed)
-            .ok_or_else(|| no("no signature is by a key of an admin of this site".into()))?;
+        let (kind, key, admin, role) = self.key_of(&parsed).ok_or_else(|| match self.with.node.site().founded() {
+            true => no("no signature is by a key of an admin of this site".into()),
+            false => Problem::refused(
+                "login",
+                "this machine has no state of the site yet, so it knows the founders' keys only",
+                format!(
+                    "use a member's door. To restore the site here, use this machine's socket, as root: --door unix:{}",
+                    self.with.node.config.socket.display()
+                ),
+            ),
+        })?;
         let (login, _) = document::open::<Login>(&envelope, kind, &key).map_err(|e| no(e.to_string()))?;
         let now = self.with.node.site_now();
         let fits = login.origin == expected.origin
@@ -332,9 +340,7 @@ impl Site for AgentSite {
     }
 
     fn session_alive(&self, login: &LoginOk) -> bool {
-        let state = self.with.node.site();
-        let who = state.trust().signatory(&login.key, state.log_time());
-        who.is_some_and(|w| w.admin == login.admin && w.role == login.role)
+        self.reader(&login.key).is_some_and(|(_, admin, role)| admin == login.admin && role == login.role)
     }
 }
 

@@ -45,7 +45,7 @@ fn files(site: &Site) -> Result<()> {
         digest=$(sed -n 's/.*--expect //p' said)
         fails 3 'has changed' qb apply -f site.yaml --expect other -y
         fails 1 'Nothing was signed' qb apply -f site.yaml
-        qb apply -f windows --expect "$digest" -y -o json >applied; test "$(tail -n 1 applied)" = '}'
+        qb apply -f windows --expect $digest -y -o json >applied; test "$(tail -n 1 applied)" = '}'
         qb site export -o exported.yaml; cat exported.yaml >&2; grep -q own: exported.yaml
         for file in site.yaml exported.yaml; do fails 0 'Nothing is to do' qb apply -f $file --plan; done
         test "$(qb node list --where cluster:shop -o name | wc -l)" = 4

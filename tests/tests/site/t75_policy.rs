@@ -68,7 +68,15 @@ fn two_owners(site: &mut Site) -> Result<()> {
     none_open(site)?;
 
     // From now on one owner alone adds nobody, and who is asked can wait for the other.
-    site.qb.run(&["admin", "add", "eve", "--role", "owner", "--public-key", &eve, "-y"])?.ended(7)?;
+    let said =
+        site.qb.run(&["admin", "add", "eve", "--role", "owner", "--public-key", &eve, "-y"])?.ended(7)?;
+    ensure!(
+        said.stderr.contains("expires in 6 d") || said.stderr.contains("expires in 7 d"),
+        "{}",
+        said.stderr
+    );
+    let said = site.qb.run(&["admin", "remove", "ana", "--confirm", "ana"])?.ended(3)?;
+    ensure!(said.stderr.contains("--owners-needed 1"), "{}", said.stderr);
     ensure!(!admins(site)?.contains(&"eve".to_owned()));
     let taken_back = open(site)?[0]["digest"].as_str().context("a digest")?.to_owned();
     site.qb.ok(&["intent", "withdraw", &taken_back, "-y"])?;
@@ -110,7 +118,20 @@ fn recovery(site: &Site) -> Result<()> {
     })?;
     let owner = format!("nina={nina}");
     site.qb.run(&["recovery", "use", &owner, "--with", "theirs", "--confirm", "lyon"])?.ended(3)?;
-    site.qb.ok(&["recovery", "use", &owner, "--with", "spare", "--confirm", "lyon"])?;
+    // Over the network, without any administrator's key.
+    let door = format!("--door={}", site.agents[0].url());
+    site.qb.ok(&[
+        &door,
+        "--key",
+        "lost",
+        "recovery",
+        "use",
+        &owner,
+        "--with",
+        "spare",
+        "--confirm",
+        "lyon",
+    ])?;
     ensure!(admins(site)? == ["nina", "rui"], "{:?}", admins(site)?);
     site.qb.run(&["policy", "set", "--anchor-max-age", "2h", "-y"])?.ended(3)?;
     site.qb.ok(&["--key", "nina", "policy", "set", "--anchor-max-age", "2h", "-y"])?;

@@ -140,25 +140,21 @@ fn options_with_values(command: &clap::Command, all: &mut BTreeSet<String>) {
     command.get_subcommands().for_each(|sub| options_with_values(sub, all));
 }
 
+const REMOVALS: &str = "to take a node out of a cluster: qb cluster detach CLUSTER NODE; out of the site: qb node revoke NODE; \
+    a whole cluster: qb cluster delete CLUSTER; an administrator: qb admin remove ADMIN; a key: qb admin revoke-key ADMIN KEY";
 /// Verbs of other tools, and the command that does the same in qb.
 const VERBS_OF_OTHER_TOOLS: [(&str, &str); 13] = [
     ("status", "the site's state: qb site status"),
     ("version", "the version: qb --version"),
     ("help", "all commands: qb --help; one of them: qb cluster attach --help"),
-    (
-        "rm",
-        "to take a node out of a cluster: qb cluster detach CLUSTER NODE; out of the site: qb node revoke NODE",
-    ),
+    ("rm", REMOVALS),
     ("join", "to add a node to a cluster: qb cluster attach CLUSTER NODE"),
     ("add", "to let a machine into the site: qb node authorize NODE"),
     (
         "approve",
         "to let a machine into the site: qb node authorize NODE; to sign an intent too: qb intent approve ID",
     ),
-    (
-        "remove",
-        "to take a node out of a cluster: qb cluster detach CLUSTER NODE; out of the site: qb node revoke NODE",
-    ),
+    ("remove", REMOVALS),
     ("leave", "to take a node out of a cluster: qb cluster detach CLUSTER NODE"),
     ("get", "lists: qb node list, qb cluster list"),
     ("init", "to create a site: qb site create NAME"),

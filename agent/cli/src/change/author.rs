@@ -15,6 +15,8 @@ pub struct Author {
     pub admin: AdminView,
     /// The short fingerprint of their key.
     pub key: String,
+    /// Whether the site has an owner beside them, who may have to sign too.
+    pub has_other_owners: bool,
 }
 
 impl Session<'_> {
@@ -33,6 +35,7 @@ impl Session<'_> {
             Err(error) if error.exit == Exit::Refused => return Err(error),
             Err(error) => self.charter_owners().map_err(|_| error)?,
         };
+        let has_other_owners = admins.iter().any(|admin| admin.role == Role::Owner && !mine(admin));
         let admin = admins.into_iter().find(mine).ok_or_else(|| {
             CliError::refused(format!(
                 "Your key {key} does not belong to any administrator of {}.",
@@ -40,7 +43,7 @@ impl Session<'_> {
             ))
             .remedy(format!("an owner types: qb admin add-key ADMIN {public}; for a new person: qb admin add ADMIN --role operator --public-key {public}"))
         })?;
-        Ok(Author { admin, key })
+        Ok(Author { admin, key, has_other_owners })
     }
 
     /// The founder to whom the signing key belongs, for a site that is not founded yet.
@@ -55,7 +58,7 @@ impl Session<'_> {
             CliError::refused(format!("Your key {key} does not belong to any founder of {}.", self.site.name))
                 .remedy("choose a founder's key: --key NAME; qb key list shows your keys")
         })?;
-        Ok(Author { admin, key })
+        Ok(Author { admin, key, has_other_owners: false })
     }
 
     fn charter_owners(&self) -> Result<Vec<AdminView>, CliError> {
@@ -90,6 +93,6 @@ impl Session<'_> {
             generation: qb_model::Generation(0),
             keys: Vec::new(),
         };
-        Ok(Author { admin, key: crate::sentence::short_key(&self.key()?.public) })
+        Ok(Author { admin, key: short_key(&self.key()?.public), has_other_owners: false })
     }
 }

@@ -8,12 +8,13 @@ pub mod author;
 pub mod confirm;
 pub mod draft;
 pub mod outcome;
+pub mod owners;
 pub mod plan;
 pub mod relay;
 pub mod submit;
 
 use qb_model::Generation;
-use qb_model::action::Action;
+use qb_model::action::{Action, Role};
 use qb_model::intent::ObjectRef;
 use qb_model::trust::required;
 use qb_portal::view::IntentView;
@@ -69,7 +70,14 @@ impl Session<'_> {
     pub async fn change(&mut self, change: &Change) -> Result<Option<IntentView>, CliError> {
         let author = self.author().await?;
         let head = self.api.head().await?;
-        let intent = self.draft(change, &author, &head)?;
+        let mut intent = self.draft(change, &author, &head)?;
+        // Without the log, it has the short life of any other; the site's answer says until when.
+        if author.admin.role == Role::Owner
+            && author.has_other_owners
+            && let Ok(trust) = crate::proof::audit::trust_state(self).await
+        {
+            owners::prepare(&mut intent, &trust)?;
+        }
         if let Some(mode) = self.ctx.globals.plan {
             let plan = self.plan(&intent).await?;
             self.show_plan(&plan, mode, &change.command)?;

@@ -1,10 +1,12 @@
 //! The outcome of an intent: an error, or the line that says it was accepted.
 
+use qb_model::words::span;
 use qb_portal::view::{IntentState, IntentView};
 
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::paint::Tone;
+use crate::text::now;
 
 /// Turns the state of an intent into a result.
 ///
@@ -26,8 +28,16 @@ pub fn verdict(view: &IntentView) -> Result<(), CliError> {
         IntentState::Pending => {
             let waits = view.waiting_on.as_ref().map(|w| w.text.clone());
             let text = waits.unwrap_or_else(|| "it waits for more signatures".to_owned());
-            Err(CliError::signatures(format!("You signed, and {}", sentence(&text)))
-                .remedy(format!("another administrator types: qb intent approve {id}")))
+            let left = view.approvals.as_ref().map(|open| span(open.ends.since(now())));
+            let left = left.map(|left| format!(" It expires in {left}.")).unwrap_or_default();
+            let lost = match view.action.as_str() {
+                "key.revoke" | "admin.remove" | "key.add" => {
+                    "; if too few owners have their keys: qb recovery use --help"
+                }
+                _ => "",
+            };
+            Err(CliError::signatures(format!("You signed, and {}{left}", sentence(&text)))
+                .remedy(format!("another administrator types: qb intent approve {id}{lost}")))
         }
         IntentState::Held | IntentState::Unknown => {
             let why = view.detail.as_deref().map(|why| format!(": {}", why.trim_end_matches('.')));

@@ -113,7 +113,7 @@ fn check_flags(cli: &Cli) -> Result<(), CliError> {
     let plans = cli.command.as_ref().is_some_and(Command::plans);
     if (globals.plan.is_some() || globals.expect.is_some()) && !plans {
         return Err(CliError::usage(
-            "--plan and --expect can only be used with commands that change the site.",
+            "This command takes neither --plan nor --expect: they are for commands that sign an intent.",
         ));
     }
     let watches = cli.command.as_ref().is_some_and(Command::watches);

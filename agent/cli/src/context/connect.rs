@@ -45,7 +45,31 @@ impl Ctx {
     /// # Errors
     /// See [`Ctx::session`].
     pub async fn session_at(&self, current: CurrentSite, doors: Vec<Door>) -> Result<Session<'_>, CliError> {
-        let mut key = None;
+        self.session_as(current, doors, None).await
+    }
+
+    /// Connects to the current site with a recovery key: whoever uses one may have no other.
+    ///
+    /// # Errors
+    /// See [`Ctx::session`].
+    pub async fn recovery_session(&self, name: &qb_model::Name) -> Result<Session<'_>, CliError> {
+        let current = self.current_site()?;
+        let (doors, key) = (self.doors(&current), self.open_key(name, Kind::Recovery, &current.name)?);
+        // A relay, and an agent of release 0.1.0, let administrators in and nobody else.
+        match self.session_as(current, doors, Some(key)).await {
+            Err(refused) if refused.exit == crate::error::Exit::Refused => {
+                self.session().await.or(Err(refused))
+            }
+            session => session,
+        }
+    }
+
+    async fn session_as(
+        &self,
+        current: CurrentSite,
+        doors: Vec<Door>,
+        mut key: Option<Key>,
+    ) -> Result<Session<'_>, CliError> {
         let client = self.client(&current, doors, &mut key).await?;
         let id = current.config.id;
         Ok(Session { ctx: self, site: current, api: Api::new(client, id), proven: Mutex::default(), key })

@@ -25,7 +25,7 @@ pub struct Session<'a> {
     pub api: Api,
     /// Members of the site according to the verified log; empty until it is needed.
     pub(crate) proven: Mutex<BTreeSet<NodeId>>,
-    pub(super) key: Option<Key>,
+    pub(crate) key: Option<Key>,
 }
 
 impl<'a> Session<'a> {

@@ -126,6 +126,20 @@ pub fn check_grown(export: &AuditExport, known: Option<SeenHead>) -> Result<Opti
     if same {
         return Ok(Some(known));
     }
+    let is_restore = |record: &&AuditRecord| {
+        let intent = Envelope::parse(&record.body).ok().and_then(|e| Intent::parse(e.payload()).ok());
+        matches!(record.outcome, Some(Outcome::Accepted { .. }))
+            && intent.is_some_and(|intent| matches!(intent.action, Action::SiteRestore { .. }))
+    };
+    if let Some(restore) = records(export)?.iter().rfind(is_restore).filter(|r| r.index <= known.index) {
+        let text = format!(
+            "An owner restored the site from a backup at entry {}. This computer has seen entry {} before, which is lost.",
+            count(restore.index),
+            count(known.index)
+        );
+        return Err(CliError::failed(text)
+            .remedy("repeat what was ordered after that backup; with your next order, this computer accepts the new history"));
+    }
     let have = export.records.last().map_or(0, |r| r.number);
     if have < known.index {
         let text = format!(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use qb_model::action::Role;
 use qb_model::envelope::Envelope;
 use qb_model::history::Period;
 use qb_model::key::{KeyId, KeyKind};
@@ -125,15 +126,21 @@ impl AgentSite {
         Ok(views::history(name, period, samples))
     }
 
-    pub(super) fn key_of(
-        &self,
-        envelope: &Envelope,
-    ) -> Option<(KeyKind, PublicKey, Name, qb_model::action::Role)> {
-        let state = self.with.node.site();
+    pub(super) fn key_of(&self, envelope: &Envelope) -> Option<(KeyKind, PublicKey, Name, Role)> {
         envelope.signatures().iter().find_map(|line| {
             let keyid: KeyId = line.keyid.parse().ok()?;
-            let who = state.trust().signatory(&keyid.key, state.log_time())?;
-            Some((KeyKind::of(who.class), keyid.key, who.admin, who.role))
+            let (kind, admin, role) = self.reader(&keyid.key)?;
+            Some((kind, keyid.key, admin, role))
         })
+    }
+
+    /// Whose a key is, if it may log in. A recovery key may look: whoever needs it has no other.
+    pub(super) fn reader(&self, key: &PublicKey) -> Option<(KeyKind, Name, Role)> {
+        let state = self.with.node.site();
+        if let Some(who) = state.trust().signatory(key, state.log_time()) {
+            return Some((KeyKind::of(who.class), who.admin, who.role));
+        }
+        state.trust().recovery(state.log_time()).filter(|recovery| recovery.keys.contains(key))?;
+        Some((KeyKind::Ed25519, "recovery".parse().ok()?, Role::Viewer))
     }
 }

@@ -1,6 +1,6 @@
 //! Placement: which nodes of the pool an attach takes, and their roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::basics::ids::{Name, NodeId};
 use crate::orders::action::{NodeRole, PlacedNode, Placement};
@@ -60,6 +60,12 @@ fn candidates(
             // Take voters last: workloads can get at a node's keys, so voters should run none. Then spread over zones, then
             // sort by host name.
             free.sort_by_key(|n| (n.seat.is_some(), n.host.clone(), n.node));
+            // Kubernetes knows nodes by name: one whose name is taken is the last choice.
+            let mut names: BTreeSet<_> = state.members(cluster).map(|n| &n.host).collect();
+            let (first, twins): (Vec<_>, Vec<_>) = free.iter().partition(|n| names.insert(&n.host));
+            if first.len() >= want && !twins.is_empty() {
+                free = first;
+            }
             let mut taken = spread(&free, board, want);
             let missing = missing_control_plane(state, cluster, &free, want, *control_plane);
             prefer_fit(&mut taken, &free, board, missing);

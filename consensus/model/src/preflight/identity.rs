@@ -161,9 +161,9 @@ fn duplicate_names(hosts: &[HostCheck], out: &mut Findings) {
     for group in names.chunk_by(|a, b| a == b).filter(|group| group.len() > 1) {
         let name = group[0];
         let text = format!("is the name of {} nodes", group.len());
-        let remedy = format!(
-            "on all but one of them: hostnamectl set-hostname NAME && systemctl restart qb-agent (now: {name})"
-        );
+        let last = hosts.iter().rfind(|host| host.host.as_str() == name);
+        let print = last.map(|host| crate::basics::words::fingerprint(&host.node.0)).unwrap_or_default();
+        let remedy = format!("detach {print} if it is in a cluster, then: qb node rename {print} NAME");
         out.say("HOST-NAME-DUPLICATE", name, text, seen(format!("{} nodes", group.len()), "1 node"), remedy);
     }
 }

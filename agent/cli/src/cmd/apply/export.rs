@@ -8,6 +8,7 @@ use qb_model::intent::Intent;
 use qb_portal::view::{ClusterUpgradeState, ClusterView, NodeState, NodeView};
 
 use super::file::{self, AddonSpec, ClusterSpec, NodeSpec, PolicySpec, SiteFile};
+use crate::cmd::node::find::name_of;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -19,14 +20,6 @@ pub(super) async fn members(session: &Session<'_>) -> Result<Vec<NodeView>, CliE
     let mut nodes = session.api.nodes().await?;
     nodes.retain(|node| !matches!(node.state, NodeState::Waiting | NodeState::Revoked));
     Ok(nodes)
-}
-
-/// A machine's name, or its fingerprint if another has the same name.
-pub(super) fn name_of(node: &NodeView, all: &[NodeView]) -> String {
-    match all.iter().any(|other| other.name == node.name && other.id != node.id) {
-        true => node.fingerprint.clone(),
-        false => node.name.to_string(),
-    }
 }
 
 fn cluster(view: &ClusterView, nodes: &[NodeView]) -> ClusterSpec {

@@ -19,7 +19,7 @@ use crate::cmd::{cluster, node, policy};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
-use crate::text::{clean, plural, short_hash};
+use crate::text::{clean, plural, short_hash_arg};
 
 /// The exit code of `--plan` if there is a difference.
 const DIFFERENT: Exit = Exit::Program(2);
@@ -42,8 +42,9 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
     resolve_names(&mut wanted, &nodes)?;
     let steps = difference::steps(export::describe(&session, &nodes).await?, &wanted)?;
     let commands = steps.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let digest =
-        short_hash(&Sha256::digest(serde_json::json!([session.site.config.id, steps]).to_string()).into());
+    let digest = short_hash_arg(
+        &Sha256::digest(serde_json::json!([session.site.config.id, steps]).to_string()).into(),
+    );
     match ctx.out.documents() {
         true => ctx.out.document(&serde_json::json!({"v": 1, "digest": digest, "steps": steps}))?,
         false => steps.iter().try_for_each(|step| ctx.out.print(&step.text()))?,
@@ -57,7 +58,7 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
         ctx.out.hint(&format!("{changes}. To make exactly these, replace --plan by --expect {digest}"));
         return Ok(DIFFERENT);
     }
-    if ctx.globals.expect.as_ref().is_some_and(|typed| *typed != digest) {
+    if ctx.globals.expect.as_ref().is_some_and(|typed| typed.replace(' ', "") != digest) {
         return Err(CliError::refused(format!(
             "The plan has changed: its digest is {digest} now. Nothing was sent."
         )));
@@ -76,13 +77,13 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
     Ok(Exit::Done)
 }
 
-/// Names every machine as [`export::name_of`] does. The beginning of a name is not enough: files outlive machines.
+/// Names every machine as [`super::node::find::name_of`] does. The beginning of a name is not enough: files outlive machines.
 fn resolve_names(site: &mut SiteFile, nodes: &[NodeView]) -> Result<(), CliError> {
     let resolve = |name: &str| {
         let name = name.trim().to_lowercase();
         let node = node::find::find(nodes, &name)?;
         if node.name.as_str() == name || node.fingerprint == name {
-            return Ok(export::name_of(node, nodes));
+            return Ok(super::node::find::name_of(node, nodes));
         }
         Err(CliError::failed(format!("There is no node {}.", clean(&name)))
             .remedy(format!("did you mean {}?", node.name)))

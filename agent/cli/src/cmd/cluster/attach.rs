@@ -118,7 +118,7 @@ pub fn check_in_pool(wanted: &Name, requested: &Placement, nodes: &[NodeView]) -
     };
     let taken = nodes.iter().find(|n| named.contains(&&n.id) && n.state != NodeState::Pool);
     let Some(node) = taken else { return Ok(()) };
-    let (name, word) = (&node.name, marks::node_word(node.state));
+    let (name, word) = (crate::cmd::node::find::name_of(node, nodes), marks::node_word(node.state));
     Err(match (&node.cluster, node.state) {
         (_, NodeState::Waiting) => {
             CliError::failed(format!("{name} cannot be attached: it waits to be authorized."))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use qb_model::{Digest, Millis, Name, NodeId, Version};
-use qb_portal::view::{ClusterState, ClusterUpgradeState, ClusterView, IntentState, IntentView};
+use qb_portal::view::{ClusterState, ClusterUpgradeState, ClusterView, IntentState, IntentView, MemberView};
 use tokio::time::Instant;
 
 use crate::change::outcome;
@@ -123,8 +123,13 @@ fn check_findings(goal: &Goal, cluster: &ClusterView) -> Result<(), CliError> {
         Goal::Upgraded(_) => format!(", or: qb cluster halt {name}"),
         Goal::Serves => {
             // Only nodes that have not started yet can be held up.
-            let new = cluster.members.iter().filter(|m| m.done == "none").map(|m| m.host.as_str());
-            let new: Vec<&str> = new.collect();
+            let has_twin = |m: &MemberView| {
+                cluster.members.iter().any(|other| other.host == m.host && other.node != m.node)
+            };
+            let typed = |m: &MemberView| {
+                if has_twin(m) { qb_model::words::fingerprint(&m.node.0) } else { m.host.to_string() }
+            };
+            let new: Vec<String> = cluster.members.iter().filter(|m| m.done == "none").map(typed).collect();
             if new.is_empty() {
                 String::new()
             } else {
@@ -199,7 +204,7 @@ pub async fn follow(
     goal: Goal,
 ) -> Result<(), CliError> {
     let out = &session.ctx.out;
-    let id: String = view.id.as_str().chars().take(8).collect();
+    let id = view.id.short();
     if session.ctx.globals.no_wait {
         out.hint(&format!("The change continues. To watch it: qb cluster show {name} --watch"));
         return if out.documents() { out.document(view) } else { Ok(()) };

@@ -76,7 +76,7 @@ pub fn check_pending(view: &IntentView) -> Result<(), CliError> {
         return Ok(());
     }
     let word = marks::intent(view.state).1;
-    let id: String = view.id.as_str().chars().take(8).collect();
+    let id = view.id.short();
     Err(CliError::refused(format!("Intent {id} needs no signature: it is {word}."))
         .remedy(format!("qb intent show {id}")))
 }

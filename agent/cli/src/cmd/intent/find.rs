@@ -27,8 +27,13 @@ pub fn find<'a>(intents: &'a [IntentView], text: &str) -> Result<&'a IntentView,
             Err(CliError::failed(format!("The site knows no intent {}.", clean(text)))
                 .remedy("qb intent list"))
         }
-        all => Err(CliError::usage(format!("{} matches {}.", clean(text), plural(all.len(), "intent")))
-            .remedy("type the whole id or digest")),
+        all => {
+            let some: Vec<String> =
+                all.iter().take(3).map(|one| format!("{} ({})", one.id, clean(&one.sentence))).collect();
+            let text =
+                format!("{} matches {}: {}.", clean(text), plural(all.len(), "intent"), some.join(", "));
+            Err(CliError::usage(text).remedy("type the whole id or digest"))
+        }
     }
 }
 

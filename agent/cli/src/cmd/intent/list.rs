@@ -24,7 +24,7 @@ pub fn table(intents: &[IntentView], clock: &Clock, paint: &Paint) -> Table {
         let (tone, word) = marks::intent(intent.state);
         let why = intent.detail.clone().or_else(|| intent.waiting_on.as_ref().map(waiting::short));
         let row: [Cell; 6] = [
-            intent.id.as_str().chars().take(8).collect::<String>().into(),
+            intent.id.short().into(),
             Cell::state(tone, word, paint),
             intent.by.as_str().into(),
             intent.at.map(|at| clock.moment(at)).unwrap_or_default().into(),
@@ -53,6 +53,6 @@ pub(super) async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
 }
 
 pub(super) fn line(intent: &IntentView) -> String {
-    let id: String = intent.id.as_str().chars().take(8).collect();
+    let id = intent.id.short();
     format!("{id} {} {}", marks::intent(intent.state).1, clean(&intent.sentence))
 }

@@ -73,7 +73,14 @@ pub(super) fn view(ctx: &Ctx, name: Name, file: &KeyFile) -> KeyView {
 fn load(ctx: &Ctx, name: Option<Name>) -> Result<(Name, KeyFile), CliError> {
     let name = match name {
         Some(name) => name,
-        None => ctx.key_name(&ctx.current_site()?)?,
+        None => match ctx.current_site() {
+            Ok(site) => ctx.key_name(&site)?,
+            Err(_) => ctx
+                .globals
+                .key
+                .clone()
+                .ok_or_else(|| CliError::usage("Name the key.").remedy("qb key list"))?,
+        },
     };
     let file = KeyFile::load(&ctx.paths.key(name.as_str()))?;
     Ok((name, file))

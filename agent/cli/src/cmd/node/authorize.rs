@@ -80,7 +80,12 @@ pub fn choose<'a>(
     }
     let mut chosen: Vec<&NodeView> = Vec::new();
     for name in names {
-        let node = find(nodes, name)?;
+        // A machine that was installed anew waits beside its former self.
+        let mut waiting = nodes.iter().filter(|n| n.state == NodeState::Waiting && n.name.as_str() == name);
+        let node = match (waiting.next(), waiting.next()) {
+            (Some(only), None) => only,
+            _ => find(nodes, name)?,
+        };
         if node.state != NodeState::Waiting && !has_restriction(node) {
             let word = marks::node_word(node.state);
             return Err(CliError::failed(format!(

@@ -57,3 +57,11 @@ pub fn find<'a>(nodes: &'a [NodeView], text: &str) -> Result<&'a NodeView, CliEr
         }
     }
 }
+
+/// A machine's name, or its fingerprint if another has the same name.
+pub fn name_of(node: &NodeView, all: &[NodeView]) -> String {
+    match all.iter().any(|other| other.name == node.name && other.id != node.id) {
+        true => node.fingerprint.clone(),
+        false => node.name.to_string(),
+    }
+}

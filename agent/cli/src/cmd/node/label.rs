@@ -8,7 +8,7 @@ use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::clean;
 
-use super::find::find;
+use super::find::{find, name_of};
 
 /// Applies changes to labels. The result is sorted by key.
 ///
@@ -41,13 +41,17 @@ pub(in crate::cmd) async fn label(
     let nodes = session.api.nodes().await?;
     let node = find(&nodes, name)?;
     let labels = apply_changes(&node.labels, changes)?;
+    let done = match labels == apply_changes(&node.labels, &[])? {
+        true => format!("the labels of {} stay as they are", node.name),
+        false => format!("the labels of {} are changed", node.name),
+    };
     let action = Action::NodeLabel { node: node.id, labels };
-    let command = format!("qb node label {} {}", node.name, changes.join(" "));
+    let command = format!("qb node label {} {}", name_of(node, &nodes), changes.join(" "));
     let mut change = Change::new(action, command);
     change.expect.push((ObjectRef::Node(node.id), node.generation));
     change.hosts.insert(node.id, node.name.clone());
     if let Some(view) = session.change(&change).await? {
-        session.finish(&view, &format!("the labels of {} are changed", node.name), None)?;
+        session.finish(&view, &done, None)?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ pub mod show;
 use qb_model::action::Action;
 use qb_model::charter::Recovery;
 
-use crate::args::recovery::{RecoveryCommand, SetArgs};
+use crate::args::recovery::{RecoveryCommand, SetArgs, UseArgs};
 use crate::change::Change;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -21,7 +21,12 @@ use show::show;
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(ctx: &Ctx, verb: RecoveryCommand) -> Result<(), CliError> {
-    let mut session = ctx.session().await?;
+    let mut session = match &verb {
+        RecoveryCommand::Use(UseArgs { with, .. }) | RecoveryCommand::Sign { with, .. } => {
+            ctx.recovery_session(with).await?
+        }
+        _ => ctx.session().await?,
+    };
     match verb {
         RecoveryCommand::Show => {
             let trust = audit::trust_state(&session).await?;

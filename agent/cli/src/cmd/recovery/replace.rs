@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use qb_model::action::{KeyClass, NewKey};
 use qb_model::charter::{Founder, Recovery};
 use qb_model::document::{Document as _, TrustRecover};
+use qb_model::dsse::SecretKey;
 use qb_model::envelope::Envelope;
 use qb_model::trust::{RecoverError, Recovered, TrustState};
 use qb_model::words::fingerprint;
@@ -65,9 +66,8 @@ pub(super) async fn replace(session: &Session<'_>, args: &UseArgs) -> Result<(),
     };
     let document = document(&trust, &args.owners, recovery, now())?;
     let (ctx, site) = (session.ctx, session.site.name.clone());
-    let key = ctx.open_key(&args.with, Kind::Recovery, &site)?;
     confirm(session, &describe(&document))?;
-    let envelope = document.sign(&[&key.secret]);
+    let envelope = with_key(session, &args.with, |secret| document.sign(&[secret]))?;
     let name = format!("{site}-{}.recover.json", &document.trust.to_string()[..8]);
     let file = ctx.file().map_or_else(|| PathBuf::from(name), Path::to_path_buf);
     finish(session, &trust, time, &envelope, &file).await
@@ -79,10 +79,21 @@ pub(super) async fn sign(session: &Session<'_>, file: &Path, with: &Name) -> Res
     let document = TrustRecover::read(&envelope).map_err(|e| wrong(&e))?;
     let trust = audit::trust_state(session).await?;
     let time = session.api.head().await?.log_time;
-    let key = session.ctx.open_key(with, Kind::Recovery, &session.site.name)?;
     confirm(session, &describe(&document))?;
-    envelope.approve(&key.secret);
+    with_key(session, with, |secret| envelope.approve(secret))?;
     finish(session, &trust, time, &envelope, file).await
+}
+
+/// Signs with a recovery key. Its passphrase is not asked for again if it has logged in.
+fn with_key<T>(
+    session: &Session<'_>,
+    name: &Name,
+    sign: impl FnOnce(&SecretKey) -> T,
+) -> Result<T, CliError> {
+    match session.key.as_ref().filter(|key| key.name == *name) {
+        Some(key) => Ok(sign(&key.secret)),
+        None => Ok(sign(&session.ctx.open_key(name, Kind::Recovery, &session.site.name)?.secret)),
+    }
 }
 
 /// Describes the change with the keys that the document names.

@@ -65,7 +65,8 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     let mut change = Change::new(action, format!("qb site restore {shown}"));
     change.confirm = Confirm::Type(current.name.to_string());
     let author = author(&mut session, &backup.state)?;
-    let intent = session.draft(&change, &author, &view.head)?;
+    let mut intent = session.draft(&change, &author, &view.head)?;
+    crate::change::owners::prepare(&mut intent, backup.state.trust())?;
     let what = sentence::of(&change.action, &change.hosts);
     session.confirm(&author, &what, &change.confirm)?;
     let done = session.sign_and_send(&intent).await?;
@@ -106,7 +107,7 @@ fn author(session: &mut Session<'_>, state: &SiteState) -> Result<Author, CliErr
         generation: admin.generation,
         keys: keys.collect(),
     };
-    Ok(Author { admin, key })
+    Ok(Author { admin, key, has_other_owners: false })
 }
 
 /// `qb site resume`.

@@ -96,6 +96,14 @@ checked_text!(
         && t.bytes().all(|c| matches!(c, b'0'..=b'9' | b'A'..=b'H' | b'J' | b'K' | b'M' | b'N' | b'P'..=b'T' | b'V'..=b'Z'))
         && t.as_bytes()[0] <= b'7'
 );
+
+impl IntentId {
+    /// As tables show it: the millisecond in which it was made.
+    pub fn short(&self) -> String {
+        self.as_str().chars().take(10).collect()
+    }
+}
+
 checked_text!(
     /// A version of a driver's software, `1.2.3` with an optional `-suffix`.
     Version, "version", "three numbers joined by dots, optionally - and letters, digits or dots; at most 32 characters",

@@ -36,7 +36,7 @@ pub fn of(state: &SiteState, digest: &Digest, open: &Pending) -> WaitingOn {
         many => format!("of {} and {} more", many[..NAMED].join(", "), many.len() - NAMED),
     };
     let text = format!("waits for {left} more to sign, {who}");
-    let id: String = open.id.as_str().chars().take(8).collect();
+    let id = open.id.short();
     let command = format!("qb intent approve {digest}");
     WaitingOn::person("intent.signatures", &id, text, open.since, (role, command))
 }

@@ -174,7 +174,7 @@ pub static CODES: &[Code] = &[
         title: "Two machines have one name",
         means: "Machines have one host name, as copied ones do.",
         matters: "Kubernetes knows nodes by name and would mix them up.",
-        remedy: "Rename all but one and restart their agents.",
+        remedy: "Give all but one another name with `qb node rename`, while they are in the pool.",
         applies: EVERY,
         ..SURE
     },

@@ -157,7 +157,7 @@ function Progress({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
         <div class="ch">
           <h2>{intent ? `${intent.sentence[0]?.toUpperCase()}${intent.sentence.slice(1)}` : 'Last change'}</h2>
           <span class="muted">{Number.isFinite(took) ? (isBusy(c) ? `${spent(took)} so far` : `took ${spent(took)}`) : ''}</span>
-          {intent ? <code class="end faint">{intent.id.slice(0, 8)}</code> : null}
+          {intent ? <code class="end faint">{intent.id.slice(0, 10)}</code> : null}
         </div>
         <div class="cb">
           <Stages c={c} />

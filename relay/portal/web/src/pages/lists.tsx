@@ -73,7 +73,7 @@ function IntentRow({ i }: { i: IntentView }) {
         <span class="grow">
           {cluster ? <Link to={sitePath('clusters', cluster, 'progress')}>{visible(i.sentence)}</Link> : visible(i.sentence)}
           <span class="sub2 block">
-            {admins?.find((a) => a.admin === i.by)?.name ?? i.by} · <span class="mono" title={i.id}>{i.id.slice(0, 8)}</span>
+            {admins?.find((a) => a.admin === i.by)?.name ?? i.by} · <span class="mono" title={i.id}>{i.id.slice(0, 10)}</span>
             {i.at !== null ? <> · <Time at={i.at} /></> : null}
             {i.generation ? ` · generation ${i.generation}` : ''}
             {i.index !== null ? <> · <Link to={`${sitePath('audit')}?open=${i.index}`}>entry {i.index}</Link></> : null}

@@ -120,7 +120,7 @@ export const EventRow = ({ event }: { event: Event }) => (
       {event.kind === 'intent' || event.text.startsWith(event.subject) ? null : <b>{event.subject} </b>}
       {visible(event.text)}
     </span>
-    <span class="faint hide-s nowrap">{event.kind === 'intent' ? event.subject.slice(0, 8) : event.kind}</span>
+    <span class="faint hide-s nowrap">{event.kind === 'intent' ? event.subject.slice(0, 10) : event.kind}</span>
   </li>
 );
 
