@@ -87,8 +87,7 @@ fn voters_wiped(site: &mut Site) -> Result<()> {
         site.qb.ok(&["--door", &door, "site", "recover", "--force", "--confirm", "lyon"]).map(drop)
     })?;
     all_in_epoch(site, 1, 5)?;
-    let clusters: Vec<String> = site.clusters()?.into_iter().map(|c| c.name).collect();
-    ensure!(clusters == ["clus100"], "{clusters:?}");
+    has_its_cluster(site)?;
     grown(site)
 }
 
@@ -138,12 +137,7 @@ fn restored(site: &mut Site) -> Result<()> {
     let done = site.qb.ok(&["--door", &door, "site", "restore", &path, "--force", "--confirm", "lyon"])?;
     ensure!(done.stderr.contains("- cluster clus101"), "what is undone is not said: {}", done.stderr);
     all_in_epoch(site, 1, 4)?;
-    // A door knows of the epoch before it has that epoch's state.
-    eventually(SOON, "the cluster of the backup is back, and no other", || {
-        let clusters: Vec<String> = site.clusters()?.into_iter().map(|c| c.name).collect();
-        ensure!(clusters == ["clus100"], "{clusters:?}");
-        Ok(())
-    })?;
+    has_its_cluster(site)?;
     let revoked = site.nodes()?.into_iter().find(|n| n.name == out).context("it is shown")?;
     ensure!(revoked.state == "revoked", "{out} is {}", revoked.state);
 
@@ -260,6 +254,15 @@ fn all_in_epoch(site: &Site, epoch: u64, count: usize) -> Result<()> {
         let doors = shown["doors"].as_array().context("no doors")?;
         let proved = doors.iter().filter(|d| d["verified"] == true && d["epoch"] == epoch).count();
         ensure!(proved == count, "{proved} of {count}: {shown}");
+        Ok(())
+    })
+}
+
+/// A door knows of an epoch before it has that epoch's state.
+fn has_its_cluster(site: &mut Site) -> Result<()> {
+    eventually(SOON, "the first cluster is back, and no other", || {
+        let clusters: Vec<String> = site.clusters()?.into_iter().map(|c| c.name).collect();
+        ensure!(clusters == ["clus100"], "{clusters:?}");
         Ok(())
     })
 }
