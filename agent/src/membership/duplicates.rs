@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use qb_mesh::{DuplicateAgent, Speaker};
 use qb_model::NodeId;
+use qb_model::assignment::Citation;
 use qb_model::command::{Command, Quarantined};
+use qb_model::state::NodeRecord;
 use tokio::sync::watch;
 
 use crate::context::node::Node;
@@ -22,15 +24,33 @@ const LOCAL_BLOCK: Duration = Duration::from_secs(30);
 /// Pause before the leader proposes a quarantine again.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// The duplicates that this node has detected, and when it last did.
+/// A duplicate that this node has detected.
+struct Detection {
+    quarantine: Quarantined,
+    /// When it was last detected.
+    at: Instant,
+    /// The order that had authorized the node by then.
+    authorized: Citation,
+}
+
+impl Detection {
+    /// Whether the site has yet to act on it. An administrator who authorizes the node again answers every earlier
+    /// detection, also one whose quarantine began and ended between two looks at the state.
+    fn is_open(&self, record: Option<&NodeRecord>) -> bool {
+        self.at.elapsed() < LOCAL_BLOCK
+            && record.is_some_and(|r| r.quarantine.is_none() && r.authorized == self.authorized)
+    }
+}
+
+/// The duplicates that this node has detected.
 #[derive(Default)]
 pub struct Duplicates {
-    detected: Mutex<BTreeMap<NodeId, (Quarantined, Instant)>>,
+    detected: Mutex<BTreeMap<NodeId, Detection>>,
     changed: watch::Sender<()>,
 }
 
 impl Duplicates {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Quarantined, Instant)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Detection>> {
         self.detected.lock().expect("no code that holds the lock can panic")
     }
 
@@ -54,12 +74,16 @@ fn describe(speaker: &Speaker) -> String {
 pub fn record(node: &Node, duplicates: &Duplicates, double: &DuplicateAgent) {
     let machines = [describe(&double.first), describe(&double.second)];
     let quarantine = Quarantined { node: double.node, machines };
-    let before = duplicates.lock().insert(double.node, (quarantine.clone(), Instant::now()));
-    if before.is_some_and(|(known, at)| known == quarantine && at.elapsed() < LOCAL_BLOCK) {
+    let state = node.site();
+    let Some(record) = state.node(&double.node) else { return };
+    let detection =
+        Detection { quarantine: quarantine.clone(), at: Instant::now(), authorized: record.authorized };
+    let before = duplicates.lock().insert(double.node, detection);
+    if before.is_some_and(|known| known.quarantine == quarantine && known.is_open(Some(record))) {
         return;
     }
     let [one, other] = &quarantine.machines;
-    let host = node.site().node(&double.node).map_or_else(|| double.node.to_string(), |n| n.host.to_string());
+    let host = record.host.to_string();
     tracing::error!(
         node = %double.node,
         "two machines use the key of {host}: {one} and {other}; run `qb-agent identity reset` on one of them"
@@ -89,7 +113,7 @@ pub fn without_duplicates(
     members.retain(|n| {
         let quarantined = state.node(n).is_some_and(|record| record.quarantine.is_some());
         let blocked_here =
-            votes && detected.get(n).is_some_and(|(_, at)| at.elapsed() < LOCAL_BLOCK) && dispensable(n);
+            votes && detected.get(n).is_some_and(|d| d.is_open(state.node(n))) && dispensable(n);
         *n == node.id() || !(quarantined || blocked_here)
     });
     members
@@ -103,16 +127,11 @@ pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>, proposer: Arc<Pro
             let state = node.site();
             let mut detected = duplicates.lock();
             let before = detected.len();
-            // Once the quarantine is in the log, it is not needed here any more. So a node that is authorized
-            // again is not refused because of an old detection.
-            detected.retain(|n, (_, at)| {
-                let record = state.node(n);
-                at.elapsed() < LOCAL_BLOCK && record.is_some_and(|r| r.quarantine.is_none())
-            });
+            detected.retain(|n, detection| detection.is_open(state.node(n)));
             if detected.len() < before {
                 duplicates.changed.send_replace(());
             }
-            detected.values().map(|(quarantine, _)| quarantine.clone()).collect()
+            detected.values().map(|detection| detection.quarantine.clone()).collect()
         };
         if node.raft().is_leader() {
             for quarantine in &open {
