@@ -255,7 +255,7 @@ impl BackupTargets {
         let mut out = file.reopen()?;
         if let Some(digest) = bundle {
             let cluster = || format!("cluster {}", copy.cluster.as_ref().map_or("", Name::as_str));
-            bundles::get(&bundles, &digest).await.map_err(|why| anyhow!(why)).with_context(cluster)?;
+            bundles::await_file(&bundles, &digest).await.map_err(|why| anyhow!(why)).with_context(cluster)?;
             tokio::task::spawn_blocking(move || backups::unwrap(&bundles, &digest, &mut out))
                 .await?
                 .with_context(cluster)?;

@@ -198,6 +198,14 @@ pub async fn get(bundles: &Arc<Bundles>, digest: &Digest) -> Result<Arc<File>, S
     get_while(bundles, digest, |_| false).await
 }
 
+/// As [`get`], but waits for as long as chunks arrive.
+///
+/// # Errors
+/// As for [`get`].
+pub async fn await_file(bundles: &Arc<Bundles>, digest: &Digest) -> Result<Arc<File>, String> {
+    get_while(bundles, digest, |_| true).await
+}
+
 /// As [`get`], but a slow line is no failure: while chunks arrive, `go_on` is told the progress and decides.
 ///
 /// # Errors
