@@ -71,12 +71,15 @@ impl Session<'_> {
         let author = self.author().await?;
         let head = self.api.head().await?;
         let mut intent = self.draft(change, &author, &head)?;
-        // Without the log, it has the short life of any other; the site's answer says until when.
-        if author.admin.role == Role::Owner
-            && author.has_other_owners
-            && let Ok(trust) = crate::proof::audit::trust_state(self).await
-        {
-            owners::prepare(&mut intent, &trust)?;
+        if author.admin.role == Role::Owner && author.has_other_owners {
+            match crate::proof::audit::trust_state(self).await {
+                Ok(trust) => owners::prepare(&mut intent, &trust)?,
+                // A site that is out of reach still takes orders through its relay.
+                Err(error) => self.ctx.out.hint(&format!(
+                    "The site's policy cannot be read: {} If other owners must sign this, they have only minutes.",
+                    error.text
+                )),
+            }
         }
         if let Some(mode) = self.ctx.globals.plan {
             let plan = self.plan(&intent).await?;
