@@ -150,7 +150,7 @@ test-machines: (test-kubernetes "all_events")
 
 # A cluster's short life on Debian 11 and 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd. As root
 test-versions:
-    QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_three_members
+    QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
     QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
 # Grants, options, drains, updates and restarts on a real cluster. As root

@@ -132,6 +132,37 @@ const FAULTS: &[Fault] = &[
         cure: "rm /etc/kubernetes/manifests/old.yaml",
         said: &["E HOST-LEFTOVERS h4"],
     },
+    // Flannel's file sorts after qb's own, so no runtime reads it.
+    Fault {
+        name: "flannel",
+        script: "mkdir -p /etc/cni/net.d && echo {} >/etc/cni/net.d/10-flannel.conflist",
+        cure: "rm -r /etc/cni",
+        said: &[],
+    },
+    Fault {
+        name: "multus",
+        script: "mkdir -p /etc/cni/net.d && echo {} >/etc/cni/net.d/00-multus.conf",
+        cure: "rm -r /etc/cni",
+        said: &["E HOST-POD-NETWORK h4"],
+    },
+    Fault {
+        name: "old-bridge",
+        script: "ip link add cni0 type bridge",
+        cure: "ip link delete cni0",
+        said: &["E HOST-POD-NETWORK h4"],
+    },
+    Fault {
+        name: "old-plugins",
+        script: "mkdir -p /opt/cni/bin && cp /bin/true /opt/cni/bin/bridge",
+        cure: "rm -r /opt/cni",
+        said: &["E HOST-POD-NETWORK h4"],
+    },
+    Fault {
+        name: "noexec",
+        script: "agent mount --bind -o noexec /var/lib/qb/exec /var/lib/qb/exec",
+        cure: "agent umount /var/lib/qb/exec",
+        said: &["E HOST-NOEXEC h4"],
+    },
 ];
 
 impl Site {
