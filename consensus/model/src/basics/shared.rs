@@ -1,7 +1,7 @@
 //! Containers whose copies share what did not change. The site's state is copied for its readers after each batch of
-//! entries, so a copy must not cost what the state holds. Both are serialized as their plain contents.
+//! entries, so a copy must not cost what the state holds. All are serialized as their plain contents.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut, Index};
 use std::sync::Arc;
 
@@ -23,6 +23,76 @@ impl<T> Deref for CopyOnWrite<T> {
 impl<T: Clone> DerefMut for CopyOnWrite<T> {
     fn deref_mut(&mut self) -> &mut T {
         Arc::make_mut(&mut self.0)
+    }
+}
+
+/// An ordered map of large values. A change copies the one value, and a reference for each of the others.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct SharedMap<K: Ord, V>(CopyOnWrite<BTreeMap<K, CopyOnWrite<V>>>);
+
+impl<K: Ord, V> Default for SharedMap<K, V> {
+    fn default() -> Self {
+        Self(CopyOnWrite::default())
+    }
+}
+
+impl<K: Ord, V> SharedMap<K, V> {
+    /// The number of entries.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether there is no entry.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether there is an entry for the key.
+    pub fn contains_key(&self, key: &K) -> bool {
+        self.0.contains_key(key)
+    }
+
+    /// The value of a key.
+    pub fn get(&self, key: &K) -> Option<&V> {
+        self.0.get(key).map(Deref::deref)
+    }
+
+    /// All entries, by key.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + ExactSizeIterator + Clone {
+        self.0.iter().map(|(key, value)| (key, &**value))
+    }
+
+    /// All keys, in order.
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator + Clone {
+        self.0.keys()
+    }
+
+    /// All values, by key.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
+        self.0.values().map(Deref::deref)
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.0.get_mut(key).map(DerefMut::deref_mut)
+    }
+
+    pub(crate) fn get_or_insert_with(&mut self, key: K, new: impl FnOnce() -> V) -> &mut V {
+        self.0.entry(key).or_insert_with(|| CopyOnWrite(Arc::new(new())))
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.0.values_mut().map(DerefMut::deref_mut)
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) {
+        self.0.insert(key, CopyOnWrite(Arc::new(value)));
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        self.0.remove(key).map(|value| Arc::unwrap_or_clone(value.0))
     }
 }
 
@@ -142,6 +212,19 @@ impl<'de, T: Clone + Deserialize<'de>> Deserialize<'de> for Sequence<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_of_a_map_leaves_its_copies_and_shares_the_other_values() {
+        let mut map = SharedMap::default();
+        (1..=3_u8).for_each(|key| map.insert(key, format!("node-{key}")));
+        let copy = map.clone();
+        map.get_mut(&1).unwrap().push('x');
+        assert_eq!(map.remove(&3).as_deref(), Some("node-3"));
+        assert!(map.values().eq(["node-1x", "node-2"]) && copy.values().eq(["node-1", "node-2", "node-3"]));
+        assert!(std::ptr::eq(map.get(&2).unwrap(), copy.get(&2).unwrap()));
+        let plain: BTreeMap<_, _> = copy.iter().collect();
+        assert_eq!(postcard::to_stdvec(&copy).unwrap(), postcard::to_stdvec(&plain).unwrap());
+    }
 
     #[test]
     fn a_sequence_behaves_as_a_queue_and_its_copies_stay() {

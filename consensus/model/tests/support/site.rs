@@ -45,7 +45,7 @@ pub(crate) struct Site {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Picture {
     trust: TrustState,
-    nodes: BTreeMap<NodeId, NodeRecord>,
+    nodes: Vec<NodeRecord>,
     tombstones: BTreeMap<NodeId, Tombstone>,
     clusters: BTreeMap<Name, Cluster>,
     intents: BTreeMap<Digest, LiveIntent>,
@@ -60,7 +60,7 @@ pub(crate) fn picture(state: &SiteState) -> Picture {
     let objects = nodes.chain(clusters);
     Picture {
         trust: state.trust().clone(),
-        nodes: state.nodes().clone(),
+        nodes: state.nodes().values().cloned().collect(),
         tombstones: state.tombstones().clone(),
         clusters: state.clusters().clone(),
         intents: state.intents().clone(),

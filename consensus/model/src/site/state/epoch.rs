@@ -91,7 +91,7 @@ impl SiteState {
         let generation = next.trust.apply(&verified, cites.index, next.log_time, &|_| None)?;
         if let Some(host) = restored {
             let time = next.log_time;
-            next.nodes.entry(node).or_insert_with(|| NodeRecord::new(node, host.clone(), cites, time));
+            next.nodes.get_or_insert_with(node, || NodeRecord::new(node, host.clone(), cites, time));
             next.observe();
         }
         next.sit_alone(node)?;

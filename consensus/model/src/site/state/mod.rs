@@ -60,7 +60,7 @@ pub use upgrade::{AgentUpgrade, Agents, NodeUpgrade, UpgradePhase};
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, RaftId, SiteId};
 use crate::basics::limits::FEATURE_LEVEL;
-use crate::basics::shared::{CopyOnWrite, Sequence};
+use crate::basics::shared::{CopyOnWrite, Sequence, SharedMap};
 use crate::basics::wire;
 use crate::judgement::chain::{AnchorRing, AuditRecord};
 use crate::judgement::replay::ReplayTable;
@@ -119,7 +119,7 @@ pub struct SiteState {
     anchors: AnchorRing,
     chain: Digest,
     chained: u64,
-    nodes: CopyOnWrite<BTreeMap<NodeId, NodeRecord>>,
+    nodes: SharedMap<NodeId, NodeRecord>,
     tombstones: CopyOnWrite<BTreeMap<NodeId, Tombstone>>,
     clusters: BTreeMap<Name, Cluster>,
     generations: CopyOnWrite<BTreeMap<ObjectRef, Generation>>,
@@ -207,7 +207,7 @@ impl SiteState {
             anchors: AnchorRing::new(site),
             chain: site.0,
             chained: 0,
-            nodes: CopyOnWrite::default(),
+            nodes: SharedMap::default(),
             tombstones: CopyOnWrite::default(),
             clusters: BTreeMap::new(),
             generations: CopyOnWrite::default(),
@@ -357,7 +357,7 @@ impl SiteState {
             || self.anchors.iter().any(|known| known.hash == *head)
     }
     /// The roster.
-    pub fn nodes(&self) -> &BTreeMap<NodeId, NodeRecord> {
+    pub fn nodes(&self) -> &SharedMap<NodeId, NodeRecord> {
         &self.nodes
     }
     /// A node of the roster.

@@ -90,10 +90,9 @@ impl SiteState {
         let mut generation = self.generation(&ObjectRef::Node(first.node)).next();
         for named in fresh {
             let now = self.log_time;
-            let record = self
-                .nodes
-                .entry(named.node)
-                .or_insert_with(|| NodeRecord::new(named.node, named.host.clone(), cites, now));
+            let record = self.nodes.get_or_insert_with(named.node, || {
+                NodeRecord::new(named.node, named.host.clone(), cites, now)
+            });
             record.probation = !lasting;
             record.may_vote |= votes;
             record.quarantine = None;

@@ -130,7 +130,7 @@ fn settings_are_kept(before: &SiteState, after: &SiteState) {
 /// Every member has a slot of its own, the same as long as it is one; nobody in the pool has any.
 fn slots_are_unique_and_kept(before: &SiteState, after: &SiteState) {
     let mut taken = BTreeSet::new();
-    for (id, node) in after.nodes() {
+    for (id, node) in after.nodes().iter() {
         let cluster = node.phase.cluster();
         assert_eq!(cluster.is_some(), node.slot.is_some(), "{}", node.host);
         assert!(cluster.is_none() || taken.insert((cluster, node.slot)), "two have {:?}", node.slot);
@@ -146,7 +146,7 @@ fn generations_never_decrease(before: &SiteState, after: &SiteState) {
     for object in nodes.chain(clusters) {
         assert!(after.generation(&object) >= before.generation(&object), "{object}");
     }
-    for (id, node) in before.nodes() {
+    for (id, node) in before.nodes().iter() {
         let now = after.node(id);
         assert!(
             now.is_none_or(|n| n.assignments >= node.assignments && n.said >= node.said),
@@ -232,7 +232,7 @@ pub(super) fn orders_verify(
     before: &SiteState,
     after: &SiteState,
 ) {
-    for (id, node) in after.nodes() {
+    for (id, node) in after.nodes().iter() {
         let Some(order) = &node.assignment else { continue };
         if before.node(id).is_some_and(|n| n.assignments == node.assignments) || !seen.insert(order.digest())
         {
