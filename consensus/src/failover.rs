@@ -205,7 +205,7 @@ impl Seat {
     }
 
     async fn pursue(&self, peer: NodeId, vote: WireVote, patience: Duration) -> Outcome {
-        let Some(evidence) = self.find_out(peer, vote, patience).await else {
+        let Some(mut evidence) = self.find_out(peer, vote, patience).await else {
             return Outcome::Alive;
         };
         tracing::warn!(leader = %peer, term = vote.term, ?evidence, "the leader is gone");
@@ -220,8 +220,11 @@ impl Seat {
             }
             let (alive, agreeing) =
                 tokio::join!(self.echo(peer, vote, ECHO_DEADLINE), self.poll(&now, vote, peer));
-            if matches!(alive, Ok(true)) {
-                return Outcome::Alive;
+            match alive {
+                Ok(true) => return Outcome::Alive,
+                // A process that is being killed resets connections for some milliseconds before its port refuses them.
+                Ok(false) | Err(TransportError::ConnectionRefused) => evidence = Evidence::Proof,
+                Err(_) => {}
             }
             match judge(&now.membership, self.marker.seat, &agreeing) {
                 Verdict::Wait | Verdict::Behind => sleep(std::mem::replace(&mut pause, AGAIN)).await,

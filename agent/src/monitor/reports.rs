@@ -194,22 +194,23 @@ fn apply_answer(reports: &Reports, answer: &ReportAnswer) {
             }
         }
     }
-    if !reports.node.raft().voters.contains_key(&reports.node.raft().raft_id.unwrap_or_default()) {
-        if let Some(members) = news {
-            let written = reports.node.admission.update(|record| {
+    let votes = reports.node.votes();
+    if let Some(members) = news {
+        // A voter stores addresses, too: after a start it must not have to wait until the others dial it.
+        let written = reports.node.admission.update(|record| {
+            if !votes {
                 update_voters(&mut record.voters, &members.voters);
-                directory::merge_addresses(&mut record.addresses, &members.addresses);
-            });
-            if let Err(e) = written {
-                tracing::warn!("cannot write the membership file: {e}");
             }
+            directory::merge_addresses(&mut record.addresses, &members.addresses);
+        });
+        if let Err(e) = written {
+            tracing::warn!("cannot write the membership file: {e}");
         }
-        if let Some(consensus) = reports.node.consensus.get() {
-            // A follower must know voters that are named only in a part of the log that it has not read yet.
-            consensus.set_voter_hints(
-                reports.node.voters().into_iter().filter(|v| *v != reports.node.id()).collect(),
-            );
-        }
+    }
+    if !votes && let Some(consensus) = reports.node.consensus.get() {
+        // A follower must know voters that are named only in a part of the log that it has not read yet.
+        consensus
+            .set_voter_hints(reports.node.voters().into_iter().filter(|v| *v != reports.node.id()).collect());
     }
 }
 
