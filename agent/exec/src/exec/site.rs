@@ -92,6 +92,8 @@ pub(crate) struct Binding {
     source: SiteSource,
     /// The stored site, once it was read.
     stored_site: Mutex<Option<SiteId>>,
+    /// The last valid enrolment file and its site, so that its signatures are not verified at each question.
+    verified: Mutex<Option<(Vec<u8>, SiteId)>>,
 }
 
 impl Binding {
@@ -101,7 +103,7 @@ impl Binding {
             SiteSource::Told(_) => None,
             SiteSource::Enrolled(_) => stored(root).ok().flatten(),
         };
-        Self { source: source.clone(), stored_site: Mutex::new(stored_site) }
+        Self { source: source.clone(), stored_site: Mutex::new(stored_site), verified: Mutex::default() }
     }
 
     /// Returns the site, and stores it at first use. The enrolment file is read every time, since it may have been
@@ -115,7 +117,7 @@ impl Binding {
         if stored_site.is_none() {
             *stored_site = stored(root)?;
         }
-        let read = enrolled(files);
+        let read = enrolled(files, &mut self.verified.lock().unwrap_or_else(PoisonError::into_inner));
         match (*stored_site, read) {
             (Some(stored_site), Ok((path, got))) if got != stored_site => {
                 Err(SiteError::Foreign { path, sites: Box::new((stored_site, got)) })
@@ -154,14 +156,21 @@ fn spoken(site: SiteId) -> String {
     words(&site.0.0).join(" ")
 }
 
-fn enrolled(files: &[PathBuf]) -> Result<(PathBuf, SiteId), SiteError> {
+fn enrolled(
+    files: &[PathBuf],
+    verified: &mut Option<(Vec<u8>, SiteId)>,
+) -> Result<(PathBuf, SiteId), SiteError> {
     for path in files {
         match read(path) {
             Ok(None) => {}
             Ok(Some(bytes)) => {
-                let enrolment = Enrolment::parse(&bytes);
                 let why = |why| SiteError::Malformed { path: path.clone(), why };
-                return Ok((path.clone(), enrolment.map_err(why)?.site));
+                let site = match verified {
+                    Some((known, site)) if *known == bytes => *site,
+                    _ => Enrolment::parse(&bytes).map_err(why)?.site,
+                };
+                *verified = Some((bytes, site));
+                return Ok((path.clone(), site));
             }
             Err(error) => return Err(error),
         }

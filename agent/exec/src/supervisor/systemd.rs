@@ -20,7 +20,7 @@ use zbus::{Connection, OwnedObjectPath, Variant};
 use super::{UnitHealth, UnitKey, UnitRecord, UnitState};
 use crate::dir::Dir;
 use crate::progress::StepError;
-use bus::{ManagerProxy, ServiceProxy, UnitProxy};
+use bus::{ManagerProxy, ServiceProxy, UnitProxy, uncached};
 use report::ServiceReport;
 
 /// The slice of all units of clusters: `systemctl status qb-workloads.slice` shows them.
@@ -155,7 +155,7 @@ impl Systemd {
         let manager = self.manager().await?;
         let bus = manager.inner().connection().clone();
         let ask = async {
-            let service = ServiceProxy::builder(&bus).path(manager.get_unit(name).await?).build().await?;
+            let service: ServiceProxy<'_> = uncached(&bus, manager.get_unit(name).await?).await?;
             Ok(ServiceReport {
                 pid: Some(service.main_pid().await?).filter(|pid| *pid != 0),
                 result: service.result().await?,
@@ -216,8 +216,8 @@ impl Systemd {
                 Err(error) if is_no_such_unit(&error) => return Ok(None),
                 path => path?,
             };
-            let unit = UnitProxy::builder(&bus).path(path.clone()).build().await?;
-            let service = ServiceProxy::builder(&bus).path(path).build().await?;
+            let unit: UnitProxy<'_> = uncached(&bus, path.clone()).await?;
+            let service: ServiceProxy<'_> = uncached(&bus, path).await?;
             let active = unit.active_state().await?;
             let state = match active.as_str() {
                 "active" | "reloading" => UnitState::Running,

@@ -1,5 +1,6 @@
 //! The parts of systemd's D-Bus interfaces that are used.
 
+use zbus::proxy::CacheProperties;
 use zbus::{OwnedObjectPath, Variant};
 
 #[zbus::proxy(
@@ -74,3 +75,12 @@ pub(super) trait Service {
 /// A unit in a list: its name, then description, states, path and job.
 pub(super) type Listed =
     (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+
+/// A proxy that asks for each property when it is read. By default the library first subscribes to changes and fetches all
+/// properties, which are hundreds for a unit.
+pub(super) async fn uncached<P>(bus: &zbus::Connection, path: OwnedObjectPath) -> zbus::Result<P>
+where
+    P: From<zbus::Proxy<'static>> + zbus::proxy::Defaults,
+{
+    zbus::proxy::Builder::<P>::new(bus).path(path).cache_properties(CacheProperties::No).build().await
+}

@@ -8,6 +8,7 @@ use qb_model::ids::Digest;
 use tokio::time::{sleep, timeout};
 use zbus::Variant;
 
+use super::uncached;
 use super::{
     ANSWER, MARK, Properties, SLICE, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit,
 };
@@ -58,11 +59,11 @@ impl Systemd {
         let bus = manager.inner().connection().clone();
         let ask = async {
             let path = manager.get_unit(name).await?;
-            let unit = UnitProxy::builder(&bus).path(path.clone()).build().await?;
+            let unit: UnitProxy<'_> = uncached(&bus, path.clone()).await?;
             if !matches!(unit.active_state().await?.as_str(), "active" | "activating" | "deactivating") {
                 return Ok(None);
             }
-            let service = ServiceProxy::builder(&bus).path(path).build().await?;
+            let service: ServiceProxy<'_> = uncached(&bus, path).await?;
             let environment = service.environment().await?;
             let mark = |line: &String| line.strip_prefix(MARK)?.strip_prefix('=')?.parse().ok();
             Ok(Some(environment.iter().find_map(mark)))

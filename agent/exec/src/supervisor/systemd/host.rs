@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::{ANSWER, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit};
+use super::{ANSWER, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit, uncached};
 use crate::host::units::{HostUnits, UnitStatus};
 use crate::progress::StepError;
 
@@ -95,8 +95,8 @@ impl Systemd {
         let look = async {
             // For an unknown unit systemd loads an empty one.
             let path = manager.load_unit(name).await?;
-            let unit = UnitProxy::builder(&bus).path(path.clone()).build().await?;
-            let service = ServiceProxy::builder(&bus).path(path).build().await?;
+            let unit: UnitProxy<'_> = uncached(&bus, path.clone()).await?;
+            let service: ServiceProxy<'_> = uncached(&bus, path).await?;
             let enabled = match manager.get_unit_file_state(name).await {
                 Ok(state) => state,
                 Err(error) if is_no_file(&error) => String::new(),
