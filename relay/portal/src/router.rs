@@ -86,8 +86,7 @@ pub fn api(site: Arc<dyn Site>, door: DoorConfig) -> Router {
 /// The API and the web portal at a door. Pages need no session, because they hold no data of the site. They have their
 /// own content security policy. `pages` must have no fallback route: the API answers unknown paths.
 pub fn api_with_pages(site: Arc<dyn Site>, door: DoorConfig, pages: Router) -> Router {
-    let document = Bytes::from(openapi::document().to_string());
-    let door = Door::new(site, door, document);
+    let door = Door::new(site, door, || Bytes::from(openapi::document().to_string()));
     let session = from_fn_with_state(Arc::clone(&door), guard::session);
     let origin = from_fn_with_state(Arc::clone(&door), guard::origin);
     let outermost = from_fn_with_state(Arc::clone(&door), guard::door);

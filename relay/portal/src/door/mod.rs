@@ -10,7 +10,7 @@ pub(crate) mod guard;
 pub(crate) mod session;
 mod streams;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::body::Bytes;
 use qb_model::PublicKey;
@@ -58,12 +58,12 @@ pub(crate) struct Door {
     /// Limits the open event streams.
     pub(crate) streams: Arc<EventStreams>,
     /// The OpenAPI document.
-    pub(crate) document: Bytes,
+    pub(crate) document: LazyLock<Bytes>,
 }
 
 impl Door {
     /// Opens a door to `site` that answers with `document` at `/v1/openapi.json`.
-    pub(crate) fn new(site: Arc<dyn Site>, mut config: DoorConfig, document: Bytes) -> Arc<Self> {
+    pub(crate) fn new(site: Arc<dyn Site>, mut config: DoorConfig, document: fn() -> Bytes) -> Arc<Self> {
         if let Access::Network { hosts, .. } = &mut config.access {
             hosts.iter_mut().for_each(|host| host.make_ascii_lowercase());
         }
@@ -73,7 +73,7 @@ impl Door {
             config,
             sessions: Sessions::default(),
             uploads: Arc::new(Semaphore::new(UPLOADS)),
-            document,
+            document: LazyLock::new(document),
         })
     }
 }

@@ -19,5 +19,5 @@ pub(crate) async fn healthz() -> &'static str {
 #[utoipa::path(get, path = "/v1/openapi.json", tag = "door",
     responses((status = 200, description = "The OpenAPI document.", content_type = "application/json")))]
 pub(crate) async fn document(State(door): State<Arc<Door>>) -> ([(HeaderName, &'static str); 1], Bytes) {
-    ([(header::CONTENT_TYPE, "application/json")], door.document.clone())
+    ([(header::CONTENT_TYPE, "application/json")], Bytes::clone(&door.document))
 }
