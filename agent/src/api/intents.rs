@@ -44,14 +44,14 @@ pub async fn submit(with: &Services, bytes: Vec<u8>, wait: Duration) -> Result<I
         Problem { status: 400, ..refused("envelope".into(), e.to_string(), remedy) }
     })?;
     let digest = parsed.digest();
-    let restores =
-        Intent::parse(parsed.payload()).is_ok_and(|i| matches!(i.action, Action::SiteRestore { .. }));
+    let action = Intent::parse(parsed.payload()).map(|intent| intent.action);
+    let restores = matches!(action, Ok(Action::SiteRestore { .. }));
     if !node.site().founded() && !*node.admission.admitted.borrow() && !restores {
         founding::found_site(node, &with.proposer, &bytes).await.map_err(founding_problem)?;
         return of_digest(node, &node.site(), &node.board().clone(), &digest)
             .ok_or_else(|| Problem::internal("the founding intent has no record"));
     }
-    match Intent::parse(parsed.payload()).map(|intent| intent.action) {
+    match action {
         Ok(Action::SiteRecover { .. }) => {
             epochs::recover(&with.epochs, &bytes).await?;
             return Ok(new_epoch_view(node, &parsed, digest));
@@ -117,8 +117,7 @@ async fn applied(node: &Node, digest: &Digest, answer: &[u8]) -> Result<IntentVi
         Applied::Intent { outcome, index, .. } => {
             node.wait_state(CATCH_UP, |s| s.chain_head().0 >= index).await;
             let state = node.site();
-            let board = node.board().clone();
-            let mut view = of_digest(node, &state, &board, digest)
+            let mut view = of_digest(node, &state, &node.board(), digest)
                 .ok_or_else(|| no_leader("this node has not caught up with the leader"))?;
             view.duplicate = matches!(outcome, Outcome::Duplicate { .. });
             Ok(view)

@@ -58,7 +58,7 @@ impl Source for OwnState {
         let mut known = self.node.mesh().map(qb_mesh::Mesh::addresses).unwrap_or_default();
         known.insert(self.node.id(), vec![self.node.mesh_address()]);
         // Voters come first, since a new member copies the state from one.
-        let others = state.nodes().keys().filter(|node| !voters.contains(node));
+        let others = known.keys().filter(|node| state.nodes().contains_key(node) && !voters.contains(node));
         let members = voters.iter().chain(others).filter_map(|node| {
             let addresses = known.get(node)?.iter().map(ToString::to_string).collect();
             Some((*node, addresses))

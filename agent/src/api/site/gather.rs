@@ -52,7 +52,10 @@ impl AgentSite {
     async fn waiting(&self) -> Vec<Waiting> {
         let node = &self.with.node;
         let state = node.site();
-        let members: Vec<NodeId> = node.connected().into_iter().take(ASKED_FOR_KNOCKS).collect();
+        // A connection outlasts a machine that fell silent by several seconds.
+        let is_there = |member: &NodeId| node.board().gone(member).is_none();
+        let members: Vec<NodeId> =
+            node.connected().into_iter().filter(is_there).take(ASKED_FOR_KNOCKS).collect();
         let ask = |member: NodeId| {
             let node = node.clone();
             async move { node.request(member, kind::KNOCKS, &(), KNOCKS_DEADLINE).await.ok() }

@@ -73,7 +73,7 @@ pub async fn compare(attestor: Arc<Attestor>) {
     let mut right = None;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(EVERY) => {}
+            () = attestor.node.next_round(EVERY) => {}
             () = attestor.node.cancel.cancelled() => return,
         }
         if let Some(leader) = attestor.node.raft().leader.filter(|leader| *leader != attestor.node.id())

@@ -23,6 +23,9 @@ use crate::messages::kind;
 
 /// Pause between two comparisons. They are repeated forever, so a lost message does no harm.
 const EVERY: Duration = Duration::from_secs(5);
+/// The pause grows by [`EVERY`] for each so many nodes, six times at most, while the site has a leader: the more nodes
+/// compare, the sooner one of them meets another epoch, and then it tells all its peers.
+const NODES_PER_PAUSE: usize = 15;
 /// Deadline of a member's answer.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(3);
 /// How long this node may take to get the state of the new epoch. Without it, lost intents cannot be
@@ -69,8 +72,10 @@ pub async fn run(manager: Arc<EpochManager>) {
             exchange(&manager, *peer).await;
         }
         turn = turn.wrapping_add(1);
+        let led = manager.node.raft().leader.is_some();
+        let pauses = if led { (manager.node.site().nodes().len() / NODES_PER_PAUSE).clamp(1, 6) } else { 1 };
         tokio::select! {
-            () = manager.node.next_round(EVERY) => {}
+            () = manager.node.next_round(EVERY * pauses as u32) => {}
             () = manager.changed.notified() => {}
             () = manager.node.cancel.cancelled() => return,
         }

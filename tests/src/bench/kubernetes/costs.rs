@@ -14,16 +14,17 @@ use crate::lab::{Host, system};
 const SPAN: Duration = Duration::from_secs(60);
 const PODS: u32 = 5_000;
 
-/// Prints a line for each service: its name, ticks of 10 ms, KiB of memory (PSS), its peak (RSS), and bytes written to
-/// disks. Helpers are children of systemd, whose line has the ticks of those that ended, too.
+/// Prints a line for each service: its name, ticks of 10 ms, KiB of memory (PSS), its peak (RSS), bytes written to
+/// disks, and KiB of the memory that are not the program's file. Helpers are children of systemd, whose line has the ticks of those that ended, too.
 const USAGE: &str = r#"for unit in qb-agent qb-exec node-exporter; do
         pid=$(systemctl show -p MainPID --value $unit); test "$pid" != 0 || continue; cd /proc/$pid
         echo $unit $(awk '{print $14 + $15}' stat) $(awk '/^Pss:/ {print $2}' smaps_rollup) \
-            $(awk '/^VmHWM:/ {print $2}' status) $(awk '/^write_bytes/ {print $2}' io)
+            $(awk '/^VmHWM:/ {print $2}' status) $(awk '/^write_bytes/ {print $2}' io) \
+            $(awk '/^Pss_Anon:/ {print $2}' smaps_rollup)
     done; cd /proc/1
-    echo systemd-and-helpers $(awk '{print $14 + $15 + $16 + $17}' stat) 0 0 $(awk '/^write_bytes/ {print $2}' io)"#;
+    echo systemd-and-helpers $(awk '{print $14 + $15 + $16 + $17}' stat) 0 0 $(awk '/^write_bytes/ {print $2}' io) 0"#;
 
-fn usage(host: &Host) -> Result<Vec<(String, [u64; 4])>> {
+fn usage(host: &Host) -> Result<Vec<(String, [u64; 5])>> {
     let service = |line: &str| {
         let (name, numbers) = line.split_once(' ')?;
         let numbers: Vec<u64> = numbers.split(' ').filter_map(|number| number.parse().ok()).collect();
@@ -39,10 +40,12 @@ fn count(figure: &str, hosts: &[Host], wait: impl FnOnce() -> Result<()>) -> Res
     let seconds = began.elapsed().as_secs_f64();
     for (host, before) in hosts.iter().zip(before) {
         let role = if CONTROL.contains(&host.index()) { "control plane" } else { "worker" };
-        for ((service, [ticks, pss, peak, written]), (_, before)) in usage(host)?.into_iter().zip(before) {
+        for ((service, [ticks, pss, peak, written, data]), (_, before)) in
+            usage(host)?.into_iter().zip(before)
+        {
             let percent = (ticks.saturating_sub(before[0]) as f64 / seconds * 100.0).round() / 100.0;
             let line = json!({ "host": host.name(), "role": role, "service": service, "percent_of_a_core": percent,
-                "pss_kib": pss, "peak_rss_kib": peak, "written_bytes": written.saturating_sub(before[3]) });
+                "pss_kib": pss, "data_kib": data, "peak_rss_kib": peak, "written_bytes": written.saturating_sub(before[3]) });
             print(figure, &line)?;
         }
     }
