@@ -116,10 +116,16 @@ test-servers: build
     @.ci/setup servers
     unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test servers'
 
-# The relay as docs/relay.md deploys it: behind nginx, HAProxy and Caddy, in a container. As root, in a network of its own
-test-relay: web
+# Several instances of a relay over PostgreSQL; FILTER chooses some. As root, in a network of their own
+test-instances FILTER="": build
+    @.ci/setup postgres
+    cargo test {{ all }} --test instances --no-run
+    unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test instances -- {{ FILTER }} --nocapture'
+
+# The relay as docs/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container. As root, in a network of its own
+test-relay: test-instances
     @.ci/setup relay
-    cargo test {{ all }} --test deployment --no-run
+    QB_STORE=postgres unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test relay'
     unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test deployment -- --test-threads=1'
 
 # This tree beside the releases in the folder QB_RELEASES, in one site; as root, their hosts are upgraded, too
@@ -187,7 +193,7 @@ bench *ARGS: web
         exec target/release/qb-bench "$@"; \
     fi; \
     cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests --bins; \
-    case "${1:-}" in site) .ci/setup bench;; rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
+    case "${1:-}" in site | relay) .ci/setup bench;; rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"
 

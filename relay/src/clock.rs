@@ -17,3 +17,8 @@ pub fn format_duration(ms: u64) -> String {
         s => format!("{} days", s / 86_400),
     }
 }
+
+/// A duration in milliseconds.
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -67,6 +67,11 @@ pub(crate) struct Counts {
     pub(crate) receipts: u64,
     /// Whether the last reload of the configuration failed.
     pub(crate) reload_failed: bool,
+    /// Why the last attempt to get a certificate failed.
+    pub(crate) acme_failure: Option<String>,
+    /// Messages about the relay's own alerts that a server accepted, and attempts that failed.
+    pub(crate) messages: u64,
+    pub(crate) failed_messages: u64,
 }
 
 /// [`Counts`] that all tasks share.

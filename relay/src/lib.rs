@@ -13,7 +13,9 @@
 //! | `server` | [`Relay::open`], all routes, [`serve`] |
 //! | `relay` | [`Relay`]: what all parts share |
 //! | `config` `limits` `key` `tls` `clock` | options, limits, the relay's key, certificates, time |
-//! | `store` | the SQLite database |
+//! | `store` | the database: SQLite or PostgreSQL |
+//! | `instances` | several instances over PostgreSQL |
+//! | `acme` `notify` | gets the certificate; sends the alerts that only a relay can raise |
 //! | `site` | one site: verified trust log and roster, links, views, events, alerts |
 //! | `link` | the connections of gateways: handshake, messages, requests, receipts |
 //! | `outbox` | delivers intents until the site signs a receipt |
@@ -24,7 +26,7 @@
 //! | `limiter` `sessions` | rates and places of addresses, keys and orgs; the list of sessions |
 //! | `counters` `request_id` `readiness` | what metrics count; the id of a request; `/readyz` |
 //! | `operator` | the operator's socket with its views and changes; metrics |
-//! | `maintenance` | check and backup of a relay's files |
+//! | `maintenance` | check, backup and import |
 //! | `cli` | the program: the running relay, and the operator's commands |
 //!
 //! # Invariants
@@ -38,15 +40,18 @@
 //!   name nobody.
 //! - Every table, queue, body and wait has a limit in `limits`.
 
+mod acme;
 pub mod clock;
 pub mod config;
 mod counters;
 mod door;
+mod instances;
 pub mod key;
 mod limiter;
 pub mod limits;
 mod link;
 pub mod maintenance;
+mod notify;
 pub mod operator;
 mod outbox;
 mod packages;
@@ -63,7 +68,7 @@ mod store;
 mod tls;
 
 pub use config::{Config, OrgConfig, Settings, Timing};
-pub use door::register::Registration;
+pub use qb_portal::view::Registration;
 pub use relay::Relay;
 pub use server::serve;
 pub use store::StoreError;

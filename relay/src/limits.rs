@@ -135,3 +135,51 @@ pub const LENT: usize = 48;
 pub const LINE_OPEN: Duration = Duration::from_secs(10);
 /// The longest life of such a tunnel: 150 MiB, the largest file of a release, at 128 kbit/s.
 pub const LENT_FOR: Duration = Duration::from_secs(3 * 3_600);
+
+/// Jobs that wait for the database. Whoever has another waits for room.
+pub const DATABASE_QUEUE: usize = 4_096;
+/// Writes that share one transaction of SQLite. Reads wait for it.
+pub const DATABASE_BATCH: usize = 256;
+/// Connections of an instance to PostgreSQL, besides the one that listens: ten instances fit its default of 100.
+pub const DATABASE_CONNECTIONS: usize = 8;
+/// How long PostgreSQL may take for a connection or a statement before it counts as lost.
+pub const DATABASE_DEADLINE: Duration = Duration::from_secs(15);
+/// How often old intents, sessions and nonces are deleted.
+pub const SWEEP: Duration = Duration::from_secs(600);
+/// How old the stored time of a session's last use may be. It spares a write for each request.
+pub const SESSION_TOUCH: Duration = Duration::from_secs(60);
+/// Open invitations that the owners of an org may make.
+pub const INVITATIONS_ORG: usize = 100;
+/// How long their invitations are valid.
+pub const INVITATION_LIFE: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// How often an instance says that it runs, and looks for what notifications have missed. A key that was revoked at one
+/// instance is out at all within 5 s.
+pub const INSTANCE_CHECK: Duration = Duration::from_secs(2);
+/// Time without a heartbeat after which others forget an instance and its links.
+pub const INSTANCE_SILENCE: Duration = Duration::from_secs(10);
+/// Notifications that wait to be sent or read. Further ones are dropped: the periodic check makes up for them.
+pub const NOTES: usize = 8_192;
+/// Bytes of one notification: PostgreSQL takes fewer than 8,000.
+pub const NOTE_BYTES: usize = 7_900;
+/// Sites whose links are stored in one transaction.
+pub const PRESENCE_BATCH: usize = 128;
+/// Connections of other instances whose handshake is not finished.
+pub const PEER_GREETING: usize = 256;
+/// How long another instance may take to open a stream.
+pub const PEER_OPEN: Duration = Duration::from_secs(3);
+
+/// How often the relay looks whether one of its own alerts is due.
+pub const NOTIFY_EVERY: Duration = Duration::from_secs(5);
+/// Sites whose alerts are sent at the same time.
+pub const NOTIFYING: usize = 64;
+/// Channels of a site that the relay sends on.
+pub const CHANNELS_SITE: usize = 16;
+
+/// Pause after the first failure to get a certificate by ACME. It doubles up to an hour: Let's Encrypt allows five
+/// failures an hour.
+pub const ACME_RETRY: Duration = Duration::from_secs(120);
+/// How often the certificate's age is looked at.
+pub const ACME_CHECK: Duration = Duration::from_secs(3_600);
+/// How long the authority may take to issue a certificate.
+pub const ACME_DEADLINE: Duration = Duration::from_secs(180);

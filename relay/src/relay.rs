@@ -7,12 +7,13 @@ use anyhow::Result;
 use qb_link::noise::StaticKey;
 use qb_model::dsse::SecretKey;
 use qb_model::{Name, PublicKey, SiteId};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
+use crate::instances::Instance;
 use crate::limiter::Limiters;
 use crate::packages::Packages;
 use crate::sessions::Sessions;
@@ -48,11 +49,14 @@ pub struct Relay {
     pub(crate) settings: RwLock<Arc<Settings>>,
     pub(crate) key: Arc<SecretKey>,
     pub(crate) public: PublicKey,
+    pub(crate) seed: crate::key::Seed,
     pub(crate) noise: StaticKey,
-    pub(crate) certificate: Option<Certificate>,
+    pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) hosts: Vec<String>,
     pub(crate) origins: Vec<String>,
     pub(crate) store: Store,
+    /// None with SQLite, where there is only one.
+    pub(crate) instance: Option<Arc<Instance>>,
     /// When it was opened, in milliseconds since 1970.
     pub(crate) started: u64,
     pub(crate) tasks: TaskTracker,
@@ -67,7 +71,9 @@ pub struct Relay {
     pub(crate) packages: Packages,
     pub(crate) limiters: Limiters,
     pub(crate) counters: Counters,
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: Arc<Sessions>,
+    /// Another instance has ended a session.
+    pub(crate) sessions_changed: Notify,
     /// Locked while orgs or the set of sites change.
     pub(crate) registry: Mutex<()>,
     pub(crate) sites: RwLock<Sites>,
@@ -89,7 +95,7 @@ impl Relay {
     /// # Errors
     /// The database cannot be read.
     pub async fn alive(&self) -> Result<usize> {
-        self.store.with(|db| Ok(db.query_row("SELECT 1", (), |_| Ok(()))?)).await?;
+        self.store.ping().await?;
         Ok(self.count(None))
     }
 
@@ -116,6 +122,47 @@ impl Relay {
         self.cancel.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+        if let Some(instance) = &self.instance
+            && let Err(error) = self.store.remove_instance(instance.id).await
+        {
+            tracing::warn!(%error, "the other instances will notice by themselves that this one has ended");
+        }
+    }
+
+    /// Ends the links of this instance one by one within a time, so that their agents move to other instances without a rush.
+    /// Does nothing if there are none.
+    pub async fn move_links(&self, within: std::time::Duration) {
+        if self.instance.as_ref().is_none_or(|instance| instance.running() < 2) {
+            return;
+        }
+        let mut links: Vec<_> = self
+            .all_sites()
+            .iter()
+            .flat_map(|site| site.links.live())
+            .filter(|link| link.is_here())
+            .collect();
+        // Numbers are random, so the two links of a site seldom move together.
+        links.sort_by_key(|link| link.serial);
+        let start = tokio::time::Instant::now();
+        for (at, link) in links.iter().enumerate() {
+            tokio::time::sleep_until(start + within.mul_f64(at as f64 / links.len() as f64)).await;
+            link.close.cancel();
+        }
+    }
+
+    /// Runs a task until the relay closes.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.cancel.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Whether this instance does what only one should do.
+    pub(crate) fn leads(&self) -> bool {
+        self.instance.as_ref().is_none_or(|instance| instance.is_oldest())
+    }
+
+    /// The number of instances.
+    pub(crate) fn instances(&self) -> usize {
+        self.instance.as_ref().map_or(1, |instance| instance.running())
     }
 
     /// Updates the index with the keys that a site's administrators have now.

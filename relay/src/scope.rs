@@ -23,7 +23,7 @@ impl Scope {
     }
 
     /// Org and site as the database stores them.
-    pub(crate) fn parts(&self) -> (String, [u8; 32]) {
-        (self.org.to_string(), self.site.0.0)
+    pub(crate) fn parts(&self) -> (Name, SiteId) {
+        (self.org.clone(), self.site)
     }
 }

@@ -6,26 +6,24 @@ use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use qb_link::noise::StaticKey;
-use qb_model::dsse::Signer as _;
+use qb_model::dsse::{SecretKey, Signer as _};
 use qb_portal::{Access, DoorConfig, Listener};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
-use crate::door::{RelayDoor, account, downloads, invitations, line, observe, register};
+use crate::door::{RelayDoor, downloads, invitations, line, observe};
+use crate::instances::Instance;
 use crate::limiter::Limiters;
-use crate::limits::REGISTERING;
+use crate::limits::{KEEP, REGISTERING, SWEEP};
 use crate::packages::{Packages, VendorPackages};
 use crate::relay::Relay;
-use crate::scope::Scope;
 use crate::sessions::Sessions;
-use crate::site::trust::{VerifiedSite, VerifyError};
-use crate::site::views::StoredViews;
-use crate::store::Store;
+use crate::store::{Server, Store, transfer};
 use crate::tls::Certificate;
-use crate::{clock, key, link, readiness};
+use crate::{acme, clock, key, link, maintenance, notify, readiness};
 
 impl Relay {
     /// Opens a relay's directory with its key, its database and all sites. Everything stored is verified again.
@@ -35,17 +33,34 @@ impl Relay {
     pub async fn open(settings: impl Into<Settings>) -> Result<Arc<Self>> {
         let (settings, started) = (Arc::new(settings.into()), clock::now());
         let config = &settings.config;
-        let certificate = config.tls.as_ref().map(Certificate::open).transpose()?;
+        let certificate = config
+            .tls
+            .as_ref()
+            .map(|files| Certificate::open(files, settings.service.acme.is_some()))
+            .transpose()?;
         key::make_dir(&config.state)?;
-        let key = key::open(&config.state)?;
-        let store = Store::open(&config.state).context("cannot open the database")?;
+        let (store, seed, server) = open_store(&settings).await?;
+        let (key, noise) =
+            (Arc::new(SecretKey::from_bytes(&seed)), StaticKey::generate().context("no random bytes")?);
+        let (instance, joined) = match server.zip(settings.service.database.as_ref()) {
+            Some((server, database)) => Some(
+                Instance::join((server, store.clone()), database.peer_listen, (key.clone(), noise.clone()))
+                    .await?,
+            ),
+            None => None,
+        }
+        .unzip();
         let (hosts, origins) = config.names()?;
         let dir = config.packages.clone();
         let vendor = tokio::task::spawn_blocking(move || VendorPackages::open(&dir)).await?;
         let relay = Arc::new(Self {
             public: key.public_key(),
-            key: Arc::new(key),
-            noise: StaticKey::generate().context("no random bytes")?,
+            sessions: Sessions::new(store.clone(), instance.clone(), &seed),
+            sessions_changed: Notify::new(),
+            key,
+            seed,
+            noise,
+            instance,
             certificate,
             hosts,
             origins,
@@ -59,24 +74,19 @@ impl Relay {
             packages: Packages::new(vendor),
             limiters: Limiters::default(),
             counters: Counters::default(),
-            sessions: Sessions::default(),
             registry: Mutex::new(()),
             sites: RwLock::default(),
             settings: RwLock::new(Arc::clone(&settings)),
         });
         relay.store.put_orgs(config.orgs.clone()).await?;
-        for row in relay.store.sites().await? {
-            let (trust, charter, roster) = (row.trust, row.charter, row.roster);
-            let verified = tokio::task::spawn_blocking(move || {
-                let mut verified = VerifiedSite::verify(&charter, &trust)?;
-                verified.extend_roster(roster)?;
-                Ok::<_, VerifyError>(verified)
-            });
-            let verified = verified
-                .await?
-                .with_context(|| format!("site {} in the database does not verify", row.id))?;
-            relay.start_site(Scope::new(row.org, row.id), verified, StoredViews::from_rows(row.views));
+        if let Some((instance, joined)) = relay.instance.as_ref().zip(joined) {
+            instance.start(&relay, joined);
         }
+        for (site, _) in relay.store.revisions().await? {
+            relay.load_site(site).await?;
+        }
+        relay.spawn(sweep(Arc::clone(&relay)));
+        relay.spawn(notify::run(Arc::clone(&relay)));
         Ok(relay)
     }
 
@@ -84,15 +94,41 @@ impl Relay {
     pub fn router(self: &Arc<Self>) -> Router {
         let access = Access::Network { origins: self.origins.clone(), hosts: self.hosts.clone() };
         let door = DoorConfig { access, server_key: self.public };
-        let own = link::routes().merge(register::routes()).merge(downloads::routes());
-        let own = own.merge(invitations::routes()).merge(account::routes()).merge(readiness::routes());
+        let own = link::routes().merge(downloads::routes());
+        let own = own.merge(invitations::routes()).merge(readiness::routes());
         let own = own.with_state(Arc::clone(self));
         let own = own.merge(qb_portal::pages());
         let site = Arc::new(RelayDoor { relay: Arc::clone(self), session: None });
         qb_portal::api_with_pages(site, door, own)
-            .layer(from_fn_with_state(Arc::clone(self), account::layer))
             .layer(from_fn_with_state(Arc::clone(self), line::intercept))
             .layer(from_fn_with_state(Arc::clone(self), observe::layer))
+    }
+}
+
+/// Opens the database and finds the relay's key: in its directory, or in PostgreSQL.
+async fn open_store(settings: &Settings) -> Result<(Store, key::Seed, Option<Server>)> {
+    let state = &settings.config.state;
+    let Some(database) = &settings.service.database else {
+        let seed = key::open_seed(state)?;
+        return Ok((Store::open(state).context("cannot open the database")?, seed, None));
+    };
+    let server = Server::new(database)?;
+    let store = Store::connect(&server).await.context("cannot open the database")?;
+    let asked = server.clone();
+    let (stored, sites) = tokio::task::spawn_blocking(move || transfer::inspect(&asked)).await??.unzip();
+    maintenance::check_move(state, stored, sites.unwrap_or(0))?;
+    let seed = store.agree_on_key(key::read(state)?.map_or_else(key::generate, Ok)?).await?;
+    Ok((store, seed, Some(server)))
+}
+
+/// Deletes old intents, sessions and nonces.
+async fn sweep(relay: Arc<Relay>) {
+    loop {
+        let intents = relay.store.forget_intents(clock::now().saturating_sub(clock::millis(KEEP))).await;
+        if let Err(error) = intents.and(relay.sessions.sweep().await) {
+            tracing::warn!(%error, "cannot delete what has expired");
+        }
+        tokio::time::sleep(SWEEP).await;
     }
 }
 
@@ -107,6 +143,8 @@ pub async fn serve<L: Listener>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<()> {
     let router = relay.router();
+    // Only now can the authority reach the relay.
+    relay.spawn(acme::keep_certificate(Arc::clone(&relay)));
     let stop = async {
         stop.await;
         relay.drain();

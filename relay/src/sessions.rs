@@ -1,163 +1,289 @@
-//! The relay's list of sessions, by which they can be shown and ended.
-//!
-//! The API (`qb_portal`) issues tokens and checks them. The relay notes each login here, and passes on only tokens that are
-//! on this list: a session ends when it is taken off. The list has the same limits as the API's own table. Of a token, only
-//! the SHA-256 is stored.
+//! Sessions and login nonces. They are in the database, so that they hold at every instance and outlast a restart. Each
+//! instance keeps a copy of the sessions that it has seen.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use qb_model::PublicKey;
-use qb_portal::limits::{SESSION_IDLE, SESSION_MAX, SESSIONS, SESSIONS_KEY};
-use serde::Serialize;
+use async_trait::async_trait;
+use qb_model::{Nonce, PublicKey};
+use qb_portal::door::session::{SessionStore, TokenHash, expired};
+use qb_portal::limits::{NONCE_LIFE, SESSION_IDLE};
+use qb_portal::view::{Problem, SessionView};
+use qb_portal::{Answer, LoginOk};
 use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq as _;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock;
+use crate::clock::{millis, now};
+use crate::instances::{Instance, Note};
+use crate::key::Seed;
+use crate::limits::SESSION_TOUCH;
+use crate::store::{SessionRow, Store, StoreError};
 
 tokio::task_local! {
-    /// [`Session::ended`] of the request that a task is answering.
-    static ENDED: CancellationToken;
+    /// The hash of the token of the request that a task is answering.
+    static CURRENT: Option<TokenHash>;
 }
 
-/// A session as it is shown.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct SessionView {
-    /// Names the session. It is no secret, and does not lead to the token.
-    pub(crate) id: String,
-    pub(crate) key: PublicKey,
-    /// Where the login came from.
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) opened_ms: u64,
-    pub(crate) used_ms: u64,
+/// Runs `work` as a request with this token.
+pub(crate) async fn scope<T>(hash: Option<TokenHash>, work: impl Future<Output = T>) -> T {
+    CURRENT.scope(hash, work).await
 }
 
-/// A session.
-#[derive(Debug, Clone)]
-pub(crate) struct Session {
-    pub(crate) view: SessionView,
-    /// Cancelled when somebody ends the session, which closes its event streams and tunnels.
-    pub(crate) ended: CancellationToken,
-    opened: Instant,
-    used: Instant,
+/// Why a session has expired; none if it has not.
+fn why_expired(row: &SessionRow, now: u64) -> Option<&'static str> {
+    let since = |at: u64| Duration::from_millis(now.saturating_sub(at));
+    expired(since(row.opened), since(row.used))
 }
 
-impl Session {
-    /// Whether it is too old, or was not used for too long.
-    pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        now.duration_since(self.opened) >= SESSION_MAX || now.duration_since(self.used) >= SESSION_IDLE
-    }
+/// All sessions of a relay.
+pub(crate) struct Sessions {
+    store: Store,
+    instance: Option<Arc<Instance>>,
+    /// What nonces are authenticated with.
+    secret: [u8; 32],
+    /// Each with what is cancelled when somebody ends it, which closes its event streams and tunnels.
+    seen: Mutex<HashMap<TokenHash, (SessionRow, CancellationToken)>>,
 }
-
-type Table = HashMap<[u8; 32], Session>;
-
-/// All sessions, by the hash of their token.
-#[derive(Default)]
-pub(crate) struct Sessions(Mutex<Table>);
 
 impl Sessions {
-    /// Notes a login, and returns the id of its session.
-    pub(crate) fn open(&self, token: &str, key: PublicKey, address: Option<IpAddr>, now: Instant) -> String {
-        let (hash, at) = (hash(token), clock::now());
-        let id = format!("{:016x}", hash.iter().take(8).fold(0, |id, byte| (id << 8) | u64::from(*byte)));
-        let view = SessionView { id: id.clone(), key, address, opened_ms: at, used_ms: at };
-        let mut table = self.lock();
-        table.retain(|_, session| !session.is_expired(now));
-        make_room(&mut table, |session| session.view.key == key, SESSIONS_KEY);
-        make_room(&mut table, |_| true, SESSIONS);
-        table.insert(hash, Session { view, ended: CancellationToken::new(), opened: now, used: now });
-        id
+    pub(crate) fn new(store: Store, instance: Option<Arc<Instance>>, seed: &Seed) -> Arc<Self> {
+        let secret = Sha256::new().chain_update("qb-relay login nonces").chain_update(seed).finalize().into();
+        Arc::new(Self { store, instance, secret, seen: Mutex::default() })
     }
 
-    /// Finds the session of a token and renews its idle time. An expired one is returned as it is, so that the API can say
-    /// why it ended.
-    pub(crate) fn touch(&self, token: &str, now: Instant) -> Option<Session> {
-        let mut table = self.lock();
-        let session = table.get_mut(&hash(token))?;
-        if !session.is_expired(now) {
-            (session.used, session.view.used_ms) = (now, clock::now());
+    /// A nonce: the time, random bytes, and a tag of both. So no challenge has to be stored before it is answered.
+    fn nonce(&self, issued: [u8; 8], random: [u8; 8]) -> Nonce {
+        let tag =
+            Sha256::new().chain_update(self.secret).chain_update(issued).chain_update(random).finalize();
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(&[&issued, &random, &tag[..16]].concat());
+        Nonce(bytes)
+    }
+
+    /// What is cancelled when the session of this task's request is ended. Without a session, that never happens.
+    pub(crate) fn current_end(&self) -> CancellationToken {
+        let Ok(Some(hash)) = CURRENT.try_with(|hash| *hash) else { return CancellationToken::new() };
+        self.lock().get(&hash).map(|(_, ended)| ended.clone()).unwrap_or_default()
+    }
+
+    /// The valid sessions, all or those of a key, oldest first.
+    pub(crate) async fn valid(
+        &self,
+        of: Option<PublicKey>,
+    ) -> Result<Vec<(TokenHash, SessionView)>, StoreError> {
+        let (rows, now) = (self.store.sessions(of).await?, now());
+        let view = |row: SessionRow| {
+            let SessionRow { hash, login, address, opened, used, .. } = row;
+            (
+                hash,
+                SessionView {
+                    v: 1,
+                    id: hash.id(),
+                    key: login.key,
+                    address,
+                    opened_ms: opened,
+                    used_ms: used,
+                    current: false,
+                },
+            )
+        };
+        Ok(rows
+            .into_iter()
+            .filter(|row| !row.is_ended && why_expired(row, now).is_none())
+            .map(view)
+            .collect())
+    }
+
+    /// Ends those of [`Self::valid`] that `which` selects, with their event streams and tunnels. Returns their number.
+    pub(crate) async fn end_where(
+        &self,
+        of: Option<PublicKey>,
+        which: impl Fn(&SessionView) -> bool + Send,
+    ) -> Result<usize, StoreError> {
+        let mut chosen = self.valid(of).await?;
+        chosen.retain(|(_, view)| which(view));
+        for (hash, _) in &chosen {
+            self.store.end_session(*hash).await?;
+            self.forget(hash).iter().for_each(CancellationToken::cancel);
         }
-        Some(session.clone())
+        Ok(chosen.len())
     }
 
-    /// Forgets a session that logged out.
-    pub(crate) fn close(&self, token: &str) {
-        self.lock().remove(&hash(token));
+    /// Drops the copy of a session, and has other instances look at theirs.
+    fn forget(&self, hash: &TokenHash) -> Option<CancellationToken> {
+        self.instance.iter().for_each(|instance| instance.tell(Note::Sessions));
+        self.lock().remove(hash).map(|(_, ended)| ended)
     }
 
-    /// The sessions that have not expired, oldest first.
-    pub(crate) fn list(&self, now: Instant) -> Vec<SessionView> {
-        let table = self.lock();
-        let mut valid: Vec<&Session> = table.values().filter(|session| !session.is_expired(now)).collect();
-        valid.sort_by_key(|session| session.opened);
-        valid.into_iter().map(|session| session.view.clone()).collect()
+    /// Brings the copies up to date with what other instances did.
+    pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
+        // Those that come meanwhile are newer than the answer.
+        let asked: Vec<TokenHash> = self.lock().keys().copied().collect();
+        if asked.is_empty() {
+            return Ok(());
+        }
+        let stored: HashMap<_, _> =
+            self.store.sessions(None).await?.into_iter().map(|row| (row.hash, row)).collect();
+        let mut seen = self.lock();
+        for hash in asked {
+            match stored.get(&hash) {
+                Some(row) if !row.is_ended => {
+                    seen.get_mut(&hash).into_iter().for_each(|(own, _)| own.used = own.used.max(row.used));
+                }
+                Some(_) => seen.remove(&hash).iter().for_each(|(_, ended)| ended.cancel()),
+                None => drop(seen.remove(&hash)),
+            }
+        }
+        Ok(())
     }
 
-    /// Ends the sessions that `which` selects, with their event streams and tunnels. Returns their number.
-    pub(crate) fn end(&self, which: impl Fn(&SessionView) -> bool) -> usize {
-        let mut table = self.lock();
-        let ended = table.extract_if(|_, session| which(&session.view));
-        ended.map(|(_, session)| session.ended).inspect(CancellationToken::cancel).count()
+    /// Deletes what has expired.
+    pub(crate) async fn sweep(&self) -> Result<(), StoreError> {
+        let before = now().saturating_sub(millis(SESSION_IDLE));
+        self.lock().retain(|_, (row, _)| row.used >= before);
+        self.store.forget_logins(before).await
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TokenHash, (SessionRow, CancellationToken)>> {
         // No change can stop halfway, so the table is valid after a panic elsewhere.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Runs `work` as a request of this session.
-pub(crate) async fn scope<T>(session: &Session, work: impl Future<Output = T>) -> T {
-    ENDED.scope(session.ended.clone(), work).await
-}
-
-/// What is cancelled when the session of this task's request is ended. Without a session, that never happens.
-pub(crate) fn current_end() -> CancellationToken {
-    ENDED.try_with(CancellationToken::clone).unwrap_or_default()
-}
-
-/// If `limit` sessions fit `which`, forgets the one that was idle longest.
-fn make_room(table: &mut Table, which: impl Fn(&Session) -> bool, limit: usize) {
-    let chosen = || table.iter().filter(|(_, session)| which(session));
-    let idle = chosen().min_by_key(|(_, session)| session.used).map(|(hash, _)| *hash);
-    if let Some(hash) = idle.filter(|_| chosen().count() >= limit) {
-        table.remove(&hash);
+#[async_trait]
+impl SessionStore for Sessions {
+    fn challenge(&self) -> Answer<Nonce> {
+        let random = getrandom::u64().map_err(|_| Problem::internal("Reading the system's random source"))?;
+        Ok(self.nonce(now().to_be_bytes(), random.to_be_bytes()))
     }
-}
 
-fn hash(token: &str) -> [u8; 32] {
-    Sha256::digest(token).into()
+    async fn use_nonce(&self, nonce: Nonce) -> Answer<bool> {
+        let ([issued, random, ..], _) = nonce.0.as_chunks::<8>() else { return Ok(false) };
+        let (is_own, at) = (self.nonce(*issued, *random).0.ct_eq(&nonce.0), u64::from_be_bytes(*issued));
+        // The clock of the instance that issued it may be ahead.
+        let is_fresh = now().abs_diff(at) < millis(NONCE_LIFE);
+        Ok(is_own.into() && is_fresh && self.store.use_nonce(nonce, at + millis(NONCE_LIFE)).await?)
+    }
+
+    async fn open(&self, hash: TokenHash, login: LoginOk, address: Option<IpAddr>) -> Answer<()> {
+        let (key, at) = (login.key, now());
+        let row = SessionRow { hash, login, address, opened: at, used: at, is_ended: false };
+        self.store.open_session(row).await?.iter().for_each(|surplus| drop(self.forget(surplus)));
+        tracing::debug!(session = hash.id(), %key, "a session was opened");
+        Ok(())
+    }
+
+    async fn authenticate(&self, hash: TokenHash) -> Answer<Option<LoginOk>> {
+        let now = now();
+        let is_fresh = |row: &SessionRow| now.saturating_sub(row.used) < millis(SESSION_TOUCH);
+        if let Some((row, _)) =
+            self.lock().get(&hash).filter(|(row, _)| is_fresh(row) && why_expired(row, now).is_none())
+        {
+            return Ok(Some(row.login.clone()));
+        }
+        let Some(mut row) = self.store.session(hash).await?.filter(|row| !row.is_ended) else {
+            return Ok(None);
+        };
+        if let Some(why) = why_expired(&row, now) {
+            return Err(Problem::session_ended(why));
+        }
+        if !is_fresh(&row) {
+            self.store.touch_session(hash, now).await?;
+            row.used = now;
+        }
+        self.lock().entry(hash).or_insert_with(|| (row.clone(), CancellationToken::new())).0.used = row.used;
+        Ok(Some(row.login))
+    }
+
+    fn login(&self, hash: &TokenHash) -> Option<LoginOk> {
+        self.lock()
+            .get(hash)
+            .filter(|(row, _)| why_expired(row, now()).is_none())
+            .map(|(row, _)| row.login.clone())
+    }
+
+    async fn close(&self, hash: TokenHash) -> Answer<()> {
+        self.store.close_session(hash).await?;
+        self.forget(&hash);
+        Ok(())
+    }
+
+    async fn list(&self, key: PublicKey) -> Answer<Vec<SessionView>> {
+        Ok(self.valid(Some(key)).await?.into_iter().map(|(_, view)| view).collect())
+    }
+
+    async fn end(&self, key: PublicKey, id: &str) -> Answer<bool> {
+        Ok(self.end_where(Some(key), |view| view.id.eq_ignore_ascii_case(id)).await? > 0)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use qb_model::action::Role;
+    use qb_portal::limits::SESSIONS_KEY;
 
     use super::*;
 
-    const KEY: PublicKey = PublicKey([1; 32]);
-
-    #[test]
-    fn a_request_renews_a_session_unless_it_has_expired() {
-        let (sessions, start) = (Sessions::default(), Instant::now());
-        let used = sessions.open("used", KEY, None, start);
-        sessions.open("idle", KEY, None, start);
-        assert!(sessions.touch("used", start + SESSION_IDLE / 2).is_some());
-        let later = start + SESSION_IDLE;
-        assert!(sessions.touch("idle", later).unwrap().is_expired(later));
-        assert_eq!(sessions.list(later).into_iter().map(|view| view.id).collect::<Vec<_>>(), [used]);
+    fn row(number: u8, key: u8, used: u64) -> SessionRow {
+        let login = LoginOk { admin: "olga".parse().unwrap(), role: Role::Owner, key: PublicKey([key; 32]) };
+        SessionRow {
+            hash: TokenHash([number; 32]),
+            login,
+            address: None,
+            opened: used,
+            used,
+            is_ended: false,
+        }
     }
 
-    #[test]
-    fn a_key_with_too_many_sessions_loses_its_own_oldest() {
-        let (sessions, start) = (Sessions::default(), Instant::now());
-        sessions.open("other", PublicKey([2; 32]), None, start);
-        for n in 0..=SESSIONS_KEY {
-            sessions.open(&n.to_string(), KEY, None, start + Duration::from_secs(n as u64 + 1));
+    fn sessions(dir: &tempfile::TempDir) -> Arc<Sessions> {
+        Sessions::new(Store::open(dir.path()).unwrap(), None, &[1; 32])
+    }
+
+    #[tokio::test]
+    async fn a_request_renews_a_session_unless_it_has_expired() {
+        let (dir, start) = (tempfile::tempdir().unwrap(), now());
+        let sessions = sessions(&dir);
+        sessions.store.open_session(row(1, 1, start - millis(SESSION_IDLE) / 2)).await.unwrap();
+        sessions.store.open_session(row(2, 1, start - millis(SESSION_IDLE))).await.unwrap();
+        assert!(sessions.authenticate(TokenHash([1; 32])).await.unwrap().is_some());
+        assert_eq!(sessions.authenticate(TokenHash([2; 32])).await.unwrap_err().code, "session_ended");
+        let valid = sessions.valid(None).await.unwrap();
+        assert!(matches!(&valid[..], [(_, view)] if view.used_ms >= start), "{valid:?}");
+    }
+
+    #[tokio::test]
+    async fn a_key_with_too_many_sessions_loses_its_own_oldest() {
+        let (dir, start) = (tempfile::tempdir().unwrap(), now() - 1_000);
+        let sessions = sessions(&dir);
+        sessions.store.open_session(row(200, 2, start)).await.unwrap();
+        for number in 0..=SESSIONS_KEY as u8 {
+            sessions.store.open_session(row(number, 1, start + u64::from(number))).await.unwrap();
         }
-        let known = ["other", "0", "1"].map(|token| sessions.touch(token, start).is_some());
-        assert_eq!(known, [true, false, true]);
+        for (number, is_known) in [(200, true), (0, false), (1, true)] {
+            assert_eq!(
+                sessions.authenticate(TokenHash([number; 32])).await.unwrap().is_some(),
+                is_known,
+                "{number}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_nonce_is_good_once_for_two_minutes_and_cannot_be_made_up() {
+        let dir = tempfile::tempdir().unwrap();
+        let sessions = sessions(&dir);
+        let (good, old) = (
+            sessions.challenge().unwrap(),
+            sessions.nonce((now() - millis(NONCE_LIFE)).to_be_bytes(), [0; 8]),
+        );
+        let mut changed = good;
+        changed.0[9] ^= 1;
+        for (nonce, is_taken) in [(changed, false), (old, false), (good, true), (good, false)] {
+            assert_eq!(sessions.use_nonce(nonce).await.unwrap(), is_taken);
+        }
     }
 }

@@ -1,27 +1,91 @@
-//! Starts and removes sites.
+//! Loads, starts and removes sites.
 
 use std::sync::{Arc, PoisonError};
 
+use anyhow::{Context as _, Result};
+use qb_model::SiteId;
 use tracing::Instrument as _;
 
+use crate::instances::Note;
 use crate::link::refresh;
 use crate::outbox;
 use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::LiveSite;
-use crate::site::trust::VerifiedSite;
+use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::site::views::StoredViews;
 use crate::store::StoreError;
 
 impl Relay {
     /// Starts to serve a site: delivers its intents and reads its views.
-    pub(crate) fn start_site(self: &Arc<Self>, scope: Scope, verified: VerifiedSite, views: StoredViews) {
+    pub(crate) fn start_site(
+        self: &Arc<Self>,
+        scope: Scope,
+        verified: VerifiedSite,
+        views: StoredViews,
+    ) -> Arc<LiveSite> {
         let id = scope.site();
-        let site = LiveSite::new(scope, verified, self.public, views, self.cancel.child_token());
+        let site = LiveSite::new(
+            scope,
+            verified,
+            (self.public, self.instance.clone()),
+            views,
+            self.cancel.child_token(),
+        );
         self.sites.write().unwrap_or_else(PoisonError::into_inner).by_id.insert(id, Arc::clone(&site));
         self.index(&site);
         self.tasks.spawn(outbox::run(Arc::clone(self), Arc::clone(&site)));
-        self.tasks.spawn(refresh::refresh_views(Arc::clone(self), site));
+        self.tasks.spawn(refresh::refresh_views(Arc::clone(self), Arc::clone(&site)));
+        site
+    }
+
+    /// Makes a site here what it is in the database: starts it, brings it up to date, or ends it. All entries are verified.
+    pub(crate) async fn load_site(self: &Arc<Self>, id: SiteId) -> Result<()> {
+        let _registry = self.registry.lock().await;
+        let mut held = self.site(&id);
+        let has =
+            held.as_ref().map(|site| site.verified()).map(|has| (has.trust.log().len(), has.roster.last()));
+        let mut row = self.store.site(id, has.unwrap_or_default()).await?;
+        let made = row.as_ref().map(|row| row.revision.made);
+        let is_removed = |site: &mut Arc<LiveSite>| {
+            made.is_none() || site.revision().is_some_and(|own| Some(own.made) != made)
+        };
+        if let Some(removed) = held.take_if(is_removed) {
+            self.end_site(&removed);
+            row = self.store.site(id, (0, 0)).await?;
+        }
+        let Some(row) = row else { return Ok(()) };
+        let (revision, invalid) = (row.revision, || format!("site {id} in the database does not verify"));
+        let site = match held {
+            Some(site) => site.adopt(row).await.map(|()| site).with_context(invalid)?,
+            None => {
+                let verified = tokio::task::spawn_blocking(move || {
+                    let mut verified = VerifiedSite::verify(&row.charter, &row.trust)?;
+                    verified.extend_roster(row.roster)?;
+                    Ok::<_, VerifyError>(verified)
+                });
+                let (verified, views) = (verified.await?.with_context(invalid)?, StoredViews::default());
+                views.store_rows(self.store.views(id, 0).await?);
+                self.start_site(Scope::new(row.org, id), verified, views)
+            }
+        };
+        self.index(&site);
+        if let Some(instance) = &self.instance {
+            site.set_elsewhere(self.store.presence(id, instance.id).await?);
+        }
+        site.set_revision(revision);
+        Ok(())
+    }
+
+    /// Stops serving a site that is no longer in the database.
+    fn end_site(&self, site: &LiveSite) {
+        let id = site.id();
+        let mut sites = self.sites.write().unwrap_or_else(PoisonError::into_inner);
+        sites.by_id.remove(&id);
+        sites.forget_keys(&id);
+        drop(sites);
+        site.mark_removed();
+        self.packages.forget(id);
     }
 
     /// Deletes all that the relay has of a site, and ends its links. Its owners can register it again.
@@ -34,12 +98,8 @@ impl Relay {
             }
             let id = site.id();
             relay.store.remove_site(id).await?;
-            let mut sites = relay.sites.write().unwrap_or_else(PoisonError::into_inner);
-            sites.by_id.remove(&id);
-            sites.forget_keys(&id);
-            drop(sites);
-            site.mark_removed();
-            relay.packages.forget(id);
+            relay.end_site(&site);
+            site.tell(Note::Site);
             tracing::info!(site = %id, org = %site.scope().org(), "the site {} was removed", site.name);
             Ok(())
         };

@@ -1,39 +1,84 @@
-//! The relay's certificate, from files.
+//! The relay's certificate, from files, and the one that answers an ACME challenge.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use anyhow::Result;
 use qb_link::certificate::CertificateFiles;
 use rustls::ServerConfig;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 
 use crate::clock::format_duration;
 use crate::config::TlsFiles;
 use crate::limits::CERTIFICATE_WARNING;
 
+/// The protocol by which an authority asks for the answer to its challenge (RFC 8737).
+const ACME_PROTOCOL: &[u8] = b"acme-tls/1";
+
 /// The certificate in use. It is read again when its files change.
-pub(crate) struct Certificate(Arc<CertificateFiles>);
+#[derive(Debug)]
+pub(crate) struct Certificate {
+    /// Empty until the first certificate has come by ACME.
+    files: OnceLock<CertificateFiles>,
+    challenge: Mutex<Option<Arc<CertifiedKey>>>,
+}
+
+impl ResolvesServerCert for Certificate {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ACME_PROTOCOL)) {
+            return self.challenge.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        }
+        self.files.get().map(CertificateFiles::current)
+    }
+}
 
 impl Certificate {
-    /// Reads the files. Fails if they cannot be read, or do not fit together.
-    pub(crate) fn open(files: &TlsFiles) -> Result<Self> {
-        Ok(Self(Arc::new(CertificateFiles::open(&files.certificate, &files.key)?)))
+    /// Reads the files. Fails if they cannot be read, or do not fit together. With `by_acme` they may be missing.
+    pub(crate) fn open(files: &TlsFiles, by_acme: bool) -> Result<Arc<Self>> {
+        let certificate = Arc::new(Self { files: OnceLock::new(), challenge: Mutex::default() });
+        if !by_acme || files.key.exists() {
+            certificate.load(files)?;
+        }
+        Ok(certificate)
+    }
+
+    /// Begins to use files that have come into being.
+    pub(crate) fn load(&self, files: &TlsFiles) -> Result<()> {
+        let opened = CertificateFiles::open(&files.certificate, &files.key)?;
+        self.files.get_or_init(|| opened);
+        Ok(())
+    }
+
+    /// Sets what an authority gets that checks a challenge.
+    pub(crate) fn set_challenge(&self, answer: Option<CertifiedKey>) {
+        *self.challenge.lock().unwrap_or_else(PoisonError::into_inner) = answer.map(Arc::new);
+    }
+
+    /// Whether the certificate in use names this host.
+    pub(crate) fn names(&self, host: &str) -> bool {
+        let named = || {
+            let current = self.files.get()?.current();
+            let parsed = rustls::server::ParsedCertificate::try_from(current.cert.first()?).ok()?;
+            rustls::client::verify_server_name(&parsed, &host.try_into().ok()?).ok()
+        };
+        named().is_some()
     }
 
     /// TLS 1.3 with this certificate.
-    pub(crate) fn acceptor(&self) -> Result<TlsAcceptor> {
+    pub(crate) fn acceptor(self: &Arc<Self>) -> Result<TlsAcceptor> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_no_client_auth()
-            .with_cert_resolver(self.0.clone());
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+            .with_cert_resolver(self.clone());
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), ACME_PROTOCOL.to_vec()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
     /// When it is valid; none if it cannot be parsed.
     pub(crate) fn validity(&self) -> Option<Validity> {
-        let current = self.0.current();
+        let current = self.files.get()?.current();
         let (_, parsed) = x509_parser::parse_x509_certificate(current.cert.first()?).ok()?;
         let [from, until] = [parsed.validity().not_before, parsed.validity().not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or_default().saturating_mul(1_000));

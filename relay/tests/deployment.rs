@@ -9,6 +9,8 @@
 mod agent;
 #[path = "relay/client.rs"]
 mod client;
+#[path = "relay/postgres.rs"]
+mod postgres;
 #[path = "relay/program.rs"]
 mod program;
 #[path = "relay/site.rs"]
@@ -209,4 +211,106 @@ async fn the_image_serves_without_root_and_keeps_its_sites_in_a_volume() {
         let stop = "podman stop relay >&2; podman inspect -f '{{.Config.User}} {{.State.ExitCode}}' relay; podman rm relay >&2";
         assert_eq!(with_podman(&dir, stop).await.trim(), "65532:65532 0");
     }
+}
+
+#[tokio::test]
+async fn a_certificate_comes_from_pebble_and_is_kept_over_a_restart() {
+    use rustls::pki_types::pem::PemObject as _;
+
+    let mut relay = Program::new();
+    let own = write_certificate(&relay.path(""), 2_000);
+    let config = serde_json::json!({ "pebble": {
+        "listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
+        "certificate": "tls.crt", "privateKey": "tls.key", "httpPort": 80, "tlsPort": 443,
+    } });
+    std::fs::write(relay.path("pebble.json"), config.to_string()).unwrap();
+    let mut pebble = Command::new("pebble");
+    pebble
+        .args(["-config", "pebble.json"])
+        .current_dir(relay.path(""))
+        .stdout(Stdio::null())
+        .kill_on_drop(true);
+    let mut pebble = pebble.env("PEBBLE_VA_NOSLEEP", "1").env("PEBBLE_WFE_NONCEREJECT", "0").spawn().unwrap();
+    for address in ["127.0.0.1:14000", "127.0.0.1:15000"] {
+        eventually("the authority listens", || async { TcpStream::connect(address).await.ok() }).await;
+    }
+    let root = Client::stranger_as("127.0.0.1:15000", "localhost").trusting(&own).get("/roots/0").await.body;
+    let root = rustls::pki_types::CertificateDer::from_pem_slice(&root).unwrap();
+
+    let acme =
+        format!("[acme]\ndirectory = \"https://localhost:14000/dir\"\nca = {:?}", relay.path("tls.crt"));
+    (relay.url, relay.listen) = ("https://localhost".to_owned(), "127.0.0.1:444".to_owned());
+    relay.configure(&acme);
+    assert!(relay.ok("check").await.contains("certificate: none yet"));
+    relay.start().await;
+    relay.logged("port 443 of that name must lead to this relay").await;
+    assert!(relay.ok("status").await.contains("warning: no certificate for localhost by ACME"));
+    relay.kill().await;
+
+    relay.listen = "127.0.0.1:443".to_owned();
+    relay.configure(&acme);
+    relay.start().await;
+    relay.logged("got a certificate").await;
+    let client = Client::stranger_as(&relay.listen, "localhost").with_root(root);
+    assert_eq!(client.get("/readyz").await.status, 200);
+    pebble.kill().await.unwrap();
+    relay.kill().await;
+    relay.start().await;
+    assert_eq!(client.get("/readyz").await.status, 200);
+    assert!(!relay.log().contains("ACME"));
+}
+
+/// Schemathesis makes requests from the relay's OpenAPI document, and holds the answers against it.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_is_what_its_document_says_for_each_role() {
+    use qb_model::action::{Action, KeyClass, NewKey, Role};
+
+    let relay = Program::with("signup = \"open\"").await;
+    let plant = relay.site(1, "plant", "acme").await;
+    let keys = vec![NewKey { key: site::public(1, 3), class: KeyClass::Cli, expires_ms: None }];
+    plant.must(Action::AdminAdd {
+        admin: "otto".parse().unwrap(),
+        name: "Otto".into(),
+        role: Role::Operator,
+        keys,
+    });
+    assert_eq!(relay.register(&plant, "acme").await.status, 201);
+    let _agent = relay.connect(&plant).await;
+    for number in [None, Some(site::VERA), Some(3), Some(OLGA)] {
+        let mut settings =
+            "[parameters]\n\"path.site\" = \"plant\"\n\"path.org\" = \"acme\"\n\"query.wait\" = \"0s\"\n"
+                .to_owned();
+        if let Some(number) = number {
+            settings = format!(
+                "headers = {{ Authorization = \"Bearer {}\" }}\n{settings}",
+                relay.log_in(1, number).await.token()
+            );
+        }
+        std::fs::write(relay.path("schemathesis.toml"), settings).unwrap();
+        let mut command =
+            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../target/venv/bin/schemathesis"));
+        command.args([
+            "run",
+            &format!("{}/v1/openapi.json", relay.url),
+            "--seed=1",
+            "--max-examples=10",
+            "--phases=coverage,fuzzing",
+        ]);
+        // One stream never ends, and the other operation would end the session.
+        command.args([
+            "--exclude-operation-id=events",
+            "--exclude-operation-id=logout",
+            "--suppress-health-check=all",
+        ]);
+        command.arg("--checks=status_code_conformance,content_type_conformance,response_schema_conformance,ignored_auth");
+        assert!(command.current_dir(relay.path("")).status().await.unwrap().success(), "key {number:?}");
+    }
+    let failed = relay
+        .scrape()
+        .await
+        .lines()
+        .filter(|line| line.contains("code=\"500\""))
+        .map(str::to_owned)
+        .collect::<Vec<_>>();
+    assert!(failed.is_empty(), "{failed:?}");
 }

@@ -225,6 +225,11 @@ impl Door {
         Ok(self)
     }
 
+    /// The token of its session.
+    pub fn token(self) -> Option<String> {
+        self.token
+    }
+
     /// The status that a path is answered with.
     ///
     /// # Errors

@@ -53,6 +53,14 @@ impl Signatory {
         Ok(Self { admin: admin.parse()?, key: SecretKey::from_bytes(&seed) })
     }
 
+    /// With a given key.
+    ///
+    /// # Errors
+    /// The admin's id is no name.
+    pub fn of_key(admin: &str, key: SecretKey) -> Result<Self> {
+        Ok(Self { admin: admin.parse()?, key })
+    }
+
     /// With a new key that nobody knows.
     ///
     /// # Errors

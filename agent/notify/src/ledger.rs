@@ -76,6 +76,11 @@ impl Ledger {
         (self.delivered, self.tries)
     }
 
+    /// Whether nothing can become due unless an alert fires or a sign of life is asked for.
+    pub fn is_settled(&self, test: Digest) -> bool {
+        self.tested == Some(test) && self.open.is_empty() && self.error.is_none()
+    }
+
     /// The machines that may send, in turn: the first that answers does.
     pub fn in_turn(&self, channel: &Channel) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = channel.senders.iter().map(|sender| sender.node).collect();

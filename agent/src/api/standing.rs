@@ -8,8 +8,8 @@ use qb_model::alerts::Rule;
 use qb_model::standing::{Channel, Target};
 use qb_model::state::SiteState;
 use qb_portal::view::{
-    AlertRulesView, BackupTargetsView, ChannelView, CopyView, RuleView, ScheduleView, StoredBackupView,
-    TargetView,
+    AlertRulesView, BackupTargetsView, ChannelView, CopyView, RuleView, ScheduleView, SignedChannelView,
+    StoredBackupView, TargetView,
 };
 use qb_targets::StoredCopy;
 
@@ -69,6 +69,10 @@ async fn channel(with: &Services, state: &SiteState, channel: &Channel) -> Optio
         senders,
         ..
     } = channel.clone();
+    let relay = |sender: &qb_model::standing::Holder| state.trust().relays().get(&sender.node.public_key());
+    let (now, site) = (with.node.site_now(), state.name().as_str());
+    let silences = state.silences(now).filter(|(silence, _)| silence.covers("site-dark", site, now));
+    let signed = state.intents().get(&set).filter(|_| senders.iter().any(|sender| relay(sender).is_some()));
     Some(ChannelView {
         v: 1,
         name: name.to_string(),
@@ -83,8 +87,20 @@ async fn channel(with: &Services, state: &SiteState, channel: &Channel) -> Optio
         alive_minutes,
         senders: senders
             .iter()
-            .filter_map(|sender| Some(state.node(&sender.node)?.host.to_string()))
+            .filter_map(|sender| {
+                state
+                    .node(&sender.node)
+                    .map(|node| node.host.to_string())
+                    .or_else(|| Some(relay(sender)?.url.clone()))
+            })
             .collect(),
+        for_relays: signed.map(|intent| SignedChannelView {
+            index: intent.cites.index,
+            at: intent.at,
+            envelope: String::from_utf8_lossy(&intent.envelope).into_owned(),
+            test,
+            silenced_until: silences.map(|(silence, _)| silence.until_ms).max(),
+        }),
         testing: nobody.is_none() && ledger.tried.is_none_or(|(_, tried)| tried != test),
         sent: ledger.sent,
         error: nobody.or(ledger.error).map(|error| clean_line(&error)),

@@ -93,7 +93,9 @@ impl Channels {
                 false => Some((node.request(sender, kind::LEDGER, &set, DEADLINE).await.ok()?, sender)),
             }
         };
-        let asked: Vec<_> = channel.senders.iter().map(|sender| ask(sender.node)).collect();
+        let state = node.site();
+        let machines = channel.senders.iter().filter(|sender| state.node(&sender.node).is_some());
+        let asked: Vec<_> = machines.map(|sender| ask(sender.node)).collect();
         let (ledgers, answering): (Vec<Ledger>, _) = join_all(asked).await.into_iter().flatten().unzip();
 
         (ledgers.into_iter().max_by_key(Ledger::progress).unwrap_or_default(), answering)

@@ -17,8 +17,16 @@ use crate::limits::FRAME_BYTES;
 /// Bytes that may wait to be written: a few frames.
 const WRITE_BYTES: usize = 4 * FRAME_BYTES;
 
+/// Bytes that are read at once: every idle link keeps a buffer of this size. It grows for a longer message.
+const READ_BYTES: usize = 1_024;
+
 /// The path of the link at a relay.
 pub const PATH: &str = "/v1/link";
+
+/// A new value for `Sec-WebSocket-Key`.
+pub fn request_key() -> String {
+    tokio_tungstenite::tungstenite::handshake::client::generate_key()
+}
 
 /// The value of `Sec-WebSocket-Accept` for a request's `Sec-WebSocket-Key`.
 pub fn accept_key(key: &str) -> String {
@@ -30,7 +38,7 @@ pub fn config() -> WebSocketConfig {
     WebSocketConfig::default()
         .max_message_size(Some(FRAME_BYTES))
         .max_frame_size(Some(FRAME_BYTES))
-        .read_buffer_size(FRAME_BYTES)
+        .read_buffer_size(READ_BYTES)
         .write_buffer_size(0)
         .max_write_buffer_size(WRITE_BYTES)
 }
@@ -46,6 +54,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WsIo<S> {
     /// Over a socket that is set up.
     pub fn new(socket: WebSocketStream<S>) -> Self {
         Self { socket, rest: Bytes::new() }
+    }
+
+    /// The client's end of a connection that was upgraded.
+    pub async fn client(io: S) -> Self {
+        Self::new(WebSocketStream::from_raw_socket(io, Role::Client, Some(config())).await)
     }
 
     /// The relay's end of a connection that was upgraded.

@@ -15,6 +15,7 @@
 //! | [`router`] | all routes, and the layers around them |
 //! | `handlers` | the handlers of the routes, and the checks of their input |
 //! | [`site`] | [`Site`]: the interface to the program that has the site's state |
+//! | `orgs` | [`Orgs`]: what only a relay has |
 //! | [`view`] | the JSON documents |
 //! | [`error`] | the error codes, and constructors of [`view::Problem`] |
 //! | [`door`] | [`DoorConfig`], sessions, and the checks of each request |
@@ -43,6 +44,7 @@ mod handlers;
 pub mod install;
 pub mod limits;
 pub mod openapi;
+mod orgs;
 mod pages;
 pub mod paths;
 pub mod router;
@@ -53,6 +55,7 @@ pub mod tunnel;
 pub mod view;
 
 pub use door::{Access, DoorConfig};
+pub use orgs::Orgs;
 pub use pages::{assets, has_pages, pages, stored_bytes};
 pub use router::{api, api_with_pages, guarded};
 pub use serve::{Listener, Peer, serve, serve_tls};

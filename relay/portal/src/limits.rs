@@ -33,8 +33,10 @@ pub const MESSAGE_CHARS: usize = 300;
 /// Known names that are compared for a suggestion.
 pub const SUGGEST_FROM: usize = 4_096;
 
-/// Longest `?wait=`: less than the idle timeouts of common proxies.
+/// Longest `?wait=` that is accepted.
 pub const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Longest time that a request really waits: common proxies give up after 60 s.
+pub const WAIT_LONGEST: Duration = Duration::from_secs(50);
 /// Records in one response of the audit log: about 1 MiB of usual records.
 pub const AUDIT_RECORDS: u32 = 500;
 /// Records in one response of the audit log without `limit`.

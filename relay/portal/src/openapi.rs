@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use crate::error::PROBLEM_TYPE;
-use crate::handlers::{events, login, meta, reads, tunnel, writes};
+use crate::handlers::{events, login, meta, orgs, reads, tunnel, writes};
 use crate::{router, view};
 
 #[derive(OpenApi)]
@@ -20,6 +20,16 @@ use crate::{router, view};
         login::challenge,
         login::login,
         login::logout,
+        login::sessions,
+        login::end_session,
+        orgs::register,
+        orgs::unregister,
+        orgs::list_orgs,
+        orgs::invite,
+        orgs::uninvite,
+        orgs::join,
+        orgs::set_role,
+        orgs::remove_key,
         reads::sites,
         reads::site,
         reads::nodes,

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::middleware::{from_fn, from_fn_with_state};
 
 use crate::door::{Access, Door, DoorConfig, guard};
-use crate::handlers::{events, login, meta, reads, tunnel, writes};
+use crate::handlers::{events, login, meta, orgs, reads, tunnel, writes};
 use crate::openapi;
 use crate::site::Site;
 
@@ -30,12 +30,16 @@ table! {
     get "/v1/openapi.json" => meta::document;
     get "/v1/login" => login::challenge;
     post "/v1/login" => login::login;
+    post "/v1/register" => orgs::register;
+    post "/v1/invitations" => orgs::join;
 }
 
 table! {
     /// Routes that need a session on a network: method and path.
     ROUTES, routes:
     delete "/v1/login" => login::logout;
+    get "/v1/sessions" => login::sessions;
+    delete "/v1/sessions/{id}" => login::end_session;
     get "/v1/sites" => reads::sites;
     get "/v1/sites/{site}" => reads::site;
     get "/v1/sites/{site}/nodes" => reads::nodes;
@@ -78,6 +82,17 @@ table! {
     post "/v1/sites/{site}/backup" => writes::take_backup;
 }
 
+table! {
+    /// Routes that need a session, and that only a relay has an answer to: method and path.
+    ORG_ROUTES, org_routes:
+    get "/v1/orgs" => orgs::list_orgs;
+    post "/v1/orgs/{org}/invitations" => orgs::invite;
+    delete "/v1/orgs/{org}/invitations" => orgs::uninvite;
+    post "/v1/orgs/{org}/keys/{key}" => orgs::set_role;
+    delete "/v1/orgs/{org}/keys/{key}" => orgs::remove_key;
+    delete "/v1/register/{site}" => orgs::unregister;
+}
+
 /// The API of a site at a door.
 pub fn api(site: Arc<dyn Site>, door: DoorConfig) -> Router {
     api_with_pages(site, door, Router::new())
@@ -90,7 +105,7 @@ pub fn api_with_pages(site: Arc<dyn Site>, door: DoorConfig, pages: Router) -> R
     let session = from_fn_with_state(Arc::clone(&door), guard::session);
     let origin = from_fn_with_state(Arc::clone(&door), guard::origin);
     let outermost = from_fn_with_state(Arc::clone(&door), guard::door);
-    let with_session = routes().route_layer(session);
+    let with_session = routes().merge(org_routes()).route_layer(session);
     let api = open_routes().merge(with_session).route_layer(origin);
     api.with_state(door)
         .merge(pages.layer(from_fn(guard::page)))

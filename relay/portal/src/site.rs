@@ -95,6 +95,16 @@ pub trait Site: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Where this door keeps its sessions; none for its own memory.
+    fn sessions(&self) -> Option<Arc<dyn crate::door::session::SessionStore>> {
+        None
+    }
+
+    /// The orgs of a relay; none at an agent.
+    fn orgs(&self) -> Option<&dyn crate::Orgs> {
+        None
+    }
+
     /// How many event streams may be open at this door.
     fn event_streams(&self) -> usize {
         EVENT_STREAMS

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use qb_model::{Name, PublicKey, SiteId};
-use qb_relay::config::{self, Flags};
+use qb_portal::view::OrgRole;
+use qb_relay::config::{self, DatabaseConfig, Flags};
 
 /// The configuration file that the package installs and its service reads.
 const PACKAGED_FILE: &str = "/etc/qb/relay.toml";
@@ -108,6 +109,12 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// The shared database of the configuration file. `--state` alone means the SQLite database of that directory.
+    pub(super) fn database(&self) -> Result<Option<DatabaseConfig>> {
+        let file = self.config.clone().or_else(|| packaged_file().filter(|_| self.state.is_none()));
+        Ok(file.as_deref().map(config::database_of).transpose()?.flatten())
+    }
+
     /// The relay's state directory.
     pub(super) fn state(&self) -> Result<PathBuf> {
         if let Some(state) = &self.state {
@@ -133,9 +140,18 @@ pub(super) enum Command {
     Status(Target),
     /// Make the running relay read its configuration again; links and sessions stay
     Reload(Target),
-    /// Copy key and database into a new directory, also while the relay runs
+    /// Copy key and database, SQLite or PostgreSQL, into a new directory, also while the relay runs
+    #[command(visible_alias = "export")]
     Backup {
         /// The directory to create
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Fill an empty database from a backup, or from the directory of a stopped relay
+    Import {
+        /// The directory to read
         #[arg(value_name = "DIR")]
         directory: PathBuf,
         #[command(flatten)]
@@ -189,6 +205,9 @@ pub(super) enum OrgVerb {
         /// The public key of a site's owner, as `qb key export-public` prints it
         #[arg(allow_hyphen_values = true)]
         key: PublicKey,
+        /// A member registers sites; an owner also manages the org's keys
+        #[arg(long, value_name = "member|owner", default_value = "owner")]
+        role: OrgRole,
     },
     /// Stop a key from registering sites to an org; registered sites stay
     RemoveKey {
@@ -209,13 +228,16 @@ pub(super) enum OrgVerb {
 pub(super) enum InvitationVerb {
     /// List the invitations that are neither used nor expired
     List,
-    /// Print a token by which one key joins an org; the org is created if it does not exist
+    /// Print a link by which one key joins an org; the org is created if it does not exist
     Create {
         /// The org
         org: Name,
-        /// Days until the token expires
+        /// Days until the link expires
         #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..=365))]
         days: u16,
+        /// A member registers sites; an owner also manages the org's keys
+        #[arg(long, value_name = "member|owner", default_value = "owner")]
+        role: OrgRole,
     },
     /// Revoke all invitations to an org
     Revoke {

@@ -84,7 +84,11 @@ async fn drain(relay: &Relay, mut signals: [Signal; 2]) {
     qb_service::extend(delay + CLOSE_WITHIN);
     tracing::info!("shutting down: no longer ready, closing in {} s", delay.as_secs());
     tokio::select! {
-        () = tokio::time::sleep(delay) => {}
+        // The load balancer has the first half to notice.
+        () = async {
+            tokio::time::sleep(delay / 2).await;
+            tokio::join!(relay.move_links(delay / 3), tokio::time::sleep(delay / 2));
+        } => {}
         () = next_of(&mut signals) => {}
     }
 }
@@ -131,6 +135,10 @@ async fn report_status(relay: &Relay, url: &str) -> Infallible {
             Ok(Err(error)) => tracing::error!("the database does not answer: {error:#}"),
             Err(_) => tracing::error!("the database has not answered for {every:?}"),
         }
-        tokio::time::sleep(every).await;
+        // A restart would not bring a database server back, and would end all links.
+        if relay.settings().service.database.is_some() {
+            qb_service::alive();
+        }
+        tokio::time::sleep(every / 2).await;
     }
 }

@@ -37,10 +37,15 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
             print::text(&format!("configuration: {file}\n{}\nok", lines.join("\n")))
         }
         Command::Backup { directory, target } => {
-            let sites = maintenance::backup(&target.state()?, &directory)?;
+            let sites = maintenance::backup(&target.state()?, target.database()?.as_ref(), &directory)?;
             let directory = directory.display().to_string();
             let text = format!("{directory} holds the relay's private key and {sites} sites.");
             print::either(target.output, &json!({ "v": 1, "directory": directory, "sites": sites }), &text)
+        }
+        Command::Import { directory, target } => {
+            let sites = maintenance::import(&directory, &target.state()?, target.database()?.as_ref())?;
+            let text = format!("The relay's key and {sites} sites were imported. Start the relay.");
+            print::either(target.output, &json!({ "v": 1, "sites": sites }), &text)
         }
         Command::Status(target) => operate::status(&target),
         Command::Reload(target) => operate::reload(&target),

@@ -56,7 +56,7 @@ fn change(target: &Target, method: Method, path: &str, say: impl FnOnce(&Value) 
 
 pub(super) fn status(target: &Target) -> Result<()> {
     let status = ask(target, Method::GET, "/status")?;
-    let fields = "url key version started_ms signup certificate_expires_ms orgs sites connected links \
+    let fields = "url key version started_ms instances signup certificate_expires_ms orgs sites connected links \
         waiting_intents sessions tunnels event_streams";
     let mut text = print::fields(&status, fields);
     for warning in status["warnings"].as_array().into_iter().flatten() {
@@ -79,8 +79,8 @@ pub(super) fn org(target: &Target, verb: OrgVerb) -> Result<()> {
             "/orgs",
             "name sites connected waiting_intents tunnels event_streams requests refused",
         ),
-        OrgVerb::AddKey { org, key } => {
-            change(target, Method::PUT, &format!("/orgs/{org}/keys/{key}"), |_| {
+        OrgVerb::AddKey { org, key, role } => {
+            change(target, Method::PUT, &format!("/orgs/{org}/keys/{key}?role={}", role.word()), |_| {
                 format!("The key may register sites to {org}.")
             })
         }
@@ -98,19 +98,20 @@ pub(super) fn org(target: &Target, verb: OrgVerb) -> Result<()> {
 pub(super) fn invitation(target: &Target, verb: InvitationVerb) -> Result<()> {
     match verb {
         InvitationVerb::List => list(target, "/invitations", "org expires_ms"),
-        InvitationVerb::Create { org, days } => {
-            change(target, Method::POST, &format!("/invitations/{org}?days={days}"), |made| {
+        InvitationVerb::Create { org, days, role } => change(
+            target,
+            Method::POST,
+            &format!("/invitations/{org}?days={days}&role={}", role.word()),
+            |made| {
                 let kind = if made["new_org"] == true { "new" } else { "existing" };
-                let [token, accept, url] = ["token", "accept_url", "relay"].map(|field| cell(&made[field]));
-                // `echo` is part of the shell, so the token is in no process's arguments.
+                let [link, url] = ["link", "relay"].map(|field| cell(&made[field]));
                 format!(
-                    "This lets one key join the {kind} org {org} within {days} days. Send it to an owner of a site, who \
-                     replaces KEY\nwith what `qb key export-public` prints:\n\n  \
-                     echo '{{\"token\": \"{token}\", \"key\": \"KEY\"}}' | curl -sS -d @- {accept}\n  \
-                     qb relay add {url} --org {org}"
+                    "This link lets one key join the {kind} org {org} within {days} days:\n\n  {link}\n\n\
+                     Send it to an owner of a site, who pastes it into the first of these commands:\n\n  \
+                     qb relay org join\n  qb relay add {url} --org {org}"
                 )
-            })
-        }
+            },
+        ),
         InvitationVerb::Revoke { org } => {
             change(target, Method::DELETE, &format!("/invitations/{org}"), |answer| {
                 format!("Invitations to {org} that were revoked: {}.", answer["revoked"])

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::{AddressLimits, OrgConfig, QuotaChange};
+use super::{AcmeConfig, AddressLimits, OrgConfig, QuotaChange};
 
 /// The fields of the file.
 #[derive(Debug, Default, Deserialize)]
@@ -24,6 +24,18 @@ pub(super) struct File {
     pub(super) download_hosts: Option<Vec<String>>,
     pub(super) metrics_listen: Option<SocketAddr>,
     pub(super) drain_seconds: Option<u64>,
+    pub(super) acme: Option<AcmeConfig>,
+    #[serde(default)]
+    pub(super) alert_networks: Vec<String>,
+    // `database_of` reads these.
+    #[serde(rename = "database")]
+    _database: Option<IgnoredAny>,
+    #[serde(rename = "database_password_file")]
+    _database_password_file: Option<IgnoredAny>,
+    #[serde(rename = "database_ca")]
+    _database_ca: Option<IgnoredAny>,
+    #[serde(rename = "peer_listen")]
+    _peer_listen: Option<IgnoredAny>,
     #[serde(default)]
     pub(super) trusted_proxies: Vec<String>,
     #[serde(default)]
@@ -52,6 +64,18 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let text = str::from_utf8(&bytes)
         .with_context(|| format!("{} is not UTF-8: save it in that encoding", path.display()))?;
-    toml::from_str(text.trim_start_matches('\u{feff}'))
-        .with_context(|| format!("{} is not valid", path.display()))
+    let text = text.trim_start_matches('\u{feff}');
+    toml::from_str(text).map_err(|error| {
+        // The parser quotes the line of a mistake.
+        let line = error
+            .span()
+            .map_or(0, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count());
+        let may_hold_password = text.lines().nth(line).is_some_and(|line| line.contains("postgres"));
+        let why = if may_hold_password {
+            format!("line {}: {}", line + 1, error.message())
+        } else {
+            error.to_string()
+        };
+        anyhow::anyhow!("{} is not valid: {why}", path.display())
+    })
 }

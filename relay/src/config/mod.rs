@@ -1,5 +1,6 @@
 //! Configuration from a TOML file and flags, which take precedence.
 
+mod database;
 mod file;
 mod service;
 #[cfg(test)]
@@ -19,8 +20,9 @@ use serde::Deserialize;
 use crate::limits;
 use file::File;
 
+pub use database::{DatabaseConfig, DatabaseUrl, database_of};
 pub use file::state_of;
-pub use service::{AddressLimits, Quota, QuotaChange, ServiceConfig, Signup};
+pub use service::{AcmeConfig, AddressLimits, Quota, QuotaChange, ServiceConfig, Signup};
 
 /// An org that may register sites.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -144,7 +146,8 @@ impl Settings {
         file.quota.check("quota")?;
         let (drain, most) = (file.drain_seconds.unwrap_or(0), limits::DRAIN.as_secs());
         ensure!(drain <= most, "drain_seconds is {drain}: write at most {most}");
-        let proxies = file.trusted_proxies.iter().map(|text| service::parse_proxy(text));
+        let proxies = file.trusted_proxies.iter().map(|text| service::parse_network("trusted_proxies", text));
+        let networks = file.alert_networks.iter().map(|text| service::parse_network("alert_networks", text));
         let service = ServiceConfig {
             closed: signup == Signup::Closed,
             quota: file.quota.over(Quota::default()),
@@ -152,7 +155,14 @@ impl Settings {
             trusted_proxies: proxies.collect::<Result<_>>()?,
             metrics_listen: flags.metrics_listen.or(file.metrics_listen),
             drain: Duration::from_secs(drain),
+            database: flags.file.as_deref().map(database_of).transpose()?.flatten(),
+            acme: file.acme.clone(),
+            alert_networks: networks.collect::<Result<_>>()?,
         };
+        ensure!(
+            service.acme.is_none() || service.database.is_none(),
+            "[acme] is for one instance: with database, let the load balancer get the certificate"
+        );
         let config = Config::combine(flags.clone(), file, signup == Signup::Open)?;
         ensure!(
             service.metrics_listen != Some(config.listen) || config.listen.port() == 0,
@@ -190,6 +200,8 @@ impl Settings {
             ("tls_certificate and tls_key", keep(&old.tls, &mut next.tls)),
             ("packages", keep(&old.packages, &mut next.packages)),
             ("metrics_listen", keep(&self.service.metrics_listen, &mut new.service.metrics_listen)),
+            ("database and peer_listen", keep(&self.service.database, &mut new.service.database)),
+            ("acme", keep(&self.service.acme, &mut new.service.acme)),
         ];
         next.timing = old.timing;
         (new, changed.into_iter().filter_map(|(key, changed)| changed.then_some(key)).collect())
@@ -212,15 +224,23 @@ fn signup_of(flags: &Flags, file: &File) -> Result<Signup> {
 impl Config {
     fn combine(flags: Flags, file: File, open: bool) -> Result<Self> {
         let listen = flags.listen.or(file.listen).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8480)));
+        let state = flags.state.or(file.state).unwrap_or_else(|| PathBuf::from(STATE));
         let certificate = flags.tls_certificate.or(file.tls_certificate);
         let tls = match (certificate, flags.tls_key.or(file.tls_key)) {
+            (None, None) if file.acme.is_some() => {
+                let both = state.join(crate::acme::FILE);
+                Some(TlsFiles { certificate: both.clone(), key: both })
+            }
+            _ if file.acme.is_some() => {
+                bail!("[acme] replaces tls_certificate and tls_key: remove one or the other")
+            }
             (Some(certificate), Some(key)) => Some(TlsFiles { certificate, key }),
             (None, None) => None,
             _ => bail!("tls_certificate and tls_key belong together: set both"),
         };
         let config = Self {
             listen,
-            state: flags.state.or(file.state).unwrap_or_else(|| PathBuf::from(STATE)),
+            state,
             url: flags.url.or(file.url).unwrap_or_else(|| format!("http://{listen}")),
             tls,
             open,
@@ -232,6 +252,13 @@ impl Config {
             },
             timing: Timing::default(),
         };
+        if file.acme.is_some() {
+            let target = Target::parse(&config.url).context("url")?;
+            ensure!(
+                target.tls && target.host.parse::<std::net::IpAddr>().is_err(),
+                "[acme] needs a name that the authority reaches this relay by: set url = \"https://relay.example\""
+            );
+        }
         config.check()?;
         Ok(config)
     }

@@ -25,6 +25,24 @@ pub struct ServiceConfig {
     pub metrics_listen: Option<SocketAddr>,
     /// How long the relay goes on serving after it was told to stop, while `/readyz` fails.
     pub drain: Duration,
+    /// PostgreSQL instead of SQLite.
+    pub database: Option<super::DatabaseConfig>,
+    /// Where the certificate comes from, if the relay gets it by itself.
+    pub acme: Option<AcmeConfig>,
+    /// Networks that are not public, and that sites may have the relay send alerts to all the same.
+    pub alert_networks: Vec<IpNet>,
+}
+
+/// An authority that issues certificates by ACME. Naming one accepts its terms of service.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcmeConfig {
+    /// The address of its directory; that of Let's Encrypt by default.
+    pub directory: Option<String>,
+    /// Where it sends notices.
+    pub email: Option<String>,
+    /// Certificates that its own server is verified with, PEM, if the machine does not trust it.
+    pub ca: Option<std::path::PathBuf>,
 }
 
 /// How a new org comes to a relay. The operator can always add one.
@@ -144,10 +162,10 @@ impl Default for AddressLimits {
     }
 }
 
-/// Parses an entry of `trusted_proxies`: an address or a network.
-pub(super) fn parse_proxy(text: &str) -> Result<IpNet> {
+/// Parses an entry of the list `key`: an address or a network.
+pub(super) fn parse_network(key: &str, text: &str) -> Result<IpNet> {
     let single = text.parse::<IpAddr>().map(|address| IpNet::from(address.to_canonical()));
     single.ok().or_else(|| text.parse().ok()).with_context(|| {
-        format!("trusted_proxies: {text:?} is no address or network: write 127.0.0.1, ::1 or 10.0.0.0/24")
+        format!("{key}: {text:?} is no address or network: write 127.0.0.1, ::1 or 10.0.0.0/24")
     })
 }

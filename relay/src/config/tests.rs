@@ -70,3 +70,26 @@ fn a_reload_keeps_what_needs_a_restart_and_names_it() {
     assert_eq!(restart, ["url", "metrics_listen"]);
     assert_eq!(next, read("url = \"https://a.example\"\nsignup = \"open\"").unwrap());
 }
+
+#[test]
+fn mistakes_about_database_and_acme_are_named_without_the_password() {
+    for (text, said) in [
+        ("database = \"postgres://qb:hunter2@db/qb", "line 1"),
+        ("databse = \"postgres://qb:hunter2@db/qb\"", "unknown field `databse`"),
+        ("database = \"mysql://qb:hunter2@db/qb\"", "must begin with postgres://"),
+        ("peer_listen = \"10.0.0.1:8481\"", "need database"),
+        ("database = \"postgres://qb:hunter2@db/qb\"\n[acme]", "for one instance"),
+        ("[acme]", "needs a name"),
+        (
+            "url = \"https://relay.example\"\ntls_certificate = \"a\"\ntls_key = \"b\"\n[acme]",
+            "replaces tls_certificate",
+        ),
+        ("alert_networks = [\"intern\"]", "alert_networks: \"intern\""),
+    ] {
+        let error = format!("{:#}", read(text).unwrap_err());
+        assert!(error.contains(said) && !error.contains("hunter2"), "{text}: {error}");
+    }
+    assert!(
+        !format!("{:?}", read("database = \"postgres://qb:hunter2@db/qb\"").unwrap()).contains("hunter2")
+    );
+}

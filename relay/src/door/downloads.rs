@@ -72,6 +72,7 @@ async fn sites(relay: &Relay, at: usize, peer: Option<Extension<Peer>>, site: &s
     admitted(relay, peer)?;
     let kept = relay.packages.vendor.get(at).ok_or_else(no_package)?;
     let site = known(relay, site)?;
+    site.load_views().await;
     let (package, sha256) = relay.packages.of_site(&site, (at, kept), &enrolment(&site)?).await?;
     let name = file_name(&KINDS[at], kept, &site);
     Ok(sent(Ready { size: package.len(), chunks: package.chunks().into(), name, sha256 }))

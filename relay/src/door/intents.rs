@@ -24,11 +24,6 @@ use crate::site::LiveSite;
 use crate::site::views::ViewKind;
 use crate::store::{Item, NewItem, StoreError};
 
-fn failed(error: StoreError) -> Problem {
-    tracing::error!(%error, "the outbox failed");
-    Problem::internal("The relay's outbox")
-}
-
 /// Accepts an intent into the outbox, which is durable before the response, and waits for its outcome.
 pub(super) async fn submit(
     relay: &Arc<Relay>,
@@ -46,7 +41,7 @@ pub(super) async fn submit(
     };
     let scope = site.scope();
     let quota = relay.settings().quota(scope.org()).waiting_intents;
-    let Some(mut new) = relay.store.queue(&scope, new, quota).await.map_err(failed)? else {
+    let Some(mut new) = relay.store.queue(&scope, new, quota).await? else {
         relay.counters.refused(Limit::WaitingIntents);
         return Err(Problem::busy("intents in the outbox of this site", quota));
     };
@@ -54,9 +49,9 @@ pub(super) async fn submit(
         relay.counters.lock().intents += 1;
         tracing::info!(site = %site.name, intent = %digest, "an intent entered the outbox");
     } else {
-        new = add_signatures(relay, site, digest, &envelope).await.map_err(failed)?;
+        new = add_signatures(relay, site, digest, &envelope).await?;
     }
-    site.notify_changed();
+    site.outbox_changed();
     let mut view = wait_for_receipt(relay, site, &IntentKey::Digest(digest), wait)
         .await?
         .ok_or_else(|| Problem::internal("The relay's outbox"))?;
@@ -141,7 +136,7 @@ async fn wait_for_receipt(
         Some(found) => found,
         None => find(relay, site, key).await,
     };
-    let Some(item) = found.map_err(failed)? else { return Ok(None) };
+    let Some(item) = found? else { return Ok(None) };
     let Some(view) = view::from_outbox(site, &item, now()) else { return Ok(None) };
     if view.state != IntentState::Doing {
         return Ok(Some(view));
@@ -182,10 +177,11 @@ pub(super) async fn intent(
     let view = match view_of_gateway(site, &text, wait).await? {
         Some(view) => view,
         None => {
+            site.load_views().await;
             last_known(site, &key).ok_or_else(|| not_available("This intent", "the site is not connected"))?
         }
     };
-    let receipt = relay.store.receipt(site.id(), view.digest).await.map_err(failed)?;
+    let receipt = relay.store.receipt(site.id(), view.digest).await?;
     Ok(view::from_gateway(site, view, receipt.as_deref()))
 }
 
@@ -200,7 +196,7 @@ fn last_known(site: &LiveSite, key: &IntentKey) -> Option<IntentView> {
 
 /// The latest intents: first those of the outbox, then the site's.
 pub(super) async fn intents(relay: &Arc<Relay>, site: &Arc<LiveSite>) -> Answer<Vec<IntentView>> {
-    let items = relay.store.latest(&site.scope(), LIST).await.map_err(failed)?;
+    let items = relay.store.latest(&site.scope(), LIST).await?;
     let words = match reads::view::<Vec<IntentView>>(site, ViewKind::Intents).await {
         Ok(seen) => seen.value,
         Err(_) => Vec::new(),
@@ -215,7 +211,7 @@ pub(super) async fn intents(relay: &Arc<Relay>, site: &Arc<LiveSite>) -> Answer<
     }
     for word in words {
         if views.iter().all(|view| view.digest != word.digest) && views.len() < LIST {
-            let receipt = relay.store.receipt(site.id(), word.digest).await.map_err(failed)?;
+            let receipt = relay.store.receipt(site.id(), word.digest).await?;
             views.push(view::from_gateway(site, word, receipt.as_deref()));
         }
     }

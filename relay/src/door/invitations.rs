@@ -1,18 +1,17 @@
-//! Invitations: the operator makes a token for an org, and whoever has it adds one key to that org.
+//! Invitations: the operator or an owner makes a token for an org, and whoever has it adds one key to that org.
 
 use std::sync::Arc;
 
+use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{Request, State};
-use axum::routing::post;
-use axum::{Json, Router};
+use axum::extract::Request;
+use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use qb_model::{Name, PublicKey};
+use qb_model::Name;
 use qb_portal::Answer;
 use qb_portal::limits::BODY_DEADLINE;
-use qb_portal::view::Problem;
-use serde::{Deserialize, Serialize};
+use qb_portal::view::{JoinRequest, JoinedView, OrgRole, Problem};
 use sha2::{Digest as _, Sha256};
 
 use crate::clock::now;
@@ -23,18 +22,25 @@ use crate::relay::Relay;
 /// Where invitations are accepted. The token is in the body, because proxies log paths.
 pub(crate) const PATH: &str = "/v1/invitations";
 
-/// The route. It needs no session.
+/// The page that the link of an invitation leads to. It never gets the token, which stands after the link's `#`.
 pub(crate) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route(PATH, post(accept))
+    let text = "This link invites you to an org at this relay of qb.\n\nOn a computer with the key of a site's owner, run\n\n    \
+        qb relay org join\n\nand paste the whole link. It works once.\n";
+    Router::new().route("/join", get(async move || text))
+}
+
+/// The link of an invitation.
+pub(crate) fn link(relay: &Relay, token: &str) -> String {
+    format!("{}/join#{token}", relay.settings().config.url.trim_end_matches('/'))
 }
 
 /// Creates an invitation that expires at `expires`, in milliseconds since 1970, and returns its token.
-pub(crate) async fn create(relay: &Relay, org: &Name, expires: u64) -> Answer<String> {
+pub(crate) async fn create(relay: &Relay, org: &Name, role: OrgRole, expires: u64) -> Answer<String> {
     check_signup(relay)?;
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|_| Problem::internal("Reading the system's random source"))?;
     let token = format!("qbi_{}", URL_SAFE_NO_PAD.encode(secret));
-    relay.store.invite(org, hash(&token), now(), expires).await?;
+    relay.store.invite(org, role, hash(&token), (now(), expires)).await?;
     Ok(token)
 }
 
@@ -51,38 +57,24 @@ fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token.trim()).into()
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Acceptance {
-    token: String,
-    /// The key of a site's owner.
-    key: String,
-}
-
-#[derive(Serialize)]
-struct Joined {
-    v: u8,
-    org: Name,
-    key: PublicKey,
-}
-
-async fn accept(State(relay): State<Arc<Relay>>, request: Request) -> Answer<Json<Joined>> {
-    check_signup(&relay)?;
+/// Adds the key of a request to the org that its token invites to.
+pub(super) async fn accept(relay: &Relay, request: Request) -> Answer<JoinedView> {
+    check_signup(relay)?;
     let what = "The invitation";
     let body = tokio::time::timeout(BODY_DEADLINE, to_bytes(request.into_body(), INVITATION_BYTES)).await;
     let body = body.map_err(|_| Problem::slow_body(what, BODY_DEADLINE.as_secs()))?;
     let body = body.map_err(|_| Problem::too_large(what, INVITATION_BYTES as u64))?;
     // Errors repeat no value, because it may be the token.
     let remedy = r#"send {"token": "TOKEN", "key": "KEY"}, with the key that `qb key export-public` prints"#;
-    let form: Acceptance = serde_json::from_slice(&body)
+    let form: JoinRequest = serde_json::from_slice(&body)
         .map_err(|_| Problem::malformed(what, "it is no JSON object of a token and a key", remedy))?;
     let key =
         form.key.trim().parse().map_err(|_| Problem::malformed(what, "key is no public key", remedy))?;
     let _registry = relay.registry.lock().await;
     let Some(org) = relay.store.accept_invitation(hash(&form.token), key, now()).await? else {
         let detail = "The invitation is unknown, was used, or has expired.";
-        return Err(Problem::refused("invitation", detail, "ask the relay's operator for a new one"));
+        return Err(Problem::refused("invitation", detail, "ask for a new one"));
     };
     tracing::info!(%org, %key, "a key joined the org {org} by an invitation");
-    Ok(Json(Joined { v: 1, org, key }))
+    Ok(JoinedView { v: 1, org, key })
 }

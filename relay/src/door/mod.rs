@@ -4,7 +4,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `observe` | the outermost layer: client address, request id, rate of an address, log, counts |
-//! | `account` | the list of sessions; removal of a site by its owner |
+//! | `orgs` | keys and invitations of an org; removal of a site |
 //! | `invitations` | how a key joins an org |
 //! | `quota` | what an org may use |
 //! | `reads` | views, current or as last read |
@@ -14,15 +14,15 @@
 //! | `downloads` | downloads of agent packages |
 //! | `line` | tunnels through which nodes download releases |
 
-pub(crate) mod account;
 pub(crate) mod downloads;
 mod intents;
 pub(crate) mod invitations;
 pub(crate) mod line;
 pub(crate) mod observe;
+mod orgs;
 mod quota;
 mod reads;
-pub(crate) mod register;
+mod register;
 mod tunnel;
 
 use std::sync::Arc;
@@ -52,7 +52,6 @@ use qb_portal::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Uplo
 use crate::limits::{ASK, ASK_LONG, EVENT_STREAMS, PUSH, PUSH_BYTES};
 use crate::link::request::{self, LinkRequest, SiteAnswer};
 use crate::relay::Relay;
-use crate::sessions;
 use crate::site::views::ViewKind;
 use crate::site::{LiveSite, enrolment};
 
@@ -134,6 +133,14 @@ impl Site for RelayDoor {
         Ok(Some(Arc::new(Self { relay: Arc::clone(&self.relay), session })))
     }
 
+    fn sessions(&self) -> Option<Arc<dyn qb_portal::door::session::SessionStore>> {
+        Some(self.relay.sessions.clone())
+    }
+
+    fn orgs(&self) -> Option<&dyn qb_portal::Orgs> {
+        Some(self)
+    }
+
     fn event_streams(&self) -> usize {
         EVENT_STREAMS
     }
@@ -141,6 +148,7 @@ impl Site for RelayDoor {
     async fn sites(&self) -> Answer<Vec<SiteView>> {
         let Some(key) = self.key() else { return Ok(Vec::new()) };
         let sites = self.relay.sites_of(key);
+        futures::future::join_all(sites.iter().map(|site| site.load_views())).await;
         let mut views: Vec<SiteView> = sites.iter().map(|site| reads::last_site(site)).collect();
         views.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         Ok(views)
@@ -195,6 +203,7 @@ impl Site for RelayDoor {
     }
 
     async fn enrolment(&self) -> Answer<String> {
+        self.site()?.load_views().await;
         enrolment::enrolment(self.site()?)
     }
 
@@ -275,7 +284,7 @@ impl Site for RelayDoor {
         let (site, key) = (Arc::clone(self.site()?), self.key().copied());
         let slot = quota::event_stream(&self.relay, &site)?;
         let events = site.events.after(after);
-        let (session_end, closing) = (sessions::current_end(), self.relay.closing.clone());
+        let (session_end, closing) = (self.relay.sessions.current_end(), self.relay.closing.clone());
         let revoked = async move {
             let mut changes = site.subscribe();
             // The stream ends as soon as the key is revoked, even if the session remains valid for other sites.
@@ -325,7 +334,9 @@ impl Site for RelayDoor {
     }
 
     async fn alert_channels(&self) -> Answer<Vec<ChannelView>> {
-        ask(self.site()?, paths::alert_channels).await
+        let mut channels: Vec<ChannelView> = ask(self.site()?, paths::alert_channels).await?;
+        crate::notify::add_failures(&self.relay, self.site()?, &mut channels).await?;
+        Ok(channels)
     }
 
     async fn backup_targets(&self) -> Answer<BackupTargetsView> {

@@ -35,10 +35,17 @@ pub(crate) async fn layer(State(relay): State<Arc<Relay>>, mut request: Request,
     // Only the pattern is logged and counted: a path names things of a customer, and a site's id is enough for downloads.
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let (route, method) = (matched.as_ref().map_or("other", MatchedPath::as_str), request.method().clone());
+    let bearer =
+        request.headers().get("authorization").and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let token = bearer.and_then(qb_portal::door::session::TokenHash::of);
     // At this level the id is part of warnings and errors whichever level is logged.
     let span = tracing::error_span!("request", request_id = %id);
     let mut response = match admit(&relay, from) {
-        Ok(()) => request_id::scope(id.clone(), next.run(request)).instrument(span.clone()).await,
+        Ok(()) => {
+            request_id::scope(id.clone(), crate::sessions::scope(token, next.run(request)))
+                .instrument(span.clone())
+                .await
+        }
         Err(problem) => problem.into_response(),
     };
     let (status, took) = (response.status().as_u16(), started.elapsed());

@@ -45,6 +45,7 @@ pub(super) async fn view<T: DeserializeOwned>(site: &LiveSite, part: ViewKind) -
         SiteAnswer::Response(response) => format!("its gateway answers {}", response.status),
         SiteAnswer::Unreachable(why) => why,
     };
+    site.load_views().await;
     match site.views.get(part) {
         Some((value, at)) => Ok(Seen { value, stale: Some(at) }),
         None => Err(not_available("This was never read from the site", &why)),
@@ -91,7 +92,7 @@ fn relays(site: &LiveSite, verified: &VerifiedSite, said: Vec<RelayView>) -> Vec
             return said.iter().find(|r| r.key == *key).map(|r| r.links.clone()).unwrap_or_default();
         }
         let view = |link: Arc<Link>| {
-            let node = link.peer.node;
+            let node = link.node;
             Some(LinkView { node, host: verified.roster.host(&node)?.clone(), agent: link.agent() })
         };
         site.links.live().into_iter().filter_map(view).collect()

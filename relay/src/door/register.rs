@@ -6,17 +6,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
-use axum::{Json, Router};
+use axum::extract::Request;
 use http_body_util::{BodyExt as _, Limited};
 use qb_model::action::{Action, Role};
 use qb_model::judge::{Verified, verify_logged};
-use qb_model::trust::TrustEntry;
 use qb_model::{Millis, Name, PublicKey};
 use qb_portal::Answer;
-use qb_portal::view::Problem;
-use serde::{Deserialize, Serialize};
+use qb_portal::view::{Problem, RegisteredView, Registration};
 
 use super::observe;
 use crate::clock::now;
@@ -29,47 +25,12 @@ use crate::site::LiveSite;
 use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::store::NewSite;
 
-/// Where sites register.
-pub(crate) const PATH: &str = "/v1/register";
-
-/// What is presented.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Registration {
-    /// 1.
-    pub v: u8,
-    /// The charter's envelope (JSON text).
-    pub charter: String,
-    /// The trust log, oldest entry first.
-    pub trust: Vec<TrustEntry>,
-    /// The envelope of the intent `relay.register` (JSON text).
-    pub intent: String,
-}
-
-/// What came of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Registered {
-    /// Version of this document: 1.
-    pub v: u8,
-    /// The site.
-    pub site: qb_model::SiteId,
-    /// The org.
-    pub org: Name,
-}
-
-/// The route.
-pub(crate) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route(PATH, axum::routing::post(register))
-}
-
 fn refused(detail: impl Into<String>, remedy: &str) -> Problem {
     Problem::refused("registration", detail, remedy)
 }
 
-async fn register(
-    State(relay): State<Arc<Relay>>,
-    request: Request,
-) -> Answer<(StatusCode, Json<Registered>)> {
+/// Verifies and keeps the registration of a request.
+pub(super) async fn register(relay: &Arc<Relay>, request: Request) -> Answer<RegisteredView> {
     let from = limited_address(observe::client(&request));
     let own = from.map_or(REGISTRATIONS, |_| REGISTRATIONS_ADDRESS);
     let _room =
@@ -89,8 +50,7 @@ async fn register(
     let (key, at) = (relay.public, now());
     let checked = tokio::task::spawn_blocking(move || check(form, key, at)).await;
     let checked = checked.map_err(|_| Problem::internal("Verifying the registration"))??;
-    let registered = keep(&relay, checked, from).await?;
-    Ok((StatusCode::CREATED, Json(registered)))
+    keep(relay, checked, from).await
 }
 
 /// A registration whose signatures hold.
@@ -141,27 +101,26 @@ fn signed(known_site: &VerifiedSite, intent: &[u8], now: u64) -> Answer<Verified
 }
 
 /// Checks what only the tables know, and keeps the site. `from` is the address under which the client is limited.
-async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Answer<Registered> {
-    let failed = |error: crate::store::StoreError| {
-        tracing::error!(%error, "a registration cannot be kept");
-        Problem::internal("Keeping the registration")
-    };
+async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Answer<RegisteredView> {
     let Checked { known_site, org, intent, owners } = checked;
     // One at a time, so that two sites cannot both found an org.
     let _turn = relay.registry.lock().await;
-    let known = relay.store.org_keys(&org).await.map_err(failed)?;
+    let known = relay.store.org(&org).await?;
     let may = match &known {
-        Some(keys) => owners.iter().any(|owner| keys.contains(owner)),
+        Some(org) => owners.iter().any(|owner| org.role_of(owner).is_some()),
         // A name that somebody is invited to is taken.
         None if relay.settings().config.open => {
-            relay.store.invitations(now()).await.map_err(failed)?.iter().all(|(invited, _)| *invited != org)
+            relay.store.invitations(now()).await?.iter().all(|(invited, _)| *invited != org)
         }
         None => false,
     };
-    if !may {
-        // The same words whether the org exists or not.
+    // The same words whether the org exists or not.
+    let no_member = || {
         let detail = format!("No key that signed may register sites to the org {org} at this relay.");
-        return Err(refused(detail, "ask whoever runs the relay, or an owner of a site that is in the org"));
+        refused(detail, "ask an owner of the org for an invitation, or whoever runs the relay")
+    };
+    if !may {
+        return Err(no_member());
     }
     let (site, trust) = (known_site.trust.site(), known_site.trust.log().to_vec());
     let held = relay.site(&site);
@@ -174,7 +133,7 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
         let not_believed = |e: crate::site::ExtendError| {
             refused(e.to_string(), "take the trust log from a node of the site")
         };
-        live.register_again(&relay.store, scope.clone(), trust.clone()).await.map_err(not_believed)?;
+        live.extend_trust(&relay.store, trust.clone()).await.map_err(not_believed)?;
     }
     let charter = known_site.charter.envelope().to_vec();
     let trust = if held.is_some() { Vec::new() } else { trust };
@@ -187,13 +146,15 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
         signers: owners,
         now: now(),
     };
-    relay.store.register(new).await.map_err(failed)?;
-    match &held {
-        Some(live) => relay.index(live),
-        None => relay.start_site(scope, known_site, crate::site::views::StoredViews::default()),
+    if !relay.store.register(new).await? {
+        return Err(no_member());
     }
+    let live = held.unwrap_or_else(|| relay.start_site(scope.clone(), known_site, Default::default()));
+    live.set_scope(scope);
+    relay.index(&live);
+    live.tell(crate::instances::Note::Site);
     tracing::info!(%site, %org, "a site is registered");
-    Ok(Registered { v: 1, site, org })
+    Ok(RegisteredView { v: 1, site, org })
 }
 
 /// Refuses a site that is new to a full relay, or new to an org that has used up its quota. `held` is the site if the relay

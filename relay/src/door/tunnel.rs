@@ -25,9 +25,9 @@ use tracing::Instrument as _;
 use super::quota::{self, TunnelSlot};
 use crate::limits::{ANSWER_BYTES, TUNNEL_CHECK, TUNNEL_OPEN, TUNNEL_PIECE};
 use crate::relay::Relay;
+use crate::request_id;
 use crate::site::Link;
 use crate::site::LiveSite;
-use crate::{request_id, sessions};
 
 /// Why a tunnel could not be opened over a link.
 enum OpenError {
@@ -57,7 +57,7 @@ pub(crate) async fn open_tunnel(
                     cluster: cluster.clone(),
                     login,
                     shutdown: relay.cancel.clone(),
-                    ended: sessions::current_end(),
+                    ended: relay.sessions.current_end(),
                     _slot: slot,
                 };
                 relay.tasks.spawn(tunnel.run(io, upgraded).in_current_span());
@@ -77,7 +77,7 @@ pub(crate) async fn open_tunnel(
 
 async fn open(relay: &Relay, link: &Link, path: &str) -> Result<Upgraded, OpenError> {
     let failed = |e: &dyn std::fmt::Display| OpenError::Link(e.to_string());
-    let stream = link.mux.open().await.map_err(|e| failed(&e))?;
+    let stream = link.open().await.map_err(|e| failed(&e))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| failed(&e))?;
     // This task ends when the connection is upgraded or its sender is dropped.
     relay.tasks.spawn(async move {

@@ -26,6 +26,9 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
 
 async fn upgrade(State(relay): State<Arc<Relay>>, mut request: Request) -> Result<Response, Problem> {
     let key = websocket_key(request.headers())?;
+    if relay.draining.is_cancelled() && relay.instance.is_some() {
+        return Err(Problem::unavailable("This instance takes no links", "it is shutting down", "try again"));
+    }
     let room = reserve(&relay, request.extensions().get::<Peer>().and_then(|peer| peer.0))?;
     let upgrading = hyper::upgrade::on(&mut request);
     let shared = Arc::clone(&relay);

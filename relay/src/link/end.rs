@@ -39,6 +39,8 @@ pub(super) fn why_closed(relay: &Relay, site: &LiveSite) -> LinkEnd {
         )
     } else if relay.cancel.is_cancelled() {
         link_end("shutdown", "the relay is shutting down")
+    } else if relay.draining.is_cancelled() && relay.instance.is_some() {
+        link_end("shutdown", "this instance of the relay is shutting down")
     } else {
         link_end("ended", "the relay ended the link: revoked or replaced")
     }

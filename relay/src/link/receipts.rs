@@ -18,20 +18,17 @@ pub(crate) async fn store_receipt(
     receipt: &Signed<Receipt>,
 ) -> Result<(), StoreError> {
     let digest = receipt.value().intent;
-    if let Some(held) = read_receipt(relay.store.receipt(site.id(), digest).await?.as_deref())
-        && held.outcome.is_final()
-    {
-        let (new, held) = (outcome_of(receipt.value()), outcome_of(&held));
-        if new != held {
+    let stored = (receipt.bytes().to_bytes(), outcome_of(receipt.value()).0.is_final());
+    if let Some(held) = relay.store.put_receipt(site.id(), digest, stored, (now(), RECEIPTS_SITE)).await? {
+        if read_receipt(Some(&held)).is_some_and(|held| outcome_of(&held) != outcome_of(receipt.value())) {
             site.incidents.add(Incident::SplitView(digest), now());
+            site.notify_changed();
         }
         return Ok(());
     }
-    let stored = (receipt.bytes().to_bytes(), outcome_of(receipt.value()).0.is_final());
-    relay.store.put_receipt(site.id(), digest, stored, (now(), RECEIPTS_SITE)).await?;
     relay.counters.lock().receipts += 1;
     tracing::debug!(site = %site.name, intent = %digest, node = %receipt.value().node, "stored a receipt");
-    site.notify_changed();
+    site.outbox_changed();
     Ok(())
 }
 

@@ -16,16 +16,18 @@ use crate::site::views::ViewKind;
 
 /// Reads a site's views after each change and at regular intervals, as long as the relay serves it.
 pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
+    let mut channels = None;
     let every = relay.settings().config.timing.refresh;
     loop {
         tokio::select! {
             () = site.stop.cancelled() => return,
             _ = wait(&site, every) => {}
         }
-        if site.links.gateway().is_none() {
+        if site.links.own_gateway().is_none() {
             continue;
         }
-        let new = read_all(&site).await;
+        let new = Box::pin(read_all(&site)).await;
+        Box::pin(crate::notify::read_channels(&relay, &site, &mut channels)).await;
         if !new.is_empty()
             && let Err(error) = relay.store.put_views(site.id(), new).await
         {
@@ -47,6 +49,7 @@ async fn compare_checkpoint(site: &Arc<LiveSite>, json: Bytes, at: u64) {
     let compare = move || {
         if let Ok(document) = serde_json::from_slice::<Attestation>(&json) {
             site.checkpoints.compare(site.id(), &document, at, &site.incidents);
+            site.notify_changed();
         }
     };
     if tokio::task::spawn_blocking(compare).await.is_err() {

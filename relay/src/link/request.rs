@@ -77,11 +77,13 @@ pub(crate) async fn send(
     question: LinkRequest,
     deadline: Duration,
 ) -> Result<LinkResponse, RequestError> {
-    tokio::time::timeout(deadline, exchange(link, question)).await.map_err(|_| RequestError::Slow)?
+    tokio::time::timeout(deadline, Box::pin(exchange(link, question)))
+        .await
+        .map_err(|_| RequestError::Slow)?
 }
 
 async fn exchange(link: &Link, question: LinkRequest) -> Result<LinkResponse, RequestError> {
-    let stream = link.mux.open().await?;
+    let stream = link.open().await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let mut request = Request::builder().method(question.method).uri(question.path).header(HOST, "site");
     if let Some(kind) = question.kind {
@@ -124,7 +126,7 @@ pub(crate) async fn send_to_site(site: &LiveSite, question: &LinkRequest, deadli
         match send(&link, question.clone(), deadline).await {
             Ok(response) => return SiteAnswer::Response(response),
             Err(error) => {
-                tracing::debug!(site = %site.name, node = %link.peer.node, "{error}");
+                tracing::debug!(site = %site.name, node = %link.node, "{error}");
                 why = error.to_string();
             }
         }

@@ -60,7 +60,15 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let end = RelayEnd { signer: &*relay.key, noise: &relay.noise, hosts: &relay.hosts, versions: &SPOKEN };
-    let (mut stream, peer) = accept(io, &end).await?;
+    // Boxed, so that its room is free for the rest of the link's life.
+    let (mut stream, peer) = Box::pin(accept(io, &end)).await?;
+    // Another instance may have registered it a moment ago.
+    if relay.instance.is_some()
+        && relay.site(&peer.site).is_none()
+        && let Err(error) = Box::pin(relay.load_site(peer.site)).await
+    {
+        return Err(LinkError::Io(std::io::Error::other(error)));
+    }
     let site = relay.site(&peer.site).filter(|site| site.is_served());
     // A revoked node may connect as well, because it may not learn of its revocation in another way.
     let verdict = match &site {
@@ -73,18 +81,19 @@ where
     answer(&mut stream, &verdict).await?;
     let Some(site) = site.filter(|_| verdict == Verdict::Welcome) else { return Ok(()) };
     let (mux, incoming, driver) = streams(stream, MuxEnd::Relay);
-    let link = Link::new(peer, mux, site.stop.child_token());
+    let link = Link::new(&peer, mux, site.stop.child_token());
     let told = OnceLock::new();
     let session = Session {
         relay,
         site: &site,
         link: &link,
+        peer: &peer,
         greeting: Some(slot),
         proven: false,
         trust: push::Parts::default(),
         roster: push::Parts::default(),
     };
-    tracing::info!(site = %site.name, node = %link.peer.node, "a link is up");
+    tracing::info!(site = %site.name, node = %link.node, "a link is up");
     let mut driver = std::pin::pin!(driver);
     let why = tokio::select! {
         ended = &mut driver => link_end("closed", ended.err().map_or_else(String::new, |e| e.to_string())),
@@ -93,10 +102,10 @@ where
     // An agent that was told why closes the connection, which is not the reason then.
     let why = told.into_inner().unwrap_or(why);
     site.links.remove(&link);
-    site.knocks.link_ended(&link.peer.node, link.serial);
+    site.knocks.link_ended(&link.node, link.serial);
     site.notify_changed();
     *relay.counters.lock().links_ended.entry(why.code).or_default() += 1;
-    tracing::info!(site = %site.name, node = %link.peer.node, code = why.code, "a link ended: {}", why.text);
+    tracing::info!(site = %site.name, node = %link.node, code = why.code, "a link ended: {}", why.text);
     // The last message may not be sent yet. The agent closes the connection when it has received it.
     let _ = timeout(LAST_WORD, driver).await;
     Ok(())
@@ -110,6 +119,7 @@ struct Session<'a> {
     relay: &'a Arc<Relay>,
     site: &'a Arc<LiveSite>,
     link: &'a Arc<Link>,
+    peer: &'a AgentPeer,
     /// The place among unfinished handshakes, until the first message arrives.
     greeting: Option<Greeting>,
     proven: bool,
@@ -136,26 +146,21 @@ impl Session<'_> {
         // No further stream is accepted.
         drop(incoming);
         let (mut from, to) = tokio::io::split(stream);
-        let mut to = push::Writer::new(to, self.link.peer.version);
+        let mut to = push::Writer::new(to, self.peer.version);
         let ((held, holds), (knocked, knocks)) = (watch::channel(None), watch::channel(false));
         let outgoing = Outgoing { held, knocked };
-        let writer = Writer {
-            relay: self.relay,
-            site: self.site,
-            node: self.link.peer.node,
-            held: holds,
-            knocked: knocks,
-        };
+        let writer =
+            Writer { relay: self.relay, site: self.site, node: self.peer.node, held: holds, knocked: knocks };
         let close = self.link.close.clone();
         let why = tokio::select! {
             why = self.read_messages(&mut from, &outgoing) => why,
             why = writer.run(&mut to) => why.err().map_or_else(|| link_end("closed", ""), LinkEnd::from),
             () = close.cancelled() => why_closed(self.relay, self.site),
         };
-        let node = &self.link.peer.node;
+        let node = &self.peer.node;
         let why = if self.site.verified().roster.is_revoked(node) {
             // The message includes the trust log, which may take time. The agent may be gone already.
-            let _ = timeout(PROVE, send_revocation((self.relay, self.site, node), &mut to)).await;
+            let _ = timeout(PROVE, Box::pin(send_revocation((self.relay, self.site, node), &mut to))).await;
             link_end("revoked", "this node was revoked")
         } else {
             why
@@ -174,12 +179,12 @@ impl Session<'_> {
     }
 
     async fn read_messages(&mut self, from: &mut (impl AsyncRead + Unpin), outgoing: &Outgoing) -> LinkEnd {
-        let form = push::form(self.link.peer.version);
+        let form = push::form(self.peer.version);
         let first = match read_message(from, form, PROVE).await {
             Ok(first) => first,
             Err(why) => return why,
         };
-        if self.site.verified().roster.is_revoked(&self.link.peer.node) {
+        if self.site.verified().roster.is_revoked(&self.peer.node) {
             return link_end("revoked", "this node was revoked");
         }
         drop(self.greeting.take());
@@ -188,13 +193,13 @@ impl Session<'_> {
         // authorized meanwhile, because it does not know that yet.
         let mut _slot = None;
         if matches!(first, Push::Knock(_)) {
-            if let Err(why) = self.handle(first, outgoing).await {
+            if let Err(why) = Box::pin(self.handle(first, outgoing)).await {
                 return why;
             }
             self.confirm_progress(outgoing);
         } else {
-            if site.verified().roster.host(&self.link.peer.node).is_some() {
-                if let Err(why) = self.prove().await {
+            if site.verified().roster.host(&self.peer.node).is_some() {
+                if let Err(why) = Box::pin(self.prove()).await {
                     return why;
                 }
             } else {
@@ -204,7 +209,7 @@ impl Session<'_> {
                 }
             }
             self.confirm_progress(outgoing);
-            if let Err(why) = self.handle(first, outgoing).await {
+            if let Err(why) = Box::pin(self.handle(first, outgoing)).await {
                 return why;
             }
         }
@@ -222,7 +227,7 @@ impl Session<'_> {
                 }
             };
             let taken = match message {
-                Ok(message) => self.handle(message, outgoing).await,
+                Ok(message) => Box::pin(self.handle(message, outgoing)).await,
                 Err(why) => return why,
             };
             if let Err(why) = taken {
@@ -239,7 +244,10 @@ impl Session<'_> {
     async fn handle(&mut self, message: Push, outgoing: &Outgoing) -> Result<(), LinkEnd> {
         match message {
             Push::Beat { agent, .. } => {
-                self.link.set_agent_version(&agent);
+                if self.link.agent().is_none() {
+                    self.link.set_agent_version(&agent);
+                    self.site.notify_changed();
+                }
                 Ok(())
             }
             Push::Trust { entries, more } => {
@@ -259,7 +267,7 @@ impl Session<'_> {
             Push::Event { at, kind, subject, text } => {
                 // The standby sends the same events.
                 if self.site.links.gateway().is_some_and(|gateway| gateway.serial == self.link.serial) {
-                    self.site.events.append(at, kind, subject, text);
+                    self.site.add_event(qb_portal::view::Event { seq: 0, at, kind, subject, text });
                 }
                 self.site.views.refresh_soon();
                 Ok(())
@@ -279,7 +287,7 @@ impl Session<'_> {
         let entries = self.trust.take();
         let learned = self.site.extend_trust(&self.relay.store, entries).await;
         if let Err(ExtendError::VerifiedSite(VerifyError::Fork)) = learned {
-            self.site.incidents.add(Incident::Fork(self.link.peer.node), now());
+            self.site.incidents.add(Incident::Fork(self.peer.node), now());
         }
         self.relay.index(self.site);
         learned?;
@@ -294,10 +302,10 @@ impl Session<'_> {
         let entries = self.roster.take();
         self.site.extend_roster(&self.relay.store, entries).await?;
         let verified = self.site.verified();
-        if verified.roster.is_revoked(&self.link.peer.node) {
+        if verified.roster.is_revoked(&self.peer.node) {
             return Err(link_end("revoked", "this node was revoked"));
         }
-        if !self.proven && verified.roster.host(&self.link.peer.node).is_some() {
+        if !self.proven && verified.roster.host(&self.peer.node).is_some() {
             self.prove().await?;
         }
         // In the middle of a roster, the agent would start again from this entry.
@@ -315,11 +323,11 @@ impl Session<'_> {
             Place::Full => return Err(link_end("full", "the site has its gateway and its standby here")),
             Place::Duplicate(other) => other,
         };
-        let same = other.peer.noise == link.peer.noise && other.peer.incarnation == link.peer.incarnation;
+        let same = other.process == link.process;
         // Either the same process connected again before the loss of its old connection was noticed, or the agent was
         // restarted. Only if both processes answer, two machines have the same key.
         if !same && answers(&other).await {
-            site.incidents.add(Incident::Clone(link.peer.node), now());
+            site.incidents.add(Incident::Clone(link.node), now());
             return Err(link_end(
                 "clone",
                 "another process with this node's key is connected: two machines have the same key",
@@ -335,7 +343,7 @@ impl Session<'_> {
 
     fn proven(&mut self) -> Result<(), LinkEnd> {
         self.proven = true;
-        self.site.knocks.remove(&self.link.peer.node);
+        self.site.knocks.remove(&self.peer.node);
         self.site.views.refresh_soon();
         self.site.notify_changed();
         Ok(())
@@ -343,7 +351,7 @@ impl Session<'_> {
 
     /// Handles a join request, which must have been signed for this relay and this connection.
     fn knock(&self, bytes: &SignedBytes, outgoing: &Outgoing) -> Result<(), LinkEnd> {
-        let AgentPeer { site, node, channel, .. } = &self.link.peer;
+        let AgentPeer { site, node, channel, .. } = &self.peer;
         let knock = bytes.open::<Knock>().map_err(|e| link_end("knock", e.to_string()))?;
         let value = knock.value();
         let listener = NodeId(self.relay.public.0);

@@ -64,9 +64,9 @@ impl Writer<'_> {
                     if changed.is_err() {
                         return Ok(());
                     }
-                    waits = *self.knocked.borrow_and_update() && !self.send_admission(to).await?;
+                    waits = *self.knocked.borrow_and_update() && !Box::pin(self.send_admission(to)).await?;
                 }
-                _ = changes.changed(), if waits => waits = !self.send_admission(to).await?,
+                _ = changes.changed(), if waits => waits = !Box::pin(self.send_admission(to)).await?,
             }
             to.flush().await?;
         }

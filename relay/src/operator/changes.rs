@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use qb_model::{Name, PublicKey, SiteId};
 use qb_portal::Answer;
-use qb_portal::view::Problem;
+use qb_portal::view::{OrgRole, Problem};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -37,12 +37,18 @@ pub(super) async fn reload(State(relay): State<Arc<Relay>>, Extension(flags): Ex
     }
 }
 
+#[derive(Deserialize)]
+pub(super) struct WithRole {
+    role: OrgRole,
+}
+
 pub(super) async fn add_key(
     State(relay): State<Arc<Relay>>,
     Path((org, key)): Path<(Name, PublicKey)>,
+    Query(WithRole { role }): Query<WithRole>,
 ) -> Done {
     let _registry = relay.registry.lock().await;
-    relay.store.add_org_key(&org, key, now()).await?;
+    relay.store.add_org_key(&org, key, role, now()).await?;
     tracing::info!(%org, %key, "the operator added a key to the org {org}");
     Ok(Json(json!({ "v": 1, "org": org, "key": key })))
 }
@@ -86,23 +92,25 @@ pub(super) async fn remove_org(State(relay): State<Arc<Relay>>, Path(org): Path<
 #[derive(Deserialize)]
 pub(super) struct Lifetime {
     days: u16,
+    role: OrgRole,
 }
 
 pub(super) async fn invite(
     State(relay): State<Arc<Relay>>,
     Path(org): Path<Name>,
-    Query(Lifetime { days }): Query<Lifetime>,
+    Query(Lifetime { days, role }): Query<Lifetime>,
 ) -> Done {
     let _registry = relay.registry.lock().await;
     // The operator is told whether the org exists: with open sign-up, a stranger may have taken the name.
-    let exists = relay.store.org_keys(&org).await?.is_some();
+    let exists = relay.store.org(&org).await?.is_some();
     let expires = now().saturating_add(u64::from(days) * 86_400_000);
-    let token = invitations::create(&relay, &org, expires).await?;
+    let token = invitations::create(&relay, &org, role, expires).await?;
     tracing::info!(%org, days, "the operator made an invitation to the org {org}");
     let url = relay.settings().config.url.trim_end_matches('/').to_owned();
     let accept = format!("{url}{}", invitations::PATH);
     Ok(Json(json!({
         "v": 1, "org": org, "new_org": !exists, "token": token, "expires_ms": expires, "relay": url, "accept_url": accept,
+        "link": invitations::link(&relay, &token),
     })))
 }
 
@@ -138,8 +146,10 @@ pub(super) async fn remove_site(
 /// Ends the session with this id, or all sessions of this key.
 pub(super) async fn end_sessions(State(relay): State<Arc<Relay>>, Path(id): Path<String>) -> Done {
     let key = id.parse::<PublicKey>().ok();
-    let ended =
-        relay.sessions.end(|session| session.id.eq_ignore_ascii_case(&id) || Some(session.key) == key);
+    let ended = relay
+        .sessions
+        .end_where(key, |session| key.is_some() || session.id.eq_ignore_ascii_case(&id))
+        .await?;
     if ended == 0 {
         return Err(not_found("session with the id or key", &id, "qb-relay session list"));
     }

@@ -56,12 +56,18 @@ pub(super) async fn scrape(State(relay): State<Arc<Relay>>) -> ([(HeaderName, &'
 
 /// What only the database knows. If it fails, the rest is still worth a scrape.
 async fn database(out: &mut Exposition, relay: &Relay) {
-    let read =
-        async { Ok::<_, StoreError>((relay.store.count_orgs().await?, relay.store.waiting(now()).await?)) };
+    let read = async {
+        Ok::<_, StoreError>((
+            relay.store.count_orgs().await?,
+            relay.store.waiting(now()).await?,
+            valid_sessions(relay).await?,
+        ))
+    };
     let read = tokio::time::timeout(DATABASE_CHECK, read).await.ok().and_then(Result::ok);
     out.gauge("qb_relay_database_up", "Whether the database answered in time.", u8::from(read.is_some()));
     out.counter("qb_relay_database_errors_total", "Reads and writes that failed.", relay.store.errors());
-    if let Some((orgs, waiting)) = read {
+    if let Some((orgs, waiting, sessions)) = read {
+        out.gauge("qb_relay_sessions", "Valid sessions.", sessions.len());
         out.gauge("qb_relay_orgs", "Orgs.", orgs);
         out.gauge(
             "qb_relay_waiting_intents",
@@ -101,10 +107,10 @@ fn load(out: &mut Exposition, relay: &Relay) {
     for (state, count) in &totals.states {
         out.sample(format_args!("{{state=\"{}\"}}", state.word()), count);
     }
-    out.gauge("qb_relay_links", "Links of gateways and standbys.", totals.links);
+    out.gauge("qb_relay_links", "Links of gateways and standbys that this instance holds.", totals.links);
     out.gauge("qb_relay_handshakes", "Links whose handshake is not finished.", limiters.handshakes.total());
     out.gauge("qb_relay_incidents", "Cloned nodes and contradictions that were noticed.", totals.incidents);
-    out.gauge("qb_relay_sessions", "Valid sessions.", valid_sessions(relay).len());
+    out.gauge("qb_relay_instances", "Running instances.", relay.instances());
     out.gauge("qb_relay_tunnels", "Open tunnels to clusters.", limiters.org_tunnels.total());
     out.gauge("qb_relay_event_streams", "Open event streams.", limiters.org_event_streams.total());
 }
@@ -115,6 +121,13 @@ fn events(out: &mut Exposition, counts: &Counts) {
     out.counter("qb_relay_intents_total", "Intents that entered the outbox.", counts.intents);
     out.counter("qb_relay_deliveries_total", "Attempts to hand an intent to a node.", counts.deliveries);
     out.counter("qb_relay_receipts_total", "Receipts that were verified and stored.", counts.receipts);
+    out.family(
+        "qb_relay_alert_messages_total",
+        "counter",
+        "Messages about the relay's own alerts, by result.",
+    );
+    out.sample("{result=\"accepted\"}", counts.messages);
+    out.sample("{result=\"failed\"}", counts.failed_messages);
     out.family("qb_relay_refused_total", "counter", "Requests that a limit or a quota refused.");
     for (limit, label) in Limit::ALL {
         out.sample(format_args!("{{limit=\"{label}\"}}"), counts.refused.get(&limit).unwrap_or(&0));

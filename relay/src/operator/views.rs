@@ -4,20 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use qb_model::{Name, PublicKey, SiteId};
 use qb_portal::Answer;
+use qb_portal::view::{OrgMemberView, SessionView};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::clock::now;
 use crate::config::Quota;
 use crate::relay::Relay;
-use crate::sessions::SessionView;
 use crate::site::{LiveSite, alerts};
+use crate::store::StoreError;
 
 /// How a site stands with the relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +69,7 @@ impl Totals {
         let mut totals = Self { states: SiteState::ALL.map(|state| (state, 0)).into(), ..Self::default() };
         for site in relay.all_sites() {
             *totals.states.entry(SiteState::of(&site, now, dark)).or_default() += 1;
-            totals.links += site.links.live().len();
+            totals.links += site.links.live().iter().filter(|link| link.is_here()).count();
             totals.incidents += site.incidents.alerts().len();
         }
         totals
@@ -125,6 +126,7 @@ pub(super) async fn sites(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<Si
 pub(super) struct OrgLoad {
     name: Name,
     keys: Vec<PublicKey>,
+    members: Vec<OrgMemberView>,
     quota: Quota,
     sites: usize,
     connected: usize,
@@ -136,7 +138,7 @@ pub(super) struct OrgLoad {
 }
 
 pub(super) async fn orgs(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<OrgLoad>>> {
-    let (rows, settings) = (relay.store.orgs().await?, relay.settings());
+    let (rows, settings) = (relay.store.orgs(None).await?, relay.settings());
     let mut by_org: BTreeMap<Name, Vec<SiteLoad>> = BTreeMap::new();
     for site in site_loads(&relay).await? {
         by_org.entry(site.org.clone()).or_default().push(site);
@@ -144,7 +146,8 @@ pub(super) async fn orgs(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<Org
     let loads = rows.into_iter().map(|org| {
         let sites = by_org.remove(&org.name).unwrap_or_default();
         OrgLoad {
-            keys: org.keys,
+            keys: org.members.iter().map(|member| member.key).collect(),
+            members: org.members,
             quota: settings.quota(&org.name),
             sites: sites.len(),
             connected: sites.iter().filter(|site| site.links > 0).count(),
@@ -173,29 +176,31 @@ pub(super) struct OrgSession {
 }
 
 /// The sessions whose key still belongs to an administrator.
-pub(super) fn valid_sessions(relay: &Relay) -> Vec<OrgSession> {
-    let with_orgs = |session: SessionView| {
+pub(super) async fn valid_sessions(relay: &Relay) -> Result<Vec<OrgSession>, StoreError> {
+    let with_orgs = |(_, session): (_, SessionView)| {
         let mut orgs: Vec<Name> =
             relay.sites_of(&session.key).iter().map(|site| site.scope().org().clone()).collect();
         orgs.sort();
         orgs.dedup();
         (!orgs.is_empty()).then_some(OrgSession { session, orgs })
     };
-    relay.sessions.list(Instant::now()).into_iter().filter_map(with_orgs).collect()
+    Ok(relay.sessions.valid(None).await?.into_iter().filter_map(with_orgs).collect())
 }
 
-pub(super) async fn sessions(State(relay): State<Arc<Relay>>) -> Json<Vec<OrgSession>> {
-    Json(valid_sessions(&relay))
+pub(super) async fn sessions(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<OrgSession>>> {
+    Ok(Json(valid_sessions(&relay).await?))
 }
 
 pub(super) async fn status(State(relay): State<Arc<Relay>>) -> Answer<Json<Value>> {
     let (orgs, waiting) = (relay.store.count_orgs().await?, relay.store.waiting(now()).await?);
     let (totals, settings) = (Totals::of(&relay), relay.settings());
-    let reload_failed = relay.counters.lock().reload_failed;
+    let sessions = valid_sessions(&relay).await?.len();
+    let crate::counters::Counts { reload_failed, acme_failure, .. } = relay.counters.lock().clone();
     let sites = |state| totals.states.get(&state).copied().unwrap_or_default();
     let (dark, incidents) = (sites(SiteState::Dark), totals.incidents);
     let warnings = [
         relay.certificate_warning(),
+        acme_failure,
         reload_failed.then(|| "the last reload failed: qb-relay reload says why".to_owned()),
         relay.draining.is_cancelled().then(|| "the relay is shutting down".to_owned()),
         (dark > 0).then(|| format!("sites that are dark: {dark}; see qb-relay site list")),
@@ -214,7 +219,8 @@ pub(super) async fn status(State(relay): State<Arc<Relay>>) -> Answer<Json<Value
         "connected": sites(SiteState::Connected),
         "links": totals.links,
         "waiting_intents": waiting.values().sum::<u64>(),
-        "sessions": valid_sessions(&relay).len(),
+        "sessions": sessions,
+        "instances": relay.instances(),
         "tunnels": relay.limiters.org_tunnels.total(),
         "event_streams": relay.limiters.org_event_streams.total(),
         "warnings": warnings.into_iter().flatten().collect::<Vec<_>>(),

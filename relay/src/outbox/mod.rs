@@ -22,7 +22,7 @@ use qb_portal::view::IntentView;
 use tokio::time::Instant;
 
 use crate::clock::now;
-use crate::limits::{AGAIN_MAX, HAND, HANDING, KEEP};
+use crate::limits::{AGAIN_MAX, HAND, HANDING};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::request_id;
@@ -38,6 +38,8 @@ pub(crate) struct Delivery {
     pub(crate) at: Instant,
     /// Number of deliveries.
     pub(crate) tries: u32,
+    /// The size of the envelope.
+    pub(crate) bytes: u64,
     /// Whether the site has reported since then that the intent needs more signatures.
     pub(crate) pending: bool,
 }
@@ -88,7 +90,7 @@ pub(crate) async fn run(relay: Arc<Relay>, site: Arc<LiveSite>) {
     loop {
         changes.borrow_and_update();
         let room = HANDING - running.len();
-        let wake = match select_due(&relay, &site, &mut deliveries, room).await {
+        let wake = match Box::pin(select_due(&relay, &site, &mut deliveries, room)).await {
             Ok((wake, work)) => {
                 running.extend(
                     work.into_iter().map(|(link, digest)| deliver(&relay, &site, link, digest).boxed()),
@@ -124,21 +126,24 @@ async fn select_due(
     deliveries: &mut BTreeMap<Digest, Delivery>,
     room: usize,
 ) -> Result<DueDeliveries, StoreError> {
-    let scope = site.scope();
-    let due = relay.store.due(&scope, now()).await?;
-    deliveries.retain(|digest, _| due.iter().any(|due| due.digest == *digest));
-    if due.iter().all(|due| due.waits) {
-        let keep = u64::try_from(KEEP.as_millis()).unwrap_or(u64::MAX);
-        relay.store.forget(&scope, now().saturating_sub(keep)).await?;
-    }
-    if due.is_empty() {
-        return Ok((None, Vec::new()));
-    }
     let gateways = site.links.live();
     let unfounded = gateways.is_empty() && site.is_unfounded();
+    // Of several instances, the one that holds the gateway's link delivers.
+    if !unfounded && !gateways.first().is_some_and(|gateway| gateway.is_here()) {
+        deliveries.clear();
+        return Ok((None, Vec::new()));
+    }
+    // A delivery that ends calls this again.
+    if room == 0 {
+        return Ok((None, Vec::new()));
+    }
+    let due = relay.store.due(&site.scope(), now()).await?;
+    let sizes: BTreeMap<Digest, u64> = due.iter().map(|due| (due.digest, due.bytes)).collect();
+    // One that has got more signatures is sent again at once.
+    deliveries.retain(|digest, last| sizes.get(digest) == Some(&last.bytes));
     let patience = relay.settings().config.timing.standby_after;
     let (mut wake, mut work) = (None, Vec::new());
-    for Due { digest, waits } in due {
+    for Due { digest, waits, bytes } in due {
         if work.len() >= room {
             break;
         }
@@ -153,7 +158,7 @@ async fn select_due(
         match next {
             Ok(serial) => {
                 let tries = last.map_or(1, |last| last.tries.saturating_add(1));
-                deliveries.insert(digest, Delivery { link: serial, at: now, tries, pending: waits });
+                deliveries.insert(digest, Delivery { link: serial, at: now, tries, bytes, pending: waits });
                 wake = earlier(wake, now + patience);
                 if let Some(link) = links.iter().find(|link| link.serial == serial) {
                     work.push((Arc::clone(link), digest));
@@ -188,7 +193,7 @@ async fn founder_links(relay: &Relay, site: &LiveSite, digest: Digest) -> Result
         .and_then(|envelope| Intent::parse(envelope.payload()).ok())
         .map(|intent| intent.action);
     let Some(Action::SiteFound { nodes }) = action else { return Ok(Vec::new()) };
-    Ok(nodes.iter().filter_map(|node| site.links.waiting(&node.node)).collect())
+    Ok(nodes.iter().filter_map(|node| site.links.waiting(&node.node)).filter(|link| link.is_here()).collect())
 }
 
 fn earlier(a: Option<Instant>, b: Instant) -> Option<Instant> {
@@ -202,13 +207,13 @@ async fn deliver(relay: &Relay, site: &LiveSite, link: Arc<Link>, digest: Digest
     let path = paths::submit(&site.id().to_string(), Duration::ZERO);
     let question = LinkRequest::post(path, "application/json", item.envelope.into());
     relay.counters.lock().deliveries += 1;
-    tracing::debug!(site = %site.name, intent = %digest, node = %link.peer.node, "delivering an intent");
+    tracing::debug!(site = %site.name, intent = %digest, node = %link.node, "delivering an intent");
     // A delivery may come days after the request, and several requests may bring one intent: its digest is its id.
     let sent = request_id::scope(digest.to_string(), request::send(&link, question, HAND));
     let (taken, said) = match sent.await {
         Ok(answer) if answer.status.is_success() => {
             let said = request::decode::<IntentView>(&answer).ok().map(|view| describe_state(&view));
-            (Some((link.peer.node, now())), said)
+            (Some((link.node, now())), said)
         }
         Ok(answer) => (None, Some(describe_refusal(&answer))),
         Err(error) => (None, Some(format!("the gateway did not receive it: {error}"))),
@@ -238,7 +243,7 @@ mod tests {
     #[test]
     fn what_waits_for_signatures_goes_once_to_each_gateway_that_links_anew() {
         let at = Instant::now();
-        let deliveries = |link| Some(Delivery { link, at, tries: 1, pending: true });
+        let deliveries = |link| Some(Delivery { link, at, tries: 1, bytes: 1, pending: true });
         assert_eq!(next_pending_delivery(None, &[]), Err(None), "nobody is there");
         assert_eq!(next_pending_delivery(None, &[1, 2]), Ok(1), "the relay started anew");
         assert_eq!(next_pending_delivery(deliveries(1), &[1, 2]), Err(None));
@@ -253,7 +258,7 @@ mod tests {
     #[test]
     fn what_got_more_signatures_goes_at_once() {
         let (digest, at) = (Digest([1; 32]), Instant::now());
-        let first = Delivery { link: 1, at, tries: 1, pending: false };
+        let first = Delivery { link: 1, at, tries: 1, bytes: 1, pending: false };
         let mut deliveries = BTreeMap::from([(digest, first)]);
         assert_eq!(last_delivery(&mut deliveries, digest, false), Some(first));
         assert_eq!(last_delivery(&mut deliveries, digest, true), Some(Delivery { pending: true, ..first }));

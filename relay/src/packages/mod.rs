@@ -50,6 +50,7 @@ impl Packages {
 
     /// The packages of a site as the API shows them.
     pub(crate) async fn view(&self, site: &LiveSite, relay: &str) -> Answer<PackagesView> {
+        site.load_views().await;
         let file = enrolment(site)?;
         let id = site.id().to_string();
         let mut packages = Vec::new();

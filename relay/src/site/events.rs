@@ -13,46 +13,50 @@ use crate::limits::{EVENT_BYTES, EVENTS};
 /// Stores the latest events and sends them to readers.
 pub(crate) struct EventLog {
     recent: Mutex<RecentEvents>,
-    out: broadcast::Sender<Arc<Event>>,
 }
 
 struct RecentEvents {
     next: u64,
+    /// The highest number that is no longer stored.
+    lost: u64,
     events: VecDeque<Arc<Event>>,
+    /// None until somebody reads: its buffer is larger than all else of an idle site.
+    out: Option<broadcast::Sender<Arc<Event>>>,
 }
 
 impl EventLog {
     /// The first number is the start time, so that numbers also increase after a restart.
     pub(crate) fn new(start_ms: u64) -> Self {
-        let recent = Mutex::new(RecentEvents { next: start_ms, events: VecDeque::new() });
-        Self { recent, out: broadcast::Sender::new(EVENTS) }
+        let lost = start_ms.saturating_sub(1);
+        Self { recent: Mutex::new(RecentEvents { next: start_ms, lost, events: VecDeque::new(), out: None }) }
     }
 
-    /// Adds an event. Events that are too long are dropped.
-    pub(crate) fn append(&self, at: Millis, kind: String, subject: String, text: String) {
-        if kind.len() + subject.len() + text.len() > EVENT_BYTES {
-            return;
+    /// Adds an event with the next number, or with its own if that is higher, and returns it. Instances number by their clocks,
+    /// so that a reader can go on at another one. Events that are too long are dropped.
+    pub(crate) fn append(&self, event: Event) -> Option<Arc<Event>> {
+        if event.kind.len() + event.subject.len() + event.text.len() > EVENT_BYTES {
+            return None;
         }
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let event = Arc::new(Event { seq: recent.next, at, kind, subject, text });
-        recent.next += 1;
+        let event = Arc::new(Event { seq: recent.next.max(event.seq), ..event });
+        recent.next = event.seq.saturating_add(1);
         if recent.events.len() == EVENTS {
-            recent.events.pop_front();
+            recent.lost = recent.events.pop_front().map_or(recent.lost, |oldest| oldest.seq);
         }
         recent.events.push_back(Arc::clone(&event));
         // Sending fails if there are no readers.
-        let _ = self.out.send(event);
+        recent.out = recent.out.take().filter(|out| out.send(Arc::clone(&event)).is_ok());
+        Some(event)
     }
 
     /// Events after a number, or new events only.
     pub(crate) fn after(&self, after: Option<u64>) -> BoxStream<'static, Event> {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let live = self.out.subscribe();
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let live = recent.out.get_or_insert_with(|| broadcast::Sender::new(EVENTS)).subscribe();
         let mut old: Vec<Event> = Vec::new();
         if let Some(after) = after {
-            let first = recent.events.front().map_or(recent.next, |event| event.seq);
-            if after.saturating_add(1) < first {
-                old.push(lost(first.saturating_sub(1)));
+            if after < recent.lost {
+                old.push(lost(recent.lost));
             }
             old.extend(
                 recent.events.iter().filter(|event| event.seq > after).map(|event| Event::clone(event)),

@@ -25,6 +25,8 @@ pub(crate) enum Incident {
 #[derive(Default)]
 pub(crate) struct Incidents {
     seen: Mutex<BTreeMap<Incident, u64>>,
+    /// Those that other instances noticed.
+    elsewhere: Mutex<Vec<AlertView>>,
 }
 
 impl Incidents {
@@ -36,6 +38,21 @@ impl Incidents {
     }
 
     pub(crate) fn alerts(&self) -> Vec<AlertView> {
+        let mut all = self.own();
+        for other in self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            if all.iter().all(|known| (&known.rule, &known.subject) != (&other.rule, &other.subject)) {
+                all.push(other.clone());
+            }
+        }
+        all
+    }
+
+    pub(crate) fn set_elsewhere(&self, alerts: Vec<AlertView>) {
+        *self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = alerts;
+    }
+
+    /// Those that this instance noticed.
+    pub(crate) fn own(&self) -> Vec<AlertView> {
         self.lock().iter().map(|(incident, since)| incident.alert(*since)).collect()
     }
 

@@ -26,6 +26,8 @@ struct Waiting {
 #[derive(Default)]
 pub(crate) struct Knocks {
     table: Mutex<BTreeMap<NodeId, Waiting>>,
+    /// Those whose links other instances hold.
+    elsewhere: Mutex<Vec<NodeView>>,
 }
 
 impl Knocks {
@@ -57,11 +59,23 @@ impl Knocks {
 
     /// Whether no node waits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.views().is_empty()
     }
 
     /// The nodes as the API shows them.
     pub(crate) fn views(&self) -> Vec<NodeView> {
+        let elsewhere = self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let all: BTreeMap<NodeId, NodeView> =
+            elsewhere.into_iter().chain(self.own()).map(|view| (view.id, view)).collect();
+        all.into_values().collect()
+    }
+
+    pub(crate) fn set_elsewhere(&self, nodes: Vec<NodeView>) {
+        *self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+    }
+
+    /// Those whose links this instance holds.
+    pub(crate) fn own(&self) -> Vec<NodeView> {
         self.lock().iter().map(|(node, waiting)| waiting.view(*node)).collect()
     }
 

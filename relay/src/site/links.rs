@@ -1,36 +1,80 @@
-//! The links of one site: gateway, standby, and nodes that are not proven or authorized yet.
+//! The links of one site: gateway, standby, and nodes that are not proven or authorized yet. Other instances may hold
+//! some of them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use qb_link::hello::NoiseKey;
 use qb_link::{AgentPeer, Mux};
-use qb_model::{NodeId, Version};
+use qb_model::{NodeId, SiteId, Version};
+use qb_portal::tunnel::Duplex;
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
+use crate::instances::{Instance, peer};
 use crate::limits::{LINKS_SITE, UNPROVEN_SITE, WAITING_SITE};
 use crate::site::trust::Roster;
 
-/// The number of the next link.
-static SERIAL: AtomicU64 = AtomicU64::new(1);
+/// How the streams of a link are opened.
+enum Route {
+    Here(Mux),
+    /// Through the instance at this address.
+    Elsewhere(Arc<Instance>, SocketAddr, SiteId),
+}
 
 /// An open link.
-#[derive(Debug)]
 pub(crate) struct Link {
+    /// Tells it from the site's other links, at all instances.
     pub(crate) serial: u64,
-    pub(crate) peer: AgentPeer,
-    pub(crate) mux: Mux,
-    /// Ends the link.
+    pub(crate) node: NodeId,
+    /// The Noise key of the agent's process, and how often the agent was started.
+    pub(crate) process: (NoiseKey, u64),
+    route: Route,
+    /// Ends the link, if this instance holds it.
     pub(crate) close: CancellationToken,
     /// The version of the agent, once it reported a valid one.
     agent: OnceLock<Version>,
 }
 
+/// A link as its holder describes it to other instances.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LinkRecord {
+    serial: u64,
+    node: NodeId,
+    process: (NoiseKey, u64),
+    agent: Option<String>,
+    /// Its place in the order of gateway and standby; none for a node that waits.
+    rank: Option<u64>,
+}
+
 impl Link {
-    pub(crate) fn new(peer: AgentPeer, mux: Mux, close: CancellationToken) -> Arc<Self> {
-        let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Self { serial, peer, mux, close, agent: OnceLock::new() })
+    pub(crate) fn new(peer: &AgentPeer, mux: Mux, close: CancellationToken) -> Arc<Self> {
+        // The hash of the handshake is different for every connection.
+        let serial = peer.channel.0.iter().take(8).fold(0, |serial, byte| (serial << 8) | u64::from(*byte));
+        let (node, process) = (peer.node, (peer.noise, peer.incarnation));
+        Arc::new(Self { serial, node, process, route: Route::Here(mux), close, agent: OnceLock::new() })
+    }
+
+    /// Opens a stream to the agent.
+    pub(crate) async fn open(&self) -> io::Result<Box<dyn Duplex>> {
+        Ok(match &self.route {
+            Route::Here(mux) => Box::new(mux.open().await?),
+            Route::Elsewhere(own, address, site) => {
+                Box::new(Box::pin(peer::open(own, *address, *site, self.serial)).await?)
+            }
+        })
+    }
+
+    /// Whether this instance holds it.
+    pub(crate) fn is_here(&self) -> bool {
+        matches!(self.route, Route::Here(_))
+    }
+
+    fn is_gone(&self) -> bool {
+        matches!(&self.route, Route::Here(mux) if mux.is_gone())
     }
 
     /// Stores the version that the agent reports. Only the first is stored, because a link belongs to one process.
@@ -47,7 +91,6 @@ impl Link {
 }
 
 /// Whether a link becomes gateway or standby.
-#[derive(Debug)]
 pub(crate) enum Place {
     /// It does.
     Taken,
@@ -59,12 +102,21 @@ pub(crate) enum Place {
 
 #[derive(Default)]
 struct Table {
-    proven: Vec<Arc<Link>>,
+    /// With their ranks, sorted: the gateway first. A node has one.
+    proven: Vec<(u64, Arc<Link>)>,
     unproven: usize,
     /// Links of nodes that wait to be authorized.
     waiting: BTreeMap<NodeId, Arc<Link>>,
     /// When the last proven link ended, or when views were last read before the start of the relay.
     last_seen: u64,
+}
+
+impl Table {
+    /// Proven links with their ranks, and those of waiting nodes.
+    fn all(&self) -> impl Iterator<Item = (Option<u64>, &Arc<Link>)> {
+        let proven = self.proven.iter().map(|(rank, link)| (Some(*rank), link));
+        proven.chain(self.waiting.values().map(|link| (None, link)))
+    }
 }
 
 /// The links of a site.
@@ -79,11 +131,70 @@ impl Links {
 
     /// The gateway first, then the standby.
     pub(crate) fn live(&self) -> Vec<Arc<Link>> {
-        self.lock().proven.iter().filter(|link| !link.mux.is_gone()).cloned().collect()
+        self.lock().proven.iter().map(|(_, link)| link).filter(|link| !link.is_gone()).cloned().collect()
     }
 
     pub(crate) fn gateway(&self) -> Option<Arc<Link>> {
         self.live().into_iter().next()
+    }
+
+    /// The gateway, if this instance holds its link. That instance delivers intents and reads views.
+    pub(crate) fn own_gateway(&self) -> Option<Arc<Link>> {
+        self.gateway().filter(|link| link.is_here())
+    }
+
+    /// A link that this instance holds, by its number.
+    pub(crate) fn own(&self, serial: u64) -> Option<Arc<Link>> {
+        self.lock().all().map(|(_, link)| link).find(|link| link.serial == serial && link.is_here()).cloned()
+    }
+
+    /// The links that this instance holds.
+    pub(crate) fn records(&self) -> Vec<LinkRecord> {
+        let record = |(rank, link): (Option<u64>, &Arc<Link>)| LinkRecord {
+            serial: link.serial,
+            node: link.node,
+            process: link.process,
+            agent: link.agent(),
+            rank,
+        };
+        self.lock().all().filter(|(_, link)| link.is_here()).map(record).collect()
+    }
+
+    /// Replaces the links that other instances hold. Of two proven links of one node the later counts, and the other ends.
+    pub(crate) fn set_elsewhere(
+        &self,
+        own: &Arc<Instance>,
+        site: SiteId,
+        records: Vec<(SocketAddr, LinkRecord)>,
+    ) {
+        let mut table = self.lock();
+        let had_any = !table.proven.is_empty();
+        table.proven.retain(|(_, link)| link.is_here());
+        table.waiting.retain(|_, link| link.is_here());
+        for (address, LinkRecord { serial, node, process, agent, rank }) in records {
+            let route = Route::Elsewhere(Arc::clone(own), address, site);
+            let link = Arc::new(Link {
+                serial,
+                node,
+                process,
+                route,
+                close: CancellationToken::new(),
+                agent: OnceLock::new(),
+            });
+            link.set_agent_version(&agent.unwrap_or_default());
+            match rank {
+                Some(rank) => table.proven.push((rank, link)),
+                None => drop(table.waiting.entry(node).or_insert(link)),
+            }
+        }
+        table.proven.sort_by_key(|(rank, link)| (*rank, link.serial));
+        let last: BTreeMap<NodeId, u64> =
+            table.proven.iter().map(|(_, link)| (link.node, link.serial)).collect();
+        let replaced = table.proven.extract_if(.., |(_, link)| last.get(&link.node) != Some(&link.serial));
+        replaced.for_each(|(_, link)| link.close.cancel());
+        if had_any && table.proven.is_empty() {
+            table.last_seen = now();
+        }
     }
 
     /// Since when there is no link; none while there is one.
@@ -95,22 +206,24 @@ impl Links {
     /// Adds the link of a node of the roster as gateway or standby.
     pub(crate) fn add_proven(&self, link: &Arc<Link>) -> Place {
         let mut table = self.lock();
-        if let Some(other) = table.proven.iter().find(|other| other.peer.node == link.peer.node) {
+        if let Some((_, other)) = table.proven.iter().find(|(_, other)| other.node == link.node) {
             return Place::Duplicate(Arc::clone(other));
         }
         if table.proven.len() >= LINKS_SITE {
             return Place::Full;
         }
-        table.proven.push(Arc::clone(link));
+        // After all that are known, whatever the clocks of their holders say.
+        let rank = table.proven.last().map_or(0, |(rank, _)| rank + 1).max(now());
+        table.proven.push((rank, Arc::clone(link)));
         Place::Taken
     }
 
     /// Adds the link of a waiting node and ends its earlier one. False if too many nodes wait.
     pub(crate) fn add_waiting(&self, link: &Arc<Link>) -> bool {
         let mut table = self.lock();
-        let room = table.waiting.len() < WAITING_SITE || table.waiting.contains_key(&link.peer.node);
+        let room = table.waiting.len() < WAITING_SITE || table.waiting.contains_key(&link.node);
         if room
-            && let Some(before) = table.waiting.insert(link.peer.node, Arc::clone(link))
+            && let Some(before) = table.waiting.insert(link.node, Arc::clone(link))
             && before.serial != link.serial
         {
             before.close.cancel();
@@ -120,14 +233,14 @@ impl Links {
 
     /// The link of a waiting node.
     pub(crate) fn waiting(&self, node: &NodeId) -> Option<Arc<Link>> {
-        self.lock().waiting.get(node).filter(|link| !link.mux.is_gone()).cloned()
+        self.lock().waiting.get(node).filter(|link| !link.is_gone()).cloned()
     }
 
     /// Removes a link.
     pub(crate) fn remove(&self, link: &Link) {
         let mut table = self.lock();
         let before = table.proven.len();
-        table.proven.retain(|other| other.serial != link.serial);
+        table.proven.retain(|(_, other)| other.serial != link.serial);
         table.waiting.retain(|_, other| other.serial != link.serial);
         if before > 0 && table.proven.is_empty() {
             table.last_seen = now();
@@ -145,12 +258,15 @@ impl Links {
     }
 
     pub(crate) fn close_revoked(&self, roster: &Roster) {
-        let gone = |node: &NodeId| roster.is_revoked(node);
-        self.lock().proven.iter().filter(|link| gone(&link.peer.node)).for_each(|link| link.close.cancel());
+        self.lock()
+            .proven
+            .iter()
+            .filter(|(_, link)| roster.is_revoked(&link.node))
+            .for_each(|(_, link)| link.close.cancel());
     }
 
     pub(crate) fn close_all(&self) {
-        self.lock().proven.iter().for_each(|link| link.close.cancel());
+        self.lock().proven.iter().for_each(|(_, link)| link.close.cancel());
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {

@@ -9,6 +9,7 @@
 //! | `knocks` | nodes that wait to be authorized |
 //! | `alerts` `incidents` `checkpoints` | alerts of the relay, and what raises them |
 //! | `enrolment` | the enrolment file |
+//! | `presence` | what other instances hold of it |
 
 pub(crate) mod alerts;
 mod checkpoints;
@@ -17,6 +18,7 @@ mod events;
 mod incidents;
 mod knocks;
 mod links;
+mod presence;
 pub(crate) mod trust;
 pub(crate) mod views;
 
@@ -33,8 +35,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
+use crate::instances::{Instance, Note};
+use crate::limits::INSTANCE_CHECK;
 use crate::scope::Scope;
-use crate::store::{Store, StoreError};
+use crate::store::{Revision, SiteRow, Store, StoreError};
 
 pub(crate) use checkpoints::Checkpoints;
 pub(crate) use events::EventLog;
@@ -73,6 +77,10 @@ pub(crate) struct LiveSite {
     /// Counts changes, for the outbox and for requests that wait.
     changes: watch::Sender<u64>,
     relay: PublicKey,
+    /// None with SQLite.
+    instance: Option<Arc<Instance>>,
+    /// The state of the database that was last read.
+    revision: RwLock<Option<Revision>>,
     /// Ends the site's links and tasks, when it is removed or the relay shuts down.
     pub(crate) stop: CancellationToken,
     removed: AtomicBool,
@@ -86,7 +94,7 @@ impl LiveSite {
     pub(crate) fn new(
         scope: Scope,
         verified: VerifiedSite,
-        relay: PublicKey,
+        (relay, instance): (PublicKey, Option<Arc<Instance>>),
         views: StoredViews,
         stop: CancellationToken,
     ) -> Arc<Self> {
@@ -104,6 +112,8 @@ impl LiveSite {
             checkpoints: Checkpoints::default(),
             changes: watch::Sender::new(0),
             relay,
+            instance,
+            revision: RwLock::default(),
             stop,
             removed: AtomicBool::new(false),
             requests: AtomicU64::new(0),
@@ -174,9 +184,61 @@ impl LiveSite {
         self.verified().roster.last() == 0
     }
 
-    /// Notifies the outbox and waiting requests of a change.
+    /// Notifies the outbox and waiting requests of a change, and has other instances told if it concerns them.
     pub(crate) fn notify_changed(&self) {
+        self.wake();
+        self.instance.iter().for_each(|instance| instance.publish(self.id()));
+    }
+
+    /// Wakes the outbox and waiting requests of this instance.
+    pub(crate) fn wake(&self) {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    /// Wakes those of all instances, after an intent or a receipt was stored.
+    pub(crate) fn outbox_changed(&self) {
+        self.wake();
+        self.tell(Note::Outbox);
+    }
+
+    /// Notifies the other instances. `note` gets the site's id.
+    pub(crate) fn tell(&self, note: impl FnOnce(SiteId) -> Note) {
+        if let Some(instance) = &self.instance {
+            instance.tell(note(self.id()));
+        }
+    }
+
+    /// Adds an event of the gateway, at all instances.
+    pub(crate) fn add_event(&self, event: qb_portal::view::Event) {
+        let seq = if self.instance.is_some() { now() } else { 0 };
+        if let Some(event) = self.events.append(qb_portal::view::Event { seq, ..event }) {
+            self.tell(|site| Note::Event(site, Arc::unwrap_or_clone(event)));
+        }
+    }
+
+    pub(crate) fn revision(&self) -> Option<Revision> {
+        *self.revision.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_revision(&self, revision: Revision) {
+        *self.revision.write().unwrap_or_else(PoisonError::into_inner) = Some(revision);
+    }
+
+    /// Verifies and takes over what another instance has stored.
+    pub(crate) async fn adopt(&self, row: SiteRow) -> Result<(), ExtendError> {
+        let _extending = self.extending.lock().await;
+        if !row.trust.is_empty() || !row.roster.is_empty() {
+            let mut next = VerifiedSite::clone(&self.verified());
+            let verify = move || {
+                if !next.trust.log().starts_with(&row.trust) {
+                    next.extend_trust(&row.trust)?;
+                }
+                next.extend_roster(row.roster).map(|_| next)
+            };
+            self.set_verified(blocking(verify).await?);
+        }
+        self.set_scope(Scope::new(row.org, self.id()));
+        Ok(())
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
@@ -201,24 +263,19 @@ impl LiveSite {
                 if let Some(found) = find().await {
                     return Some(found);
                 }
-                if changes.changed().await.is_err() {
-                    return None;
+                // The notification of another instance may get lost.
+                tokio::select! {
+                    changed = changes.changed() => changed.ok()?,
+                    () = tokio::time::sleep(INSTANCE_CHECK), if self.instance.is_some() => {}
                 }
             }
         };
         timeout(wait, found).await.ok().flatten()
     }
 
-    /// Applies another registration of the same site, possibly with another org or a newer trust log.
-    pub(crate) async fn register_again(
-        &self,
-        store: &Store,
-        scope: Scope,
-        log: Vec<TrustEntry>,
-    ) -> Result<(), ExtendError> {
-        self.extend_trust(store, log).await?;
+    /// Moves the site to another org.
+    pub(crate) fn set_scope(&self, scope: Scope) {
         *self.scope.write().unwrap_or_else(PoisonError::into_inner) = scope;
-        Ok(())
     }
 
     /// Verifies and stores entries of the trust log.
@@ -236,6 +293,7 @@ impl LiveSite {
         let (next, new) = blocking(move || next.extend_trust(&entries).map(|new| (next, new))).await?;
         if new > 0 {
             store.add_trust(self.id(), from, next.trust.log()[from..].to_vec()).await?;
+            self.tell(Note::Site);
             self.set_verified(next);
         }
         Ok(())
@@ -255,6 +313,7 @@ impl LiveSite {
         let (next, new) = blocking(move || next.extend_roster(entries).map(|new| (next, new))).await?;
         if !new.is_empty() {
             store.add_roster(self.id(), new).await?;
+            self.tell(Note::Site);
             self.set_verified(next);
         }
         Ok(())

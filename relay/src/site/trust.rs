@@ -145,8 +145,16 @@ impl VerifiedSite {
     /// Adds entries that extend the log, or the new entries of a whole log. Returns their number.
     pub(crate) fn extend_trust(&mut self, entries: &[TrustEntry]) -> Result<usize, VerifyError> {
         let held = self.trust.log();
-        let goes_on = entries.first().is_some_and(|first| first.parent == self.trust.head());
-        let further = if goes_on { Some(entries) } else { entries.strip_prefix(held) };
+        // The standby, or another instance, may have brought the first of them already.
+        let start = entries.first().and_then(|first| match first.parent == self.trust.head() {
+            true => Some(held.len()),
+            false => held.iter().position(|entry| entry.parent == first.parent),
+        });
+        let known = &held[start.unwrap_or(0)..];
+        if start.is_some_and(|start| start > 0) && known.starts_with(entries) {
+            return Ok(0);
+        }
+        let further = entries.strip_prefix(known);
         let next = match further {
             // Only new entries are verified. Otherwise, one invalid entry would cost as much as the whole log.
             Some(further) => extend(&self.trust, further)?,
@@ -191,6 +199,12 @@ impl VerifiedSite {
         }
         self.roster = roster;
         Ok(new)
+    }
+
+    /// What an intent orders, if administrators of its time signed it.
+    pub(crate) fn action_of(&self, entry: &RosterEntry) -> Result<Action, VerifyError> {
+        let verified = verify_logged(TrustHistory::new(self).before(entry)?, &entry.envelope, entry.log_time);
+        Ok(verified.map_err(|why| VerifyError::Signed { index: entry.index, why })?.intent().action.clone())
     }
 
     /// The site's time at the newest entry of the trust log.

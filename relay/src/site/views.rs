@@ -96,15 +96,20 @@ pub(crate) struct StoredViews {
 }
 
 impl StoredViews {
-    /// Loads stored views. Those that this version cannot read are left out.
-    pub(crate) fn from_rows(rows: Vec<(String, Vec<u8>, u64)>) -> Self {
-        let views = Self::default();
+    /// Takes those views of the database that are newer. Those that this version cannot read are left out.
+    pub(crate) fn store_rows(&self, rows: Vec<(String, Vec<u8>, u64)>) {
         for (word, json, at) in rows {
-            if let Some(part) = ViewKind::ALL.into_iter().find(|part| part.name() == word) {
-                views.store(part, json.into(), at);
+            let is_newer = |part: &ViewKind| self.lock().get(part).is_none_or(|(_, held)| *held < at);
+            if let Some(part) = ViewKind::ALL.into_iter().find(|part| part.name() == word).filter(is_newer) {
+                self.store(part, json.into(), at);
             }
         }
-        views
+    }
+
+    /// When the view was read that is oldest; 0 if one is missing.
+    pub(crate) fn oldest(&self) -> u64 {
+        let views = self.lock();
+        ViewKind::ALL.iter().map(|part| views.get(part).map_or(0, |(_, at)| *at)).min().unwrap_or_default()
     }
 
     /// Stores a view. False if the bytes are not a valid view.

@@ -1,33 +1,54 @@
-//! The relay's SQLite database. It has one connection, which is used on threads for blocking work. Writes are durable
-//! before they are confirmed.
+//! The relay's database: SQLite in its directory, or PostgreSQL, which several instances share. Work is done on threads of
+//! its own, and writes are durable before they are confirmed.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
+//! | `orgs` `sites` `outbox` `sessions` `channels` | the queries |
+//! | `instances` | the queries that only PostgreSQL gets |
+//! | `transfer` | export and import |
 
-pub(crate) mod backup;
+mod channels;
+mod instances;
 mod orgs;
 mod outbox;
+mod postgres;
+mod sessions;
 mod sites;
+mod sql;
+pub(crate) mod sqlite;
+pub(crate) mod transfer;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
 
 use qb_portal::view::Problem;
-use rusqlite::Connection;
+use tokio::sync::{mpsc, oneshot};
 
+use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
+
+pub(crate) use channels::ChannelRow;
+pub(crate) use orgs::{KeyChange, OrgRow};
 pub(crate) use outbox::{Due, Item, NewItem};
-pub(crate) use sites::NewSite;
+pub(crate) use postgres::Server;
+pub(crate) use sessions::SessionRow;
+pub(crate) use sites::{NewSite, Revision, SiteRow};
+use sql::Db;
 
 /// The database's file in the state directory.
 pub(crate) const FILE: &str = "relay.sqlite";
-/// The migrations of the database, in order. Never change a released one; add another instead.
-const MIGRATIONS: [&str; 3] =
-    [include_str!("schema-1.sql"), include_str!("schema-2.sql"), include_str!("schema-3.sql")];
 
 /// Why the store fails.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    /// The database fails.
+    /// The database refuses or fails.
     #[error("database: {0}")]
-    Sqlite(#[from] rusqlite::Error),
+    Failed(String),
+    /// The database's server cannot be reached, or has ended the connection.
+    #[error("database: no connection: {0}")]
+    Away(String),
     /// The database is newer than this program.
     #[error("database: it has version {have}, this relay knows {know}: install a newer relay")]
     Newer {
@@ -44,10 +65,23 @@ pub enum StoreError {
     Damaged(String),
 }
 
+impl From<rusqlite::Error> for StoreError {
+    fn from(error: rusqlite::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 /// Logs the error, which the client is not told.
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
         tracing::error!(%error, "the database failed");
+        if matches!(error, StoreError::Away(_)) {
+            return Self::unavailable(
+                "The relay's database",
+                "it does not answer",
+                "try again in a few seconds",
+            );
+        }
         let mut problem = Self::internal("The relay's database");
         problem.remedy =
             Some("the relay's operator finds the reason with: journalctl -u qb-relay".to_owned());
@@ -55,78 +89,128 @@ impl From<StoreError> for Problem {
     }
 }
 
+/// Work for a connection's thread.
+trait Job: Send {
+    /// Whether it needs a transaction.
+    fn writes(&self) -> bool;
+    /// Whether it only reads, and nobody waits for it any more.
+    fn is_abandoned(&self) -> bool;
+    fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError>;
+    /// Answers, after the commit.
+    fn finish(self: Box<Self>, result: Result<(), StoreError>);
+}
+
+struct Work<T, F> {
+    work: F,
+    writes: bool,
+    value: Option<T>,
+    answer: oneshot::Sender<Result<T, StoreError>>,
+}
+
+impl<T: Send, F: Fn(&mut Db<'_>) -> Result<T, StoreError> + Send> Job for Work<T, F> {
+    fn writes(&self) -> bool {
+        self.writes
+    }
+
+    fn is_abandoned(&self) -> bool {
+        !self.writes && self.answer.is_closed()
+    }
+
+    fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError> {
+        (self.work)(db).map(|value| self.value = Some(value))
+    }
+
+    fn finish(self: Box<Self>, result: Result<(), StoreError>) {
+        // Whoever asked may be gone.
+        let _ = self.answer.send(result.and(self.value.ok_or(StoreError::Lost)));
+    }
+}
+
+/// The threads. They are waited for, so that SQLite's files are whole when the process ends.
+struct Threads(Vec<JoinHandle<()>>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+struct Workers {
+    /// It is dropped first, which ends the threads.
+    jobs: mpsc::Sender<Box<dyn Job>>,
+    errors: AtomicU64,
+    _threads: Threads,
+}
+
 /// The database.
 #[derive(Clone)]
-pub(crate) struct Store {
-    connection: Arc<Mutex<Connection>>,
-    errors: Arc<AtomicU64>,
+pub(crate) struct Store(Arc<Workers>);
+
+fn spawn(work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, StoreError> {
+    let thread = std::thread::Builder::new().name("database".to_owned()).spawn(work);
+    thread.map_err(|error| StoreError::Failed(error.to_string()))
 }
 
 impl Store {
     /// Opens the database of a directory and brings it up to date.
     pub(crate) fn open(state: &Path) -> Result<Self, StoreError> {
-        let mut connection = Connection::open(state.join(FILE))?;
-        connection.pragma_update(None, "journal_mode", "WAL")?;
-        connection.pragma_update(None, "synchronous", "FULL")?;
-        connection.pragma_update(None, "foreign_keys", true)?;
-        migrate(&mut connection)?;
-        Ok(Self { connection: Arc::new(Mutex::new(connection)), errors: Arc::default() })
+        let (connection, (jobs, queue)) =
+            (sqlite::Sqlite::open(&state.join(FILE))?, mpsc::channel(DATABASE_QUEUE));
+        let threads = Threads(vec![spawn(move || connection.serve(queue))?]);
+        Ok(Self(Arc::new(Workers { jobs, errors: AtomicU64::new(0), _threads: threads })))
+    }
+
+    /// Connects to PostgreSQL and brings the database up to date.
+    pub(crate) async fn connect(server: &Server) -> Result<Self, StoreError> {
+        let first = server.clone();
+        let migrated = tokio::task::spawn_blocking(move || postgres::Postgres::open(&first).map(drop));
+        migrated.await.unwrap_or(Err(StoreError::Lost))?;
+        let (jobs, queue) = mpsc::channel(DATABASE_QUEUE);
+        let queue = Arc::new(Mutex::new(queue));
+        for _ in 0..DATABASE_CONNECTIONS {
+            let (server, queue) = (server.clone(), Arc::clone(&queue));
+            // Nobody waits for these: the server undoes what they leave unfinished.
+            spawn(move || server.serve(&queue))?;
+        }
+        Ok(Self(Arc::new(Workers { jobs, errors: AtomicU64::new(0), _threads: Threads(Vec::new()) })))
     }
 
     /// How often work on the database failed since it was opened.
     pub(crate) fn errors(&self) -> u64 {
-        self.errors.load(Ordering::Relaxed)
+        self.0.errors.load(Ordering::Relaxed)
     }
 
-    /// Does some work on the database. What was begun is finished even if nobody waits for it.
-    pub(crate) async fn with<T, F>(&self, work: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&mut Connection) -> Result<T, StoreError> + Send + 'static,
-    {
-        let connection = Arc::clone(&self.connection);
-        let done = tokio::task::spawn_blocking(move || {
-            // Work that changes several rows is a transaction: a panic inside leaves nothing half.
-            let mut connection = connection.lock().unwrap_or_else(PoisonError::into_inner);
-            work(&mut connection)
-        });
-        let result = done.await.unwrap_or(Err(StoreError::Lost));
-        self.errors.fetch_add(u64::from(result.is_err()), Ordering::Relaxed);
+    /// Checks that the database answers.
+    pub(crate) async fn ping(&self) -> Result<(), StoreError> {
+        self.read(|db| db.query("SELECT 1", &[]).map(drop)).await
+    }
+
+    /// Runs queries. Others may write between two of them.
+    async fn read<T: Send + 'static>(
+        &self,
+        work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.send(false, work).await
+    }
+
+    /// Runs a transaction. It is finished even if nobody waits for it, and may run twice if a connection is lost.
+    async fn write<T: Send + 'static>(
+        &self,
+        work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.send(true, work).await
+    }
+
+    async fn send<T: Send + 'static>(
+        &self,
+        writes: bool,
+        work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (answer, answered) = oneshot::channel();
+        // Without threads the job is dropped, and with it its answer.
+        let _ = self.0.jobs.send(Box::new(Work { work, writes, value: None, answer })).await;
+        let result = answered.await.unwrap_or(Err(StoreError::Lost));
+        self.0.errors.fetch_add(u64::from(result.is_err()), Ordering::Relaxed);
         result
     }
-}
-
-/// The number of migrations that a database has had. Fails if this program does not know all of them.
-fn version(connection: &Connection) -> Result<usize, StoreError> {
-    let have: u32 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
-    let have = have as usize;
-    if have > MIGRATIONS.len() {
-        return Err(StoreError::Newer { have, know: MIGRATIONS.len() });
-    }
-    Ok(have)
-}
-
-fn migrate(connection: &mut Connection) -> Result<(), StoreError> {
-    let have = version(connection)?;
-    for (at, step) in MIGRATIONS.iter().enumerate().skip(have) {
-        let change = connection.transaction()?;
-        change.execute_batch(step)?;
-        change.pragma_update(None, "user_version", number(at as u64 + 1))?;
-        change.commit()?;
-    }
-    Ok(())
-}
-
-/// SQLite's numbers have a sign; ours end at 2^53.
-fn number(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
-}
-
-fn natural(value: i64) -> u64 {
-    u64::try_from(value).unwrap_or_default()
-}
-
-/// A stored value that no longer reads as what it is.
-fn damaged(column: usize, why: impl std::error::Error + Send + Sync + 'static) -> rusqlite::Error {
-    rusqlite::Error::FromSqlConversionFailure(column, rusqlite::types::Type::Blob, Box::new(why))
 }

@@ -1,105 +1,166 @@
-//! Orgs, the keys that may register sites to them, and invitations.
+//! Orgs, their keys, and invitations.
 
 use qb_model::{Name, PublicKey};
-use rusqlite::{Connection, OptionalExtension as _, params};
+use qb_portal::view::{OrgMemberView, OrgRole};
 
-use super::{Store, StoreError, damaged, natural, number};
+use super::sql::{Db, values};
+use super::{Store, StoreError};
 use crate::config::OrgConfig;
 
 /// An org as it is stored.
 pub(crate) struct OrgRow {
     pub(crate) name: Name,
-    pub(crate) keys: Vec<PublicKey>,
+    pub(crate) members: Vec<OrgMemberView>,
 }
 
-/// Creates an org unless it exists, and adds keys to it. `now` is in milliseconds since 1970.
-pub(super) fn put_org(db: &Connection, org: &str, keys: &[PublicKey], now: u64) -> Result<(), StoreError> {
-    db.execute("INSERT OR IGNORE INTO orgs (name, made_ms) VALUES (?1, ?2)", params![org, number(now)])?;
-    for key in keys {
-        db.execute("INSERT OR IGNORE INTO org_keys (org, key) VALUES (?1, ?2)", params![org, key.0])?;
+impl OrgRow {
+    /// The role of a key; none if it is no member.
+    pub(crate) fn role_of(&self, key: &PublicKey) -> Option<OrgRole> {
+        self.members.iter().find(|member| member.key == *key).map(|member| member.role)
     }
-    Ok(())
 }
 
-fn keys_of(db: &Connection, org: &str) -> Result<Vec<PublicKey>, StoreError> {
-    let mut rows = db.prepare("SELECT key FROM org_keys WHERE org = ?1 ORDER BY key")?;
-    let keys = rows.query_map([org], |row| Ok(PublicKey(row.get(0)?)))?;
-    Ok(keys.collect::<Result<_, _>>()?)
+/// What came of an owner's change to a key.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum KeyChange {
+    Done,
+    Unknown,
+    /// The org would have no owner.
+    LastOwner,
+}
+
+/// Creates an org unless it exists, and adds those keys to it that it lacks. `now` is in milliseconds since 1970.
+pub(super) fn put_org(
+    db: &mut Db<'_>,
+    org: &Name,
+    keys: &[PublicKey],
+    role: OrgRole,
+    now: u64,
+) -> Result<(), StoreError> {
+    db.execute("INSERT INTO orgs (name, made_ms) VALUES (?1, ?2) ON CONFLICT DO NOTHING", values![org, now])?;
+    let sql = "INSERT INTO org_keys (org, key, role) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING";
+    keys.iter().try_for_each(|key| db.execute(sql, values![org, *key, role.word()]).map(drop))
+}
+
+fn set_role(db: &mut Db<'_>, org: &Name, key: PublicKey, role: OrgRole) -> Result<u64, StoreError> {
+    db.execute("UPDATE org_keys SET role = ?3 WHERE org = ?1 AND key = ?2", values![org, key, role.word()])
+}
+
+fn remove_key(db: &mut Db<'_>, org: &Name, key: PublicKey) -> Result<u64, StoreError> {
+    db.execute("DELETE FROM org_keys WHERE org = ?1 AND key = ?2", values![org, key])
+}
+
+fn with_members(db: &mut Db<'_>, name: Name) -> Result<OrgRow, StoreError> {
+    let sql = "SELECT key, role FROM org_keys WHERE org = ?1 ORDER BY key";
+    let members = db.all(sql, values![&name], |row| {
+        Ok(OrgMemberView { key: PublicKey(row.id(0)?), role: row.text(1)? })
+    })?;
+    Ok(OrgRow { name, members })
+}
+
+pub(super) fn find(db: &mut Db<'_>, org: &Name) -> Result<Option<OrgRow>, StoreError> {
+    let found = db.first("SELECT 1 FROM orgs WHERE name = ?1", values![org])?;
+    found.map(|_| with_members(db, org.clone())).transpose()
 }
 
 impl Store {
     /// Stores the orgs of the configuration file. Keys that it named before and no longer names are removed; all else stays.
     pub(crate) async fn put_orgs(&self, orgs: Vec<OrgConfig>) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            change.execute("DELETE FROM org_keys WHERE from_file", ())?;
+        self.write(move |db| {
+            db.exclusive()?;
+            db.execute("DELETE FROM org_keys WHERE from_file = 1", &[])?;
             for org in &orgs {
-                put_org(&change, org.name.as_str(), &org.keys, crate::clock::now())?;
+                put_org(db, &org.name, &org.keys, OrgRole::Owner, crate::clock::now())?;
                 for key in &org.keys {
-                    let mark = "UPDATE org_keys SET from_file = 1 WHERE org = ?1 AND key = ?2";
-                    change.execute(mark, params![org.name.as_str(), key.0])?;
+                    let mark =
+                        "UPDATE org_keys SET from_file = 1, role = 'owner' WHERE org = ?1 AND key = ?2";
+                    db.execute(mark, values![&org.name, *key])?;
                 }
             }
-            Ok(change.commit()?)
+            Ok(())
         })
         .await
     }
 
-    /// All orgs in the order of their names.
-    pub(crate) async fn orgs(&self) -> Result<Vec<OrgRow>, StoreError> {
-        self.with(|db| {
-            let mut rows = db.prepare("SELECT name FROM orgs ORDER BY name")?;
-            let names = rows.query_map((), |row| row.get::<_, String>(0))?;
-            let org = |name: String| -> Result<OrgRow, StoreError> {
-                Ok(OrgRow { keys: keys_of(db, &name)?, name: name.parse().map_err(|e| damaged(0, e))? })
+    /// All orgs, or those of a key, in the order of their names.
+    pub(crate) async fn orgs(&self, of: Option<PublicKey>) -> Result<Vec<OrgRow>, StoreError> {
+        self.read(move |db| {
+            let names = match of {
+                Some(key) => db.query("SELECT org FROM org_keys WHERE key = ?1 ORDER BY org", values![key]),
+                None => db.query("SELECT name FROM orgs ORDER BY name", &[]),
             };
-            names.map(|name| org(name?)).collect()
+            names?.iter().map(|row| with_members(db, row.text(0)?)).collect()
         })
         .await
     }
 
     /// The number of orgs.
     pub(crate) async fn count_orgs(&self) -> Result<u64, StoreError> {
-        self.with(|db| Ok(natural(db.query_row("SELECT count(*) FROM orgs", (), |row| row.get(0))?))).await
+        self.read(|db| db.count("SELECT count(*) FROM orgs", &[])).await
     }
 
-    /// The keys that may register sites to an org; none if there is no such org.
-    pub(crate) async fn org_keys(&self, org: &Name) -> Result<Option<Vec<PublicKey>>, StoreError> {
-        let org = org.to_string();
-        self.with(move |db| {
-            let found = db.query_row("SELECT 1 FROM orgs WHERE name = ?1", [&org], |_| Ok(())).optional()?;
-            found.map(|()| keys_of(db, &org)).transpose()
-        })
-        .await
+    /// An org by its name.
+    pub(crate) async fn org(&self, org: &Name) -> Result<Option<OrgRow>, StoreError> {
+        let org = org.clone();
+        self.read(move |db| find(db, &org)).await
     }
 
-    /// Adds a key to an org, which is created if it does not exist.
-    pub(crate) async fn add_org_key(&self, org: &Name, key: PublicKey, now: u64) -> Result<(), StoreError> {
-        let org = org.to_string();
-        self.with(move |db| {
-            let change = db.transaction()?;
-            put_org(&change, &org, &[key], now)?;
-            Ok(change.commit()?)
+    /// Gives a key a role in an org, which is created if it does not exist.
+    pub(crate) async fn add_org_key(
+        &self,
+        org: &Name,
+        key: PublicKey,
+        role: OrgRole,
+        now: u64,
+    ) -> Result<(), StoreError> {
+        let org = org.clone();
+        self.write(move |db| {
+            put_org(db, &org, &[key], role, now)?;
+            set_role(db, &org, key, role).map(drop)
         })
         .await
     }
 
     /// Removes a key from an org. False if it was none of its keys.
     pub(crate) async fn remove_org_key(&self, org: &Name, key: PublicKey) -> Result<bool, StoreError> {
-        let org = org.to_string();
-        let sql = "DELETE FROM org_keys WHERE org = ?1 AND key = ?2";
-        self.with(move |db| Ok(db.execute(sql, params![org, key.0])? > 0)).await
+        let org = org.clone();
+        self.write(move |db| Ok(remove_key(db, &org, key)? > 0)).await
+    }
+
+    /// Gives a member another role, or with none removes it, as long as an owner remains. When an owner goes, open
+    /// invitations go, too: it could come back by one.
+    pub(crate) async fn change_org_key(
+        &self,
+        org: &Name,
+        key: PublicKey,
+        role: Option<OrgRole>,
+    ) -> Result<KeyChange, StoreError> {
+        let org = org.clone();
+        self.write(move |db| {
+            db.exclusive()?;
+            let held = with_members(db, org.clone())?;
+            let Some(old) = held.role_of(&key) else { return Ok(KeyChange::Unknown) };
+            if old == OrgRole::Owner && role != Some(old) {
+                if held.members.iter().all(|other| other.key == key || other.role != OrgRole::Owner) {
+                    return Ok(KeyChange::LastOwner);
+                }
+                db.execute("DELETE FROM invitations WHERE org = ?1", values![&org])?;
+            }
+            match role {
+                Some(role) => set_role(db, &org, key, role)?,
+                None => remove_key(db, &org, key)?,
+            };
+            Ok(KeyChange::Done)
+        })
+        .await
     }
 
     /// Removes an org that has no sites, with its keys and invitations. False if there was neither org nor invitation.
     pub(crate) async fn remove_org(&self, org: &Name) -> Result<bool, StoreError> {
-        let org = org.to_string();
-        self.with(move |db| {
-            let change = db.transaction()?;
-            let rows = change.execute("DELETE FROM invitations WHERE org = ?1", [&org])?
-                + change.execute("DELETE FROM orgs WHERE name = ?1", [&org])?;
-            change.commit()?;
-            Ok(rows > 0)
+        let org = org.clone();
+        self.write(move |db| {
+            let invitations = db.execute("DELETE FROM invitations WHERE org = ?1", values![&org])?;
+            Ok(invitations + db.execute("DELETE FROM orgs WHERE name = ?1", values![&org])? > 0)
         })
         .await
     }
@@ -109,56 +170,49 @@ impl Store {
     pub(crate) async fn invite(
         &self,
         org: &Name,
+        role: OrgRole,
         hash: [u8; 32],
-        now: u64,
-        expires: u64,
+        (now, expires): (u64, u64),
     ) -> Result<(), StoreError> {
-        let org = org.to_string();
-        self.with(move |db| {
-            let change = db.transaction()?;
-            change.execute("DELETE FROM invitations WHERE expires_ms <= ?1", [number(now)])?;
-            let insert = "INSERT INTO invitations (hash, org, expires_ms) VALUES (?1, ?2, ?3)";
-            change.execute(insert, params![hash, org, number(expires)])?;
-            Ok(change.commit()?)
+        let org = org.clone();
+        self.write(move |db| {
+            db.execute("DELETE FROM invitations WHERE expires_ms <= ?1", values![now])?;
+            let sql = "INSERT INTO invitations (hash, org, expires_ms, role) VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING";
+            db.execute(sql, values![hash, &org, expires, role.word()]).map(drop)
         })
         .await
     }
 
     /// Deletes the invitations to an org that have not expired, and returns their number.
-    pub(crate) async fn uninvite(&self, org: &Name, now: u64) -> Result<usize, StoreError> {
-        let org = org.to_string();
-        let sql = "DELETE FROM invitations WHERE org = ?1 AND expires_ms > ?2";
-        self.with(move |db| Ok(db.execute(sql, params![org, number(now)])?)).await
+    pub(crate) async fn uninvite(&self, org: &Name, now: u64) -> Result<u64, StoreError> {
+        let (org, sql) = (org.clone(), "DELETE FROM invitations WHERE org = ?1 AND expires_ms > ?2");
+        self.write(move |db| db.execute(sql, values![&org, now])).await
     }
 
     /// The org and the end of each invitation that has not expired, the earliest end first.
     pub(crate) async fn invitations(&self, now: u64) -> Result<Vec<(Name, u64)>, StoreError> {
-        self.with(move |db| {
-            let sql = "SELECT org, expires_ms FROM invitations WHERE expires_ms > ?1 ORDER BY expires_ms";
-            let mut rows = db.prepare(sql)?;
-            let all = rows.query_map([number(now)], |row| {
-                Ok((row.get::<_, String>(0)?.parse().map_err(|e| damaged(0, e))?, natural(row.get(1)?)))
-            })?;
-            Ok(all.collect::<Result<_, _>>()?)
-        })
-        .await
+        let sql = "SELECT org, expires_ms FROM invitations WHERE expires_ms > ?1 ORDER BY expires_ms";
+        self.read(move |db| db.all(sql, values![now], |row| Ok((row.text(0)?, row.number(1)?)))).await
     }
 
-    /// Uses up an invitation and adds the key to its org. None if there is no such invitation, or it has expired.
+    /// Uses up an invitation and adds the key to its org; an owner stays one. None if there is no such invitation, or it has
+    /// expired.
     pub(crate) async fn accept_invitation(
         &self,
         hash: [u8; 32],
         key: PublicKey,
         now: u64,
     ) -> Result<Option<Name>, StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            let take = "DELETE FROM invitations WHERE hash = ?1 AND expires_ms > ?2 RETURNING org";
-            let org = change.query_row(take, params![hash, number(now)], |row| row.get::<_, String>(0));
-            let Some(org) = org.optional()? else { return Ok(None) };
-            put_org(&change, &org, &[key], now)?;
-            change.commit()?;
-            Ok(Some(org.parse().map_err(|e| damaged(0, e))?))
+        self.write(move |db| {
+            db.exclusive()?;
+            let take = "DELETE FROM invitations WHERE hash = ?1 AND expires_ms > ?2 RETURNING org, role";
+            let Some(row) = db.first(take, values![hash, now])? else { return Ok(None) };
+            let (org, role) = (row.text(0)?, row.text(1)?);
+            put_org(db, &org, &[key], role, now)?;
+            if role == OrgRole::Owner {
+                set_role(db, &org, key, role)?;
+            }
+            Ok(Some(org))
         })
         .await
     }
@@ -173,10 +227,25 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, acme) = (Store::open(dir.path()).unwrap(), "acme".parse::<Name>().unwrap());
         let (hash, key) = ([7; 32], PublicKey([1; 32]));
-        store.invite(&acme, hash, 1_000, 2_000).await.unwrap();
+        store.invite(&acme, OrgRole::Owner, hash, (1_000, 2_000)).await.unwrap();
         assert_eq!(store.invitations(2_000).await.unwrap(), []);
         assert_eq!(store.accept_invitation(hash, key, 2_000).await.unwrap(), None);
-        assert_eq!(store.org_keys(&acme).await.unwrap(), None);
+        assert!(store.org(&acme).await.unwrap().is_none());
         assert_eq!(store.accept_invitation(hash, key, 1_999).await.unwrap(), Some(acme));
+    }
+
+    #[tokio::test]
+    async fn a_write_that_fails_leaves_nothing_and_spoils_no_other() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let write = |number: u64| {
+            store.write(move |db| {
+                db.execute("INSERT INTO orgs VALUES (?1, 0)", values![format!("org-{number}")])?;
+                if number.is_multiple_of(2) { Err(StoreError::Lost) } else { Ok(()) }
+            })
+        };
+        let results = futures::future::join_all((0..100).map(write)).await;
+        assert!(results.iter().enumerate().all(|(number, result)| result.is_ok() == (number % 2 == 1)));
+        assert_eq!(store.count_orgs().await.unwrap(), 50);
     }
 }

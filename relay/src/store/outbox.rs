@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use qb_model::{Digest, IntentId, NodeId, SiteId};
-use rusqlite::{OptionalExtension as _, Row, params};
 
-use super::{Store, StoreError, natural, number};
+use super::sql::{Row, values};
+use super::{Store, StoreError};
 use crate::scope::Scope;
 
 /// A new intent for the outbox.
@@ -23,6 +23,8 @@ pub(crate) struct Due {
     pub(crate) digest: Digest,
     /// Whether the site reported that it needs more signatures, so that another receipt will follow.
     pub(crate) waits: bool,
+    /// The size of its envelope, which grows with each signature.
+    pub(crate) bytes: u64,
 }
 
 /// An intent in the outbox.
@@ -46,22 +48,20 @@ const ITEM: &str =
     FROM outbox o LEFT JOIN receipts r ON r.site = o.site AND r.digest = o.digest
     WHERE o.org = ?1 AND o.site = ?2";
 
-fn item(row: &Row<'_>) -> rusqlite::Result<Item> {
-    let gateway: Option<[u8; 32]> = row.get(4)?;
-    let at: Option<i64> = row.get(5)?;
-    Ok(Item {
-        digest: Digest(row.get(0)?),
-        envelope: row.get(1)?,
-        queued: natural(row.get(2)?),
-        expires: natural(row.get(3)?),
-        handed: gateway.zip(at).map(|(node, at)| (NodeId(node), natural(at))),
-        said: row.get(6)?,
-        receipt: row.get(7)?,
-    })
-}
+/// Which rows of `outbox o` wait for a receipt at the time `?1`.
+const WAITING: &str = "o.is_done = 0 AND o.expires_ms > ?1
+    AND NOT EXISTS (SELECT 1 FROM receipts r WHERE r.site = o.site AND r.digest = o.digest)";
 
-fn due(row: &Row<'_>) -> rusqlite::Result<Due> {
-    Ok(Due { digest: Digest(row.get(0)?), waits: row.get(1)? })
+fn item(row: &Row) -> Result<Item, StoreError> {
+    Ok(Item {
+        digest: Digest(row.id(0)?),
+        envelope: row.bytes(1)?,
+        queued: row.number(2)?,
+        expires: row.number(3)?,
+        handed: row.optional(4, Row::id)?.map(NodeId).zip(row.optional(5, Row::number)?),
+        said: row.optional(6, Row::text)?,
+        receipt: row.optional(7, Row::bytes)?,
+    })
 }
 
 impl Store {
@@ -73,35 +73,29 @@ impl Store {
         most: usize,
     ) -> Result<Option<bool>, StoreError> {
         let (org, site) = scope.parts();
-        self.with(move |db| {
-            let change = db.transaction()?;
+        self.write(move |db| {
             let known = "SELECT 1 FROM outbox WHERE org = ?1 AND site = ?2 AND digest = ?3";
-            let known = change.query_row(known, params![org, site, new.digest.0], |_| Ok(())).optional()?;
-            if known.is_some() {
+            if db.first(known, values![&org, site, new.digest])?.is_some() {
                 return Ok(Some(false));
             }
-            let waiting = "SELECT count(*) FROM outbox o WHERE org = ?1 AND site = ?2 AND expires_ms > ?3
-                AND NOT EXISTS (SELECT 1 FROM receipts r WHERE r.site = o.site AND r.digest = o.digest)";
-            let waiting: i64 =
-                change.query_row(waiting, params![org, site, number(new.queued)], |row| row.get(0))?;
-            if natural(waiting) >= most as u64 {
+            let waiting = format!("SELECT count(*) FROM outbox o WHERE {WAITING} AND org = ?2 AND site = ?3");
+            if db.count(&waiting, values![new.queued, &org, site])? >= most as u64 {
                 return Ok(None);
             }
-            change.execute(
+            let added = db.execute(
                 "INSERT INTO outbox (org, site, digest, label, envelope, queued_ms, expires_ms)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
-                params![
-                    org,
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT DO NOTHING",
+                values![
+                    &org,
                     site,
-                    new.digest.0,
+                    new.digest,
                     new.label.to_string(),
-                    new.envelope,
-                    number(new.queued),
-                    number(new.expires)
+                    &new.envelope,
+                    new.queued,
+                    new.expires
                 ],
             )?;
-            change.commit()?;
-            Ok(Some(true))
+            Ok(Some(added > 0))
         })
         .await
     }
@@ -114,16 +108,14 @@ impl Store {
         envelope: Vec<u8>,
     ) -> Result<(), StoreError> {
         let (org, site) = scope.parts();
-        self.with(move |db| {
-            let change = db.transaction()?;
-            change.execute(
-                "UPDATE outbox SET envelope = ?4, gateway = NULL, handed_ms = NULL, said = NULL
-                 WHERE org = ?1 AND site = ?2 AND digest = ?3",
-                params![org, site, digest.0, envelope],
+        self.write(move |db| {
+            db.execute(
+                "DELETE FROM receipts WHERE site = ?1 AND digest = ?2 AND is_final = 0",
+                values![site, digest],
             )?;
-            change
-                .execute("DELETE FROM receipts WHERE site = ?1 AND digest = ?2", params![site, digest.0])?;
-            Ok(change.commit()?)
+            let sql = "UPDATE outbox SET envelope = ?4, gateway = NULL, handed_ms = NULL, said = NULL
+                       WHERE org = ?1 AND site = ?2 AND digest = ?3";
+            db.execute(sql, values![&org, site, digest, &envelope]).map(drop)
         })
         .await
     }
@@ -131,64 +123,41 @@ impl Store {
     /// The intents without a final receipt that have not expired, oldest first.
     pub(crate) async fn due(&self, scope: &Scope, now: u64) -> Result<Vec<Due>, StoreError> {
         let (org, site) = scope.parts();
-        self.with(move |db| {
-            let mut rows = db.prepare(
-                "SELECT o.digest, r.digest IS NOT NULL
-                 FROM outbox o LEFT JOIN receipts r ON r.site = o.site AND r.digest = o.digest
-                 WHERE o.org = ?1 AND o.site = ?2 AND o.expires_ms > ?3 AND coalesce(r.is_final, 0) = 0
-                 ORDER BY o.queued_ms, o.digest",
-            )?;
-            let due = rows.query_map(params![org, site, number(now)], due)?;
-            Ok(due.collect::<Result<_, _>>()?)
-        })
-        .await
+        let sql = "SELECT o.digest, r.digest IS NOT NULL, length(o.envelope) FROM outbox o
+                   LEFT JOIN receipts r ON r.site = o.site AND r.digest = o.digest
+                   WHERE o.org = ?1 AND o.site = ?2 AND o.is_done = 0 AND o.expires_ms > ?3 AND coalesce(r.is_final, 0) = 0
+                   ORDER BY o.queued_ms, o.digest";
+        let due = |row: &Row| {
+            Ok(Due { digest: Digest(row.id(0)?), waits: row.number(1)? == 1, bytes: row.number(2)? })
+        };
+        self.read(move |db| db.all(sql, values![&org, site, now], due)).await
     }
 
     /// The number of intents without a receipt that have not expired, for each site that has any.
     pub(crate) async fn waiting(&self, now: u64) -> Result<BTreeMap<SiteId, u64>, StoreError> {
-        self.with(move |db| {
-            let mut rows = db.prepare(
-                "SELECT site, count(*) FROM outbox o INDEXED BY outbox_by_expiry WHERE expires_ms > ?1
-                 AND NOT EXISTS (SELECT 1 FROM receipts r WHERE r.site = o.site AND r.digest = o.digest)
-                 GROUP BY site",
-            )?;
-            let counts =
-                rows.query_map([number(now)], |row| Ok((SiteId(Digest(row.get(0)?)), natural(row.get(1)?))))?;
-            Ok(counts.collect::<Result<_, _>>()?)
-        })
-        .await
+        let sql = format!("SELECT site, count(*) FROM outbox o WHERE {WAITING} GROUP BY site");
+        let counts =
+            self.read(move |db| db.all(&sql, values![now], |row| Ok((row.site(0)?, row.number(1)?))));
+        Ok(counts.await?.into_iter().collect())
     }
 
     /// An intent by its digest.
     pub(crate) async fn item(&self, scope: &Scope, digest: Digest) -> Result<Option<Item>, StoreError> {
-        let (org, site) = scope.parts();
-        self.with(move |db| {
-            let query = format!("{ITEM} AND o.digest = ?3");
-            Ok(db.query_row(&query, params![org, site, digest.0], item).optional()?)
-        })
-        .await
+        let ((org, site), sql) = (scope.parts(), format!("{ITEM} AND o.digest = ?3"));
+        self.read(move |db| Ok(db.all(&sql, values![&org, site, digest], item)?.pop())).await
     }
 
     /// The latest intent with a label.
     pub(crate) async fn labelled(&self, scope: &Scope, label: &IntentId) -> Result<Option<Item>, StoreError> {
         let ((org, site), label) = (scope.parts(), label.to_string());
-        self.with(move |db| {
-            let query = format!("{ITEM} AND o.label = ?3 ORDER BY o.queued_ms DESC LIMIT 1");
-            Ok(db.query_row(&query, params![org, site, label], item).optional()?)
-        })
-        .await
+        let sql = format!("{ITEM} AND o.label = ?3 ORDER BY o.queued_ms DESC LIMIT 1");
+        self.read(move |db| Ok(db.all(&sql, values![&org, site, label.as_str()], item)?.pop())).await
     }
 
     /// The latest intents, newest first.
     pub(crate) async fn latest(&self, scope: &Scope, most: usize) -> Result<Vec<Item>, StoreError> {
-        let (org, site) = scope.parts();
-        self.with(move |db| {
-            let query = format!("{ITEM} ORDER BY o.queued_ms DESC LIMIT ?3");
-            let mut rows = db.prepare(&query)?;
-            let items = rows.query_map(params![org, site, number(most as u64)], item)?;
-            Ok(items.collect::<Result<_, _>>()?)
-        })
-        .await
+        let ((org, site), sql) = (scope.parts(), format!("{ITEM} ORDER BY o.queued_ms DESC LIMIT ?3"));
+        self.read(move |db| db.all(&sql, values![&org, site, most], item)).await
     }
 
     /// Stores the result of a delivery.
@@ -200,25 +169,58 @@ impl Store {
         said: Option<String>,
     ) -> Result<(), StoreError> {
         let (org, site) = scope.parts();
-        let (gateway, at) = taken.map(|(node, at)| (node.0, number(at))).unzip();
-        self.with(move |db| {
-            db.execute(
-                "UPDATE outbox SET gateway = coalesce(?4, gateway), handed_ms = coalesce(?5, handed_ms), said = ?6
-                 WHERE org = ?1 AND site = ?2 AND digest = ?3",
-                params![org, site, digest.0, gateway, at, said],
+        let (gateway, at) = taken.map(|(node, at)| (node.0, at)).unzip();
+        let sql = "UPDATE outbox SET gateway = coalesce(?4, gateway), handed_ms = coalesce(?5, handed_ms), said = ?6
+                   WHERE org = ?1 AND site = ?2 AND digest = ?3";
+        self.write(move |db| {
+            db.execute(sql, values![&org, site, digest, gateway, at, said.as_deref()]).map(drop)
+        })
+        .await
+    }
+
+    /// The receipt of an intent.
+    pub(crate) async fn receipt(&self, site: SiteId, digest: Digest) -> Result<Option<Vec<u8>>, StoreError> {
+        let sql = "SELECT receipt FROM receipts WHERE site = ?1 AND digest = ?2";
+        self.read(move |db| Ok(db.all(sql, values![site, digest], |row| row.bytes(0))?.pop())).await
+    }
+
+    /// Stores a receipt and whether it is final, unless a final one is stored: then it returns that one. Keeps about the
+    /// newest `most` receipts.
+    pub(crate) async fn put_receipt(
+        &self,
+        site: SiteId,
+        digest: Digest,
+        (receipt, is_final): (Vec<u8>, bool),
+        (now, most): (u64, usize),
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.write(move |db| {
+            let stored = db.execute(
+                "INSERT INTO receipts (site, digest, receipt, at_ms, is_final) VALUES (?1, ?2, ?3, ?4, ?5)
+                 ON CONFLICT (site, digest) DO UPDATE SET receipt = ?3, at_ms = ?4, is_final = ?5 WHERE receipts.is_final = 0",
+                values![site, digest, &receipt, now, is_final],
             )?;
-            Ok(())
+            if is_final {
+                db.execute("UPDATE outbox SET is_done = 1 WHERE site = ?1 AND digest = ?2", values![site, digest])?;
+            }
+            if stored == 0 {
+                let sql = "SELECT receipt FROM receipts WHERE site = ?1 AND digest = ?2";
+                return Ok(db.all(sql, values![site, digest], |row| row.bytes(0))?.pop());
+            }
+            // Finding the oldest means counting all: one time in 64 is enough.
+            if now % 64 == u64::from(digest.0[0] % 64) {
+                let sql = "DELETE FROM receipts WHERE site = ?1
+                           AND at_ms < (SELECT at_ms FROM receipts WHERE site = ?1 ORDER BY at_ms DESC LIMIT 1 OFFSET ?2)";
+                db.execute(sql, values![site, most])?;
+            }
+            Ok(None)
         })
         .await
     }
 
     /// Deletes intents that expired before a time.
-    pub(crate) async fn forget(&self, scope: &Scope, before: u64) -> Result<(), StoreError> {
-        let (org, site) = scope.parts();
-        self.with(move |db| {
-            let query = "DELETE FROM outbox WHERE org = ?1 AND site = ?2 AND expires_ms < ?3";
-            db.execute(query, params![org, site, number(before)])?;
-            Ok(())
+    pub(crate) async fn forget_intents(&self, before: u64) -> Result<(), StoreError> {
+        self.write(move |db| {
+            db.execute("DELETE FROM outbox WHERE expires_ms < ?1", values![before]).map(drop)
         })
         .await
     }

@@ -2,21 +2,28 @@
 
 use qb_link::RosterEntry;
 use qb_model::trust::TrustEntry;
-use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
-use rusqlite::{Connection, OptionalExtension as _, params};
+use qb_model::{Millis, Name, PublicKey, SiteId};
+use qb_portal::view::OrgRole;
 
-use super::orgs::put_org;
-use super::{Store, StoreError, damaged, natural, number};
+use super::orgs::{self, put_org};
+use super::sql::{Db, damaged, values};
+use super::{Store, StoreError};
+
+/// Tells one stored state of a site from another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Revision {
+    /// When it was registered first. That changes if it is removed and registered again.
+    pub(crate) made: u64,
+    changes: u64,
+}
 
 /// A site as it is stored.
 pub(crate) struct SiteRow {
-    pub(crate) id: SiteId,
     pub(crate) org: Name,
+    pub(crate) revision: Revision,
     pub(crate) charter: Vec<u8>,
     pub(crate) trust: Vec<TrustEntry>,
     pub(crate) roster: Vec<RosterEntry>,
-    /// Name, JSON and time of each view.
-    pub(crate) views: Vec<(String, Vec<u8>, u64)>,
 }
 
 /// A site that registers.
@@ -31,78 +38,110 @@ pub(crate) struct NewSite {
     pub(crate) now: u64,
 }
 
+/// Counts a change of a site, and locks its row. False if there is no such site.
+pub(super) fn revise(db: &mut Db<'_>, site: SiteId) -> Result<bool, StoreError> {
+    Ok(db.execute("UPDATE sites SET revision = revision + 1 WHERE id = ?1", values![site])? > 0)
+}
+
 impl Store {
     /// All sites.
-    pub(crate) async fn sites(&self) -> Result<Vec<SiteRow>, StoreError> {
-        self.with(|db| {
-            let mut rows = db.prepare("SELECT id, org, charter FROM sites")?;
-            let heads = rows.query_map([], |row| {
-                Ok((row.get::<_, [u8; 32]>(0)?, row.get::<_, String>(1)?, row.get(2)?))
-            })?;
-            heads.map(|head| site_row(db, head?)).collect()
+    pub(crate) async fn revisions(&self) -> Result<Vec<(SiteId, Revision)>, StoreError> {
+        self.read(|db| {
+            db.all("SELECT id, made_ms, revision FROM sites", &[], |row| {
+                Ok((row.site(0)?, Revision { made: row.number(1)?, changes: row.number(2)? }))
+            })
         })
         .await
     }
 
-    /// Deletes a site with its trust log, roster, views, intents and receipts.
-    pub(crate) async fn remove_site(&self, site: SiteId) -> Result<(), StoreError> {
-        self.with(move |db| Ok(db.execute("DELETE FROM sites WHERE id = ?1", [site.0.0]).map(drop)?)).await
+    /// A site with the entries of its trust log from number `trust` on, and those of its roster after record `roster`.
+    pub(crate) async fn site(
+        &self,
+        id: SiteId,
+        (trust, roster): (usize, u64),
+    ) -> Result<Option<SiteRow>, StoreError> {
+        self.read(move |db| {
+            // In this order, whatever is written meanwhile: the trust log covers the roster, and both cover the revision.
+            let sql = "SELECT org, made_ms, revision, charter FROM sites WHERE id = ?1";
+            let Some(head) = db.first(sql, values![id])? else { return Ok(None) };
+            let sql = "SELECT number, log_time, envelope FROM roster WHERE site = ?1 AND number > ?2 ORDER BY number";
+            let roster = db.all(sql, values![id, roster], |row| {
+                Ok(RosterEntry { index: row.number(0)?, log_time: Millis(row.number(1)?), envelope: row.bytes(2)? })
+            })?;
+            let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
+            let trust = db.all(sql, values![id, trust], |row| {
+                postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
+            })?;
+            let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
+            Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust, roster }))
+        })
+        .await
     }
 
-    /// Registers a site, or moves it, with all that was verified of it.
-    pub(crate) async fn register(&self, site: NewSite) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let (id, org, now) = (site.id.0.0, site.org.to_string(), number(site.now));
-            let change = db.transaction()?;
-            put_org(&change, &org, &site.signers, site.now)?;
-            let row = params![id, org, site.charter, site.registration, now];
-            change.execute(
+    /// Deletes a site with all that is stored of it.
+    pub(crate) async fn remove_site(&self, site: SiteId) -> Result<(), StoreError> {
+        self.write(move |db| db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop)).await
+    }
+
+    /// Registers a site, or moves it, with all that was verified of it. False if the org exists without any of the signers:
+    /// somebody else has just founded it.
+    pub(crate) async fn register(&self, site: NewSite) -> Result<bool, StoreError> {
+        self.write(move |db| {
+            db.exclusive()?;
+            let role = match orgs::find(db, &site.org)? {
+                Some(org) if site.signers.iter().all(|key| org.role_of(key).is_none()) => return Ok(false),
+                Some(_) => OrgRole::Member,
+                None => OrgRole::Owner,
+            };
+            put_org(db, &site.org, &site.signers, role, site.now)?;
+            db.execute(
                 "INSERT INTO sites (id, org, charter, registration, made_ms) VALUES (?1, ?2, ?3, ?4, ?5)
                  ON CONFLICT (id) DO UPDATE SET org = excluded.org, registration = excluded.registration",
-                row,
+                values![site.id, &site.org, &site.charter, &site.registration, site.now],
             )?;
-            change.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", params![id, org])?;
-            put_trust(&change, &id, 0, &site.trust)?;
-            Ok(change.commit()?)
+            db.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", values![site.id, &site.org])?;
+            put_trust(db, site.id, 0, &site.trust).map(|()| true)
         })
         .await
     }
 
-    /// Adds entries to a trust log that has `from` of them.
+    /// Adds entries to a trust log that has `from` of them. Fails if another instance has stored different ones there.
     pub(crate) async fn add_trust(
         &self,
         site: SiteId,
         from: usize,
         entries: Vec<TrustEntry>,
     ) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            put_trust(&change, &site.0.0, from, &entries)?;
-            Ok(change.commit()?)
-        })
-        .await
+        self.write(move |db| put_trust(db, site, from, &entries)).await
     }
 
     /// Adds entries to a roster.
     pub(crate) async fn add_roster(&self, site: SiteId, entries: Vec<RosterEntry>) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            for entry in &entries {
-                change.execute(
-                    "INSERT OR REPLACE INTO roster (site, number, log_time, envelope) VALUES (?1, ?2, ?3, ?4)",
-                    params![site.0.0, number(entry.index), number(entry.log_time.0), entry.envelope],
-                )?;
-            }
-            Ok(change.commit()?)
+        let sql = "INSERT INTO roster (site, number, log_time, envelope) VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING";
+        self.write(move |db| {
+            revise(db, site)?;
+            entries.iter().try_for_each(|new| {
+                db.execute(sql, values![site, new.index, new.log_time.0, &new.envelope]).map(drop)
+            })
         })
         .await
     }
 
     /// The envelope of an entry of the roster.
     pub(crate) async fn roster_entry(&self, site: SiteId, index: u64) -> Result<Option<Vec<u8>>, StoreError> {
-        self.with(move |db| {
-            let sql = "SELECT envelope FROM roster WHERE site = ?1 AND number = ?2";
-            Ok(db.query_row(sql, params![site.0.0, number(index)], |row| row.get(0)).optional()?)
+        let sql = "SELECT envelope FROM roster WHERE site = ?1 AND number = ?2";
+        self.read(move |db| Ok(db.all(sql, values![site, index], |row| row.bytes(0))?.pop())).await
+    }
+
+    /// Name, JSON and time of each view of a site that was read after a time.
+    pub(crate) async fn views(
+        &self,
+        site: SiteId,
+        after: u64,
+    ) -> Result<Vec<(String, Vec<u8>, u64)>, StoreError> {
+        let sql = "SELECT part, json, at_ms FROM views WHERE site = ?1 AND at_ms > ?2";
+        self.read(move |db| {
+            db.all(sql, values![site, after], |row| Ok((row.text(0)?, row.bytes(1)?, row.number(2)?)))
         })
         .await
     }
@@ -113,90 +152,27 @@ impl Store {
         site: SiteId,
         views: Vec<(&'static str, Vec<u8>, u64)>,
     ) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            for (part, json, at) in &views {
-                change.execute(
-                    "INSERT OR REPLACE INTO views (site, part, json, at_ms) VALUES (?1, ?2, ?3, ?4)",
-                    params![site.0.0, part, json, number(*at)],
-                )?;
-            }
-            Ok(change.commit()?)
-        })
-        .await
-    }
-
-    /// The receipt of an intent.
-    pub(crate) async fn receipt(&self, site: SiteId, digest: Digest) -> Result<Option<Vec<u8>>, StoreError> {
-        self.with(move |db| {
-            let found = db.query_row(
-                "SELECT receipt FROM receipts WHERE site = ?1 AND digest = ?2",
-                params![site.0.0, digest.0],
-                |row| row.get(0),
-            );
-            Ok(found.optional()?)
-        })
-        .await
-    }
-
-    /// Stores a receipt and whether it is final. Keeps the newest `most` receipts.
-    pub(crate) async fn put_receipt(
-        &self,
-        site: SiteId,
-        digest: Digest,
-        (receipt, is_final): (Vec<u8>, bool),
-        (now, most): (u64, usize),
-    ) -> Result<(), StoreError> {
-        self.with(move |db| {
-            let change = db.transaction()?;
-            change.execute(
-                "INSERT OR REPLACE INTO receipts (site, digest, receipt, at_ms, is_final)
-                 VALUES (?1, ?2, ?3, ?4, ?5)",
-                params![site.0.0, digest.0, receipt, number(now), is_final],
-            )?;
-            change.execute(
-                "DELETE FROM receipts WHERE site = ?1 AND digest IN
-                 (SELECT digest FROM receipts WHERE site = ?1 ORDER BY at_ms DESC LIMIT -1 OFFSET ?2)",
-                params![site.0.0, number(most as u64)],
-            )?;
-            Ok(change.commit()?)
+        let sql = "INSERT INTO views (site, part, json, at_ms) VALUES (?1, ?2, ?3, ?4)
+                   ON CONFLICT (site, part) DO UPDATE SET json = ?3, at_ms = ?4";
+        self.write(move |db| {
+            views
+                .iter()
+                .try_for_each(|(part, json, at)| db.execute(sql, values![site, *part, json, *at]).map(drop))
         })
         .await
     }
 }
 
-fn put_trust(
-    db: &Connection,
-    site: &[u8; 32],
-    from: usize,
-    entries: &[TrustEntry],
-) -> Result<(), StoreError> {
+fn put_trust(db: &mut Db<'_>, site: SiteId, from: usize, entries: &[TrustEntry]) -> Result<(), StoreError> {
+    revise(db, site)?;
     for (at, entry) in entries.iter().enumerate() {
         // Serializing into memory fails for no type of the model.
         let bytes = postcard::to_stdvec(entry).unwrap_or_default();
-        let seq = number((from + at) as u64);
-        db.execute(
-            "INSERT OR REPLACE INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)",
-            params![site, seq, bytes],
-        )?;
+        let sql = "INSERT INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)
+                   ON CONFLICT (site, seq) DO UPDATE SET entry = ?3 WHERE trust.entry = ?3";
+        if db.execute(sql, values![site, from + at, &bytes])? == 0 {
+            return Err(StoreError::Failed("it holds another trust log of this site".to_owned()));
+        }
     }
     Ok(())
-}
-
-fn site_row(db: &Connection, (id, org, charter): ([u8; 32], String, Vec<u8>)) -> Result<SiteRow, StoreError> {
-    let mut rows = db.prepare("SELECT entry FROM trust WHERE site = ?1 ORDER BY seq")?;
-    let entry = |bytes: Vec<u8>| postcard::from_bytes(&bytes).map_err(|e| damaged(0, e));
-    let trust = rows.query_map([id], |row| entry(row.get(0)?))?.collect::<Result<_, _>>()?;
-    let mut rows =
-        db.prepare("SELECT number, log_time, envelope FROM roster WHERE site = ?1 ORDER BY number")?;
-    let roster = rows.query_map([id], |row| {
-        let (index, log_time) = (natural(row.get(0)?), Millis(natural(row.get(1)?)));
-        Ok(RosterEntry { index, log_time, envelope: row.get(2)? })
-    })?;
-    let roster = roster.collect::<Result<_, _>>()?;
-    let mut rows = db.prepare("SELECT part, json, at_ms FROM views WHERE site = ?1")?;
-    let views = rows.query_map([id], |row| Ok((row.get(0)?, row.get(1)?, natural(row.get(2)?))))?;
-    let views = views.collect::<Result<_, _>>()?;
-    let org = org.parse().map_err(|e| damaged(1, e))?;
-    Ok(SiteRow { id: SiteId(Digest(id)), org, charter, trust, roster, views })
 }

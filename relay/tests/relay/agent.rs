@@ -226,13 +226,13 @@ impl Site for Door {
         Ok(views::nodes(&self.site))
     }
     async fn node(&self, _: &str) -> Answer<NodeView> {
-        Err(Problem::internal("not asked here"))
+        Err(Problem::unavailable("This", "it is not asked here", "none"))
     }
     async fn clusters(&self) -> Answer<Vec<ClusterView>> {
         Ok(vec![])
     }
     async fn cluster(&self, _: &Name) -> Answer<ClusterView> {
-        Err(Problem::internal("not asked here"))
+        Err(Problem::unavailable("This", "it is not asked here", "none"))
     }
     async fn admins(&self) -> Answer<Vec<AdminView>> {
         Ok(vec![])
@@ -269,7 +269,9 @@ impl Site for Door {
         Ok(views::intent(&self.site, &digest).unwrap())
     }
     async fn intent(&self, key: IntentKey, _: Duration) -> Answer<IntentView> {
-        let IntentKey::Digest(digest) = key else { return Err(Problem::internal("not asked here")) };
+        let IntentKey::Digest(digest) = key else {
+            return Err(Problem::unavailable("This", "it is not asked here", "none"));
+        };
         views::intent(&self.site, &digest)
             .ok_or_else(|| Problem::not_found::<&str>("intent", &digest.to_string(), &[], "qb intent list"))
     }
@@ -283,7 +285,7 @@ impl Site for Door {
         Ok(PreflightView::of_counts(2, 2, 4, 1))
     }
     async fn push_bundle(&self, _: Upload) -> Answer<BundleView> {
-        Err(Problem::internal("not asked here"))
+        Err(Problem::unavailable("This", "it is not asked here", "none"))
     }
     async fn events(&self, _: Option<u64>) -> Answer<BoxStream<'static, Event>> {
         Ok(stream::pending().boxed())
@@ -296,6 +298,10 @@ impl Site for Door {
     async fn alerts(&self) -> Answer<Vec<AlertView>> {
         Ok(vec![])
     }
+    async fn alert_channels(&self) -> Answer<Vec<ChannelView>> {
+        Ok(views::channels(&self.site))
+    }
+
     async fn node_history(&self, name: &str, _: qb_model::history::Period) -> Answer<HistoryView> {
         let node = self.node(name).await?;
         Ok(HistoryView { v: 1, node: Some(node.name), step_ms: 15_000, samples: vec![] })

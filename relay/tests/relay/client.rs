@@ -11,6 +11,7 @@ use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use qb_link::dial::Carrier;
+use qb_link::ws::WsIo;
 use qb_model::document::{Document as _, Login};
 use qb_model::{Millis, Nonce, PublicKey};
 use qb_portal::view::{IntentView, LoginChallenge, LoginView};
@@ -89,8 +90,12 @@ impl Client {
 
     /// The same client with TLS, for a server that has this certificate for `localhost`.
     pub(crate) fn trusting(self, certificate: &rcgen::Certificate) -> Self {
+        self.with_root(certificate.der().clone())
+    }
+
+    pub(crate) fn with_root(self, root: rustls::pki_types::CertificateDer<'static>) -> Self {
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(certificate.der().clone()).unwrap();
+        roots.add(root).unwrap();
         let config =
             rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
@@ -172,9 +177,11 @@ impl Client {
     }
 
     /// Opens a tunnel to a site whose agent sends back what it gets, and sees that it does.
-    pub(crate) async fn tunnel(&self, site: &str) -> Result<TokioIo<Upgraded>, u16> {
+    pub(crate) async fn tunnel(&self, site: &str) -> Result<WsIo<TokioIo<Upgraded>>, u16> {
+        let client =
+            self.with("sec-websocket-key", &qb_link::ws::request_key()).with("sec-websocket-version", "13");
         let mut io =
-            self.upgrade(&qb_portal::paths::tunnel(site, "blue"), qb_portal::tunnel::UPGRADE).await?;
+            WsIo::client(client.upgrade(&qb_portal::paths::tunnel(site, "blue"), "websocket").await?).await;
         io.write_u32(0x1234_5678).await.unwrap();
         io.flush().await.unwrap();
         assert_eq!(soon("the tunnel answers", io.read_u32()).await.unwrap(), 0x1234_5678);
@@ -183,9 +190,33 @@ impl Client {
 
     /// Sends a request and waits for the head of its response.
     async fn begin(&self, method: Method, path: &str, body: Bytes) -> Response<Incoming> {
-        let io = TcpStream::connect(&self.address).await.unwrap();
+        self.try_begin(method, path, body).await.unwrap()
+    }
+
+    /// The answer of a relay that may die meanwhile; none if it did, or if it failed.
+    pub(crate) async fn attempt<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Option<T> {
+        let response = self
+            .try_begin(method, path, body)
+            .await
+            .ok()
+            .filter(|response| response.status().is_success())?;
+        serde_json::from_slice(&response.into_body().collect().await.ok()?.to_bytes()).ok()
+    }
+
+    /// The same session at another address.
+    pub(crate) fn at(&self, address: &str) -> Self {
+        Self { address: address.to_owned(), ..self.clone() }
+    }
+
+    async fn try_begin(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Response<Incoming>> {
+        let io = TcpStream::connect(&self.address).await?;
         let io: Box<dyn Carrier> = match &self.tls {
-            Some(tls) => Box::new(tls.connect("localhost".try_into().unwrap(), io).await.unwrap()),
+            Some(tls) => Box::new(tls.connect("localhost".try_into()?, io).await?),
             None => Box::new(io),
         };
         let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.unwrap();
@@ -198,7 +229,7 @@ impl Client {
             request = request.header(*name, value);
         }
         let request = request.header("content-type", "application/json").body(Full::new(body)).unwrap();
-        sender.send_request(request).await.unwrap()
+        Ok(sender.send_request(request).await?)
     }
 
     pub(crate) fn token(&self) -> &str {

@@ -51,11 +51,6 @@ async fn t60_a_dark_site_shows_its_last_state_and_since_when() {
     let nodes: Vec<NodeView> = olga.get("/v1/sites/plant/nodes").await.read();
     assert!(nodes.iter().all(|n| n.report_age_ms > Some(5)), "reports grow older");
     // The same after a restart, from the database.
-    eventually("kept in the database", || async {
-        let kept = std::fs::read(world.dir().join("relay.sqlite-wal")).unwrap_or_default();
-        (!kept.is_empty()).then_some(())
-    })
-    .await;
     world.restart().await;
     let olga = Client::log_in(&world, 1, OLGA).await;
     let view: SiteView = olga.get("/v1/sites/plant").await.read();

@@ -4,6 +4,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod agent;
+mod alerts;
+// The tests of instances and of deployments use the rest of it.
+#[allow(dead_code)]
 mod client;
 mod dark;
 mod flow;
@@ -15,6 +18,8 @@ mod orgs;
 mod outbox;
 mod outer;
 mod packages;
+#[allow(dead_code)]
+mod postgres;
 mod program;
 mod quotas;
 mod schedules;

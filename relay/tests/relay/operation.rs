@@ -81,7 +81,7 @@ async fn a_request_has_one_id_in_response_log_and_at_the_node() {
 
 #[tokio::test]
 async fn check_finds_what_would_stop_a_start_and_creates_nothing() {
-    let mut relay = Program::new();
+    let mut relay = Program::on(None);
     relay.configure("");
     assert!(relay.ok("check").await.contains("database: none yet"));
     assert!(!relay.state.exists());
@@ -177,7 +177,7 @@ async fn a_shutdown_is_announced_answers_who_waits_and_tells_the_agents() {
 
 #[tokio::test]
 async fn a_backup_of_a_running_relay_replaces_a_lost_one() {
-    let mut relay = Program::with(OPEN).await;
+    let mut relay = Program::on(None).started(OPEN).await;
     let (plant, key) = (relay.site(1, "plant", "acme").await, relay.key);
     let envelope = plant.sign("olga", plant.label("r1"), OLGA);
     let queued = relay.log_in(1, OLGA).await.submit("plant", envelope, "0s").await;

@@ -20,7 +20,7 @@ async fn accept(relay: &Program, token: &str, base: u8) -> Got {
 
 #[tokio::test]
 async fn an_invitation_lets_one_key_into_one_org() {
-    let mut relay = Program::with("").await;
+    let mut relay = Program::on(None).started("").await;
     let (plant, mill) = (relay.found(1, "plant"), relay.found(2, "mill"));
     assert_eq!(relay.register(&plant, "acme").await.status, 422);
     let token = invite(&relay, "acme").await;
@@ -99,7 +99,7 @@ async fn the_operator_sees_load_and_trouble_and_nothing_from_inside_a_site() {
 
 #[tokio::test]
 async fn the_operator_removes_a_site_with_all_that_is_stored_of_it() {
-    let mut relay = Program::with("signup = \"open\"").await;
+    let mut relay = Program::on(None).started("signup = \"open\"").await;
     let (plant, mill) = (relay.site(1, "plant", "acme").await, relay.site(2, "mill", "bolt").await);
     let agent = relay.connect(&plant).await;
     let (olga, miller) = (relay.log_in(1, OLGA).await, relay.log_in(2, OLGA).await);
@@ -149,4 +149,56 @@ async fn an_owner_removes_a_site_that_is_gone_and_may_bring_it_back() {
     assert_eq!(relay.register(&plant, "acme").await.status, 201);
     let _agent = relay.connect(&plant).await;
     assert_eq!(relay.log_in(1, OLGA).await.delete(&path).await.code(), "connected");
+}
+
+#[tokio::test]
+async fn owners_manage_their_org_members_register_and_others_see_nothing() {
+    let relay = Program::with("signup = \"open\"").await;
+    let _sites = (relay.site(1, "plant", "acme").await, relay.site(3, "forge", "bolt").await);
+    let (owner, other) = (relay.log_in(1, OLGA).await, relay.log_in(3, OLGA).await);
+    let role = |word: &str| json!({ "role": word }).to_string();
+    let invite = async || {
+        owner.post("/v1/orgs/acme/invitations", role("member")).await.json()["link"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let link = invite().await;
+    let (page, token) = link.strip_prefix(&relay.url).unwrap().split_once('#').unwrap();
+    assert!(relay.stranger.get(page).await.text().contains("qb relay org join"));
+    assert_eq!(accept(&relay, token, 2).await.status, 200);
+    let mill = relay.site(2, "mill", "acme").await;
+    let member = relay.log_in(2, OLGA).await;
+
+    let seen = async |client: &crate::client::Client| {
+        let orgs: Vec<qb_portal::view::OrgView> = client.get("/v1/orgs").await.read();
+        let sites: Vec<&str> = orgs[0].sites.iter().map(|site| site.name.as_str()).collect();
+        format!("{} {} {} {sites:?}", orgs.len(), orgs[0].role.word(), orgs[0].members.len())
+    };
+    assert_eq!(seen(&owner).await, r#"1 owner 2 ["mill", "plant"]"#);
+    assert_eq!(seen(&member).await, r#"1 member 2 ["mill"]"#);
+    assert_eq!(owner.get("/v1/sites/mill").await.status, 404, "an org gives no access to a site");
+
+    for (method, path) in qb_portal::router::ORG_ROUTES.iter().filter(|(_, path)| path.contains("{org}")) {
+        let ask = async |client: &crate::client::Client, org: &str| {
+            let path = path.replace("{org}", org).replace("{key}", &public(1, OLGA).to_string());
+            client.ask(method.to_uppercase().parse().unwrap(), &path, role("member").into()).await
+        };
+        assert_eq!(ask(&member, "acme").await.status, 403, "{method} {path}");
+        let (theirs, nobodys) = (ask(&other, "acme").await, ask(&other, "none").await);
+        assert_eq!((theirs.status.as_u16(), theirs.text().replace("acme", "none")), (404, nobodys.text()));
+    }
+
+    let [first, second] = [1, 2].map(|base| format!("/v1/orgs/acme/keys/{}", public(base, OLGA)));
+    assert_eq!(owner.delete(&first).await.code(), "last_owner");
+    assert_eq!(owner.post(&second, role("owner")).await.status, 204);
+    let spare = invite().await;
+    assert_eq!(member.delete(&first).await.status, 204);
+    assert_eq!(accept(&relay, spare.split('#').nth(1).unwrap(), 1).await.code(), "invitation", "no way back");
+    assert_eq!(owner.delete(format!("/v1/register/{}", mill.id())).await.status, 404);
+    assert_eq!(
+        member.delete("/v1/register/plant").await.status,
+        204,
+        "an owner of the org removes its dead site"
+    );
 }

@@ -14,6 +14,7 @@ use tokio::process::{Child, Command};
 
 use crate::agent::FakeAgent;
 use crate::client::{Client, Got, eventually, soon};
+use crate::postgres::Postgres;
 use crate::site::FakeSite;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_qb-relay");
@@ -27,6 +28,9 @@ pub(crate) struct Program {
     pub(crate) key: PublicKey,
     /// A client without a session.
     pub(crate) stranger: Client,
+    /// None for SQLite.
+    pub(crate) database: Option<Arc<Postgres>>,
+    peer: String,
     process: Option<Child>,
     dir: TempDir,
 }
@@ -40,7 +44,7 @@ pub(crate) struct Ran {
 }
 
 /// An address that no other test has: the id of this process is in it, and the system gives no port so low to anybody.
-fn own_address() -> String {
+pub(crate) fn own_address() -> String {
     static PORT: AtomicU16 = AtomicU16::new(23_000);
     let [_, a, b, c] = std::process::id().to_be_bytes();
     format!("127.{}.{b}.{c}:{}", 128 + a, PORT.fetch_add(1, Ordering::SeqCst))
@@ -49,6 +53,11 @@ fn own_address() -> String {
 impl Program {
     /// A relay that is neither configured nor started.
     pub(crate) fn new() -> Self {
+        Self::on(Postgres::if_asked().map(Arc::new))
+    }
+
+    /// The same with a store of its own choice.
+    pub(crate) fn on(database: Option<Arc<Postgres>>) -> Self {
         let (dir, listen) = (tempfile::tempdir().unwrap(), own_address());
         Self {
             url: format!("http://{listen}"),
@@ -59,16 +68,21 @@ impl Program {
             state: dir.path().join("state-".repeat(20)),
             key: PublicKey([0; 32]),
             process: None,
+            database,
+            peer: own_address(),
             dir,
         }
     }
 
     /// A running relay with these options besides its addresses.
     pub(crate) async fn with(options: &str) -> Self {
-        let mut relay = Self::new();
-        relay.configure(options);
-        relay.start().await;
-        relay
+        Self::new().started(options).await
+    }
+
+    pub(crate) async fn started(mut self, options: &str) -> Self {
+        self.configure(options);
+        self.start().await;
+        self
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -79,10 +93,15 @@ impl Program {
     pub(crate) fn configure(&self, options: &str) {
         let Self { listen, url, metrics, state, .. } = self;
         let packages = self.path("packages");
-        let text = format!(
-            "listen = {listen:?}\nurl = {url:?}\nmetrics_listen = {metrics:?}\nstate = {state:?}\n\
+        let database = self
+            .database
+            .as_ref()
+            .map(|server| format!("database = {:?}\npeer_listen = {:?}\n", server.url(), self.peer));
+        let text = database.unwrap_or_default()
+            + &format!(
+                "listen = {listen:?}\nurl = {url:?}\nmetrics_listen = {metrics:?}\nstate = {state:?}\n\
              packages = {packages:?}\n{options}\n"
-        );
+            );
         std::fs::write(self.path("relay.toml"), text).unwrap();
     }
 

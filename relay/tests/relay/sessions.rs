@@ -54,3 +54,14 @@ async fn a_key_lists_and_ends_its_own_sessions_only() {
     assert_eq!(olga.delete(&path).await.status, 204);
     assert_eq!(lost.get("/v1/sites").await.status, 401);
 }
+
+#[tokio::test]
+async fn a_session_outlasts_a_restart_unless_it_was_ended() {
+    let mut relay = Program::with("signup = \"open\"").await;
+    let _plant = relay.site(1, "plant", "acme").await;
+    let (olga, vera) = (relay.log_in(1, OLGA).await, relay.log_in(1, VERA).await);
+    relay.ok(&format!("session end {}", public(1, VERA))).await;
+    relay.kill().await;
+    relay.start().await;
+    assert_eq!([olga.get("/v1/sites").await.status, vera.get("/v1/sites").await.status], [200, 401]);
+}

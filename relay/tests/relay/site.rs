@@ -145,6 +145,19 @@ impl FakeSite {
         Action::NodeLabel { node: self.node(101), labels: vec![label] }
     }
 
+    /// A webhook whose secret is sealed to the relay.
+    pub(crate) fn channel(&self, url: &str) -> Action {
+        let sealed = qb_backup::seal_secret(self.id(), url, NodeId(self.relay.0), "hunter2").unwrap();
+        let channel = serde_json::json!({
+            "name": "ops", "kind": "webhook", "url": url, "trust": [], "from": "", "to": [], "severity": "warning", "clusters": [],
+            "hours": "", "after_minutes": 0, "repeat_minutes": 0, "alive_minutes": 0, "senders": [sealed],
+        });
+        if self.lock().feature_level() < 2 {
+            assert_eq!(self.commit(Command::Level(2)), Applied::Done);
+        }
+        Action::AlertChannelSet(serde_json::from_value(channel).unwrap())
+    }
+
     pub(crate) fn revoke(&self, number: u8) -> Action {
         Action::NodeRevoke { node: self.node(number), then: RevokeMode::Isolate }
     }

@@ -128,3 +128,27 @@ pub(crate) fn intent(site: &FakeSite, digest: &Digest) -> Option<IntentView> {
         approvals: None,
     })
 }
+
+/// The channels, each with the intent that set it.
+pub(crate) fn channels(site: &FakeSite) -> Vec<ChannelView> {
+    let state = site.lock();
+    let view = |channel: &qb_model::standing::Channel| {
+        let (set, test) = state.channel_intents(&channel.name).unwrap();
+        let intent = &state.intents()[&set];
+        let envelope = String::from_utf8(intent.envelope.clone()).unwrap();
+        let signed = SignedChannelView {
+            index: intent.cites.index,
+            at: intent.at,
+            envelope,
+            test,
+            silenced_until: None,
+        };
+        let view = serde_json::json!({
+            "v": 1, "name": channel.name, "kind": channel.kind, "url": channel.url, "to": [], "severity": "warning", "clusters": [],
+            "hours": "", "after_minutes": 0, "repeat_minutes": 0, "alive_minutes": 0, "senders": [], "testing": false,
+            "for_relays": signed,
+        });
+        serde_json::from_value(view).unwrap()
+    };
+    state.alert_channels().map(view).collect()
+}

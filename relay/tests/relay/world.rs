@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::PublicKey;
-use qb_relay::{Config, Relay, Timing};
+use qb_relay::config::{DatabaseConfig, ServiceConfig};
+use qb_relay::{Config, Relay, Settings, Timing};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Client, Got};
+use crate::postgres::Postgres;
 use crate::site::FakeSite;
 
 pub(crate) struct World {
@@ -19,6 +21,8 @@ pub(crate) struct World {
     pub(crate) key: PublicKey,
     dir: Option<TempDir>,
     config: Config,
+    pub(crate) service: ServiceConfig,
+    _database: Option<Postgres>,
     stop: CancellationToken,
     task: Option<JoinHandle<()>>,
 }
@@ -51,18 +55,39 @@ impl World {
             download_hosts: vec![],
             timing,
         };
-        let relay = Relay::open(config.clone()).await.unwrap();
+        let server = Postgres::if_asked();
+        let peer_listen = "127.0.0.1:0".parse().unwrap();
+        let database = server.as_ref().map(|server| DatabaseConfig {
+            url: server.url().into(),
+            password_file: None,
+            ca: None,
+            peer_listen,
+        });
+        let service = ServiceConfig { database, ..ServiceConfig::default() };
+        let relay = Relay::open(Settings { config: config.clone(), service: service.clone() }).await.unwrap();
         let key = relay.public_key();
         let (stop, task) = run(relay, listener);
         let (url, authority) = (config.url.clone(), listen.to_string());
-        Self { url, authority, key, dir: Some(dir), config, stop, task: Some(task) }
+        Self {
+            url,
+            authority,
+            key,
+            dir: Some(dir),
+            config,
+            service,
+            _database: server,
+            stop,
+            task: Some(task),
+        }
     }
 
     /// Ends the relay and starts it again in the same directory, on the same port.
     pub(crate) async fn restart(&mut self) {
         self.stop().await;
         let listener = TcpListener::bind(self.config.listen).await.unwrap();
-        let relay = Relay::open(self.config.clone()).await.unwrap();
+        let relay = Relay::open(Settings { config: self.config.clone(), service: self.service.clone() })
+            .await
+            .unwrap();
         assert_eq!(relay.public_key(), self.key);
         let (stop, task) = run(relay, listener);
         (self.stop, self.task) = (stop, Some(task));

@@ -11,11 +11,11 @@ pub mod growth;
 pub mod hosts;
 mod idle;
 pub mod kubernetes;
-mod links;
 mod outages;
 mod package;
 mod portal;
 pub mod preflight;
+pub mod relay;
 pub mod release;
 pub mod rest;
 mod serf;
@@ -90,7 +90,6 @@ pub fn run(options: Options) -> Result<()> {
         bench.site.stop()?;
     }
     admission.print()?;
-    links::measure(&binaries)?;
     if options.builds {
         builds::times()?;
     }

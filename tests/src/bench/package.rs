@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::links::Idle;
 use super::print;
+use super::relay::site::Idle;
 use crate::binaries::Binaries;
 use crate::packages;
 use crate::relay::Relay;

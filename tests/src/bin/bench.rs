@@ -57,6 +57,15 @@ enum Only {
         #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
     },
+    /// Measures a relay instead: intents beside nats-server, idle links, and their return after a restart
+    Relay {
+        /// Links, two for each site; fewer if a process may not open so many files
+        #[arg(long, value_name = "N", default_value_t = 20_000, value_parser = clap::value_parser!(u16).range(2..=26_000))]
+        links: u16,
+        /// Rounds of intents
+        #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+        rounds: u32,
+    },
     /// Measures what sites at rest send and write instead, beside a release in QB_RELEASES
     Rest {
         /// Agents; several sizes by commas
@@ -96,6 +105,7 @@ fn main() -> ExitCode {
             bench::site::run(bench::site::Options { rounds, span, kills, silences })
         }
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),
+        (Some(Only::Relay { links, rounds }), ..) => bench::relay::run(links, rounds),
         (Some(Only::Growth { nodes }), ..) => bench::growth::run(&nodes),
         (Some(Only::Rest { agents }), ..) => bench::rest::run(&agents),
         (Some(Only::Preflight { nodes, rounds, alone }), ..) => bench::preflight::run(&nodes, rounds, !alone),

@@ -3,11 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use qb_link::LinkError;
 use qb_link::noise::{NoiseStream, StaticKey};
-use qb_link::tunnel::{Ask, ClientEnd, TunnelAnswer, UPGRADE, dial};
+use qb_link::tunnel::{Ask, ClientEnd, TunnelAnswer, dial};
 use qb_model::document::{Document as _, Grant, GrantScope, GrantTarget};
 use qb_model::limits::GRANT_MS;
 use qb_model::{Name, NodeId, Nonce16, PublicKey};
@@ -21,7 +19,7 @@ use crate::text::now;
 /// An open tunnel.
 pub struct Opened {
     /// The encrypted stream.
-    pub stream: NoiseStream<TokioIo<Upgraded>>,
+    pub stream: NoiseStream<Box<dyn qb_portal::tunnel::Duplex>>,
     /// The node that the tunnel leads to.
     pub node: NodeId,
     /// The node's answer.
@@ -58,10 +56,10 @@ pub async fn open(
     };
     let ask = Ask { grant: grant.sign(&[&key.secret]).to_bytes(), request };
     let path = paths::tunnel(&site.to_string(), cluster.as_str());
-    let io = session.api.client.upgrade(&path, UPGRADE).await?;
+    let io = session.api.client.tunnel(&path).await?;
     let known = |node: &NodeId| proven.contains(node);
     let end = ClientEnd { noise: &noise, site, cluster, known: &known };
-    let (stream, node, answer) = dial(TokioIo::new(io), &end, &ask).await.map_err(refused)?;
+    let (stream, node, answer) = dial(io, &end, &ask).await.map_err(refused)?;
     Ok(Opened { stream, node, answer })
 }
 

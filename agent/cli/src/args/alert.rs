@@ -157,6 +157,9 @@ pub struct ChannelArgs {
     /// The machines that send, and alone can open the secret [default: the voters]
     #[arg(long, value_name = "NODE,NODE", value_delimiter = ',')]
     pub from: Vec<String>,
+    /// Let the site's relays open the secret, too, so that they say when the site is dark
+    #[arg(long)]
+    pub relay: bool,
 }
 
 fn minutes(text: &str) -> Result<u16, String> {

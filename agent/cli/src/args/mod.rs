@@ -214,6 +214,9 @@ pub enum Command {
     /// Manage the relays that make the site reachable over the internet
     #[command(subcommand, after_help = help::RELAY)]
     Relay(relay::RelayCommand),
+    /// List and end the logins of your key at a machine or a relay
+    #[command(subcommand, after_help = help::SESSION)]
+    Session(relay::SessionCommand),
     /// Build, verify and download the package that installs the agent for this site
     #[command(subcommand, after_help = help::PACKAGE)]
     Package(package::PackageCommand),

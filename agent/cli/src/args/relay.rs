@@ -1,7 +1,8 @@
-//! `qb relay`.
+//! `qb relay` and `qb session`.
 
 use clap::Subcommand;
 use qb_model::{Name, PublicKey};
+use qb_portal::view::OrgRole;
 
 use crate::door::RelayUrl;
 
@@ -29,6 +30,9 @@ pub enum RelayCommand {
     },
     /// List the relays that the site trusts
     List,
+    /// Manage your company at a relay: who may register sites, and which sites it has
+    #[command(subcommand)]
+    Org(OrgCommand),
     /// Stop trusting a relay
     Remove {
         /// The relay's address, its key, or a unique beginning of its fingerprint
@@ -40,6 +44,71 @@ pub enum RelayCommand {
 impl RelayCommand {
     /// Whether it changes the site.
     pub fn changes(&self) -> bool {
-        !matches!(self, Self::List)
+        !matches!(self, Self::List | Self::Org(_))
     }
+}
+
+/// The verbs of `qb relay org`.
+#[derive(Debug, Subcommand)]
+pub enum OrgCommand {
+    /// List your orgs with their keys and sites
+    List,
+    /// Print a link that lets one key join an org within seven days
+    Invite {
+        /// The org
+        org: Name,
+        /// A member registers sites; an owner also manages the org
+        #[arg(long, value_name = "member|owner", default_value = "member")]
+        role: OrgRole,
+    },
+    /// Void the open invitations of an org
+    Uninvite {
+        /// The org
+        org: Name,
+    },
+    /// Join an org with your key; the invitation's link is asked for, or read from stdin
+    Join,
+    /// Give a key of an org another role
+    SetRole {
+        /// The org
+        org: Name,
+        /// The public key, as qb relay org list shows it
+        #[arg(id = "member", value_name = "KEY", allow_hyphen_values = true, value_parser = super::values::public_key)]
+        key: PublicKey,
+        /// The new role
+        #[arg(value_name = "member|owner")]
+        role: OrgRole,
+    },
+    /// Remove a key from an org; its sites stay
+    RemoveKey {
+        /// The org
+        org: Name,
+        /// The public key, as qb relay org list shows it
+        #[arg(id = "member", value_name = "KEY", allow_hyphen_values = true, value_parser = super::values::public_key)]
+        key: PublicKey,
+    },
+    /// Delete all that the relay has of a site that is gone for good
+    RemoveSite {
+        /// The site's name or id at the relay
+        #[arg(value_name = "SITE", allow_hyphen_values = true)]
+        name: String,
+    },
+}
+
+/// The verbs of `qb session`.
+#[derive(Debug, Subcommand)]
+pub enum SessionCommand {
+    /// List the sessions that your key has at a door
+    List,
+    /// End one of them, with its event streams, and at a relay its tunnels
+    End {
+        /// The session's id
+        #[arg(value_parser = session)]
+        id: String,
+    },
+}
+
+fn session(text: &str) -> Result<String, &'static str> {
+    let is_id = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then(|| text.to_owned()).ok_or("give an id that `qb session list` shows")
 }

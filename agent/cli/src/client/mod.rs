@@ -20,6 +20,9 @@ use hyper::header::{
 };
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use qb_link::ws::WsIo;
+use qb_portal::tunnel::Duplex;
 use qb_portal::view::Problem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -124,6 +127,22 @@ impl Client {
         self.send(path, "application/json", bytes.into()).await
     }
 
+    /// A request with a document, whose answer has none.
+    ///
+    /// # Errors
+    /// The site cannot be reached, or answers with an error.
+    pub async fn change<B: Serialize>(
+        &self,
+        method: Method,
+        path: &str,
+        document: &B,
+    ) -> Result<(), CliError> {
+        let bytes =
+            serde_json::to_vec(document).map_err(|e| CliError::failed(format!("Cannot write JSON: {e}.")))?;
+        let bytes = if method == Method::DELETE { Bytes::new() } else { bytes.into() };
+        self.call(method, path, "application/json", bytes).await.map(drop)
+    }
+
     /// POST of bytes.
     ///
     /// # Errors
@@ -166,16 +185,32 @@ impl Client {
         sender.send_request(request).await.map_err(|e| self.connection_lost(&e))
     }
 
-    /// Opens a connection and upgrades it to another protocol.
+    /// Opens the connection of a tunnel. Through a relay it is a WebSocket, which every proxy passes on, unless the relay is
+    /// too old for that.
     ///
     /// # Errors
     /// The site cannot be reached, or answers with an error.
-    pub async fn upgrade(&self, path: &str, protocol: &'static str) -> Result<Upgraded, CliError> {
+    pub async fn tunnel(&self, path: &str) -> Result<Box<dyn Duplex>, CliError> {
+        if self.door().relay().is_some() {
+            match self.upgrade(path, "websocket").await {
+                Ok(io) => return Ok(Box::new(WsIo::client(TokioIo::new(io)).await)),
+                Err(error) if error.problem.as_ref().is_some_and(|problem| problem.status == 426) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Box::new(TokioIo::new(self.upgrade(path, qb_portal::tunnel::UPGRADE).await?)))
+    }
+
+    async fn upgrade(&self, path: &str, protocol: &'static str) -> Result<Upgraded, CliError> {
         self.out.trace(&format!("{} upgrade {path}", self.door()));
         let mut sender = self.connect().await?;
         let mut request = self.request(Method::GET, path, "application/json", Bytes::new())?;
         request.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
         request.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));
+        if let (true, Ok(key)) = (protocol == "websocket", qb_link::ws::request_key().parse()) {
+            request.headers_mut().insert(hyper::header::SEC_WEBSOCKET_KEY, key);
+            request.headers_mut().insert(hyper::header::SEC_WEBSOCKET_VERSION, 13.into());
+        }
         let answer = tokio::time::timeout(DEADLINE, sender.send_request(request)).await;
         let late = |_| CliError::unreachable(format!("{} does not answer.", self.door())).remedy("qb doctor");
         let response = answer.map_err(late)?.map_err(|e| self.connection_lost(&e))?;

@@ -25,6 +25,7 @@ pub mod recovery;
 pub mod relay;
 pub mod release;
 mod secret;
+mod session;
 pub mod site;
 mod support;
 pub mod token;
@@ -89,6 +90,7 @@ async fn dispatch(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
         Command::Agent(verb) => agent::run(ctx, verb).await?,
         Command::Admin(verb) => admin::run(ctx, verb).await?,
         Command::Relay(verb) => relay::run(ctx, verb).await?,
+        Command::Session(verb) => session::run(ctx, verb).await?,
         Command::Package(verb) => package::run(ctx, verb).await?,
         Command::Token(verb) => token::run(ctx, verb).await?,
         Command::Policy(verb) => policy::run(&mut ctx.session().await?, verb).await?,

@@ -39,3 +39,28 @@ pub(super) async fn seal(
     };
     Ok((hosts.keys().map(seal).collect::<Result<_, _>>()?, hosts))
 }
+
+/// Seals the secret to the relays that the signed log names, too.
+///
+/// # Errors
+/// The site trusts none.
+pub(super) async fn seal_to_relays(
+    session: &Session<'_>,
+    address: &str,
+    secret: &str,
+    (holders, hosts): (&mut Vec<Holder>, &mut Hosts),
+) -> Result<(), CliError> {
+    let trust = crate::proof::audit::trust_state(session).await?;
+    if trust.relays().is_empty() {
+        return Err(
+            CliError::usage("The site trusts no relay.").remedy("leave out --relay, or: qb relay add URL")
+        );
+    }
+    for relay in trust.relays().keys().map(|key| NodeId(key.0)) {
+        let sealed = qb_backup::seal_secret(session.site.config.id, address, relay, secret);
+        holders.push(sealed.map_err(|e| CliError::failed(e.to_string()))?);
+        hosts.insert(relay, format!("relay-{}", qb_model::words::fingerprint(&relay.0)).parse()?);
+    }
+    holders.sort_by_key(|holder| holder.node);
+    Ok(())
+}

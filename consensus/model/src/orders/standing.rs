@@ -152,7 +152,7 @@ pub struct Channel {
     pub repeat_minutes: u16,
     /// After how many minutes without a message a sign of life is sent; 0 for never.
     pub alive_minutes: u16,
-    /// The machines that send, sorted. One of them does at a time.
+    /// The machines that send, sorted. One of them does at a time. A relay among them sends only the alerts that it raises.
     pub senders: Vec<Holder>,
 }
 

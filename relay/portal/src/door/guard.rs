@@ -189,22 +189,24 @@ pub(crate) async fn session(
 ) -> Answer<Response> {
     let caller = match &door.config.access {
         Access::Local => Caller::Local,
-        Access::Network { .. } => door.caller(request.headers())?,
+        Access::Network { .. } => door.caller(request.headers()).await?,
     };
     request.extensions_mut().insert(caller);
     Ok(next.run(request).await)
 }
 
 impl Door {
-    fn caller(&self, headers: &HeaderMap) -> Answer<Caller> {
+    async fn caller(&self, headers: &HeaderMap) -> Answer<Caller> {
         let none = || Problem::unauthorized("The request has no session token.");
         let value = only(headers, &header::AUTHORIZATION).ok_or_else(none)?;
         let token = value.strip_prefix("Bearer ").ok_or_else(none)?;
-        let (key, login) = self.sessions.authenticate(token)?;
+        let unknown = || Problem::unauthorized("This door does not know the session token.");
+        let key = TokenHash::of(token).ok_or_else(unknown)?;
+        let login = self.sessions.authenticate(key).await?.ok_or_else(unknown)?;
         if self.site.session_alive(&login) {
             return Ok(Caller::Session(key, login));
         }
-        self.sessions.close(&key);
+        self.sessions.close(key).await?;
         Err(Problem::session_ended("The administrator, the key or the role was changed since the login."))
     }
 

@@ -7,7 +7,7 @@
 //! | `streams` | limits on open event streams |
 
 pub(crate) mod guard;
-pub(crate) mod session;
+pub mod session;
 mod streams;
 
 use std::sync::{Arc, LazyLock};
@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use crate::limits::UPLOADS;
 use crate::site::Site;
 
-use self::session::Sessions;
+use self::session::{MemorySessions, SessionStore};
 pub(crate) use self::streams::{EventStreamSlot, EventStreams};
 
 /// Who may read at a door.
@@ -52,7 +52,7 @@ pub(crate) struct Door {
     /// The configuration, with hosts in lower case.
     pub(crate) config: DoorConfig,
     /// Nonces of started logins, and sessions.
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: Arc<dyn SessionStore>,
     /// Limits the uploads that run at the same time.
     pub(crate) uploads: Arc<Semaphore>,
     /// Limits the open event streams.
@@ -69,9 +69,9 @@ impl Door {
         }
         Arc::new(Self {
             streams: EventStreams::new(site.event_streams()),
+            sessions: site.sessions().unwrap_or_else(|| Arc::new(MemorySessions::default())),
             site,
             config,
-            sessions: Sessions::default(),
             uploads: Arc::new(Semaphore::new(UPLOADS)),
             document: LazyLock::new(document),
         })

@@ -1,13 +1,16 @@
-//! Login nonces and sessions. Both are limited in number, kept in memory only, and lost when the door closes. Of a session
-//! token, only the SHA-256 is stored.
+//! Login nonces and sessions. Of a session token, only the SHA-256 is stored. An agent keeps both in memory, limited in
+//! number, and loses them when the door closes.
 
 use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use qb_model::Nonce;
+use qb_model::{Nonce, PublicKey};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 use tokio::time::Instant;
@@ -15,28 +18,96 @@ use tokio::time::Instant;
 use crate::error::code;
 use crate::limits::{NONCE_LIFE, NONCES, SESSION_IDLE, SESSION_MAX, SESSIONS, SESSIONS_KEY};
 use crate::site::{Answer, LoginOk};
-use crate::view::Problem;
+use crate::view::{Problem, SessionView};
 
 /// SHA-256 of a session token, by which the door finds the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct TokenHash([u8; 32]);
+pub struct TokenHash(pub [u8; 32]);
+
+impl TokenHash {
+    /// The hash of a token as a request has it; none if it cannot be one.
+    pub fn of(token: &str) -> Option<Self> {
+        let bytes = <[u8; 32]>::try_from(URL_SAFE_NO_PAD.decode(token).ok()?).ok()?;
+        Some(Self(Sha256::digest(bytes).into()))
+    }
+
+    /// A new token, and its hash.
+    pub(crate) fn generate() -> Answer<(String, Self)> {
+        let token = random()?;
+        Ok((URL_SAFE_NO_PAD.encode(token), Self(Sha256::digest(token).into())))
+    }
+
+    /// The id under which the session is listed.
+    pub fn id(&self) -> String {
+        format!("{:016x}", self.0.iter().take(8).fold(0, |id, byte| (id << 8) | u64::from(*byte)))
+    }
+}
+
+/// Where a door keeps nonces and sessions. Errors are for the client.
+#[async_trait]
+pub trait SessionStore: Send + Sync {
+    /// Issues a nonce.
+    ///
+    /// # Errors
+    /// The system has no random bytes.
+    fn challenge(&self) -> Answer<Nonce>;
+
+    /// Invalidates a nonce. True if this door issued it and it has not expired.
+    async fn use_nonce(&self, nonce: Nonce) -> Answer<bool>;
+
+    /// Opens a session for a client at an address.
+    async fn open(&self, hash: TokenHash, login: LoginOk, address: Option<IpAddr>) -> Answer<()>;
+
+    /// Finds a session and renews its idle time; none if it is unknown. One that has expired is an error.
+    async fn authenticate(&self, hash: TokenHash) -> Answer<Option<LoginOk>>;
+
+    /// The login of a valid session that was authenticated here before. Does not renew its idle time.
+    fn login(&self, hash: &TokenHash) -> Option<LoginOk>;
+
+    /// Ends a session that logs out.
+    async fn close(&self, hash: TokenHash) -> Answer<()>;
+
+    /// The valid sessions of a key, oldest first.
+    async fn list(&self, key: PublicKey) -> Answer<Vec<SessionView>>;
+
+    /// Ends a session of a key, with its event streams. False if the key has none of this id.
+    async fn end(&self, key: PublicKey, id: &str) -> Answer<bool>;
+}
+
+/// Why a session of this age, which was idle for this long, has expired; none if it is valid.
+pub fn expired(age: Duration, idle: Duration) -> Option<&'static str> {
+    if age >= SESSION_MAX {
+        Some("The session ended after 8 hours.")
+    } else {
+        (idle >= SESSION_IDLE).then_some("The session ended after an hour without a request.")
+    }
+}
 
 /// A session.
 struct Session {
     login: LoginOk,
+    address: Option<IpAddr>,
     made: Instant,
     used: Instant,
 }
 
 impl Session {
-    /// Why the session has expired; none if it is valid.
     fn expired(&self, now: Instant) -> Option<&'static str> {
-        if now.duration_since(self.made) >= SESSION_MAX {
-            Some("The session ended after 8 hours.")
-        } else if now.duration_since(self.used) >= SESSION_IDLE {
-            Some("The session ended after an hour without a request.")
-        } else {
-            None
+        expired(now.duration_since(self.made), now.duration_since(self.used))
+    }
+
+    fn view(&self, hash: &TokenHash) -> SessionView {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let [opened_ms, used_ms] =
+            [self.made, self.used].map(|at| now.saturating_sub(at.elapsed()).as_millis() as u64);
+        SessionView {
+            v: 1,
+            id: hash.id(),
+            key: self.login.key,
+            address: self.address,
+            opened_ms,
+            used_ms,
+            current: false,
         }
     }
 }
@@ -51,14 +122,15 @@ struct Tables {
 
 /// Nonces and sessions of a door.
 #[derive(Default)]
-pub(crate) struct Sessions {
+pub(crate) struct MemorySessions {
     tables: Mutex<Tables>,
 }
 
-impl Sessions {
-    /// Issues a nonce. When there are too many, the oldest becomes invalid. A flood of requests can therefore interrupt
-    /// slow logins, but neither exhaust memory nor block all logins.
-    pub(crate) fn challenge(&self) -> Answer<Nonce> {
+#[async_trait]
+impl SessionStore for MemorySessions {
+    /// When there are too many, the oldest becomes invalid. A flood of requests can therefore interrupt slow logins, but
+    /// neither exhaust memory nor block all logins.
+    fn challenge(&self) -> Answer<Nonce> {
         let nonce = Nonce(random()?);
         let now = Instant::now();
         let mut tables = self.lock();
@@ -70,8 +142,7 @@ impl Sessions {
         Ok(nonce)
     }
 
-    /// Invalidates a nonce. True if this door issued it and it has not expired.
-    pub(crate) fn use_nonce(&self, nonce: &Nonce) -> bool {
+    async fn use_nonce(&self, nonce: Nonce) -> Answer<bool> {
         let now = Instant::now();
         let mut tables = self.lock();
         let mut found = None;
@@ -82,52 +153,64 @@ impl Sessions {
             }
         }
         let Some((at, given)) = found else {
-            return false;
+            return Ok(false);
         };
         tables.nonces.remove(at);
-        now.duration_since(given) < NONCE_LIFE
+        Ok(now.duration_since(given) < NONCE_LIFE)
     }
 
-    /// Opens a session and returns its token, which is not stored.
-    pub(crate) fn open(&self, login: LoginOk) -> Answer<String> {
-        let token = random()?;
+    async fn open(&self, hash: TokenHash, login: LoginOk, address: Option<IpAddr>) -> Answer<()> {
         let now = Instant::now();
         let mut tables = self.lock();
         tables.sessions.retain(|_, session| session.expired(now).is_none());
         tables.make_room(|session| session.login.key == login.key, SESSIONS_KEY);
         tables.make_room(|_| true, SESSIONS);
-        tables.sessions.insert(hash(&token), Session { login, made: now, used: now });
-        Ok(URL_SAFE_NO_PAD.encode(token))
+        tables.sessions.insert(hash, Session { login, address, made: now, used: now });
+        Ok(())
     }
 
-    /// Finds the session of a request's token and renews its idle time.
-    pub(crate) fn authenticate(&self, token: &str) -> Answer<(TokenHash, LoginOk)> {
-        let unknown = || Problem::unauthorized("This door does not know the session token.");
-        let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|_| unknown())?;
-        let key = hash(&<[u8; 32]>::try_from(bytes).map_err(|_| unknown())?);
+    async fn authenticate(&self, hash: TokenHash) -> Answer<Option<LoginOk>> {
         let now = Instant::now();
         let mut tables = self.lock();
-        let session = tables.sessions.get_mut(&key).ok_or_else(unknown)?;
+        let Some(session) = tables.sessions.get_mut(&hash) else { return Ok(None) };
         if let Some(why) = session.expired(now) {
-            tables.sessions.remove(&key);
+            tables.sessions.remove(&hash);
             return Err(Problem::session_ended(why));
         }
         session.used = now;
-        Ok((key, session.login.clone()))
+        Ok(Some(session.login.clone()))
     }
 
-    /// The login of a valid session. Does not renew its idle time.
-    pub(crate) fn login(&self, key: &TokenHash) -> Option<LoginOk> {
-        let now = Instant::now();
-        let tables = self.lock();
-        tables.sessions.get(key).filter(|s| s.expired(now).is_none()).map(|s| s.login.clone())
+    fn login(&self, hash: &TokenHash) -> Option<LoginOk> {
+        self.lock()
+            .sessions
+            .get(hash)
+            .filter(|s| s.expired(Instant::now()).is_none())
+            .map(|s| s.login.clone())
     }
 
-    /// Ends a session.
-    pub(crate) fn close(&self, key: &TokenHash) {
-        self.lock().sessions.remove(key);
+    async fn close(&self, hash: TokenHash) -> Answer<()> {
+        self.lock().sessions.remove(&hash);
+        Ok(())
     }
 
+    async fn list(&self, key: PublicKey) -> Answer<Vec<SessionView>> {
+        let (now, tables) = (Instant::now(), self.lock());
+        let own = tables.sessions.iter().filter(|(_, s)| s.login.key == key && s.expired(now).is_none());
+        let mut own: Vec<_> = own.collect();
+        own.sort_by_key(|(_, session)| session.made);
+        Ok(own.into_iter().map(|(hash, session)| session.view(hash)).collect())
+    }
+
+    async fn end(&self, key: PublicKey, id: &str) -> Answer<bool> {
+        let is_meant = |hash: &TokenHash, session: &mut Session| {
+            session.login.key == key && hash.id().eq_ignore_ascii_case(id)
+        };
+        Ok(self.lock().sessions.extract_if(is_meant).count() > 0)
+    }
+}
+
+impl MemorySessions {
     /// No change can stop halfway, so the tables are valid after a panic elsewhere.
     fn lock(&self) -> MutexGuard<'_, Tables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
@@ -153,10 +236,6 @@ fn random() -> Answer<[u8; 32]> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|_| Problem::internal("Reading the system's random source"))?;
     Ok(bytes)
-}
-
-fn hash(token: &[u8; 32]) -> TokenHash {
-    TokenHash(Sha256::digest(token).into())
 }
 
 /// The error for a nonce that this door did not issue, that was used, or that has expired.

@@ -97,7 +97,7 @@ impl RequestContext {
         }
     }
 
-    fn find(&self, field: &str) -> Option<&str> {
+    pub(crate) fn find(&self, field: &str) -> Option<&str> {
         self.params.iter().find(|(k, _)| k == field).map(|(_, v)| v.as_str())
     }
 
@@ -193,7 +193,7 @@ pub(crate) fn wait(text: Option<&str>) -> Answer<Duration> {
     };
     let ms = count.parse::<u64>().ok().and_then(|n| n.checked_mul(unit_ms)).ok_or_else(bad)?;
     let wait = Duration::from_millis(ms);
-    if wait <= WAIT_MAX { Ok(wait) } else { Err(bad()) }
+    if wait <= WAIT_MAX { Ok(wait.min(crate::limits::WAIT_LONGEST)) } else { Err(bad()) }
 }
 
 /// The bytes of an intent's envelope. They are not decoded here, so that the site verifies exactly what was sent.

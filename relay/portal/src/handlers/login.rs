@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -12,14 +12,15 @@ use qb_model::Nonce;
 use serde::Deserialize;
 
 use crate::door::guard::{Caller, JsonAnswer};
-use crate::door::session::nonce_problem;
+use crate::door::session::{TokenHash, nonce_problem};
 use crate::door::{Access, Door};
 use crate::error::{code, shown};
 use crate::handlers::extract::{LoginBody, RequestContext, parse};
 use crate::limits::{SESSION_IDLE, SESSION_MAX};
+use crate::serve::Peer;
 use crate::site::{Answer, LoginExpected};
 use crate::view::schemas;
-use crate::view::{LoginChallenge, LoginView, Problem};
+use crate::view::{LoginChallenge, LoginView, Problem, SessionView};
 
 /// Start a login: read the challenge that has to be signed as `login.v1`.
 #[utoipa::path(get, path = "/v1/login", tag = "login",
@@ -36,12 +37,14 @@ pub(crate) async fn challenge(State(door): State<Arc<Door>>) -> JsonAnswer<Login
     responses((status = 200, body = LoginView)))]
 pub(crate) async fn login(
     State(door): State<Arc<Door>>,
+    peer: Option<Extension<Peer>>,
     headers: HeaderMap,
     envelope: LoginBody,
 ) -> JsonAnswer<LoginView> {
-    let expected = expected(&door, &headers, &envelope.0)?;
+    let expected = expected(&door, &headers, &envelope.0).await?;
     let login = door.site.verify_login(envelope.0, expected).await?;
-    let token = door.sessions.open(login.clone())?;
+    let (token, hash) = TokenHash::generate()?;
+    door.sessions.open(hash, login.clone(), peer.and_then(|Extension(Peer(address))| address)).await?;
     tracing::debug!(admin = %login.admin, key = %login.key, "session opened");
     let (idle_ms, max_ms) = (SESSION_IDLE.as_secs() * 1_000, SESSION_MAX.as_secs() * 1_000);
     let (admin, role, key) = (login.admin, login.role, login.key);
@@ -51,11 +54,37 @@ pub(crate) async fn login(
 /// Log out: end the session of this request.
 #[utoipa::path(delete, path = "/v1/login", tag = "login",
     responses((status = 204, description = "The session has ended.")))]
-pub(crate) async fn logout(State(door): State<Arc<Door>>, context: RequestContext) -> StatusCode {
+pub(crate) async fn logout(State(door): State<Arc<Door>>, context: RequestContext) -> Answer<StatusCode> {
     if let Caller::Session(key, _) = &context.caller {
-        door.sessions.close(key);
+        door.sessions.close(*key).await?;
     }
-    StatusCode::NO_CONTENT
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// List the sessions that this session's key has at this door. The local socket has none.
+#[utoipa::path(get, path = "/v1/sessions", tag = "login", responses((status = 200, body = Vec<SessionView>)))]
+pub(crate) async fn sessions(
+    State(door): State<Arc<Door>>,
+    context: RequestContext,
+) -> JsonAnswer<Vec<SessionView>> {
+    let Caller::Session(own, login) = &context.caller else { return Ok(Json(Vec::new())) };
+    let all = door.sessions.list(login.key).await?.into_iter();
+    Ok(Json(all.map(|view| SessionView { current: view.id == own.id(), ..view }).collect()))
+}
+
+/// End a session of this session's key, with its event streams, and at a relay its tunnels.
+#[utoipa::path(delete, path = "/v1/sessions/{id}", tag = "login",
+    params(("id" = String, Path, description = "The session's id.")),
+    responses((status = 204, description = "The session has ended.")))]
+pub(crate) async fn end_session(
+    State(door): State<Arc<Door>>,
+    context: RequestContext,
+) -> Answer<StatusCode> {
+    let id = context.find("id").unwrap_or_default();
+    match context.caller.key() {
+        Some(key) if door.sessions.end(key, id).await? => Ok(StatusCode::NO_CONTENT),
+        _ => Err(Problem::not_found::<&str>("session", id, &[], "qb session list")),
+    }
 }
 
 /// The origins of this door, or an error at a local door, which has no login.
@@ -84,11 +113,11 @@ struct Claims {
 }
 
 /// Finds the values that the login must match, and invalidates its nonce, whether the login succeeds or not.
-fn expected(door: &Door, headers: &HeaderMap, envelope: &Bytes) -> Answer<LoginExpected> {
+async fn expected(door: &Door, headers: &HeaderMap, envelope: &Bytes) -> Answer<LoginExpected> {
     let origins = origins(door)?;
     let claims = claims(envelope)?;
     let nonce: Nonce = parse("nonce", &claims.nonce, "use the nonce that GET /v1/login answers")?;
-    if !door.sessions.use_nonce(&nonce) {
+    if !door.sessions.use_nonce(nonce).await? {
         return Err(nonce_problem());
     }
     let page = headers.get(header::ORIGIN).map(|origin| origin.as_bytes());

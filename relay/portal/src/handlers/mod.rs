@@ -6,7 +6,8 @@
 //! | `reads` | routes that read |
 //! | `writes` | `POST` routes |
 //! | `events` | the event stream |
-//! | `login` | login and logout |
+//! | `login` | login, logout, sessions |
+//! | `orgs` | orgs and registration, at a relay |
 //! | `tunnel` | the upgrade to a tunnel |
 //! | `meta` | health check and API document |
 
@@ -14,6 +15,7 @@ pub(crate) mod events;
 pub(crate) mod extract;
 pub(crate) mod login;
 pub(crate) mod meta;
+pub(crate) mod orgs;
 pub(crate) mod reads;
 pub(crate) mod tunnel;
 pub(crate) mod writes;

@@ -1,11 +1,12 @@
 //! The JSON documents of the API, version 1. Fields are only ever added.
 //!
-//! Times are milliseconds since 1970 (UTC), sizes are bytes. No view holds a secret except [`LoginView`], which holds a
-//! session token.
+//! Times are milliseconds since 1970 (UTC), sizes are bytes. No view holds a secret except [`LoginView`] and
+//! [`InvitationView`], which hold tokens.
 //!
 //! Fields that every door sends are marked `#[schema(required)]`, also where they may be null. A field that is new since
 //! the last release is not, because older doors do not send it.
 
+mod account;
 mod care;
 mod cluster;
 mod download;
@@ -23,6 +24,10 @@ mod site;
 mod standing;
 mod token;
 
+pub use account::{
+    InvitationView, JoinRequest, JoinedView, OrgMemberView, OrgRole, OrgSiteView, OrgView, RegisteredView,
+    Registration, RoleRequest, SessionView,
+};
 pub use care::{GrantView, MaintenanceView};
 pub use cluster::{
     AddonState, AddonView, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView, ClusterView,
@@ -48,6 +53,7 @@ pub use site::{
     LinkView, RelayView, SiteView, StoredBackupView, VoterView,
 };
 pub use standing::{
-    AlertRulesView, BackupTargetsView, ChannelView, CopyView, RuleView, ScheduleView, SilenceView, TargetView,
+    AlertRulesView, BackupTargetsView, ChannelView, CopyView, RuleView, ScheduleView, SignedChannelView,
+    SilenceView, TargetView,
 };
 pub use token::TokenView;

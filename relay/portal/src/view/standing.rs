@@ -52,6 +52,27 @@ pub struct ChannelView {
     /// Why the last try failed.
     #[schema(required)]
     pub error: Option<String>,
+    /// What relays need to send their own alerts there; none unless its secret is sealed to one.
+    #[schema(required)]
+    pub for_relays: Option<SignedChannelView>,
+}
+
+/// The intent that set a channel. A relay verifies it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SignedChannelView {
+    /// Its record in the audit log.
+    pub index: u64,
+    /// When it was accepted.
+    #[schema(value_type = u64)]
+    pub at: Millis,
+    /// Its envelope, as JSON text.
+    pub envelope: String,
+    /// The latest intent that asked for a test message.
+    #[schema(value_type = String)]
+    pub test: qb_model::Digest,
+    /// Until when a silence covers the alert `site-dark`.
+    #[schema(value_type = Option<u64>, required)]
+    pub silenced_until: Option<Millis>,
 }
 
 /// The rule of an alert.

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::routing;
 use qb_model::action::Role;
 use qb_portal::api_with_pages;
-use qb_portal::router::{OPEN_ROUTES, ROUTES};
+use qb_portal::router::{OPEN_ROUTES, ORG_ROUTES, ROUTES};
 
 use crate::ask::{HOST, ORIGIN, SITE, ask, get, local, log_in, network, network_config, post};
 use crate::stub::{Stub, site_id};
@@ -14,14 +14,15 @@ use crate::stub::{Stub, site_id};
 /// A route's path with its holes filled.
 pub fn filled(path: &str) -> String {
     let path = path.replace("{site}", "lyon").replace("{node}", "lyon-r1-01");
-    let path = path.replace("{digest}", &"A".repeat(43));
+    let path =
+        path.replace("{digest}", &"A".repeat(43)).replace("{key}", &"A".repeat(43)).replace("{org}", "acme");
     path.replace("{run}", "latest").replace("{name}", "clus100").replace("{id}", "01ARZ3NDEKTSV4RRFFQ69G5FAV")
 }
 
 #[tokio::test]
 async fn a_network_needs_a_session_for_everything_but_the_login() {
     let door = network(&Stub::new());
-    for (method, path) in ROUTES {
+    for (method, path) in ROUTES.iter().chain(ORG_ROUTES) {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, filled(path)).host().send(&door).await;
         assert_eq!(got.headers["www-authenticate"], "Bearer", "{path}");

@@ -7,7 +7,7 @@ use qb_model::action::{KeyClass, NodeRole, Role};
 use qb_model::preflight::Severity;
 use qb_model::waiting::Clears;
 use qb_portal::openapi::document;
-use qb_portal::router::{OPEN_ROUTES, ROUTES};
+use qb_portal::router::{OPEN_ROUTES, ORG_ROUTES, ROUTES};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -36,9 +36,9 @@ fn every_route_is_in_the_document_and_the_other_way_round() {
     let document = document();
     let told: BTreeSet<_> = operations(&document).into_iter().map(|(m, p, _)| (m, p)).collect();
     let own = |(m, p): &(&str, &str)| ((*m).to_owned(), (*p).to_owned());
-    let served: BTreeSet<_> = OPEN_ROUTES.iter().chain(ROUTES).map(own).collect();
+    let served: BTreeSet<_> = OPEN_ROUTES.iter().chain(ROUTES).chain(ORG_ROUTES).map(own).collect();
     assert_eq!(told, served);
-    assert_eq!(served.len(), OPEN_ROUTES.len() + ROUTES.len());
+    assert_eq!(served.len(), OPEN_ROUTES.len() + ROUTES.len() + ORG_ROUTES.len());
 }
 
 #[tokio::test]
@@ -51,7 +51,10 @@ async fn every_told_operation_is_served() {
         let response = ask(method.clone(), filled(&path)).open(&door).await;
         let status = response.status();
         assert!(status != 405, "{method} {path}");
-        assert!(status != 404 || path == "/v1/login", "{method} {path}");
+        if status == 404 {
+            let (_, code, _) = ask(method.clone(), filled(&path)).send(&door).await.problem();
+            assert_ne!(code, "no_route", "{method} {path}");
+        }
     }
 }
 

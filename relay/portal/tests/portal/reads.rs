@@ -74,7 +74,7 @@ async fn an_intent_is_found_by_digest_and_by_id() {
     let site = Stub::new();
     let door = local(&site);
     let (digest, id) = (digest(), "01ARZ3NDEKTSV4RRFFQ69G5FAV");
-    let waits = [("500ms", 500), ("10s", 10_000), ("1m", 60_000), ("60s", 60_000)];
+    let waits = [("500ms", 500), ("10s", 10_000), ("1m", 50_000), ("60s", 50_000)];
     for (text, ms) in waits {
         let path = format!("{SITE}/intents/{digest}?wait={text}");
         assert_eq!(get(path).send(&door).await.status, 200);

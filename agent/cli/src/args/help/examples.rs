@@ -226,6 +226,40 @@ const EXAMPLES: &[(&str, &str)] = &[
         "qb relay remove",
         "  qb relay remove https://relay.example --plan\n  qb relay remove https://relay.example\n  qb relay remove 9rtx-e5m1",
     ),
+    ("qb relay org", "  qb relay org list\n  qb relay org invite acme\n  qb relay org join"),
+    (
+        "qb relay org list",
+        "  qb relay org list\n  qb relay org list -o json\n  qb relay org list --door relay:https://relay.example",
+    ),
+    (
+        "qb relay org invite",
+        "  qb relay org invite acme\n  qb relay org invite acme --role owner\n  qb relay org invite acme -o json",
+    ),
+    (
+        "qb relay org uninvite",
+        "  qb relay org uninvite acme\n  qb relay org uninvite acme -q\n  qb relay org uninvite acme --door relay:https://relay.example",
+    ),
+    ("qb relay org join", "  qb relay org join\n  qb relay org join --key ana\n  qb relay org join -o json"),
+    (
+        "qb relay org set-role",
+        "  qb relay org set-role acme KEY owner\n  qb relay org set-role acme KEY member\n  qb relay org set-role acme KEY member -q",
+    ),
+    (
+        "qb relay org remove-key",
+        "  qb relay org remove-key acme KEY\n  qb relay org remove-key acme KEY -q\n  qb relay org remove-key acme KEY --door relay:https://relay.example",
+    ),
+    (
+        "qb relay org remove-site",
+        "  qb relay org remove-site lyon\n  qb relay org remove-site lyon --confirm lyon\n  qb relay org remove-site lyon --door relay:https://relay.example",
+    ),
+    (
+        "qb session list",
+        "  qb session list\n  qb session list -o json\n  qb session list --door relay:https://relay.example",
+    ),
+    (
+        "qb session end",
+        "  qb session end 5c1e09a7d3b2f846\n  qb session end 5c1e09a7d3b2f846 -q\n  qb session end 5c1e09a7d3b2f846 --door relay:https://relay.example",
+    ),
     ("qb key list", "  qb key list\n  qb key list -o name\n  qb key list -o json"),
     (
         "qb key new",

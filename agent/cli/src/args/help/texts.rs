@@ -307,6 +307,11 @@ pub const RELAY: &str = "Examples:
   qb relay add https://relay.example --relay-key KEY --org acme
   qb relay list
   qb --door relay:https://relay.example node list";
+/// Of `qb session`.
+pub const SESSION: &str = "Examples:
+  qb session list
+  qb --door relay:https://relay.example session list
+  qb session end 5c1e09a7d3b2f846";
 /// Of `qb package`.
 pub const PACKAGE: &str = "Examples:
   qb package line

@@ -84,7 +84,12 @@ async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliErro
         senders: Vec::new(),
     };
     Sender::open(&channel, &password).map_err(wrong)?;
-    let (senders, hosts) = secret::seal(session, &args.from, &channel.url, &password).await?;
+    let (mut senders, mut hosts) = secret::seal(session, &args.from, &channel.url, &password).await?;
+    if args.relay {
+        secret::seal_to_relays(session, &channel.url, &password, (&mut senders, &mut hosts)).await?;
+    } else if !session.api.site().await?.relays.is_empty() {
+        session.ctx.out.hint("A site that is dark cannot say so. With --relay, its relays do.");
+    }
     channel.senders = senders;
     Ok(Change { hosts, ..Change::new(Action::AlertChannelSet(channel), typed_command()) })
 }

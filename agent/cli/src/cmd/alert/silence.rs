@@ -17,7 +17,7 @@ use crate::text::{clean, now, typed_command};
 async fn resolve(session: &Session<'_>, which: &Which) -> Result<(Option<Name>, Option<HostName>), CliError> {
     let (rules, nodes, clusters) =
         (session.api.alert_rules().await?, session.api.nodes().await?, session.api.clusters().await?);
-    let codes: Vec<&str> = rules.rules.iter().map(|rule| rule.rule.as_str()).collect();
+    let codes: Vec<&str> = rules.rules.iter().map(|rule| rule.rule.as_str()).chain(["site-dark"]).collect();
     let mut subjects = vec![session.site.name.as_str()];
     subjects.extend(
         nodes

@@ -4,6 +4,7 @@ pub mod add;
 pub mod connect;
 pub mod doors;
 pub mod list;
+mod org;
 pub mod register;
 pub mod remove;
 
@@ -24,6 +25,7 @@ pub async fn run(ctx: &Ctx, verb: RelayCommand) -> Result<(), CliError> {
     match verb {
         RelayCommand::Add { url, relay_key, org } => add(ctx, &url, relay_key, org.as_ref()).await,
         RelayCommand::Register { url, org } => register(ctx, &url, &org).await,
+        RelayCommand::Org(verb) => org::run(ctx, verb).await,
         RelayCommand::List => list(ctx).await,
         RelayCommand::Remove { relay } => remove(ctx, &relay).await,
     }

@@ -56,7 +56,14 @@ impl SiteState {
         {
             return refuse("not_set", format!("no channel {name} is set"), "qb alert channel list");
         }
-        if let Some(unknown) = what.holders().iter().find(|holder| !self.nodes.contains_key(&holder.node)) {
+        let is_relay = |node: &crate::NodeId| {
+            matches!(what, Standing::Channel(_)) && self.trust.relays().contains_key(&node.public_key())
+        };
+        if let Some(unknown) = what
+            .holders()
+            .iter()
+            .find(|holder| !self.nodes.contains_key(&holder.node) && !is_relay(&holder.node))
+        {
             return refuse(
                 "unknown_holder",
                 format!("{} is no machine of this site", fingerprint(&unknown.node.0)),

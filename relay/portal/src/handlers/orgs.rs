@@ -1,0 +1,139 @@
+//! Orgs and the registration of sites. Only a relay has them; an agent answers 404.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use qb_model::{Name, PublicKey};
+
+use crate::door::Door;
+use crate::door::guard::{Caller, JsonAnswer};
+use crate::error::code;
+use crate::handlers::extract::{JsonBody, parse};
+use crate::limits::LOGIN_BYTES;
+use crate::orgs::Orgs;
+use crate::site::Answer;
+use crate::view::{
+    InvitationView, JoinRequest, JoinedView, OrgView, Problem, RegisteredView, Registration, RoleRequest,
+};
+
+fn no_relay() -> Problem {
+    let remedy = "use a relay: qb --door relay:https://HOST";
+    Problem::new(
+        code::NOT_FOUND,
+        StatusCode::NOT_FOUND,
+        "Not found",
+        "This door is no relay, and has no orgs.",
+        remedy,
+    )
+}
+
+fn orgs(door: &Door) -> Answer<&dyn Orgs> {
+    door.site.orgs().ok_or_else(no_relay)
+}
+
+/// The key of the session, and the parameters of the path.
+pub(crate) struct Member {
+    key: PublicKey,
+    path: Vec<String>,
+}
+
+impl FromRequestParts<Arc<Door>> for Member {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, door: &Arc<Door>) -> Answer<Self> {
+        let key = parts.extensions.get::<Caller>().and_then(Caller::key).ok_or_else(no_relay)?;
+        let unreadable = |_| Problem::malformed("The path", "it is not UTF-8", "escape it");
+        let raw = RawPathParams::from_request_parts(parts, door).await.map_err(unreadable)?;
+        Ok(Self { key, path: raw.iter().map(|(_, value)| value.to_owned()).collect() })
+    }
+}
+
+impl Member {
+    fn part(&self, at: usize) -> &str {
+        self.path.get(at).map_or("", String::as_str)
+    }
+
+    fn org(&self) -> Answer<Name> {
+        parse("org", self.part(0), "qb relay org list")
+    }
+
+    fn other(&self) -> Answer<PublicKey> {
+        parse("key", self.part(1), "qb relay org list")
+    }
+}
+
+/// Register a site to an org, as `qb relay register` does. At a relay only.
+#[utoipa::path(post, path = "/v1/register", tag = "org", request_body = Registration,
+    responses((status = 201, body = RegisteredView)))]
+pub(crate) async fn register(
+    State(door): State<Arc<Door>>,
+    request: Request,
+) -> Answer<(StatusCode, Json<RegisteredView>)> {
+    Ok((StatusCode::CREATED, Json(orgs(&door)?.register(request).await?)))
+}
+
+/// Remove a site that is gone for good, as an owner of the site or of its org. At a relay only.
+#[utoipa::path(delete, path = "/v1/register/{site}", tag = "org",
+    responses((status = 204, description = "The relay has deleted all that it had of the site.")))]
+pub(crate) async fn unregister(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
+    orgs(&door)?.remove_site(by.key, by.part(0)).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// List the orgs of this session's key. At a relay only.
+#[utoipa::path(get, path = "/v1/orgs", tag = "org", responses((status = 200, body = Vec<OrgView>)))]
+pub(crate) async fn list_orgs(State(door): State<Arc<Door>>, by: Member) -> JsonAnswer<Vec<OrgView>> {
+    orgs(&door)?.list(by.key).await.map(Json)
+}
+
+/// Make a link that lets one key join an org within seven days, as an owner of the org. At a relay only.
+#[utoipa::path(post, path = "/v1/orgs/{org}/invitations", tag = "org", request_body = RoleRequest,
+    params(("org" = String, Path, description = "The org's name.")),
+    responses((status = 200, body = InvitationView)))]
+pub(crate) async fn invite(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    body: JsonBody<RoleRequest, LOGIN_BYTES>,
+) -> JsonAnswer<InvitationView> {
+    orgs(&door)?.invite(by.key, &by.org()?, body.0.role).await.map(Json)
+}
+
+/// Void the open invitations of an org, as an owner of the org. At a relay only.
+#[utoipa::path(delete, path = "/v1/orgs/{org}/invitations", tag = "org",
+    params(("org" = String, Path, description = "The org's name.")),
+    responses((status = 204, description = "No invitation is open.")))]
+pub(crate) async fn uninvite(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
+    orgs(&door)?.uninvite(by.key, &by.org()?).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Accept an invitation. At a relay only.
+#[utoipa::path(post, path = "/v1/invitations", tag = "org", request_body = JoinRequest,
+    responses((status = 200, body = JoinedView)))]
+pub(crate) async fn join(State(door): State<Arc<Door>>, request: Request) -> JsonAnswer<JoinedView> {
+    orgs(&door)?.join(request).await.map(Json)
+}
+
+/// Give a key of an org another role, as an owner of the org. At a relay only.
+#[utoipa::path(post, path = "/v1/orgs/{org}/keys/{key}", tag = "org", request_body = RoleRequest,
+    params(("org" = String, Path, description = "The org's name."), ("key" = String, Path, description = "The public key.")),
+    responses((status = 204, description = "The key has the role.")))]
+pub(crate) async fn set_role(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    body: JsonBody<RoleRequest, LOGIN_BYTES>,
+) -> Answer<StatusCode> {
+    orgs(&door)?
+        .change_key(by.key, &by.org()?, by.other()?, Some(body.0.role))
+        .await
+        .map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Remove a key from an org, as an owner of the org or with that key. Its sites stay. At a relay only.
+#[utoipa::path(delete, path = "/v1/orgs/{org}/keys/{key}", tag = "org",
+    params(("org" = String, Path, description = "The org's name."), ("key" = String, Path, description = "The public key.")),
+    responses((status = 204, description = "The key no longer belongs to the org.")))]
+pub(crate) async fn remove_key(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
+    orgs(&door)?.change_key(by.key, &by.org()?, by.other()?, None).await.map(|()| StatusCode::NO_CONTENT)
+}

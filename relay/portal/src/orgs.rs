@@ -1,0 +1,40 @@
+//! [`Orgs`]: the part of the API that only a relay has.
+
+use async_trait::async_trait;
+use axum::extract::Request;
+use qb_model::{Name, PublicKey};
+
+use crate::site::Answer;
+use crate::view::{InvitationView, JoinedView, OrgRole, OrgView, RegisteredView};
+
+/// Companies and their sites. `by` is the key of the request's session. An org that it does not belong to is answered like
+/// one that does not exist.
+#[async_trait]
+pub trait Orgs: Send + Sync {
+    /// Registers a site. The request is passed whole, because its limits depend on the client's address.
+    async fn register(&self, request: Request) -> Answer<RegisteredView>;
+
+    /// Deletes all that the relay has of a site that is not connected.
+    async fn remove_site(&self, by: PublicKey, site: &str) -> Answer<()>;
+
+    /// The orgs of a key.
+    async fn list(&self, by: PublicKey) -> Answer<Vec<OrgView>>;
+
+    /// Makes an invitation.
+    async fn invite(&self, by: PublicKey, org: &Name, role: OrgRole) -> Answer<InvitationView>;
+
+    /// Voids the open invitations of an org.
+    async fn uninvite(&self, by: PublicKey, org: &Name) -> Answer<()>;
+
+    /// Accepts an invitation. The request is passed whole, because no error may repeat a value of its body.
+    async fn join(&self, request: Request) -> Answer<JoinedView>;
+
+    /// Gives a key of an org another role, or with none removes it.
+    async fn change_key(
+        &self,
+        by: PublicKey,
+        org: &Name,
+        key: PublicKey,
+        role: Option<OrgRole>,
+    ) -> Answer<()>;
+}

@@ -1,0 +1,137 @@
+//! What this instance tells the others.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+
+use qb_model::SiteId;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::{Instance, Note};
+use crate::limits::{INSTANCE_CHECK, INSTANCE_SILENCE, NOTE_BYTES, NOTES, PRESENCE_BATCH};
+use crate::relay::Relay;
+use crate::store::StoreError;
+
+/// Says that this instance runs, and removes those that no longer do.
+pub(super) async fn heartbeats(instance: Arc<Instance>) {
+    let (mut steady_since, mut last) = (Instant::now(), Instant::now());
+    loop {
+        // After an outage of the database all look silent.
+        if last.elapsed() > INSTANCE_SILENCE / 2 {
+            steady_since = Instant::now();
+        }
+        match heartbeat(&instance, steady_since.elapsed() > INSTANCE_SILENCE).await {
+            Ok(()) => last = Instant::now(),
+            Err(error) => {
+                instance.is_oldest.store(false, Ordering::Relaxed);
+                tracing::warn!(%error, "cannot tell the other instances that this one runs");
+            }
+        }
+        sleep(INSTANCE_CHECK).await;
+    }
+}
+
+async fn heartbeat(instance: &Instance, may_remove: bool) -> Result<(), StoreError> {
+    let roll = instance.store.heartbeat(instance.id, instance.address).await?;
+    instance.running.store(roll.running.len() - roll.silent.len(), Ordering::Relaxed);
+    instance.is_oldest.store(roll.running.first() == Some(&instance.id), Ordering::Relaxed);
+    if roll.is_new {
+        instance.was_forgotten.store(true, Ordering::SeqCst);
+        instance.wake.notify_one();
+    }
+    for silent in roll.silent.into_iter().filter(|_| may_remove) {
+        let sites = instance.store.remove_instance(silent).await?;
+        tracing::warn!(
+            instance = silent,
+            sites = sites.len(),
+            "another instance is silent: its links no longer count"
+        );
+        sites.into_iter().for_each(|site| instance.tell(Note::Site(site)));
+    }
+    Ok(())
+}
+
+/// Stores what this instance holds of each site, whenever that changes.
+pub(super) async fn presence(relay: Arc<Relay>, instance: Arc<Instance>) {
+    let mut published: HashMap<SiteId, [u8; 32]> = HashMap::new();
+    // Those whose last write may or may not have been committed.
+    let mut unsure = BTreeSet::new();
+    loop {
+        instance.wake.notified().await;
+        let mut sites = std::mem::take(&mut *instance.changed.lock().unwrap_or_else(PoisonError::into_inner));
+        if instance.was_forgotten.swap(false, Ordering::SeqCst) {
+            sites.extend(published.drain().map(|(site, _)| site));
+        }
+        let mut news = Vec::new();
+        for site in sites {
+            let state = relay.site(&site).and_then(|site| site.presence());
+            let digest: Option<[u8; 32]> = state.as_ref().map(|state| Sha256::digest(state).into());
+            let old = match digest {
+                Some(digest) => published.insert(site, digest),
+                None => published.remove(&site),
+            };
+            if unsure.remove(&site) || old != digest {
+                news.push((site, state));
+            }
+        }
+        for batch in news.chunks(PRESENCE_BATCH) {
+            let sites = batch.iter().map(|(site, _)| *site);
+            match instance.store.put_presence(instance.id, batch.to_vec()).await {
+                Ok(()) => sites.for_each(|site| instance.tell(Note::Site(site))),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot tell the other instances of links, trying again");
+                    unsure.extend(sites);
+                }
+            }
+        }
+        if !unsure.is_empty() {
+            sleep(INSTANCE_CHECK / 4).await;
+            unsure.iter().for_each(|site| instance.publish(*site));
+        }
+    }
+}
+
+/// Sends notifications, as many at once as have gathered.
+pub(super) async fn notes(instance: Arc<Instance>, mut notes: mpsc::Receiver<Note>) {
+    let mut gathered = Vec::new();
+    while notes.recv_many(&mut gathered, NOTES).await > 0 {
+        for text in pack(instance.id, &std::mem::take(&mut gathered)) {
+            if let Err(error) = instance.store.notify(text).await {
+                tracing::debug!(%error, "a notification was not sent");
+            }
+        }
+    }
+}
+
+/// The texts of notifications: the sender's id, and a line for each different note that fits into one.
+fn pack(sender: u64, notes: &[Note]) -> Vec<String> {
+    let (head, mut seen, mut texts) = (sender.to_string(), BTreeSet::new(), Vec::<String>::new());
+    let lines = notes.iter().filter_map(|note| serde_json::to_string(note).ok());
+    for line in lines.filter(|line| head.len() + line.len() < NOTE_BYTES && seen.insert(line.clone())) {
+        match texts.last_mut() {
+            Some(text) if text.len() + line.len() < NOTE_BYTES => *text += &format!("\n{line}"),
+            _ => texts.push(format!("{head}\n{line}")),
+        }
+    }
+    texts
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_model::Digest;
+
+    use super::super::follow::unpack;
+    use super::*;
+
+    #[test]
+    fn notes_arrive_once_each_in_texts_that_postgresql_takes() {
+        let notes: Vec<Note> = (0..=255).map(|byte| Note::Outbox(SiteId(Digest([byte; 32])))).collect();
+        let texts = pack(7, &[notes.clone(), notes.clone()].concat());
+        assert!(texts.len() > 1 && texts.iter().all(|text| text.len() <= NOTE_BYTES));
+        assert_eq!(texts.iter().flat_map(|text| unpack(8, text)).collect::<Vec<_>>(), notes);
+        assert_eq!(unpack(7, &texts[0]), [], "its own");
+        assert_eq!(unpack(8, "7\n{\"later\":1}\n\"sessions\""), [Note::Sessions]);
+    }
+}

@@ -1,0 +1,24 @@
+//! Several instances of the program over one PostgreSQL, which the tests start.
+
+#![allow(clippy::unwrap_used)]
+// The helpers are those of the other tests, which use the rest of them.
+#![allow(dead_code)]
+
+#[path = "../relay/agent.rs"]
+mod agent;
+mod chaos;
+#[path = "../relay/client.rs"]
+mod client;
+mod moving;
+#[path = "../relay/postgres.rs"]
+mod postgres;
+#[path = "../relay/program.rs"]
+mod program;
+mod service;
+#[path = "../relay/site.rs"]
+mod site;
+mod together;
+#[path = "../relay/views.rs"]
+mod views;
+#[path = "../relay/world.rs"]
+mod world;
