@@ -183,10 +183,13 @@ bench-kubernetes RUNS="10": build
     QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --kubernetes {{ RUNS }}
 
 # Figures as JSON lines, on release binaries; --builds measures builds, too; `site` compares consensus with etcd,
-# `preflight`, as root, a hundred nodes with nmap
+# `relay` a relay with nats-server, `preflight`, as root, a hundred nodes with nmap; also `rest`, `growth`, `balancers`
 [positional-arguments]
 bench *ARGS: web
-    @if [ "${1:-}" = preflight ]; then \
+    @if [ "${1:-}" = balancers ]; then \
+        ulimit -n 8192; \
+        exec cargo run --locked --release -p qb-agent --example qb-balancers; \
+    elif [ "${1:-}" = preflight ]; then \
         .ci/setup bench; \
         cargo build --locked --release -p qb-exec --example qb-prober; \
         cargo build --locked --release -p qb-tests --bin qb-bench; \

@@ -14,7 +14,7 @@
 //! | `relay` | [`Relay`]: what all parts share |
 //! | `config` `limits` `key` `tls` `clock` | options, limits, the relay's key, certificates, time |
 //! | `store` | the database: SQLite or PostgreSQL |
-//! | `instances` | several instances over PostgreSQL |
+//! | `this_instance` `instances` | several instances over PostgreSQL |
 //! | `acme` `notify` | gets the certificate; sends the alerts that only a relay can raise |
 //! | `site` | one site: verified trust log and roster, links, views, events, alerts |
 //! | `link` | the connections of gateways: handshake, messages, requests, receipts |
@@ -65,6 +65,7 @@ mod sessions;
 mod site;
 mod sites;
 mod store;
+mod this_instance;
 mod tls;
 
 pub use config::{Config, OrgConfig, Settings, Timing};

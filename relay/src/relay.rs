@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
-use crate::instances::Instance;
 use crate::limiter::Limiters;
 use crate::packages::Packages;
 use crate::sessions::Sessions;
 use crate::site::LiveSite;
 use crate::store::Store;
+use crate::this_instance::Instance;
 use crate::tls::{Certificate, Validity};
 
 /// The registered sites, by their ids and by the keys of their administrators.

@@ -15,13 +15,13 @@ use tokio_util::task::TaskTracker;
 use crate::config::Settings;
 use crate::counters::Counters;
 use crate::door::{RelayDoor, downloads, invitations, line, observe};
-use crate::instances::Instance;
 use crate::limiter::Limiters;
 use crate::limits::{KEEP, REGISTERING, SWEEP};
 use crate::packages::{Packages, VendorPackages};
 use crate::relay::Relay;
 use crate::sessions::Sessions;
 use crate::store::{Server, Store, transfer};
+use crate::this_instance::Instance;
 use crate::tls::Certificate;
 use crate::{acme, clock, key, link, maintenance, notify, readiness};
 
@@ -80,7 +80,7 @@ impl Relay {
         });
         relay.store.put_orgs(config.orgs.clone()).await?;
         if let Some((instance, joined)) = relay.instance.as_ref().zip(joined) {
-            instance.start(&relay, joined);
+            crate::instances::start(&relay, instance, joined);
         }
         for (site, _) in relay.store.revisions().await? {
             relay.load_site(site).await?;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use qb_model::{Nonce, PublicKey};
-use qb_portal::door::session::{SessionStore, TokenHash, expired};
 use qb_portal::limits::{NONCE_LIFE, SESSION_IDLE};
+use qb_portal::session::{SessionStore, TokenHash, expired};
 use qb_portal::view::{Problem, SessionView};
 use qb_portal::{Answer, LoginOk};
 use sha2::{Digest as _, Sha256};
@@ -17,10 +17,10 @@ use subtle::ConstantTimeEq as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{millis, now};
-use crate::instances::{Instance, Note};
 use crate::key::Seed;
 use crate::limits::SESSION_TOUCH;
 use crate::store::{SessionRow, Store, StoreError};
+use crate::this_instance::{Instance, Note};
 
 tokio::task_local! {
     /// The hash of the token of the request that a task is answering.
@@ -38,14 +38,22 @@ fn why_expired(row: &SessionRow, now: u64) -> Option<&'static str> {
     expired(since(row.opened), since(row.used))
 }
 
+/// This instance's copy of a session.
+struct Seen {
+    row: SessionRow,
+    /// When it was last used here. The row has that to the minute.
+    used: u64,
+    /// Cancelled when somebody ends it, which closes its event streams and tunnels.
+    ended: CancellationToken,
+}
+
 /// All sessions of a relay.
 pub(crate) struct Sessions {
     store: Store,
     instance: Option<Arc<Instance>>,
     /// What nonces are authenticated with.
     secret: [u8; 32],
-    /// Each with what is cancelled when somebody ends it, which closes its event streams and tunnels.
-    seen: Mutex<HashMap<TokenHash, (SessionRow, CancellationToken)>>,
+    seen: Mutex<HashMap<TokenHash, Seen>>,
 }
 
 impl Sessions {
@@ -66,7 +74,7 @@ impl Sessions {
     /// What is cancelled when the session of this task's request is ended. Without a session, that never happens.
     pub(crate) fn current_end(&self) -> CancellationToken {
         let Ok(Some(hash)) = CURRENT.try_with(|hash| *hash) else { return CancellationToken::new() };
-        self.lock().get(&hash).map(|(_, ended)| ended.clone()).unwrap_or_default()
+        self.lock().get(&hash).map(|seen| seen.ended.clone()).unwrap_or_default()
     }
 
     /// The valid sessions, all or those of a key, oldest first.
@@ -115,7 +123,7 @@ impl Sessions {
     /// Drops the copy of a session, and has other instances look at theirs.
     fn forget(&self, hash: &TokenHash) -> Option<CancellationToken> {
         self.instance.iter().for_each(|instance| instance.tell(Note::Sessions));
-        self.lock().remove(hash).map(|(_, ended)| ended)
+        self.lock().remove(hash).map(|seen| seen.ended)
     }
 
     /// Brings the copies up to date with what other instances did.
@@ -131,9 +139,9 @@ impl Sessions {
         for hash in asked {
             match stored.get(&hash) {
                 Some(row) if !row.is_ended => {
-                    seen.get_mut(&hash).into_iter().for_each(|(own, _)| own.used = own.used.max(row.used));
+                    seen.get_mut(&hash).into_iter().for_each(|own| own.row.used = own.row.used.max(row.used));
                 }
-                Some(_) => seen.remove(&hash).iter().for_each(|(_, ended)| ended.cancel()),
+                Some(_) => seen.remove(&hash).iter().for_each(|own| own.ended.cancel()),
                 None => drop(seen.remove(&hash)),
             }
         }
@@ -143,11 +151,11 @@ impl Sessions {
     /// Deletes what has expired.
     pub(crate) async fn sweep(&self) -> Result<(), StoreError> {
         let before = now().saturating_sub(millis(SESSION_IDLE));
-        self.lock().retain(|_, (row, _)| row.used >= before);
+        self.lock().retain(|_, seen| seen.row.used >= before);
         self.store.forget_logins(before).await
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<TokenHash, (SessionRow, CancellationToken)>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TokenHash, Seen>> {
         // No change can stop halfway, so the table is valid after a panic elsewhere.
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -170,6 +178,16 @@ impl SessionStore for Sessions {
 
     async fn open(&self, hash: TokenHash, login: LoginOk, address: Option<IpAddr>) -> Answer<()> {
         let (key, at) = (login.key, now());
+        // Each run of `qb` logs in. It must push out those before it, not one that is in use.
+        let own = |seen: &&mut Seen| seen.row.login.key == key && seen.used > seen.row.used;
+        let note = |seen: &mut Seen| {
+            seen.row.used = seen.used;
+            (seen.row.hash, seen.used)
+        };
+        let unnoted: Vec<_> = self.lock().values_mut().filter(own).map(note).collect();
+        for (hash, used) in unnoted {
+            self.store.touch_session(hash, used).await?;
+        }
         let row = SessionRow { hash, login, address, opened: at, used: at, is_ended: false };
         self.store.open_session(row).await?.iter().for_each(|surplus| drop(self.forget(surplus)));
         tracing::debug!(session = hash.id(), %key, "a session was opened");
@@ -179,10 +197,13 @@ impl SessionStore for Sessions {
     async fn authenticate(&self, hash: TokenHash) -> Answer<Option<LoginOk>> {
         let now = now();
         let is_fresh = |row: &SessionRow| now.saturating_sub(row.used) < millis(SESSION_TOUCH);
-        if let Some((row, _)) =
-            self.lock().get(&hash).filter(|(row, _)| is_fresh(row) && why_expired(row, now).is_none())
+        if let Some(seen) = self
+            .lock()
+            .get_mut(&hash)
+            .filter(|seen| is_fresh(&seen.row) && why_expired(&seen.row, now).is_none())
         {
-            return Ok(Some(row.login.clone()));
+            seen.used = now;
+            return Ok(Some(seen.row.login.clone()));
         }
         let Some(mut row) = self.store.session(hash).await?.filter(|row| !row.is_ended) else {
             return Ok(None);
@@ -194,15 +215,17 @@ impl SessionStore for Sessions {
             self.store.touch_session(hash, now).await?;
             row.used = now;
         }
-        self.lock().entry(hash).or_insert_with(|| (row.clone(), CancellationToken::new())).0.used = row.used;
+        let mut all = self.lock();
+        let ended = all.remove(&hash).map(|seen| seen.ended).unwrap_or_default();
+        all.insert(hash, Seen { row: row.clone(), used: now, ended });
         Ok(Some(row.login))
     }
 
     fn login(&self, hash: &TokenHash) -> Option<LoginOk> {
         self.lock()
             .get(hash)
-            .filter(|(row, _)| why_expired(row, now()).is_none())
-            .map(|(row, _)| row.login.clone())
+            .filter(|seen| why_expired(&seen.row, now()).is_none())
+            .map(|seen| seen.row.login.clone())
     }
 
     async fn close(&self, hash: TokenHash) -> Answer<()> {

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result};
 use qb_model::SiteId;
 use tracing::Instrument as _;
 
-use crate::instances::Note;
 use crate::link::refresh;
 use crate::outbox;
 use crate::relay::Relay;
@@ -15,6 +14,7 @@ use crate::site::LiveSite;
 use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::site::views::StoredViews;
 use crate::store::StoreError;
+use crate::this_instance::Note;
 
 impl Relay {
     /// Starts to serve a site: delivers its intents and reads its views.

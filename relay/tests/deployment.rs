@@ -280,11 +280,10 @@ async fn the_api_is_what_its_document_says_for_each_role() {
         let mut settings =
             "[parameters]\n\"path.site\" = \"plant\"\n\"path.org\" = \"acme\"\n\"query.wait\" = \"0s\"\n"
                 .to_owned();
+        let mut client = relay.stranger.clone();
         if let Some(number) = number {
-            settings = format!(
-                "headers = {{ Authorization = \"Bearer {}\" }}\n{settings}",
-                relay.log_in(1, number).await.token()
-            );
+            client = relay.log_in(1, number).await;
+            settings = format!("headers = {{ Authorization = \"Bearer {}\" }}\n{settings}", client.token());
         }
         std::fs::write(relay.path("schemathesis.toml"), settings).unwrap();
         let mut command =
@@ -296,14 +295,20 @@ async fn the_api_is_what_its_document_says_for_each_role() {
             "--max-examples=10",
             "--phases=coverage,fuzzing",
         ]);
-        // One stream never ends, and the other operation would end the session.
+        // One stream never ends, and the other operations would end the session.
         command.args([
             "--exclude-operation-id=events",
             "--exclude-operation-id=logout",
+            "--exclude-operation-id=end_session",
             "--suppress-health-check=all",
         ]);
         command.arg("--checks=status_code_conformance,content_type_conformance,response_schema_conformance,ignored_auth");
         assert!(command.current_dir(relay.path("")).status().await.unwrap().success(), "key {number:?}");
+        assert_eq!(
+            client.get("/v1/sites/plant").await.status.is_success(),
+            number.is_some(),
+            "the session lasted"
+        );
     }
     let failed = relay
         .scrape()

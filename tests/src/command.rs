@@ -89,9 +89,18 @@ impl Qb {
     /// # Errors
     /// It cannot be started, hangs, or this program was asked to end.
     pub fn run(&self, args: &[&str]) -> Result<Ran> {
+        self.run_with(args, Stdio::null())
+    }
+
+    /// The same with something on its standard input.
+    ///
+    /// # Errors
+    /// See [`Self::run`].
+    pub fn run_with(&self, args: &[&str], input: Stdio) -> Result<Ran> {
         let line = format!("qb {}", args.join(" "));
         let mut child = self
             .command(args)
+            .stdin(input)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()

@@ -18,7 +18,8 @@
 //! | `orgs` | [`Orgs`]: what only a relay has |
 //! | [`view`] | the JSON documents |
 //! | [`error`] | the error codes, and constructors of [`view::Problem`] |
-//! | [`door`] | [`DoorConfig`], sessions, and the checks of each request |
+//! | [`door`] | [`DoorConfig`], and the checks of each request |
+//! | [`session`] | login nonces and sessions |
 //! | [`mod@serve`] | listeners, connections, deadlines |
 //! | [`limits`] | all limits, with their reasons |
 //! | [`openapi`] | the OpenAPI document; `relay/portal/openapi.json` and `docs/api.md` are made from it |
@@ -49,6 +50,7 @@ mod pages;
 pub mod paths;
 pub mod router;
 pub mod serve;
+pub mod session;
 pub mod site;
 mod suggest;
 pub mod tunnel;

@@ -96,7 +96,7 @@ pub trait Site: Send + Sync + 'static {
     }
 
     /// Where this door keeps its sessions; none for its own memory.
-    fn sessions(&self) -> Option<Arc<dyn crate::door::session::SessionStore>> {
+    fn sessions(&self) -> Option<Arc<dyn crate::session::SessionStore>> {
         None
     }
 

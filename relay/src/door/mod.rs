@@ -133,7 +133,7 @@ impl Site for RelayDoor {
         Ok(Some(Arc::new(Self { relay: Arc::clone(&self.relay), session })))
     }
 
-    fn sessions(&self) -> Option<Arc<dyn qb_portal::door::session::SessionStore>> {
+    fn sessions(&self) -> Option<Arc<dyn qb_portal::session::SessionStore>> {
         Some(self.relay.sessions.clone())
     }
 

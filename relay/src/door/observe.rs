@@ -37,7 +37,7 @@ pub(crate) async fn layer(State(relay): State<Arc<Relay>>, mut request: Request,
     let (route, method) = (matched.as_ref().map_or("other", MatchedPath::as_str), request.method().clone());
     let bearer =
         request.headers().get("authorization").and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let token = bearer.and_then(qb_portal::door::session::TokenHash::of);
+    let token = bearer.and_then(qb_portal::session::TokenHash::of);
     // At this level the id is part of warnings and errors whichever level is logged.
     let span = tracing::error_span!("request", request_id = %id);
     let mut response = match admit(&relay, from) {

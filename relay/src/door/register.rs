@@ -152,7 +152,7 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     let live = held.unwrap_or_else(|| relay.start_site(scope.clone(), known_site, Default::default()));
     live.set_scope(scope);
     relay.index(&live);
-    live.tell(crate::instances::Note::Site);
+    live.tell(crate::this_instance::Note::Site);
     tracing::info!(%site, %org, "a site is registered");
     Ok(RegisteredView { v: 1, site, org })
 }

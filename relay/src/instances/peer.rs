@@ -3,15 +3,11 @@
 //! stream's bytes.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use qb_link::handshake::{accept, answer, connect};
+use qb_link::handshake::{accept, answer};
 use qb_link::limits::SPOKEN;
-use qb_link::noise::NoiseStream;
-use qb_link::{AgentEnd, RelayEnd, Verdict};
-use qb_model::SiteId;
-use qb_model::dsse::Signer as _;
+use qb_link::{RelayEnd, Verdict};
 use qb_portal::Listener;
 use qb_portal::limits::ACCEPT_PAUSE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -19,46 +15,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::Instance;
 use crate::limits::{PEER_GREETING, PEER_OPEN};
 use crate::relay::Relay;
-
-/// The host in the handshake. No agent dials it, so neither kind of handshake passes for the other.
-const HOST: &str = "instance.invalid";
-
-/// Opens a stream on the link of this number, which the instance at `address` holds.
-pub(crate) async fn open(
-    own: &Instance,
-    address: SocketAddr,
-    site: SiteId,
-    link: u64,
-) -> io::Result<NoiseStream<TcpStream>> {
-    let opening = async {
-        let io = TcpStream::connect(address).await?;
-        io.set_nodelay(true)?;
-        let relay = own.key.public_key();
-        let end = AgentEnd {
-            signer: &*own.key,
-            noise: &own.noise,
-            site,
-            incarnation: 1,
-            epoch: 1,
-            host: HOST,
-            relay,
-            versions: &SPOKEN,
-        };
-        let (mut stream, _) = connect(io, &end).await.map_err(io::Error::other)?;
-        stream.write_u64(link).await?;
-        stream.flush().await?;
-        stream.read_u8().await.map(|_| stream)
-    };
-    let opened = timeout(PEER_OPEN, opening).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    // The address is for the operator, not for the customer who gets the error.
-    opened.map_err(|error| {
-        tracing::warn!(%address, %error, "cannot reach a link through the instance at {address}");
-        io::Error::other("the instance of the relay that holds the link does not answer")
-    })
-}
+use crate::this_instance::HOST;
 
 /// Serves the streams that other instances open.
 pub(super) async fn serve(relay: Arc<Relay>, mut listener: TcpListener) {

@@ -127,9 +127,11 @@ fn describe_delivery(site: &LiveSite, view: &mut IntentView, item: &Item, now: u
         None => format!("to take it back: qb intent withdraw {}", view.digest),
     });
     if view.reason.is_none() {
-        let code = if item.handed.is_some() { "relay.receipt" } else { "relay.link" };
-        let waits =
-            if item.handed.is_some() { "a receipt that the site signed" } else { "a link to the site" };
+        let (code, waits) = match (item.handed, site.links.gateway()) {
+            (Some(_), _) => ("relay.receipt", "a receipt that the site signed"),
+            (None, Some(_)) => ("relay.delivery", "its delivery to the site"),
+            (None, None) => ("relay.link", "a link to the site"),
+        };
         let text = format!("waits for {waits}");
         view.waiting_on = Some(WaitingOn::itself(code, view.id.as_str(), text, Millis(item.queued)));
     }

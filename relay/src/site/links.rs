@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
-use crate::instances::{Instance, peer};
 use crate::limits::{LINKS_SITE, UNPROVEN_SITE, WAITING_SITE};
 use crate::site::trust::Roster;
+use crate::this_instance::{Instance, open_stream};
 
 /// How the streams of a link are opened.
 enum Route {
@@ -63,7 +63,7 @@ impl Link {
         Ok(match &self.route {
             Route::Here(mux) => Box::new(mux.open().await?),
             Route::Elsewhere(own, address, site) => {
-                Box::new(Box::pin(peer::open(own, *address, *site, self.serial)).await?)
+                Box::new(Box::pin(open_stream(own, *address, *site, self.serial)).await?)
             }
         })
     }

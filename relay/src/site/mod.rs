@@ -35,10 +35,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::now;
-use crate::instances::{Instance, Note};
 use crate::limits::INSTANCE_CHECK;
 use crate::scope::Scope;
 use crate::store::{Revision, SiteRow, Store, StoreError};
+use crate::this_instance::{Instance, Note};
 
 pub(crate) use checkpoints::Checkpoints;
 pub(crate) use events::EventLog;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use qb_model::action::Role;
 use qb_model::{Nonce, PublicKey};
 use qb_portal::LoginOk;
-use qb_portal::door::session::TokenHash;
 use qb_portal::limits::SESSIONS_KEY;
+use qb_portal::session::TokenHash;
 
 use super::sql::{Row, damaged, values};
 use super::{Store, StoreError};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use qb_portal::view::{IntentState, IntentView};
 
 use crate::postgres::Postgres;
-use crate::program::Program;
+use crate::program::{Program, write_certificate};
 use crate::site::OLGA;
 
 #[tokio::test]
@@ -81,4 +81,45 @@ async fn the_directory_of_another_relay_and_a_newer_database_are_refused() {
     own.kill().await;
     database.sql("INSERT INTO migrations VALUES (99)");
     own.fails("", "install a newer relay").await;
+}
+
+#[tokio::test]
+async fn the_database_is_reached_with_a_password_over_verified_tls() {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
+    let (database, mut relay) = (Postgres::start(), Program::on(None));
+    let owner = database.path("data").metadata().unwrap().uid();
+    write_certificate(&database.path("data"), 100);
+    write_certificate(&relay.path(""), 100);
+    std::os::unix::fs::chown(database.path("data/tls.key"), Some(owner), None).unwrap();
+    std::fs::set_permissions(database.path("data/tls.key"), std::fs::Permissions::from_mode(0o600)).unwrap();
+    let options =
+        "listen_addresses = 'localhost'\nssl = on\nssl_cert_file = 'tls.crt'\nssl_key_file = 'tls.key'\n";
+    std::fs::write(database.path("data/postgresql.auto.conf"), options).unwrap();
+    std::fs::write(
+        database.path("data/pg_hba.conf"),
+        "local all all trust\nhostssl all all all scram-sha-256\n",
+    )
+    .unwrap();
+    database.sql("CREATE ROLE app LOGIN PASSWORD 'p@ss:/#1'; ALTER DATABASE relay OWNER TO app");
+    database.control("restart");
+
+    let (file, own, other) = (relay.path("password"), database.path("data/tls.crt"), relay.path("tls.crt"));
+    let configure = |ca: &std::path::Path, password: &str| {
+        std::fs::write(&file, password).unwrap();
+        let url = "postgres://app@localhost/relay?sslmode=verify-full";
+        relay.configure(&format!(
+            "database = {url:?}\ndatabase_password_file = {file:?}\ndatabase_ca = {ca:?}"
+        ));
+    };
+    configure(&other, "p@ss:/#1");
+    relay.fails("check", "certificate").await;
+    configure(&own, "hunter2");
+    let refused = relay.run("check").await.err;
+    assert!(refused.contains("password authentication failed") && !refused.contains("hunter2"), "{refused}");
+    configure(&own, "\u{feff}p@ss:/#1\r\n");
+    assert!(relay.ok("check").await.contains("database: PostgreSQL, empty"));
+    relay.start().await;
+    relay.logged("other instances reach this one at").await;
+    assert!(!database.sql("SELECT address FROM instances").starts_with("0.0.0.0"));
 }

@@ -25,6 +25,7 @@ impl Postgres {
         let server = Self(tempfile::tempdir().unwrap());
         std::fs::set_permissions(server.0.path(), std::fs::Permissions::from_mode(0o777)).unwrap();
         server.run("initdb", &["--no-sync", "--auth=trust", "--username=qb", "--no-locale", "data"]);
+        std::fs::write(server.path("data/postgresql.auto.conf"), "listen_addresses = ''\n").unwrap();
         server.control("start");
         server.run("createdb", &["relay"]);
         server
@@ -32,8 +33,13 @@ impl Postgres {
 
     /// `start`, or `stop` and `restart` as after a crash.
     pub(crate) fn control(&self, verb: &str) {
-        let options = format!("-c listen_addresses= -c shared_buffers=16MB -k {}", self.0.path().display());
+        let options = format!("-c shared_buffers=16MB -k {}", self.0.path().display());
         self.run("pg_ctl", &[verb, "--wait", "--mode=immediate", "-D", "data", "-l", "log", "-o", &options]);
+    }
+
+    /// A file in its directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
     }
 
     pub(crate) fn url(&self) -> String {

@@ -65,3 +65,14 @@ async fn a_session_outlasts_a_restart_unless_it_was_ended() {
     relay.start().await;
     assert_eq!([olga.get("/v1/sites").await.status, vera.get("/v1/sites").await.status], [200, 401]);
 }
+
+#[tokio::test]
+async fn a_session_in_use_outlasts_any_number_of_short_ones() {
+    let relay = Program::with("signup = \"open\"").await;
+    let _plant = relay.site(1, "plant", "acme").await;
+    let watching = relay.log_in(1, OLGA).await;
+    for _ in 0..qb_portal::limits::SESSIONS_KEY + 2 {
+        relay.log_in(1, OLGA).await;
+        assert_eq!(watching.get("/v1/sites").await.status, 200);
+    }
+}

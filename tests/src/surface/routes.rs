@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::record::{Promise, Record};
 use crate::relay::Relay;
 
-/// What a relay serves besides the API: packages, registration, links. Its document does not list it.
+/// What a relay serves besides the API: packages, registration, links. The document of 0.1.0 does not list it.
 const RELAY: [(&str, &str); 8] = [
     ("GET", "/packages/{site}/SHA256SUMS"),
     ("GET", "/packages/{site}/qb-agent.deb"),

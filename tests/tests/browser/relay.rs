@@ -73,6 +73,7 @@ fn story(s: &mut Second) -> Result<()> {
     s.f.browser.shows(SOON, "through the relay")?;
     s.f.browser.shows(SOON, "served by the relay's own page")?;
     s.f.browser.shows(SOON, "by this page's own code: verified, ")?;
+    one_key_for_both(s, &url)?;
     add_machines(s, &url)?;
     swapped_key(s, &url)?;
     // Who shall carry a control plane is let in at a terminal.
@@ -88,6 +89,22 @@ fn story(s: &mut Second) -> Result<()> {
     two_heads(s, &url)?;
     ceiling::holds(&mut s.f, s.id, &url)?;
     gone_and_back(s, &url)
+}
+
+/// The key that the browser has at the relay logs it in at a machine, too.
+fn one_key_for_both(s: &mut Second, url: &str) -> Result<()> {
+    s.f.browser.go(&format!("{}/", s.f.door))?;
+    let b = &s.f.browser;
+    b.type_into(&b.find(SOON, "#holder", "")?, url)?;
+    b.picture(&pictures().join("other-door.png"))?;
+    b.click(SOON, "button", "Continue there")?;
+    b.shows(SOON, &format!("you have just come from {}", s.f.door))?;
+    b.picture(&pictures().join("other-door-answer.png"))?;
+    b.click(SOON, "button", "Sign and go back")?;
+    b.shows(SOON, "lyon")?;
+    ensure!(b.js("return location.origin + location.hash", &[])? == json!(s.f.door), "it is not back");
+    // The rest of the story comes to this door as a stranger.
+    b.js("sessionStorage.clear(); localStorage.clear()", &[]).map(drop)
 }
 
 /// The relay's packages, with what its own digests are worth; and the machines that knock.

@@ -11,6 +11,7 @@ mod t28_releases;
 mod t30_bad_input;
 mod t35_service;
 mod t40_relay;
+mod t41_orgs;
 mod t45_hostile;
 mod t45_schedules;
 mod t50_monitoring;

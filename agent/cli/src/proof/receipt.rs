@@ -109,6 +109,7 @@ pub fn location(view: &IntentView, site: &str, expires: Option<Millis>, clock: &
     let since = view.waiting_on.as_ref().map(|w| format!(" since {}", clock.ago(w.since)));
     let why = match view.waiting_on.as_ref().map(|w| w.code.as_str()) {
         Some("relay.link") => format!("{site} is offline"),
+        Some("relay.delivery") => format!("it is on its way to {site}"),
         Some("relay.receipt") => "a node of the site has received it, but not confirmed it yet".to_owned(),
         _ => view.detail.clone().unwrap_or_else(|| "the reason is unknown".to_owned()),
     };

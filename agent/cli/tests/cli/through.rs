@@ -54,9 +54,8 @@ impl Far {
             kept.lock().unwrap().push(form);
             axum::Json(serde_json::json!({"v": 1}))
         };
-        let pages = Router::new().route("/v1/register", post(take));
-        let router =
-            qb_portal::api_with_pages(self.lab.site.clone(), DoorConfig { access, server_key }, pages);
+        let api = qb_portal::api(self.lab.site.clone(), DoorConfig { access, server_key });
+        let router = Router::new().route("/v1/register", post(take)).fallback_service(api);
         self.runtime.spawn(qb_portal::serve(listener, router, std::future::pending()));
         url
     }

@@ -12,10 +12,10 @@ use axum::response::{IntoResponse, Response};
 use qb_model::PublicKey;
 use qb_model::action::Role;
 
-use crate::door::session::TokenHash;
 use crate::door::{Access, Door};
 use crate::error::{PROBLEM_TYPE, code, shown};
 use crate::limits::{ANSWER_DEADLINE, UPLOAD_ANSWER};
+use crate::session::TokenHash;
 use crate::site::{Answer, LoginOk};
 use crate::view::Problem;
 

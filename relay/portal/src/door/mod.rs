@@ -3,11 +3,9 @@
 //! | file | holds |
 //! |---|---|
 //! | `guard` | the checks that each request passes before its handler |
-//! | `session` | login nonces and sessions |
 //! | `streams` | limits on open event streams |
 
 pub(crate) mod guard;
-pub mod session;
 mod streams;
 
 use std::sync::{Arc, LazyLock};
@@ -19,8 +17,8 @@ use tokio::sync::Semaphore;
 use crate::limits::UPLOADS;
 use crate::site::Site;
 
-use self::session::{MemorySessions, SessionStore};
 pub(crate) use self::streams::{EventStreamSlot, EventStreams};
+use crate::session::{MemorySessions, SessionStore};
 
 /// Who may read at a door.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,12 +12,12 @@ use qb_model::Nonce;
 use serde::Deserialize;
 
 use crate::door::guard::{Caller, JsonAnswer};
-use crate::door::session::{TokenHash, nonce_problem};
 use crate::door::{Access, Door};
 use crate::error::{code, shown};
 use crate::handlers::extract::{LoginBody, RequestContext, parse};
 use crate::limits::{SESSION_IDLE, SESSION_MAX};
 use crate::serve::Peer;
+use crate::session::{TokenHash, nonce_problem};
 use crate::site::{Answer, LoginExpected};
 use crate::view::schemas;
 use crate::view::{LoginChallenge, LoginView, Problem, SessionView};

@@ -339,7 +339,7 @@ pub(crate) async fn packages(context: RequestContext) -> JsonAnswer<PackagesView
 
 /// Read the site's enrolment file: charter, addresses of relays and of first nodes. It holds no secret.
 #[utoipa::path(get, path = "/enroll/{site}", tag = "site",
-    responses((status = 200, description = "The file.", body = String, content_type = "application/json")))]
+    responses((status = 200, description = "The file.", body = Object, content_type = "application/json")))]
 pub(crate) async fn enrolment(context: RequestContext) -> Answer<Text> {
     let kind = [(header::CONTENT_TYPE, "application/json")];
     context.site.enrolment().await.map(|text| (kind, text))

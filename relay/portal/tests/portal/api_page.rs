@@ -8,7 +8,7 @@ use qb_portal::openapi::document;
 use serde_json::Value;
 
 /// The topics of the page in their order, as `(tag of the routes, heading)`.
-const TOPICS: [(&str, &str); 13] = [
+const TOPICS: [(&str, &str); 14] = [
     ("door", "Door"),
     ("login", "Login"),
     ("site", "Site"),
@@ -22,9 +22,13 @@ const TOPICS: [(&str, &str); 13] = [
     ("event", "Events"),
     ("audit", "Audit log"),
     ("alert", "Alerts and metrics"),
+    ("org", "Orgs at a relay"),
 ];
 /// What the examples put in place of the parameters of a path.
-const EXAMPLES: [(&str, &str); 6] = [
+const EXAMPLES: [(&str, &str); 9] = [
+    ("/sessions/{id}", "/sessions/$ID"),
+    ("{org}", "acme"),
+    ("{key}", "$KEY"),
     ("{site}", "lyon"),
     ("{node}", "web-1"),
     ("{name}", "shop"),

@@ -334,6 +334,7 @@ export interface components {
             clusters: string[];
             /** @description Why the last try failed. */
             error: string | null;
+            for_relays: components["schemas"]["SignedChannelView"] | null;
             /** @description When alerts are sent; empty for always. */
             hours: string;
             /** @description What receives the alerts, such as `mail` or `slack`. */
@@ -774,6 +775,40 @@ export interface components {
             v: number;
             waiting_on: components["schemas"]["WaitingOn"] | null;
         };
+        /** @description A new invitation. It is shown only once. */
+        InvitationView: {
+            /**
+             * Format: int64
+             * @description When it expires.
+             */
+            expires_ms: number;
+            /** @description Lets one key join: for `qb relay org join`. The token stands after its `#`. */
+            link: string;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description A key has joined an org. */
+        JoinedView: {
+            /** @description The key. */
+            key: string;
+            /** @description The org. */
+            org: string;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description Accepts an invitation. */
+        JoinRequest: {
+            /** @description The public key of a site's owner. */
+            key: string;
+            /** @description The invitation's token. */
+            token: string;
+        };
         /**
          * @description Where a key is stored.
          * @enum {string}
@@ -1042,6 +1077,48 @@ export interface components {
             /** @description Six words that stand for the key, to compare. */
             words: string;
             work: components["schemas"]["WorkView"] | null;
+        };
+        /** @description A key of an org. */
+        OrgMemberView: {
+            /** @description The public key. */
+            key: string;
+            /** @description Its role. */
+            role: components["schemas"]["OrgRole"];
+        };
+        /**
+         * @description What a key may do in an org. Neither role gives access to a site.
+         * @enum {string}
+         */
+        OrgRole: "member" | "owner";
+        /** @description A site of an org. */
+        OrgSiteView: {
+            /** @description Whether one of its nodes has a link to the relay. */
+            connected: boolean;
+            /** @description Its id. */
+            id: string;
+            /** @description Its name. */
+            name: string;
+        };
+        /** @description A company at a relay. */
+        OrgView: {
+            /** @description Its keys. */
+            members: components["schemas"]["OrgMemberView"][];
+            /** @description Its name. */
+            name: string;
+            /** @description The role of this session's key. */
+            role: components["schemas"]["OrgRole"];
+            /** @description Its sites. A member gets only those that it is an administrator of. */
+            sites: components["schemas"]["OrgSiteView"][];
+            /**
+             * Format: int64
+             * @description How many sites it may have.
+             */
+            sites_quota: number;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
         };
         /** @description The packages that a door offers for a site: the vendor's package with the site's enrolment file in it. */
         PackagesView: {
@@ -1390,6 +1467,32 @@ export interface components {
              */
             voters: number;
         };
+        /** @description A site is registered. */
+        RegisteredView: {
+            /** @description The org. */
+            org: string;
+            /** @description The site. */
+            site: string;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description Proves who owns a site, and that an owner wants it in an org. */
+        Registration: {
+            /** @description The charter's envelope, as JSON text. */
+            charter: string;
+            /** @description The envelope of the intent `relay.register`, as JSON text. */
+            intent: string;
+            /** @description The trust log, oldest entry first. */
+            trust: Record<string, never>[];
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A relay that the site trusts, and the nodes that are connected to it. */
         RelayView: {
             /** @description Key. */
@@ -1434,6 +1537,11 @@ export interface components {
          * @enum {string}
          */
         Role: "viewer" | "operator" | "owner";
+        /** @description The role that a key gets. */
+        RoleRequest: {
+            /** @description The role. */
+            role: components["schemas"]["OrgRole"];
+        };
         /** @description The rule of an alert. */
         RuleView: {
             /** @description Whether an administrator set these. */
@@ -1520,6 +1628,32 @@ export interface components {
             /** @description The service: `kubelet`. */
             service: string;
         };
+        /** @description A session. */
+        SessionView: {
+            /** @description Where the login came from. */
+            address: string | null;
+            /** @description Whether it is the session of this request. */
+            current: boolean;
+            /** @description Names the session. It is no secret, and does not lead to the token. */
+            id: string;
+            /** @description The key that logged in. */
+            key: string;
+            /**
+             * Format: int64
+             * @description When it began.
+             */
+            opened_ms: number;
+            /**
+             * Format: int64
+             * @description When it was last used, to the minute.
+             */
+            used_ms: number;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description Settings of a cluster, chosen when it was created. */
         Settings: {
             /** @description What provides the pod network: `qb`, or `none` if an add-on does. */
@@ -1547,6 +1681,28 @@ export interface components {
             body: string;
             /** @description The signatures. */
             signatures: components["schemas"]["VoterSignature"][];
+        };
+        /** @description The intent that set a channel. A relay verifies it. */
+        SignedChannelView: {
+            /**
+             * Format: int64
+             * @description When it was accepted.
+             */
+            at: number;
+            /** @description Its envelope, as JSON text. */
+            envelope: string;
+            /**
+             * Format: int64
+             * @description Its record in the audit log.
+             */
+            index: number;
+            /**
+             * Format: int64
+             * @description Until when a silence covers the alert `site-dark`.
+             */
+            silenced_until: number | null;
+            /** @description The latest intent that asked for a test message. */
+            test: string;
         };
         /** @description Alerts that are expected until a time. */
         SilenceView: {
@@ -1962,6 +2118,9 @@ export type Head = components['schemas']['Head'];
 export type HistoryView = components['schemas']['HistoryView'];
 export type IntentState = components['schemas']['IntentState'];
 export type IntentView = components['schemas']['IntentView'];
+export type InvitationView = components['schemas']['InvitationView'];
+export type JoinedView = components['schemas']['JoinedView'];
+export type JoinRequest = components['schemas']['JoinRequest'];
 export type KeyClass = components['schemas']['KeyClass'];
 export type KubernetesView = components['schemas']['KubernetesView'];
 export type LinkView = components['schemas']['LinkView'];
@@ -1975,6 +2134,10 @@ export type NodeState = components['schemas']['NodeState'];
 export type NodeUpgradeState = components['schemas']['NodeUpgradeState'];
 export type NodeUpgradeView = components['schemas']['NodeUpgradeView'];
 export type NodeView = components['schemas']['NodeView'];
+export type OrgMemberView = components['schemas']['OrgMemberView'];
+export type OrgRole = components['schemas']['OrgRole'];
+export type OrgSiteView = components['schemas']['OrgSiteView'];
+export type OrgView = components['schemas']['OrgView'];
 export type PackagesView = components['schemas']['PackagesView'];
 export type PackageView = components['schemas']['PackageView'];
 export type PlannedNode = components['schemas']['PlannedNode'];
@@ -1996,17 +2159,22 @@ export type PreflightView = components['schemas']['PreflightView'];
 export type Problem = components['schemas']['Problem'];
 export type Proto = components['schemas']['Proto'];
 export type RecoveryView = components['schemas']['RecoveryView'];
+export type RegisteredView = components['schemas']['RegisteredView'];
+export type Registration = components['schemas']['Registration'];
 export type RelayView = components['schemas']['RelayView'];
 export type RestoreView = components['schemas']['RestoreView'];
 export type Role = components['schemas']['Role'];
+export type RoleRequest = components['schemas']['RoleRequest'];
 export type RuleView = components['schemas']['RuleView'];
 export type SampleView = components['schemas']['SampleView'];
 export type Says = components['schemas']['Says'];
 export type ScheduleView = components['schemas']['ScheduleView'];
 export type ServiceLogView = components['schemas']['ServiceLogView'];
+export type SessionView = components['schemas']['SessionView'];
 export type Settings = components['schemas']['Settings'];
 export type Severity = components['schemas']['Severity'];
 export type SignedBody = components['schemas']['SignedBody'];
+export type SignedChannelView = components['schemas']['SignedChannelView'];
 export type SilenceView = components['schemas']['SilenceView'];
 export type SiteView = components['schemas']['SiteView'];
 export type StageView = components['schemas']['StageView'];

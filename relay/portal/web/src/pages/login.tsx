@@ -4,6 +4,7 @@ import { loginReason } from '../api/client.ts';
 import { browserKey } from '../state/keys.ts';
 import { door, enter, loginProblem } from '../state/session.ts';
 import { PageHead, ProblemCard } from '../ui/parts.tsx';
+import { OtherDoorCard } from './otherdoor.tsx';
 import { BrowserKeyCard } from './setup.tsx';
 
 export function LoginPage() {
@@ -21,6 +22,7 @@ export function LoginPage() {
       {problem ? <ProblemCard problem={problem} retry={() => void enter()} /> : null}
       <div class="gap" />
       <BrowserKeyCard />
+      {browserKey.value === null ? <OtherDoorCard /> : null}
       <p class="muted gap">No site yet? Make one on your computer with <code>qb site create NAME</code>. A relay shows it after <code>qb relay add</code>.</p>
       <p class="faint gap">This page was delivered by this door. Therefore a key that you make here may only sign actions that give nobody root or administrator rights.</p>
     </main>

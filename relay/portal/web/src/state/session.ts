@@ -5,7 +5,9 @@ import { ApiError, asProblem, request, get, loginReason, setToken, token } from 
 import type { AdminView, LoginChallenge, LoginView, Problem } from '../api/schema.ts';
 import { base64url, type Bytes } from '../signed/bytes.ts';
 import { LOGIN } from '../signed/dsse.ts';
-import { LOGIN_MS, loginPayload } from '../signed/login.ts';
+import { parseEnvelope } from '../signed/envelope.ts';
+import { answerLink, askLink, readAnswer, readAsk, type Wanted } from '../signed/handover.ts';
+import { LOGIN_MS, loginPayload, parseLogin } from '../signed/login.ts';
 import { BROWSER_SET, type ActionName } from '../signed/intent.ts';
 import { browserKey, signPayload } from './keys.ts';
 import { data } from './data.ts';
@@ -20,6 +22,16 @@ export const loginProblem = signal<Problem | null>(null);
 const OUT = 'qb.out';
 /** The key with which this browser last logged in here. */
 const LAST_KEY = 'qb.last-key';
+
+/** In localStorage: the door whose page has this browser's key. */
+export const HOLDER = 'qb.key-holder';
+/** In sessionStorage: the nonce for which this tab has asked another door's page for a login. */
+const ASKED = 'qb.asked';
+
+/** The login that another door's page asks this one for. */
+export const wanted = signal(readAsk(location.hash));
+let brought = readAnswer(location.hash);
+if (wanted.value || brought) history.replaceState(null, '', location.pathname);
 
 /** Without a session nobody can tell whether a key that once logged in still belongs to an administrator. */
 export const maybeAdded = computed(() => door.value !== 'in' && localStorage.getItem(LAST_KEY) === browserKey.value?.public);
@@ -45,6 +57,7 @@ export async function enter(): Promise<void> {
     }
     const asked = await challenge();
     if (asked === null) door.value = 'local';
+    else if (brought) await useBrought(brought);
     else if (token.value !== null) door.value = 'in';
     else if (browserKey.value && localStorage.getItem(OUT) === null) await login(asked);
     else door.value = 'out';
@@ -54,22 +67,51 @@ export async function enter(): Promise<void> {
   }
 }
 
-async function login(asked: LoginChallenge): Promise<void> {
+async function signLogin(asked: Wanted): Promise<Bytes> {
   const session = (await crypto.subtle.generateKey('Ed25519', true, ['sign', 'verify'])) as CryptoKeyPair;
   const sessionKey = new Uint8Array(await crypto.subtle.exportKey('raw', session.publicKey));
   const issued = Date.now();
   const payload = loginPayload({
-    origin: location.origin,
+    origin: asked.origin,
     server_key: asked.server_key,
     nonce: asked.nonce,
     issued_ms: issued,
     expires_ms: issued + LOGIN_MS,
     session_key: base64url(sessionKey),
   });
-  const envelope: Bytes = await signPayload(LOGIN, payload);
+  return signPayload(LOGIN, payload);
+}
+
+async function login(asked: LoginChallenge): Promise<void> {
+  await present(await signLogin({ ...asked, origin: location.origin }));
+  localStorage.setItem(LAST_KEY, browserKey.value?.public ?? '');
+}
+
+/** Goes to the page of the door that has this browser's key, for a login. */
+export async function askOtherDoor(holder: string): Promise<void> {
+  const asked = await challenge();
+  if (!asked) return;
+  sessionStorage.setItem(ASKED, asked.nonce);
+  localStorage.setItem(HOLDER, holder);
+  location.assign(askLink(holder, { ...asked, origin: location.origin }));
+}
+
+/** Signs the login that another door's page has asked for, and goes back there. */
+export async function answerOtherDoor(asked: Wanted): Promise<void> {
+  location.replace(answerLink(asked, await signLogin(asked)));
+}
+
+/** Somebody else's link must not log this browser in as them. */
+async function useBrought(envelope: Bytes): Promise<void> {
+  brought = null;
+  if (parseLogin(parseEnvelope(envelope).payload).nonce !== sessionStorage.getItem(ASKED)) throw new Error('this tab did not ask for that login');
+  sessionStorage.removeItem(ASKED);
+  await present(envelope);
+}
+
+async function present(envelope: Bytes): Promise<void> {
   const view = await request<LoginView>('POST', '/v1/login', envelope);
   setToken(view.token);
-  localStorage.setItem(LAST_KEY, browserKey.value?.public ?? '');
   loginReason.value = null;
   door.value = 'in';
 }

@@ -8,7 +8,7 @@ import { data, SiteData, sites, useLive } from '../state/data.ts';
 import { browserKey } from '../state/keys.ts';
 import { follow, heard, lostAt } from '../state/live.ts';
 import { terminal } from '../state/terminal.ts';
-import { author, door, enter, through } from '../state/session.ts';
+import { author, door, enter, through, wanted } from '../state/session.ts';
 import { proofWords } from '../state/proof.ts';
 import { age } from '../state/format.ts';
 import { Banner } from './banner.tsx';
@@ -31,6 +31,7 @@ import { AuditPage } from '../pages/audit.tsx';
 import { AddPage } from '../pages/add.tsx';
 import { BundlesPage, KeysPage, MorePage, PolicyPage } from '../pages/setup.tsx';
 import { LoginPage } from '../pages/login.tsx';
+import { AnswerPage } from '../pages/otherdoor.tsx';
 
 // One site at a time: its lists and its stream begin and end with it.
 effect(() => {
@@ -225,7 +226,7 @@ export function App() {
     <div class={inside && route.value.site ? 'app' : 'app bare'}>
       <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById('main')?.focus(); }}>Skip to the page</a>
       <Top />
-      {!inside ? <LoginPage /> : route.value.site ? <Site /> : <SitesPage />}
+      {wanted.value ? <AnswerPage asked={wanted.value} /> : !inside ? <LoginPage /> : route.value.site ? <Site /> : <SitesPage />}
       <Dialogs />
       <UndoBar />
       <div class="vh" role="status" aria-live="polite">{said.value}</div>
