@@ -136,6 +136,8 @@ pub const LINE_OPEN: Duration = Duration::from_secs(10);
 /// The longest life of such a tunnel: 150 MiB, the largest file of a release, at 128 kbit/s.
 pub const LENT_FOR: Duration = Duration::from_secs(3 * 3_600);
 
+/// Sites that are read and verified at the same time when the relay starts.
+pub const LOADING: usize = 16;
 /// Jobs that wait for the database. Whoever has another waits for room.
 pub const DATABASE_QUEUE: usize = 4_096;
 /// Writes that share one transaction of SQLite. Reads wait for it.

@@ -82,9 +82,7 @@ impl Relay {
         if let Some((instance, joined)) = relay.instance.as_ref().zip(joined) {
             crate::instances::start(&relay, instance, joined);
         }
-        for (site, _) in relay.store.revisions().await? {
-            relay.load_site(site).await?;
-        }
+        relay.load_sites().await?;
         relay.spawn(sweep(Arc::clone(&relay)));
         relay.spawn(notify::run(Arc::clone(&relay)));
         Ok(relay)

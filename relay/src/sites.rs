@@ -3,6 +3,7 @@
 use std::sync::{Arc, PoisonError};
 
 use anyhow::{Context as _, Result};
+use futures::{StreamExt as _, TryStreamExt as _};
 use qb_model::SiteId;
 use tracing::Instrument as _;
 
@@ -42,6 +43,17 @@ impl Relay {
     /// Makes a site here what it is in the database: starts it, brings it up to date, or ends it. All entries are verified.
     pub(crate) async fn load_site(self: &Arc<Self>, id: SiteId) -> Result<()> {
         let _registry = self.registry.lock().await;
+        self.load(id).await
+    }
+
+    /// The same for all sites of the database, on all cores.
+    pub(crate) async fn load_sites(self: &Arc<Self>) -> Result<()> {
+        let _registry = self.registry.lock().await;
+        let sites = futures::stream::iter(self.store.revisions().await?).map(Ok);
+        sites.try_for_each_concurrent(crate::limits::LOADING, |(site, _)| self.load(site)).await
+    }
+
+    async fn load(self: &Arc<Self>, id: SiteId) -> Result<()> {
         let mut held = self.site(&id);
         let has =
             held.as_ref().map(|site| site.verified()).map(|has| (has.trust.log().len(), has.roster.last()));

@@ -16,7 +16,8 @@ use crate::limits::{OWN_STREAMS, STREAM_QUEUE, STREAMS, WINDOW_BYTES};
 /// One stream of a link, as tokio reads and writes.
 #[derive(Debug)]
 pub struct Stream {
-    io: Compat<yamux::Stream>,
+    /// Boxed, because each idle link keeps room for 32 streams in its queue.
+    io: Box<Compat<yamux::Stream>>,
     /// Its place among those that this end may open.
     _place: Option<OwnedSemaphorePermit>,
 }
@@ -74,7 +75,7 @@ impl Mux {
         };
         let (give, take) = oneshot::channel();
         self.opens.send(give).await.map_err(|_| gone())?;
-        Ok(Stream { io: take.await.map_err(|_| gone())?.compat(), _place: Some(place) })
+        Ok(Stream { io: Box::new(take.await.map_err(|_| gone())?.compat()), _place: Some(place) })
     }
 
     /// Whether the link is gone.
@@ -131,7 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             match self.connection.poll_next_inbound(cx) {
                 // Dropping a stream closes it: whoever floods gets nothing.
                 Poll::Ready(Some(Ok(stream))) => {
-                    drop(self.came.try_send(Stream { io: stream.compat(), _place: None }));
+                    drop(self.came.try_send(Stream { io: Box::new(stream.compat()), _place: None }));
                 }
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error)),
                 Poll::Ready(None) => return Poll::Ready(Ok(())),

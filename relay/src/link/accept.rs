@@ -34,7 +34,11 @@ async fn upgrade(State(relay): State<Arc<Relay>>, mut request: Request) -> Resul
     let shared = Arc::clone(&relay);
     relay.tasks.spawn(async move {
         match upgrading.await {
-            Ok(io) => session::serve(shared, WsIo::server(TokioIo::new(io)).await, room).await,
+            Ok(io) => {
+                // Each layer of futures keeps room for its arguments: a pointer is smaller than the socket.
+                let io = Box::new(Box::pin(WsIo::server(TokioIo::new(io))).await);
+                session::serve(shared, io, room).await;
+            }
             Err(error) => tracing::debug!(%error, "a link's connection was not upgraded"),
         }
     });

@@ -61,7 +61,8 @@ where
 {
     let end = RelayEnd { signer: &*relay.key, noise: &relay.noise, hosts: &relay.hosts, versions: &SPOKEN };
     // Boxed, so that its room is free for the rest of the link's life.
-    let (mut stream, peer) = Box::pin(accept(io, &end)).await?;
+    let (mut stream, peer) =
+        Box::pin(accept(io, &end)).await.map(|(stream, peer)| (Box::new(stream), peer))?;
     // Another instance may have registered it a moment ago.
     if relay.instance.is_some()
         && relay.site(&peer.site).is_none()
@@ -78,9 +79,12 @@ where
             "this site is not registered at this relay; an owner registers it: qb relay register",
         ),
     };
-    answer(&mut stream, &verdict).await?;
+    answer(&mut *stream, &verdict).await?;
     let Some(site) = site.filter(|_| verdict == Verdict::Welcome) else { return Ok(()) };
-    let (mux, incoming, driver) = streams(stream, MuxEnd::Relay);
+    let (mux, incoming, mut driver) = {
+        let (mux, incoming, driver) = streams(stream, MuxEnd::Relay);
+        (mux, incoming, Box::pin(driver))
+    };
     let link = Link::new(&peer, mux, site.stop.child_token());
     let told = OnceLock::new();
     let session = Session {
@@ -94,7 +98,6 @@ where
         roster: push::Parts::default(),
     };
     tracing::info!(site = %site.name, node = %link.node, "a link is up");
-    let mut driver = std::pin::pin!(driver);
     let why = tokio::select! {
         ended = &mut driver => link_end("closed", ended.err().map_or_else(String::new, |e| e.to_string())),
         ended = session.run(incoming, &told) => ended,

@@ -1,16 +1,17 @@
 //! Views of intents at the relay. An intent is done if a receipt of the site proves it. All other texts begin with "the
 //! relay says".
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::outcome::Outcome;
 use qb_model::sentence;
-use qb_model::state::SiteState;
 use qb_model::statement::Receipt;
 use qb_model::waiting::WaitingOn;
-use qb_model::{Digest, Millis};
+use qb_model::{Digest, HostName, Millis, NodeId};
 use qb_portal::view::{IntentState, IntentView, Says};
 
 use crate::clock::format_duration;
@@ -21,7 +22,7 @@ use crate::store::Item;
 /// The view of an intent in the outbox.
 pub(crate) fn from_outbox(site: &LiveSite, item: &Item, now: u64) -> Option<IntentView> {
     let intent = parse(&item.envelope)?;
-    let mut view = blank(site, &intent, item.digest);
+    let mut view = blank(&intent, item.digest);
     match read_receipt(item.receipt.as_deref()) {
         Some(receipt) => {
             apply_receipt(site, &mut view, &receipt, !intent.action.goes_on());
@@ -56,11 +57,10 @@ fn parse(envelope: &[u8]) -> Option<Intent> {
     Intent::parse(Envelope::parse(envelope).ok()?.payload()).ok()
 }
 
-fn blank(site: &LiveSite, intent: &Intent, digest: Digest) -> IntentView {
+fn blank(intent: &Intent, digest: Digest) -> IntentView {
     let action = intent.action.name().to_owned();
     // The relay does not know the state, so the sentence names nodes by their keys.
-    let empty = SiteState::new(site.verified().charter.envelope());
-    let sentence = empty.map_or_else(|_| action.clone(), |state| sentence::of(&intent.action, &state));
+    let sentence = sentence::of(&intent.action, &BTreeMap::<NodeId, HostName>::new());
     IntentView {
         v: 1,
         digest,
