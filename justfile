@@ -154,7 +154,9 @@ test-versions:
     QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
 # Grants, options, drains, updates and restarts on a real cluster. As root
-test-care: (test-kubernetes "is_cared_for")
+test-care:
+    @.ci/setup relay
+    just test-kubernetes is_cared_for
 
 # Faults of a real cluster: each is told while it lasts, and no longer. As root; QB_FAULTS=frozen,DNS chooses some
 test-health: (test-kubernetes "are_told")

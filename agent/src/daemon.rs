@@ -23,7 +23,7 @@ use crate::cluster::join_secrets;
 use crate::cluster::labels_and_addons::{self, Maintained};
 use crate::cluster::reconcile::{self, Reconciler};
 use crate::cluster::tunnel;
-use crate::cluster::{backup_copies, images_ahead, maintenance, members, role_bindings, upkeep};
+use crate::cluster::{backup_copies, healing, images_ahead, maintenance, members, role_bindings, upkeep};
 use crate::context::config::Config;
 use crate::context::executor;
 use crate::context::files;
@@ -166,6 +166,12 @@ impl Agent {
             node.cancel.clone().run_until_cancelled_owned(labels_and_addons::announce_options(node.clone())),
         );
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(maintenance::run(node.clone(), progress)));
+        tasks.spawn(
+            node.cancel
+                .clone()
+                .run_until_cancelled_owned(healing::decide(node.clone(), self.commands.clone())),
+        );
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(healing::cordon(node.clone())));
         tasks.spawn(upkeep::run(node.clone(), upkeep));
         tasks.spawn(tunnel::records::run(services.tunnels.clone()));
         tasks.spawn(executor::watch(node.clone()));

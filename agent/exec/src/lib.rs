@@ -24,6 +24,7 @@
 //! | `policies/` | enforces the cluster's network policies there |
 //! | `options/` | applies the cluster's options to this node |
 //! | `maintenance/` | drains, updates and restarts this machine |
+//! | `questions/` | answers operators: lines of the journal, and checks that change nothing |
 //! | `certificates/`, `backup/`, `upkeep/` | a control plane node renews its certificates and backs up its store |
 //! | `restore/` | brings the store back from a backup |
 //! | `rollback/` | undoes an upgrade that failed |
@@ -96,6 +97,7 @@ mod policies;
 mod preflight;
 pub mod probe;
 mod progress;
+mod questions;
 pub mod raw;
 mod reachability;
 pub mod removal;
@@ -128,9 +130,10 @@ pub use facts::{FactsConfig, FactsError, SurveyRequest, gather_facts};
 pub use helper::{HelperError, host};
 pub use join::{JOIN_LIFE_MS, MintError, MintRequest, PURPOSE as JOIN_PURPOSE};
 pub use labels::{LabelsRequest, VerifiedLabels};
-pub use maintenance::MaintenanceRequest;
+pub use maintenance::{CordonRequest, MaintenanceRequest};
 pub use network::Peers;
 pub use progress::{StageDone, StageError, StepProgress, StepState};
+pub use questions::QuestionRequest;
 pub use seal::{SealContext, SealError, SealSecret, SealedSecret};
 pub use socket::{About, Order, RemoteError, RemoteExec, Server, WireError};
 pub use stage::Supplies;

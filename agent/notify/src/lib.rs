@@ -7,6 +7,9 @@
 //! | `message.rs` | a message, and its words. Pure |
 //! | `forms.rs` | the requests that each kind of receiver wants. Pure |
 //! | `mail.rs`, `hook.rs` | the connections |
+//! | `stream.rs` | alerts and audit for a SIEM: syslog, or JSON lines over HTTP |
+//! | `remote_write.rs` | figures for a server that takes the remote write of Prometheus |
+//! | `post.rs` | the HTTP requests of these two |
 //!
 //! No error holds a secret, and no text of a machine is read as markup by a receiver.
 
@@ -16,6 +19,9 @@ mod hours;
 mod ledger;
 mod mail;
 mod message;
+mod post;
+mod remote_write;
+mod stream;
 mod window;
 
 use std::io;
@@ -27,6 +33,8 @@ pub use forms::Kind;
 pub use hours::Hours;
 pub use ledger::{Firing, Ledger, LedgerInput};
 pub use message::{Message, Notice, Occasion};
+pub use remote_write::{RemoteWrite, Series};
+pub use stream::{Entry, Level, Stream};
 pub use window::Window;
 
 /// How long a server may take to answer.

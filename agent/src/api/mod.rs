@@ -16,12 +16,14 @@
 //! | `open` `tls` | open the unix socket and the TLS port |
 //! | `site` | implements `qb_portal::Site`: one function for each route |
 //! | `prometheus` | the site's figures for Prometheus, at a port of their own |
+//! | `export` | sends figures, alerts and audit to servers of the company |
 //! | `services` | the parts of the agent that answer requests |
 //! | `peers` | answers the requests of other members |
 //! | `member_knocks` | asks other members for the machines that knock there |
 
 pub mod addons;
 pub mod audit;
+mod export;
 mod inspection;
 pub mod intents;
 pub mod member_knocks;

@@ -27,6 +27,7 @@ pub async fn open(with: &Arc<Services>) -> Result<()> {
     tasks.spawn(qb_portal::serve(socket, local, node.cancel.clone().cancelled_owned()));
 
     super::prometheus::open(site.clone()).await?;
+    super::export::open(&site)?;
 
     let api = node.config.api();
     let listener = TcpListener::bind(api)

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use qb_notify::Series;
 use qb_portal::Site as _;
 use qb_portal::view::{AlertView, ClusterView, NodeState, NodeView, SiteView};
 use sha2::{Digest as _, Sha256};
@@ -66,19 +67,24 @@ pub(super) async fn open(site: Arc<AgentSite>) -> Result<()> {
 }
 
 async fn answer(site: &AgentSite) -> Response {
-    match tokio::try_join!(site.site(), site.nodes(), site.clusters(), site.alerts()) {
-        Ok((site, nodes, clusters, alerts)) => (
-            [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
-            render(&site, &nodes, &clusters, &alerts),
-        )
-            .into_response(),
-        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "this agent cannot read the site now\n").into_response(),
+    match gather(site).await {
+        Ok(all) => {
+            ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], all.text()).into_response()
+        }
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
     }
 }
 
-/// Gauges by name, with their help and their lines: the format wants those of one name together.
+/// The site's figures now.
+pub(super) async fn gather(site: &AgentSite) -> Result<Gauges, &'static str> {
+    let views = tokio::try_join!(site.site(), site.nodes(), site.clusters(), site.alerts());
+    let (site, nodes, clusters, alerts) = views.map_err(|_| "this agent cannot read the site now")?;
+    Ok(render(&site, &nodes, &clusters, &alerts))
+}
+
+/// Gauges by name, with their help and their series: the format wants those of one name together.
 #[derive(Default)]
-struct Gauges(BTreeMap<&'static str, (&'static str, String)>);
+pub(super) struct Gauges(BTreeMap<&'static str, (&'static str, Vec<Series>)>);
 
 impl Gauges {
     /// A value that is not known has no series.
@@ -89,26 +95,35 @@ impl Gauges {
         value: impl Into<Option<f64>>,
     ) {
         let Some(value) = value.into() else { return };
-        let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        let labels: Vec<String> =
-            labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escaped(value))).collect();
-        // Writing to a string cannot fail.
-        let _ = writeln!(
-            self.0.entry(name).or_insert((help, String::new())).1,
-            "qb_{name}{{{}}} {value}",
-            labels.join(",")
-        );
+        let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        self.0.entry(name).or_insert((help, Vec::new())).1.push(Series {
+            name: format!("qb_{name}"),
+            labels,
+            value,
+        });
+    }
+
+    pub(super) fn into_series(self) -> impl Iterator<Item = Series> {
+        self.0.into_values().flat_map(|(_, series)| series)
     }
 
     fn text(&self) -> String {
-        self.0
-            .iter()
-            .map(|(name, (help, lines))| format!("# HELP qb_{name} {help}\n# TYPE qb_{name} gauge\n{lines}"))
-            .collect()
+        let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        for (name, (help, all)) in &self.0 {
+            let _ = writeln!(text, "# HELP qb_{name} {help}\n# TYPE qb_{name} gauge");
+            for Series { name, labels, value } in all {
+                let labels: Vec<String> =
+                    labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escaped(value))).collect();
+                let _ = writeln!(text, "{name}{{{}}} {value}", labels.join(","));
+            }
+        }
+        text
     }
 }
 
-fn render(site: &SiteView, nodes: &[NodeView], clusters: &[ClusterView], alerts: &[AlertView]) -> String {
+fn render(site: &SiteView, nodes: &[NodeView], clusters: &[ClusterView], alerts: &[AlertView]) -> Gauges {
     let (mut all, of_site) = (Gauges::default(), ("site", site.name.as_str()));
     let (whole, thousandths) = (|value: u64| value as f64, |value: u64| value as f64 / 1_000.0);
     all.add(
@@ -206,7 +221,7 @@ fn render(site: &SiteView, nodes: &[NodeView], clusters: &[ClusterView], alerts:
             count,
         );
     }
-    all.text()
+    all
 }
 
 /// A state as the API writes it.

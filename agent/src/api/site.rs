@@ -136,6 +136,10 @@ impl Site for AgentSite {
         Ok(super::standing::targets(&self.with).await)
     }
 
+    async fn care(&self) -> Answer<qb_portal::view::CareView> {
+        Ok(self.with_data(false, |data| data.care()).await)
+    }
+
     async fn alert_rules(&self) -> Answer<AlertRulesView> {
         Ok(super::standing::rules(&self.with.node.site(), self.with.node.site_now()))
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use qb_exec::{MaintenanceRequest, RemoteError};
 use qb_model::assignment::Citation;
-use qb_model::board::{MaintenanceProgress, MaintenanceStep};
+use qb_model::board::{Board, MaintenanceProgress, MaintenanceStep};
+use qb_model::care::Task;
 use qb_model::plan::maintenance::Turns;
 use qb_model::{Digest, Millis};
 use qb_notify::Window;
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 
 use super::grounds;
 use crate::context::executor::seal_record;
+use crate::context::files;
 use crate::context::node::Node;
 use crate::monitor::board;
 
@@ -31,20 +33,40 @@ pub(crate) fn check_window(text: &str, now: Millis) -> Result<(), String> {
     }
 }
 
+/// When somebody last touched the file `consent`, which lies beside the hold file. Not looked for unless the site asks.
+pub(crate) fn consent(node: &Node) -> Option<Millis> {
+    let path =
+        node.site().maintenance_policy().consent.then(|| node.config.hold.with_file_name("consent"))?;
+    let touched = files::mark(&path)?.1?.duration_since(std::time::UNIX_EPOCH).ok()?;
+    u64::try_from(touched.as_millis()).ok().map(Millis)
+}
+
+/// An order that names this machine.
+#[derive(Clone, Copy)]
+struct Own {
+    cites: Citation,
+    /// Its present round.
+    round: Digest,
+    switches_off: bool,
+}
+
 /// Runs until it is dropped.
 pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>) {
     // An executor may be at an order that was stopped meanwhile, so it is asked once in any case.
     let (mut state, mut refused, mut is_open) = (node.state.clone(), Vec::new(), true);
     loop {
-        let site = state.borrow_and_update().clone();
-        let own = site
-            .maintenance(node.site_now())
-            .into_iter()
-            .filter(|(order, _)| order.nodes.contains(&node.id()));
-        let own: Vec<Citation> = own.map(|(_, cites)| cites).collect();
-        refused.retain(|one: &MaintenanceProgress| own.iter().any(|cites| cites.digest == one.cites));
-        let has_changed =
-            !own.iter().map(|cites| cites.digest).eq(shown.borrow().iter().map(|one| one.cites));
+        let (site, now) = (state.borrow_and_update().clone(), node.site_now());
+        let mut orders = site.maintenance(now);
+        orders.retain(|(order, _)| order.nodes.contains(&node.id()));
+        let next_round = orders.iter().map(|(order, _)| order.round_ends(now).since(now)).min();
+        let own = orders.into_iter().map(|(order, cites)| Own {
+            cites,
+            round: order.round(&cites.digest, now),
+            switches_off: order.task == Task::PowerOff,
+        });
+        let own: Vec<Own> = own.collect();
+        refused.retain(|one: &MaintenanceProgress| own.iter().any(|order| order.round == one.cites));
+        let has_changed = !own.iter().map(|order| order.round).eq(shown.borrow().iter().map(|one| one.cites));
         if site.founded() && (is_open || has_changed) {
             match advance(&node, &own, &mut refused).await {
                 Ok(progress) => {
@@ -66,8 +88,9 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
                 continue;
             }
         }
-        if state.changed().await.is_err() {
-            return;
+        tokio::select! {
+            changed = state.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(Duration::from_millis(next_round.unwrap_or_default())), if next_round.is_some() => {}
         }
     }
 }
@@ -75,24 +98,24 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
 /// Begins the first order whose turn has come, unless one is under way. Returns the progress of all that were begun.
 async fn advance(
     node: &Node,
-    own: &[Citation],
+    own: &[Own],
     refused: &mut Vec<MaintenanceProgress>,
 ) -> Result<Vec<MaintenanceProgress>, RemoteError> {
-    let (exec, standing) = (
-        node.exec.get().and_then(|exec| exec.remote()),
-        Vec::from_iter(own.iter().map(|cites| cites.digest)),
-    );
+    let (exec, standing) =
+        (node.exec.get().and_then(|exec| exec.remote()), Vec::from_iter(own.iter().map(|order| order.round)));
     let mut all = match exec {
         Some(exec) => exec.maintain(MaintenanceRequest { standing: standing.clone(), begin: None }).await?,
         None => Vec::new(),
     };
-    let is_begun = |intent: &Digest| all.iter().chain(refused.iter()).any(|one| one.cites == *intent);
-    let left: Vec<Citation> = own.iter().copied().filter(|cites| !is_begun(&cites.digest)).collect();
-    if all.iter().all(|one| one.step.is_final())
-        && let Some(cites) = whose_turn(node, left).await
-    {
+    let is_begun = |order: &Own| all.iter().chain(refused.iter()).any(|one| one.cites == order.round);
+    let is_free = all.iter().all(|one| one.step.is_final());
+    // To switch off, the executor gives a drain up.
+    let mut left: Vec<Own> =
+        own.iter().copied().filter(|order| !is_begun(order) && (is_free || order.switches_off)).collect();
+    left.sort_by_key(|order| !order.switches_off);
+    if let Some(order) = whose_turn(node, left).await {
         let state = node.site();
-        let begun = match (exec, grounds::cited(&state, &cites).zip(seal_record(node))) {
+        let begun = match (exec, grounds::cited(&state, &order.cites).zip(seal_record(node))) {
             (None, _) => Err(RemoteError::Refused(
                 "this agent runs without the packaged executor, which alone changes a machine".to_owned(),
             )),
@@ -104,7 +127,7 @@ async fn advance(
         match begun {
             Err(RemoteError::Refused(text)) => {
                 refused.push(MaintenanceProgress {
-                    cites: cites.digest,
+                    cites: order.round,
                     step: MaintenanceStep::Failed,
                     since: node.site_now(),
                     text,
@@ -114,15 +137,21 @@ async fn advance(
         }
     }
     all.extend(refused.iter().cloned());
-    all.sort_by_key(|one| own.iter().position(|cites| cites.digest == one.cites));
+    all.sort_by_key(|one| own.iter().position(|order| order.round == one.cites));
     Ok(all)
 }
 
-async fn whose_turn(node: &Node, mut left: Vec<Citation>) -> Option<Citation> {
+async fn whose_turn(node: &Node, mut left: Vec<Own>) -> Option<Own> {
     let (state, now) = (node.site(), node.site_now());
     let orders = state.maintenance(now);
-    left.retain(|cites| {
-        orders.iter().any(|(order, of)| of == cites && check_window(&order.window, now).is_ok())
+    left.retain(|own| {
+        let turns = Turns {
+            state: &state,
+            board: &Board::default(),
+            now,
+            check_window: &|text| check_window(text, now),
+        };
+        orders.iter().any(|(order, of)| *of == own.cites && turns.check_window_of(order).is_ok())
     });
     // Nobody is asked for reports in the days before a window.
     left.first()?;
@@ -131,5 +160,5 @@ async fn whose_turn(node: &Node, mut left: Vec<Citation>) -> Option<Citation> {
     // Reports that are old hide who has begun since; this node's own shows whether they are.
     board.present(&node.id(), now)?;
     let turns = Turns { state: &state, board: &board, now, check_window: &|text| check_window(text, now) };
-    left.into_iter().find(|cites| turns.check(own, &cites.digest).is_ok())
+    left.into_iter().find(|order| turns.check(own, &order.cites.digest).is_ok())
 }

@@ -11,6 +11,7 @@
 //! | `members` | sends the cluster's members to the executor and the balancer |
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
+//! | `healing` | submits the steps of healing as the leader, and has its cordons set |
 //! | `backup_copies` | copies of the cluster's newest backup on other machines |
 //! | `backup_targets` | copies of backups outside the site |
 //! | `upkeep` | backups on request; the state of certificates and backups for the report |
@@ -22,6 +23,7 @@ pub mod backup_targets;
 pub mod balancer;
 pub mod drain;
 mod grounds;
+pub mod healing;
 pub mod images_ahead;
 pub mod join_secrets;
 pub mod labels_and_addons;

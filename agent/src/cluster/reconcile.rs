@@ -8,12 +8,13 @@ use qb_exec::{StageError, StepProgress, StepState, Supplies};
 use qb_model::assignment::{Assignment, NodeResult, Stage};
 use qb_model::board::{StepState as Shown, Work};
 use qb_model::limits::UPGRADE_WHY_BYTES;
+use qb_model::plan::cluster_upgrade;
 use qb_model::state::{NodePhase, SiteState};
 use qb_model::strict::is_plain_text;
 use qb_model::{Digest, Millis};
 use tokio::sync::watch;
 
-use super::grounds::grounds;
+use super::grounds::{cited, grounds, of_trust};
 use super::{balancer, join_secrets};
 use crate::cluster::balancer::ApiServers;
 use crate::context::events;
@@ -24,6 +25,8 @@ use crate::software::bundles::{self, Bundles};
 
 /// Pauses between attempts at a stage: the first and the longest one.
 const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// Pause between two looks at the drain for an upgrade.
+const DRAIN_PAUSE: Duration = Duration::from_secs(1);
 /// How long this node waits until its own copy of the state shows the result of an order.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
@@ -168,6 +171,9 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
     set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying, String::new()));
     let supplies = supplies(reconciler, order, tries).await?;
+    if order.stage == Stage::Upgrade {
+        drain_for_upgrade(reconciler, order, tries).await?;
+    }
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = tokio::spawn(publish_progress(reconciler.clone(), order.clone(), tries, shown));
     let done = exec.carry_out(&reconciler.node, (order.clone(), grounds), supplies, progress).await;
@@ -182,6 +188,9 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
         }
         Err(e) => return Err(StageFailure { step: e.step, title: e.title, text: e.text, remedy: e.remedy }),
     };
+    if order.stage == Stage::Upgrade {
+        end_drain(reconciler, order, tries).await;
+    }
     let submitted = reconciler.commands.submit(Some(order), &result).await;
     // This node's own copy of the state may lag behind the leader's. Until it shows the result, the order
     // would look open and be carried out again.
@@ -197,6 +206,68 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
             Err(StageFailure::new("report the result to the site", why, "qb site status"))
         }
     })
+}
+
+/// Waits until the pods of this node have gone, or the site's policy no longer wants that.
+async fn drain_for_upgrade(
+    reconciler: &Reconciler,
+    order: &Assignment,
+    tries: u32,
+) -> Result<(), StageFailure> {
+    let node = &reconciler.node;
+    let failed = |why: String| {
+        StageFailure::new(
+            "drain this node",
+            why,
+            "to upgrade without drains: qb node policy --drain-upgrades off",
+        )
+    };
+    loop {
+        let state = node.site();
+        let exec = node.exec.get().and_then(|exec| exec.remote());
+        let Some(exec) = exec.filter(|_| cluster_upgrade::drains(&state, &node.id())) else { return Ok(()) };
+        let upgrade = cited(&state, &order.cites).filter(|_| {
+            !node.cancel.is_cancelled() && open_order(&state, reconciler).as_ref() == Some(order)
+        });
+        let upgrade = upgrade.ok_or_else(|| failed("the order has ended".to_owned()))?;
+        let Some(left) =
+            exec.drain_for_upgrade(upgrade, of_trust(&state)).await.map_err(|e| failed(e.to_string()))?
+        else {
+            return Ok(());
+        };
+        set_work(
+            reconciler,
+            order,
+            tries,
+            (1, 1),
+            (&format!("drain: {left}"), Shown::Applying, String::new()),
+        );
+        tokio::time::sleep(DRAIN_PAUSE).await;
+    }
+}
+
+/// Waits until this node takes pods again, so that the next one is not drained before. Its API server may have just
+/// restarted, and to fail here would repeat the upgrade.
+async fn end_drain(reconciler: &Reconciler, order: &Assignment, tries: u32) {
+    let node = &reconciler.node;
+    let Some(exec) =
+        node.exec.get().and_then(|exec| exec.remote()).filter(|_| node.site().feature_level() >= 2)
+    else {
+        return;
+    };
+    while let Err(error) = exec.end_upgrade_drain().await {
+        if node.cancel.is_cancelled() || open_order(&node.site(), reconciler).as_ref() != Some(order) {
+            return;
+        }
+        set_work(
+            reconciler,
+            order,
+            tries,
+            (1, 1),
+            (&format!("uncordon: {error}"), Shown::Applying, String::new()),
+        );
+        tokio::time::sleep(DRAIN_PAUSE).await;
+    }
 }
 
 /// Why an upgrade was rolled back, in the form that the log accepts: one line of plain text, cut to its

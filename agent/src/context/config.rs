@@ -111,6 +111,21 @@ pub struct Options {
     /// File with the bearer token that Prometheus must send; needed unless the address is on loopback
     #[arg(long, value_name = "FILE", env = "QB_METRICS_TOKEN")]
     pub metrics_token: Option<PathBuf>,
+    /// Send the site's figures there every 30 s, by the remote write of Prometheus
+    #[arg(long, value_name = "URL", env = "QB_REMOTE_WRITE")]
+    pub remote_write: Option<String>,
+    /// File with a bearer token or USER:PASSWORD for that server, mode 0600
+    #[arg(long, value_name = "FILE", env = "QB_REMOTE_WRITE_TOKEN")]
+    pub remote_write_token: Option<PathBuf>,
+    /// Send alerts and audit records there: https://HOST/PATH, syslog+tcp://HOST or syslog+udp://HOST
+    #[arg(long, value_name = "URL", env = "QB_SIEM")]
+    pub siem: Option<String>,
+    /// File with a bearer token, SCHEME TOKEN or USER:PASSWORD for that server, mode 0600
+    #[arg(long, value_name = "FILE", env = "QB_SIEM_TOKEN")]
+    pub siem_token: Option<PathBuf>,
+    /// PEM file with the issuers of the certificates of these two servers, if they are your own
+    #[arg(long, value_name = "FILE", env = "QB_EXPORT_CA")]
+    pub export_ca: Option<PathBuf>,
     /// Hours for which an unused bundle stays on this node's disk [default: 24]
     ///
     /// Never deleted are the bundle of each cluster and the one before it, to go back to.
@@ -257,6 +272,11 @@ impl Options {
             bundle_mirror: self.bundle_mirror.or(below.bundle_mirror),
             metrics: self.metrics.or(below.metrics),
             metrics_token: self.metrics_token.or(below.metrics_token),
+            remote_write: self.remote_write.or(below.remote_write),
+            remote_write_token: self.remote_write_token.or(below.remote_write_token),
+            siem: self.siem.or(below.siem),
+            siem_token: self.siem_token.or(below.siem_token),
+            export_ca: self.export_ca.or(below.export_ca),
             bundle_hours: self.bundle_hours.or(below.bundle_hours),
             release_downloads: self.release_downloads.or(below.release_downloads),
             release_mirror: self.release_mirror.or(below.release_mirror),
@@ -327,6 +347,11 @@ impl Options {
             bundle_mirror: self.bundle_mirror,
             metrics: self.metrics,
             metrics_token: self.metrics_token,
+            remote_write: self.remote_write,
+            remote_write_token: self.remote_write_token,
+            siem: self.siem,
+            siem_token: self.siem_token,
+            export_ca: self.export_ca,
             bundle_hours: self.bundle_hours.unwrap_or(BUNDLE_HOURS),
             release_downloads: self.release_downloads.unwrap_or(true),
             release_mirror: self.release_mirror,
@@ -385,6 +410,16 @@ pub struct Config {
     pub metrics: Option<SocketAddr>,
     /// File with its token.
     pub metrics_token: Option<PathBuf>,
+    /// Where figures are sent.
+    pub remote_write: Option<String>,
+    /// File with its token.
+    pub remote_write_token: Option<PathBuf>,
+    /// Where alerts and audit records are sent.
+    pub siem: Option<String>,
+    /// File with its token.
+    pub siem_token: Option<PathBuf>,
+    /// File with the issuers of their certificates.
+    pub export_ca: Option<PathBuf>,
     /// Hours for which unused bundles are kept.
     pub bundle_hours: u32,
     /// Whether publishers may have this node download releases.

@@ -198,6 +198,7 @@ pub(crate) mod tests {
             ahead: None,
             measures: None,
             maintenance: Vec::new(),
+            consent: None,
         }
     }
 

@@ -20,4 +20,4 @@ pub mod history;
 pub mod measures;
 pub mod preflight;
 pub mod reports;
-mod saved;
+pub(crate) mod saved;

@@ -1,4 +1,4 @@
-//! Files in which voters keep alerts and history over a restart. Nothing else depends on them, so one that cannot be read
+//! Files in which agents keep alerts, history and their place in a stream over a restart. Nothing else depends on them, so one that cannot be read
 //! or written is only told in the journal.
 
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::context::files;
 const MAX_BYTES: u64 = 128 << 20;
 
 /// What a file holds; the default if there is none.
-pub(super) fn load<T: serde::de::DeserializeOwned + Default>(path: &Path) -> T {
+pub(crate) fn load<T: serde::de::DeserializeOwned + Default>(path: &Path) -> T {
     let read =
         || anyhow::Ok(files::read_bounded(path, MAX_BYTES)?.map(|bytes| wire::decode(&bytes)).transpose()?);
     read()
@@ -22,9 +22,9 @@ pub(super) fn load<T: serde::de::DeserializeOwned + Default>(path: &Path) -> T {
 }
 
 /// Replaces a file.
-pub(super) async fn save<T: serde::Serialize + Send + 'static>(path: PathBuf, value: T) {
+pub(crate) async fn save<T: serde::Serialize + Send + 'static>(path: PathBuf, value: T) {
     let write = move || anyhow::Ok(files::write_atomic(&path, &wire::encode(Form::Sized, &value)?, 0o600)?);
     if let Err(e) = tokio::task::spawn_blocking(write).await.unwrap_or_else(|e| Err(e.into())) {
-        tracing::warn!("alerts or history will not outlast a restart: {e}");
+        tracing::warn!("what this agent has monitored will not outlast a restart: {e}");
     }
 }

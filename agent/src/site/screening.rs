@@ -28,11 +28,32 @@ impl Proposer {
             return ProposeAnswer::NotLeader(raft.leader.filter(|l| *l != node.id()));
         }
         match proposal {
-            Propose::Node(bytes) => self.submit_local(Command::Node(bytes), deadline).await,
+            Propose::Node(bytes) => self.screen_node_command(bytes, deadline).await,
             Propose::Token(envelope) => self.screen_token(envelope, deadline).await,
             Propose::Recover(envelope) => self.screen_recovery(envelope, deadline).await,
             Propose::Intent(envelope) => self.screen_intent(envelope, deadline).await,
         }
+    }
+
+    /// Raises a site of feature level 1 if all its agents know level 2. Returns those that do not.
+    async fn raise_if_known(&self, deadline: Duration) -> Vec<HostName> {
+        let below = self.node.site().below_level(&self.node.board(), 2);
+        if below.is_empty() {
+            // If this fails, what needs the level is refused or left out.
+            self.submit_local(Command::Level(2), deadline).await;
+        }
+        below
+    }
+
+    /// A question is no intent, yet its record in the audit needs feature level 2.
+    async fn screen_node_command(&self, bytes: Vec<u8>, deadline: Duration) -> ProposeAnswer {
+        if self.node.site().feature_level() < 2 && records_question(&bytes) {
+            let below = self.raise_if_known(deadline).await;
+            if !below.is_empty() {
+                return too_old("questions", &below);
+            }
+        }
+        self.submit_local(Command::Node(bytes), deadline).await
     }
 
     /// Checks an intent. Intents without a valid signature, and those whose time has not come, do not enter
@@ -64,6 +85,12 @@ impl Proposer {
                 state = node.site();
                 verdict = state.judge_at(&envelope, self.clocks.time(&state));
             }
+        }
+        // Nodes are drained for an upgrade from feature level 2 on. A site with older agents upgrades without drains.
+        if state.feature_level() < 2
+            && matches!(&verdict, Verdict::Pass(verified) if matches!(verified.intent().action, qb_model::action::Action::ClusterUpgrade { .. }))
+        {
+            self.raise_if_known(deadline).await;
         }
         if let Some(refusal) = share_is_used(&state, &verdict) {
             return refusal;
@@ -204,6 +231,17 @@ fn share_is_used(state: &SiteState, verdict: &Verdict) -> Option<ProposeAnswer> 
 
 /// Largest number of agents that a refusal names.
 const MAX_NAMED: usize = 5;
+
+/// Whether a node's signed command records a question of an operator.
+fn records_question(bytes: &[u8]) -> bool {
+    use qb_model::assignment::NodeResult;
+    use qb_model::grant::Access;
+    use qb_model::statement::{NodeCommand, SignedBytes, Statement as _};
+    let command = SignedBytes::from_bytes(qb_model::dsse::Purpose::Command, bytes, NodeCommand::MAX)
+        .and_then(|signed| signed.open::<NodeCommand>());
+    let result = command.ok().and_then(|command| postcard::from_bytes(&command.into_value().result).ok());
+    matches!(result, Some(NodeResult::Access(records)) if records.iter().any(|one| matches!(one.what, Access::Asked { .. })))
+}
 
 /// The refusal of an intent that not all agents understand. `below` lists the agents that are too old, or
 /// that have not reported since this node leads.

@@ -50,6 +50,7 @@ use crate::{router, view};
         reads::alert_rules,
         reads::workloads,
         reads::node_logs,
+        reads::care,
         reads::recovery,
         reads::packages,
         reads::enrolment,

@@ -72,6 +72,8 @@ below_site! {
     alert_channels "alerts/channels";
     /// Rules and silences of alerts.
     alert_rules "alerts/rules";
+    /// Policies for maintenance and healing.
+    care "care";
     /// What a recovery would do.
     recovery "recovery";
     /// The agent packages that the door offers.

@@ -59,6 +59,7 @@ table! {
     get "/v1/sites/{site}/audit" => reads::audit;
     get "/v1/sites/{site}/alerts" => reads::alerts;
     get "/v1/sites/{site}/alerts/rules" => reads::alert_rules;
+    get "/v1/sites/{site}/care" => reads::care;
     get "/v1/sites/{site}/metrics" => reads::metrics;
     get "/v1/sites/{site}/head" => reads::head;
     get "/v1/sites/{site}/attestation" => reads::attestation;

@@ -18,7 +18,7 @@ use crate::view::{
     HistoryView, IntentView, NodeView, PackagesView, PlanRequest, PlanView, PreflightRequest, PreflightRun,
     PreflightView, Problem, RecoveryView, RestoreView, SiteView, StoredBackupView, TokenView,
 };
-use crate::view::{AlertRulesView, BackupTargetsView, ChannelView, ServiceLogView, WorkloadsView};
+use crate::view::{AlertRulesView, BackupTargetsView, CareView, ChannelView, ServiceLogView, WorkloadsView};
 
 /// The result of a request: a value, or the error that the client gets.
 pub type Answer<T> = Result<T, Problem>;
@@ -236,6 +236,10 @@ pub trait Site: Send + Sync + 'static {
     async fn node_history(&self, name: &str, period: Period) -> Answer<HistoryView>;
     /// Measurements of the last hour, summed over all nodes.
     async fn history(&self, period: Period) -> Answer<HistoryView>;
+    /// The policies for maintenance and healing, and what healing does.
+    async fn care(&self) -> Answer<CareView> {
+        Err(Problem::unavailable("The state of healing", "this door has none", "use a door of the site"))
+    }
     /// The rules of alerts with the site's thresholds, and its silences.
     async fn alert_rules(&self) -> Answer<AlertRulesView> {
         Err(Problem::unavailable("The list of rules", "this door has none", "use a door of the site"))

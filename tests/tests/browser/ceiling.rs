@@ -158,8 +158,16 @@ fn outside(founder: &Signatory, node: NodeId) -> Result<Vec<Action>> {
             batch: 1,
             window: String::new(),
             until_ms: qb_model::Millis(1),
+            every_days: 0,
         }),
         Action::NodeMaintainStop { name: "m1".parse()? },
+        Action::MaintenanceSet(qb_model::care::MaintenancePolicy::default()),
+        Action::HealSet(qb_model::care::HealingPolicy {
+            budget: 1,
+            cordon_after_s: 300,
+            replace_after_s: None,
+        }),
+        Action::HealPause { paused: true },
         Action::ClusterDelete { cluster: "clus100".parse()? },
         Action::AdminAdd {
             admin: "eve".parse()?,

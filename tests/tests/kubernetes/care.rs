@@ -23,7 +23,7 @@ const TOOLS: &str = r#"bin=/var/lib/qb/exec/clusters/main/current/bin
 "#;
 
 /// A source of packages on the host itself, with a newer version of an installed one that wants a restart.
-const SOURCE: &str = r#"mkdir -p /srv/apt /srv/p/DEBIAN; cd /srv/apt
+pub(super) const SOURCE: &str = r#"mkdir -p /srv/apt /srv/p/DEBIAN; cd /srv/apt
     for v in 1 2; do
         printf 'Package: theirs\nVersion: %s\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n' $v >../p/DEBIAN/control
         dpkg-deb -b ../p $v.deb
@@ -33,7 +33,7 @@ const SOURCE: &str = r#"mkdir -p /srv/apt /srv/p/DEBIAN; cd /srv/apt
     { cat ../p/DEBIAN/control; echo "Filename: ./2.deb"; echo "Size: $(stat -c %s 2.deb)"; echo "SHA256: $(sha256sum <2.deb | cut -c-64)"; } >Packages
     rm -rf /etc/apt/sources.list.d/*; echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list"#;
 
-fn run(host: &Host, what: &str, script: &str) -> Result<()> {
+pub(super) fn run(host: &Host, what: &str, script: &str) -> Result<()> {
     let begun = Instant::now();
     let ran = host
         .exec_within(ENTER * 2, &["sh", "-euxc", &format!("{TOOLS}{script}")])?
@@ -43,7 +43,7 @@ fn run(host: &Host, what: &str, script: &str) -> Result<()> {
     Ok(())
 }
 
-fn until(host: &Host, what: &str, script: &str) -> Result<()> {
+pub(super) fn until(host: &Host, what: &str, script: &str) -> Result<()> {
     host.eventually(ENTER, what, |host| host.shell(&format!("{TOOLS}{script}"))).map(drop)
 }
 

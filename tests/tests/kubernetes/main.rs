@@ -7,11 +7,13 @@ mod care;
 mod demo;
 mod disaster;
 mod events;
+mod exports;
 mod faults;
 mod health;
 mod life;
 mod policies;
 mod restart;
+mod rolling;
 mod up;
 mod versions;
 

@@ -119,6 +119,25 @@ pub(super) fn two_machines(lab: &Lab, hosts: &[Host]) -> Result<()> {
     grow(first, second, said.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?)
 }
 
+/// Makes a cluster of the first host as its control plane, and all others as workers.
+pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let (first, workers) = hosts.split_first().context("no host")?;
+    let packages = Packages::find()?;
+    install(first, &packages, &["qb-agent", "qb"])?;
+    let said = qb(first, &command(&mirror(lab, first)?))?.ended(0)?.stdout;
+    let line = said.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?;
+    for worker in workers {
+        install(worker, &packages, &["qb-agent"])?;
+        worker.shell(&line.replace("sudo ", ""))?;
+    }
+    let count = workers.len().to_string();
+    let attach = ["cluster", "attach", MAIN, "-n", &count, "--control-planes", "1"];
+    first.eventually(LATE, "all machines are in the pool", |host| {
+        qb(host, &[&attach[..], &["--plan"]].concat())?.ended(0)
+    })?;
+    qb(first, &[&attach[..], &["--yes"]].concat())?.ended(0).map(drop)
+}
+
 #[test]
 fn one_command_makes_a_cluster_and_another_undoes_it() -> Result<()> {
     let lab = Lab::create("t-up")?;

@@ -134,6 +134,16 @@ fn through_the_relay(linked: &mut Linked) -> Result<()> {
     let door = format!("relay:{}", linked.relay.url());
     let site = &mut linked.site;
     cluster_on(site, "node-3")?;
+    // These agents may not look at the machine that they run on: that the node says so shows that the question arrived.
+    for host in ["node-1", "node-2"] {
+        let said = site.qb.run(&["--door", &door, "node", "run-check", host, "disks"])?.ended(1)?.stderr;
+        ensure!(said.contains(&format!("{host} cannot answer")) && said.contains("packaged"), "{said}");
+    }
+    eventually(SOON, "the audit has both questions", || {
+        let lines = site.qb.ok(&["audit", "list"])?.stdout;
+        ensure!(lines.matches("mira asked for the check disks").count() == 2, "{lines}");
+        Ok(())
+    })?;
     let server = address(site, "node-3")?;
     site.qb.ok(&["key", "new", "ana", "--no-passphrase"])?;
     let ana = Signatory::of_file("ana", &site.qb.keys().join("ana.key"))?;

@@ -11,4 +11,5 @@ pub mod credential;
 pub mod kubeconfig;
 pub mod kubectl;
 pub mod proxy;
+pub mod question;
 pub mod tunnel;

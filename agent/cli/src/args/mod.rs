@@ -229,6 +229,9 @@ pub enum Command {
     /// List what is wrong with the site now; silence alerts, and send them to people
     #[command(subcommand, after_help = help::ALERT)]
     Alert(alert::AlertCommand),
+    /// Show, allow and pause what the site does by itself about sick nodes
+    #[command(subcommand, after_help = help::HEAL)]
+    Heal(care::HealCommand),
     /// List, export and verify the log of all orders
     #[command(subcommand, after_help = help::AUDIT)]
     Audit(audit::AuditCommand),
@@ -274,6 +277,7 @@ impl Command {
             Self::Token(c) => c.changes(),
             Self::Alert(c) => c.changes(),
             Self::Backup(c) => c.changes(),
+            Self::Heal(c) => !matches!(c, care::HealCommand::Status),
             _ => false,
         }
     }
@@ -281,12 +285,15 @@ impl Command {
     /// Whether the command takes `--watch`.
     pub fn watches(&self) -> bool {
         match self {
+            Self::Node(node::NodeCommand::RunCheck { .. } | node::NodeCommand::Policy(_)) => false,
             Self::Node(c) => !c.changes(),
             Self::Cluster(c) => c.watches(),
             Self::Agent(c) => !c.changes(),
             Self::Site(c) => matches!(c, site::SiteCommand::Status),
             Self::Intent(c) => matches!(c, intent::IntentCommand::List | intent::IntentCommand::Show { .. }),
-            Self::Alert(alert::AlertCommand::List) | Self::Events(_) => true,
+            Self::Alert(alert::AlertCommand::List)
+            | Self::Heal(care::HealCommand::Status)
+            | Self::Events(_) => true,
             _ => false,
         }
     }

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::care::MaintainArgs;
+use super::care::{LogsArgs, MaintainArgs, MaintenancePolicyArgs};
 use super::filter::FilterArgs;
 
 /// The verbs of `qb node`.
@@ -16,10 +16,15 @@ pub enum NodeCommand {
         /// The node's name or fingerprint, or a unique beginning of one
         node: String,
     },
-    /// Show the last lines of the services of qb and Kubernetes on a member of a cluster
-    Logs {
+    /// Show lines of a machine's journal, through a tunnel that no relay can read
+    Logs(LogsArgs),
+    /// Look at a machine without a login; changes nothing
+    RunCheck {
         /// The node
         node: String,
+        /// disks, links, routes, processes, packages, kernel-log or services
+        #[arg(value_parser = super::care::check)]
+        check: qb_model::question::Check,
     },
     /// Let waiting machines into the site; the first time, this starts the site
     #[command(after_help = super::help::AUTHORIZE)]
@@ -58,6 +63,8 @@ pub enum NodeCommand {
     },
     /// Show how far drains, restarts and updates are
     Maintenance,
+    /// Show or set the site's window for maintenance, consent on site, and drains in upgrades
+    Policy(MaintenancePolicyArgs),
     /// Stop a drain, restart or update: no further machine begins
     Halt {
         /// Its name, as `qb node maintenance` shows it
@@ -97,6 +104,12 @@ pub struct AuthorizeArgs {
 impl NodeCommand {
     /// Whether it changes the site.
     pub fn changes(&self) -> bool {
-        !matches!(self, Self::List(_) | Self::Show { .. } | Self::Logs { .. } | Self::Maintenance)
+        match self {
+            Self::Policy(args) => args.changes(),
+            _ => !matches!(
+                self,
+                Self::List(_) | Self::Show { .. } | Self::Logs(_) | Self::RunCheck { .. } | Self::Maintenance
+            ),
+        }
     }
 }

@@ -49,6 +49,8 @@ pub enum SiteCommand {
     Recover(RecoverArgs),
     /// Let a restored site work again, after you checked what came back
     Resume,
+    /// Switch all machines off in order: workers, control plane nodes, voters
+    PowerOff,
     /// Correct the site's time after its machines' clocks were wrong
     #[command(subcommand, after_help = super::help::SITE_TIME)]
     Time(TimeCommand),
@@ -68,7 +70,7 @@ pub enum TimeCommand {
 impl SiteCommand {
     /// Whether the verb changes the site.
     pub fn changes(&self) -> bool {
-        matches!(self, Self::Restore(_) | Self::Recover(_) | Self::Resume | Self::Time(_))
+        matches!(self, Self::Restore(_) | Self::Recover(_) | Self::Resume | Self::PowerOff | Self::Time(_))
     }
 }
 

@@ -150,6 +150,10 @@ impl Api {
     pub async fn alert_rules(&self) -> Result<AlertRulesView, CliError> {
         self.client.get(&paths::alert_rules(&self.site)).await
     }
+    /// Policies for maintenance and healing. Errors: see [`Api::site`].
+    pub async fn care(&self) -> Result<qb_portal::view::CareView, CliError> {
+        self.client.get(&paths::care(&self.site)).await
+    }
     /// What runs in a cluster. Errors: see [`Api::site`].
     pub async fn workloads(&self, cluster: &Name) -> Result<WorkloadsView, CliError> {
         self.client.get(&paths::workloads(&self.site, cluster.as_str())).await

@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod completion;
 pub mod doctor;
 pub mod events;
+mod heal;
 pub mod intent;
 pub mod key;
 pub mod kubectl;
@@ -96,6 +97,7 @@ async fn dispatch(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
         Command::Recovery(verb) => recovery::run(ctx, verb).await?,
         Command::Key(verb) => key::run(ctx, verb)?,
         Command::Alert(verb) => alert::run(ctx, verb).await?,
+        Command::Heal(verb) => heal::run(&mut ctx.session().await?, verb).await?,
         Command::Audit(verb) => return audit::run(ctx, verb).await,
         Command::Events(args) => events::events(ctx, args).await?,
         Command::Portal(args) => portal::run(ctx, &args).await?,

@@ -14,7 +14,7 @@ use crate::host::redact::last_lines;
 use crate::progress::StepError;
 
 /// The services whose lines are shown.
-const SERVICES: [&str; 4] = ["kubelet", "qb-containerd", "qb-agent", "qb-exec"];
+pub(crate) const SERVICES: [&str; 4] = ["kubelet", "qb-containerd", "qb-agent", "qb-exec"];
 /// What the kernel says when hardware, a file system or it itself fails.
 const FAULTS: [&str; 11] = [
     "I/O error",

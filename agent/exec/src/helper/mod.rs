@@ -111,7 +111,7 @@ pub(super) fn open(root: &Path, folder: &Path, lane: Lane, job: &HostJob) -> Res
     let at = cluster_dir(&job.cluster).map_err(StepError::damaged)?;
     let dir = match lane {
         // A machine of the pool has no cluster.
-        Lane::Machine => Dir::open(folder),
+        Lane::Machine | Lane::Question => Dir::open(folder),
         _ => Dir::open(root).and_then(|root| root.sub(&at)),
     };
     let dir = dir.map_err(error)?;
@@ -155,6 +155,9 @@ pub(super) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
     if *work == Work::Logs {
         return guard::logs::of_services(host).await.map(Outcome::Logs);
     }
+    if let Work::Answer(question, after_us) = work {
+        return crate::questions::on_host::answer(host, question, *after_us).await.map(Outcome::Answered);
+    }
     if let Work::Update { security } = work {
         return Ok(Outcome::Updated { needs_reboot: maintenance::on_host::update(host, *security).await? });
     }
@@ -180,6 +183,7 @@ fn has_no_check(work: &Work) -> bool {
             | Work::Policies(_)
             | Work::Options { .. }
             | Work::Reboot
+            | Work::PowerOff
             | Work::Defragment
             | Work::Maintain(_)
             | Work::Guard { .. }
@@ -199,7 +203,9 @@ async fn is_done(host: &Host, work: &Work) -> Result<bool, StepError> {
         | Work::Options { .. }
         | Work::Update { .. }
         | Work::Reboot
+        | Work::PowerOff
         | Work::Defragment
+        | Work::Answer(..)
         | Work::Logs => Ok(false),
         Work::Release(leaver) => drain::on_host::is_removed(host, leaver).await,
         Work::Bindings(admins) => access::on_host::are_current(host, admins).await,
@@ -212,14 +218,15 @@ async fn do_work(host: &Host, work: &Work) -> Result<(), StepError> {
         Work::Step(action) => actions::apply(host, action).await,
         Work::Restore => policies::on_host::restore_with_network(host).await.map(drop),
         Work::Guard { images, .. } => guard::on_host::repair(host, *images).await,
-        // It changes nothing.
-        Work::Logs => Ok(()),
+        // These change nothing.
+        Work::Logs | Work::Answer(..) => Ok(()),
         Work::Defragment => crate::upkeep::defragment::run(host).await,
         Work::Options { published, server } => {
             options::on_host::apply(host, published, server.as_deref()).await
         }
         Work::Update { security } => maintenance::on_host::update(host, *security).await.map(drop),
-        Work::Reboot => maintenance::on_host::reboot(host).await,
+        Work::Reboot => maintenance::on_host::shut_down(host, "reboot").await,
+        Work::PowerOff => maintenance::on_host::shut_down(host, "poweroff").await,
         Work::Policies(rules) => policies::on_host::replace(host, rules).await,
         Work::Peers(peers) => network::on_host::set_peers(host, peers).await,
         Work::Release(leaver) => drain::on_host::remove_node(host, leaver).await,

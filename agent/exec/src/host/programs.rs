@@ -69,6 +69,16 @@ pub(crate) enum SystemProgram {
     Zypper,
     /// Restarts the machine.
     Systemctl,
+    /// Lists file systems.
+    Df,
+    /// Lists links and routes.
+    Ip,
+    /// Lists processes.
+    Ps,
+    /// Lists packages of Debian and Ubuntu.
+    DpkgQuery,
+    /// Lists packages of other systems.
+    Rpm,
 }
 
 impl SystemProgram {
@@ -90,6 +100,11 @@ impl SystemProgram {
             Self::Dnf => ("dnf", "dnf"),
             Self::Zypper => ("zypper", "zypper"),
             Self::Systemctl => ("systemctl", "systemd"),
+            Self::Df => ("df", "coreutils"),
+            Self::Ip => ("ip", "iproute2 (or iproute)"),
+            Self::Ps => ("ps", "procps"),
+            Self::DpkgQuery => ("dpkg-query", "dpkg"),
+            Self::Rpm => ("rpm", "rpm"),
         }
     }
 }

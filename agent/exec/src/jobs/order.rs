@@ -45,11 +45,13 @@ pub(crate) enum Lane {
     Options,
     /// Updates and restarts of the machine.
     Machine,
+    /// Questions of operators. Somebody who follows a log asks every few seconds.
+    Question,
 }
 
 impl Lane {
     /// All lanes, in the order of their numbers.
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Order,
         Self::Release,
         Self::Peers,
@@ -60,7 +62,13 @@ impl Lane {
         Self::Member,
         Self::Options,
         Self::Machine,
+        Self::Question,
     ];
+
+    /// Whether its jobs run so often that they must write neither to a disk nor to the journal.
+    pub(crate) fn is_frequent(self) -> bool {
+        matches!(self, Self::Peers | Self::Question)
+    }
 
     /// Name of the helper's systemd unit.
     pub(crate) fn unit(self) -> &'static str {
@@ -75,6 +83,7 @@ impl Lane {
             Self::Member => "qb-host-member.service",
             Self::Options => "qb-host-options.service",
             Self::Machine => "qb-host-machine.service",
+            Self::Question => "qb-host-question.service",
         }
     }
 
@@ -91,6 +100,7 @@ impl Lane {
             Self::Member => "member.json",
             Self::Options => "options.json",
             Self::Machine => "machine.json",
+            Self::Question => "question.json",
         }
     }
 
@@ -107,6 +117,7 @@ impl Lane {
             Self::Member => "member.result",
             Self::Options => "options.result",
             Self::Machine => "machine.result",
+            Self::Question => "question.result",
         }
     }
 
@@ -123,6 +134,7 @@ impl Lane {
             Self::Member => "member.told",
             Self::Options => "options.told",
             Self::Machine => "machine.told",
+            Self::Question => "question.told",
         }
     }
 }
@@ -189,6 +201,8 @@ pub(crate) enum Outcome {
     },
     /// The last lines of services.
     Logs(Vec<ServiceLog>),
+    /// The answer to a question.
+    Answered(qb_model::question::Reply),
     /// The system's packages are current.
     Updated {
         /// Whether the machine has to restart for that to count.
@@ -253,13 +267,17 @@ pub(crate) enum Work {
         /// The address of this node's API server; none on a worker.
         server: Option<String>,
     },
-    /// Update the system's packages. This and the next need no cluster.
+    /// Update the system's packages. This and the next three need no cluster.
     Update {
         /// Whether only those for security.
         security: bool,
     },
     /// Restart the machine.
     Reboot,
+    /// Switch the machine off.
+    PowerOff,
+    /// Answer an operator's question. Of the journal, only lines after this microsecond count.
+    Answer(qb_model::question::Question, u64),
     /// Take another node out of the cluster.
     Release(LeavingNode),
     /// Update the role bindings to these administrators.

@@ -66,7 +66,7 @@ pub(crate) trait Helpers: Send + Sync {
 pub(crate) struct Runner {
     /// The directory of jobs and results.
     dir: Dir,
-    /// The same in memory, for [`Lane::Peers`], so that a node at rest writes to no disk. Services have one.
+    /// The same in memory, for [frequent](Lane::is_frequent) jobs, so that a node at rest writes to no disk. Services have one.
     volatile: Option<Dir>,
     lanes: [Mutex<()>; Lane::ALL.len()],
 }
@@ -95,7 +95,7 @@ impl Runner {
     }
 
     fn dir_of(&self, lane: Lane) -> &Dir {
-        self.volatile.as_ref().filter(|_| lane == Lane::Peers).unwrap_or(&self.dir)
+        self.volatile.as_ref().filter(|_| lane.is_frequent()).unwrap_or(&self.dir)
     }
 
     /// Runs a job in a helper. If the future is dropped or cancelled, the helper continues: the same job later waits
@@ -186,7 +186,7 @@ impl Runner {
             file: self.dir_of(task.lane).path().join(task.lane.file()),
             mark: Digest(Sha256::digest(bytes).into()),
             limit: task.limit,
-            frequent: self.dir.path().parent().filter(|_| task.lane == Lane::Peers).map(Into::into),
+            frequent: self.dir.path().parent().filter(|_| task.lane.is_frequent()).map(Into::into),
         }
     }
 

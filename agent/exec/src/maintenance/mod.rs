@@ -10,11 +10,15 @@
 //! | `mod.rs` | verifies an order, and takes its steps |
 //! | `record.rs` | the orders that this machine has begun, on its disk; which step comes next |
 //! | `pods.rs` | cordons this node and evicts its pods, with its kubelet's certificate |
+//! | `upgrade.rs` | drains this node for an upgrade of its cluster |
+//! | `cordons.rs` | on a control plane node: cordons the nodes that healing names |
 //! | `on_host.rs` | in the helper: apt, dnf, zypper, and the restart |
 
+mod cordons;
 pub(crate) mod on_host;
 mod pods;
 mod record;
+mod upgrade;
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -38,10 +42,14 @@ use crate::jobs::runner;
 use crate::progress::StepError;
 use record::Run;
 
+pub use cordons::CordonRequest;
+
 /// Pause between two looks at what a step waits for.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Milliseconds between the step `rebooting` and the restart: time for the site to hear that the silence is planned.
 const NOTICE_MS: u64 = 5_000;
+/// Milliseconds after which a machine that has not begun to switch off stays on.
+const OFF_MS: u64 = 30_000;
 /// Milliseconds at one step after which an alert fires.
 const STUCK_MS: u64 = 1_800_000;
 /// Time limit of an update.
@@ -50,7 +58,7 @@ const UPDATE_LIMIT: Duration = Duration::from_secs(2 * 3_600);
 /// What the agent knows of maintenance. What it has begin is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintenanceRequest {
-    /// The intents of the orders that stand. A drain for another one is given up.
+    /// The present rounds of the orders that stand. A drain for another one is given up.
     pub standing: Vec<Digest>,
     /// The order whose turn has come, the proof of who may sign it, and the node's seal key record.
     pub begin: Option<(CitedIntent, TrustGrounds, SignedBytes)>,
@@ -87,6 +95,12 @@ impl Exec {
         let change = |runs: &mut Vec<Run>| {
             // An order is remembered for as long as it could be presented again.
             runs.retain(|run| !run.progress.step.is_final() || clock::now() < run.until);
+            // A drain can take days, and a battery does not last that long.
+            let switches_off = new.as_ref().is_some_and(|new| new.task == Task::PowerOff);
+            let stands = |run: &Run| {
+                stands(run)
+                    && !(switches_off && run.task != Task::PowerOff && run.progress.step == Step::Draining)
+            };
             if let Some(new) = new.filter(|new| {
                 runs.iter()
                     .all(|run| run.progress.step.is_final() && run.progress.cites != new.progress.cites)
@@ -123,7 +137,7 @@ impl Exec {
                 self.0.helpers().map_err(|_| {
                     "this executor is not the packaged one, and may not change the machine".to_owned()
                 })?;
-                Ok(Run::new(intent.cites.digest, &order, clock::now()))
+                Ok(Run::new(&intent.cites.digest, &order, clock::now()))
             }
             other => Err(format!("{} orders no maintenance of this machine", other.name())),
         }
@@ -196,6 +210,14 @@ impl Exec {
     async fn look(&self, run: &mut Run) -> Result<Look, StepError> {
         let has_pods = self.clusters().unwrap_or_default().iter().any(|cluster| self.is_kubernetes(cluster));
         match run.progress.step {
+            // Its pods have nowhere to go. The kubelet ends them in order when the machine shuts down.
+            Step::Draining if run.task == Task::PowerOff => {
+                // Without it, a word of the kubelet from before is taken for the node's return, which only shows it early.
+                let boot =
+                    tokio::fs::read_to_string("/proc/sys/kernel/random/boot_id").await.unwrap_or_default();
+                boot.trim().clone_into(&mut run.kubelet_boot);
+                Ok(Look::Next(run.after_drain()))
+            }
             Step::Draining => {
                 self.0.check_not_held()?;
                 if has_pods {
@@ -207,7 +229,7 @@ impl Exec {
                     }
                     node.set_cordoned(run.task != Task::Uncordon).await?;
                     if run.task.disrupts()
-                        && let Some(left) = node.evict().await?
+                        && let Some(left) = node.evict(true).await?
                     {
                         return Ok(Look::Waits(left));
                     }
@@ -227,7 +249,7 @@ impl Exec {
                     },
                 ))
             }
-            Step::Rebooting => self.reboot(run).await,
+            Step::Rebooting | Step::Off => self.reboot(run).await,
             Step::Returning if has_pods => {
                 let mut node = pods::OwnNode::open().await?;
                 if run.boot.is_some() && !node.is_ready_after(&run.kubelet_boot) {
@@ -253,14 +275,21 @@ impl Exec {
             Some(before) if *before != boot => return Ok(Look::Next(Step::Returning)),
             Some(_) if waited > REBOOT_MS => {
                 run.boot = None;
-                return Ok(Look::Next(run.fail("the machine was told to restart, and did not".to_owned())));
+                return Ok(Look::Next(run.fail("the machine was told to shut down, and did not".to_owned())));
+            }
+            // The power may have failed first, and somebody has switched the machine on since.
+            None if run.task == Task::PowerOff && waited > OFF_MS => {
+                return Ok(Look::Next(
+                    run.fail(format!("it was not switched off in time. {}", run.progress.text)),
+                ));
             }
             None if waited >= NOTICE_MS => {
                 self.0.check_not_held()?;
                 run.boot = Some(boot);
-                self.save_run(run, Step::Rebooting)?;
+                self.save_run(run, run.progress.step)?;
                 // The shutdown may end the helper before it can answer, so an error proves nothing.
-                self.run_on_machine(Work::Reboot).await?;
+                self.run_on_machine(if run.task == Task::PowerOff { Work::PowerOff } else { Work::Reboot })
+                    .await?;
             }
             _ => {}
         }

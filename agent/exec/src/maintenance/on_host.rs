@@ -128,9 +128,9 @@ fn has_newer_kernel(host: &Host) -> bool {
     std::fs::read_dir(host.root.path().join("boot")).into_iter().flatten().flatten().any(is_newer)
 }
 
-/// Has systemd restart the machine, through logind, so that the kubelet ends the pods that are left in order.
-pub(crate) async fn reboot(host: &Host) -> Result<(), StepError> {
-    run(host, Systemctl, &["--no-block", "reboot"]).await?.success("systemctl reboot", REMEDY).map(drop)
+/// Has systemd `reboot` or `poweroff`, through logind, so that the kubelet ends the pods that are left in order.
+pub(crate) async fn shut_down(host: &Host, verb: &str) -> Result<(), StepError> {
+    run(host, Systemctl, &["--no-block", verb]).await?.success(&format!("systemctl {verb}"), REMEDY).map(drop)
 }
 
 #[cfg(test)]

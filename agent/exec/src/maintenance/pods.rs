@@ -73,7 +73,8 @@ impl OwnNode {
     }
 
     /// Asks once for the eviction of every pod that has to go. Returns what is waited for; none if all are gone.
-    pub(super) async fn evict(&mut self) -> Result<Option<String>, WatchError> {
+    /// Pods without a controller are waited for if `all`, and stay otherwise.
+    pub(super) async fn evict(&mut self, all: bool) -> Result<Option<String>, WatchError> {
         let list = self
             .api
             .get_json(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name), LIMIT)
@@ -82,7 +83,7 @@ impl OwnNode {
         let named = |pod: &Value| {
             ["namespace", "name"].map(|key| pod["metadata"][key].as_str().unwrap_or_default().to_owned())
         };
-        if let Some([namespace, name]) = pods.iter().find(|pod| fate(pod) == Fate::Blocks).map(named) {
+        if let Some([namespace, name]) = pods.iter().find(|pod| all && fate(pod) == Fate::Blocks).map(named) {
             return Ok(Some(format!(
                 "pod {namespace}/{name} has no controller that would start it again: delete it"
             )));
@@ -92,7 +93,7 @@ impl OwnNode {
             .as_str()
             .is_some_and(|version| version < "v1.22");
         let (mut ending, mut refused) = (None, None);
-        for pod in pods.iter().filter(|pod| fate(pod) != Fate::Stays) {
+        for pod in pods.iter().filter(|pod| matches!(fate(pod), Fate::Ends | Fate::Evicted)) {
             let [namespace, name] = named(pod);
             ending = Some(format!("pod {namespace}/{name} ends"));
             if fate(pod) == Fate::Ends {

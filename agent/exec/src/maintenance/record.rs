@@ -18,7 +18,7 @@ const FILE_BYTES: u64 = 4 << 20;
 pub(super) struct Run {
     pub(super) progress: MaintenanceProgress,
     pub(super) task: Task,
-    /// When the order ends.
+    /// When the order's round ends.
     pub(super) until: Millis,
     /// Whether the node was cordoned before, and so stays; none before it was looked at.
     pub(super) was_cordoned: Option<bool>,
@@ -32,12 +32,13 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(cites: Digest, order: &Maintenance, now: Millis) -> Self {
+    pub(super) fn new(intent: &Digest, order: &Maintenance, now: Millis) -> Self {
+        let cites = order.round(intent, now);
         let progress = MaintenanceProgress { cites, step: Step::Draining, since: now, text: String::new() };
         Self {
             progress,
             task: order.task,
-            until: order.until_ms,
+            until: order.round_ends(now),
             was_cordoned: None,
             kubelet_boot: String::new(),
             boot: None,
@@ -51,6 +52,7 @@ impl Run {
         match self.task {
             Task::Cordon | Task::Drain | Task::Uncordon => Step::Done,
             Task::Reboot => Step::Rebooting,
+            Task::PowerOff => Step::Off,
             Task::Update | Task::SecurityUpdate => Step::Updating,
         }
     }
@@ -70,6 +72,7 @@ impl Run {
         let text = match (step, &self.failure) {
             (Step::Failed, Some(why)) => why,
             (Step::Done, _) if self.is_stopped => "stopped",
+            (Step::Done, _) if self.task == Task::PowerOff => "was switched off, and is on again",
             (Step::Done, _) if self.boot.is_some() => "restarted",
             (Step::Done, _) if self.task.may_restart() => "needed no restart",
             _ => "",

@@ -8,9 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::remote::{RemoteError, RemoteExec, unexpected};
 use super::wire::{self, Answer};
+use crate::access::{CitedIntent, TrustGrounds};
 use crate::exec::Exec;
-use crate::maintenance::MaintenanceRequest;
+use crate::maintenance::{CordonRequest, MaintenanceRequest};
+use crate::questions::QuestionRequest;
 use crate::seal::SealedSecret;
+use qb_model::question::Reply;
 
 /// One for each method below. Their order is a wire format: append new ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +26,10 @@ pub(crate) enum Request {
     BackUpEvery(Name, u64),
     OptionsChanged,
     Maintain(Box<MaintenanceRequest>),
+    Question(Box<QuestionRequest>),
+    Cordons(Box<CordonRequest>),
+    DrainForUpgrade(Box<(CitedIntent, TrustGrounds)>),
+    EndUpgradeDrain,
 }
 
 /// The executor's answer, or why it refuses.
@@ -37,6 +44,12 @@ pub(super) async fn answer(exec: &Exec, request: Request) -> Result<Answer, Stri
         Request::Renew(sealed) => exec.accept_renewal(&sealed).map_err(|e| e.text)?,
         Request::BackUpEvery(cluster, ms) => exec.back_up_every(&cluster, ms),
         Request::OptionsChanged => exec.0.options_changed.store(true, std::sync::atomic::Ordering::Relaxed),
+        Request::Question(request) => return exec.answer_question(*request).await.map(Answer::Reply),
+        Request::Cordons(request) => exec.set_cordons(&request).await.map_err(|e| e.text)?,
+        Request::DrainForUpgrade(proof) => {
+            return exec.drain_for_upgrade(&proof.0, &proof.1).await.map(Answer::Drain).map_err(|e| e.text);
+        }
+        Request::EndUpgradeDrain => exec.end_upgrade_drain().await.map_err(|e| e.text)?,
         Request::Maintain(request) => {
             // Verifying a long trust log takes long, and would block other tasks.
             let exec = exec.clone();
@@ -102,6 +115,39 @@ impl RemoteExec {
             Answer::Maintenance(progress) => Ok(progress),
             other => Err(unexpected(other)),
         }
+    }
+
+    /// The answer to an operator's question.
+    pub async fn answer_question(&self, request: QuestionRequest) -> Result<Reply, RemoteError> {
+        match self.request(wire::Request::Care(Request::Question(Box::new(request)))).await? {
+            Answer::Reply(reply) => Ok(reply),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Cordons the nodes that healing names, and lifts its other cordons.
+    pub async fn set_cordons(&self, request: CordonRequest) -> Result<(), RemoteError> {
+        self.tell(Request::Cordons(Box::new(request))).await
+    }
+
+    /// Cordons this node for an upgrade and asks once for its pods to go. Returns what is waited for.
+    pub async fn drain_for_upgrade(
+        &self,
+        upgrade: CitedIntent,
+        grounds: TrustGrounds,
+    ) -> Result<Option<String>, RemoteError> {
+        match self
+            .request(wire::Request::Care(Request::DrainForUpgrade(Box::new((upgrade, grounds)))))
+            .await?
+        {
+            Answer::Drain(left) => Ok(left),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Takes that cordon back, if there is one.
+    pub async fn end_upgrade_drain(&self) -> Result<(), RemoteError> {
+        self.tell(Request::EndUpgradeDrain).await
     }
 
     async fn tell(&self, request: Request) -> Result<(), RemoteError> {

@@ -189,6 +189,10 @@ pub(crate) enum Answer {
     Logs(Vec<qb_model::inspection::ServiceLog>),
     /// The progress of maintenance.
     Maintenance(Vec<qb_model::board::MaintenanceProgress>),
+    /// The answer to an operator's question.
+    Reply(qb_model::question::Reply),
+    /// What a drain waits for; none when it is done.
+    Drain(Option<String>),
 }
 
 /// What an executor reports about itself.

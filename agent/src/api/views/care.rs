@@ -1,17 +1,61 @@
 //! Maintenance of nodes, and options and grants of clusters.
 
 use qb_model::alerts::Metric;
-use qb_model::board::{MaintenanceStep, REBOOT_MS};
-use qb_model::plan::maintenance::Turns;
+use qb_model::board::REBOOT_MS;
+use qb_model::care::Task;
+use qb_model::plan::healing::{Case, Healing};
+use qb_model::plan::maintenance::{CONSENT_MS, Turns};
 use qb_model::state::{Cluster, NodeRecord};
 use qb_model::waiting::WaitingOn;
-use qb_portal::view::{GrantView, MaintenanceView};
+use qb_portal::view::{
+    CareView, GrantView, HealingNodeView, HealingView, MaintenancePolicyView, MaintenanceView,
+};
 
 use super::SiteData;
 use crate::cluster::maintenance::check_window;
 use crate::context::text::clean_line;
 
 impl SiteData<'_> {
+    /// The site's policies for maintenance and healing, and what healing would do now.
+    pub fn care(&self) -> CareView {
+        let (state, board, now) = (self.state, self.board, self.now);
+        let consent = Turns { state, board, now, check_window: &|text| check_window(text, now) }.consent();
+        let qb_model::care::MaintenancePolicy { window, consent: is_needed, drain_upgrades } =
+            state.maintenance_policy();
+        let consent_until = consent.map(|at| at.plus(CONSENT_MS));
+        // Only the leader knows since when it leads, so a step can come later than is shown here.
+        let assessment = Healing { state, board, watching: qb_model::Millis(0), now }.assess();
+        let view = |case: Case| {
+            let patient = state.patients().get(&case.node);
+            let word = patient
+                .map_or("sick", |patient| if patient.spare.is_some() { "replaced" } else { "cordoned" });
+            HealingNodeView {
+                node: self.host(&case.node).to_string(),
+                state: word.to_owned(),
+                cause: case
+                    .sickness
+                    .or_else(|| patient.map(|patient| patient.cause.clone()))
+                    .unwrap_or_default(),
+                next: case.next.map_or_else(|why| why, |step| step.sentence(state)),
+            }
+        };
+        let mut nodes: Vec<HealingNodeView> = assessment.cases.into_iter().map(view).collect();
+        nodes.sort_by(|a, b| a.node.cmp(&b.node));
+        let policy = state.healing_policy().map(|(policy, _)| policy);
+        CareView {
+            v: 1,
+            maintenance: MaintenancePolicyView { window, consent: is_needed, consent_until, drain_upgrades },
+            healing: HealingView {
+                idle: assessment.idle,
+                paused: state.is_healing_paused(),
+                budget: policy.map_or(0, |policy| policy.budget),
+                cordon_after_s: policy.map(|policy| policy.cordon_after_s),
+                replace_after_s: policy.and_then(|policy| policy.replace_after_s),
+                nodes,
+            },
+        }
+    }
+
     /// A node's part of each order that names it.
     pub(super) fn maintenance(&self, node: &NodeRecord) -> Vec<MaintenanceView> {
         let check_window = |text: &str| check_window(text, self.now);
@@ -25,6 +69,9 @@ impl SiteData<'_> {
         let views = own.map(|(order, cites)| {
             let (state, text) = match turns.progress(&node.node, &cites.digest) {
                 Some(progress) => (progress.step.word(), clean_line(&progress.text)),
+                None if order.task == Task::PowerOff && turns.started_after(&node.node, &cites.digest) => {
+                    ("done", "started after the order, and stays on".to_owned())
+                }
                 None if !self.board.answers(&node.node, self.now) => {
                     ("waiting", "for its agent to answer".to_owned())
                 }
@@ -38,6 +85,7 @@ impl SiteData<'_> {
                 state: state.to_owned(),
                 text,
                 until: order.until_ms,
+                every_days: order.every_days,
             }
         });
         views.collect()
@@ -47,7 +95,7 @@ impl SiteData<'_> {
     pub(super) fn under_maintenance(&self, node: &NodeRecord) -> Option<WaitingOn> {
         let heard = self.board.get(&node.node)?;
         let progress = heard.report.maintenance.iter().find(|progress| !progress.step.is_final())?;
-        let restarts = progress.step == MaintenanceStep::Rebooting && self.now.since(heard.at) < REBOOT_MS;
+        let restarts = progress.step.is_away() && self.now.since(heard.at) < REBOOT_MS;
         let why = if progress.text.is_empty() {
             String::new()
         } else {

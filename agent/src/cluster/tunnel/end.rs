@@ -88,6 +88,27 @@ where
                 }
             }
         }
+        GrantTarget::Question(_) => {
+            let (question, _counted) =
+                match super::questions::admit(tunnels, &granted, &handshake.ask.request) {
+                    Ok(admitted) => admitted,
+                    Err(text) => {
+                        return refuse(&tunnels.node, cluster, stream, Refusal { code: "question", text })
+                            .await;
+                    }
+                };
+            let asked = Access::Asked { at: tunnels.node.site_now(), question: question.clone() };
+            if let Err(text) = super::questions::record(tunnels, record(&granted, asked)).await {
+                return refuse(&tunnels.node, cluster, stream, Refusal { code: "audit", text }).await;
+            }
+            answer(&mut stream, &TunnelAnswer::Open).await?;
+            tokio::select! {
+                sent = super::questions::reply(&tunnels.node, &question, handshake.ask, &mut stream) => sent?,
+                () = until_invalid(&tunnels.node, &granted) => {}
+            }
+            linger(stream).await;
+            Ok(())
+        }
         GrantTarget::Apiserver => open(tunnels, granted, stream).await,
         // `judge_grant` rejects grants for this target.
         GrantTarget::AgentPortal => Ok(()),
@@ -123,7 +144,8 @@ async fn linger<S: AsyncRead + AsyncWrite + Unpin>(mut stream: NoiseStream<S>) {
 /// Verifies a request and marks its grant as used.
 fn judge(tunnels: &Tunnels, cluster: &Name, handshake: &Asked) -> Result<Granted, Refusal> {
     let (state, now) = (tunnels.node.site(), tunnels.node.site_now());
-    let exists = state.cluster(cluster).is_some();
+    let exists =
+        state.cluster(cluster).is_some() || super::named_node(&state, cluster) == Some(tunnels.node.id());
     let ctx = GrantContext { site: state.site(), trust: state.trust(), cluster, exists, now };
     let granted = judge_grant(&ctx, &handshake.ask.grant)?;
     if granted.client_key() != handshake.client {

@@ -7,10 +7,12 @@
 //! ```
 //! A tunnel ends at a control plane node that serves, since it has the cluster's authority. Its streams go to
 //! one fixed address. Doors on the way forward bytes that they cannot decrypt. The use of every grant is
-//! recorded (`records.rs`).
+//! recorded (`records.rs`). A tunnel with the name of a node ends at that node, which answers one question
+//! (`questions.rs`).
 
 pub mod end;
 pub mod forward;
+mod questions;
 pub mod records;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use std::time::Duration;
 use qb_link::noise::StaticKey;
 use qb_model::action::NodeRole;
 use qb_model::grant::{AccessRecord, UsedGrants};
+use qb_model::question::tunnel_name;
 use qb_model::state::SiteState;
 use qb_model::{Name, NodeId};
 use qb_portal::site::Answer;
@@ -123,10 +126,15 @@ impl Drop for AdminTunnel<'_> {
     }
 }
 
+/// The node whose tunnel has this name.
+fn named_node(state: &SiteState, name: &Name) -> Option<NodeId> {
+    state.nodes().keys().copied().find(|node| tunnel_name(node).is_ok_and(|own| own == *name))
+}
+
 /// The nodes at which a tunnel to a cluster can end, `me` first: control plane nodes that serve. With the
 /// rehearsal driver it is only the first node, which has the authority.
 pub fn ends(state: &SiteState, cluster: &Name, me: NodeId) -> Vec<NodeId> {
-    let Some(record) = state.cluster(cluster) else { return Vec::new() };
+    let Some(record) = state.cluster(cluster) else { return Vec::from_iter(named_node(state, cluster)) };
     let rehearsal = record.driver.as_str() == REHEARSAL;
     let members = state.members(cluster).filter(|n| {
         let control = n.phase.role() == Some(NodeRole::ControlPlane) && n.phase.serves();
@@ -153,14 +161,17 @@ pub fn target(state: &SiteState, cluster: &Name, me: NodeId) -> Option<SocketAdd
 /// There is no such cluster, no node serves it yet, or there are too many tunnels.
 pub async fn accept(tunnels: &Arc<Tunnels>, cluster: &Name, io: Upgrading) -> Answer<()> {
     let state = tunnels.node.site();
-    if state.cluster(cluster).is_none() {
+    let host = named_node(&state, cluster).and_then(|node| state.node(&node)).map(|node| &node.host);
+    if state.cluster(cluster).is_none() && host.is_none() {
         let known: Vec<&str> = state.clusters().keys().map(Name::as_str).collect();
         return Err(Problem::not_found("cluster", cluster.as_str(), &known, "qb cluster list"));
     }
     let ends = ends(&state, cluster, tunnels.node.id());
     let room = tunnels.reserve().ok_or_else(|| Problem::busy("tunnels", TUNNELS))?;
-    let what = format!("A tunnel to {cluster}");
-    let remedy = format!("qb cluster show {cluster} --watch");
+    let (what, remedy) = match host {
+        Some(host) => (format!("A tunnel to {host}"), format!("qb node show {host}")),
+        None => (format!("A tunnel to {cluster}"), format!("qb cluster show {cluster} --watch")),
+    };
     if ends.is_empty() {
         return Err(Problem::unavailable(&what, "none of its control plane nodes serves yet", &remedy));
     }

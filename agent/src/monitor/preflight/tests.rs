@@ -82,6 +82,7 @@ fn board() -> Board {
         ahead: None,
         measures: None,
         maintenance: Vec::new(),
+        consent: None,
     };
     let mut board = Board::default();
     assert!(board.hear(report, Millis(10)));

@@ -153,6 +153,7 @@ impl Collector {
             ahead: sources.ahead.borrow().clone(),
             measures: sources.measures.borrow().clone(),
             maintenance: sources.maintenance.borrow().clone(),
+            consent: crate::cluster::maintenance::consent(&reports.node),
         }
     }
 }

@@ -65,7 +65,7 @@ table! {
         "percent of a file system in use",
         "has a disk that is VALUE % full: DETAIL",
         "A file system that Kubernetes writes to is nearly full, and it is not that of the agent's state. Kubernetes deletes images and then evicts pods.",
-        "on NAME: df -h";
+        "qb node run-check NAME disks";
     DiskSoon "disk-fills-up", Host, Node, from 100, critical None, hold 600,
         "percent of the disk that will be in use in four hours",
         "has a disk that fills up: DETAIL",
@@ -80,27 +80,27 @@ table! {
         "file systems that are read-only",
         "cannot write to DETAIL: its file system is read-only",
         "The kernel makes a file system read-only after errors of its disk.",
-        "on NAME: journalctl -k -p err";
+        "qb node run-check NAME kernel-log";
     SyncTime "disk-slow", Host, Node, from 100, critical Some(1_000), hold 60,
         "milliseconds that a sync of qb's log takes, as a median",
         "takes VALUE ms to make a write to the site's log safe",
         "The disk is busy or failing. Orders take longer, and a leader hands over.",
-        "on NAME: cat /proc/pressure/io; journalctl -k -p err";
+        "qb node run-check NAME kernel-log";
     KernelErrors "kernel-errors", Host, Node, from 1, critical None, hold 0,
         "faults in the kernel's log within an hour",
         "has faults in its kernel's log (VALUE in an hour): DETAIL",
         "The kernel of a cluster's node reports failing hardware, a damaged file system, a task that hangs or a bug of its own.",
-        "on NAME: journalctl -k -p warning --since -1h";
+        "qb node run-check NAME kernel-log";
     MemoryUsed "memory-low", Host, Node, from 95, critical None, hold 120,
         "percent of the memory in use",
         "uses VALUE % of its memory",
         "Soon Kubernetes evicts pods, or the kernel kills processes.",
-        "on NAME: ps -eo rss,comm --sort=-rss | head";
+        "qb node run-check NAME processes";
     OomKills "out-of-memory", Host, Node, from 1, critical None, hold 0,
         "processes killed for want of memory within 15 min",
         "killed processes for want of memory: VALUE in 15 min",
         "The machine ran out of memory, or a container reached its limit.",
-        "on NAME: journalctl -k -g 'Killed process'";
+        "qb node run-check NAME kernel-log";
     Conntrack "conntrack-nearly-full", Host, Node, from 75, critical Some(95), hold 0,
         "percent of the table of tracked connections in use",
         "uses VALUE % of its table of tracked connections",
@@ -115,12 +115,12 @@ table! {
         "services and mounts that systemd gave up",
         "has failed units: DETAIL",
         "Something on the machine has failed that belongs to neither Kubernetes nor qb.",
-        "on NAME: systemctl --failed";
+        "qb node run-check NAME services";
     NetworkErrors "network-errors", Host, Node, from 1, critical None, hold 120,
         "percent of a network card's packets with errors",
         "has errors in VALUE % of the packets of DETAIL",
         "A cable, a card or the port of a switch is damaged or set up wrongly.",
-        "on NAME: ip -s link";
+        "qb node run-check NAME links";
     StoreUsed "store-nearly-full", Kubernetes, Cluster, from 80, critical Some(95), hold 0,
         "percent of etcd's quota in use",
         "has a store that takes VALUE % of its quota: DETAIL",
@@ -140,7 +140,7 @@ table! {
         "percent of the certificate's life that have passed",
         "has a kubelet whose certificate ends in DETAIL",
         "A kubelet renews its certificate before 90 % of its life have passed, and this one could not.",
-        "on NAME: journalctl -u kubelet -g certificate";
+        "qb node logs NAME kubelet --since 1h";
     VotersMissing "voters-too-few", Qb, Site, from 1, critical None, hold 900,
         "voters that are missing for three",
         "has machines for three voters, but only DETAIL",

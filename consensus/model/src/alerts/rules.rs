@@ -12,7 +12,7 @@ use crate::basics::limits::{DAY_MS, RECOVERY_DELAY_MS};
 use crate::basics::words::span;
 use crate::orders::action::NodeRole;
 use crate::plan::why::{self, SILENT_MS};
-use crate::reports::board::{MaintenanceStep, REBOOT_MS};
+use crate::reports::board::REBOOT_MS;
 use crate::reports::board::{NodeReport, RESTARTS_MS, ReceivedReport, StepState};
 use crate::site::assignment::KUBEADM;
 use crate::site::state::{AgentUpgrade, Cluster, ClusterPhase, NodeRecord, UpgradePhase};
@@ -144,7 +144,7 @@ impl Evaluator<'_> {
             return Reading::Healthy;
         }
         let mut begun = self.scene.board.get(&node.node).into_iter().flat_map(|h| &h.report.maintenance);
-        let is_planned = age < REBOOT_MS && begun.any(|progress| progress.step == MaintenanceStep::Rebooting);
+        let is_planned = age < REBOOT_MS && begun.any(|progress| progress.step.is_away());
         if !self.can_judge_silence || age < SILENT_MS || is_planned {
             return Reading::Unknown;
         }

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Millis, Name, Nonce16, PublicKey, SiteId};
 use crate::basics::limits::{GRANT_AHEAD_MS, GRANTS_USED, GRANTS_USED_ADMIN};
 use crate::judgement::trust::TrustState;
 use crate::orders::action::{KeyClass, Role};
 use crate::orders::document::{Document as _, DocumentError, Grant, GrantScope, GrantTarget, open};
+use crate::orders::question::{Question, tunnel_name};
 use crate::signing::dsse::Purpose;
 use crate::signing::envelope::Envelope;
 use crate::signing::key::KeyKind;
@@ -134,6 +136,20 @@ impl Granted {
         self.grant.target
     }
 
+    /// Reads the question that it names.
+    ///
+    /// # Errors
+    /// It names other bytes, these are no question, or the admin is a viewer: logs can hold secrets.
+    pub fn question(&self, bytes: &[u8]) -> Result<Question, String> {
+        if self.target() != GrantTarget::Question(Digest(Sha256::digest(bytes).into())) {
+            return Err(GrantError::Target.to_string());
+        }
+        if self.role == Role::Viewer {
+            return Err(format!("{} is a viewer, and logs can hold secrets: ask an operator", self.admin));
+        }
+        Question::parse(bytes)
+    }
+
     /// The X25519 key that the client must prove inside the tunnel.
     pub fn client_key(&self) -> [u8; 32] {
         self.grant.client_key.0
@@ -169,9 +185,11 @@ pub fn judge_grant(ctx: &GrantContext<'_>, envelope: &[u8]) -> Result<Granted, G
     }
     match &grant.scope {
         GrantScope::Cluster(cluster) if cluster == ctx.cluster => {}
+        GrantScope::Node(node) if tunnel_name(node).is_ok_and(|name| name == *ctx.cluster) => {}
         GrantScope::Cluster(_) | GrantScope::Node(_) => return Err(GrantError::OtherCluster),
     }
-    if grant.target == GrantTarget::AgentPortal {
+    let is_question = matches!(grant.target, GrantTarget::Question(_));
+    if grant.target == GrantTarget::AgentPortal || is_question != matches!(grant.scope, GrantScope::Node(_)) {
         return Err(GrantError::Target);
     }
     if !ctx.exists {
@@ -274,6 +292,13 @@ pub enum Access {
         /// When it ends.
         expires: Millis,
     },
+    /// The node that records this was asked a question. From feature level 2 on.
+    Asked {
+        /// When.
+        at: Millis,
+        /// What.
+        question: Question,
+    },
 }
 
 impl fmt::Display for AccessRecord {
@@ -287,6 +312,7 @@ impl fmt::Display for AccessRecord {
                 write!(f, "{admin} {how} {cluster} after {s} s, {up} bytes up, {down} down")
             }
             Access::Certificate { .. } => write!(f, "{admin} was given a certificate for {cluster}"),
+            Access::Asked { question, .. } => write!(f, "{admin} asked for {question}"),
         }
     }
 }

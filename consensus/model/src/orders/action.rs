@@ -470,6 +470,18 @@ pub enum Action {
         /// Its name.
         name: Name,
     },
+    /// Replaces the site's policy for maintenance.
+    #[serde(rename = "maintenance.set")]
+    MaintenanceSet(super::care::MaintenancePolicy),
+    /// Replaces the site's policy for healing.
+    #[serde(rename = "heal.set")]
+    HealSet(super::care::HealingPolicy),
+    /// Pauses healing, or lets it go on.
+    #[serde(rename = "heal.pause")]
+    HealPause {
+        /// Whether it is paused from now on.
+        paused: bool,
+    },
 }
 
 impl Action {

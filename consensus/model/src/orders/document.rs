@@ -130,6 +130,8 @@ pub enum GrantTarget {
     AgentPortal,
     /// A client certificate for this certificate request: SHA-256 of its DER form.
     Certificate(Digest),
+    /// The answer of a node to one [question](crate::question::Question): SHA-256 of its bytes.
+    Question(Digest),
 }
 
 /// An admin asks for a tunnel, or for a certificate inside one. No host, no port: the agent dials only

@@ -20,6 +20,7 @@ pub mod enrolment;
 pub mod intent;
 pub mod invitation;
 pub mod outcome;
+pub mod question;
 pub mod sentence;
 pub mod settings;
 pub mod standing;

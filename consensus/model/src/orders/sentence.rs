@@ -14,7 +14,7 @@ use crate::basics::words::fingerprint;
 use crate::orders::action::{
     Action, Eligible, Label, NodeRole, PlacedNode, Placement, Policy, RevokeMode, RevokeReason, Role, Taint,
 };
-use crate::orders::care::{Maintenance, Task, scope};
+use crate::orders::care::{HealingPolicy, Maintenance, MaintenancePolicy, Task, scope};
 use crate::orders::standing::{Schedule, Silence, Thresholds};
 
 /// Names that a list shows before "and 4 more".
@@ -104,6 +104,9 @@ pub fn of(action: &Action, names: &impl NodeNames) -> String {
         }
         Action::NodeMaintain(order) => maintenance(order, &hosts(&order.nodes)),
         Action::NodeMaintainStop { name } => format!("stop the maintenance {name}"),
+        Action::MaintenanceSet(policy) => maintenance_policy(policy),
+        Action::HealSet(policy) => healing(policy),
+        Action::HealPause { paused } => format!("{} healing", if *paused { "pause" } else { "resume" }),
         Action::BackupTargetRemove { name } => format!("stop copying backups to {name}"),
         Action::NodeRename { node, name } => {
             // Once the node is renamed, its new name is the only one that is known.
@@ -372,11 +375,41 @@ fn maintenance(order: &Maintenance, hosts: &str) -> String {
         Task::Cordon | Task::Drain | Task::Uncordon | Task::Reboot => {
             format!("{} {hosts}", order.task.word())
         }
+        Task::PowerOff => {
+            return format!("switch off {hosts}; only somebody on site can switch them on again");
+        }
         Task::Update => format!("update the packages of {hosts} and reboot if needed"),
         Task::SecurityUpdate => format!("install security updates on {hosts} and reboot if needed"),
     };
     let batch =
         (order.task.disrupts() && order.nodes.len() > 1).then(|| format!("{} at a time", order.batch));
     let window = (!order.window.is_empty()).then(|| format!("in the window {}", order.window));
-    Vec::from_iter([Some(what), batch, window].into_iter().flatten()).join(", ")
+    let every = (order.every_days > 0).then(|| format!("every {}", count(order.every_days.into(), "day")));
+    Vec::from_iter([Some(what), batch, window, every].into_iter().flatten()).join(", ")
+}
+
+fn maintenance_policy(policy: &MaintenancePolicy) -> String {
+    let window = if policy.window.is_empty() {
+        "no window".to_owned()
+    } else {
+        format!("the window {}", policy.window)
+    };
+    let consent = if policy.consent { "with" } else { "without" };
+    let drains = if policy.drain_upgrades { "drain" } else { "do not drain" };
+    format!("give the site {window}, {consent} consent on site; upgrades {drains} nodes")
+}
+
+fn healing(policy: &HealingPolicy) -> String {
+    if policy.budget == 0 {
+        return "turn healing off".to_owned();
+    }
+    let replace = policy
+        .replace_after_s
+        .map(|s| format!("; {s} s later, erase sick workers and replace them from the pool"));
+    format!(
+        "cordon nodes that are sick for {} s, {} at a time{}",
+        policy.cordon_after_s,
+        policy.budget,
+        replace.unwrap_or_default()
+    )
 }

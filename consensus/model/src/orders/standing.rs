@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
-use super::care::{ClusterOptions, Maintenance, RoleGrant, scope};
+use super::care::{ClusterOptions, HealingPolicy, Maintenance, MaintenancePolicy, RoleGrant, scope};
 use super::validate::{ValueError, count, sorted_unique, text};
 use crate::basics::ids::{HostName, Millis, Name, NodeId};
 use crate::basics::limits::DAY_MS;
@@ -179,6 +179,12 @@ pub enum Standing {
     Options(ClusterOptions),
     /// Maintenance of machines.
     Maintenance(Maintenance),
+    /// The policy for maintenance.
+    MaintenancePolicy(MaintenancePolicy),
+    /// The policy for healing.
+    Healing(HealingPolicy),
+    /// Healing is paused.
+    HealingPaused,
 }
 
 impl Standing {
@@ -225,6 +231,13 @@ impl Standing {
                 (format!("maintenance {}", new.name), Some(Self::Maintenance(new.clone())))
             }
             Action::NodeMaintainStop { name } => (format!("maintenance {name}"), None),
+            Action::MaintenanceSet(new) => {
+                ("policy for maintenance".to_owned(), Some(Self::MaintenancePolicy(new.clone())))
+            }
+            Action::HealSet(new) => ("policy for healing".to_owned(), Some(Self::Healing(*new))),
+            Action::HealPause { paused } => {
+                ("pause of healing".to_owned(), paused.then_some(Self::HealingPaused))
+            }
             _ => return None,
         })
     }
@@ -250,7 +263,9 @@ impl Standing {
                     None => text("reason", &silence.reason, 1, 200),
                 }
             }
-            Self::Acknowledgement(_) | Self::ChannelTest(_) => Ok(()),
+            Self::Acknowledgement(_) | Self::ChannelTest(_) | Self::HealingPaused => Ok(()),
+            Self::MaintenancePolicy(policy) => text("window", &policy.window, 0, 512),
+            Self::Healing(policy) => within("cordon_after_s", policy.cordon_after_s, 5, u32::MAX),
             Self::Grant(grant) => grant.validate(),
             Self::Options(options) => options.validate(),
             Self::Maintenance(order) => order.validate(),

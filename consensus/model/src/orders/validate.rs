@@ -354,6 +354,9 @@ pub(crate) fn action(action: &Action) -> Result<(), ValueError> {
         | Action::ClusterConfigure(_)
         | Action::NodeMaintain(_)
         | Action::NodeMaintainStop { .. }
+        | Action::MaintenanceSet(_)
+        | Action::HealSet(_)
+        | Action::HealPause { .. }
         | Action::BackupTargetRemove { .. } => {
             Standing::of(action).and_then(|(_, new)| new).map_or(Ok(()), |new| new.validate())
         }

@@ -145,3 +145,15 @@ fn blocked(
     let lost = others.members >= 2 && others.answer <= others.members.div_ceil(2);
     others.silent.filter(|_| lost).map(|host| Wait::Quorum(node.node, host))
 }
+
+/// Whether a node is drained before it is upgraded: unless the site's policy says otherwise, and only if another node
+/// of its role can take its pods. Without one, a drain would stop what an upgrade leaves running.
+pub fn drains(state: &SiteState, node: &NodeId) -> bool {
+    let Some(own) = state.node(node) else { return false };
+    let takes_pods = |other: &NodeRecord| {
+        other.node != *node && other.phase.serves() && other.phase.role() == own.phase.role()
+    };
+    state.feature_level() >= 2
+        && state.maintenance_policy().drain_upgrades
+        && own.phase.cluster().is_some_and(|cluster| state.members(cluster).any(takes_pods))
+}

@@ -3,14 +3,24 @@
 //! The machines of an order go in waves: each voter and control plane node alone, then the others by name. A wave begins
 //! when all before it are done, so a machine that fails or does not come back halts the rest. A report that is late only
 //! makes others wait longer.
+//!
+//! To switch machines off, the order is the reverse: workers, then control plane nodes, then voters. Each group goes at
+//! once, and waits for the one before it only for a while, since a battery may be running out.
 
 use crate::basics::ids::{Digest, Millis, NodeId};
 use crate::orders::action::NodeRole;
-use crate::orders::care::Maintenance;
+use crate::orders::care::{Maintenance, SITE_WINDOW, Task};
 use crate::reports::board::{Board, MaintenanceProgress, MaintenanceStep};
 use crate::site::state::{NodeRecord, SiteState};
 
 use super::why;
+
+/// Milliseconds for which a consent on site counts: a night.
+pub const CONSENT_MS: u64 = 12 * 3_600_000;
+/// Milliseconds that each group of machines is given to switch itself off.
+pub const POWER_OFF_MS: u64 = 90_000;
+/// Milliseconds for which an order to switch off stands.
+pub const POWER_OFF_LIFE_MS: u64 = 900_000;
 
 /// What the decision rests on.
 pub struct Turns<'a> {
@@ -34,9 +44,72 @@ fn is_critical(node: &NodeRecord) -> bool {
 }
 
 impl Turns<'_> {
-    /// What a node has reported of the order with this intent; none before it has begun.
+    /// What a node has reported of the present round of the order with this intent; none before it has begun.
     pub fn progress(&self, node: &NodeId, intent: &Digest) -> Option<&MaintenanceProgress> {
-        self.board.get(node)?.report.maintenance.iter().find(|progress| progress.cites == *intent)
+        let reported = &self.board.get(node)?.report.maintenance;
+        let orders = self.state.maintenance(self.now);
+        let (order, _) = orders.iter().find(|(_, cites)| cites.digest == *intent)?;
+        let round = order.round(intent, self.now);
+        reported.iter().find(|progress| progress.cites == round)
+    }
+
+    /// When somebody on site consented to maintenance; none if nobody did within [`CONSENT_MS`].
+    pub fn consent(&self) -> Option<Millis> {
+        let all = self.board.iter().filter_map(|heard| heard.report.consent);
+        // A time that lies ahead would count for too long. Clocks of a site differ a little.
+        all.filter(|at| *at <= self.now.plus(60_000) && self.now.since(*at) < CONSENT_MS).max()
+    }
+
+    /// Whether the window of an order is open.
+    ///
+    /// # Errors
+    /// What it waits for.
+    pub fn check_window_of(&self, order: &Maintenance) -> Result<(), String> {
+        if order.window != SITE_WINDOW {
+            return (self.check_window)(&order.window);
+        }
+        match self.state.maintenance_policy().window.as_str() {
+            "" => Err("for the site's policy to name a window".to_owned()),
+            window => (self.check_window)(window),
+        }
+    }
+
+    /// Whether a node's agent started after the order with this intent was accepted. Such a machine is not switched off:
+    /// it may be one that was down then, and that somebody has switched on with all others.
+    pub fn started_after(&self, node: &NodeId, intent: &Digest) -> bool {
+        self.board.get(node).is_some_and(|heard| heard.report.started > self.ordered_at(intent))
+    }
+
+    /// When machines were ordered to switch off. Log time can be behind, so the signer's clock counts if it is later.
+    fn ordered_at(&self, intent: &Digest) -> Millis {
+        let orders = self.state.maintenance(self.now);
+        let ends = orders.iter().find(|(_, cites)| cites.digest == *intent).map(|(order, _)| order.until_ms);
+        let signed = Millis(ends.unwrap_or_default().0.saturating_sub(POWER_OFF_LIFE_MS));
+        self.state.intents().get(intent).map_or(signed, |live| live.at.max(signed)).min(self.now)
+    }
+
+    fn check_power_off(&self, node: &NodeRecord, order: &Maintenance, intent: &Digest) -> Result<(), String> {
+        if self.started_after(&node.node, intent) {
+            return Err("for nothing: it started after the order, and stays on".to_owned());
+        }
+        // Everybody needs a voter to learn whose turn it is. If a control plane node is one, workers that vote can go first.
+        let has_late_voter =
+            self.state.nodes().values().any(|one| one.seat.is_some() && is_control_plane(one));
+        let group = |one: &NodeRecord| match (is_control_plane(one), one.seat.is_some()) {
+            (false, votes) if !votes || has_late_voter => 0,
+            (true, false) => 1,
+            _ => 2,
+        };
+        let waited = self.now.since(self.ordered_at(intent));
+        let is_awaited = |other: &&NodeRecord| {
+            group(other) < group(node)
+                && waited < POWER_OFF_MS * group(node)
+                && self.board.answers(&other.node, self.now)
+                && !self.started_after(&other.node, intent)
+                && !self.progress(&other.node, intent).is_some_and(|progress| progress.step.is_final())
+        };
+        let awaited = order.nodes.iter().filter_map(|id| self.state.node(id)).find(is_awaited);
+        awaited.map_or(Ok(()), |other| Err(format!("for {}", other.host)))
     }
 
     /// Whether a node may begin the order with this intent.
@@ -44,10 +117,21 @@ impl Turns<'_> {
     /// # Errors
     /// What it waits for, as words that follow "waits".
     pub fn check(&self, node: &NodeRecord, intent: &Digest) -> Result<(), String> {
-        for (order, cites) in self.state.maintenance(self.now) {
-            let window = (self.check_window)(&order.window);
+        let (power, orders): (Vec<_>, Vec<_>) =
+            self.state.maintenance(self.now).into_iter().partition(|(order, _)| order.task == Task::PowerOff);
+        if let Some((order, _)) = power.iter().find(|(_, cites)| cites.digest == *intent) {
+            return self.check_power_off(node, order, intent);
+        }
+        for (order, cites) in orders {
+            let window = self.check_window_of(order);
             if cites.digest == *intent {
                 window?;
+                if order.task.disrupts()
+                    && self.state.maintenance_policy().consent
+                    && self.consent().is_none()
+                {
+                    return Err("for consent on site: sudo touch /etc/qb/consent, on any machine".to_owned());
+                }
                 return if order.task.disrupts() { self.check_wave(node, order, intent) } else { Ok(()) };
             }
             // An earlier order goes first, unless it waits for its window or has halted.
@@ -92,7 +176,7 @@ impl Turns<'_> {
             let begun = self.board.get(&other.node).into_iter().flat_map(|heard| &heard.report.maintenance);
             let is_beside = own.iter().any(|one| one.node == other.node);
             if begun
-                .filter(|progress| !(is_beside && progress.cites == *intent))
+                .filter(|progress| !(is_beside && progress.cites == order.round(intent, self.now)))
                 .any(|progress| !progress.step.is_final())
             {
                 return Err(format!("for {}", other.host));

@@ -171,6 +171,7 @@ pub(crate) mod tests {
             ahead: None,
             measures: None,
             maintenance: Vec::new(),
+            consent: None,
         }
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 pub use verified::{AssignmentError, Floor, Grounds, VerifiedAssignment, trusted, verify};
-pub(crate) use verified::{cited, implied, installs};
+pub(crate) use verified::{cited, implied, installs, replaces};
 
 use crate::basics::ids::{Digest, Generation, HostName, Millis, Name, NodeId, SiteId, Version};
 pub use crate::judgement::cited::{Citation, signed_intent};
@@ -169,4 +169,6 @@ pub enum NodeResult {
         /// Why, one line of at most 512 bytes with the remedy.
         why: String,
     },
+    /// A step of healing that this voter decided on as the leader. From feature level 2 on.
+    Healed(crate::site::state::HealingStep),
 }

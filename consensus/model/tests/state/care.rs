@@ -2,10 +2,11 @@
 
 use qb_model::action::{Action, RevokeReason};
 use qb_model::board::{MaintenanceProgress, MaintenanceStep as Step};
-use qb_model::care::{ClusterOptions, Maintenance, RoleGrant, Task};
+use qb_model::care::{ClusterOptions, Maintenance, MaintenancePolicy, RoleGrant, Task};
 use qb_model::command::Command;
 use qb_model::ids::Digest;
-use qb_model::plan::maintenance::Turns;
+use qb_model::limits::DAY_MS;
+use qb_model::plan::maintenance::{CONSENT_MS, POWER_OFF_LIFE_MS, POWER_OFF_MS, Turns};
 
 use crate::support::site::{Site, delete, sorted};
 use crate::support::{OLGA, OPAL, name};
@@ -21,7 +22,15 @@ fn blue() -> Site {
 
 fn order(site: &Site, called: &str, task: Task, seeds: &[u8], window: &str) -> Action {
     let (nodes, window, until_ms) = (sorted(seeds), window.to_owned(), site.now.plus(3_600_000));
-    Action::NodeMaintain(Maintenance { name: name(called), task, nodes, batch: 2, window, until_ms })
+    Action::NodeMaintain(Maintenance {
+        name: name(called),
+        task,
+        nodes,
+        batch: 2,
+        window,
+        until_ms,
+        every_days: 0,
+    })
 }
 
 fn ordered(site: &mut Site, called: &str, task: Task, seeds: &[u8], window: &str) -> Digest {
@@ -108,6 +117,90 @@ fn maintenance_needs_machines_that_it_can_be_done_to_and_ends() {
     );
     site.must("opal", Action::NodeMaintainStop { name: name("m1") }, &[OPAL]);
     site.must_not("opal", Action::NodeMaintainStop { name: name("m1") }, &[OPAL], "not_set");
+}
+
+fn check(site: &Site, seed: u8, intent: Digest) -> Result<(), String> {
+    let check_window =
+        |text: &str| if ["", "open"].contains(&text) { Ok(()) } else { Err(format!("for {text}")) };
+    Turns { state: &site.state, board: &site.board, now: site.now, check_window: &check_window }
+        .check(site.record(seed), &intent)
+}
+
+#[test]
+fn an_order_follows_the_window_of_the_policy_and_waits_for_consent() {
+    let mut site = blue();
+    let early = order(&site, "m1", Task::Reboot, &[107], "site");
+    site.must_not("opal", early, &[OPAL], "no_window");
+    let policy = |window: &str| {
+        Action::MaintenanceSet(MaintenancePolicy {
+            window: window.into(),
+            consent: true,
+            drain_upgrades: true,
+        })
+    };
+    site.must("olga", policy("sunday"), &[OLGA]);
+    let m1 = ordered(&mut site, "m1", Task::Reboot, &[107], "site");
+    assert_eq!(check(&site, 107, m1), Err("for sunday".to_owned()));
+    site.must("olga", policy("open"), &[OLGA]);
+    for (ago, ahead, counts) in [(CONSENT_MS + 1, 0, false), (0, DAY_MS, false), (1_000, 0, true)] {
+        site.wait(10);
+        let at = qb_model::Millis(site.now.0 - ago + ahead);
+        site.report(103, |report| report.consent = Some(at));
+        assert_eq!(check(&site, 107, m1).is_ok(), counts, "{ago} {ahead}");
+    }
+}
+
+#[test]
+fn an_order_that_repeats_begins_anew_in_each_round() {
+    let mut site = blue();
+    let Action::NodeMaintain(once) = order(&site, "m1", Task::Update, &[103, 104], "") else {
+        unreachable!()
+    };
+    let weekly = Maintenance { batch: 1, every_days: 7, until_ms: site.now.plus(700 * DAY_MS), ..once };
+    let m1 = site.must("opal", Action::NodeMaintain(weekly.clone()), &[OPAL]).digest();
+    let done = [(103, weekly.round(&m1, site.now), Step::Done)];
+    assert_eq!(may_begin(&mut site, m1, &[104], &done), [104]);
+    site.wait(6 * DAY_MS);
+    assert_eq!(may_begin(&mut site, m1, &[104], &done), [104]);
+    site.wait(DAY_MS);
+    assert_eq!(may_begin(&mut site, m1, &[103, 104], &done), [103]);
+}
+
+#[test]
+fn workers_are_switched_off_first_and_voters_last() {
+    let mut site = blue();
+    ordered(&mut site, "m1", Task::Drain, &[103], "");
+    let Action::NodeMaintain(long) = order(&site, "off", Task::PowerOff, &ALL, "") else { unreachable!() };
+    site.must_not("opal", Action::NodeMaintain(long.clone()), &[OPAL], "maintenance_end");
+    let short = Maintenance { until_ms: site.now.plus(POWER_OFF_LIFE_MS), ..long };
+    let off = site.must("opal", Action::NodeMaintain(short), &[OPAL]).digest();
+    assert_eq!(may_begin(&mut site, off, &ALL, &[]), ALL[2..]);
+    site.wait(6_000);
+    for seed in [101, 102] {
+        site.report(seed, |_| {});
+    }
+    assert!(check(&site, 102, off).is_ok() && check(&site, 101, off).is_err(), "the workers are silent");
+    site.wait(2 * POWER_OFF_MS);
+    assert_eq!(may_begin(&mut site, off, &ALL, &[]), ALL, "nobody is waited for until the battery is empty");
+    site.wait(10);
+    let now = site.now;
+    site.report(103, |report| report.started = now);
+    assert!(check(&site, 103, off).is_err(), "it was switched on since");
+}
+
+#[test]
+fn an_upgrade_drains_a_node_if_another_can_take_its_pods() {
+    let drained = |site: &Site| {
+        [102, 103].map(|seed| qb_model::plan::cluster_upgrade::drains(&site.state, &site.record(seed).node))
+    };
+    let mut site = blue();
+    assert_eq!(drained(&site), [false, true]);
+    site.must(
+        "olga",
+        Action::MaintenanceSet(MaintenancePolicy { drain_upgrades: false, ..Default::default() }),
+        &[OLGA],
+    );
+    assert_eq!(drained(&site), [false, false]);
 }
 
 #[test]

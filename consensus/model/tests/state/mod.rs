@@ -6,6 +6,7 @@ mod clusters;
 mod epochs;
 mod forks;
 mod foundations;
+mod healing;
 mod holds;
 mod implied;
 mod joins;

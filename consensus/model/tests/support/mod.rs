@@ -501,7 +501,19 @@ pub(crate) fn every_action() -> Vec<Action> {
             batch: 2,
             window: "sat,sun 2-5 Europe/Paris".into(),
             until_ms: Millis(1_800_000_000_000),
+            every_days: 7,
         }),
         Action::NodeMaintainStop { name: name("m1") },
+        Action::MaintenanceSet(qb_model::care::MaintenancePolicy {
+            window: "sun 2-5 UTC".into(),
+            consent: true,
+            drain_upgrades: false,
+        }),
+        Action::HealSet(qb_model::care::HealingPolicy {
+            budget: 2,
+            cordon_after_s: 300,
+            replace_after_s: Some(1_800),
+        }),
+        Action::HealPause { paused: true },
     ]
 }

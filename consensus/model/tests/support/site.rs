@@ -453,6 +453,7 @@ pub(crate) fn report(seed: u8, sequence: u64) -> NodeReport {
         ahead: None,
         measures: None,
         maintenance: Vec::new(),
+        consent: None,
     }
 }
 

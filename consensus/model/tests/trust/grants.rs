@@ -145,3 +145,24 @@ fn what_is_open_falls_with_its_admin_key_role_or_cluster() {
     world.must("olga", add("opal", Role::Operator, vec![new_key(88, KeyClass::Cli)]), &[OLGA]);
     assert!(!stands(&world));
 }
+
+#[test]
+fn a_grant_for_a_question_opens_that_question_at_that_node_for_operators() {
+    use qb_model::question::tunnel_name;
+    use sha2::{Digest as _, Sha256};
+    let (world, bytes) = (World::staffed(), br#"{"check":"disks"}"#);
+    let target = GrantTarget::Question(Digest(Sha256::digest(bytes).into()));
+    let ask = |seed, at, target, bytes: &[u8]| {
+        let cluster = &tunnel_name(&node(at)).unwrap();
+        let ctx =
+            GrantContext { site: world.site(), trust: &world.trust, cluster, exists: true, now: Millis(NOW) };
+        let grant = Grant { scope: GrantScope::Node(node(101)), target, ..by(seed) };
+        judge_grant(&ctx, &grant.sign(&[&key(seed)]).to_bytes())
+            .is_ok_and(|granted| granted.question(bytes).is_ok())
+    };
+    assert!(ask(OPAL, 101, target, bytes));
+    assert!(!ask(VERA, 101, target, bytes) && !ask(OPAL_BROWSER, 101, target, bytes));
+    assert!(!ask(OPAL, 102, target, bytes) && !ask(OPAL, 101, GrantTarget::Apiserver, bytes));
+    assert!(!ask(OPAL, 101, target, br#"{"check":"links"}"#));
+    assert_eq!(judged(&world, &Grant { target, ..by(OPAL) }, OPAL, NOW), Err(GrantError::Target));
+}

@@ -17,7 +17,7 @@ use crate::view::{
     AdminView, AlertView, AuditExport, BundleView, ClusterView, Head, HistoryView, IntentView, NodeView,
     PackagesView, PreflightRun, PreflightView, Problem, RecoveryView, SiteView, StoredBackupView, TokenView,
 };
-use crate::view::{AlertRulesView, BackupTargetsView, ChannelView, ServiceLogView, WorkloadsView};
+use crate::view::{AlertRulesView, BackupTargetsView, CareView, ChannelView, ServiceLogView, WorkloadsView};
 
 /// List the sites that this door serves.
 ///
@@ -82,6 +82,13 @@ pub(crate) async fn node_logs(context: RequestContext) -> JsonAnswer<Vec<Service
     responses((status = 200, body = WorkloadsView)))]
 pub(crate) async fn workloads(context: RequestContext) -> JsonAnswer<WorkloadsView> {
     context.site.workloads(&context.name("name")?).await.map(Json)
+}
+
+/// Show the policies for maintenance and healing, and what healing does about sick nodes.
+#[utoipa::path(get, path = "/v1/sites/{site}/care", tag = "node",
+    responses((status = 200, body = CareView)))]
+pub(crate) async fn care(context: RequestContext) -> JsonAnswer<CareView> {
+    context.site.care().await.map(Json)
 }
 
 /// List the rules of alerts with this site's thresholds, and its silences.

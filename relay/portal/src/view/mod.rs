@@ -23,7 +23,7 @@ mod site;
 mod standing;
 mod token;
 
-pub use care::{GrantView, MaintenanceView};
+pub use care::{CareView, GrantView, HealingNodeView, HealingView, MaintenancePolicyView, MaintenanceView};
 pub use cluster::{
     AddonState, AddonView, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView, ClusterView,
     KubernetesView, MemberView, StageView, TroubleView, UpkeepView,

@@ -68,12 +68,31 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     (
         "qb node update",
-        "  qb node update lyon-r1-01\n  qb node update --cluster prod --security\n  qb node update --all --window \"sat,sun 22-4 Europe/Paris\"",
+        "  qb node update lyon-r1-01\n  qb node update --cluster prod --security\n  qb node update --all --window \"sat,sun 22-4 Europe/Paris\" --every 7d",
     ),
     (
         "qb node maintenance",
         "  qb node maintenance --watch\n  qb node maintenance -o json\n  qb node maintenance --site lyon",
     ),
+    (
+        "qb node policy",
+        "  qb node policy\n  qb node policy --window \"sat,sun 2-5 Europe/Paris\" --consent on\n  qb node policy --drain-upgrades off",
+    ),
+    (
+        "qb node run-check",
+        "  qb node run-check web-1 disks\n  qb node run-check web-1 kernel-log\n  qb node run-check web-1 packages -o json",
+    ),
+    (
+        "qb site power-off",
+        "  qb site power-off\n  qb site power-off --plan\n  qb site power-off --confirm lyon",
+    ),
+    ("qb heal status", "  qb heal status\n  qb heal status --watch\n  qb heal status -o json"),
+    (
+        "qb heal set",
+        "  qb heal set\n  qb heal set --budget 2 --cordon-after 2m --replace-after 30m\n  qb heal set --budget 0",
+    ),
+    ("qb heal pause", "  qb heal pause\n  qb heal pause --plan\n  qb heal pause --yes"),
+    ("qb heal resume", "  qb heal resume\n  qb heal resume --plan\n  qb heal resume --yes"),
     ("qb node halt", "  qb node halt m1\n  qb node halt m1 --plan\n  qb node halt m1 --yes"),
     (
         "qb cluster options",
@@ -295,7 +314,10 @@ const EXAMPLES: &[(&str, &str)] = &[
         "qb alert test",
         "  qb alert test store-nearly-full 70 85 96 78 60 60\n  qb alert test memory-low 96 96 96 80 --every 1m\n  qb alert test disk-slow 60 60 60 --warning 50",
     ),
-    ("qb node logs", "  qb node logs web-1\n  qb node logs web-1 --watch\n  qb node logs web-1 -o json"),
+    (
+        "qb node logs",
+        "  qb node logs web-1\n  qb node logs web-1 kubelet --since 1h\n  qb node logs web-1 --follow",
+    ),
     (
         "qb cluster workloads",
         "  qb cluster workloads prod\n  qb cluster workloads prod --watch\n  qb cluster workloads prod -o json",

@@ -332,6 +332,11 @@ pub const ALERT: &str = "Examples:
   qb alert list
   qb alert list --watch
   qb alert list -o json";
+/// Of `qb heal`.
+pub const HEAL: &str = "Examples:
+  qb heal status
+  qb heal set --cordon-after 5m --replace-after 30m
+  qb heal pause";
 /// Of `qb audit`.
 pub const AUDIT: &str = "Examples:
   qb audit list

@@ -1,18 +1,66 @@
-//! `qb node logs`.
+//! `qb node logs` and `qb node run-check`.
+
+use qb_model::Millis;
+use qb_model::question::{Check, Logs, MAX_LINES, Question};
+use qb_portal::view::NodeView;
 
 use super::find::find;
+use crate::access::question::ask;
+use crate::args::care::LogsArgs;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::follow::watch::{Listing, print_or_watch};
-use crate::text::clean;
+use crate::text::{clean, now};
 
-pub(super) async fn run(session: &mut Session<'_>, name: &str) -> Result<(), CliError> {
-    let node = find(&session.api.nodes().await?, name)?.id.to_string();
-    print_or_watch(session, true, async |session| {
-        let logs = session.api.node_logs(&node).await?;
-        let lines: Vec<String> = logs.iter().flat_map(|log| &log.lines).map(|line| clean(line)).collect();
-        let items = logs.into_iter().map(|log| (clean(&log.service), log)).collect();
-        Ok(Listing { items, text: lines.join("\n"), footer: None, lines })
+/// Lines that are shown without `--since` and `--lines`.
+const USUAL_LINES: u16 = 100;
+
+pub(super) async fn run(session: &mut Session<'_>, args: &LogsArgs) -> Result<(), CliError> {
+    let node = find(&session.api.nodes().await?, &args.node)?.clone();
+    let follow = args.follow || session.ctx.globals.watch;
+    let since = args.since.map_or(u64::MAX, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+    let lines = args.lines.unwrap_or(if args.since.is_some() { MAX_LINES } else { USUAL_LINES });
+    let mut logs =
+        Logs { unit: args.unit.clone(), since_ms: Millis(now().0.saturating_sub(since)), lines, follow };
+    loop {
+        let newest_us = print(session, &node, &Question::Logs(logs.clone())).await?;
+        if !follow {
+            return Ok(());
+        }
+        // A tunnel ends before its grant does. The next one goes on after the last line.
+        (logs.since_ms, logs.lines) = (Millis(newest_us.div_ceil(1_000)), MAX_LINES);
+    }
+}
+
+pub(super) async fn run_check(session: &mut Session<'_>, name: &str, check: Check) -> Result<(), CliError> {
+    let node = find(&session.api.nodes().await?, name)?.clone();
+    print(session, &node, &Question::Check(check)).await.map(drop)
+}
+
+/// Prints all replies to a question. Returns the microsecond of the newest line of a log.
+async fn print(session: &mut Session<'_>, node: &NodeView, question: &Question) -> Result<u64, CliError> {
+    question.validate().map_err(|why| CliError::usage(crate::error::sentence(&why)))?;
+    let (mut replies, mut newest_us) = (ask(session, node, question).await?, None);
+    let out = &session.ctx.out;
+    while let Some(reply) = replies.next().await? {
+        if let Some(why) = &reply.error {
+            return Err(CliError::failed(format!("{} cannot answer: {}.", node.name, clean(why)))
+                .remedy(format!("qb node show {}", node.name)));
+        }
+        if reply.is_cut {
+            out.hint("There are more lines than are shown.");
+        } else if reply.lines.is_empty() && newest_us.is_none() {
+            out.hint(&format!("{} has no lines for {question}.", node.name));
+        }
+        for line in &reply.lines {
+            match out.documents() {
+                true => out.line(&serde_json::json!({"node": node.name, "line": line}))?,
+                false => out.print(&format!("{}\n", clean(&line.replace('\t', " "))))?,
+            }
+        }
+        newest_us = Some(reply.newest_us);
+    }
+    newest_us.ok_or_else(|| {
+        CliError::unreachable(format!("{} closed the tunnel without an answer.", node.name))
+            .remedy("qb doctor")
     })
-    .await
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use qb_model::action::Action;
-use qb_model::care::{MAX_MAINTENANCE, Maintenance, Task};
+use qb_model::care::{MAX_MAINTENANCE, Maintenance, SITE_WINDOW, Task};
 use qb_model::limits::DAY_MS;
-use qb_model::{Digest, HostName, Name};
+use qb_model::{Digest, HostName, Millis, Name};
 use qb_notify::Window;
 use qb_portal::view::{MaintenanceView, NodeState, NodeView};
 use serde::Serialize;
@@ -47,13 +47,26 @@ fn free_name(nodes: &[NodeView]) -> Result<Name, CliError> {
         Vec::from_iter(nodes.iter().flat_map(|node| &node.maintenance).filter(|part| part.name == name))
     };
     let names = || (1..=MAX_MAINTENANCE).map(|number| format!("m{number}"));
-    let free = names()
-        .find(|name| parts(name).is_empty())
-        .or_else(|| names().find(|name| parts(name).iter().all(|part| part.state == "done")));
+    let free = names().find(|name| parts(name).is_empty()).or_else(|| {
+        names().find(|name| parts(name).iter().all(|part| part.state == "done" && part.every_days == 0))
+    });
     free.and_then(|name| name.parse().ok()).ok_or_else(|| {
         CliError::refused(format!("{MAX_MAINTENANCE} orders for maintenance are unfinished."))
             .remedy(format!("{LIST}, then qb node halt NAME"))
     })
+}
+
+/// The end of an order that repeats for about `lasts` milliseconds. Rounds are counted back from it, so it is chosen to
+/// let them begin while the window is closed, also after clocks were changed for the summer: one that began inside it
+/// would take the machines through twice.
+fn end_of_rounds(window: &Window, now: Millis, lasts: u64, days: u16) -> Millis {
+    const HOUR_MS: u64 = 3_600_000;
+    let round = u64::from(days) * DAY_MS;
+    let before = |hours: u64| Millis(now.0.saturating_sub(hours * HOUR_MS));
+    let is_closed =
+        |hours: &u64| window.opens(before(hours + 1), before(*hours).plus(HOUR_MS + 60_000)).is_none();
+    let first = (0..round / HOUR_MS).find(is_closed).map_or(now, before);
+    first.plus(lasts.div_ceil(round).max(1).saturating_mul(round))
 }
 
 pub(super) async fn order(
@@ -64,11 +77,19 @@ pub(super) async fn order(
     let nodes = session.api.nodes().await?;
     let (chosen, name, begun) = (choose(&nodes, task, args)?, free_name(&nodes)?, now());
     let window = args.window.as_deref().unwrap_or_default().trim();
-    let usual = if window.is_empty() { DAY_MS } else { 30 * DAY_MS };
-    let until_ms =
-        begun.plus(args.lasts.map_or(usual, |lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)));
-    let opens =
-        Window::parse(window).map_err(|e| CliError::usage(format!("--window: {e}.")))?.opens(begun, until_ms);
+    let hours = match window {
+        SITE_WINDOW => session.api.care().await?.maintenance.window,
+        own => own.to_owned(),
+    };
+    let hours = Window::parse(&hours).map_err(|e| CliError::usage(format!("--window: {e}.")))?;
+    let usual = match (args.every, window) {
+        (Some(_), _) => 3_650 * DAY_MS,
+        (None, "") => DAY_MS,
+        (None, _) => 30 * DAY_MS,
+    };
+    let lasts = args.lasts.map_or(usual, |lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+    let until_ms = args.every.map_or(begun.plus(lasts), |days| end_of_rounds(&hours, begun, lasts, days));
+    let opens = hours.opens(begun, until_ms.min(begun.plus(366 * DAY_MS)));
     let opens = opens.ok_or_else(|| {
         CliError::usage("That window does not open before the order ends.")
             .remedy("give it more time with --for")
@@ -81,6 +102,7 @@ pub(super) async fn order(
         batch: args.batch,
         window: window.to_owned(),
         until_ms,
+        every_days: args.every.unwrap_or_default(),
     };
     let mut change = Change::new(Action::NodeMaintain(order), typed_command());
     change.hosts.extend(chosen.iter().map(|node| (node.id, node.name.clone())));
@@ -194,4 +216,17 @@ pub(super) async fn halt(session: &mut Session<'_>, name: Name) -> Result<(), Cl
     let done =
         format!("no further machine begins {name}; a drain is taken back, an update or restart is finished");
     session.set(&Change::new(Action::NodeMaintainStop { name }, typed_command()), &done).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_begin_while_the_window_is_closed() {
+        let window = Window::parse("thu 2-5 UTC").unwrap();
+        // The first day of 1970 was a Thursday.
+        let in_window = Millis(7 * DAY_MS + 3 * 3_600_000);
+        assert_eq!(end_of_rounds(&window, in_window, 10 * DAY_MS, 7), Millis(21 * DAY_MS));
+    }
 }

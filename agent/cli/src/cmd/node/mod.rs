@@ -7,6 +7,7 @@ pub mod label;
 pub mod list;
 pub mod logs;
 mod maintain;
+mod policy;
 pub mod rename;
 pub mod revoke;
 pub mod show;
@@ -32,7 +33,9 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
     match verb {
         NodeCommand::List(rows) => list(&mut session, &rows).await,
         NodeCommand::Show { node } => show_one(&mut session, &node).await,
-        NodeCommand::Logs { node } => logs::run(&mut session, &node).await,
+        NodeCommand::Logs(args) => logs::run(&mut session, &args).await,
+        NodeCommand::RunCheck { node, check } => logs::run_check(&mut session, &node, check).await,
+        NodeCommand::Policy(args) => policy::run(&mut session, &args).await,
         NodeCommand::Authorize(args) => authorize::run(&mut session, args).await,
         NodeCommand::Label { node, labels } => label(&mut session, &node, &labels).await,
         NodeCommand::Rename { node, name } => rename(&mut session, &node, &name).await,

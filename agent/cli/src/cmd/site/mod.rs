@@ -5,6 +5,7 @@ pub mod create;
 pub mod enroll;
 mod forget;
 pub mod list;
+mod power;
 pub mod recover;
 pub mod restore;
 pub mod status;
@@ -43,6 +44,7 @@ pub async fn run(ctx: &Ctx, verb: SiteCommand) -> Result<(), CliError> {
         SiteCommand::Backup(args) => backup::run(ctx, &args).await,
         SiteCommand::Restore(args) => restore::restore(ctx, &args).await,
         SiteCommand::Recover(args) => recover::run(&mut ctx.session().await?, &args).await,
+        SiteCommand::PowerOff => power::switch_off(&mut ctx.session().await?).await,
         SiteCommand::Resume => restore::resume(&mut ctx.session().await?).await,
     }
 }

@@ -104,7 +104,7 @@ const fn since(level: u32, mut class: ActionClass) -> ActionClass {
 }
 
 /// The table.
-const TABLE: [ActionClass; 55] = [
+const TABLE: [ActionClass; 58] = [
     row("site.found", Role::Owner, KeyRule::Lasting),
     portal("node.authorize"),
     removal(row("node.revoke", Role::Operator, KeyRule::Lasting)),
@@ -160,6 +160,9 @@ const TABLE: [ActionClass; 55] = [
     since(2, row("cluster.configure", Role::Operator, KeyRule::Lasting)),
     since(2, row("node.maintain", Role::Operator, KeyRule::Lasting)),
     since(2, removal(row("node.maintain.stop", Role::Operator, KeyRule::Lasting))),
+    since(2, owner("maintenance.set")),
+    since(2, owner("heal.set")),
+    since(2, removal(row("heal.pause", Role::Operator, KeyRule::Lasting))),
 ];
 
 /// The names of all actions.
@@ -262,6 +265,9 @@ pub fn required(action: &Action) -> &'static ActionClass {
         Action::ClusterConfigure(_) => 52,
         Action::NodeMaintain(_) => 53,
         Action::NodeMaintainStop { .. } => 54,
+        Action::MaintenanceSet(_) => 55,
+        Action::HealSet(_) => 56,
+        Action::HealPause { .. } => 57,
     };
     &TABLE[at]
 }

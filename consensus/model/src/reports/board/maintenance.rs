@@ -23,6 +23,8 @@ pub enum MaintenanceStep {
     Done,
     /// The task failed. The machines after it do not begin.
     Failed,
+    /// It is switched off. When it is switched on again, it returns.
+    Off,
 }
 
 impl MaintenanceStep {
@@ -35,7 +37,13 @@ impl MaintenanceStep {
             Self::Returning => "returning",
             Self::Done => "done",
             Self::Failed => "failed",
+            Self::Off => "off",
         }
+    }
+
+    /// Whether the machine is expected to be silent.
+    pub fn is_away(self) -> bool {
+        matches!(self, Self::Rebooting | Self::Off)
     }
 
     /// Whether nothing more happens.
@@ -47,7 +55,7 @@ impl MaintenanceStep {
 /// A node's part of an order that it has begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintenanceProgress {
-    /// The intent of the order.
+    /// The [round](crate::care::Maintenance::round) of the order.
     pub cites: Digest,
     /// Where it stands.
     pub step: MaintenanceStep,

@@ -232,6 +232,9 @@ pub struct NodeReport {
     /// Its progress in the orders for maintenance that it has begun.
     #[serde(default)]
     pub maintenance: Vec<super::MaintenanceProgress>,
+    /// When somebody at this machine last consented to maintenance, by its clock.
+    #[serde(default)]
+    pub consent: Option<Millis>,
 }
 
 /// The feature level of agents that do not report one.

@@ -166,11 +166,16 @@ fn begins(a: &Assignment, order: &Action, trust: &TrustState) -> Result<(), Assi
         return Ok(());
     }
     match trust.above(&a.driver, &a.version) {
-        Some(floor) if matches!(order, Action::ClusterAttach { .. }) => Err(AssignmentError::TooOld {
-            driver: a.driver.clone(),
-            version: a.version.clone(),
-            floor: floor.clone(),
-        }),
+        Some(floor)
+            if matches!(order, Action::ClusterAttach { .. })
+                || (replaces(order, Some(a.role)) && a.stage != Stage::Leave) =>
+        {
+            Err(AssignmentError::TooOld {
+                driver: a.driver.clone(),
+                version: a.version.clone(),
+                floor: floor.clone(),
+            })
+        }
         _ => Ok(()),
     }
 }
@@ -220,6 +225,7 @@ pub(crate) fn implied(a: &Assignment, order: &Action, create: &Action) -> Result
         {
             Ok(())
         }
+        (Stage::Leave | Stage::Prepare | Stage::Join, order) if replaces(order, Some(a.role)) => Ok(()),
         (Stage::Upgrade, _) => fail("the order is not an upgrade of this cluster"),
         (Stage::Leave, _) => fail("leaving needs an intent that names the node or deletes the cluster"),
         (_, Action::ClusterAttach { cluster, placement, .. }) if *cluster == a.cluster => match placement {
@@ -232,6 +238,11 @@ pub(crate) fn implied(a: &Assignment, order: &Action, create: &Action) -> Result
         },
         _ => fail("the order is not an attach of this cluster"),
     }
+}
+
+/// Whether the intent is a policy for healing by which a node of this role may be detached or attached.
+pub(crate) fn replaces(action: &Action, role: Option<NodeRole>) -> bool {
+    role == Some(NodeRole::Worker) && matches!(action, Action::HealSet(policy) if policy.replaces())
 }
 
 /// Whether the intent names what the order installs.

@@ -97,6 +97,7 @@ impl SiteState {
             self.replay.prune(self.log_time);
             self.prune_tokens();
             self.prune_standing();
+            self.prune_patients();
             self.review(trust, &mut told);
         }
         if self.feature_level > FEATURE_LEVEL {

@@ -2,11 +2,19 @@
 
 use super::SiteState;
 use crate::basics::ids::{Millis, Name};
+use crate::basics::limits::DAY_MS;
 use crate::basics::words::{fingerprint, span};
-use crate::orders::care::{ClusterOptions, MAX_MAINTENANCE, Maintenance, RoleGrant};
+use crate::orders::care::{
+    ClusterOptions, HealingPolicy, MAX_MAINTENANCE, Maintenance, MaintenancePolicy, RoleGrant, SITE_WINDOW,
+    Task,
+};
 use crate::orders::outcome::Reason;
 use crate::orders::standing::{SILENCE_MS, Standing};
+use crate::plan::maintenance::POWER_OFF_LIFE_MS;
 use crate::site::assignment::Citation;
+
+/// The longest life of an order that repeats, in milliseconds: ten years, and a round that began before it was signed.
+const REPEATING_MS: u64 = 4_100 * DAY_MS;
 
 fn refuse(code: &str, text: String, remedy: &str) -> Result<(), Reason> {
     Err(Reason::Precondition { code: code.into(), text, remedy: Some(remedy.into()) })
@@ -42,8 +50,18 @@ impl SiteState {
     }
 
     fn check_maintenance(&self, key: &str, order: &Maintenance) -> Result<(), Reason> {
-        if !(1..=SILENCE_MS).contains(&order.until_ms.since(self.log_time)) {
-            let text = format!("maintenance must end in the future, in less than {}", span(SILENCE_MS));
+        if order.window == SITE_WINDOW && self.maintenance_policy().window.is_empty() {
+            let text = "the site's policy names no window".to_owned();
+            return refuse("no_window", text, "qb node policy --window \"sun 2-5 UTC\"");
+        }
+        // With a later end, machines that were switched on again would count as having run before the order.
+        if order.task == Task::PowerOff && order.until_ms.since(self.log_time) > 2 * POWER_OFF_LIFE_MS {
+            let text = format!("an order to switch off ends {} after it is signed", span(POWER_OFF_LIFE_MS));
+            return refuse("maintenance_end", text, "compare clocks: qb site time");
+        }
+        let longest = if order.every_days == 0 { SILENCE_MS } else { REPEATING_MS };
+        if !(1..=longest).contains(&order.until_ms.since(self.log_time)) {
+            let text = format!("maintenance must end in the future, in less than {}", span(longest));
             return refuse("maintenance_end", text, "choose another end, or compare clocks: qb site time");
         }
         for node in &order.nodes {
@@ -88,6 +106,28 @@ impl SiteState {
             Standing::Options(options) if options.cluster == *cluster => Some((options, cites)),
             _ => None,
         })
+    }
+
+    /// The policy for maintenance; the default while no owner has signed one.
+    pub fn maintenance_policy(&self) -> MaintenancePolicy {
+        let signed = self.cited_standing().find_map(|(what, _)| match what {
+            Standing::MaintenancePolicy(policy) => Some(policy.clone()),
+            _ => None,
+        });
+        signed.unwrap_or_default()
+    }
+
+    /// The policy for healing; none while no owner has signed one.
+    pub fn healing_policy(&self) -> Option<(HealingPolicy, Citation)> {
+        self.cited_standing().find_map(|(what, cites)| match what {
+            Standing::Healing(policy) => Some((*policy, cites)),
+            _ => None,
+        })
+    }
+
+    /// Whether somebody has paused healing.
+    pub fn is_healing_paused(&self) -> bool {
+        self.cited_standing().any(|(what, _)| *what == Standing::HealingPaused)
     }
 
     /// The orders for maintenance that have not ended, oldest first.

@@ -17,6 +17,7 @@ mod cluster;
 mod cluster_upgrade;
 mod digest;
 mod epoch;
+mod healing;
 mod intents;
 mod kept;
 mod leave;
@@ -47,6 +48,7 @@ pub use apply::{Applied, ApplyError, StateEvent};
 pub use cluster::{Attach, Cluster, ClusterPhase, SecretOffer, StageTimes};
 pub use cluster_upgrade::{ClusterUpgrade, MemberUpgrade};
 pub use epoch::EpochError;
+pub use healing::{HealingStep, Patient, Remedy};
 pub use kept::{Addon, NodeMarks};
 pub use nodes::{NodePhase, NodeRecord, Quarantine, Tombstone};
 pub use pending::Pending;
@@ -131,6 +133,9 @@ pub struct SiteState {
     /// From feature level 2 on.
     #[serde(default)]
     standing: BTreeMap<String, standing::Ordered>,
+    /// The nodes that healing has cordoned or replaces. From feature level 2 on.
+    #[serde(default)]
+    patients: BTreeMap<NodeId, Patient>,
 }
 
 /// Format of the serialized state at feature level 1.
@@ -216,6 +221,7 @@ impl SiteState {
             agents: Agents::default(),
             tokens: BTreeMap::new(),
             standing: BTreeMap::new(),
+            patients: BTreeMap::new(),
             audit: audit::Audit::default(),
         })
     }

@@ -11,7 +11,7 @@ use crate::judgement::judge::verify_author;
 use crate::judgement::token::Entry;
 use crate::orders::action::{Action, NodeRole, Placement};
 use crate::orders::standing::Standing;
-use crate::site::assignment::{Citation, implied, signed_intent};
+use crate::site::assignment::{Citation, implied, replaces, signed_intent};
 
 /// Actions of cited intents, each verified once.
 struct Cited<'a> {
@@ -79,7 +79,10 @@ impl SiteState {
                     cited.rests(&kept.cites, |a| super::kept::addon(a, name, addon, kept))
                 })
                 && cluster.releases.iter().all(|(node, release)| {
-                    *node == release.member.node && cited.rests(&release.cites, |a| takes_out(a, name, node))
+                    *node == release.member.node
+                        && cited.rests(&release.cites, |a| {
+                            takes_out(a, name, node) || replaces(a, Some(release.member.role))
+                        })
                 });
             if !stands {
                 return unfounded(format!("cluster {name}"));
@@ -152,9 +155,11 @@ fn node_stands(cited: &mut Cited<'_>, node: &NodeRecord) -> bool {
         NodePhase::Attached { cluster: name, cites, .. } => cited.rests(cites, |a| {
             matches!(a, Action::ClusterAttach { cluster, .. } if cluster == name)
                 || names_other(a, name, &node.node)
+                || replaces(a, node.phase.role())
         }),
         NodePhase::Detaching { cluster: name, cites, .. } => cited.rests(cites, |a| {
             deletes(a, name)
+                || replaces(a, node.phase.role())
                 || names_other(a, name, &node.node)
                 || matches!(a, Action::ClusterDetach { cluster, nodes }
                     if cluster == name && nodes.contains(&node.node))
@@ -204,6 +209,9 @@ fn attaches(action: &Action, name: &Name, placement: &Placement) -> bool {
     match (action, placement) {
         (Action::ClusterAttach { cluster, placement: signed, .. }, _) => {
             cluster == name && signed == placement
+        }
+        (Action::HealSet(_), Placement::Explicit { nodes }) => {
+            nodes.iter().all(|n| replaces(action, Some(n.role)))
         }
         (Action::ClusterRestore { cluster, others, .. }, Placement::Explicit { nodes }) => {
             let rules = nodes.iter().all(|n| n.role == NodeRole::ControlPlane);

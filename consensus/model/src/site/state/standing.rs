@@ -38,6 +38,7 @@ impl SiteState {
                 Some("channel") => "qb alert channel list",
                 Some("grant") => "qb cluster show NAME",
                 Some("maintenance") => "qb node maintenance",
+                Some("pause") => "qb heal status",
                 _ => "qb alert rules",
             };
             return match self.standing.remove(&key) {

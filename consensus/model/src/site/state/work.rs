@@ -4,7 +4,7 @@ use super::nodes::NodePhase;
 use super::{Cluster, NodeRecord, SecretOffer, SiteState};
 use crate::basics::ids::{Digest, Generation, Name, NodeId};
 use crate::basics::limits::ACCESS_RECORDS;
-use crate::judgement::grant::AccessRecord;
+use crate::judgement::grant::{Access, AccessRecord};
 use crate::orders::action::NodeRole;
 use crate::orders::intent::ObjectRef;
 use crate::orders::statement::{NodeCommand, SealKeyRecord, SignedBytes, Statement as _};
@@ -209,7 +209,15 @@ impl SiteState {
             NodeResult::AgentUpgraded { version, level } => self.agent_upgraded(&command, &version, level)?,
             NodeResult::AgentReturned { version, why } => self.agent_returned(&command, version, why)?,
             NodeResult::Released { node, generation } => self.released(&command.node, &node, generation)?,
+            // Replicas of release 0.1.0 cannot read these, and ignore them.
+            NodeResult::Access(records)
+                if self.feature_level < 2
+                    && records.iter().any(|one| matches!(one.what, Access::Asked { .. })) =>
+            {
+                return Err("questions need feature level 2".into());
+            }
             NodeResult::Access(records) => accessed(&records)?,
+            NodeResult::Healed(step) => self.heal(&command.node, &step)?,
         };
         if let Some(record) = self.nodes.get_mut(&command.node) {
             record.said = (command.incarnation, command.sequence);

@@ -318,6 +318,18 @@ export interface components {
              */
             pods: number;
         };
+        /** @description A site's policies for maintenance and healing, and what healing does now. */
+        CareView: {
+            /** @description What the site does about sick nodes. */
+            healing: components["schemas"]["HealingView"];
+            /** @description When and how machines may be disturbed. */
+            maintenance: components["schemas"]["MaintenancePolicyView"];
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A way on which alerts reach people. */
         ChannelView: {
             /**
@@ -704,6 +716,41 @@ export interface components {
             /** @description Head of the trust log. */
             trust: string;
         };
+        /** @description A node that is sick, or that healing has not released yet. */
+        HealingNodeView: {
+            /** @description What is or was wrong, as a sentence without its subject. */
+            cause: string;
+            /** @description What happens next, or why nothing does. */
+            next: string;
+            /** @description Its name. */
+            node: string;
+            /** @description `sick`, `cordoned` or `replaced`. */
+            state: string;
+        };
+        /** @description What a site does about sick nodes of its clusters. */
+        HealingView: {
+            /**
+             * Format: int32
+             * @description How many nodes may be cordoned or in replacement at a time; 0 without a policy.
+             */
+            budget: number;
+            /**
+             * Format: int32
+             * @description Seconds of sickness after which a node is cordoned; none without a policy.
+             */
+            cordon_after_s: number | null;
+            /** @description Why nothing is done; none while healing acts. */
+            idle: string | null;
+            /** @description The nodes that are sick or not released yet, by name. */
+            nodes: components["schemas"]["HealingNodeView"][];
+            /** @description Whether somebody has paused it. */
+            paused: boolean;
+            /**
+             * Format: int32
+             * @description Seconds after its cordon at which a worker is replaced; none for never.
+             */
+            replace_after_s: number | null;
+        };
         /** @description Measurements of the last hour: of a node, or summed over all nodes of a site. */
         HistoryView: {
             /** @description The node's name; none for the site. */
@@ -867,15 +914,34 @@ export interface components {
              */
             v: number;
         };
+        /** @description When and how machines may be disturbed. */
+        MaintenancePolicyView: {
+            /** @description Whether drains, restarts and updates wait for the consent of somebody on site. */
+            consent: boolean;
+            /**
+             * Format: int64
+             * @description Until when the last consent counts; none if none does.
+             */
+            consent_until: number | null;
+            /** @description Whether an upgrade of a cluster drains each node first. */
+            drain_upgrades: boolean;
+            /** @description The site's window; empty for none. */
+            window: string;
+        };
         /** @description A node's part of an order for maintenance. */
         MaintenanceView: {
+            /**
+             * Format: int32
+             * @description Days after which it is done again; 0 for an order that runs once.
+             */
+            every_days: number;
             /** @description Its intent. */
             intent: string;
             /** @description The order's name. */
             name: string;
-            /** @description `waiting`, `draining`, `updating`, `rebooting`, `returning`, `done` or `failed`. */
+            /** @description `waiting`, `draining`, `updating`, `rebooting`, `off`, `returning`, `done` or `failed`. */
             state: string;
-            /** @description `cordon`, `drain`, `uncordon`, `reboot`, `update` or `security-update`. */
+            /** @description `cordon`, `drain`, `uncordon`, `reboot`, `update`, `security-update` or `power-off`. */
             task: string;
             /** @description What it waits for, what failed, or what was done; may be empty. */
             text: string;
@@ -1937,6 +2003,7 @@ export type BackupView = components['schemas']['BackupView'];
 export type BundleView = components['schemas']['BundleView'];
 export type BusyPort = components['schemas']['BusyPort'];
 export type CapacityView = components['schemas']['CapacityView'];
+export type CareView = components['schemas']['CareView'];
 export type ChannelView = components['schemas']['ChannelView'];
 export type CitedIntent = components['schemas']['CitedIntent'];
 export type Clears = components['schemas']['Clears'];
@@ -1959,6 +2026,8 @@ export type FencedView = components['schemas']['FencedView'];
 export type Finding = components['schemas']['Finding'];
 export type GrantView = components['schemas']['GrantView'];
 export type Head = components['schemas']['Head'];
+export type HealingNodeView = components['schemas']['HealingNodeView'];
+export type HealingView = components['schemas']['HealingView'];
 export type HistoryView = components['schemas']['HistoryView'];
 export type IntentState = components['schemas']['IntentState'];
 export type IntentView = components['schemas']['IntentView'];
@@ -1967,6 +2036,7 @@ export type KubernetesView = components['schemas']['KubernetesView'];
 export type LinkView = components['schemas']['LinkView'];
 export type LoginChallenge = components['schemas']['LoginChallenge'];
 export type LoginView = components['schemas']['LoginView'];
+export type MaintenancePolicyView = components['schemas']['MaintenancePolicyView'];
 export type MaintenanceView = components['schemas']['MaintenanceView'];
 export type MemberView = components['schemas']['MemberView'];
 export type NamespaceView = components['schemas']['NamespaceView'];

@@ -51,8 +51,11 @@ export interface Actions {
   'cluster.grant': { cluster: string; admin: string; namespace: string | null; role: string; until_ms: number | null };
   'cluster.ungrant': { cluster: string; admin: string; namespace: string | null };
   'cluster.configure': { cluster: string; options: { key: string; value: string }[] };
-  'node.maintain': { name: string; task: 'cordon' | 'drain' | 'uncordon' | 'reboot' | 'update' | 'security-update'; nodes: string[]; batch: number; window: string; until_ms: number };
+  'node.maintain': { name: string; task: 'cordon' | 'drain' | 'uncordon' | 'reboot' | 'update' | 'security-update' | 'power-off'; nodes: string[]; batch: number; window: string; until_ms: number; every_days: number };
   'node.maintain.stop': { name: string };
+  'maintenance.set': { window: string; consent: boolean; drain_upgrades: boolean };
+  'heal.set': { budget: number; cordon_after_s: number; replace_after_s: number | null };
+  'heal.pause': { paused: boolean };
   'cluster.create': { cluster: string; driver: string; version: string; bundle: string; settings?: Settings };
   /** `ignore`: codes of preflight's errors that do not stop it. */
   'cluster.attach': { cluster: string; placement: Placement; ignore?: string[] };
@@ -225,8 +228,11 @@ const ACTIONS: Record<ActionName, Form> = {
   'cluster.grant': obj({ cluster: name, admin: name, namespace: nullable(text(1, 63)), role: text(1, 63), until_ms: nullable(int(0)) }),
   'cluster.ungrant': obj({ cluster: name, admin: name, namespace: nullable(text(1, 63)) }),
   'cluster.configure': obj({ cluster: name, options: set(obj({ key: text(1, 100), value: text(1, 512) }), 0, 64, (e) => utf8((e as { key: string }).key)) }),
-  'node.maintain': obj({ name, task: word('cordon', 'drain', 'uncordon', 'reboot', 'update', 'security-update'), nodes: keys, batch: int(1, U16), window: text(0, 512), until_ms: int(0) }),
+  'node.maintain': obj({ name, task: word('cordon', 'drain', 'uncordon', 'reboot', 'update', 'security-update', 'power-off'), nodes: keys, batch: int(1, U16), window: text(0, 512), until_ms: int(0), every_days: int(0, U16) }),
   'node.maintain.stop': obj({ name }),
+  'maintenance.set': obj({ window: text(0, 512), consent: flag, drain_upgrades: flag }),
+  'heal.set': obj({ budget: int(0, U16), cordon_after_s: int(5, U32), replace_after_s: nullable(int(0, U32)) }),
+  'heal.pause': obj({ paused: flag }),
   'cluster.create': ofKubeadm(obj({ cluster: name, driver: name, version, bundle: key, 'settings?': settings })),
   'cluster.attach': obj({
     cluster: name,

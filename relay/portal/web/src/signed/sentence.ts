@@ -87,12 +87,20 @@ export function sentence(action: Action, names: Names): string {
     'cluster.ungrant': (a) => `end what ${a.admin} was granted in ${scope(a)}`,
     'cluster.configure': (a) => (a.options.length ? `set the options of ${a.cluster} to ${a.options.map((o) => `${o.key}=${o.value}`).join(', ')}` : `reset all options of ${a.cluster}`),
     'node.maintain': (a) => {
+      if (a.task === 'power-off') return `switch off ${hosts(a.nodes)}; only somebody on site can switch them on again`;
       const updates = a.task === 'update' ? 'update the packages of' : a.task === 'security-update' ? 'install security updates on' : '';
       const what = updates ? `${updates} ${hosts(a.nodes)} and reboot if needed` : `${a.task} ${hosts(a.nodes)}`;
       const takesTurns = !a.task.endsWith('cordon') && a.nodes.length > 1;
-      return [what, takesTurns && `${a.batch} at a time`, a.window && `in the window ${a.window}`].filter(Boolean).join(', ');
+      return [what, takesTurns && `${a.batch} at a time`, a.window && `in the window ${a.window}`, a.every_days > 0 && `every ${count(a.every_days, 'day')}`].filter(Boolean).join(', ');
     },
     'node.maintain.stop': (a) => `stop the maintenance ${a.name}`,
+    'maintenance.set': (a) =>
+      `give the site ${a.window ? `the window ${a.window}` : 'no window'}, ${a.consent ? 'with' : 'without'} consent on site; upgrades ${a.drain_upgrades ? 'drain' : 'do not drain'} nodes`,
+    'heal.set': (a) => {
+      const replace = a.replace_after_s === null ? '' : `; ${a.replace_after_s} s later, erase sick workers and replace them from the pool`;
+      return a.budget === 0 ? 'turn healing off' : `cordon nodes that are sick for ${a.cordon_after_s} s, ${a.budget} at a time${replace}`;
+    },
+    'heal.pause': (a) => `${a.paused ? 'pause' : 'resume'} healing`,
     'backup.target.remove': (a) => `stop copying backups to ${a.name}`,
     'cluster.create': (a) => `create cluster ${a.cluster} (${a.driver} ${a.version})${a.settings ? `, ${settingsText(a.settings)}` : ''}`,
     'cluster.attach': (a) => {

@@ -1,0 +1,92 @@
+//! Asks a node a signed question, through a tunnel that ends at that very node.
+
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use qb_link::LinkError;
+use qb_link::noise::{NoiseStream, StaticKey};
+use qb_link::tunnel::{Ask, ClientEnd, UPGRADE, dial};
+use qb_model::document::{Document as _, Grant, GrantScope, GrantTarget};
+use qb_model::limits::GRANT_MS;
+use qb_model::question::{Question, Reply, tunnel_name};
+use qb_model::{Digest, NodeId, Nonce16, PublicKey};
+use qb_portal::paths;
+use qb_portal::view::NodeView;
+use sha2::{Digest as _, Sha256};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+
+use crate::context::session::Session;
+use crate::error::{CliError, sentence};
+use crate::random::random;
+use crate::text::now;
+
+/// Most bytes of a reply.
+const REPLY_BYTES: u64 = 2 << 20;
+/// How long a reply may take: more than the node gives its own programs.
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(90);
+
+/// The replies to a question.
+pub struct Replies(BufReader<NoiseStream<TokioIo<Upgraded>>>);
+
+fn failed(error: impl std::fmt::Display) -> CliError {
+    CliError::unreachable(sentence(&format!("The tunnel failed: {error}"))).remedy("qb doctor")
+}
+
+impl Replies {
+    /// The next reply; none after the last one.
+    ///
+    /// # Errors
+    /// The tunnel breaks or stays silent.
+    pub async fn next(&mut self) -> Result<Option<Reply>, CliError> {
+        let (mut line, mut limited) = (Vec::new(), (&mut self.0).take(REPLY_BYTES));
+        match tokio::time::timeout(PATIENCE, limited.read_until(b'\n', &mut line))
+            .await
+            .map_err(failed)?
+            .map_err(failed)?
+        {
+            0 => Ok(None),
+            _ => serde_json::from_slice(&line).map(Some).map_err(|_| failed("a reply is cut off")),
+        }
+    }
+}
+
+/// Signs a grant for one question, and opens its tunnel.
+///
+/// # Errors
+/// The key cannot be decrypted, the node cannot be reached or refuses, or another one answers.
+pub async fn ask(
+    session: &mut Session<'_>,
+    node: &NodeView,
+    question: &Question,
+) -> Result<Replies, CliError> {
+    let is_proven = session.roster().await?.contains(&node.id);
+    let (request, name) =
+        (serde_json::to_vec(question).map_err(failed)?, tunnel_name(&node.id).map_err(failed)?);
+    let (noise, site) = (StaticKey::generate().map_err(failed)?, session.site.config.id);
+    let key = session.key()?;
+    let issued_ms = now();
+    let grant = Grant {
+        v: 1,
+        site,
+        scope: GrantScope::Node(node.id),
+        target: GrantTarget::Question(Digest(Sha256::digest(&request).into())),
+        admin_key: key.public,
+        client_key: PublicKey(noise.public()),
+        issued_ms,
+        expires_ms: issued_ms.plus(GRANT_MS),
+        nonce: Nonce16(random::<16>()?),
+    };
+    let ask = Ask { grant: grant.sign(&[&key.secret]).to_bytes(), request };
+    let io = session.api.client.upgrade(&paths::tunnel(&site.to_string(), name.as_str()), UPGRADE).await?;
+    let known = |end: &NodeId| is_proven && *end == node.id;
+    match dial(TokioIo::new(io), &ClientEnd { noise: &noise, site, cluster: &name, known: &known }, &ask)
+        .await
+    {
+        Ok((stream, ..)) => Ok(Replies(BufReader::new(stream))),
+        Err(LinkError::Turned { code, text }) => Err(CliError::refused(format!("Refused: {text} ({code})."))),
+        Err(LinkError::Mismatch { remedy, .. }) => {
+            Err(CliError::refused(format!("The tunnel cannot be trusted: it does not end at {}.", node.name))
+                .remedy(remedy))
+        }
+        Err(other) => Err(failed(other)),
+    }
+}

@@ -1,0 +1,42 @@
+//! `qb node policy`.
+
+use qb_model::action::Action;
+use qb_model::care::MaintenancePolicy;
+use qb_notify::Window;
+
+use crate::args::care::MaintenancePolicyArgs;
+use crate::change::Change;
+use crate::context::session::Session;
+use crate::error::CliError;
+use crate::text::{clean, typed_command};
+
+pub(super) async fn run(session: &mut Session<'_>, args: &MaintenancePolicyArgs) -> Result<(), CliError> {
+    let (set, out) = (session.api.care().await?.maintenance, &session.ctx.out);
+    if args.changes() {
+        let window = match args.window.as_deref().map(str::trim) {
+            Some("none") => String::new(),
+            Some(text) => Window::parse(text)
+                .map(|_| text.to_owned())
+                .map_err(|e| CliError::usage(format!("--window: {e}.")))?,
+            None => set.window,
+        };
+        let (consent, drain_upgrades) =
+            (args.consent.unwrap_or(set.consent), args.drain_upgrades.unwrap_or(set.drain_upgrades));
+        let change = Change::new(
+            Action::MaintenanceSet(MaintenancePolicy { window, consent, drain_upgrades }),
+            typed_command(),
+        );
+        return session.set(&change, "the policy for maintenance is set").await.map(drop);
+    }
+    if out.documents() {
+        return out.document(&set);
+    }
+    let consent = match (set.consent, set.consent_until) {
+        (false, _) => "off".to_owned(),
+        (true, None) => "on, not given; on any machine: sudo touch /etc/qb/consent".to_owned(),
+        (true, Some(until)) => format!("on, given until {}", out.clock().moment(until)),
+    };
+    let window = if set.window.is_empty() { "none".to_owned() } else { clean(&set.window) };
+    let drains = if set.drain_upgrades { "on" } else { "off" };
+    out.print(&format!("window          {window}\nconsent         {consent}\ndrain-upgrades  {drains}"))
+}

@@ -1,0 +1,233 @@
+//! What healing does about sick nodes of clusters, or why it does nothing.
+//!
+//! ```text
+//! sick for a while ─> cordoned ─> still sick, a worker, and the policy says so ─> replaced from the pool
+//!                        └─ well again ─> released <─ the other machine is well ──────┘
+//! ```
+//! When much looks sick at once, the cause is more likely the network or qb itself, and nothing is done.
+
+use super::why;
+use crate::basics::ids::{Millis, NodeId};
+use crate::basics::words::span;
+use crate::orders::action::NodeRole;
+use crate::orders::care::HealingPolicy;
+use crate::reports::board::{Board, KUBELET_CERTIFICATE, MaintenanceStep, REBOOT_MS, STORE};
+use crate::signing::strict::is_plain_text;
+use crate::site::state::{Cluster, HealingStep, NodePhase, NodeRecord, Patient, Remedy, SiteState};
+
+/// What the decision rests on.
+pub struct Healing<'a> {
+    /// The site.
+    pub state: &'a SiteState,
+    /// The latest reports.
+    pub board: &'a Board,
+    /// Since when the node that decides has received reports. No sickness counts as older, so that neither a new leader
+    /// nor a wrong clock hastens anything.
+    pub watching: Millis,
+    /// The site's time.
+    pub now: Millis,
+}
+
+/// A node that is sick, or that healing has not released yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Case {
+    /// The node.
+    pub node: NodeId,
+    /// What is wrong, as words that follow "it"; none if nothing is any more.
+    pub sickness: Option<String>,
+    /// The step that is due, or why none is.
+    pub next: Result<HealingStep, String>,
+}
+
+/// The state of healing in a whole site.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Assessment {
+    /// Why nothing at all is done; none while healing acts.
+    pub idle: Option<String>,
+    /// The cases, by key. The leader takes one step and decides anew, since a step uses up budget.
+    pub cases: Vec<Case>,
+}
+
+struct Sick<'a> {
+    node: &'a NodeRecord,
+    text: String,
+    since: Millis,
+}
+
+/// Whether so many are sick that they probably share a cause: several, and more than a third.
+fn is_much(sick: usize, all: usize) -> bool {
+    sick > 1 && sick * 3 > all
+}
+
+impl<'a> Healing<'a> {
+    /// Looks at every member of every cluster.
+    pub fn assess(&self) -> Assessment {
+        let (mut sick, mut members, mut much) = (Vec::new(), 0, None);
+        for cluster in self.state.clusters().values() {
+            let (own, all) = (self.sick_in(cluster), self.serving(cluster).count());
+            if is_much(own.len(), all) {
+                much = Some(format!("{} of {all} nodes of {}", own.len(), cluster.name));
+            }
+            members += all;
+            sick.extend(own);
+        }
+        let much = much
+            .or_else(|| is_much(sick.len(), members).then(|| format!("{} of {members} nodes", sick.len())));
+        let policy = match (self.state.healing_policy(), much) {
+            (None, _) => Err("no policy allows it: qb heal set".to_owned()),
+            _ if self.state.is_healing_paused() => Err("it is paused: qb heal resume".to_owned()),
+            (Some((policy, _)), Some(much)) if policy.budget > 0 => {
+                Err(format!("{much} look sick at once, so the cause is probably not in these machines"))
+            }
+            (Some((policy, _)), _) => Ok(policy),
+        };
+        let mut nodes: Vec<NodeId> =
+            sick.iter().map(|one| one.node.node).chain(self.state.patients().keys().copied()).collect();
+        nodes.sort();
+        nodes.dedup();
+        let case = |node: NodeId| {
+            let own = sick.iter().find(|one| one.node.node == node);
+            let next = policy.clone().and_then(|policy| self.next(&policy, &node, own, &sick));
+            Case {
+                node,
+                sickness: own.map(|one| one.text.clone()),
+                next: next.map(|(remedy, cause)| HealingStep { node, remedy, cause }),
+            }
+        };
+        let cases = nodes.into_iter().map(case).collect();
+        let is_off = policy.as_ref().is_ok_and(|policy| policy.budget == 0);
+        Assessment {
+            idle: policy.err().or(is_off.then(|| "it is turned off: qb heal set".to_owned())),
+            cases,
+        }
+    }
+
+    fn serving(&self, cluster: &'a Cluster) -> impl Iterator<Item = &'a NodeRecord> + use<'a> {
+        self.state.members(&cluster.name).filter(|node| node.phase.serves())
+    }
+
+    fn sick_in(&self, cluster: &'a Cluster) -> Vec<Sick<'a>> {
+        let troubles =
+            why::kubernetes(self.state, self.board, cluster, self.now).map(|health| health.troubles);
+        let sick = |node: &'a NodeRecord| {
+            let (text, since) = if self.board.answers(&node.node, self.now) {
+                // Neither of these two is a reason to keep pods away, and both are mended in place.
+                let units = why::unwell_units(self.state, self.board, cluster, &node.node, self.now);
+                let unit = units
+                    .into_iter()
+                    .find(|unit| ![STORE, KUBELET_CERTIFICATE].contains(&unit.name.as_str()));
+                let about = format!("node {}", node.host);
+                let trouble = troubles.iter().flatten().find(|trouble| trouble.about == about);
+                unit.map(|unit| (format!("has {} {}", unit.name, unit.state), unit.since)).or_else(|| {
+                    trouble.map(|trouble| {
+                        (format!("has a trouble in Kubernetes: {}", trouble.reason), trouble.since)
+                    })
+                })?
+            } else {
+                ("is silent".to_owned(), self.board.get(&node.node).map(|heard| heard.at))
+            };
+            let text = text.chars().filter(|c| is_plain_text(c.encode_utf8(&mut [0; 4]))).take(100).collect();
+            Some(Sick { node, text, since: since.unwrap_or_default().max(self.watching) })
+        };
+        self.serving(cluster).filter_map(sick).collect()
+    }
+
+    /// Whether people's orders are at work on a node, so that it may look sick. One that is overdue from a restart is.
+    fn is_worked_on(&self, node: &NodeRecord) -> bool {
+        let cluster = node.phase.cluster().and_then(|name| self.state.cluster(name));
+        let is_maintained = self.board.get(&node.node).is_some_and(|heard| {
+            let is_recent = self.now.since(heard.at) < REBOOT_MS;
+            heard
+                .report
+                .maintenance
+                .iter()
+                .any(|one| one.step == MaintenanceStep::Off || (is_recent && !one.step.is_final()))
+        });
+        is_maintained || cluster.is_some_and(|cluster| cluster.upgrades() || cluster.restores())
+    }
+
+    fn wait(&self, since: Millis, seconds: u32, for_what: &str) -> Result<(), String> {
+        match since.plus(u64::from(seconds) * 1_000).since(self.now) {
+            0 => Ok(()),
+            left => Err(format!("{for_what} in {}", span(left))),
+        }
+    }
+
+    fn next(
+        &self,
+        policy: &HealingPolicy,
+        id: &NodeId,
+        own: Option<&Sick<'_>>,
+        all: &[Sick<'_>],
+    ) -> Result<(Remedy, String), String> {
+        let is_well =
+            |node: &NodeRecord| node.phase.serves() && all.iter().all(|one| one.node.node != node.node);
+        let patient = self.state.patients().get(id);
+        if patient.is_some() && policy.budget == 0 {
+            return Ok((Remedy::Release, "is no longer looked after, since healing is off".to_owned()));
+        }
+        if let Some(Patient { spare: Some(spare), since, .. }) = patient {
+            // A replacement keeps its share of the budget until it has proved well, so that a fault that follows the
+            // workload does not use up the pool.
+            if let Some(spare) =
+                self.state.node(spare).filter(|spare| spare.phase != NodePhase::Pool && !is_well(spare))
+            {
+                return Err(format!("waits until {} is well", spare.host));
+            }
+            self.wait(*since, policy.cordon_after_s, "is released")?;
+            return Ok((Remedy::Release, "was replaced".to_owned()));
+        }
+        if self.state.node(id).is_some_and(|node| self.is_worked_on(node)) {
+            return Err("waits for the end of maintenance, an upgrade or a restore".to_owned());
+        }
+        match (patient, own) {
+            (Some(patient), None) => {
+                self.wait(patient.since.max(self.watching), policy.cordon_after_s, "is released")?;
+                Ok((Remedy::Release, "is well again".to_owned()))
+            }
+            (Some(patient), Some(sick)) => {
+                let after_s =
+                    policy.replace_after_s.filter(|_| sick.node.phase.role() == Some(NodeRole::Worker));
+                let after_s = after_s.ok_or("stays cordoned until it is well")?;
+                self.wait(patient.since.max(sick.since), after_s, "is replaced")?;
+                Ok((Remedy::Replace(self.spare(patient)?), sick.text.clone()))
+            }
+            (None, Some(sick)) if policy.budget > 0 => {
+                self.wait(sick.since, policy.cordon_after_s, "is cordoned")?;
+                if self.state.patients().len() >= policy.budget.into() {
+                    return Err(format!("waits: the budget of {} is used up", policy.budget));
+                }
+                if !sick.node.phase.cluster().is_some_and(|name| self.state.members(name).any(is_well)) {
+                    return Err("is left alone: no other node could take its pods".to_owned());
+                }
+                Ok((Remedy::Cordon, sick.text.clone()))
+            }
+            (None, _) => Err("is left alone".to_owned()),
+        }
+    }
+
+    /// The machine that takes a worker's place. Voters come last, as in any attach. Of the others it is the one that
+    /// has been in the pool longest, since one that was replaced itself returns there.
+    fn spare(&self, patient: &Patient) -> Result<NodeId, String> {
+        if self.state.cluster(&patient.cluster).is_some_and(|cluster| cluster.attach.is_some()) {
+            return Err(format!("waits for the attach to {} that is under way", patient.cluster));
+        }
+        let is_free = |node: &&NodeRecord| {
+            node.phase == NodePhase::Pool
+                && node.present()
+                && node.quarantine.is_none()
+                && self.board.answers(&node.node, self.now)
+                && !self.is_worked_on(node)
+                && !self.state.patients().contains_key(&node.node)
+                && self.state.members(&patient.cluster).all(|member| member.host != node.host)
+        };
+        let best = self
+            .state
+            .nodes()
+            .values()
+            .filter(is_free)
+            .min_by_key(|node| (node.seat.is_some(), node.since, &node.host));
+        best.map(|node| node.node)
+            .ok_or_else(|| "waits for a machine in the pool: qb node authorize".to_owned())
+    }
+}

@@ -1,0 +1,108 @@
+//! Healing: what the leader decides, and what replicas let it do.
+
+use qb_model::action::Action;
+use qb_model::assignment::NodeResult;
+use qb_model::care::HealingPolicy;
+use qb_model::command::Command;
+use qb_model::ids::Millis;
+use qb_model::plan::healing::{Assessment, Healing};
+use qb_model::state::{Applied, HealingStep, Remedy, SiteState};
+
+use crate::support::site::Site;
+use crate::support::{OLGA, OPAL, node};
+
+/// 101 votes, 102 is the control plane, `workers` more follow, and one is left in the pool.
+fn healed(workers: u8, budget: u16, replace_after_s: Option<u32>) -> Site {
+    let mut site = Site::with_blue(workers + 2, &[102], &Vec::from_iter(103..103 + workers));
+    site.propose(Command::Level(2));
+    site.must(
+        "olga",
+        Action::HealSet(HealingPolicy { budget, cordon_after_s: 60, replace_after_s }),
+        &[OLGA],
+    );
+    after(&mut site, 1, &[]);
+    site
+}
+
+/// What the leader thinks after so many seconds in which only these nodes were silent.
+fn after(site: &mut Site, seconds: u64, silent: &[u8]) -> Assessment {
+    site.wait(seconds * 1_000);
+    for seed in (101..101 + site.state.nodes().len() as u8).filter(|seed| !silent.contains(seed)) {
+        site.report(seed, |_| {});
+    }
+    Healing { state: &site.state, board: &site.board, watching: Millis(0), now: site.now }.assess()
+}
+
+/// Takes the first step that is due, and returns its sentence.
+fn step(site: &mut Site, seconds: u64, silent: &[u8]) -> Option<String> {
+    let step = after(site, seconds, silent).cases.into_iter().find_map(|case| case.next.ok())?;
+    assert_eq!(site.say(101, None, &NodeResult::Healed(step.clone())), Applied::Done);
+    Some(step.sentence(&site.state).replace(site.record(103).host.as_str(), "A"))
+}
+
+fn is_refused(site: &mut Site, by: u8, seed: u8, remedy: Remedy) -> bool {
+    let step = HealingStep { node: node(seed), remedy, cause: "is silent".into() };
+    matches!(site.say(by, None, &NodeResult::Healed(step)), Applied::Ignored(_))
+}
+
+#[test]
+fn a_node_is_cordoned_after_a_while_and_released_when_it_is_well() {
+    let mut site = healed(4, 1, None);
+    assert_eq!(step(&mut site, 59, &[103]), None);
+    assert_eq!(step(&mut site, 2, &[103]).unwrap(), "healing cordons A: it is silent");
+    assert_eq!(step(&mut site, 600, &[103]), None, "no policy replaces it");
+    assert_eq!(step(&mut site, 1, &[]).unwrap(), "healing releases A: it is well again");
+    assert!(site.state.patients().is_empty());
+}
+
+#[test]
+fn with_three_of_five_sick_nothing_is_done_and_that_is_said() {
+    let mut site = healed(4, 5, Some(0));
+    let seen = after(&mut site, 600, &[103, 104, 105]);
+    assert!(
+        seen.idle.as_ref().is_some_and(|why| why.starts_with("3 of 5 nodes of blue look sick at once")),
+        "{seen:?}"
+    );
+    assert!(seen.cases.len() == 3 && seen.cases.iter().all(|case| case.next.is_err()), "{seen:?}");
+}
+
+#[test]
+fn a_new_leader_counts_from_its_own_beginning() {
+    let mut site = healed(4, 1, None);
+    after(&mut site, 600, &[103]);
+    let seen = Healing { state: &site.state, board: &site.board, watching: site.now, now: site.now }.assess();
+    assert!(seen.cases[0].next.as_ref().is_err_and(|why| why.starts_with("is cordoned in")), "{seen:?}");
+}
+
+#[test]
+fn budget_pause_and_policy_bind_the_leader() {
+    let mut site = healed(6, 1, None);
+    assert!(is_refused(&mut site, 104, 103, Remedy::Cordon), "no voter");
+    site.must("opal", Action::HealPause { paused: true }, &[OPAL]);
+    assert!(step(&mut site, 61, &[103, 104]).is_none() && is_refused(&mut site, 101, 103, Remedy::Cordon));
+    site.must("opal", Action::HealPause { paused: false }, &[OPAL]);
+    assert!(!is_refused(&mut site, 101, 103, Remedy::Cordon));
+    assert!(step(&mut site, 61, &[103, 104]).is_none() && is_refused(&mut site, 101, 104, Remedy::Cordon));
+    assert!(is_refused(&mut site, 101, 103, Remedy::Replace(node(109))));
+}
+
+#[test]
+fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
+    let mut site = healed(4, 1, Some(120));
+    step(&mut site, 61, &[103]).unwrap();
+    assert_eq!(step(&mut site, 100, &[103]), None);
+    assert!(is_refused(&mut site, 101, 103, Remedy::Replace(node(104))) && site.record(103).phase.serves());
+    assert!(step(&mut site, 21, &[103]).unwrap().starts_with("healing replaces A with"));
+    assert_eq!(step(&mut site, 61, &[103]), None, "the other machine does not serve yet");
+    // A snapshot is taken only if every order in it follows from a signed intent.
+    while site.lead(&[]) + site.busy().len() > 0 {
+        SiteState::from_snapshot(&site.state.to_snapshot(), &site.state).unwrap();
+        site.busy().into_iter().for_each(|seed| site.done(seed));
+    }
+    assert!(site.record(107).phase.serves() && site.in_pool(103));
+    assert_eq!(step(&mut site, 1, &[]).unwrap(), "healing releases A: it was replaced");
+    assert!(
+        !is_refused(&mut site, 101, 102, Remedy::Cordon)
+            && is_refused(&mut site, 101, 102, Remedy::Replace(node(103)))
+    );
+}

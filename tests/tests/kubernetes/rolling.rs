@@ -1,0 +1,325 @@
+//! Five machines are looked into, updated and restarted under load, switched off and on, and healed.
+//! `QB_STAGES=power,healing` chooses some stages, and `QB_HOSTS=3` fewer machines.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use qb_tests::fleet::ENTER;
+use qb_tests::lab::{Host, Kind, Lab, State};
+use qb_tests::wait::eventually;
+
+use super::care::{SOURCE, run, until};
+use super::up;
+
+/// The port of the Service on every node.
+const PORT: u16 = 30_080;
+/// Time from one request to the next.
+const PACE: Duration = Duration::from_millis(50);
+
+/// Two replicas on workers, as Kubernetes' manual has them: with a budget, a probe, and a moment to finish requests.
+const SHOP: &str = r#"k apply -f - <<END
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2, selector: {matchLabels: {app: web}},
+  template: {metadata: {labels: {app: web}}, spec: {volumes: [{name: www, emptyDir: {}}],
+    affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [
+      {key: kubernetes.io/hostname, operator: NotIn, values: [h1]}]}]}}},
+    containers: [{name: web, image: "$(image)", volumeMounts: [{name: www, mountPath: /www}],
+      readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1},
+      command: [sh, -c, "echo served >/www/index.html; trap 'busybox sleep 5; exit' TERM; busybox httpd -f -p 8080 -h /www & wait"]}]}}}}
+END
+k create service nodeport web --tcp=8080:8080 --node-port=30080
+k create pdb web --selector=app=web --min-available=1; k rollout status deployment/web --timeout=200s"#;
+
+struct Site<'a> {
+    lab: &'a Lab,
+    first: &'a Host,
+    workers: &'a [Host],
+}
+
+fn request(to: &SocketAddr) -> Result<()> {
+    let (limit, mut answer) = (Duration::from_secs(3), String::new());
+    let mut stream = TcpStream::connect_timeout(to, limit)?;
+    stream.set_read_timeout(Some(limit))?;
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+    stream.read_to_string(&mut answer)?;
+    ensure!(answer.ends_with("served\n"), "it answers {answer:?}");
+    Ok(())
+}
+
+impl Site<'_> {
+    fn service(&self) -> Result<SocketAddr> {
+        Ok(SocketAddr::new(self.first.address().parse()?, PORT))
+    }
+
+    fn serves(&self) -> Result<()> {
+        let ready = format!(
+            "k wait --for=condition=Ready node --all --timeout=1s; qb cluster show main -o json | grep '\"nodes_ready\": {}'",
+            self.workers.len() + 1
+        );
+        until(
+            self.first,
+            "all nodes are ready",
+            &format!("{ready}; k rollout status deployment/web --timeout=1s"),
+        )?;
+        let to = self.service()?;
+        self.lab
+            .in_net(|| eventually(ENTER, "the Service answers", || (0..20).try_for_each(|_| request(&to))))
+    }
+
+    /// Sends requests to the Service for as long as `work` takes, prints the figures, and returns the failures.
+    fn under_load(&self, what: &str, work: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
+        self.serves()?;
+        let (to, is_over, begun) = (self.service()?, AtomicBool::new(false), Instant::now());
+        let load = || {
+            let (mut sent, mut failed) = (0, Vec::new());
+            while !is_over.load(Ordering::Relaxed) {
+                sent += 1;
+                failed.extend(request(&to).err().map(|e| format!("after {:.1?}: {e}", begun.elapsed())));
+                std::thread::sleep(PACE);
+            }
+            Ok((sent, failed))
+        };
+        let (sent, failed) = std::thread::scope(|scope| {
+            let client = scope.spawn(|| self.lab.in_net(load));
+            let done = work();
+            is_over.store(true, Ordering::Relaxed);
+            done.and(client.join().map_err(|_| anyhow!("the client panicked"))?)
+        })?;
+        eprintln!(
+            "{what:>40}: {:5.1} s, {} of {sent} requests failed {failed:?}",
+            begun.elapsed().as_secs_f32(),
+            failed.len()
+        );
+        Ok(failed)
+    }
+
+    fn is_off(host: &Host) -> Result<()> {
+        host.eventually(ENTER, "the host shuts down", |host| {
+            ensure!(host.state()? == State::Off, "it runs");
+            Ok(())
+        })
+    }
+
+    /// Plays the firmware of each worker in turn. No other one may be away meanwhile.
+    fn restart(&self, hosts: &[Host]) -> Result<()> {
+        for host in hosts {
+            Self::is_off(host)?;
+            let off =
+                self.workers.iter().filter(|other| other.state().is_ok_and(|state| state == State::Off));
+            ensure!(off.count() == 1, "two machines are away at once");
+            self.lab.boot_again([host.index()])?;
+        }
+        Ok(())
+    }
+
+    fn rolls(&self, task: &str) -> Result<()> {
+        self.restart(self.workers)?;
+        let done = format!(
+            "test $(qb node maintenance | grep -cE ' {task} .*done +restarted') = {}",
+            self.workers.len()
+        );
+        until(self.first, "all machines are done", &done)
+    }
+}
+
+fn questions(site: &Site<'_>) -> Result<()> {
+    run(
+        site.first,
+        "logs and checks",
+        r#"qb node logs h2 kubelet --since 1h -n 5 >/tmp/lines; test $(grep -c ' kubelet: ' /tmp/lines) -ge 1; cat /tmp/lines
+        qb node logs h1 | grep -c qb-agent
+        for pair in disks:Mounted links:RX routes:dev processes:kubelet packages:qb-agent services:qb-exec.service; do
+            qb node run-check h3 ${pair%:*} >/tmp/lines; grep -m1 ${pair#*:} /tmp/lines
+        done
+        qb node run-check h3 kernel-log >/dev/null
+        qb key new eve --no-passphrase; qb admin add eve --role viewer --public-key "$(qb key export-public eve)" -y
+        fails 3 'is a viewer' qb --key eve node logs h2
+        systemd-run --unit=follow -E HOME=/root -p StandardOutput=file:/tmp/followed $(command -v qb) node logs h2 theirs --follow"#,
+    )?;
+    until(
+        site.first,
+        "the audit has the question",
+        "qb audit list -o json | grep 'asked for the log of theirs'",
+    )?;
+    site.workers[0]
+        .shell("systemd-run --unit=theirs sh -c 'echo new token abcdef.0123456789abcdef; exec sleep 600'")?;
+    until(
+        site.first,
+        "the new line follows",
+        r"test $(grep -c 'new token \[redacted\]$' /tmp/followed) = 1; systemctl stop follow",
+    )
+}
+
+fn update(site: &Site<'_>) -> Result<()> {
+    site.workers.iter().try_for_each(|host| host.shell(SOURCE).map(drop))?;
+    run(
+        site.first,
+        "an update is ordered",
+        r#"qb node policy --window "$(date -ud '+3 days' +%a) 0-24 UTC" --consent on -y
+        qb node update $(qb node list -o name | grep -vx h1) --window site --every 7d -y
+        qb node maintenance -o json | grep -m1 'for the window'
+        qb node policy --window "0-24 UTC" -y"#,
+    )?;
+    until(site.first, "it waits for consent", "qb node maintenance -o json | grep 'for consent on site'")?;
+    let failed = site.under_load("qb node update", || {
+        site.workers[1].shell("touch /etc/qb/consent")?;
+        site.rolls("update")
+    })?;
+    site.workers.iter().try_for_each(|host| host.shell("dpkg-query -W theirs | grep -w 2").map(drop))?;
+    site.first.shell("qb node halt m1 -y; qb node policy --consent off -y")?;
+    ensure!(failed.is_empty(), "{failed:?}");
+    Ok(())
+}
+
+fn reboot(site: &Site<'_>) -> Result<()> {
+    let failed = site.under_load("qb node reboot", || {
+        site.first.shell("qb node reboot $(qb node list -o name | grep -vx h1) -y --no-wait")?;
+        site.rolls("reboot")
+    })?;
+    site.first.shell("qb node halt m1 -y")?;
+    ensure!(failed.is_empty(), "{failed:?}");
+    Ok(())
+}
+
+/// What people do without qb.
+fn script(site: &Site<'_>) -> Result<()> {
+    let one = |host: &Host| {
+        let (name, boot) = (host.name(), "-o jsonpath={.status.nodeInfo.bootID}");
+        let drain = format!(
+            "k get node {name} {boot} >/tmp/boot; k drain {name} --ignore-daemonsets --delete-emptydir-data >&2"
+        );
+        run(site.first, "kubectl drain", &drain)?;
+        host.shell("systemd-run --on-active=0.1 --timer-property=AccuracySec=10ms systemctl reboot")?;
+        site.restart(std::slice::from_ref(host))?;
+        let back = format!(
+            "test $(k get node {name} {boot}) != $(cat /tmp/boot); k wait --for=condition=Ready node/{name} --timeout=1s"
+        );
+        until(site.first, "the node is back", &format!("{back}; k uncordon {name}"))
+    };
+    site.under_load("kubectl drain and reboot", || site.workers.iter().try_for_each(one)).map(drop)
+}
+
+fn lost(site: &Site<'_>) -> Result<()> {
+    site.first.shell("qb node reboot h2 h3 -y --no-wait")?;
+    Site::is_off(&site.workers[0])?;
+    // Kubernetes takes most of a minute to give a node up: long enough for the next one to begin, if it would.
+    until(site.first, "the node is given up", "k get node h2 | grep NotReady")?;
+    run(
+        site.first,
+        "a lost node halts the rest",
+        r#"qb node maintenance | grep -E 'h3 .*waiting +for h2'; test -z "$(k get node h3 -o jsonpath={.spec.unschedulable})"
+        qb node halt m1 -y"#,
+    )?;
+    site.lab.boot_again([site.workers[0].index()])?;
+    until(site.first, "it takes pods again", "k get node h2 | grep ' Ready '")
+}
+
+fn power(site: &Site<'_>) -> Result<()> {
+    let begun = Instant::now();
+    site.first.shell("qb site power-off --confirm h1")?;
+    Site::is_off(site.first)?;
+    for worker in site.workers {
+        ensure!(worker.state()? == State::Off, "{} outlives the control plane", worker.name());
+    }
+    eprintln!("{:>40}: {:5.1} s", "all machines are off", begun.elapsed().as_secs_f32());
+    let begun = Instant::now();
+    site.lab.boot_again(site.workers.iter().chain([site.first]).map(Host::index))?;
+    until(
+        site.first,
+        "all have returned",
+        &format!(
+            "test $(qb node maintenance | grep -c 'done .*was switched off') = {}",
+            site.workers.len() + 1
+        ),
+    )?;
+    site.serves()?;
+    eprintln!("{:>40}: {:5.1} s", "all machines are on, and serve", begun.elapsed().as_secs_f32());
+    Ok(())
+}
+
+fn healing(site: &Site<'_>) -> Result<()> {
+    let agents = |verb: &str, hosts: &[Host]| {
+        hosts.iter().try_for_each(|host| host.ok(&["systemctl", verb, "qb-agent"]).map(drop))
+    };
+    let all = site.workers.len() + 1;
+    let sick = (all * 3).div_ceil(5);
+    agents("stop", &site.workers[..sick])?;
+    until(site.first, "60 % are sick", &format!("test $(qb heal status | grep -c 'is silent') = {sick}"))?;
+    site.first.shell("qb heal set --cordon-after 15s -y")?;
+    until(
+        site.first,
+        "healing says why it does nothing",
+        &format!("qb heal status | grep '{sick} of {all} nodes of main look sick at once'"),
+    )?;
+    site.first.shell("qb heal pause -y; ! qb audit list -o json | grep 'healing cordons'")?;
+    agents("start", &site.workers[1..sick])?;
+    until(site.first, "one is sick", "test $(qb heal status | grep -c ' sick ') = 1; qb heal resume -y")?;
+    until(
+        site.first,
+        "it is cordoned",
+        "k get node h2 | grep SchedulingDisabled; qb heal status | grep -E 'h2 +cordoned'",
+    )?;
+    agents("start", &site.workers[..1])?;
+    until(site.first, "it is released", "k get node h2 | grep ' Ready '")?;
+
+    run(site.first, "a machine goes to the pool", "k delete pdb web; qb cluster detach main h3 -y")?;
+    let begun = Instant::now();
+    site.first.shell("qb heal set --cordon-after 15s --replace-after 5s -y")?;
+    site.workers[0].kill()?;
+    until(
+        site.first,
+        "the dead node is replaced",
+        "k get node h3 | grep ' Ready '; fails 1 NotFound k get node h2",
+    )?;
+    eprintln!("{:>40}: {:5.1} s", "a dead worker is replaced", begun.elapsed().as_secs_f32());
+    until(
+        site.first,
+        "the budget is free",
+        "qb audit list -o json | grep 'healing releases h2: it was replaced'",
+    )?;
+    run(
+        site.first,
+        "the audit has the causes",
+        "qb audit list -o json | grep -o 'healing [^\"]*: it [^\"]*'; qb audit verify",
+    )
+}
+
+type Stage = fn(&Site<'_>) -> Result<()>;
+
+const STAGES: [(&str, Stage); 7] = [
+    ("questions", questions),
+    ("update", update),
+    ("reboot", reboot),
+    ("script", script),
+    ("lost", lost),
+    ("power", power),
+    ("healing", healing),
+];
+
+fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let (first, workers) = hosts.split_first().context("no host")?;
+    up::with_workers(lab, hosts)?;
+    run(first, "a Service with two replicas", SHOP)?;
+    let (site, chosen) = (Site { lab, first, workers }, std::env::var("QB_STAGES").ok());
+    let is_chosen =
+        |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.split(',').any(|one| one == name));
+    let run_stage = |(name, stage): &(&str, Stage)| {
+        stage(&site).inspect_err(|e| eprintln!("{name} FAILED: {e:#}")).is_err().then(|| name.to_string())
+    };
+    let failed: Vec<String> =
+        STAGES.iter().filter(|(name, _)| is_chosen(name)).filter_map(run_stage).collect();
+    ensure!(failed.is_empty(), "these stages failed: {failed:?}");
+    Ok(())
+}
+
+#[test]
+fn a_site_under_load_is_cared_for() -> Result<()> {
+    let lab = Lab::create("t-roll")?;
+    let hosts = lab.boot(
+        1..=std::env::var("QB_HOSTS").map_or(Ok(5), |hosts| hosts.parse::<u8>())?.max(3),
+        &Kind::kubernetes(),
+    )?;
+    story(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+}
