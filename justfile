@@ -153,7 +153,7 @@ test-versions:
     QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
     QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
-# Grants, options, drains, updates and restarts on a real cluster. As root
+# Grants, options, maintenance under load, power, healing and exports, on real clusters. As root; QB_HOSTS=3 is shorter
 test-care:
     @.ci/setup relay
     just test-kubernetes is_cared_for

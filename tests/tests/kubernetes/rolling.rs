@@ -264,7 +264,7 @@ fn healing(site: &Site<'_>) -> Result<()> {
     agents("start", &site.workers[..1])?;
     until(site.first, "it is released", "k get node h2 | grep ' Ready '")?;
 
-    run(site.first, "a machine goes to the pool", "k delete pdb web; qb cluster detach main h3 -y")?;
+    run(site.first, "a machine goes to the pool", "k delete deployment web; qb cluster detach main h3 -y")?;
     let begun = Instant::now();
     site.first.shell("qb heal set --cordon-after 15s --replace-after 5s -y")?;
     site.workers[0].kill()?;

@@ -121,7 +121,7 @@ impl fmt::Display for Question {
         match self {
             Self::Check(check) => write!(f, "the check {}", check.word()),
             Self::Logs(logs) => {
-                write!(f, "the log of {}", logs.unit.as_deref().unwrap_or("qb and Kubernetes"))
+                write!(f, "the log of {}", logs.unit.as_deref().unwrap_or("its services"))
             }
         }
     }
