@@ -325,6 +325,10 @@ impl Site for RelayDoor {
         ask(self.site()?, |site| format!("{}?period={}", paths::history(site), period.word())).await
     }
 
+    async fn care(&self) -> Answer<qb_portal::view::CareView> {
+        ask(self.site()?, paths::care).await
+    }
+
     async fn alert_rules(&self) -> Answer<AlertRulesView> {
         ask(self.site()?, paths::alert_rules).await
     }

@@ -1,10 +1,8 @@
 //! Asks a node a signed question, through a tunnel that ends at that very node.
 
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use qb_link::LinkError;
 use qb_link::noise::{NoiseStream, StaticKey};
-use qb_link::tunnel::{Ask, ClientEnd, UPGRADE, dial};
+use qb_link::tunnel::{Ask, ClientEnd, dial};
 use qb_model::document::{Document as _, Grant, GrantScope, GrantTarget};
 use qb_model::limits::GRANT_MS;
 use qb_model::question::{Question, Reply, tunnel_name};
@@ -25,7 +23,7 @@ const REPLY_BYTES: u64 = 2 << 20;
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(90);
 
 /// The replies to a question.
-pub struct Replies(BufReader<NoiseStream<TokioIo<Upgraded>>>);
+pub struct Replies(BufReader<NoiseStream<Box<dyn qb_portal::tunnel::Duplex>>>);
 
 fn failed(error: impl std::fmt::Display) -> CliError {
     CliError::unreachable(sentence(&format!("The tunnel failed: {error}"))).remedy("qb doctor")
@@ -76,11 +74,9 @@ pub async fn ask(
         nonce: Nonce16(random::<16>()?),
     };
     let ask = Ask { grant: grant.sign(&[&key.secret]).to_bytes(), request };
-    let io = session.api.client.upgrade(&paths::tunnel(&site.to_string(), name.as_str()), UPGRADE).await?;
+    let io = session.api.client.tunnel(&paths::tunnel(&site.to_string(), name.as_str())).await?;
     let known = |end: &NodeId| is_proven && *end == node.id;
-    match dial(TokioIo::new(io), &ClientEnd { noise: &noise, site, cluster: &name, known: &known }, &ask)
-        .await
-    {
+    match dial(io, &ClientEnd { noise: &noise, site, cluster: &name, known: &known }, &ask).await {
         Ok((stream, ..)) => Ok(Replies(BufReader::new(stream))),
         Err(LinkError::Turned { code, text }) => Err(CliError::refused(format!("Refused: {text} ({code})."))),
         Err(LinkError::Mismatch { remedy, .. }) => {
