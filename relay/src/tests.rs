@@ -82,12 +82,12 @@ fn what_was_verified_is_not_verified_again() {
     verified.charter = Charter::verify(&charter("forge", relay)).expect("a charter");
     let second = next(&verified.trust, 4);
     assert_eq!(verified.extend_trust(&[second]).expect("what goes on"), 1);
+    let (mut twice, again) = (verified.clone(), [verified.trust.log()[1].clone(), next(&verified.trust, 5)]);
+    assert_eq!(twice.extend_trust(&again[..1]).expect("what the standby brings once more"), 0);
+    assert_eq!(twice.extend_trust(&again).expect("the same, and one more"), 1);
     let whole = [verified.trust.log(), [next(&verified.trust, 5)].as_slice()].concat();
     assert_eq!(verified.extend_trust(&whole).expect("what is held, and one more"), 1);
 
-    let again = [&whole[1..], [next(&verified.trust, 7)].as_slice()].concat();
-    assert_eq!(verified.extend_trust(&again[..1]).expect("what the standby brings once more"), 0);
-    assert_eq!(verified.extend_trust(&again).expect("the same, and one more"), 1);
     let head = verified.trust.head();
     let forged = TrustEntry { digest: Digest([0; 32]), ..next(&verified.trust, 6) };
     assert!(matches!(verified.extend_trust(&[forged]), Err(VerifyError::Trust(_))));
