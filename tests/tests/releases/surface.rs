@@ -3,6 +3,10 @@
 use qb_tests::binaries::Binaries;
 use qb_tests::{releases, surface};
 
+/// Where a release's document was wrong about what it sent. 0.1.0 sent the enrolment file as an object, too.
+const CORRECTED: [&str; 1] =
+    ["GET /enroll/{site} 200 can be application/json: object now, and was application/json: string"];
+
 #[test]
 fn what_was_written_against_a_release_finds_everything() {
     let before = surface::recorded().expect("the records of releases");
@@ -13,7 +17,9 @@ fn what_was_written_against_a_release_finds_everything() {
     let mut told = String::new();
     for (version, surface) in &before {
         for broken in surface::broken_promises(surface, &now) {
-            told.push_str(&format!("\n  {version}: {broken}"));
+            if !CORRECTED.contains(&broken.to_string().as_str()) {
+                told.push_str(&format!("\n  {version}: {broken}"));
+            }
         }
     }
     assert!(
