@@ -55,6 +55,8 @@ impl World {
             download_hosts: vec![],
             timing,
         };
+        // PostgreSQL takes it over, and tests know it.
+        qb_relay::key::open(dir.path()).unwrap();
         let server = Postgres::if_asked();
         let peer_listen = "127.0.0.1:0".parse().unwrap();
         let database = server.as_ref().map(|server| DatabaseConfig {
