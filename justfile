@@ -164,6 +164,11 @@ test-care:
     @.ci/setup relay
     just test-kubernetes is_cared_for
 
+# Add-ons on real clusters, and options that change under load. As root; QB_ADDONS: see tests/lab/README.md
+test-addons:
+    @.ci/setup network
+    just test-kubernetes add_ons
+
 # Faults of a real cluster: each is told while it lasts, and no longer. As root; QB_FAULTS=frozen,DNS chooses some
 test-health: (test-kubernetes "are_told")
 

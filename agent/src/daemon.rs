@@ -23,7 +23,10 @@ use crate::cluster::join_secrets;
 use crate::cluster::labels_and_addons::{self, Maintained};
 use crate::cluster::reconcile::{self, Reconciler};
 use crate::cluster::tunnel;
-use crate::cluster::{backup_copies, healing, images_ahead, maintenance, members, role_bindings, upkeep};
+use crate::cluster::{
+    addon_images, audit_log, backup_copies, healing, images_ahead, maintenance, members, role_bindings,
+    upkeep,
+};
 use crate::context::config::Config;
 use crate::context::executor;
 use crate::context::files;
@@ -158,6 +161,16 @@ impl Agent {
         tasks.spawn(services.channels.clone().run());
         tasks.spawn(join_secrets::renew_kubelet(node.clone()));
         tasks.spawn(images_ahead::run(node.clone(), services.bundles.clone(), ahead));
+        tasks.spawn(
+            node.cancel
+                .clone()
+                .run_until_cancelled_owned(addon_images::run(node.clone(), services.bundles.clone())),
+        );
+        tasks.spawn(
+            node.cancel
+                .clone()
+                .run_until_cancelled_owned(audit_log::run(node.clone(), self.commands.clone())),
+        );
         tasks.spawn(members::run(node.clone(), services.api_servers.clone()));
         tasks.spawn(balancer::run(node.clone(), services.api_servers.clone()));
         tasks.spawn(role_bindings::run(node.clone()));

@@ -22,6 +22,7 @@
 //! | `rehearsal.rs`, `rehearsal/` | the driver `rehearsal`: the life cycle with stand-in processes |
 //! | `access.rs` | role bindings inside a cluster, from the site's admins |
 //! | `marks.rs`, `addons.rs`, `kept.rs` | labels and taints of nodes, add-ons, and the records of what qb set |
+//! | `addon_sets/` | add-ons of the catalogue: their releases, options and objects |
 //! | `catalogue.rs` | releases of Kubernetes, what belongs to each, and where its files are |
 //! | `bundle.rs` | the bundle format: manifest, assembly, verification |
 //! | `agent.rs` | bundles of the agent itself: its two programs, the oldest versions that may be installed |
@@ -36,6 +37,7 @@
 //! - A driver does not place nodes (planner), check hosts (preflight) or change them (exec).
 
 pub mod access;
+pub mod addon_sets;
 pub mod addons;
 pub mod agent;
 pub mod bundle;

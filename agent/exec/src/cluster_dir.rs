@@ -23,6 +23,9 @@ pub(crate) fn cluster_dir(cluster: &Name) -> Result<RelPath, PathError> {
     format!("{CLUSTERS}/{cluster}").parse()
 }
 
+/// The folder of the add-ons of the catalogue, in a cluster's directory.
+pub(crate) const ADDONS: &str = "addons";
+
 /// The clusters that have a directory below the executor's directory `root`.
 pub(crate) fn clusters_below(root: &Path) -> io::Result<Vec<Name>> {
     let names = match Dir::open(&root.join(CLUSTERS)) {

@@ -34,6 +34,7 @@
 //! | `watch/` | reads which nodes and pods of a cluster fail |
 //! | `workloads/` | lets all control plane nodes take workloads, or none |
 //! | `labels/` | labels and taints of nodes, add-ons |
+//! | `addons/` | images and objects of add-ons of the catalogue |
 //! | `cleanup/` | takes a cluster off the host, and compares the host with how it was before |
 //! | `preflight/` | checks of the host before an attach |
 //! | `removal/` | whether the package may be removed, and what is removed with it |
@@ -72,6 +73,7 @@
 //! - Package managers are not used. Root is not needed where systemd is not used, as for the driver `rehearsal`.
 
 mod access;
+mod addons;
 mod backup;
 mod bundle;
 mod certificates;
@@ -120,6 +122,7 @@ mod workloads;
 pub use access::{
     AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, TrustGrounds, VerifiedBindings,
 };
+pub use addons::AddonRequest;
 pub use backup::{BackupRequest, ExportError, ExportRequest};
 pub use bundle::{Bundle, TakeError, UnpackError, file_of};
 pub use drain::ReleaseRequest;

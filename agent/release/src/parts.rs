@@ -1,7 +1,9 @@
 //! What is downloaded for a release, and where it lies in a bundle.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use qb_drivers::addon_sets;
 use qb_drivers::catalogue::{ARCHS, Catalogue, Download, Release};
 use qb_fetch::{Artifact, Fetched, ImageName, Signature};
 use qb_model::Version;
@@ -58,22 +60,51 @@ impl Parts {
         more: &[String],
     ) -> Result<Self, BuildError> {
         let files = catalogue.downloads(release, arch)?;
-        let mut artifacts = Vec::new();
-        for file in &files {
-            artifacts.push(Artifact::file(&file.url, &file.sha256)?);
-        }
-        let mut images: Vec<ImageName> = Vec::new();
         let own = release.images.iter().map(|image| (format!("{REGISTRY}/{image}"), catalogue.image(image)));
+        let mut parts = Self::of_files(files)?;
         for (name, digest) in own.chain(more.iter().map(|image| (image.clone(), None))) {
-            let image: ImageName = name.parse()?;
-            if let Some(other) = images.iter().find(|other| image_file(other) == image_file(&image)) {
-                let text = format!("{other} and {image} would be the same file, {}", image_file(&image));
-                return Err(BuildError::usage(text).remedy("leave one out, or give one of them another tag"));
-            }
-            images.push(image);
-            artifacts.push(Artifact::image(&name, digest, arch)?);
+            parts.add_image(&name, digest, arch)?;
         }
-        Ok(Self { files, images, artifacts })
+        Ok(parts)
+    }
+
+    /// The manifests or charts of a release of an add-on, and its images for an architecture if one is given.
+    ///
+    /// # Errors
+    /// An address, a digest or the name of an image is wrong.
+    pub fn of_addon(release: &addon_sets::Release, arch: Option<&str>) -> Result<Self, BuildError> {
+        let files = release.files.iter().zip(release.paths()).map(|(file, path)| {
+            let place = path.parse().map_err(|e| BuildError::failed(format!("{e}")))?;
+            Ok::<_, BuildError>(Download {
+                url: file.url.clone(),
+                sha256: file.sha256.clone(),
+                sources: Vec::new(),
+                place: Some(place),
+                take: BTreeMap::new(),
+            })
+        });
+        let mut parts = Self::of_files(files.collect::<Result<_, _>>()?)?;
+        if let Some(arch) = arch {
+            release.images.iter().try_for_each(|image| parts.add_image(image, None, arch))?;
+        }
+        Ok(parts)
+    }
+
+    fn of_files(files: Vec<Download>) -> Result<Self, BuildError> {
+        let artifacts =
+            files.iter().map(|file| Artifact::file(&file.url, &file.sha256)).collect::<Result<_, _>>()?;
+        Ok(Self { files, images: Vec::new(), artifacts })
+    }
+
+    fn add_image(&mut self, name: &str, digest: Option<&str>, arch: &str) -> Result<(), BuildError> {
+        let image: ImageName = name.parse()?;
+        if let Some(other) = self.images.iter().find(|other| image_file(other) == image_file(&image)) {
+            let text = format!("{other} and {image} would be the same file, {}", image_file(&image));
+            return Err(BuildError::usage(text).remedy("leave one out, or give one of them another tag"));
+        }
+        self.images.push(image);
+        self.artifacts.push(Artifact::image(name, digest, arch)?);
+        Ok(())
     }
 
     /// What to fetch.

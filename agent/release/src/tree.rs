@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use qb_drivers::RelPath;
+use qb_drivers::addon_sets;
 use qb_drivers::agent::elf_arch;
 use qb_drivers::bundle::limits::ARTIFACTS;
 use qb_drivers::bundle::{ArtifactKind, BUNDLE_BYTES, Label, Place, Tally, Unsigned};
@@ -35,6 +36,8 @@ pub struct Tree {
     root: PathBuf,
     files: BTreeMap<RelPath, u64>,
     arch: &'static str,
+    /// The bundle's name and its driver.
+    names: [String; 2],
 }
 
 impl Tree {
@@ -43,18 +46,30 @@ impl Tree {
     /// # Errors
     /// A file is missing, or not allowed in a bundle.
     pub fn scan(root: &Path) -> Result<Self, BuildError> {
-        let mut files = BTreeMap::new();
-        for folder in FOLDERS {
-            if root.join(folder).is_dir() {
-                walk(root, folder, DEPTH, &mut files)?;
-            }
-        }
-        // Written where a release was downloaded.
-        if let (Ok(path), Ok(origins)) = (ORIGINS.parse(), root.join(ORIGINS).metadata()) {
-            files.insert(path, origins.len());
-        }
+        let files = list(root, &FOLDERS)?;
         check_complete(&files, root)?;
         let arch = one_arch(root, &files)?;
+        Self::of(root, files, arch, [KUBEADM, KUBEADM].map(str::to_owned))
+    }
+
+    /// Reads the list of files in the folder of an add-on, whose images are for `arch` as publishers name it.
+    ///
+    /// # Errors
+    /// The folder cannot be read, or is too large for a bundle.
+    pub fn scan_addon(root: &Path, addon: &Name, arch: &str) -> Result<Self, BuildError> {
+        let known = qb_drivers::catalogue::ARCHS.iter().find(|(_, publisher)| *publisher == arch);
+        let (arch, _) =
+            known.ok_or_else(|| BuildError::usage(format!("{arch} is no architecture of Kubernetes")))?;
+        let files = list(root, &[addon_sets::FILES, "images"])?;
+        Self::of(root, files, arch, [addon_sets::bundle_name(addon), addon_sets::DRIVER.to_owned()])
+    }
+
+    fn of(
+        root: &Path,
+        files: BTreeMap<RelPath, u64>,
+        arch: &'static str,
+        names: [String; 2],
+    ) -> Result<Self, BuildError> {
         let size: u64 = files.values().sum();
         if files.len() > ARTIFACTS || size > BUNDLE_BYTES {
             let text = format!(
@@ -66,7 +81,7 @@ impl Tree {
                 BuildError::usage(text).remedy("remove images and plugins that the cluster does not need")
             );
         }
-        Ok(Self { root: root.to_owned(), files, arch })
+        Ok(Self { root: root.to_owned(), files, arch, names })
     }
 
     /// The size of all files in bytes.
@@ -100,10 +115,10 @@ impl Tree {
             let mut file = Counted { file: File::open(&at).map_err(fail)?, progress: &mut *progress };
             tally.add(name, kind, None, &mut file).map_err(fail)?;
         }
-        let driver: Name = KUBEADM.parse().map_err(named)?;
+        let [name, driver] = &self.names;
         let label = Label {
-            name: driver.clone(),
-            driver,
+            name: name.parse().map_err(named)?,
+            driver: driver.parse().map_err(named)?,
             version: version.clone(),
             channel: "stable".parse().map_err(named)?,
             arch: self.arch.to_owned(),
@@ -147,6 +162,18 @@ impl Read for Counted<'_, '_> {
         (self.progress)(read as u64);
         Ok(read)
     }
+}
+
+/// The files in these folders, and those beside them that say what a bundle is, with their sizes.
+fn list(root: &Path, folders: &[&str]) -> Result<BTreeMap<RelPath, u64>, BuildError> {
+    let mut files = BTreeMap::new();
+    for folder in folders.iter().filter(|folder| root.join(folder).is_dir()) {
+        walk(root, folder, DEPTH, &mut files)?;
+    }
+    for name in [ORIGINS, addon_sets::DEFINITION] {
+        files.extend(name.parse().ok().zip(root.join(name).metadata().ok().map(|file| file.len())));
+    }
+    Ok(files)
 }
 
 fn walk(root: &Path, at: &str, depth: usize, files: &mut BTreeMap<RelPath, u64>) -> Result<(), BuildError> {

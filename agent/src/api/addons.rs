@@ -1,11 +1,14 @@
 //! Labels, taints and add-ons that the site applies to clusters, as the API shows them. Pure.
 
+use qb_drivers::addon_sets::Choice;
 use qb_model::action::{Label, Taint};
 use qb_model::board::Board;
 use qb_model::plan::why::keeping;
 use qb_model::state::{Cluster, NodeMarks, NodeRecord, SiteState};
 use qb_model::{HostName, Name};
 use qb_portal::view::{AddonState, AddonView};
+
+use crate::site::addons::choice;
 
 fn marks<'a>(state: &'a SiteState, record: &NodeRecord) -> Option<&'a NodeMarks> {
     state.cluster(record.phase.cluster()?)?.marks.get(&record.node)
@@ -52,21 +55,49 @@ pub fn planned(
     lines
 }
 
+/// The plan of setting an add-on to the lines of an intent.
+pub fn planned_addon(state: &SiteState, cluster: &Name, addon: &Name, lines: &[String]) -> Vec<String> {
+    let known = state.cluster(cluster).and_then(|c| c.addons.get(addon)).filter(|a| !a.removed);
+    let (mark, before) =
+        (if known.is_some() { "~" } else { "+" }, known.and_then(|known| choice(state, known)));
+    let after = Choice::read(lines).ok().flatten();
+    let what = match (&before, &after, known) {
+        (Some(before), Some(after), _) if before.version != after.version => {
+            format!("{} > {}", before.version, after.version)
+        }
+        (_, Some(after), _) => after.version.to_string(),
+        (None, None, Some(known)) => format!("{} > {} lines", known.lines, lines.len()),
+        _ => format!("{} lines", lines.len()),
+    };
+    let [before, after] =
+        [before, after].map(|choice| choice.map(|choice| choice.words()).unwrap_or_default());
+    let gone = before.iter().filter(|word| !after.contains(word)).map(|word| format!("  - {word}"));
+    let new = after.iter().filter(|word| !before.contains(word)).map(|word| format!("  + {word}"));
+    let first = format!("{mark} add-on {addon}  of cluster {cluster}, {what}, applied again every 10 min");
+    [first].into_iter().chain(gone).chain(new).collect()
+}
+
 /// The add-ons of a cluster. A removed one is listed until the responsible node reports that it is gone.
 pub fn addons(state: &SiteState, board: &Board, cluster: &Cluster) -> Vec<AddonView> {
     let results: Vec<_> = keeping::told(state, board, cluster).collect();
     let view = cluster.addons.iter().map(|(name, addon)| {
         let result = results.iter().find(|item| item.addon.as_ref() == Some(name));
+        let choice = choice(state, addon);
         let state = match result {
             None => AddonState::Waits,
             Some(item) if item.text.is_empty() => AddonState::Applied,
-            Some(_) => AddonState::Failed,
+            Some(item) if item.has_failed() => AddonState::Failed,
+            Some(_) => AddonState::Waits,
         };
         AddonView {
             name: name.clone(),
             intent: addon.cites.digest,
             lines: addon.lines,
             removed: addon.removed,
+            values: choice.iter().flat_map(Choice::words).collect(),
+            kubernetes: choice.as_ref().and_then(|choice| choice.kubernetes).map(String::from),
+            bundle: choice.as_ref().map(|choice| choice.bundle),
+            version: choice.map(|choice| choice.version),
             state,
             since: result.map_or(addon.at, |item| item.since),
             text: result.map(|item| item.text.clone()).unwrap_or_default(),

@@ -107,6 +107,7 @@ pub fn of_command(state: &SiteState, record: &AuditRecord) -> (String, String) {
             format!("took {} out of its cluster", qb_model::words::fingerprint(&node.0))
         }
         Ok(NodeResult::Healed(step)) => step.sentence(state),
+        Ok(NodeResult::AuditLog(head)) => format!("recorded the {head}"),
         Ok(NodeResult::Access(records)) => {
             let lines: Vec<String> = records.iter().map(ToString::to_string).collect();
             format!("recorded access: {}", lines.join("; "))

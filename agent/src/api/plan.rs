@@ -54,6 +54,7 @@ impl Planner<'_> {
 
     fn fill(&self, intent: &Intent, view: &mut PlanView) -> Result<(), Reason> {
         let after = self.state.preview(intent);
+        crate::site::addons::check(self.state, &intent.action)?;
         match &intent.action {
             Action::ClusterAttach { cluster, placement, .. } => {
                 self.attach(cluster, placement, view)?;
@@ -96,14 +97,7 @@ impl Planner<'_> {
                 view.changes = addons::planned(cluster, host, now, (labels, taints));
             }
             Action::ClusterAddonSet { cluster, addon, manifest } => {
-                let known = self.state.cluster(cluster).and_then(|c| c.addons.get(addon));
-                let (mark, what) = match known.filter(|a| !a.removed) {
-                    Some(before) => ("~", format!("{} > {} lines", before.lines, manifest.len())),
-                    None => ("+", format!("{} lines", manifest.len())),
-                };
-                view.changes.push(format!(
-                    "{mark} add-on {addon}  of cluster {cluster}, {what}, applied again every 10 min"
-                ));
+                view.changes = addons::planned_addon(self.state, cluster, addon, manifest);
             }
             Action::ClusterAddonRemove { cluster, addon } => {
                 view.changes

@@ -34,3 +34,16 @@ pub(super) fn cited(
 pub(super) fn of_trust(state: &qb_model::state::SiteState) -> qb_exec::TrustGrounds {
     qb_exec::TrustGrounds { charter: state.charter().to_vec(), trust_log: state.trust().log().to_vec() }
 }
+
+/// The request about an add-on that an intent set or removed. None if this node's state lacks an intent.
+pub(super) fn of_addon(
+    state: &SiteState,
+    cluster: &qb_model::state::Cluster,
+    cites: &qb_model::assignment::Citation,
+) -> Option<qb_exec::AddonRequest> {
+    Some(qb_exec::AddonRequest {
+        grounds: of_trust(state),
+        installed: cited(state, &cluster.installed)?,
+        intent: cited(state, cites)?,
+    })
+}

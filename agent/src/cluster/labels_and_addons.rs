@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use qb_exec::limits::LABEL_INTENTS;
 use qb_exec::{LabelsRequest, StageError};
@@ -17,8 +18,13 @@ use tokio::time::Instant;
 use super::grounds;
 use super::role_bindings::{Schedule, TURN, responsible_for};
 use crate::context::events;
+use crate::context::executor::Executor;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
+use crate::site::addons::choice;
+
+/// How long an add-on may wait for its images and pods before it counts as failed.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Something that is applied on a schedule of its own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,7 +73,7 @@ impl Maintained {
         };
         let mut all = self.lock();
         let before = all.get(item);
-        let same = before.is_some_and(|b| b.cites == cites && b.text == text);
+        let same = before.is_some_and(|b| b.cites == cites && b.text == text && b.remedy == remedy);
         if !same {
             all.insert(item.clone(), ApplyResult { addon, cites, since: events::now(), text, remedy });
         }
@@ -100,11 +106,33 @@ fn keep_request(state: &SiteState, cluster: &Name, cites: &[Citation]) -> Option
     Some(LabelsRequest { cluster: cluster.clone(), grounds: grounds::of_trust(state), intents })
 }
 
+/// Has the executor apply one item.
+async fn apply(
+    node: &Node,
+    exec: &Executor,
+    item: &Item,
+    (cluster, cites): (&Name, &[Citation]),
+) -> Result<(), StageError> {
+    let state = node.site();
+    let of_catalogue = state.cluster(cluster).and_then(|cluster| {
+        let Item::Addon(name) = item else { return None };
+        let addon = cluster.addons.get(name).filter(|addon| choice(&state, addon).is_some())?;
+        Some(grounds::of_addon(&state, cluster, &addon.cites))
+    });
+    match (of_catalogue, keep_request(&state, cluster, cites)) {
+        (Some(Some(request)), _) => exec.apply_addon(node, request).await,
+        (None, Some(request)) => exec.keep(node, request).await,
+        _ => missing_intent(),
+    }
+}
+
 /// Applies labels, taints and add-ons for as long as the agent runs.
 pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
     let Some(exec) = node.exec.get() else { return };
     let (mut state, mut link) = (node.state.clone(), exec.link());
     let mut schedules: BTreeMap<Item, Schedule<Desired>> = BTreeMap::new();
+    // Since when intents have been waited for.
+    let mut waiting: BTreeMap<Vec<Digest>, Instant> = BTreeMap::new();
     loop {
         let connected = node.connected();
         let able = link.borrow_and_update().waits.is_empty() && !*node.revoked.borrow();
@@ -121,13 +149,25 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
             earliest(&mut schedules, name, all, now)
         };
         if let Some((item, due, cites)) = due {
-            let request = keep_request(&node.site(), &due.cluster, &cites);
-            let done = match request {
-                Some(request) => exec.keep(&node, request).await,
-                None => missing_intent(),
-            };
+            let mut done = apply(&node, exec, &item, (&due.cluster, &cites)).await;
+            let (schedule, now) = (schedules.entry(item.clone()).or_default(), Instant::now());
+            match &mut done {
+                Err(error) if error.remedy.is_empty() => {
+                    let since = *waiting.entry(due.cites.clone()).or_insert(now);
+                    if now - since < PATIENCE {
+                        schedule.waits(due.clone(), now);
+                    } else {
+                        error.remedy =
+                            format!("`qb cluster workloads {}` and `qb events` say why", due.cluster);
+                        schedule.ended(due.clone(), false, now);
+                    }
+                }
+                _ => {
+                    waiting.remove(&due.cites);
+                    schedule.ended(due.clone(), done.is_ok(), now);
+                }
+            }
             publish((&node, &maintained), &item, &due, &done);
-            schedules.entry(item).or_default().ended(due, done.is_ok(), Instant::now());
             continue;
         }
         tokio::select! {
@@ -214,9 +254,12 @@ fn publish(
     let cluster = &due.cluster;
     let text = match done {
         Ok(()) => format!("{what} of {cluster}: applied"),
+        Err(error) if error.remedy.is_empty() => {
+            format!("{what} of {cluster} waits: {}", clean_line(&error.text))
+        }
         Err(error) => format!("{what} of {cluster}: {}; {}", clean_line(&error.text), error.remedy),
     };
-    if done.is_err() {
+    if done.as_ref().is_err_and(|error| !error.remedy.is_empty()) {
         tracing::warn!(%cluster, "{text}");
     }
     node.events.publish(events::now(), "cluster", cluster.as_str(), text);

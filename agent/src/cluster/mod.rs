@@ -4,6 +4,8 @@
 //! | file | what it does |
 //! |---|---|
 //! | `reconcile` | carries out this node's order, from the software to the result in the log |
+//! | `addon_images` | imports the images of add-ons of the catalogue |
+//! | `audit_log` | records heads of the API's audit log in the site's chain |
 //! | `images_ahead` | imports the images of an upgrade before this node's turn |
 //! | `grounds` | collects the signed intents that justify an order |
 //! | `join_secrets` | creates and fetches the secrets with which nodes join |
@@ -18,6 +20,8 @@
 //! | `balancer` | 127.0.0.1:6444, which forwards to a healthy API server of the cluster |
 //! | `tunnel` | tunnels of admins to the API servers |
 
+pub mod addon_images;
+pub mod audit_log;
 pub mod backup_copies;
 pub mod backup_targets;
 pub mod balancer;

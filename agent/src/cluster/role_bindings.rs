@@ -86,6 +86,11 @@ impl<T: PartialEq> Schedule<T> {
         }
     }
 
+    /// Records an attempt that has to wait for something, and plans the next one soon.
+    pub(crate) fn waits(&mut self, due: T, now: Instant) {
+        (self.tried, self.pause) = (Some((due, now + RETRY_PAUSE.0)), None);
+    }
+
     /// Records the end of an attempt and plans the next one.
     pub(crate) fn ended(&mut self, due: T, done: bool, now: Instant) {
         self.pause =

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use qb_exec::{
-    BackupRequest, BindingsRequest, Credential, CredentialRequest, Exec, ExecConfig, ExportRequest,
-    LabelsRequest, MintRequest, Order, Peers, ReleaseRequest, RemoteError, RemoteExec, SealSecret,
-    SealedSecret, SiteSource, StageDone, StageError, StepProgress, Supplies, SurveyRequest, UnitHealth,
-    Units,
+    AddonRequest, BackupRequest, BindingsRequest, Credential, CredentialRequest, Exec, ExecConfig,
+    ExportRequest, LabelsRequest, MintRequest, Order, Peers, ReleaseRequest, RemoteError, RemoteExec,
+    SealSecret, SealedSecret, SiteSource, StageDone, StageError, StepProgress, Supplies, SurveyRequest,
+    UnitHealth, Units,
 };
 use qb_model::assignment::{Assignment, Grounds};
 use qb_model::board::Upkeep;
@@ -238,6 +238,24 @@ impl Executor {
                 done = exec.keep(request) => done.map_err(remote_error),
                 () = node.cancel.cancelled() => Err(before_first_step("stop", "the agent is ending", "the executor continues by itself")),
             },
+        }
+    }
+
+    /// Takes the next steps of applying an add-on of the catalogue. Returns early when the agent ends.
+    ///
+    /// # Errors
+    /// Which step failed, why, and what helps. Without a remedy: what is waited for.
+    pub async fn apply_addon(&self, node: &Node, request: AddonRequest) -> Result<(), StageError> {
+        let exec = self.remote().ok_or_else(|| {
+            before_first_step(
+                "apply an add-on",
+                "this agent runs no Kubernetes",
+                "install the package qb-agent",
+            )
+        })?;
+        tokio::select! {
+            done = exec.apply_addon(request) => done.map_err(remote_error),
+            () = node.cancel.cancelled() => Err(before_first_step("stop", "the agent is ending", "the executor continues by itself")),
         }
     }
 

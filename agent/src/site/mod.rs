@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `proposals` | submits intents and commands to the leader until there is an outcome |
 //! | `screening` `rejections` | the leader's check before anything enters the log, and its limit on refused intents |
+//! | `addons` | the versions of add-ons of the catalogue, and whether they fit their cluster |
 //! | `state_machine` | applies log entries to the state and publishes it |
 //! | `leader` | the leader's loop: runs the planner and carries out its decisions |
 //! | `seats` | who votes: the leader's autopilot, and each node's own seat |
@@ -13,6 +14,7 @@
 //! | `epochs` | recovery after the loss of most voters, backup and restore |
 //! | `read_index` `records` | linearizable reads; access to the audit chain |
 
+pub mod addons;
 pub mod attestation;
 pub mod clocks;
 pub mod epochs;

@@ -124,7 +124,7 @@ impl Proposer {
                     }
                 }
             },
-            Verdict::Pass(verified) => match check_detach_quorum(node, &verified.intent().action) {
+            Verdict::Pass(verified) => match harm(node, &verified.intent().action) {
                 Some(reason) => refused(reason.code(), reason.to_string(), reason.remedy()),
                 None if !takes_away(&verified.intent().action) && !self.has_room(verified.record()) => {
                     too_many()
@@ -299,10 +299,12 @@ fn takes_away(action: &Action) -> bool {
     )
 }
 
-/// Refuses an intent that would do harm at the moment, because of which nodes answer. Only the leader knows
-/// that, not the state. The refused intent is not logged, so the same bytes can be sent again later.
-fn check_detach_quorum(node: &Node, action: &Action) -> Option<Reason> {
-    let Action::ClusterDetach { cluster, nodes } = action else { return None };
+/// Refuses an intent that would do harm at the moment, because of which nodes answer or which add-ons a
+/// cluster has. Only the leader judges that, not the state. The refused intent is not logged, so the same bytes can be sent again later.
+fn harm(node: &Node, action: &Action) -> Option<Reason> {
+    let Action::ClusterDetach { cluster, nodes } = action else {
+        return super::addons::check(&node.site(), action).err();
+    };
     let board = node.board().clone();
     release::detaches(&node.site(), &board, cluster, nodes, node.site_now()).err()
 }

@@ -331,7 +331,7 @@ pub async fn maintain(bundles: Arc<Bundles>) {
     }
 }
 
-/// The bundles that are in use: of each cluster, of its ordered or halted upgrade, and of a running upgrade
+/// The bundles that are in use: of each cluster, its add-ons and its ordered or halted upgrade, and of a running upgrade
 /// of the agents.
 fn references(site: &SiteState) -> Vec<Named> {
     let mut all = Vec::new();
@@ -342,6 +342,11 @@ fn references(site: &SiteState) -> Vec<Named> {
         all.extend(upgrade.map(|upgrade| Named {
             user: User::Upgrade(cluster.name.clone()),
             bundle: upgrade.bundle,
+            large,
+        }));
+        all.extend(crate::site::addons::choices(site, cluster).map(|(addon, choice)| Named {
+            user: User::Addon(cluster.name.clone(), addon.clone()),
+            bundle: choice.bundle,
             large,
         }));
     }

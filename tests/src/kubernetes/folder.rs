@@ -88,6 +88,21 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     Ok(to)
 }
 
+/// Writes the archive of an image with this name: busybox, and the program that it runs. Without one it does nothing.
+///
+/// # Errors
+/// A part cannot be had, or the archive not be written.
+pub(super) fn write_image(
+    lab: &Lab,
+    version: Version,
+    (name, program): (&str, Option<&Path>),
+    to: &Path,
+) -> Result<()> {
+    let (tree, packages) =
+        (lab.prepare([&Kind::kubernetes()])?.remove(0), packages(&dir(lab.place()), version)?);
+    images::of_addon(&tree, &packages.join("bin/busybox"), program)?.write(name, to)
+}
+
 /// The folder with Debian's packages over each other.
 fn packages(dir: &Path, version: Version) -> Result<PathBuf> {
     let mut sources = sources(version);

@@ -46,6 +46,25 @@ pub(super) fn ensure_old_etcd(dir: &Path) -> Result<PathBuf> {
     install(dir, "etcd", &["etcd=3.4.16".to_owned()]).context("cannot fetch etcd from conda-forge")
 }
 
+/// Traefik of this version, downloaded if it is not there.
+///
+/// # Errors
+/// There is no installer, or conda-forge is not reached.
+pub(super) fn ensure_traefik(dir: &Path, version: &str) -> Result<PathBuf> {
+    let folder = install(dir, &format!("traefik-{version}"), &[format!("traefik={version}")]);
+    Ok(folder.context("cannot fetch Traefik from conda-forge")?.join("traefik"))
+}
+
+/// Helm, downloaded if it is not there.
+///
+/// # Errors
+/// There is no installer, or conda-forge is not reached.
+pub(super) fn ensure_helm(dir: &Path) -> Result<PathBuf> {
+    Ok(install(dir, "helm", &["kubernetes-helm=4.2.0".to_owned()])
+        .context("cannot fetch Helm from conda-forge")?
+        .join("helm"))
+}
+
 /// Installs packages of conda-forge into a folder of their own. Returns that of their programs.
 fn install(dir: &Path, name: &str, packages: &[String]) -> Result<PathBuf> {
     let to = dir.join(name);

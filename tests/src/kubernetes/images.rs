@@ -139,23 +139,45 @@ impl Parts<'_> {
         self.with(image, &needed)
     }
 
-    /// An image with these files and all libraries that they need.
-    fn with(&self, mut image: Image, files: &[(&str, PathBuf)]) -> Result<Image> {
-        let programs: Vec<_> = files.iter().map(|(_, from)| from.clone()).collect();
-        for (path, from) in files {
-            image = image.file(path, from);
-        }
-        for from in libraries(self.tree, &programs)? {
-            let name = from.file_name().unwrap_or_default().to_owned();
-            image = image.file(Path::new(LIBRARIES).join(name), from);
-        }
-        // Also for programs without libraries: those of conda-forge want to be loaded all the same.
-        let loader = self.tree.join(LIBRARIES).join(LOADER);
-        Ok(image
-            .file(format!("usr/lib64/{LOADER}"), loader)
-            .link("lib", "usr/lib")
-            .link("lib64", "usr/lib64"))
+    fn with(&self, image: Image, files: &[(&str, PathBuf)]) -> Result<Image> {
+        with_libraries(self.tree, image, files)
     }
+}
+
+/// An image with these files and all libraries that they need, from a host's root tree.
+fn with_libraries(tree: &Path, mut image: Image, files: &[(&str, PathBuf)]) -> Result<Image> {
+    let programs: Vec<_> = files.iter().map(|(_, from)| from.clone()).collect();
+    for (path, from) in files {
+        image = image.file(path, from);
+    }
+    for from in libraries(tree, &programs)? {
+        let name = from.file_name().unwrap_or_default().to_owned();
+        image = image.file(Path::new(LIBRARIES).join(name), from);
+    }
+    // Also for programs without libraries: those of conda-forge want to be loaded all the same.
+    let loader = tree.join(LIBRARIES).join(LOADER);
+    Ok(image.file(format!("usr/lib64/{LOADER}"), loader).link("lib", "usr/lib").link("lib64", "usr/lib64"))
+}
+
+/// What stands for an image of an add-on: busybox, which runs this program or else sleeps.
+pub(super) fn of_addon(tree: &Path, busybox: &Path, program: Option<&Path>) -> Result<Image> {
+    let path =
+        program.and_then(Path::file_name).map(|name| format!("/usr/local/bin/{}", name.to_string_lossy()));
+    let entrypoint = path
+        .as_deref()
+        .map_or(vec!["sh", "-c", "trap exit TERM; sleep 86400 & wait", "--"], |path| vec![path]);
+    let image = Image::new(&entrypoint).folder("tmp", 0o1777).folder("etc", 0o755).link("bin", "usr/bin");
+    let image = APPLETS
+        .iter()
+        .chain(&["rm"])
+        .fold(image, |image, name| image.link(format!("usr/bin/{name}"), "busybox"));
+    let own =
+        path.as_deref().zip(program).map(|(path, from)| (path.trim_start_matches('/'), from.to_owned()));
+    with_libraries(
+        tree,
+        image,
+        &Vec::from_iter(own.into_iter().chain([("usr/bin/busybox", busybox.to_owned())])),
+    )
 }
 
 /// Compiles what holds the namespaces of pods: a static program of a page or so.

@@ -23,7 +23,7 @@ use crate::lab::{Lab, MACHINE, address};
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
-const FILE: &str = "application/octet-stream";
+pub(super) const FILE: &str = "application/octet-stream";
 /// The host of programs at their publisher.
 const PUBLISHER: &str = "files.example";
 
@@ -57,7 +57,7 @@ pub struct Mirror {
 }
 
 /// What the mirror has, by path: type and file.
-type Files = BTreeMap<String, (&'static str, PathBuf)>;
+pub(super) type Files = BTreeMap<String, (&'static str, PathBuf)>;
 
 impl Mirror {
     /// Publishes the laboratory's parts of a version.
@@ -130,7 +130,7 @@ fn publish_programs(
 }
 
 /// Publishes an image that lies as a docker archive, as a registry has it. Returns its name.
-fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Result<String> {
+pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Result<String> {
     let into = dir.join(archive.file_stem().context("an archive has a name")?);
     tar::Archive::new(File::open(archive)?).unpack(&into)?;
     let index: Value = serde_json::from_slice(&fs::read(into.join("manifest.json"))?)?;
@@ -171,7 +171,7 @@ fn sha256(path: &Path) -> Result<String> {
 }
 
 /// Serves the files on the segment. Returns the address.
-fn serve(lab: &Lab, files: Files) -> Result<String> {
+pub(super) fn serve(lab: &Lab, files: Files) -> Result<String> {
     let listener = lab.in_net(|| Ok(TcpListener::bind((address(MACHINE).as_str(), 0))?))?;
     let url = format!("http://{}", listener.local_addr()?);
     listener.set_nonblocking(true)?;

@@ -10,13 +10,14 @@
 //!                     debian.rs        packages of Debian's, from the mirror that apt uses here
 //! ```
 //!
-//! `mirror.rs` publishes the same parts as a company's mirror of registries and files does. `hosts.rs` makes hosts stand for
-//! other systems.
+//! `mirror.rs` publishes the same parts as a company's mirror of registries and files does, and `addons.rs` add-ons.
+//! `hosts.rs` makes hosts stand for other systems.
 //!
 //! conda-forge has the programs of Kubernetes 1.17 to 1.34, Debian has containerd, runc, CNI plugins and etcd.
 //! Nothing is installed on this machine, nothing comes from a registry of images, and everything is made once
 //! and kept in the laboratory's cache.
 
+mod addons;
 mod closure;
 mod debian;
 mod folder;
@@ -35,6 +36,7 @@ use anyhow::{Context as _, Error, Result};
 
 use crate::lab::Place;
 
+pub use addons::AddonMirror;
 pub use folder::ensure_folder;
 pub use hosts::adapt;
 pub use images::WEB;

@@ -14,7 +14,7 @@ use super::up;
 
 /// What scripts can use. `k` is kubectl, `stored` prints a Secret as the store has it, and `fails` wants an exit code and
 /// words.
-const TOOLS: &str = r#"bin=/var/lib/qb/exec/clusters/main/current/bin
+pub(super) const TOOLS: &str = r#"bin=/var/lib/qb/exec/clusters/main/current/bin
     k() { $bin/kubectl --kubeconfig=/etc/kubernetes/admin.conf "$@"; }
     image() { k -n kube-system get deployment coredns -o jsonpath='{.spec.template.spec.containers[0].image}'; }
     etcd() { p=/etc/kubernetes/pki/etcd; $bin/etcdctl --cacert $p/ca.crt --cert $p/peer.crt --key $p/peer.key "$@"; }

@@ -3,6 +3,9 @@
 //! As root, through `just test-kubernetes`. Each test has a laboratory of its own; they run one after the other,
 //! since one cluster takes what two cores have.
 
+mod addon_figures;
+mod addon_sets;
+mod addons;
 mod care;
 mod demo;
 mod disaster;

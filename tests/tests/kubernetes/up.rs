@@ -76,6 +76,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     resolves(first, first)?;
 
     grow(first, second, line)?;
+    super::addon_sets::of_ones_own(lab, first, second)?;
 
     // Once more: nothing is left to do, and the same line is printed.
     let again = qb(first, &up)?.ended(0)?;
@@ -119,8 +120,8 @@ pub(super) fn two_machines(lab: &Lab, hosts: &[Host]) -> Result<()> {
     grow(first, second, said.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?)
 }
 
-/// Makes a cluster of the first host as its control plane, and all others as workers.
-pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
+/// Makes a cluster of the first host, and lets all others ask to join its site.
+pub(super) fn with_pool(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let (first, workers) = hosts.split_first().context("no host")?;
     let packages = Packages::find()?;
     install(first, &packages, &["qb-agent", "qb"])?;
@@ -130,6 +131,13 @@ pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
         install(worker, &packages, &["qb-agent"])?;
         worker.shell(&line.replace("sudo ", ""))?;
     }
+    Ok(())
+}
+
+/// Makes a cluster of the first host as its control plane, and all others as workers.
+pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    with_pool(lab, hosts)?;
+    let (first, workers) = hosts.split_first().context("no host")?;
     let count = workers.len().to_string();
     let attach = ["cluster", "attach", MAIN, "-n", &count, "--control-planes", "1"];
     first.eventually(LATE, "all machines are in the pool", |host| {

@@ -99,17 +99,17 @@ impl std::fmt::Display for ReleaseVersion {
 /// Where commands that need a bundle of Kubernetes download it from.
 #[derive(Debug, Clone, Default, Args)]
 pub struct MirrorArgs {
-    /// If Kubernetes has to be downloaded: through this mirror, a host or an address with a path [default: that
+    /// If something has to be downloaded: through this mirror, a host or an address with a path [default: that
     /// of QB_MIRROR]
     #[arg(long, value_name = "HOST", conflicts_with = "mirrors")]
     pub mirror: Option<String>,
-    /// If Kubernetes has to be downloaded: a TOML file with mirrors, as for `qb bundle build`
+    /// If something has to be downloaded: a TOML file with mirrors, as for `qb bundle build`
     #[arg(long, value_name = "FILE")]
     pub mirrors: Option<PathBuf>,
     /// A file with further CA certificates to trust for downloads; can be repeated
     #[arg(long = "cacert", value_name = "FILE")]
     pub roots: Vec<PathBuf>,
-    /// A folder with a newer catalogue of releases [default: that of qb]
+    /// A folder with a newer catalogue of releases and add-ons [default: that of qb]
     #[arg(long, value_name = "DIR")]
     pub catalogue: Option<PathBuf>,
 }
@@ -125,6 +125,9 @@ pub struct BuildArgs {
         default_value_if("version", ArgPredicate::IsPresent, "kubeadm")
     )]
     pub driver: Name,
+    /// Build this add-on of `qb cluster addon catalogue` instead of Kubernetes; --version is then the add-on's
+    #[arg(long, value_name = "NAME", requires = "version", conflicts_with_all = ["driver", "files", "images", "manifests", "on_site"])]
+    pub addon: Option<Name>,
     /// The version of Kubernetes, such as 1.35 for its newest patch or 1.35.8; for driver agent: of its programs
     #[arg(long, value_name = "VERSION", value_parser = super::values::release_version)]
     pub version: Option<ReleaseVersion>,
@@ -177,10 +180,21 @@ pub struct BuildArgs {
 }
 
 impl BuildArgs {
+    /// Where it downloads from.
+    pub fn sources(&self) -> MirrorArgs {
+        MirrorArgs {
+            mirror: self.mirror.clone(),
+            mirrors: self.mirrors.clone(),
+            roots: self.roots.clone(),
+            catalogue: self.catalogue.clone(),
+        }
+    }
+
     /// Downloads a release of Kubernetes as the catalogue has it, for machines of an architecture such as `amd64`.
     pub fn release(driver: Name, version: Version, arch: String, from: MirrorArgs) -> Self {
         Self {
             driver,
+            addon: None,
             version: Some(ReleaseVersion::Exact(version)),
             arch: Some(arch),
             from: None,

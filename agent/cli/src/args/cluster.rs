@@ -3,9 +3,10 @@
 use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 use qb_model::preflight::Severity;
-use qb_model::settings::{Cni, Subnet};
+use qb_model::settings::Subnet;
 use qb_model::{Digest, Name, Version};
 
+pub use super::addon::{AddonCommand, AddonSetArgs, PodNetwork};
 use super::bundle::MirrorArgs;
 use super::filter::FilterArgs;
 
@@ -68,7 +69,7 @@ pub enum ClusterCommand {
     /// Set or remove taints of a node in Kubernetes
     #[command(after_help = super::help::CLUSTER_TAINT)]
     Taint(MarkArgs),
-    /// Manage add-ons: manifests that qb applies to a cluster and keeps applied
+    /// Manage add-ons: ingress, load balancer, storage and more from the catalogue, or manifests of your own
     #[command(subcommand, after_help = super::help::ADDON)]
     Addon(AddonCommand),
     /// List a cluster's options: audit log, encryption of Secrets, pod security and more
@@ -111,38 +112,6 @@ pub struct MarkArgs {
     /// Labels as KEY=VALUE, taints as KEY=VALUE:EFFECT; KEY- removes one
     #[arg(required = true, value_name = "CHANGE")]
     pub changes: Vec<String>,
-}
-
-/// `qb cluster addon`.
-#[derive(Debug, Subcommand)]
-pub enum AddonCommand {
-    /// Add or replace an add-on
-    #[command(after_help = super::help::ADDON_SET)]
-    Set(AddonSetArgs),
-    /// List the add-ons of a cluster, with their errors
-    List {
-        /// The cluster
-        cluster: Name,
-    },
-    /// Remove an add-on and everything that its manifest created
-    Remove {
-        /// The cluster
-        cluster: Name,
-        /// The add-on
-        addon: Name,
-    },
-}
-
-/// `qb cluster addon set`.
-#[derive(Debug, Args)]
-pub struct AddonSetArgs {
-    /// The cluster
-    pub cluster: Name,
-    /// A name for the add-on: lower-case letters, digits and -
-    pub addon: Name,
-    /// The manifest: YAML or JSON of at most 28 KiB, without Secrets
-    #[arg(short = 'f', long = "file", value_name = "FILE")]
-    pub file: std::path::PathBuf,
 }
 
 /// `qb cluster kubeconfig`.
@@ -209,9 +178,9 @@ pub struct CreateArgs {
     /// default port: 6443
     #[arg(long = "endpoint", value_name = "HOST[:PORT]")]
     pub endpoints: Vec<String>,
-    /// Who sets up the pod network: qb, or none if an add-on or the bundle does; until then nodes are not ready
-    #[arg(long, value_name = "qb|none")]
-    pub cni: Option<Cni>,
+    /// The pod network: qb, calico, cilium, flannel, or none if you bring one; nodes are not ready before it runs
+    #[arg(long, value_name = "NAME")]
+    pub cni: Option<PodNetwork>,
     /// The version of Kubernetes; default: the bundle's
     #[arg(long = "version", alias = "k8s-version", alias = "release", value_name = "VERSION", value_parser = super::values::version)]
     pub version: Option<Version>,
@@ -241,6 +210,9 @@ pub struct UpgradeArgs {
     /// Continue in spite of these preflight findings; they become part of what you sign (`qb preflight explain`)
     #[arg(long, value_name = "CODE,CODE", value_delimiter = ',', value_parser = finding_code)]
     pub ignore: Vec<String>,
+    /// Where to download newer add-ons from.
+    #[command(flatten)]
+    pub mirror: MirrorArgs,
 }
 
 /// `qb cluster restore`.
@@ -327,6 +299,13 @@ impl ClusterCommand {
 
     /// Whether it changes the site.
     pub fn changes(&self) -> bool {
-        !self.watches() && !matches!(self, Self::Kubeconfig(_) | Self::Credential { .. } | Self::Proxy(_))
+        !self.watches()
+            && !matches!(
+                self,
+                Self::Addon(AddonCommand::Catalogue { .. })
+                    | Self::Kubeconfig(_)
+                    | Self::Credential { .. }
+                    | Self::Proxy(_)
+            )
     }
 }

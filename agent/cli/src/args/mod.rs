@@ -1,5 +1,6 @@
 //! The command line: `qb [flags] <noun> <verb> [OBJECT...]`. Nouns are singular, as in the API.
 
+pub mod addon;
 pub mod admin;
 pub mod agent;
 pub mod alert;

@@ -197,6 +197,19 @@ impl Api {
         let path = paths::bundle_file(&self.site, &digest.to_string());
         self.client.download_to(&path, to, on_progress).await
     }
+    /// The first `bytes` of a bundle or a few more; all of a shorter one.
+    ///
+    /// # Errors
+    /// See [`Api::site`].
+    pub async fn bundle_beginning(&self, digest: &Digest, bytes: usize) -> Result<Vec<u8>, CliError> {
+        let mut all = Vec::new();
+        let take = |piece: &[u8]| {
+            all.extend_from_slice(piece);
+            Ok(all.len() < bytes)
+        };
+        self.client.download_while(&paths::bundle_file(&self.site, &digest.to_string()), take).await?;
+        Ok(all)
+    }
     /// Sends a signed intent and waits for its outcome.
     ///
     /// # Errors

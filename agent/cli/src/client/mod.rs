@@ -233,19 +233,40 @@ impl Client {
         mut on_progress: impl FnMut(u64),
     ) -> Result<(), CliError> {
         let fail = |e: std::io::Error| CliError::file("write", to, &e);
+        // Made with the first piece, so that a refusal leaves no file.
+        let mut file = None;
+        let write = |piece: &[u8]| {
+            let opened = file.take().map_or_else(|| std::fs::File::create(to), Ok).map_err(fail)?;
+            std::io::Write::write_all(file.insert(opened), piece).map_err(fail)?;
+            on_progress(piece.len() as u64);
+            Ok(true)
+        };
+        self.download_while(path, write).await?;
+        file.map_or_else(|| std::fs::File::create(to), Ok).and_then(|file| file.sync_all()).map_err(fail)
+    }
+
+    /// GET of bytes, piece by piece, for as long as `take` wants more.
+    ///
+    /// # Errors
+    /// That of `take`; the door refuses, or stops sending.
+    pub async fn download_while(
+        &self,
+        path: &str,
+        mut take: impl FnMut(&[u8]) -> Result<bool, CliError>,
+    ) -> Result<(), CliError> {
         let response = self.forward(Method::GET, path, "application/octet-stream", Bytes::new()).await?;
         let mut body = check(response).await?.into_body();
-        let mut file = std::fs::File::create(to).map_err(fail)?;
         let interrupted =
             || CliError::unreachable("The download was interrupted.").remedy("repeat the command");
-        loop {
-            let frame = tokio::time::timeout(STALL_TIMEOUT, body.frame()).await.map_err(|_| interrupted())?;
-            let Some(frame) = frame else { break };
+        while let Some(frame) =
+            tokio::time::timeout(STALL_TIMEOUT, body.frame()).await.map_err(|_| interrupted())?
+        {
             let Ok(data) = frame.map_err(|_| interrupted())?.into_data() else { continue };
-            std::io::Write::write_all(&mut file, &data).map_err(fail)?;
-            on_progress(data.len() as u64);
+            if !take(&data)? {
+                break;
+            }
         }
-        file.sync_all().map_err(fail)
+        Ok(())
     }
 
     /// POST of a stream, over a connection of its own. If the answer comes early, the rest is not sent. `within` is

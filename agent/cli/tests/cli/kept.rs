@@ -4,6 +4,8 @@ use qb_cli::access::kubeconfig::server;
 use qb_cli::args::cluster::{AddonCommand, ClusterCommand};
 use qb_cli::args::values::load_balancer;
 use qb_cli::args::{Command, help};
+use qb_cli::cmd::bundle::addon::catalogue;
+use qb_cli::cmd::cluster::addon::upgrade::before_upgrade;
 use qb_cli::cmd::cluster::addon::{manifest_lines, table};
 use qb_cli::cmd::cluster::label::apply_taints;
 use qb_cli::cmd::cluster::show::labels_and_addons;
@@ -34,6 +36,10 @@ fn addon(name: &str, state: AddonState, removed: bool, text: &str) -> AddonView 
         since: ago(65_000),
         text: text.into(),
         remedy: if text.is_empty() { String::new() } else { "correct the manifest".into() },
+        version: None,
+        bundle: None,
+        kubernetes: None,
+        values: Vec::new(),
     }
 }
 
@@ -147,6 +153,41 @@ fn the_list_and_the_page() {
 }
 
 #[test]
+fn an_upgrade_takes_along_the_add_ons_that_need_it() {
+    let steps = |kubernetes: &str, next: &str, has: &[(&str, &str, Option<&str>)]| {
+        let mut view = cluster(
+            &"c1".parse().unwrap(),
+            &"kubeadm".parse().unwrap(),
+            &kubernetes.parse().unwrap(),
+            Digest([9; 32]),
+        );
+        view.addons.extend(has.iter().map(|&(name, version, minors)| AddonView {
+            version: version.parse().ok(),
+            kubernetes: minors.map(str::to_owned),
+            ..addon(name, AddonState::Applied, false, "")
+        }));
+        match before_upgrade(&catalogue(None).unwrap(), &view, &next.parse().unwrap()) {
+            Ok(steps) => {
+                steps.iter().map(|(name, version)| format!("{name} {version}")).collect::<Vec<_>>().join(", ")
+            }
+            Err(error) => error.text,
+        }
+    };
+    let (traefik, cilium) = (("traefik", "3.6.12", Some("1.21-")), ("cilium", "1.17.18", Some("1.29-1.32")));
+    assert_eq!(steps("1.31.2", "1.32.0", &[cilium, traefik]), "");
+    assert_eq!(steps("1.32.0", "1.33.0", &[cilium, traefik]), "cilium 1.18.12, cilium 1.19.6");
+    assert_eq!(steps("1.35.0", "1.36.2", &[("calico", "3.31.7", Some("1.32-1.35"))]), "calico 3.32.1");
+    assert!(
+        steps("1.36.2", "1.37.0", &[("calico", "3.32.1", Some("1.34-1.36"))]).contains("no version for both")
+    );
+    assert_eq!(
+        steps("1.36.2", "1.37.0", &[("calico", "3.32.1", None)]),
+        "",
+        "it was set with --any-kubernetes"
+    );
+}
+
+#[test]
 fn what_is_signed_in_one_sentence() {
     let set = Action::ClusterAddonSet {
         cluster: "c1".parse().unwrap(),
@@ -176,7 +217,7 @@ fn the_grammar() {
     let set = parsed(&["addon", "set", "c1", "dns", "-f", "dns.yaml", "--plan"]).unwrap();
     assert!(matches!(set.command, Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(_))))));
     for wrong in [
-        &["addon", "set", "c1", "dns"][..],
+        &["addon", "set", "c1", "dns", "a=b", "-f", "a"][..],
         &["addon", "set", "c1", "Dns", "-f", "a"],
         &["addon", "remove", "c1"],
         &["label", "c1", "n1"],

@@ -13,7 +13,9 @@ mod runtime;
 mod table;
 
 pub use published::Published;
-pub use table::{CIS, CIS_NEEDS, ENCRYPT, KEY, KUBELET_CERTIFICATES, OPTIONS, Row, WORKLOADS, check, read};
+pub use table::{
+    AUDIT, CIS, CIS_NEEDS, ENCRYPT, KEY, KUBELET_CERTIFICATES, OPTIONS, Row, WORKLOADS, check, read,
+};
 
 /// Values by the name of their option.
 pub type Options = std::collections::BTreeMap<String, String>;

@@ -12,7 +12,8 @@ use super::table::{AUDIT, CIS, IMAGE_CLEANUP, KUBELET_CERTIFICATES, POD_SECURITY
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// The folder of the files, below the root. API servers have its parent mounted.
 pub const FILES: &str = "etc/kubernetes/pki/qb";
-const LOGS: &str = "/var/log/kubernetes";
+/// The folder of the API server's audit log.
+pub const LOGS: &str = "/var/log/kubernetes";
 const VOLUME: &str = "qb-audit-log";
 const ENCRYPTION_FLAG: &str = "encryption-provider-config";
 

@@ -1,7 +1,8 @@
-//! What published options become for a node's container runtime: where it pulls images that are in no bundle.
+//! What published options become for a node's container runtime: where it pulls images that are in no bundle, and what
+//! starts containers with GPUs.
 
 use super::Published;
-use super::table::{MIRROR, NO_PROXY, PROXY};
+use super::table::{MIRROR, NO_PROXY, NVIDIA_RUNTIME, PROXY};
 
 /// The folder of containerd's settings for registries, and the file for all that have none of their own, below the
 /// cluster's directory.
@@ -10,6 +11,12 @@ const HOSTS: &str = "config/registries/_default/hosts.toml";
 /// What is never reached through a proxy: the runtime's own streams, and private networks.
 const NEAR: &str = "localhost,127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16";
 const PROXY_LINE: &str = "Environment=HTTPS_PROXY=";
+/// The handler `nvidia`. containerd looks for its program when a pod names it, so hosts without one are not harmed.
+const NVIDIA: &str = r#"
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.nvidia]
+runtime_type = "io.containerd.runc.v2"
+options = { BinaryName = "/usr/bin/nvidia-container-runtime", SystemdCgroup = true }
+"#;
 
 impl Published {
     /// The path of the file that names the mirror, below the cluster's directory, and its text. None if no mirror was
@@ -23,13 +30,21 @@ impl Published {
         self.managed.contains(MIRROR).then_some((HOSTS, text))
     }
 
-    /// containerd's configuration with the folder of that file; none if it has it or needs none. `home` is the cluster's
-    /// directory.
+    /// containerd's configuration with the folder of that file, and with or without NVIDIA's handler; none if it is so.
+    /// `home` is the cluster's directory.
     pub fn runtime_config(&self, text: &str, home: &str) -> Option<String> {
         let table = format!(
             "[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"{home}/{REGISTRIES}\"\n"
         );
-        (self.managed.contains(MIRROR) && !text.contains(&table)).then(|| format!("{text}\n{table}"))
+        let mut new = match (self.is_on(NVIDIA_RUNTIME), text.contains(NVIDIA)) {
+            (true, false) => format!("{text}{NVIDIA}"),
+            (false, true) => text.replace(NVIDIA, ""),
+            _ => text.to_owned(),
+        };
+        if self.managed.contains(MIRROR) && !text.contains(&table) {
+            new = format!("{new}\n{table}");
+        }
+        (new != text).then_some(new)
     }
 
     /// containerd's unit with the proxy; none if it is so.

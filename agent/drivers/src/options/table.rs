@@ -39,7 +39,8 @@ pub const ENCRYPT: &str = "encrypt-secrets";
 pub const KEY: &str = "secrets-key";
 /// Whether control plane nodes take workloads.
 pub const WORKLOADS: &str = "control-plane-workloads";
-pub(super) const AUDIT: &str = "audit-log";
+/// Whether API servers keep an audit log.
+pub const AUDIT: &str = "audit-log";
 pub(super) const POD_SECURITY: &str = "pod-security";
 pub(super) const PROFILING: &str = "profiling";
 /// Whether the cluster follows the CIS benchmark.
@@ -50,6 +51,7 @@ pub const KUBELET_CERTIFICATES: &str = "kubelet-certificates";
 pub const CIS_NEEDS: [(&str, &str); 4] =
     [(AUDIT, "on"), (ENCRYPT, "on"), (KUBELET_CERTIFICATES, "on"), (PROFILING, "off")];
 pub(super) const IMAGE_CLEANUP: &str = "image-cleanup";
+pub(super) const NVIDIA_RUNTIME: &str = "nvidia-runtime";
 pub(super) const MIRROR: &str = "registry.mirror";
 pub(super) const PROXY: &str = "registry.proxy";
 pub(super) const NO_PROXY: &str = "registry.no-proxy";
@@ -66,13 +68,18 @@ const fn row(name: &'static str, form: Form, meaning: &'static str) -> Row {
 }
 
 /// All options.
-pub const OPTIONS: [Row; 29] = [
+pub const OPTIONS: [Row; 30] = [
     row(AUDIT, SWITCH, "API servers log who did what, in /var/log/kubernetes"),
     row(CIS, SWITCH, "what the CIS benchmark asks for; sets the options that it needs, too"),
     row(WORKLOADS, SWITCH, "control plane nodes run ordinary pods"),
     row(ENCRYPT, SWITCH, "Secrets are encrypted in the store"),
     row(IMAGE_CLEANUP, SWITCH, "kubelets delete unused images when their disk is 85 % full"),
     row(KUBELET_CERTIFICATES, SWITCH, "API servers verify kubelets, which get certificates of the cluster"),
+    row(
+        NVIDIA_RUNTIME,
+        SWITCH,
+        "pods of the RuntimeClass nvidia run with NVIDIA's container toolkit of their host",
+    ),
     row(
         POD_SECURITY,
         Form::Word(&["privileged", "baseline", "restricted"]),

@@ -149,6 +149,19 @@ fn mirror_and_proxy_come_and_go() {
 }
 
 #[test]
+fn the_handler_for_gpus_comes_and_goes() {
+    let before = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.runc]\nruntime_type = \"x\"\n";
+    let on = settled(&Published::default(), "nvidia-runtime=on");
+    let config = on.runtime_config(before, "/c").unwrap();
+    let table: toml::Table = config.parse().unwrap();
+    let runtimes =
+        table["plugins"]["io.containerd.grpc.v1.cri"]["containerd"]["runtimes"].as_table().unwrap();
+    assert_eq!(Vec::from_iter(runtimes.keys()), ["nvidia", "runc"]);
+    assert_eq!(on.runtime_config(&config, "/c"), None);
+    assert_eq!(settled(&on, "").runtime_config(&config, "/c").as_deref(), Some(before));
+}
+
+#[test]
 fn switches_leave_the_kubelet_as_it_was() {
     let before = "imageGCHighThresholdPercent: 100\nimageGCLowThresholdPercent: 99\n";
     let on = settled(&Published::default(), "cis=on image-cleanup=on kubelet-certificates=on");

@@ -39,7 +39,7 @@ pub enum UnpackError {
 }
 
 /// Name of the stored head of a bundle, beside its directory.
-fn head_name(digest: &Digest) -> String {
+pub(crate) fn head_name(digest: &Digest) -> String {
     format!("{}.head", directory_name(digest))
 }
 

@@ -186,6 +186,7 @@ fn has_no_check(work: &Work) -> bool {
             | Work::PowerOff
             | Work::Defragment
             | Work::Maintain(_)
+            | Work::AddonImages { .. }
             | Work::Guard { .. }
             | Work::Step(HostAction::Sync | HostAction::Compare | HostAction::CheckBackup { .. })
     )
@@ -199,6 +200,7 @@ async fn is_done(host: &Host, work: &Work) -> Result<bool, StepError> {
         | Work::Peers(_)
         | Work::Policies(_)
         | Work::Maintain(_)
+        | Work::AddonImages { .. }
         | Work::Guard { .. }
         | Work::Options { .. }
         | Work::Update { .. }
@@ -232,6 +234,9 @@ async fn do_work(host: &Host, work: &Work) -> Result<(), StepError> {
         Work::Release(leaver) => drain::on_host::remove_node(host, leaver).await,
         Work::Bindings(admins) => access::on_host::update(host, admins).await,
         Work::Backup(job) => backup::on_host::take(host, job).await,
+        Work::AddonImages { addon, bundle } => {
+            crate::addons::on_host::update(host, addon, bundle.as_ref()).await
+        }
         Work::Maintain(things) => labels::on_host::update(host, things).await,
     }
 }

@@ -288,6 +288,13 @@ pub(crate) enum Work {
     Defragment,
     /// Take a backup of the store.
     Backup(BackupJob),
+    /// Import the images of an add-on of the catalogue, and release those of its other bundles.
+    AddonImages {
+        /// Its name.
+        addon: Name,
+        /// Its bundle, which is unpacked; none if it is removed.
+        bundle: Option<Digest>,
+    },
     /// Update labels, taints and add-ons.
     #[serde(rename = "keep")]
     Maintain(Vec<Maintained>),
@@ -301,6 +308,8 @@ pub(crate) enum Maintained {
     Marks(NodeMarks),
     /// An add-on, or its removal.
     Addon(Addon),
+    /// Some objects of an add-on. Its other ones stay as they are.
+    Part(Addon),
 }
 
 /// A node that another control plane node takes out of the cluster.

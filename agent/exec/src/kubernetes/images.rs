@@ -14,6 +14,7 @@ use qb_drivers::RelPath;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use crate::cluster_dir::ADDONS;
 use crate::dir::Dir;
 use crate::host::Host;
 use crate::host::files::{rel_path, tree};
@@ -63,11 +64,16 @@ pub(crate) struct RequiredImages<'a> {
     pub(crate) tree: Option<&'a RelPath>,
     /// Prefixes of archives that are not imported.
     pub(crate) without: &'a [String],
-    /// The pause image.
+    /// The pause image; empty for a tree that needs none.
     pub(crate) pause: &'a str,
 }
 
-impl RequiredImages<'_> {
+impl<'a> RequiredImages<'a> {
+    /// All images in the tree of an add-on.
+    pub(crate) fn of_addon(tree: &'a RelPath) -> Self {
+        Self { tree: Some(tree), without: &[], pause: "" }
+    }
+
     fn tree(&self, host: &Host) -> Result<Dir, StepError> {
         match self.tree {
             None => tree(host),
@@ -81,8 +87,13 @@ pub(crate) async fn are_imported(host: &Host, required: &RequiredImages<'_>) -> 
         return Ok(false);
     }
     let Some(have) = list(host).await? else { return Ok(false) };
+    has_all(host, required, &have)
+}
+
+fn has_all(host: &Host, required: &RequiredImages<'_>, have: &BTreeSet<String>) -> Result<bool, StepError> {
     let tags = archives(host, required)?.into_iter().flat_map(|(_, tags)| tags);
-    Ok(have.contains(required.pause) && tags.into_iter().all(|tag| have.contains(&tag)))
+    Ok((required.pause.is_empty() || have.contains(required.pause))
+        && tags.into_iter().all(|tag| have.contains(&tag)))
 }
 
 pub(crate) async fn import(host: &Host, required: &RequiredImages<'_>) -> Result<(), StepError> {
@@ -116,7 +127,7 @@ pub(crate) async fn import(host: &Host, required: &RequiredImages<'_>) -> Result
         host.dir.write(&rel_path(WANTED)?, &bytes, 0o600).map_err(|e| StepError::disk(WANTED, &e))?;
     }
     match list(host).await? {
-        Some(have) if !have.contains(pause) => Err(StepError::new(
+        Some(have) if !pause.is_empty() && !have.contains(pause) => Err(StepError::new(
             format!("the bundle has no image {pause}, which the kubelet needs for every pod"),
             "build the bundle again with it, and `qb bundle push` it",
         )),
@@ -131,12 +142,50 @@ pub(crate) async fn import_lost(host: &Host) -> Result<bool, StepError> {
     let Some(wanted) = bytes.and_then(|bytes| serde_json::from_slice::<RecordedImages>(&bytes).ok()) else {
         return Ok(false);
     };
-    let required = RequiredImages { tree: None, without: &wanted.without, pause: &wanted.pause };
+    let trees = addon_trees(host)?;
+    let own = RequiredImages { tree: None, without: &wanted.without, pause: &wanted.pause };
     // A runtime that does not answer now has lost nothing.
-    if list(host).await?.is_none() || are_imported(host, &required).await? {
-        return Ok(false);
+    let Some(have) = list(host).await? else { return Ok(false) };
+    let mut has_lost = false;
+    for required in [own].into_iter().chain(trees.iter().map(RequiredImages::of_addon)) {
+        if unsynced(host)?.is_some() || !has_all(host, &required, &have)? {
+            import(host, &required).await?;
+            has_lost = true;
+        }
     }
-    import(host, &required).await.map(|()| true)
+    Ok(has_lost)
+}
+
+/// The unpacked bundles of all add-ons, in the cluster's directory.
+pub(crate) fn addon_trees(host: &Host) -> Result<Vec<RelPath>, StepError> {
+    let below = |folder: &RelPath| -> Result<Vec<RelPath>, StepError> {
+        if !host.dir.has_dir(folder) {
+            return Ok(Vec::new());
+        }
+        let names =
+            host.dir.sub(folder).and_then(|dir| dir.names()).map_err(|e| StepError::disk(folder, &e))?;
+        // A name with a dot first is that of a bundle which is being unpacked.
+        let paths = names
+            .iter()
+            .filter(|name| !name.as_str().starts_with('.'))
+            .filter_map(|name| folder.join(name.as_str()).ok());
+        Ok(paths.filter(|path| host.dir.has_dir(path)).collect())
+    };
+    Ok(below(&rel_path(ADDONS)?)?.iter().map(below).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Lets the kubelet delete the images of these trees of add-ons, unless another tree has them, too.
+pub(crate) async fn release(host: &Host, trees: &[RelPath]) -> Result<(), StepError> {
+    let (mut kept, mut released) = (in_bundle(host, None)?, Vec::new());
+    for tree in addon_trees(host)? {
+        if trees.contains(&tree) { &mut released } else { &mut kept }.extend(in_bundle(host, Some(&tree))?);
+    }
+    let have = await_runtime(host).await?;
+    for tag in released.iter().filter(|tag| have.contains(*tag) && !kept.contains(tag)) {
+        // A label without a value is removed.
+        output_of(host, &["images", "label", tag, PINNED.trim_end_matches("pinned")]).await?;
+    }
+    Ok(())
 }
 
 /// Marks images so that the kubelet does not delete them when the disk is full. containerd honours that since 1.6.22

@@ -97,12 +97,22 @@ impl Exec {
                 return Ok(());
             }
         }
+        self.run_maintained(&cluster, items, stop).await
+    }
+
+    /// Has the helper update these items.
+    pub(crate) async fn run_maintained(
+        &self,
+        cluster: &Name,
+        items: Vec<Maintained>,
+        stop: &CancellationToken,
+    ) -> Result<(), StepError> {
         let many = u32::try_from(items.len()).unwrap_or(u32::MAX);
         let task = Task {
             lane: Lane::Labels,
             title: TITLE,
             limit: EACH * many + MARGIN,
-            job: HostJob::new(cluster, Work::Maintain(items)),
+            job: HostJob::new(cluster.clone(), Work::Maintain(items)),
         };
         self.0.runner.run(self.0.helpers()?, task, stop, |_| ()).await.map(drop)
     }

@@ -32,7 +32,8 @@ pub(crate) async fn update(host: &Host, items: &[Maintained]) -> Result<(), Step
     for item in items {
         let done = match item {
             Maintained::Marks(desired) => mark(host, desired).await,
-            Maintained::Addon(addon) => addon_of(host, addon).await,
+            Maintained::Addon(addon) => addon_of(host, addon, true).await,
+            Maintained::Part(addon) => addon_of(host, addon, false).await,
         };
         failed = failed.and(done);
     }
@@ -57,7 +58,8 @@ async fn mark(host: &Host, desired: &NodeMarks) -> Result<(), StepError> {
     write_record(host, changes.after).await
 }
 
-async fn addon_of(host: &Host, addon: &Addon) -> Result<(), StepError> {
+/// Applies a manifest. If it `is_whole`, the objects that it lacks are deleted.
+async fn addon_of(host: &Host, addon: &Addon, is_whole: bool) -> Result<(), StepError> {
     let labelled = match &addon.manifest {
         Some(lines) => {
             let args = ["label", "--local", "-f", "-", "-o", "json", "--overwrite", &addon.label()];
@@ -80,6 +82,9 @@ async fn addon_of(host: &Host, addon: &Addon) -> Result<(), StepError> {
         let args = ["apply", "-f", "-", "-o", "json"];
         let call = kubectl(host, args)?.input(list).limit(APPLY).max_output(ANSWER_BYTES);
         applied = host.programs.run(call).await?.success("kubectl apply", MANIFEST)?;
+    }
+    if !is_whole {
+        return Ok(());
     }
     let left = found(host, changes.left).await?;
     if let Some(list) = addons::deletion(addon, &applied, &left).map_err(cannot_read)? {

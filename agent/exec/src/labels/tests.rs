@@ -107,3 +107,28 @@ async fn where_it_cannot_be_done_it_is_said_with_what_to_do() {
     std::fs::write(&machine.exec.0.config.hold, "").unwrap();
     assert!(refused(cluster()).await.text.contains("held on this machine"));
 }
+
+#[tokio::test]
+async fn an_add_on_of_the_catalogue_needs_two_signed_intents_about_one_cluster() {
+    let machine = Machine::new().await;
+    let create = |cluster: Name| Action::ClusterCreate {
+        cluster,
+        driver: "kubeadm".parse().unwrap(),
+        version: "1.33.4".parse().unwrap(),
+        bundle: Digest([2; 32]),
+        settings: None,
+    };
+    let verifies = |installed, intent| {
+        let request = crate::AddonRequest { grounds: request(Vec::new()).grounds, installed, intent };
+        machine.exec.verify_addon(&request).is_ok()
+    };
+    let (own, other) = (cluster(), "other".parse::<Name>().unwrap());
+    assert!(verifies(signed(1, create(own.clone())), signed(1, set(own.clone()))));
+    assert!(!verifies(signed(1, create(own.clone())), signed(77, set(own.clone()))), "a stranger set it");
+    assert!(
+        !verifies(signed(77, create(own.clone())), signed(1, set(own.clone()))),
+        "a stranger chose the networks"
+    );
+    assert!(!verifies(signed(1, create(other)), signed(1, set(own.clone()))));
+    assert!(!verifies(signed(1, create(own)), signed(1, label())));
+}

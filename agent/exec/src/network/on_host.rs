@@ -171,6 +171,11 @@ pub(crate) fn own_pods(dir: &Dir) -> Result<Option<Subnet>, StepError> {
         .and_then(|members| members.networks.pods_of(members.own.slot)))
 }
 
+/// The network that goes with this host's slot, whoever provides the pod network.
+pub(crate) fn pods_of_slot(dir: &Dir) -> Result<Option<Subnet>, StepError> {
+    Ok(stored_in(dir)?.and_then(|members| members.networks.pods_of(members.own.slot)))
+}
+
 /// Deletes the stored members, so that the network is not restored any more.
 pub(crate) fn forget_members(host: &Host) -> Result<(), StepError> {
     host.dir.remove(&rel_path(SERVICES_FILE)?).map_err(|e| StepError::disk(SERVICES_FILE, &e))?;

@@ -13,9 +13,11 @@
 //! | `mod.rs` | in every executor: reads what is published, and waits for this node's turn |
 //! | `publish.rs` | in one executor: publishes, waits for all nodes, writes Secrets anew |
 //! | `hardening.rs` | on control plane nodes: approves certificates of kubelets, closes `cluster-info` |
+//! | `audit_log.rs` | digests of the API's audit log, for the site's chain |
 //! | `stored.rs` | what was applied last, and the patches that keep it through an upgrade |
 //! | `on_host.rs` | in the helper: changes the files, and puts them back if the API server does not start |
 
+pub(crate) mod audit_log;
 mod hardening;
 pub(crate) mod on_host;
 pub(crate) mod publish;

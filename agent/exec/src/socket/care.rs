@@ -1,6 +1,9 @@
 //! Both ends of the requests that watch a running node and keep it so. Only an executor in a process of its own has
 //! clusters of Kubernetes, and so answers to them.
 
+use std::collections::BTreeMap;
+
+use qb_model::audit_log::AuditLogHead;
 use qb_model::board::{MaintenanceProgress, Measure};
 use qb_model::ids::{Millis, Name};
 use qb_model::inspection::{ServiceLog, Workloads};
@@ -30,6 +33,7 @@ pub(crate) enum Request {
     Cordons(Box<CordonRequest>),
     DrainForUpgrade(Box<(CitedIntent, TrustGrounds)>),
     EndUpgradeDrain,
+    AuditLog(Name, BTreeMap<String, u64>),
 }
 
 /// The executor's answer, or why it refuses.
@@ -50,6 +54,13 @@ pub(super) async fn answer(exec: &Exec, request: Request) -> Result<Answer, Stri
             return exec.drain_for_upgrade(&proof.0, &proof.1).await.map(Answer::Drain).map_err(|e| e.text);
         }
         Request::EndUpgradeDrain => exec.end_upgrade_drain().await.map_err(|e| e.text)?,
+        Request::AuditLog(cluster, recorded) => {
+            let next = tokio::task::spawn_blocking(move || {
+                crate::options::audit_log::next_head(&cluster, &recorded)
+            })
+            .await;
+            return next.map_err(|e| e.to_string())?.map(Answer::AuditLog).map_err(|e| e.text);
+        }
         Request::Maintain(request) => {
             // Verifying a long trust log takes long, and would block other tasks.
             let exec = exec.clone();
@@ -148,6 +159,18 @@ impl RemoteExec {
     /// Takes that cordon back, if there is one.
     pub async fn end_upgrade_drain(&self) -> Result<(), RemoteError> {
         self.tell(Request::EndUpgradeDrain).await
+    }
+
+    /// The name and the head of the oldest file of the API's audit log that is not `recorded` with all its bytes.
+    pub async fn audit_log_head(
+        &self,
+        cluster: Name,
+        recorded: BTreeMap<String, u64>,
+    ) -> Result<Option<(String, AuditLogHead)>, RemoteError> {
+        match self.request(wire::Request::Care(Request::AuditLog(cluster, recorded))).await? {
+            Answer::AuditLog(next) => Ok(next),
+            other => Err(unexpected(other)),
+        }
     }
 
     async fn tell(&self, request: Request) -> Result<(), RemoteError> {

@@ -6,6 +6,7 @@
 //! | `server.rs` | the executor's side: verifies every request |
 //! | `remote.rs` | the agent's side |
 
+mod addons;
 mod care;
 mod remote;
 mod server;

@@ -327,7 +327,7 @@ impl RemoteExec {
     }
 
     /// Sends a request, and ignores its progress.
-    async fn send_and_wait(&self, request: Request) -> Result<(), RemoteError> {
+    pub(super) async fn send_and_wait(&self, request: Request) -> Result<(), RemoteError> {
         let mut stream = self.connect().await?;
         stream.send(&request, REQUEST_BYTES).await?;
         loop {
@@ -347,7 +347,7 @@ impl RemoteExec {
     }
 
     /// Connects and greets. Only root or the user of this process may be at the other end.
-    async fn connect(&self) -> Result<Session, RemoteError> {
+    pub(super) async fn connect(&self) -> Result<Session, RemoteError> {
         let away = |source| RemoteError::Away { path: self.socket.clone(), source };
         let connect = timeout(FRAME_LIMIT, UnixStream::connect(&self.socket)).await;
         let late = |_: tokio::time::error::Elapsed| away(late(FRAME_LIMIT));
@@ -360,7 +360,7 @@ impl RemoteExec {
     }
 }
 
-fn size(file: &File) -> Result<u64, WireError> {
+pub(super) fn size(file: &File) -> Result<u64, WireError> {
     Ok(file.metadata()?.len())
 }
 

@@ -140,6 +140,12 @@ impl Server {
                 look.map_or_else(|e| refused(&e), |found| Answer::Upkeep(found.map(Box::new)))
             }
             Request::Keep(request) => return self.labels(stream, *request).await,
+            Request::ImportAddon(request, size) => {
+                return super::addons::import((exec, &self.0.stop), stream, *request, size).await;
+            }
+            Request::ApplyAddon(request) => {
+                return super::addons::apply((exec, &self.0.stop), stream, *request).await;
+            }
             Request::Survey(request) => match exec.survey(request).await {
                 Ok(seen) => Answer::Survey(Box::new(seen)),
                 Err(why) => Answer::Refused(why),
@@ -290,7 +296,7 @@ impl Server {
 
 /// Sends the progress of a running request, and its result. The caller has nothing more to send: any byte, or the end
 /// of the connection, cancels the request.
-async fn run_and_report(
+pub(super) async fn run_and_report(
     stream: &mut Session,
     run: impl Future<Output = Answer>,
     mut shown: watch::Receiver<Vec<StepProgress>>,
@@ -326,7 +332,7 @@ fn known<E: std::fmt::Display>(view: Result<VersionsView, E>) -> Answer {
     }
 }
 
-fn refused(why: &dyn std::fmt::Display) -> Answer {
+pub(super) fn refused(why: &dyn std::fmt::Display) -> Answer {
     Answer::Refused(why.to_string())
 }
 
@@ -358,16 +364,16 @@ async fn upgraded(
 }
 
 /// The bundle that an order needs.
-struct RequiredBundle {
-    ordered: Digest,
-    publishers: Vec<PublicKey>,
-    size: u64,
+pub(super) struct RequiredBundle {
+    pub(super) ordered: Digest,
+    pub(super) publishers: Vec<PublicKey>,
+    pub(super) size: u64,
 }
 
 /// Receives an order's bundle as an open file. Its head must be the manifest that the order names, signed by a
 /// publisher. The rest of the file is not trusted: each chunk is verified in memory when it is read, so that whoever
 /// changes the file can only make this order fail.
-async fn receive_bundle(
+pub(super) async fn receive_bundle(
     stream: &mut Session,
     exec: &Exec,
     required: RequiredBundle,

@@ -45,6 +45,7 @@ use tokio::time::timeout;
 
 use crate::access::BindingsRequest;
 use crate::access::{Credential, CredentialRequest};
+use crate::addons::AddonRequest;
 use crate::backup::{BackupRequest, ExportRequest};
 use crate::drain::ReleaseRequest;
 use crate::exec::ClusterNode;
@@ -131,6 +132,10 @@ pub(crate) enum Request {
     Export(Box<ExportRequest>),
     /// Something for the care of a running node.
     Care(super::care::Request),
+    /// Import the images of an add-on, whose bundle has so many bytes, or release them.
+    ImportAddon(Box<AddonRequest>, Option<u64>),
+    /// Apply an add-on of the catalogue.
+    ApplyAddon(Box<AddonRequest>),
 }
 
 /// An order with its proofs. Everything in it is verified.
@@ -193,6 +198,8 @@ pub(crate) enum Answer {
     Reply(qb_model::question::Reply),
     /// What a drain waits for; none when it is done.
     Drain(Option<String>),
+    /// The name of a file of the API's audit log and its head; none if all are recorded.
+    AuditLog(Option<(String, qb_model::audit_log::AuditLogHead)>),
 }
 
 /// What an executor reports about itself.

@@ -12,6 +12,8 @@ pub enum User {
     Cluster(Name),
     /// The next version of a cluster.
     Upgrade(Name),
+    /// An add-on of a cluster.
+    Addon(Name, Name),
     /// The agents of the site.
     Agents,
 }
@@ -22,6 +24,7 @@ impl std::fmt::Display for User {
             Self::Cluster(name) => write!(f, "{name}"),
             // A cluster's name cannot contain a slash.
             Self::Upgrade(name) => write!(f, "{name}/upgrade"),
+            Self::Addon(name, addon) => write!(f, "{name}/addon/{addon}"),
             Self::Agents => f.write_str("/agents"),
         }
     }
@@ -34,7 +37,7 @@ pub struct Named {
     pub user: User,
     /// The digest of the bundle.
     pub bundle: Digest,
-    /// Whether it contains a whole Kubernetes of some hundred MiB, which is not copied without need. Other
+    /// Whether it contains Kubernetes or images, some hundred MiB, which is not copied without need. Other
     /// bundles have at most some MiB.
     pub large: bool,
 }
@@ -44,7 +47,9 @@ pub struct Named {
 /// to `spares`: all nodes of a small site, the voters of a larger one.
 pub fn needed(named: &[Named], mine: Option<&Name>, spares: bool) -> BTreeSet<Digest> {
     let wants = |named: &&Named| match &named.user {
-        User::Cluster(name) | User::Upgrade(name) => mine == Some(name) || spares && !named.large,
+        User::Cluster(name) | User::Upgrade(name) | User::Addon(name, _) => {
+            mine == Some(name) || spares && !named.large
+        }
         User::Agents => spares,
     };
     named.iter().filter(wants).map(|named| named.bundle).collect()

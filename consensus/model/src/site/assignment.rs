@@ -171,4 +171,6 @@ pub enum NodeResult {
     },
     /// A step of healing that this voter decided on as the leader. From feature level 2 on.
     Healed(crate::site::state::HealingStep),
+    /// A head of this control plane node's API audit log. Changes nothing but the audit. From feature level 2 on.
+    AuditLog(crate::site::audit_log::AuditLogHead),
 }

@@ -7,10 +7,12 @@
 //! | `state` | the state machine: `state/apply.rs` applies an entry |
 //! | `assignment` | the order to one node for its cluster, and its verification by the executor |
 //! | `agent_order` `release` | the order to upgrade an agent; the order to take a member out of its cluster |
+//! | `audit_log` | digests of a cluster's own audit log, which nodes record in the site's chain |
 //! | `ticks` | the site's time, from clocks that voters signed |
 
 pub mod agent_order;
 pub mod assignment;
+pub mod audit_log;
 pub mod command;
 pub mod release;
 pub mod state;

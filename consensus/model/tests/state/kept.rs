@@ -203,6 +203,11 @@ fn what_is_not_as_it_should_be_is_told_while_it_is_wanted() {
     };
     tell(&mut site, vec![keeping(Some("dns"), set.digest(), "")]);
     assert_eq!(why(&site), None);
+    tell(
+        &mut site,
+        vec![ApplyResult { remedy: String::new(), ..keeping(Some("dns"), set.digest(), "its pods start") }],
+    );
+    assert_eq!(why(&site), None, "nobody has to act while it waits");
     tell(&mut site, vec![keeping(Some("dns"), set.digest(), "no such kind")]);
     let wait = why(&site).unwrap();
     assert_eq!(

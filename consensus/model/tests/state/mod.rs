@@ -1,5 +1,6 @@
 //! The state machine, the planner, and what nodes verify.
 
+mod audit_log;
 mod care;
 mod cluster_upgrades;
 mod clusters;

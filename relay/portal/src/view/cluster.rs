@@ -171,10 +171,24 @@ pub struct AddonView {
     /// When this state began.
     #[schema(value_type = u64)]
     pub since: Millis,
-    /// The error; empty if there is none.
+    /// The error, or what it waits for; empty if there is nothing to say.
     pub text: String,
     /// What to do about the error; empty if there is none.
     pub remedy: String,
+    /// Its version, if it is an add-on of the catalogue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub version: Option<Version>,
+    /// The digest of that version's bundle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub bundle: Option<Digest>,
+    /// The versions of Kubernetes to which it holds the cluster, such as `1.32-1.35` or `1.25-`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kubernetes: Option<String>,
+    /// The values that it was given, as `NAME=VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<String>,
 }
 
 /// A cluster.

@@ -131,6 +131,14 @@ const EXAMPLES: &[(&str, &str)] = &[
         "  qb cluster halt clus100 --plan\n  qb cluster halt clus100\n  qb cluster halt clus100 --yes",
     ),
     (
+        "qb cluster addon catalogue",
+        "  qb cluster addon catalogue\n  qb cluster addon catalogue metallb\n  qb cluster addon catalogue -o json",
+    ),
+    (
+        "qb cluster addon upgrade",
+        "  qb cluster addon upgrade clus100 --plan\n  qb cluster addon upgrade clus100\n  qb cluster addon upgrade clus100 traefik",
+    ),
+    (
         "qb cluster addon list",
         "  qb cluster addon list clus100\n  qb cluster addon list clus100 --watch\n  qb cluster addon list clus100 -o json",
     ),

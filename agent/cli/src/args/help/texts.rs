@@ -143,19 +143,22 @@ all taints with that key, KEY:EFFECT- one of them. Taints that were not set with
 as they are.";
 /// Of `qb cluster addon`.
 pub const ADDON: &str = "Examples:
-  qb cluster addon set clus100 metrics -f metrics-server.yaml
-  qb cluster addon list clus100
-  qb cluster addon remove clus100 metrics";
+  qb cluster addon catalogue
+  qb cluster addon set clus100 traefik
+  qb cluster addon list clus100";
 /// Of `qb cluster addon set`.
 pub const ADDON_SET: &str = "Examples:
-  qb cluster addon set clus100 metrics -f metrics-server.yaml --plan
-  qb cluster addon set clus100 metrics -f metrics-server.yaml
-  qb cluster addon set clus100 policies -f policies.json
+  qb cluster addon set clus100 metallb addresses=10.1.0.200-10.1.0.220 --plan=full
+  qb cluster addon set clus100 traefik replicas=3
+  qb cluster addon set clus100 policies -f policies.yaml
 
-A control plane node applies the manifest with kubectl, every ten minutes again, and deletes objects
-that a new version no longer contains. All objects get the label qb.addon=NAME, and each needs a
-name. Secrets are refused, since the manifest is stored in the site's log for good. Larger manifests
-belong into the bundle. Images must be in the bundle, or the nodes must be able to pull them.";
+An add-on of the catalogue is downloaded with its images, signed with your publisher key and sent
+to the site, unless the site has it. The command ends when its pods are ready.
+
+A control plane node applies the objects, every ten minutes again, and deletes those that a new
+version no longer contains. All get the label qb.addon=NAME. In a manifest of your own each needs
+a name, and Secrets are refused, since it is stored in the site's log for good. Nodes must be able
+to pull its images.";
 /// Of `qb cluster attach`.
 pub const ATTACH: &str = "Examples:
   qb cluster attach clus100 -n 3 --plan

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::file::{ClusterSpec, PolicySpec, SiteFile};
+use super::file::{AddonSpec, ClusterSpec, PolicySpec, SiteFile};
 use crate::args::values;
+use crate::cmd::bundle::addon::{catalogue, unknown};
 use crate::cmd::cluster::addon::manifest_lines;
 use crate::error::CliError;
 use crate::text::{clean, quoted};
@@ -68,6 +69,14 @@ pub(super) fn steps(mut is: SiteFile, wanted: &SiteFile) -> Result<Vec<Step>, Cl
         steps.extend(options(name, now, cluster)?);
         // Before nodes join: an attach waits for a pod network, which an add-on may bring.
         for (addon, spec) in &cluster.addons {
+            if spec.manifest.is_empty() {
+                steps.extend(addon_of_catalogue(
+                    (name, addon),
+                    now.and_then(|now| now.addons.get(addon)),
+                    spec,
+                )?);
+                continue;
+            }
             let manifest = manifest_lines(&spec.manifest)?;
             if now.and_then(|now| now.addons.get(addon)).is_none_or(|now| !now.manifest.lines().eq(&manifest))
             {
@@ -162,6 +171,37 @@ fn create_or_upgrade(
     Ok(flag.filter(|_| version != now.version).map(|flag| Step::new(&["cluster", "upgrade", name], [flag])))
 }
 
+fn addon_of_catalogue(
+    (cluster, name): (&str, &str),
+    now: Option<&AddonSpec>,
+    wanted: &AddonSpec,
+) -> Result<Option<Step>, CliError> {
+    let (all, parsed, mut words) = (catalogue(None)?, name.parse()?, Vec::new());
+    // An add-on that this program does not know may be at the site, if the file names its version.
+    if wanted.version.is_none() && now.is_none() && !all.contains_key(&parsed) {
+        return Err(unknown(&all, &parsed).remedy("correct its name, or give it a `file`"));
+    }
+    for (option, value) in &wanted.options {
+        let read = all
+            .get(&parsed)
+            .map_or(Ok((option.clone(), value.clone())), |known| known.set.read(option, value.as_deref()));
+        let (option, value) = read.or_else(|why| {
+            refuse(&format!("Add-on {name}: {why}."), &format!("qb cluster addon catalogue {name}"))
+        })?;
+        if now.and_then(|now| now.options.get(&option)?.as_ref()) != value.as_ref() {
+            words.push(value.map_or(format!("{option}-"), |value| format!("{option}={value}")));
+        }
+    }
+    let version =
+        wanted.version.as_deref().map(values::version).transpose()?.map(|version| version.to_string());
+    let running = now.and_then(|now| now.version.as_ref());
+    words.extend(
+        version.filter(|version| Some(version) != running).map(|version| format!("--version={version}")),
+    );
+    Ok((running.is_none() || !words.is_empty())
+        .then(|| Step::new(&["cluster", "addon", "set", cluster, name], words)))
+}
+
 fn options(name: &str, now: Option<&ClusterSpec>, wanted: &ClusterSpec) -> Result<Option<Step>, CliError> {
     let mut words = Vec::new();
     for (option, value) in &wanted.options {
@@ -224,7 +264,7 @@ mod tests {
     const IS: &str = "{site: lyon, policy: {owners_needed: 1, cosigned: [a, b]},
         nodes: {a: {labels: {rack: '1'}}, b: {}, c: {labels: {rack: '1', own: x}}, d: {}},
         clusters: {prod: {driver: kubeadm, version: 1.34.3, pods: 10.8.0.0/16, control_plane: [a], nodes: [b], options: {audit-log: on},
-            addons: {web: {manifest: \"kind: A\\n\"}}}}}";
+            addons: {web: {manifest: \"kind: A\\n\"}, traefik: {version: 3.6.12, options: {replicas: 3}}}}}}";
 
     #[test]
     fn only_what_differs_is_ordered_and_nothing_is_taken_away() {
@@ -256,6 +296,15 @@ mod tests {
                 "qb cluster set prod audit-log- kubelet.maxPods=200",
             ),
             ("clusters: {prod: {options: {cis: 1}}}", r#"Cluster prod: cis is "1", and takes on, off."#),
+            ("clusters: {prod: {addons: {traefik: {options: {Replicas: 03, service: null}}}}}", ""),
+            (
+                "clusters: {prod: {addons: {traefik: {version: v3.7.1, options: {replicas: null}}, local-path: {}}}}",
+                "qb cluster addon set prod local-path; qb cluster addon set prod traefik replicas- --version=3.7.1",
+            ),
+            (
+                "clusters: {prod: {addons: {traefic: {}}}}",
+                "The catalogue has no add-on traefic. Did you mean traefik?",
+            ),
             ("site: nice", "The file describes site nice, and this is lyon."),
             ("clusters: {new: {nodes: [b]}}", "b would belong to prod and to new."),
             (

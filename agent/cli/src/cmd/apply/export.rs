@@ -8,6 +8,7 @@ use qb_model::intent::Intent;
 use qb_portal::view::{ClusterUpgradeState, ClusterView, NodeState, NodeView};
 
 use super::file::{self, AddonSpec, ClusterSpec, NodeSpec, PolicySpec, SiteFile};
+use crate::cmd::cluster::addon::set::values_of;
 use crate::cmd::node::find::name_of;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -57,13 +58,20 @@ fn cluster(view: &ClusterView, nodes: &[NodeView]) -> ClusterSpec {
 pub(super) async fn describe(session: &Session<'_>, nodes: &[NodeView]) -> Result<SiteFile, CliError> {
     let (views, mut clusters) = (session.api.clusters().await?, BTreeMap::new());
     // Manifests stand in the signed log only.
-    let log = match views.iter().all(|view| view.addons.is_empty()) {
+    let log = match views.iter().all(|view| view.addons.iter().all(|addon| addon.version.is_some())) {
         true => Vec::new(),
         false => audit::records(&session.api.audit().await?)?,
     };
     for view in &views {
         let mut spec = cluster(view, nodes);
         for addon in view.addons.iter().filter(|addon| !addon.removed) {
+            if let Some(version) = &addon.version {
+                let options = values_of(addon).into_iter().map(|(name, value)| (name, Some(value))).collect();
+                let chosen =
+                    AddonSpec { version: Some(version.to_string()), options, ..AddonSpec::default() };
+                spec.addons.insert(addon.name.to_string(), chosen);
+                continue;
+            }
             let record = log.iter().find(|record| record.digest == addon.intent);
             let intent =
                 record.and_then(|record| Intent::parse(Envelope::parse(&record.body).ok()?.payload()).ok());
@@ -76,7 +84,7 @@ pub(super) async fn describe(session: &Session<'_>, nodes: &[NodeView]) -> Resul
             };
             spec.addons.insert(
                 addon.name.to_string(),
-                AddonSpec { file: None, manifest: manifest.join("\n") + "\n" },
+                AddonSpec { manifest: manifest.join("\n") + "\n", ..AddonSpec::default() },
             );
         }
         clusters.insert(view.name.to_string(), spec);

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use qb_portal::utoipa::{self, ToSchema};
 use serde::{Deserialize, Serialize};
 
+use crate::args::cluster::PodNetwork;
+use crate::cmd::cluster::addon::manifest_lines;
 use crate::error::CliError;
 use crate::local::files;
 use crate::text::clean;
@@ -51,7 +53,7 @@ pub(super) struct ClusterSpec {
     /// The network of Services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<String>,
-    /// `qb` or `none`.
+    /// `qb`, `calico`, `cilium`, `flannel` or `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cni: Option<String>,
     /// Your own load balancers in front of the API; the first may have a port.
@@ -72,7 +74,7 @@ pub(super) struct ClusterSpec {
     pub addons: BTreeMap<String, AddonSpec>,
 }
 
-/// An add-on, with one of both fields.
+/// An add-on: a manifest by one of the first two fields, or else the one of this name in the catalogue.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct AddonSpec {
@@ -80,7 +82,14 @@ pub(super) struct AddonSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     /// The manifest itself.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub manifest: String,
+    /// Its version in the catalogue. Without one, the cluster keeps what it has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// What `qb cluster addon catalogue NAME` lists; null resets one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, Option<String>>,
 }
 
 /// The site's policy.
@@ -135,15 +144,22 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<SiteFile, CliError> {
             .map_err(|e| wrong(e.without_snippet().to_string()))?;
         for mut part in parts {
             for (name, addon) in part.clusters.values_mut().flat_map(|cluster| &mut cluster.addons) {
-                match (addon.file.take(), addon.manifest.is_empty()) {
-                    (Some(file), true) => {
+                let is_of_catalogue = addon.version.is_some() || !addon.options.is_empty();
+                match (addon.file.take(), addon.manifest.is_empty(), is_of_catalogue) {
+                    (Some(file), true, false) => {
                         addon.manifest =
                             files::read_text(&path.with_file_name(file.replace('\\', "/")), MAX)?;
+                        manifest_lines(&addon.manifest)?;
                     }
-                    (None, false) => {}
-                    _ => return Err(wrong(format!("add-on {name} needs either `file` or `manifest`"))),
+                    (None, false, false) | (None, true, _) => {}
+                    _ => {
+                        return Err(wrong(format!(
+                            "add-on {name} takes `file`, or `manifest`, or `version` and `options`"
+                        )));
+                    }
                 }
             }
+            part.clusters.values_mut().for_each(ClusterSpec::add_pod_network);
             all.add(part).map_err(|what| wrong(format!("{what} is described twice")))?;
         }
     }
@@ -151,6 +167,17 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<SiteFile, CliError> {
         return Err(CliError::failed("The files describe nothing.").remedy("for an example: qb site export"));
     }
     Ok(all)
+}
+
+impl ClusterSpec {
+    /// Writes a pod network of the catalogue as what it stands for: none of qb's, and that add-on.
+    fn add_pod_network(&mut self) {
+        let network = self.cni.as_deref().and_then(|text| text.parse::<PodNetwork>().ok());
+        if let Some(PodNetwork { setting, addon: Some(addon) }) = network {
+            self.cni = Some(setting.to_string());
+            self.addons.entry(addon.to_string()).or_default();
+        }
+    }
 }
 
 impl SiteFile {

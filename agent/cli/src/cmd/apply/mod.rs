@@ -134,9 +134,10 @@ async fn carry_out(
         Some(Command::Cluster(ClusterCommand::Create(args))) => cluster::create::create(session, args).await,
         Some(Command::Cluster(ClusterCommand::Upgrade(args))) => cluster::upgrade::run(session, &args).await,
         Some(Command::Cluster(ClusterCommand::Attach(args))) => cluster::attach::run(session, args).await,
-        Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => {
-            cluster::addon::set(session, &args, manifest).await
-        }
+        Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => match args.file {
+            Some(_) => cluster::addon::set_manifest(session, &args, manifest).await,
+            None => cluster::addon::set::run(session, &args).await,
+        },
         Some(Command::Cluster(ClusterCommand::Set(args))) => cluster::options::set(session, &args).await,
         Some(Command::Policy(verb)) => policy::run(session, verb).await,
         _ => Err(CliError::failed("A file cannot order that.")),

@@ -25,6 +25,9 @@ const OLDEST_AGENT: &str = "0.1.0";
 pub(super) const REHEARSAL_VERSION: &str = "1.36.2";
 
 pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
+    if let Some(addon) = &args.addon {
+        return super::addon::build_file(ctx, addon, &args).await;
+    }
     if args.driver.as_str() == tree::KUBEADM {
         return build_kubernetes(ctx, args).await;
     }

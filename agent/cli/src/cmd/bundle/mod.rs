@@ -1,5 +1,6 @@
 //! `qb bundle`: the bundles of a site, and bundle files on this computer.
 
+pub mod addon;
 pub mod build;
 pub mod choose;
 pub mod download;

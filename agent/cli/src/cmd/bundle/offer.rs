@@ -2,8 +2,9 @@
 //! publisher, the bundle and the cluster.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use qb_model::Version;
+use qb_model::{Digest, Version};
 use qb_portal::view::{BundleView, NodeView};
 
 use super::merge::{self, Half};
@@ -21,7 +22,7 @@ use super::choose::{accept, check_digest, runs_kubernetes};
 use super::{on_site, push, release, tree};
 
 /// The architectures of the machines that can run Kubernetes, as publishers name them, the most frequent first.
-fn architectures(nodes: &[NodeView]) -> Vec<&'static str> {
+pub(super) fn architectures(nodes: &[NodeView]) -> Vec<&'static str> {
     let mut counts: BTreeMap<&'static str, usize> = BTreeMap::new();
     let able = nodes.iter().filter(|node| runs_kubernetes(node)).filter_map(|node| node.facts.as_ref());
     for arch in able.filter_map(|facts| release::architecture(Some(&facts.arch)).ok()) {
@@ -99,8 +100,21 @@ pub(in crate::cmd) async fn download_and_push(
         let file = cache.join(format!("{}-{version}-{arch}.qbb", tree::KUBEADM));
         built.push((tree::build(&folder, &version, &key.secret, &file, &ctx.out)?, file));
     }
+    merge_and_push(session, key, built).await
+}
+
+/// Sends the site the bundle of one architecture, or that of two merged, and deletes their files.
+///
+/// # Errors
+/// A file cannot be read or written, or the site fails.
+pub(super) async fn merge_and_push(
+    session: &Session<'_>,
+    key: &Key,
+    mut built: Vec<(Digest, PathBuf)>,
+) -> Result<BundleView, CliError> {
+    let ctx = session.ctx;
     if let [(_, one), (_, other)] = &built[..] {
-        let file = cache.join(format!("{}-{version}.qbb", tree::KUBEADM));
+        let file = one.with_extension("both.qbb");
         let halves = [Half::open(ctx, one, key)?, Half::open(ctx, other, key)?];
         built.push((merge::write(halves, key, &file)?, file));
     }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use crate::args::bundle::{BuildArgs, ReleaseVersion};
+use crate::args::bundle::{BuildArgs, MirrorArgs, ReleaseVersion};
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::local::files;
@@ -34,7 +34,12 @@ fn fetch_error(error: FetchError) -> CliError {
 /// # Errors
 /// A file of it is missing or damaged.
 pub fn catalogue(folder: Option<&Path>) -> Result<Catalogue, CliError> {
-    let Some(folder) = folder else { return Catalogue::read().map_err(|e| catalogue_error(&e)) };
+    // A folder may have add-ons only.
+    let has_releases =
+        |folder: &&Path| folder.join(FILES[0]).exists() || !folder.join(super::addon::FOLDER).is_dir();
+    let Some(folder) = folder.filter(has_releases) else {
+        return Catalogue::read().map_err(|e| catalogue_error(&e));
+    };
     let read = |name: &str| files::read_text(&folder.join(name), CATALOGUE_BYTES);
     let [releases, places, digests] = FILES;
     Catalogue::parse(&read(releases)?, &read(places)?, &read(digests)?).map_err(|e| catalogue_error(&e))
@@ -76,9 +81,6 @@ pub(super) async fn download(
     let release = find(&catalogue, args.version.as_ref())?;
     let arch = architecture(args.arch.as_deref())?;
     let parts = Parts::new(&catalogue, release, arch, &args.images)?;
-    let mut options = Options::new(cache);
-    options.mirrors = mirrors(args)?;
-    options.roots.clone_from(&args.roots);
     ctx.out.hint(&format!(
         "Kubernetes {} for {arch}: {} files and {} images, supported until {}.",
         release.version,
@@ -86,11 +88,7 @@ pub(super) async fn download(
         parts.images(),
         release.end_of_support
     ));
-    let progress = Progress::new(&ctx.out);
-    let fetcher = Fetcher::new(options).map_err(fetch_error)?;
-    let fetched = fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await;
-    drop(progress);
-    let fetched = fetched.map_err(fetch_error)?;
+    let fetched = fetch(ctx, &args.sources(), cache, &parts).await?;
     let tree = into(release);
     qb_release::empty(&tree)?;
     let mut more = Vec::new();
@@ -102,7 +100,24 @@ pub(super) async fn download(
     Ok((release.version.clone(), tree))
 }
 
-fn mirrors(args: &BuildArgs) -> Result<Mirrors, CliError> {
+/// Downloads the parts of a bundle, or finds them in the cache.
+///
+/// # Errors
+/// Something cannot be downloaded, or is not what its digest says.
+pub(super) async fn fetch(
+    ctx: &Ctx,
+    from: &MirrorArgs,
+    cache: &Path,
+    parts: &Parts,
+) -> Result<Vec<Fetched>, CliError> {
+    let mut options = Options::new(cache);
+    options.mirrors = mirrors(from)?;
+    options.roots.clone_from(&from.roots);
+    let (progress, fetcher) = (Progress::new(&ctx.out), Fetcher::new(options).map_err(fetch_error)?);
+    fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)
+}
+
+fn mirrors(args: &MirrorArgs) -> Result<Mirrors, CliError> {
     let usual = std::env::var("QB_MIRROR").ok().filter(|host| !host.is_empty());
     match (&args.mirror, &args.mirrors, usual) {
         (Some(host), _, _) => Mirrors::all(host),
@@ -133,7 +148,7 @@ fn add_manifest(manifest: &Path, tree: &Path) -> Result<Origin, CliError> {
 }
 
 /// Says how far publishers' signatures were verified, and which digests nobody has printed.
-fn report(out: &Out, fetched: &[Fetched]) {
+pub(super) fn report(out: &Out, fetched: &[Fetched]) {
     let signed = fetched.iter().filter(|f| matches!(f.signature, Signature::Verified { .. })).count();
     let size: u64 = fetched.iter().map(|f| f.size).sum();
     out.hint(&format!(

@@ -35,6 +35,20 @@ pub(super) fn build(
             "The folder has no images/coredns-VERSION.tar: the cluster will resolve no names of services.",
         );
     }
+    sign(&tree, version, key, to, out)
+}
+
+/// The same for a folder that was read.
+///
+/// # Errors
+/// As for [`build`].
+pub(super) fn sign(
+    tree: &Tree,
+    version: &Version,
+    key: &SecretKey,
+    to: &Path,
+    out: &Out,
+) -> Result<Digest, CliError> {
     let mut bar = ByteBar::new(out, "hash", tree.size());
     let unsigned = tree.describe(version, now(), &mut |bytes| bar.add(bytes))?;
     drop(bar);

@@ -1,10 +1,13 @@
 //! `qb cluster create`.
 
+use qb_drivers::options::Options;
 use qb_model::action::Action;
 use qb_model::settings::{self, ChosenSettings, Settings};
+use qb_model::{Name, Version};
 use qb_portal::view::BundleView;
 
-use crate::args::cluster::CreateArgs;
+use super::addon::set::{Prepared, Target, prepare};
+use crate::args::cluster::{AddonSetArgs, CreateArgs};
 use crate::change::Change;
 use crate::cmd::bundle::choose;
 use crate::context::session::Session;
@@ -22,7 +25,7 @@ pub fn chosen_settings(args: &CreateArgs) -> Result<Option<ChosenSettings>, CliE
     let mut settings = Settings::default();
     settings.pods = args.pods.unwrap_or(settings.pods);
     settings.services = args.services.unwrap_or(settings.services);
-    settings.cni = args.cni.unwrap_or(settings.cni);
+    settings.cni = args.cni.as_ref().map_or(settings.cni, |network| network.setting);
     for (at, text) in args.endpoints.iter().enumerate() {
         let digits = |port: &str| !port.is_empty() && port.bytes().all(|c| c.is_ascii_digit());
         let (endpoint, port) = match text.rsplit_once(':') {
@@ -53,7 +56,7 @@ pub fn chosen_settings(args: &CreateArgs) -> Result<Option<ChosenSettings>, CliE
 }
 
 /// The flags that choose the same settings.
-fn flags(chosen: &ChosenSettings) -> String {
+fn flags(chosen: &ChosenSettings, network: Option<&Name>) -> String {
     let mut words = String::new();
     for (flag, network) in [("--pods", chosen.pods), ("--services", chosen.services)] {
         words.extend(network.map(|network| format!(" {flag} {network}")));
@@ -62,7 +65,8 @@ fn flags(chosen: &ChosenSettings) -> String {
         let port = chosen.port.filter(|_| at == 0).map(|port| format!(":{port}")).unwrap_or_default();
         words.push_str(&format!(" --endpoint {endpoint}{port}"));
     }
-    words.extend(chosen.cni.map(|cni| format!(" --cni {cni}")));
+    words
+        .extend(chosen.cni.map(|cni| format!(" --cni {}", network.map_or(cni.to_string(), Name::to_string))));
     words
 }
 
@@ -70,14 +74,17 @@ pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) 
     let settings = chosen_settings(&args)?;
     let chosen = choose::choose(session, &args).await?;
     let BundleView { name: driver, digest, .. } = chosen.bundle;
+    let version = args.version.clone().unwrap_or(chosen.bundle.version);
+    let network = pod_network(session, &args, &version, settings.as_ref()).await?;
     let action = Action::ClusterCreate {
         cluster: args.cluster.clone(),
         driver: driver.clone(),
-        version: args.version.unwrap_or(chosen.bundle.version),
+        version,
         bundle: digest,
         settings: settings.clone(),
     };
-    let words = settings.as_ref().map(flags).unwrap_or_default();
+    let addon = args.cni.as_ref().and_then(|network| network.addon.as_ref());
+    let words = settings.as_ref().map(|chosen| flags(chosen, addon)).unwrap_or_default();
     let command = format!("qb cluster create {} --driver {driver} --bundle {digest}{words}", args.cluster);
     let mut change = Change::new(action, command);
     change.confirm = chosen.confirm;
@@ -85,5 +92,35 @@ pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) 
         let next = format!("qb cluster attach {} -n 3", args.cluster);
         session.finish(&view, &format!("cluster {} is created and empty", args.cluster), Some(&next))?;
     }
-    Ok(())
+    match (network, addon) {
+        (Some(_), Some(addon)) if session.ctx.globals.plan.is_some() => {
+            session.ctx.out.hint(&format!("The cluster then gets the add-on {addon}."));
+            Ok(())
+        }
+        (Some((target, prepared)), Some(addon)) => {
+            let again =
+                format!("the cluster has no pod network yet: qb cluster addon set {} {addon}", args.cluster);
+            prepared.sign(session, &target, &args.mirror).await.map_err(|error| error.remedy(again))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The add-on that `--cni` names. Its bundle is sent first, so that no cluster is made whose network cannot be had.
+async fn pod_network(
+    session: &mut Session<'_>,
+    args: &CreateArgs,
+    kubernetes: &Version,
+    chosen: Option<&ChosenSettings>,
+) -> Result<Option<(Target, Prepared)>, CliError> {
+    let Some(addon) = args.cni.as_ref().and_then(|network| network.addon.as_ref()) else { return Ok(None) };
+    let settings = Settings::of(chosen).map_err(|e| CliError::usage(format!("Invalid settings: {e}.")))?;
+    let (cluster, kubernetes) = (args.cluster.clone(), kubernetes.clone());
+    let target = Target { cluster, kubernetes, settings, options: Options::new(), addons: Vec::new() };
+    let mut prepared =
+        prepare(session, &target, &AddonSetArgs::plain(&args.cluster, addon, None, &args.mirror)).await?;
+    if session.ctx.globals.plan.is_none() {
+        prepared.send(session, &args.mirror).await?;
+    }
+    Ok(Some((target, prepared)))
 }

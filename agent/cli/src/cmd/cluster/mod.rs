@@ -21,7 +21,7 @@ use qb_model::Generation;
 use qb_model::intent::ObjectRef;
 use qb_portal::view::ClusterView;
 
-use crate::args::cluster::ClusterCommand;
+use crate::args::cluster::{AddonCommand, ClusterCommand};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -39,6 +39,9 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
     match &verb {
         ClusterCommand::Kubeconfig(args) => return kubeconfig::run(ctx, args).await,
         ClusterCommand::Credential { cluster } => return kubeconfig::print_credential(ctx, cluster).await,
+        ClusterCommand::Addon(AddonCommand::Catalogue { addon, catalogue }) => {
+            return addon::catalogue::run(ctx, addon.as_ref(), catalogue.as_deref());
+        }
         ClusterCommand::Proxy(args) => return proxy::run(ctx, args).await,
         _ => {}
     }

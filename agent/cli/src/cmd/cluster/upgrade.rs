@@ -9,11 +9,13 @@ use qb_portal::view::{BundleView, ClusterUpgradeState, ClusterView};
 
 use crate::args::cluster::{UpgradeArgs, ignored};
 use crate::change::Change;
+use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::{find, push};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::{plural, short_hash};
 
+use super::addon::upgrade::{before_upgrade, take};
 use super::expectation;
 use super::follow::{Goal, follow};
 
@@ -107,8 +109,17 @@ async fn choose(
 /// # Errors
 /// The site refuses, or the upgrade stopped since a node failed.
 pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
-    let cluster = session.api.cluster(&args.cluster).await?;
+    let mut cluster = session.api.cluster(&args.cluster).await?;
+    let addons = before_upgrade(&catalogue(args.mirror.catalogue.as_deref())?, &cluster, &args.version)?;
     let bundle = choose(session, args, &cluster).await?;
+    if !addons.is_empty() {
+        take(session, &args.cluster, &addons, &args.mirror).await?;
+        if session.ctx.globals.plan.is_some() {
+            session.ctx.out.hint("The upgrade of the nodes can be planned once these add-ons run.");
+            return Ok(());
+        }
+        cluster = session.api.cluster(&args.cluster).await?;
+    }
     let (name, version, batch) = (args.cluster.clone(), args.version.clone(), args.batch);
     let mut command =
         format!("qb cluster upgrade {name} --version {version} --bundle {bundle} --batch {batch}");

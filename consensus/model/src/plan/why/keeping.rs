@@ -21,7 +21,7 @@ pub fn told<'a>(
 
 /// The first one that failed.
 pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster) -> Option<WaitingOn> {
-    let failed = told(state, board, cluster).filter(|kept| !kept.text.is_empty());
+    let failed = told(state, board, cluster).filter(|kept| kept.has_failed());
     let failed: Vec<&ApplyResult> = failed.collect();
     let first = failed.first()?;
     let name = &cluster.name;

@@ -84,10 +84,17 @@ pub struct ApplyResult {
     pub cites: Digest,
     /// Since when it is so, by the clock of who says this.
     pub since: Millis,
-    /// What failed; empty where it is as it should be.
+    /// What failed or is waited for; empty where it is as it should be.
     pub text: String,
     /// What helps; empty where nothing failed.
     pub remedy: String,
+}
+
+impl ApplyResult {
+    /// Whether somebody has to act.
+    pub fn has_failed(&self) -> bool {
+        !self.text.is_empty() && !self.remedy.is_empty()
+    }
 }
 
 /// A supervised unit on a node.

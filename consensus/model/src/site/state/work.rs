@@ -218,6 +218,17 @@ impl SiteState {
             }
             NodeResult::Access(records) => accessed(&records)?,
             NodeResult::Healed(step) => self.heal(&command.node, &step)?,
+            NodeResult::AuditLog(head) => {
+                let is_its_own = record.phase.cluster() == Some(&head.cluster)
+                    && record.phase.role() == Some(NodeRole::ControlPlane);
+                if self.feature_level < 2 || !is_its_own || !head.is_well_formed() {
+                    return Err(
+                        "only control plane nodes of a site at feature level 2 record their API's audit log"
+                            .into(),
+                    );
+                }
+                head.to_string()
+            }
         };
         if let Some(record) = self.nodes.get_mut(&command.node) {
             record.said = (command.incarnation, command.sequence);

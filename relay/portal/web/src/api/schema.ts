@@ -11,8 +11,12 @@ export interface components {
         AddonState: "waits" | "applied" | "failed";
         /** @description An add-on of a cluster. */
         AddonView: {
+            /** @description The digest of that version's bundle. */
+            bundle?: string | null;
             /** @description The intent that set or removed it. */
             intent: string;
+            /** @description The versions of Kubernetes to which it holds the cluster, such as `1.32-1.35` or `1.25-`. */
+            kubernetes?: string | null;
             /**
              * Format: int32
              * @description Number of lines of its manifest.
@@ -31,8 +35,12 @@ export interface components {
             since: number;
             /** @description State. */
             state: components["schemas"]["AddonState"];
-            /** @description The error; empty if there is none. */
+            /** @description The error, or what it waits for; empty if there is nothing to say. */
             text: string;
+            /** @description The values that it was given, as `NAME=VALUE`. */
+            values?: string[];
+            /** @description Its version, if it is an add-on of the catalogue. */
+            version?: string | null;
         };
         /** @description A key of an administrator. */
         AdminKeyView: {

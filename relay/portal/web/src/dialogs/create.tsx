@@ -90,7 +90,7 @@ export function Create() {
               ))}
               <label class="row">
                 <input type="checkbox" checked={networks.cni !== ''} onChange={(e) => setNetworks({ ...networks, cni: e.currentTarget.checked ? 'none' : '' })} />
-                <span>An add-on provides the pod network, not qb</span>
+                <span>An add-on provides the pod network, not qb: Calico, Cilium, Flannel or your own</span>
               </label>
               <p class="faint">Names or addresses of your own load balancer: up to 4, the first with a port if you like. The API server's certificates include them.</p>
             </details>

@@ -37,6 +37,31 @@ function Backups({ cluster }: { cluster: string }) {
   );
 }
 
+const ADDON_STATES = { applied: ['ok', 'applied'], waits: ['busy', 'waiting'], failed: ['bad', 'failed'] } as const;
+
+function Addons({ c }: { c: ClusterView }) {
+  const rows = c.addons.map((a) => {
+    const [tone, word] = ADDON_STATES[a.state];
+    const state = (
+      <>
+        <Status tone={tone}>{a.removed && a.state !== 'failed' ? 'removing' : word}</Status>
+        {a.text ? <p class="muted">{[a.text, a.remedy].filter(Boolean).join('; ')}</p> : null}
+      </>
+    );
+    return [a.name, a.removed ? '' : (a.version ?? 'your manifest'), <span class="mono">{(a.values ?? []).join(' ')}</span>, state];
+  });
+  return (
+    <Card title="Add-ons">
+      <Rows heads={['Name', 'Version', 'Options', 'State']} none="It has none." rows={rows} />
+      <div class="pad">
+        <p class="muted">An add-on can do everything in its cluster, so it is signed with qb. These list what there is, and plan one:</p>
+        <Cmd>qb cluster addon catalogue</Cmd>
+        <Cmd>{`qb cluster addon set ${c.name} traefik --plan`}</Cmd>
+      </div>
+    </Card>
+  );
+}
+
 export function Upkeep({ c }: { c: ClusterView }) {
   const newer = (useLive(data.value?.bundles) ?? []).filter((b) => b.name === c.driver && b.version.localeCompare(c.version, 'en', { numeric: true }) > 0);
   return (
@@ -48,9 +73,7 @@ export function Upkeep({ c }: { c: ClusterView }) {
           {newer.length === 0 ? <Cmd>qb release list</Cmd> : newer.map((b) => <Cmd key={b.digest}>{`qb cluster upgrade ${c.name} --version ${b.version} --plan`}</Cmd>)}
         </div>
       </Card>
-      <Card title="Add-ons">
-        <Rows heads={['Name', 'State']} none="It has none. qb cluster addon set adds one." rows={c.addons.map((a) => [a.name, a.state])} />
-      </Card>
+      <Addons c={c} />
     </>
   );
 }

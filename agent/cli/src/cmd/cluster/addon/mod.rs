@@ -1,6 +1,8 @@
-//! `qb cluster addon`: manifests that qb applies to a cluster and keeps applied.
+//! `qb cluster addon`: add-ons of the catalogue and manifests, which qb applies to a cluster and keeps applied.
 
-use std::path::Path;
+pub mod catalogue;
+pub(in crate::cmd) mod set;
+pub mod upgrade;
 
 use qb_model::action::Action;
 use qb_model::limits::ADDON_BYTES;
@@ -10,6 +12,8 @@ use qb_portal::view::{AddonState, AddonView};
 use crate::args::Format;
 use crate::args::cluster::{AddonCommand, AddonSetArgs};
 use crate::change::Change;
+use crate::change::confirm::Confirm;
+use crate::cmd::bundle::addon::catalogue as sets;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};
@@ -48,7 +52,7 @@ pub fn manifest_lines(text: &str) -> Result<Vec<String>, CliError> {
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     validate::manifest(&lines).map_err(|e| {
         CliError::usage(format!("The {e}."))
-            .remedy("larger manifests belong into the bundle: qb bundle build --help")
+            .remedy("a larger one becomes an add-on of your own catalogue, or goes into the bundle: qb bundle build --help")
     })?;
     if holds_secret(text) {
         return Err(CliError::refused(
@@ -65,8 +69,17 @@ pub fn manifest_lines(text: &str) -> Result<Vec<String>, CliError> {
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(session: &mut Session<'_>, verb: &AddonCommand) -> Result<(), CliError> {
     match verb {
-        AddonCommand::Set(args) => {
-            set(session, args, manifest_lines(&files::read_text(Path::new(&args.file), FILE_BYTES)?)?).await
+        AddonCommand::Set(args) => match &args.file {
+            Some(file) => {
+                set_manifest(session, args, manifest_lines(&files::read_text(file, FILE_BYTES)?)?).await
+            }
+            None => set::run(session, args).await,
+        },
+        AddonCommand::Upgrade { cluster, addons, mirror } => {
+            upgrade::run(session, cluster, addons, mirror).await
+        }
+        AddonCommand::Catalogue { addon, catalogue } => {
+            catalogue::run(session.ctx, addon.as_ref(), catalogue.as_deref())
         }
         AddonCommand::List { cluster } => list(session, cluster).await,
         AddonCommand::Remove { cluster, addon } => remove(session, cluster, addon).await,
@@ -74,13 +87,16 @@ pub async fn run(session: &mut Session<'_>, verb: &AddonCommand) -> Result<(), C
 }
 
 /// Gives an add-on the lines that [`manifest_lines`] has checked.
-pub(in crate::cmd) async fn set(
+pub(in crate::cmd) async fn set_manifest(
     session: &mut Session<'_>,
     args: &AddonSetArgs,
     manifest: Vec<String>,
 ) -> Result<(), CliError> {
     let (cluster, addon) = (&args.cluster, &args.addon);
-    let command = format!("qb cluster addon set {cluster} {addon} -f {}", args.file.display());
+    let command = format!(
+        "qb cluster addon set {cluster} {addon} -f {}",
+        args.file.clone().unwrap_or_default().display()
+    );
     let action = Action::ClusterAddonSet { cluster: cluster.clone(), addon: addon.clone(), manifest };
     if let Some(view) = session.change(&Change::new(action, command)).await? {
         let next = format!("qb cluster addon list {cluster}");
@@ -91,7 +107,19 @@ pub(in crate::cmd) async fn set(
 
 async fn remove(session: &mut Session<'_>, cluster: &Name, addon: &Name) -> Result<(), CliError> {
     let action = Action::ClusterAddonRemove { cluster: cluster.clone(), addon: addon.clone() };
-    let change = Change::new(action, format!("qb cluster addon remove {cluster} {addon}"));
+    let mut change = Change::new(action, format!("qb cluster addon remove {cluster} {addon}"));
+    if let Some(lost) = sets(None)?.remove(addon).and_then(|known| known.set.removal)
+        && session
+            .api
+            .cluster(cluster)
+            .await?
+            .addons
+            .iter()
+            .any(|has| has.name == *addon && has.version.is_some())
+    {
+        session.ctx.out.print_err(&lost);
+        change.confirm = Confirm::Type(addon.to_string());
+    }
     if let Some(view) = session.change(&change).await? {
         let next = format!("qb cluster addon list {cluster}");
         session.finish(&view, &format!("add-on {addon} of {cluster} is removed"), Some(&next))?;
@@ -116,39 +144,52 @@ pub fn table(addons: &[AddonView], clock: &Clock, paint: &Paint) -> Table {
         Column::new("STATE"),
         Column::number("LINES", 3),
         Column::cut("SINCE", 2),
+        Column::new("VERSION"),
+        Column::cut("OPTIONS", 2),
         Column::cut("WHY", 1),
     ];
     let mut table = Table::new(columns);
     for addon in addons {
         let (tone, word) = state(addon);
-        let why = if addon.text.is_empty() {
-            String::new()
-        } else {
-            format!("{}; {}", clean(&addon.text), clean(&addon.remedy))
-        };
+        let why: Vec<String> = [&addon.text, &addon.remedy]
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .map(|part| clean(part))
+            .collect();
         table.row([
             addon.name.as_str().into(),
             Cell::state(tone, word, paint),
-            addon.lines.to_string().into(),
+            if addon.version.is_some() { "-".to_owned() } else { addon.lines.to_string() }.into(),
             clock.ago(addon.since).into(),
-            why.into(),
+            addon.version.as_ref().map_or("-", |version| version.as_str()).into(),
+            clean(&addon.values.join(" ")).into(),
+            why.join("; ").into(),
         ]);
     }
     table
 }
 
 async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    let ctx = session.ctx;
+    let (ctx, known) = (session.ctx, sets(None)?);
     print_or_watch(session, true, async |session| {
-        let addons = session.api.cluster(name).await?.addons;
+        let cluster = session.api.cluster(name).await?;
+        let newest = |addon| {
+            upgrade::to_newest(&known, &cluster, addon)
+                .pop()
+                .map(|(name, version)| format!("{name} {version}"))
+        };
+        let (newer, addons): (Vec<String>, _) =
+            (cluster.addons.iter().filter_map(newest).collect(), cluster.addons.clone());
         let table = table(&addons, &ctx.out.clock(), &ctx.out.paint);
-        let footer = addons.is_empty().then(|| {
-            format!("{name} has no add-on.  Next: qb cluster addon set {name} NAME -f manifest.yaml")
-        });
+        let footer = match addons.is_empty() {
+            true => Some(format!("{name} has no add-on.  Next: qb cluster addon catalogue")),
+            false => (!newer.is_empty())
+                .then(|| format!("Newer: {}.  Next: qb cluster addon upgrade {name}", newer.join(", "))),
+        };
         // Errors of kubectl are printed in full below the table.
         let wide = ctx.out.format == Format::Wide;
         let mut text = if table.is_empty() { String::new() } else { ctx.out.render(&table) };
-        for addon in addons.iter().filter(|a| !wide && !a.text.is_empty()) {
+        for addon in addons.iter().filter(|a| !wide && a.state == AddonState::Failed) {
             text.push_str(&format!("\n{}: {}\n  {}\n", addon.name, clean(&addon.text), clean(&addon.remedy)));
         }
         let lines = addons.iter().map(|a| format!("{} {} {}", a.name, state(a).1, clean(&a.text))).collect();

@@ -1,0 +1,278 @@
+//! Bundles of add-ons: the sets that this computer knows, their downloads, and what a bundle of the site holds.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use qb_drivers::addon_sets::{self, CATALOGUE, DEFINITION, Release, Set, TEXT_BYTES};
+use qb_drivers::bundle::{
+    ArtifactKind, BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, claimed_keys, from_memory,
+};
+use qb_model::{Digest, Name, Version};
+use qb_portal::view::BundleView;
+use qb_release::{Parts, Tree};
+
+use super::build::publisher;
+use super::choose::accept;
+use super::{offer, release, report_written, tree};
+use crate::args::bundle::{BuildArgs, MirrorArgs, ReleaseVersion};
+use crate::change::confirm::Confirm;
+use crate::context::session::Session;
+use crate::context::{Ctx, Key};
+use crate::error::{CliError, sentence};
+use crate::local::files;
+use crate::local::keyfile::Kind;
+use crate::proof::audit;
+use crate::text::{clean, nearest};
+
+/// The folder of add-ons in a catalogue.
+pub(super) const FOLDER: &str = "addons";
+
+/// A set with its name and the text of its file.
+#[derive(Debug, Clone)]
+pub struct Known {
+    /// Its name.
+    pub name: Name,
+    /// What its file says.
+    pub set: Set,
+    text: String,
+}
+
+/// The sets of this program, and over them those of a catalogue's folder.
+///
+/// # Errors
+/// A file of the folder is wrong.
+pub fn catalogue(folder: Option<&Path>) -> Result<BTreeMap<Name, Known>, CliError> {
+    let mut texts: Vec<(String, String)> =
+        CATALOGUE.iter().map(|&(name, text)| (name.into(), text.into())).collect();
+    // A catalogue may have releases only.
+    if let Some(own) = folder
+        .filter(|folder| !folder.is_dir() || folder.join(FOLDER).exists())
+        .map(|folder| folder.join(FOLDER))
+    {
+        let listed = std::fs::read_dir(&own).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+        let paths: Vec<PathBuf> = listed.map_err(|e| CliError::file("read", &own, &e))?;
+        for path in paths {
+            let file = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+            if let Some(name) = file.strip_suffix(".toml").filter(|name| !name.starts_with('.')) {
+                texts.push((name.to_owned(), files::read_text(&path, TEXT_BYTES)?));
+            }
+        }
+    }
+    let read = |(name, text): (String, String)| {
+        let wrong = |why: String| {
+            CliError::usage(format!("{FOLDER}/{}.toml: {}.", clean(&name), clean(&why)))
+                .remedy("correct the file")
+        };
+        let (name, set): (Name, _) =
+            (name.parse().map_err(|e| wrong(format!("{e}")))?, Set::parse(&text).map_err(wrong)?);
+        Ok((name.clone(), Known { name, set, text }))
+    };
+    texts.into_iter().map(read).collect()
+}
+
+/// The error for a name that the catalogue lacks.
+pub fn unknown(all: &BTreeMap<Name, Known>, name: &Name) -> CliError {
+    let names: Vec<&str> = all.keys().map(Name::as_str).collect();
+    let near =
+        nearest(name.as_str(), &names).map(|near| format!(" Did you mean {near}?")).unwrap_or_default();
+    CliError::usage(format!("The catalogue has no add-on {name}.{near}"))
+        .remedy("qb cluster addon catalogue; a manifest of your own is given with -f FILE")
+}
+
+impl Known {
+    /// The release with this version.
+    ///
+    /// # Errors
+    /// It has none.
+    pub fn release(&self, version: &Version) -> Result<&Release, CliError> {
+        let name = &self.name;
+        self.set.release(version).ok_or_else(|| {
+            CliError::usage(format!("The catalogue has no version {version} of {name}."))
+                .remedy(format!("qb cluster addon catalogue {name}"))
+        })
+    }
+
+    /// Downloads a release into a new folder that is laid out as a bundle; without an architecture, its manifests only.
+    async fn lay_out(
+        &self,
+        ctx: &Ctx,
+        release: &Release,
+        arch: Option<&str>,
+        (from, cache): (&MirrorArgs, &Path),
+    ) -> Result<tempfile::TempDir, CliError> {
+        if self.set.helm.is_some() {
+            // Before a download that can take long.
+            helm(Command::new("helm").arg("version"), &self.name)?;
+        }
+        let parts = Parts::of_addon(release, arch)?;
+        let fetched = release::fetch(ctx, from, cache, &parts).await?;
+        let folder = std::fs::create_dir_all(cache)
+            .and_then(|()| tempfile::tempdir_in(cache))
+            .map_err(|e| CliError::file("write", cache, &e))?;
+        parts.lay_out(&fetched, Vec::new(), folder.path())?;
+        files::write(&folder.path().join(DEFINITION), self.text.as_bytes(), 0o644, false)?;
+        for (flags, path) in
+            self.set.helm.iter().flat_map(|flags| release.paths().map(move |path| (flags, path)))
+        {
+            let (manifest, chart) = (folder.path().join(path), folder.path().join("chart.tgz"));
+            std::fs::rename(&manifest, &chart).map_err(|e| CliError::file("write", &chart, &e))?;
+            let mut command = Command::new("helm");
+            command
+                .args(["template", self.name.as_str()])
+                .arg(&chart)
+                .arg(format!("--kube-version={}", release.kubernetes.oldest()));
+            files::write(&manifest, &helm(command.args(flags), &self.name)?, 0o644, false)?;
+        }
+        if arch.is_some() {
+            release::report(&ctx.out, &fetched);
+        }
+        Ok(folder)
+    }
+
+    /// The texts of a release's manifests, from their publisher.
+    ///
+    /// # Errors
+    /// They cannot be downloaded.
+    pub async fn manifests(
+        &self,
+        ctx: &Ctx,
+        release: &Release,
+        from: &MirrorArgs,
+    ) -> Result<Vec<String>, CliError> {
+        let folder = self.lay_out(ctx, release, None, (from, &cache(ctx))).await?;
+        release.paths().map(|path| files::read_text(&folder.path().join(path), TEXT_BYTES)).collect()
+    }
+
+    /// Builds the bundle of a release for the site's machines, signs it with this computer's publisher key and sends it.
+    ///
+    /// # Errors
+    /// There is no such key, the owner does not accept it, or a download or the site fails.
+    pub async fn push(
+        &self,
+        session: &mut Session<'_>,
+        release: &Release,
+        from: &MirrorArgs,
+    ) -> Result<BundleView, CliError> {
+        let (ctx, name, version) = (session.ctx, &self.name, &release.version);
+        let own = publisher(&session.site)?;
+        let key = ctx.open_key(&own, Kind::Publisher, &session.site.name)?;
+        if !audit::trust_state(session).await?.publishers().contains_key(&key.public) {
+            accept(session, &own, key.public, Confirm::YesNo).await?;
+        }
+        let mut arches = offer::architectures(&session.api.nodes().await?);
+        if arches.is_empty() {
+            arches.push(release::architecture(None)?);
+        }
+        let (cache, mut built) = (cache(ctx), Vec::new());
+        for arch in arches {
+            ctx.out.hint(&format!("The site has no bundle of {name} {version}: downloading it for {arch}."));
+            let file = cache.join(format!("{}-{version}-{arch}.qbb", addon_sets::bundle_name(name)));
+            let folder = self.lay_out(ctx, release, Some(arch), (from, &cache)).await?;
+            built.push((self.write(ctx, (folder.path(), version, arch), &key, &file)?, file));
+        }
+        offer::merge_and_push(session, &key, built).await
+    }
+
+    fn write(
+        &self,
+        ctx: &Ctx,
+        (folder, version, arch): (&Path, &Version, &str),
+        key: &Key,
+        to: &Path,
+    ) -> Result<Digest, CliError> {
+        tree::sign(&Tree::scan_addon(folder, &self.name, arch)?, version, &key.secret, to, &ctx.out)
+    }
+
+    /// The set in a bundle of the site, and the texts of its manifests. Only the beginning of the bundle is downloaded.
+    ///
+    /// # Errors
+    /// The site does not send it, or it is no bundle of this add-on.
+    pub async fn of_bundle(
+        session: &Session<'_>,
+        name: &Name,
+        bundle: &BundleView,
+    ) -> Result<(Self, Vec<String>), CliError> {
+        let wrong = |why: &dyn std::fmt::Display| {
+            CliError::failed(format!(
+                "The site's bundle of {name} {}: {}",
+                bundle.version,
+                sentence(&clean(&why.to_string()))
+            ))
+        };
+        let bytes = session
+            .api
+            .bundle_beginning(&bundle.digest, HEAD_BYTES + TEXT_BYTES as usize + CHUNK_BYTES)
+            .await?;
+        // The digest proves it; who may sign is for the site and its executors to say.
+        let verify = || {
+            let head = VerifiedHead::verify(&bytes, &claimed_keys(&bytes)?)?;
+            head.is(&bundle.digest).map(|()| head)
+        };
+        let head = verify().map_err(|e: BundleError| wrong(&e))?;
+        let mut contents = Contents::new(&head, Box::new(from_memory(&bytes)));
+        let mut read = |path: String| {
+            let is_it = |kind: &ArtifactKind| matches!(kind, ArtifactKind::File(place) if place.path.as_str() == path);
+            let number = head.manifest().artifacts.iter().position(|artifact| is_it(&artifact.kind));
+            let mut file = number
+                .and_then(|number| contents.artifact(number))
+                .ok_or_else(|| wrong(&format!("it has no {path}")))?;
+            let mut text = String::new();
+            file.read_to_string(&mut text).map(|_| text).map_err(|e| wrong(&e))
+        };
+        let text = read(DEFINITION.to_owned())?;
+        let known = Self { name: name.clone(), set: Set::parse(&text).map_err(|why| wrong(&why))?, text };
+        let manifests = known.release(&bundle.version)?.paths().map(read).collect::<Result<_, _>>()?;
+        Ok((known, manifests))
+    }
+}
+
+fn cache(ctx: &Ctx) -> PathBuf {
+    ctx.paths.cache().join("bundles")
+}
+
+/// Runs Helm, and returns what it prints.
+fn helm(command: &mut Command, addon: &Name) -> Result<Vec<u8>, CliError> {
+    let ran = command.output().map_err(|e| {
+        CliError::failed(format!("{addon} is published as a chart, and helm cannot be started: {e}."))
+            .remedy("install Helm on this computer; the site needs none")
+    })?;
+    match ran.status.success() {
+        true => Ok(ran.stdout),
+        false => Err(CliError::failed(format!(
+            "helm cannot render {addon}: {}",
+            clean(String::from_utf8_lossy(&ran.stderr).trim())
+        ))),
+    }
+}
+
+/// `qb bundle build --addon`.
+pub(super) async fn build_file(ctx: &Ctx, name: &Name, args: &BuildArgs) -> Result<(), CliError> {
+    let all = catalogue(args.catalogue.as_deref())?;
+    let known = all.get(name).ok_or_else(|| unknown(&all, name))?;
+    let Some(ReleaseVersion::Exact(version)) = &args.version else {
+        return Err(CliError::usage(format!("The exact version of {name} is missing."))
+            .remedy(format!("qb cluster addon catalogue {name}")));
+    };
+    let (release, arch, current) =
+        (known.release(version)?, release::architecture(args.arch.as_deref())?, ctx.current_site()?);
+    let key = ctx.open_key(
+        &args.publisher.clone().map_or_else(|| publisher(&current), Ok)?,
+        Kind::Publisher,
+        &current.name,
+    )?;
+    let folder = known
+        .lay_out(
+            ctx,
+            release,
+            Some(arch),
+            (&args.sources(), &args.cache.clone().unwrap_or_else(|| cache(ctx))),
+        )
+        .await?;
+    let to = ctx
+        .file()
+        .map_or_else(|| format!("{}-{version}.qbb", addon_sets::bundle_name(name)).into(), ToOwned::to_owned);
+    let digest = known.write(ctx, (folder.path(), version, arch), &key, &to)?;
+    report_written(ctx, &digest, &to, &format!("qb bundle push {}", to.display()))
+}

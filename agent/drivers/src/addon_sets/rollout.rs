@@ -1,0 +1,54 @@
+//! What applying an add-on waits for: its images on every node, then its pods.
+
+use qb_model::ids::{Digest, Name};
+use serde_json::Value;
+
+use super::identity;
+
+/// The elements of a list; none of anything else.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The annotation by which a node says of which bundle of an add-on it has the images.
+pub fn annotation(addon: &Name) -> String {
+    format!("images.qb.io/{addon}")
+}
+
+/// The nodes that run and lack the images of a bundle. `nodes` is the API's list. A node that is not ready may be waiting
+/// for this very add-on, its pod network; one that is silent imports them when it is back.
+pub fn without_images<'a>(nodes: &'a Value, addon: &Name, bundle: &Digest) -> Vec<&'a str> {
+    let is_silent = |node: &Value| {
+        items(&node["status"]["conditions"]).any(|one| one["type"] == "Ready" && one["status"] == "Unknown")
+    };
+    let (key, wanted) = (annotation(addon), bundle.to_string());
+    let lacking = items(&nodes["items"])
+        .filter(|node| !is_silent(node) && node["metadata"]["annotations"][&key] != wanted);
+    lacking.filter_map(|node| node["metadata"]["name"].as_str()).collect()
+}
+
+/// The path of an object in the API, if it is one that runs pods.
+pub fn workload_path(object: &Value) -> Option<String> {
+    let kind =
+        object["kind"].as_str().filter(|kind| ["Deployment", "DaemonSet", "StatefulSet"].contains(kind))?;
+    let (namespace, name) =
+        (object["metadata"]["namespace"].as_str().unwrap_or("default"), object["metadata"]["name"].as_str()?);
+    Some(format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", kind.to_ascii_lowercase()))
+}
+
+/// What a workload, as the API has it, lacks; none if all its pods are of its newest template, and ready.
+pub fn unready(object: &Value) -> Option<String> {
+    let (status, number) = (&object["status"], |value: &Value| value.as_u64().unwrap_or_default());
+    let (wanted, [all, new, ready]) = match object["kind"] == "DaemonSet" {
+        true => (
+            &status["desiredNumberScheduled"],
+            ["currentNumberScheduled", "updatedNumberScheduled", "numberReady"],
+        ),
+        false => (&object["spec"]["replicas"], ["replicas", "updatedReplicas", "readyReplicas"]),
+    };
+    let (wanted, [all, new, ready]) = (number(wanted), [all, new, ready].map(|field| number(&status[field])));
+    let is_seen = number(&status["observedGeneration"]) >= number(&object["metadata"]["generation"]);
+    // Of the ready pods, as many as there are old ones may be old.
+    let done = if is_seen { ready.saturating_sub(all.saturating_sub(new)) } else { 0 };
+    (!is_seen || done < wanted).then(|| format!("{} has {done} of {wanted} pods ready", identity(object)))
+}

@@ -1,0 +1,248 @@
+#![allow(clippy::unwrap_used)]
+
+use qb_model::ids::Digest;
+use qb_model::settings::{Cni, Settings};
+use serde_json::{Value, json};
+
+use super::*;
+
+fn built_in(name: &str) -> Set {
+    Set::parse(CATALOGUE.iter().find(|(own, _)| *own == name).unwrap().1).unwrap()
+}
+
+fn values(words: &str) -> Values {
+    words
+        .split_whitespace()
+        .filter_map(|word| word.split_once('='))
+        .map(|(a, b)| (a.into(), b.into()))
+        .collect()
+}
+
+fn version(text: &str) -> Version {
+    text.parse().unwrap()
+}
+
+#[test]
+fn every_set_is_pinned_and_has_a_release_for_the_newest_kubernetes() {
+    let newest = crate::catalogue::Catalogue::read().unwrap().releases()[0].version.clone();
+    for (name, _) in CATALOGUE {
+        let set = built_in(name);
+        assert!(set.newest(&newest).is_some(), "{name}");
+        for file in set.releases.iter().flat_map(|release| &release.files) {
+            assert!(file.url.starts_with("https://") && file.sha256.len() == 64, "{name}: {file:?}");
+        }
+        for option in set
+            .options
+            .iter()
+            .filter(|option| option.default.as_deref().is_some_and(|value| !value.is_empty()))
+        {
+            assert_eq!(
+                set.read(&option.name, option.default.as_deref()).unwrap().1,
+                option.default,
+                "{name}"
+            );
+        }
+        let mut on = crate::options::Options::new();
+        let all = set.options.iter().map(|option| (option.name.clone(), "on".to_owned())).collect();
+        while let Some((needed, _)) = set.lacks(&all, &on) {
+            assert!(crate::options::read(needed, Some("on")).is_ok(), "{name} needs {needed}");
+            on.insert(needed.to_owned(), "on".to_owned());
+        }
+    }
+}
+
+#[test]
+fn values_are_read_as_people_type_them() {
+    for (set, name, typed, expected) in [
+        ("traefik", "Service", " nodeport ", Some("NodePort")),
+        ("traefik", "replicas", "03", Some("3")),
+        ("traefik", "replicas", "0", None),
+        ("traefik", "default-class", "FALSE", Some("off")),
+        ("local-path", "path", "/mnt/data/", Some("/mnt/data")),
+        ("local-path", "path", "/", None),
+        ("local-path", "path", "/a/../etc", None),
+        ("local-path", "path", "/a\",\"/etc", None),
+        ("local-path", "path", "C:\\data", None),
+        (
+            "metallb",
+            "addresses",
+            "10.0.0.9; 10.0.0.1 - 10.0.0.4,",
+            Some("10.0.0.1-10.0.0.4,10.0.0.9-10.0.0.9"),
+        ),
+        ("metallb", "addresses", "10.0.0.240/28", Some("10.0.0.240-10.0.0.255")),
+        ("metallb", "addresses", "10.0.4.0/22", Some("10.0.4.1-10.0.7.254")),
+        ("metallb", "addresses", "10.0.0.0/21", None),
+        ("metallb", "addresses", "0.0.0.0/0", None),
+        ("metallb", "addresses", "10.0.0.9-10.0.0.1", None),
+        ("metallb", "addresses", "", None),
+        ("metallb", "api-address", "api.example", None),
+    ] {
+        let read = built_in(set).read(name, Some(typed));
+        assert_eq!(read.ok().and_then(|(_, value)| value).as_deref(), expected, "{name}={typed}");
+    }
+    assert_eq!(built_in("flannel").read("x", None).unwrap_err(), "there is no option \"x\"; it has none");
+}
+
+#[test]
+fn what_does_not_go_with_the_cluster_is_named() {
+    let settings = Settings { endpoints: vec!["10.0.0.5".parse().unwrap()], ..Settings::default() };
+    for (set, words, expected) in [
+        ("metallb", "addresses=10.0.0.10-10.0.0.20 api-address=10.0.0.5", ""),
+        ("metallb", "", "addresses is missing"),
+        ("metallb", "addresses=10.244.3.1", "10.244.3.1 is in the cluster's pod network 10.244.0.0/16"),
+        ("metallb", "addresses=127.0.0.1", "127.0.0.1 is no address of a host"),
+        ("metallb", "addresses=10.0.0.1-10.0.0.9 api-address=10.0.0.5", "10.0.0.5 is named twice"),
+        (
+            "metallb",
+            "addresses=10.0.0.1 api-address=10.0.0.6",
+            "api-address is 10.0.0.6, which the API's certificates lack",
+        ),
+        ("calico", "", "it is a pod network"),
+    ] {
+        let set = built_in(set);
+        let error =
+            set.complete(&values(words)).and_then(|all| set.check(&all, &settings)).err().unwrap_or_default();
+        assert!(error.starts_with(expected) && error.is_empty() == expected.is_empty(), "{words}: {error}");
+    }
+    let metrics = built_in("metrics-server");
+    let lacks = |own, cluster| metrics.lacks(&metrics.complete(&values(own)).unwrap(), &values(cluster));
+    assert_eq!(lacks("", ""), Some(("kubelet-certificates", Some("verify-kubelets"))));
+    assert_eq!((lacks("verify-kubelets=off", ""), lacks("", "kubelet-certificates=on")), (None, None));
+}
+
+#[test]
+fn no_minor_version_is_left_out_where_the_makers_forbid_it() {
+    let way = |set: &str, from, to, kubernetes| {
+        let set = built_in(set);
+        let way = set.way(&version(from), set.release(&version(to)).unwrap(), &version(kubernetes));
+        way.map(|way| way.iter().map(|release| release.version.to_string()).collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(way("cilium", "1.17.3", "1.20.0", "1.33.0").unwrap(), "1.18.12 1.19.6 1.20.0");
+    assert_eq!(way("cilium", "1.17.3", "1.20.0", "1.34.0"), None, "1.18 does not run there");
+    assert_eq!(way("cilium", "1.15.0", "1.18.12", "1.32.0"), None);
+    assert_eq!(way("cilium", "1.20.0", "1.19.6", "1.33.0"), None);
+    assert_eq!(way("calico", "3.29.7", "3.31.7", "1.32.0").unwrap(), "3.31.7");
+    assert_eq!(built_in("calico").newest(&version("1.33.4")).unwrap().version, version("3.31.7"));
+    assert_eq!(built_in("calico").newest(&version("1.28.0")), None);
+}
+
+#[test]
+fn a_choice_is_these_lines_for_good() {
+    let bundle = Digest([7; 32]);
+    let choice = Choice {
+        version: version("3.31.7"),
+        bundle,
+        kubernetes: "1.32-1.35".parse().ok(),
+        values: values("a=2 b=on"),
+    };
+    let text = format!(
+        "apiVersion: addons.qb.io/v1\nversion: 3.31.7\nbundle: {bundle}\nkubernetes: 1.32-1.35\nvalues:\n  a: '2'\n  b: on"
+    );
+    assert_eq!(choice.lines().join("\n"), text);
+    assert_eq!(Choice::read(&choice.lines()), Ok(Some(choice.clone())));
+    assert_eq!(Choice::read(&["apiVersion: v1".to_owned()]), Ok(None));
+    assert!(Choice::read(&choice.lines()[..2]).unwrap_err().contains("bundle"));
+    let misfit = |kubernetes| choice.misfit(&"calico".parse().unwrap(), &version(kubernetes));
+    assert_eq!((misfit("1.32.0"), misfit("1.35.9")), (None, None));
+    assert_eq!(misfit("1.36.0").unwrap(), "add-on calico 3.31.7 is for Kubernetes 1.32 to 1.35, not 1.36.0");
+}
+
+const SET: &str = r#"meaning = "a test"
+    release = [{ version = "1.0.0", kubernetes = "1.20-", images = ["a.example/a:1.0.0@sha256:00"] }]
+    option = [{ name = "count", meaning = "", form = { number = [1, 9] }, default = "1" }]
+    objects = [{ yaml = "[{apiVersion: a.example/v1, kind: Pool, metadata: {name: p}, spec: {n: '{{count}}', text: '{{count}} in {{pods}}'}}]" }]
+    edit = [EDIT]"#;
+const MANIFEST: &str = "\u{feff}---\r\n# nothing\r\n---\r
+{kind: CustomResourceDefinition, metadata: {name: pools}, spec: {group: a.example}}\r\n---\r
+{kind: Deployment, metadata: {name: a}, spec: {template: {spec: {containers: [{image: 'a.example/a:1.0.0', args: ['{{theirs}}']}]}}}}";
+
+fn rendered(edit: &str) -> Result<Rendered, String> {
+    let set = Set::parse(&SET.replace("EDIT", edit)).unwrap();
+    set.render(&set.releases[0], &[MANIFEST.to_owned()], &values("count=3"), &Settings::default())
+}
+
+#[test]
+fn values_become_data_and_objects_of_own_kinds_come_later() {
+    let edit =
+        |more: &str| format!("{{ object = 'Deployment/a', path = '/spec/template/spec/containers/0{more} }}");
+    let edits = [
+        edit("/args/-', set = 'v{{version}}'"),
+        edit("/x~1y/z', set = '{{count}}'"),
+        edit("/no', set = 1, when = 'count=2'"),
+    ];
+    let Rendered { first, later } = rendered(&edits.join(",")).unwrap();
+    let container = json!({"image": "a.example/a:1.0.0", "args": ["{{theirs}}", "v1.0.0"], "x/y": {"z": 3}, "imagePullPolicy": "IfNotPresent"});
+    assert_eq!((first.len(), &first[1]["spec"]["template"]["spec"]["containers"][0]), (2, &container));
+    assert_eq!(later[0]["spec"], json!({"n": 3, "text": "3 in 10.244.0.0/16"}));
+    for (edit, expected) in [
+        ("{ object = 'Deployment/b', path = '/a', set = 1 }".to_owned(), "have no object"),
+        (edit("/env/-', set = 1"), "have no place"),
+        (edit("/image/a', set = 1"), "have no place"),
+        (edit("/image', replace = ['b.example', 'c']"), "have no \"b.example\""),
+        (edit("/image', replace = ['a.example', 'c']"), "not among the images"),
+        (edit("/a', set = '{{other}}'"), "none of its options"),
+        (edit("/a'"), "either set or replace"),
+    ] {
+        let error = rendered(&edit).unwrap_err();
+        assert!(error.contains(expected), "{edit}: {error}");
+    }
+}
+
+#[test]
+fn traefik_has_its_values_in_every_release() {
+    let (set, settings) = (built_in("traefik"), Settings { cni: Cni::None, ..Settings::default() });
+    for release in &set.releases {
+        let all = set
+            .render(release, &[], &values("replicas=3 service=NodePort default-class=off"), &settings)
+            .unwrap();
+        let find = |name: &str| all.all().find(|object| identity(object) == name).unwrap();
+        assert_eq!(find("Deployment/traefik")["spec"]["replicas"], 3);
+        assert_eq!(find("Service/traefik")["spec"]["type"], "NodePort");
+        assert_eq!(find("IngressClass/traefik")["metadata"]["annotations"], Value::Null);
+    }
+}
+
+#[test]
+fn a_rollout_is_over_when_only_new_pods_are_counted() {
+    for (seen, [all, new, ready], expected) in [
+        (2, [2, 2, 2], None),
+        (1, [2, 2, 2], Some(0)),
+        (2, [3, 1, 2], Some(0)),
+        (2, [3, 2, 2], Some(1)),
+        (2, [3, 2, 3], None),
+        (2, [0, 0, 0], Some(0)),
+    ] {
+        let status = json!({"observedGeneration": seen, "replicas": all, "updatedReplicas": new, "readyReplicas": ready});
+        let object = json!({"kind": "Deployment", "metadata": {"name": "a", "generation": 2}, "spec": {"replicas": 2}, "status": status});
+        assert_eq!(
+            rollout::unready(&object),
+            expected.map(|done| format!("Deployment/a has {done} of 2 pods ready")),
+            "{status}"
+        );
+    }
+    let nowhere =
+        json!({"kind": "DaemonSet", "metadata": {"generation": 1}, "status": {"observedGeneration": 1}});
+    assert_eq!(rollout::unready(&nowhere), None);
+}
+
+#[test]
+fn only_nodes_that_run_are_waited_for() {
+    let (addon, bundle) = ("a".parse().unwrap(), Digest([1; 32]));
+    let node = |name: &str, ready: &str, has: Digest| json!({"metadata": {"name": name, "annotations": {"images.qb.io/a": has}}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+    let old = Digest([2; 32]);
+    let nodes = json!({"items": [node("has", "True", bundle), node("new", "False", old), node("off", "Unknown", old)]});
+    assert_eq!(rollout::without_images(&nodes, &addon, &bundle), ["new"]);
+}
+
+#[test]
+fn an_address_is_free_unless_a_node_or_a_stranger_has_it() {
+    let ranges = built_in("metallb").addresses(&values("addresses=10.0.0.10-10.0.0.12"));
+    let nodes = |address: &str| json!({"items": [{"metadata": {"name": "h1"}, "status": {"addresses": [{"address": "h1"}, {"address": address}]}}]});
+    assert_eq!(addresses::of_node(&ranges, &nodes("10.0.0.12")).map(|(_, name)| name), Some("h1"));
+    assert_eq!(addresses::of_node(&ranges, &nodes("10.0.0.13")), None);
+    let table = "IP address HW type Flags HW address Mask Device\n10.0.0.1 0x1 0x2 aa:01 * eth0\n\
+                 10.0.0.10 0x1 0x0 00:00 * eth0\n10.0.0.11 0x1 0x2 aa:11 * eth0\n";
+    assert_eq!(addresses::of_stranger(&ranges, table, &Value::Null), Some(([10, 0, 0, 11].into(), "aa:11")));
+    let services = json!({"items": [{"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.11"}]}}}]});
+    assert_eq!(addresses::of_stranger(&ranges, table, &services), None);
+}

@@ -1,0 +1,157 @@
+//! Applies an add-on of the catalogue, on one control plane node. No call waits long: it says what it waits for, by an
+//! error without a remedy, and the next one goes on.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use qb_drivers::addon_sets::addresses::{self, Range};
+use qb_drivers::addon_sets::{Choice, Rendered, Set, rollout};
+use qb_drivers::addons::Addon;
+use qb_drivers::bundle::directory_name;
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+
+use super::{REBUILD, VerifiedAddon};
+use crate::dir::Dir;
+use crate::exec::Exec;
+use crate::jobs::order::Maintained;
+use crate::progress::StepError;
+use crate::tls::client::Connection;
+use crate::watch::kubelet::LIMIT;
+use crate::watch::{WatchError, connect_own};
+
+const APPLIED: &str = "applied";
+/// How many addresses are asked for at a time: the kernel keeps 1,024 neighbours.
+const ASK_AT_ONCE: usize = 256;
+/// How long they have to answer. The kernel asks three times, once a second, and then holds a failed entry no more.
+const ASK_FOR: Duration = Duration::from_millis(3_500);
+/// The port of the discard service.
+const DISCARD: u16 = 9;
+
+fn waits(text: String) -> StepError {
+    StepError::new(text, "")
+}
+
+async fn get(api: &mut Connection, path: &str) -> Result<Value, WatchError> {
+    Ok(api.get_json(path, LIMIT).await?)
+}
+
+impl VerifiedAddon {
+    fn render(&self, dir: &Dir, choice: &Choice, set: &Set) -> Result<Rendered, StepError> {
+        let lacks =
+            |what: &dyn std::fmt::Display| StepError::new(format!("its bundle has no {what}"), REBUILD);
+        let release = set.release(&choice.version).ok_or_else(|| lacks(&choice.version))?;
+        let read = |path: String| {
+            self.read(dir, &format!("{}/{path}", directory_name(&choice.bundle)))?.ok_or_else(|| lacks(&path))
+        };
+        let files = release.paths().map(read).collect::<Result<Vec<_>, _>>()?;
+        set.render(release, &files, &choice.values, &self.settings).map_err(|why| self.wrong(why))
+    }
+
+    fn wrong(&self, text: String) -> StepError {
+        StepError::new(
+            text,
+            format!(
+                "nothing was changed; correct it: qb cluster addon set {} {} NAME=VALUE",
+                self.cluster, self.name
+            ),
+        )
+    }
+
+    fn manifest<'a>(&self, objects: impl Iterator<Item = &'a Value>) -> Addon {
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": Vec::from_iter(objects)});
+        Addon { name: self.name.clone(), manifest: Some(vec![list.to_string()]) }
+    }
+
+    /// Checks that neither a node nor anybody else on this node's links has one of the addresses.
+    async fn check_free(
+        &self,
+        ranges: &[Range],
+        nodes: &Value,
+        api: &mut Connection,
+    ) -> Result<(), StepError> {
+        if let Some((address, node)) = addresses::of_node(ranges, nodes) {
+            return Err(self.wrong(format!("{address} is not free: node {node} has it")));
+        }
+        let all: Vec<Ipv4Addr> = ranges.iter().flat_map(|range| range.all()).collect();
+        for some in all.chunks(ASK_AT_ONCE) {
+            let cannot = |e: std::io::Error| {
+                StepError::new(format!("cannot ask whether its addresses are free: {e}"), "it is tried again")
+            };
+            for address in some {
+                // To send it, the kernel asks the link who has the address. What has no route is on no link of this node.
+                let socket = rustix::net::socket(
+                    rustix::net::AddressFamily::INET,
+                    rustix::net::SocketType::DGRAM,
+                    None,
+                );
+                let socket = std::net::UdpSocket::from(socket.map_err(|e| cannot(e.into()))?);
+                let _ = socket.send_to(&[], (*address, DISCARD));
+            }
+            tokio::time::sleep(ASK_FOR).await;
+            let neighbours = tokio::fs::read_to_string("/proc/self/net/arp").await.map_err(cannot)?;
+            // Read afterwards: a Service may have got its address meanwhile.
+            let services = get(api, "/api/v1/services").await?;
+            if let Some((address, hardware)) = addresses::of_stranger(ranges, &neighbours, &services) {
+                return Err(
+                    self.wrong(format!("{address} is not free: the machine {hardware} answers for it"))
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Exec {
+    /// Takes the next steps. Once an intent is done, its objects are only applied again: what its pods do later is a
+    /// matter of the cluster's health.
+    pub(crate) async fn apply_addon(
+        &self,
+        addon: &VerifiedAddon,
+        stop: &CancellationToken,
+    ) -> Result<(), StepError> {
+        let dir = self.addon_dir(addon)?;
+        let choice = addon
+            .choice
+            .as_ref()
+            .ok_or_else(|| addon.wrong("it is no add-on of the catalogue".to_owned()))?;
+        let set = addon
+            .set(&dir, choice)?
+            .ok_or_else(|| waits("its bundle is not on the control plane yet".to_owned()))?;
+        let objects = addon.render(&dir, choice, &set)?;
+        let [begun, done] = ["begun", "done"].map(|word| Some(format!("{word} {}", addon.intent)));
+        let (reached, run) = (addon.read(&dir, APPLIED)?, async |item| {
+            self.run_maintained(&addon.cluster, vec![item], stop).await
+        });
+        let all = Maintained::Addon(addon.manifest(objects.all()));
+        if reached == done {
+            return run(all).await;
+        }
+        let mut api = connect_own(&self.0, &addon.cluster).await?;
+        if reached != begun {
+            let nodes = get(&mut api, "/api/v1/nodes").await?;
+            let lacking = rollout::without_images(&nodes, &addon.name, &choice.bundle);
+            if !lacking.is_empty() {
+                return Err(waits(format!(
+                    "its images are not on {} yet",
+                    lacking[..lacking.len().min(5)].join(", ")
+                )));
+            }
+            let values = set.complete(&choice.values).map_err(|why| addon.wrong(why))?;
+            addon.check_free(&set.addresses(&values), &nodes, &mut api).await?;
+            run(Maintained::Part(addon.manifest(objects.first.iter()))).await?;
+            begun.iter().try_for_each(|text| addon.write(&dir, APPLIED, text))?;
+        }
+        for path in objects.first.iter().filter_map(rollout::workload_path) {
+            match get(&mut api, &path).await? {
+                // Somebody has deleted it, or the store was restored: the next call begins again.
+                Value::Null => {
+                    return addon.write(&dir, APPLIED, "").and(Err(waits(format!("{path} is missing"))));
+                }
+                workload => rollout::unready(&workload).map_or(Ok(()), |text| Err(waits(text)))?,
+            }
+        }
+        run(all).await?;
+        done.iter().try_for_each(|text| addon.write(&dir, APPLIED, text))
+    }
+}

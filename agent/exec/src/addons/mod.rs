@@ -1,0 +1,242 @@
+//! Add-ons of the catalogue. Every node unpacks an add-on's bundle and imports its images; then one control plane node
+//! renders its objects and applies them. Both verify the signed intent and the bundle's publisher.
+//!
+//! ```text
+//!   clusters/CLUSTER/addons/NAME/sha256-…/   the bundle
+//!                               imported    the bundle whose images the runtime has
+//!                               applied     how far this node has brought which intent
+//! ```
+//!
+//! | file | what |
+//! |---|---|
+//! | `mod.rs` | verifies a request; imports |
+//! | `apply.rs` | waits for images, checks addresses, applies, waits for pods |
+//! | `on_host.rs` | in the helper: imports and releases images |
+
+mod apply;
+pub(crate) mod on_host;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use qb_drivers::RelPath;
+use qb_drivers::addon_sets::{self, Choice, DEFINITION, Set, TEXT_BYTES, rollout};
+use qb_drivers::bundle::{HEAD_BYTES, Manifest, VerifiedHead, directory_name};
+use qb_model::action::Action;
+use qb_model::assignment::signed_intent;
+use qb_model::ids::{Digest, Name, PublicKey};
+use qb_model::settings::Settings;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use crate::access::{AccessError, CitedIntent, TrustGrounds};
+use crate::bundle::{Bundle, unpack};
+use crate::cluster_dir::{ADDONS, cluster_dir};
+use crate::dir::Dir;
+use crate::exec::Exec;
+use crate::host::files::rel_path;
+use crate::jobs::order::{HostJob, Lane, Work};
+use crate::jobs::runner::Task;
+use crate::network::on_host::pods_of_slot;
+use crate::progress::StepError;
+use crate::watch::WatchError;
+use crate::watch::kubelet::{LIMIT, connect_as_kubelet, node_name};
+
+const IMPORTED: &str = "imported";
+/// Time limit of importing the images of one add-on.
+const IMPORT_LIMIT: Duration = Duration::from_secs(1_800);
+/// What helps against a bundle that is wrong.
+const REBUILD: &str =
+    "build the add-on's bundle again, push it, and name it with --bundle: qb bundle build --help";
+
+/// A request about one add-on. Everything in it is verified.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddonRequest {
+    /// Proof of who the administrators and publishers are.
+    pub grounds: TrustGrounds,
+    /// The intent that created the cluster or upgraded it last, which has its settings.
+    pub installed: CitedIntent,
+    /// The intent that set the add-on or removed it.
+    pub intent: CitedIntent,
+}
+
+/// What verified intents want of one add-on. Only [`Exec::verify_addon`] makes it.
+pub(crate) struct VerifiedAddon {
+    cluster: Name,
+    name: Name,
+    settings: Settings,
+    intent: Digest,
+    /// None if it is removed, or a manifest now.
+    pub(crate) choice: Option<Choice>,
+    pub(crate) publishers: Vec<PublicKey>,
+}
+
+impl VerifiedAddon {
+    /// A file of this add-on in the cluster's directory.
+    fn path(&self, file: &str) -> Result<RelPath, StepError> {
+        rel_path(&format!("{ADDONS}/{}/{file}", self.name))
+    }
+
+    fn read(&self, dir: &Dir, file: &str) -> Result<Option<String>, StepError> {
+        let at = self.path(file)?;
+        let bytes = dir.read(&at, TEXT_BYTES).map_err(|e| StepError::disk(&at, &e))?;
+        Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    fn write(&self, dir: &Dir, file: &str, text: &str) -> Result<(), StepError> {
+        let at = self.path(file)?;
+        dir.write(&at, text.as_bytes(), 0o600).map_err(|e| StepError::disk(&at, &e))
+    }
+
+    /// The set in the unpacked bundle; none if that is not unpacked. Its publisher must still be accepted.
+    fn set(&self, dir: &Dir, choice: &Choice) -> Result<Option<Set>, StepError> {
+        let Some(text) = self.read(dir, &format!("{}/{DEFINITION}", directory_name(&choice.bundle)))? else {
+            return Ok(None);
+        };
+        let at = self.path(&unpack::head_name(&choice.bundle))?;
+        let head = dir.read(&at, HEAD_BYTES as u64).map_err(|e| StepError::disk(&at, &e))?;
+        let head = VerifiedHead::verify(&head.unwrap_or_default(), &self.publishers);
+        let head = head.and_then(|head| head.is(&choice.bundle).map(|()| head));
+        self.check(choice, head.map_err(|e| StepError::new(e.to_string(), REBUILD))?.manifest())?;
+        Set::parse(&text)
+            .map(Some)
+            .map_err(|why| StepError::new(format!("{DEFINITION} of its bundle: {why}"), REBUILD))
+    }
+
+    /// Checks that a bundle is this add-on in the signed version, for this machine.
+    fn check(&self, choice: &Choice, manifest: &Manifest) -> Result<(), StepError> {
+        let arch = std::env::consts::ARCH;
+        let text = if manifest.name.as_str() != addon_sets::bundle_name(&self.name)
+            || manifest.version != choice.version
+        {
+            format!(
+                "its bundle is {} {}, not {} {}",
+                manifest.name, manifest.version, self.name, choice.version
+            )
+        } else if !manifest.runs_on(arch) {
+            format!("its bundle has nothing for {arch}")
+        } else {
+            return Ok(());
+        };
+        Err(StepError::new(text, REBUILD))
+    }
+}
+
+impl Exec {
+    /// Verifies that administrators signed the intents.
+    pub(crate) fn verify_addon(&self, request: &AddonRequest) -> Result<VerifiedAddon, AccessError> {
+        let trust = self.admins(&request.grounds)?;
+        let action = |CitedIntent { envelope, cites, at }: &CitedIntent| {
+            signed_intent(envelope, &trust, cites, *at)
+                .map(|intent| intent.action)
+                .map_err(AccessError::Intent)
+        };
+        let (cluster, name, choice) = match action(&request.intent)? {
+            Action::ClusterAddonSet { cluster, addon, manifest } => {
+                (cluster, addon, Choice::read(&manifest).map_err(AccessError::Intent)?)
+            }
+            Action::ClusterAddonRemove { cluster, addon } => (cluster, addon, None),
+            other => return Err(AccessError::Intent(format!("{} sets no add-on", other.name()))),
+        };
+        let settings = match action(&request.installed)? {
+            Action::ClusterCreate { cluster: of, settings, .. }
+            | Action::ClusterUpgrade { cluster: of, settings, .. }
+                if of == cluster =>
+            {
+                Settings::of(settings.as_ref()).map_err(|e| AccessError::Intent(e.to_string()))?
+            }
+            other => return Err(AccessError::Intent(format!("{} does not install {cluster}", other.name()))),
+        };
+        let (intent, publishers) =
+            (request.intent.cites.digest, trust.publishers().keys().copied().collect());
+        Ok(VerifiedAddon { cluster, name, settings, intent, choice, publishers })
+    }
+
+    fn addon_dir(&self, addon: &VerifiedAddon) -> Result<Dir, StepError> {
+        self.0.check_not_held()?;
+        self.0.check_has_cluster(&addon.cluster)?;
+        let at = cluster_dir(&addon.cluster).map_err(StepError::damaged)?;
+        self.0.root.sub(&at).map_err(|e| StepError::disk(&at, &e))
+    }
+
+    /// Whether the add-on's bundle is unpacked on this machine.
+    pub(crate) fn has_addon(&self, addon: &VerifiedAddon) -> bool {
+        let set = addon
+            .choice
+            .as_ref()
+            .zip(self.addon_dir(addon).ok())
+            .map(|(choice, dir)| addon.set(&dir, choice));
+        matches!(set, Some(Ok(Some(_))))
+    }
+
+    /// Gives this node the add-on's images and says so in its Node, or takes both back. `bundle` is needed unless
+    /// [`Self::has_addon`]. Writes nothing if all is done.
+    pub(crate) async fn import_addon(
+        &self,
+        addon: &VerifiedAddon,
+        bundle: Option<Bundle>,
+        stop: &CancellationToken,
+    ) -> Result<(), StepError> {
+        let dir = Arc::new(self.addon_dir(addon)?);
+        let (folder, wanted) = (
+            rel_path(&format!("{ADDONS}/{}", addon.name))?,
+            addon.choice.as_ref().map(|choice| choice.bundle),
+        );
+        let mark = wanted.map(|digest| digest.to_string());
+        if wanted.is_none() {
+            if !dir.has_dir(&folder) {
+                return Ok(());
+            }
+            // First, since nothing is left to remember it afterwards.
+            annotate(addon, None, None).await?;
+        }
+        if wanted.is_none() || bundle.is_some() || addon.read(&dir, IMPORTED)? != mark {
+            // Orders import images, too, and the last one removes the cluster's directory.
+            let _running = self.0.running.lock().await;
+            self.0.check_has_cluster(&addon.cluster)?;
+            if let Some((choice, bundle)) = addon.choice.as_ref().zip(bundle) {
+                addon.check(choice, bundle.head().manifest())?;
+                let (dir, folder) = (Arc::clone(&dir), folder.clone());
+                let unpacked =
+                    tokio::task::spawn_blocking(move || unpack::unpack(&dir, &folder, &bundle)).await;
+                unpacked
+                    .map_err(|_| StepError::cancelled())?
+                    .map_err(|e| StepError::new(e.to_string(), "nothing was installed"))?;
+            }
+            let job = HostJob::new(
+                addon.cluster.clone(),
+                Work::AddonImages { addon: addon.name.clone(), bundle: wanted },
+            );
+            let task =
+                Task { lane: Lane::Order, title: "import the images of an add-on", limit: IMPORT_LIMIT, job };
+            self.0.runner.run(self.0.helpers()?, task, stop, |_| ()).await?;
+            mark.iter().try_for_each(|mark| addon.write(&dir, IMPORTED, mark))?;
+        }
+        let Some(choice) = &addon.choice else { return Ok(()) };
+        let set = addon
+            .set(&dir, choice)?
+            .ok_or_else(|| StepError::new(format!("its bundle has no {DEFINITION}"), REBUILD))?;
+        let pods = pods_of_slot(&dir)?.filter(|_| set.pod_network).map(|pods| pods.to_string());
+        Ok(annotate(addon, mark, pods).await?)
+    }
+}
+
+/// Writes into this machine's Node of which bundle it has the images. A pod network also gets the node's network for pods
+/// there: no controller gives it one, since those go by slot.
+async fn annotate(
+    addon: &VerifiedAddon,
+    mark: Option<String>,
+    pods: Option<String>,
+) -> Result<(), WatchError> {
+    let (mut api, path) = (connect_as_kubelet().await?, format!("/api/v1/nodes/{}", node_name().await?));
+    let (node, key) = (api.get_json(&path, LIMIT).await?, rollout::annotation(&addon.name));
+    let mut patch = json!({"metadata": {"annotations": {&key: mark}}});
+    // Kubernetes lets nobody change it once it is set.
+    if let Some(pods) = pods.filter(|_| node["spec"]["podCIDR"].is_null()) {
+        patch["spec"] = json!({"podCIDR": pods, "podCIDRs": [pods]});
+    } else if node["metadata"]["annotations"][&key].as_str() == mark.as_deref() {
+        return Ok(());
+    }
+    Ok(api.merge_patch(&path, patch.to_string(), LIMIT).await?)
+}

@@ -1,0 +1,35 @@
+//! Imports the images of an add-on, and releases those of its earlier bundles.
+
+use qb_drivers::bundle::directory_name;
+use qb_model::ids::{Digest, Name};
+
+use crate::cluster_dir::ADDONS;
+use crate::host::Host;
+use crate::host::files::rel_path;
+use crate::kubernetes::images;
+use crate::progress::StepError;
+
+/// Brings the runtime and the add-on's folder to this bundle, which is unpacked; with none, to nothing. Images of other
+/// bundles stay for pods that still run them, until the kubelet cleans up.
+pub(crate) async fn update(host: &Host, addon: &Name, bundle: Option<&Digest>) -> Result<(), StepError> {
+    let folder = rel_path(&format!("{ADDONS}/{addon}"))?;
+    let own = bundle.map(|digest| rel_path(&format!("{folder}/{}", directory_name(digest)))).transpose()?;
+    let of_this =
+        images::addon_trees(host)?.into_iter().filter(|tree| tree.parts().nth(1) == Some(addon.as_str()));
+    let old: Vec<_> = of_this.filter(|tree| Some(tree) != own.as_ref()).collect();
+    if let Some(tree) = &own {
+        images::import(host, &images::RequiredImages::of_addon(tree)).await?;
+    }
+    images::release(host, &old).await?;
+    for tree in &old {
+        let head = rel_path(&format!("{tree}.head"))?;
+        host.dir
+            .remove_tree(tree)
+            .and_then(|()| host.dir.remove(&head))
+            .map_err(|e| StepError::disk(tree, &e))?;
+    }
+    match own {
+        Some(_) => Ok(()),
+        None => host.dir.remove_tree(&folder).map_err(|e| StepError::disk(&folder, &e)),
+    }
+}

@@ -1,0 +1,78 @@
+//! Gives this node the images of its cluster's add-ons of the catalogue, and releases those of removed ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use qb_exec::RemoteExec;
+use qb_model::state::{Addon, Cluster, SiteState};
+use qb_model::{Digest, Generation, Name};
+use tokio::time::Instant;
+
+use super::grounds;
+use super::role_bindings::{Schedule, TURN};
+use crate::context::events;
+use crate::context::node::Node;
+use crate::context::text::clean_line;
+use crate::site::addons::choice;
+use crate::software::bundles::{self, Bundles};
+
+/// The intent about an add-on, and this node's last order: one that joins again has lost its images.
+type Wanted = (Digest, Generation);
+
+async fn import(
+    exec: &RemoteExec,
+    bundles: &Arc<Bundles>,
+    state: &SiteState,
+    (cluster, addon): (&Cluster, &Addon),
+) -> Result<(), String> {
+    let request = grounds::of_addon(state, cluster, &addon.cites)
+        .ok_or("this node's state lacks an intent that orders it")?;
+    let file = match choice(state, addon) {
+        Some(choice) => Some(bundles::await_file(bundles, &choice.bundle).await?),
+        None => None,
+    };
+    exec.import_addon(request, file.as_deref()).await.map_err(|e| e.to_string())
+}
+
+/// Imports images until it is dropped.
+pub async fn run(node: Arc<Node>, bundles: Arc<Bundles>) {
+    let Some(exec) = node.exec.get().and_then(|exec| exec.remote()) else { return };
+    let mut changes = node.state.clone();
+    // With the last failure, which is told once.
+    let mut schedules: BTreeMap<Name, (Schedule<Wanted>, Option<String>)> = BTreeMap::new();
+    loop {
+        let state = changes.borrow_and_update().clone();
+        let own = state.node(&node.id()).filter(|own| own.phase.serves());
+        let own = own.and_then(|own| Some((state.cluster(own.phase.cluster()?)?, own.assignments)));
+        schedules.retain(|name, _| own.is_some_and(|(cluster, _)| cluster.addons.contains_key(name)));
+        let mut wake = Instant::now() + TURN;
+        let all: Vec<_> =
+            own.iter().flat_map(|&(of, order)| of.addons.iter().map(move |one| (of, order, one))).collect();
+        for (cluster, order, (name, addon)) in all {
+            let ((schedule, told), wanted) =
+                (schedules.entry(name.clone()).or_default(), (addon.cites.digest, order));
+            let now = Instant::now();
+            if schedule.next(&wanted, now) <= now {
+                let failure = import(exec, &bundles, &state, (cluster, addon)).await.err();
+                schedule.ended(wanted, failure.is_none(), Instant::now());
+                if let Some(why) = failure.as_ref().filter(|_| failure != *told) {
+                    let text = format!(
+                        "{} cannot update the images of add-on {name} yet: {}",
+                        node.facts().host,
+                        clean_line(why)
+                    );
+                    tracing::warn!("{text}");
+                    node.events.publish(events::now(), "cluster", cluster.name.as_str(), text);
+                }
+                *told = failure;
+            }
+            wake = wake.min(schedule.next(&wanted, Instant::now()));
+        }
+        // An old state must not be kept alive while nothing happens.
+        drop(state);
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep_until(wake), if !schedules.is_empty() => {}
+        }
+    }
+}

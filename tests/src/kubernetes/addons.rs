@@ -1,0 +1,91 @@
+//! The publishers of add-ons, on the laboratory's segment. Their images cannot be had here, so each is made of busybox
+//! and, where it can be had, the add-on's own program.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow};
+use qb_drivers::addon_sets::{CATALOGUE, Set};
+
+use super::mirror::{FILE, Files, publish_image, serve};
+use super::{Version, dir, folder, forge};
+use crate::lab::{Host, Lab};
+
+/// Names a folder with the catalogue's files as a mirror has them, `HOST/PATH`, and with programs in `programs/`, each
+/// called like the last part of its image's name. Traefik needs none: conda-forge has its program.
+const FOLDER: &str = "QB_ADDONS";
+/// Where a host has the catalogue.
+const ON_HOST: &str = "/root/catalogue/addons";
+
+/// A mirror of add-ons that serves as long as the program runs.
+#[derive(Debug)]
+pub struct AddonMirror {
+    /// The flags with which a host's `qb` downloads from it.
+    pub flags: String,
+    folder: Option<PathBuf>,
+    /// Where its files lie.
+    _dir: tempfile::TempDir,
+}
+
+impl AddonMirror {
+    /// Publishes these add-ons of the catalogue and the sets in `own`, by name and text, and gives the host their files.
+    ///
+    /// # Errors
+    /// A program cannot be had, or the segment is not up.
+    pub fn start(lab: &Lab, host: &Host, names: &[&str], own: &[(&str, &str)]) -> Result<Self> {
+        let folder = std::env::var_os(FOLDER).map(PathBuf::from);
+        let (temporary, mut files) = (tempfile::Builder::new().prefix("qb-addons-").tempdir()?, Files::new());
+        for (name, text) in CATALOGUE.iter().filter(|(name, _)| names.contains(name)).chain(own) {
+            // No image here has its publisher's digest.
+            let text = without_image_digests(text);
+            host.write_file(&format!("{ON_HOST}/{name}.toml"), text.as_bytes(), 0o644)?;
+            let set = Set::parse(&text).map_err(|why| anyhow!("{name}: {why}"))?;
+            if set.helm.is_some() {
+                host.push(&forge::ensure_helm(&dir(lab.place()))?, "/usr/local/bin/helm")?;
+            }
+            for release in &set.releases {
+                for path in release.files.iter().filter_map(|file| file.url.strip_prefix("https://")) {
+                    files.extend(
+                        folder.as_ref().map(|folder| (format!("/{path}"), (FILE, folder.join(path)))),
+                    );
+                }
+                for image in &release.images {
+                    let last = image.rsplit('/').next().unwrap_or_default();
+                    let program = match last.split_once(":v") {
+                        Some(("traefik", version)) => {
+                            Some(forge::ensure_traefik(&dir(lab.place()), version)?)
+                        }
+                        Some((name, _)) => program(folder.as_deref(), name),
+                        None => None,
+                    };
+                    let archive = temporary.path().join(format!("{}.tar", last.replace(':', "-")));
+                    folder::write_image(lab, Version::first()?, (image, program.as_deref()), &archive)?;
+                    publish_image(&archive, temporary.path(), &mut files).with_context(|| image.clone())?;
+                    fs::remove_file(&archive)?;
+                }
+            }
+        }
+        let flags = format!("--mirror {} --catalogue /root/catalogue", serve(lab, files)?);
+        Ok(Self { flags, folder, _dir: temporary })
+    }
+
+    /// Whether it has the publishers' manifests.
+    pub fn has_manifests(&self) -> bool {
+        self.folder.is_some()
+    }
+
+    /// Whether the image with this last part of its name runs the add-on's own program.
+    pub fn has_program(&self, name: &str) -> bool {
+        program(self.folder.as_deref(), name).is_some()
+    }
+}
+
+fn program(folder: Option<&Path>, name: &str) -> Option<PathBuf> {
+    Some(folder?.join("programs").join(name)).filter(|path| path.is_file())
+}
+
+fn without_image_digests(text: &str) -> String {
+    let cut =
+        |line: &str| line.split_once("@sha256:").map_or(line.to_owned(), |(name, _)| format!("{name}\","));
+    text.lines().map(|line| cut(line) + "\n").collect()
+}
