@@ -76,8 +76,8 @@ pub(super) fn of_ones_own(lab: &Lab, first: &Host, second: &Host) -> Result<()> 
     first.shell("rm /tmp/said").map(drop)
 }
 
-/// Add-ons whose programs cannot be had, what else is typed, and what shows in the cluster that its values count.
-const APPLIED: [(&str, &str, &str); 7] = [
+/// Add-ons with files of a publisher, what else is typed, and what shows in the cluster that its values count.
+const APPLIED: [(&str, &str, &str); 8] = [
     ("flannel", "", "k -n kube-flannel get configmap kube-flannel-cfg -o yaml | grep 10.8.0.0/16"),
     ("calico", "", "k -n kube-system get daemonset calico-node -o yaml | grep 'value: 10.8.0.0/16'"),
     (
@@ -94,6 +94,11 @@ const APPLIED: [(&str, &str, &str); 7] = [
         "nvidia",
         "",
         "k get runtimeclass nvidia; grep -q runtimes.nvidia /var/lib/qb/exec/clusters/main/config/containerd.toml",
+    ),
+    (
+        "local-path",
+        "path=/srv/v",
+        "k -n local-path-storage get configmap local-path-config -o yaml | grep /srv/v",
     ),
     ("metallb", "addresses=10.77.0.200/30", "k get crd ipaddresspools.metallb.io"),
     (
@@ -118,9 +123,13 @@ fn story(host: &Host, mirror: &AddonMirror) -> Result<()> {
     )?;
     for (name, values, shows) in APPLIED {
         run(host, name, &format!("qb cluster addon set main {name} {values} {flags} -y --no-wait"))?;
-        let is_applied =
-            format!("qb cluster addon list main -o wide | grep -E '{name} .*(pods ready|applied)'; {shows}");
-        until(host, "its objects are applied", &is_applied)?;
+        let list = format!("qb cluster addon list main -o wide | grep -E '{name} .*");
+        until(host, "its objects are applied", &format!("{list}(pods ready|applied|failed)'"))?;
+        run(
+            host,
+            "they have its values",
+            &format!("{list}' | tee /dev/stderr | grep -v failed; {{ {shows}; }} >/dev/null"),
+        )?;
         let removal = format!(
             "test -z \"$(k get events -A -o name --field-selector reason=Pulling)\"; qb cluster addon remove main {name} --confirm {name} -y"
         );

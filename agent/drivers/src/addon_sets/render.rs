@@ -76,6 +76,14 @@ impl Names {
     }
 }
 
+/// The documents of a text, read as Kubernetes reads them, by YAML 1.1: `0400` is a number to the base 8, `yes` is true.
+fn documents(text: &str) -> Result<Vec<Value>, String> {
+    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let all: Result<Vec<Value>, _> =
+        serde_saphyr::from_multiple_with_options(text.trim_start_matches('\u{feff}'), options);
+    Ok(all.map_err(|e| e.without_snippet().to_string())?.into_iter().filter(|one| !one.is_null()).collect())
+}
+
 /// `KIND/NAME` of an object.
 pub fn identity(object: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -182,19 +190,17 @@ impl Set {
             );
         }
         let mut objects = Vec::new();
-        for document in files
-            .iter()
-            .flat_map(|text| serde_yaml_ng::Deserializer::from_str(text.trim_start_matches('\u{feff}')))
-        {
-            let object = Value::deserialize(document).map_err(|e| format!("a manifest is no YAML: {e}"))?;
-            objects.extend(Some(object).filter(|object| !object.is_null()));
+        for text in files {
+            objects.extend(documents(text).map_err(|why| format!("a manifest is no YAML: {why}"))?);
         }
         for more in &self.objects {
             if names.is_so(more.when.as_deref())? {
-                let mut list: Value = serde_yaml_ng::from_str(&more.yaml)
-                    .map_err(|e| format!("objects of the set are no YAML: {e}"))?;
-                names.fill(&mut list)?;
-                objects.extend(list.as_array().ok_or("objects of the set are no list")?.iter().cloned());
+                for mut list in
+                    documents(&more.yaml).map_err(|why| format!("objects of the set are no YAML: {why}"))?
+                {
+                    names.fill(&mut list)?;
+                    objects.extend(list.as_array().ok_or("objects of the set are no list")?.iter().cloned());
+                }
             }
         }
         for edit in &self.edits {

@@ -47,8 +47,10 @@ pub fn unready(object: &Value) -> Option<String> {
         false => (&object["spec"]["replicas"], ["replicas", "updatedReplicas", "readyReplicas"]),
     };
     let (wanted, [all, new, ready]) = (number(wanted), [all, new, ready].map(|field| number(&status[field])));
-    let is_seen = number(&status["observedGeneration"]) >= number(&object["metadata"]["generation"]);
+    if number(&status["observedGeneration"]) < number(&object["metadata"]["generation"]) {
+        return Some(format!("{} has not begun", identity(object)));
+    }
     // Of the ready pods, as many as there are old ones may be old.
-    let done = if is_seen { ready.saturating_sub(all.saturating_sub(new)) } else { 0 };
-    (!is_seen || done < wanted).then(|| format!("{} has {done} of {wanted} pods ready", identity(object)))
+    let done = ready.saturating_sub(all.saturating_sub(new));
+    (done < wanted).then(|| format!("{} has {done} of {wanted} pods ready", identity(object)))
 }

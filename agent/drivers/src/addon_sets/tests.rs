@@ -189,6 +189,15 @@ fn values_become_data_and_objects_of_own_kinds_come_later() {
 }
 
 #[test]
+fn manifests_mean_what_they_mean_to_kubectl() {
+    let set = Set::parse(&SET.replace("EDIT", "")).unwrap();
+    let text = "a: &a {mode: 0400, quoted: '0400', flag: yes}\nb: {<<: *a}\n8080: port\n".to_owned();
+    let all = set.render(&set.releases[0], &[text], &Values::new(), &Settings::default()).unwrap();
+    let a = json!({"mode": 256, "quoted": "0400", "flag": true});
+    assert_eq!(all.first[0], json!({"a": a, "b": a, "8080": "port"}));
+}
+
+#[test]
 fn traefik_has_its_values_in_every_release() {
     let (set, settings) = (built_in("traefik"), Settings { cni: Cni::None, ..Settings::default() });
     for release in &set.releases {
@@ -206,7 +215,6 @@ fn traefik_has_its_values_in_every_release() {
 fn a_rollout_is_over_when_only_new_pods_are_counted() {
     for (seen, [all, new, ready], expected) in [
         (2, [2, 2, 2], None),
-        (1, [2, 2, 2], Some(0)),
         (2, [3, 1, 2], Some(0)),
         (2, [3, 2, 2], Some(1)),
         (2, [3, 2, 3], None),
@@ -220,6 +228,8 @@ fn a_rollout_is_over_when_only_new_pods_are_counted() {
             "{status}"
         );
     }
+    let new = json!({"kind": "DaemonSet", "metadata": {"name": "a", "generation": 2}, "status": {"observedGeneration": 1}});
+    assert_eq!(rollout::unready(&new).unwrap(), "DaemonSet/a has not begun");
     let nowhere =
         json!({"kind": "DaemonSet", "metadata": {"generation": 1}, "status": {"observedGeneration": 1}});
     assert_eq!(rollout::unready(&nowhere), None);
