@@ -235,14 +235,7 @@ async fn drain_for_upgrade(
         else {
             return Ok(());
         };
-        set_work(
-            reconciler,
-            order,
-            tries,
-            (1, 1),
-            (&format!("drain: {left}"), Shown::Applying, String::new()),
-        );
-        tokio::time::sleep(DRAIN_PAUSE).await;
+        show_and_pause(reconciler, order, tries, &format!("drain: {left}")).await;
     }
 }
 
@@ -259,15 +252,14 @@ async fn end_drain(reconciler: &Reconciler, order: &Assignment, tries: u32) {
         if node.cancel.is_cancelled() || open_order(&node.site(), reconciler).as_ref() != Some(order) {
             return;
         }
-        set_work(
-            reconciler,
-            order,
-            tries,
-            (1, 1),
-            (&format!("uncordon: {error}"), Shown::Applying, String::new()),
-        );
-        tokio::time::sleep(DRAIN_PAUSE).await;
+        show_and_pause(reconciler, order, tries, &format!("uncordon: {error}")).await;
     }
+}
+
+/// Reports what a drain or its end waits for, and pauses until the next look.
+async fn show_and_pause(reconciler: &Reconciler, order: &Assignment, tries: u32, title: &str) {
+    set_work(reconciler, order, tries, (1, 1), (title, Shown::Applying, String::new()));
+    tokio::time::sleep(DRAIN_PAUSE).await;
 }
 
 /// Why an upgrade was rolled back, in the form that the log accepts: one line of plain text, cut to its

@@ -6,13 +6,16 @@ use super::why::unwell;
 use super::{Effect, PREFLIGHT_AGAIN_MS};
 use crate::basics::ids::{HostName, Millis, NodeId};
 use crate::orders::action::NodeRole;
-use crate::reports::board::Board;
+use crate::reports::board::{Board, ReceivedReport};
 use crate::site::assignment::Stage;
 use crate::site::command::{Assign, Command};
 use crate::site::state::{Cluster, ClusterUpgrade, NodePhase, NodeRecord, SiteState};
 
 /// The feature level from which on agents import the images of an upgrade before their turn.
 const IMAGES_AHEAD_LEVEL: u32 = 2;
+/// Milliseconds after its last report for which a member without the images is still waited for. Unpacking a bundle can
+/// keep an agent from reporting, while Kubernetes goes on giving its node pods.
+pub const IMAGES_SILENT_MS: u64 = 300_000;
 
 /// Why no node gets an order now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,11 +84,11 @@ pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) ->
         return Some(Wait::Unwell(node));
     }
     let turns = turns(state, cluster);
-    if let Some(node) = without_images(board, upgrade, &turns, now) {
-        return Some(Wait::Images(node));
-    }
     if let Some(node) = turns.iter().find(|n| upgrade.is_upgrading(&n.node)) {
         return Some(Wait::Works(node.node));
+    }
+    if let Some(node) = without_images(board, upgrade, &turns, now) {
+        return Some(Wait::Images(node));
     }
     let due = turns.into_iter().filter(|n| state.implied(&n.node, Stage::Upgrade).is_some());
     due.map(|n| blocked(state, board, cluster, n, now)).next().flatten()
@@ -105,25 +108,26 @@ fn unwell_done(
         .next()
 }
 
-/// A member that lacks images of the new version, before the first node is upgraded. With that node, kubeadm gives the
-/// new kube-proxy and DNS to all others, which would not start there without their images.
+/// A member that lacks images of the new version, while a control plane node is still to be upgraded. With the first one
+/// kubeadm starts a pod on any node, and with the first or the last one it gives the new kube-proxy and DNS to all.
 fn without_images(
     board: &Board,
     upgrade: &ClusterUpgrade,
     turns: &[&NodeRecord],
     now: Millis,
 ) -> Option<NodeId> {
-    if !upgrade.nodes.is_empty() {
+    let mut open = turns.iter().filter(|node| !upgrade.nodes.contains_key(&node.node));
+    if !open.clone().any(|node| node.phase.role() == Some(NodeRole::ControlPlane)) {
         return None;
     }
-    let lacks = |node: &&&NodeRecord| {
-        let report = board.get(&node.node).map(|heard| &heard.report);
+    let lacks = |heard: &ReceivedReport| {
+        let ahead = heard.report.ahead.as_ref();
         // Agents of earlier releases import images only when it is their turn.
-        report.filter(|report| report.level >= IMAGES_AHEAD_LEVEL).is_some_and(|report| {
-            !report.ahead.as_ref().is_some_and(|ahead| ahead.bundle == upgrade.bundle && ahead.done)
-        })
+        heard.report.level >= IMAGES_AHEAD_LEVEL
+            && now.since(heard.at) < IMAGES_SILENT_MS
+            && !ahead.is_some_and(|ahead| ahead.bundle == upgrade.bundle && ahead.done)
     };
-    turns.iter().filter(|node| answers(board, &node.node, now)).find(lacks).map(|node| node.node)
+    open.find(|node| board.get(&node.node).is_some_and(lacks)).map(|node| node.node)
 }
 
 /// Why a node whose turn it is has to wait.

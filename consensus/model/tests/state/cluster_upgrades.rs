@@ -4,6 +4,7 @@ use qb_model::action::Action;
 use qb_model::assignment::{Citation, Floor, Grounds, NodeResult, Stage, verify};
 use qb_model::board::ImagesAhead;
 use qb_model::ids::{Digest, Version};
+use qb_model::plan::cluster_upgrade::IMAGES_SILENT_MS;
 use qb_model::plan::why;
 use qb_model::state::{Applied, MemberUpgrade, UpgradePhase};
 
@@ -316,6 +317,35 @@ fn nobody_is_upgraded_before_all_that_answer_have_the_images() {
     assert_eq!(site.lead(&[]), 1);
     assert_eq!(site.busy(), [102]);
     assert!(site.state.coming_upgrade(&node(102)).is_none(), "it has its order");
+}
+
+#[test]
+fn a_node_that_falls_silent_while_it_imports_images_is_waited_for() {
+    const OTHERS: [u8; 5] = [102, 103, 104, 106, 107];
+    let mut site = blue();
+    site.must("opal", upgrade_cluster("blue", "1.37.0", 2), &[OPAL]);
+    let bundle = site.blue().upgrade.as_ref().unwrap().bundle;
+    let importing = |site: &mut Site, done: bool| {
+        let sequence = site.board.get(&node(105)).unwrap().report.sequence + 1;
+        let ahead = Some(ImagesAhead { bundle, done, trouble: Default::default() });
+        site.report(105, |r| (r.sequence, r.level, r.ahead) = (sequence, 2, ahead));
+    };
+    importing(&mut site, false);
+    assert_eq!(site.lead(&[]), 1, "preflight");
+    heard(&mut site, &OTHERS);
+    assert!(wave(&mut site).is_empty(), "105 is silent for a minute");
+    let cause = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
+    assert_eq!(cause.text, "waits until host-105.plant has the images of 1.37.0");
+    site.wait(IMAGES_SILENT_MS);
+    heard(&mut site, &OTHERS);
+    assert_eq!(wave(&mut site), [102], "105 is given up");
+
+    // It is back before the last control plane node brings the new DNS.
+    site.done(102);
+    importing(&mut site, false);
+    assert_eq!(site.lead(&[]), 0);
+    importing(&mut site, true);
+    assert_eq!(wave(&mut site), [103]);
 }
 
 #[test]
