@@ -36,6 +36,7 @@ pub(super) fn every_page(f: &mut Fixture, cluster: &str) -> Result<()> {
         (&format!("/clusters/{cluster}/access"), "API server"),
         ("/preflight", "Preflight"),
         ("/alerts", "is silent: no report"),
+        ("/maintenance", "No node is sick"),
         ("/intents", "Done"),
         ("/audit", "Chain verified in this browser"),
         ("/events", "newest first"),

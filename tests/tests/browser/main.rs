@@ -3,6 +3,7 @@
 //! Needs Chromium and its driver (`.ci/setup browser`), and the pages (`just web`).
 
 mod access;
+mod care;
 mod ceiling;
 mod day;
 mod hostile;

@@ -1,9 +1,11 @@
 //! `qb portal`: the pages on 127.0.0.1, read with its token; the terminal's key signs, the page has none.
 
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::process::Process;
 use qb_tests::wait::eventually;
 use serde_json::{Value, json};
 
@@ -28,17 +30,23 @@ fn the_pages_of_a_terminal() {
     fixture.told(result);
 }
 
-fn signed_at_the_terminal(f: &mut Fixture) -> Result<()> {
-    // A terminal brings the bundle; the page makes the cluster of it.
-    f.site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
-    let log = f.site.dir.join("portal.log");
-    let _portal = f.site.qb.start(&["-y", "-o", "json", "portal", "--no-browser"], &log)?;
+/// Starts `qb portal`, which signs without asking. Returns it, and its address with the token.
+pub(super) fn portal(f: &Fixture, log: &Path) -> Result<(Process, String)> {
+    let portal = f.site.qb.start(&["-y", "-o", "json", "portal", "--no-browser"], log)?;
     let url = eventually(SOON, "the portal says where it is", || {
-        let said = std::fs::read_to_string(&log)?;
+        let said = std::fs::read_to_string(log)?;
         let line = said.lines().find(|l| l.starts_with('{')).context("it has not said it")?;
         let url: Value = serde_json::from_str(line)?;
         url["url"].as_str().map(str::to_owned).context("no url")
     })?;
+    Ok((portal, url))
+}
+
+fn signed_at_the_terminal(f: &mut Fixture) -> Result<()> {
+    // A terminal brings the bundle; the page makes the cluster of it.
+    f.site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
+    let log = f.site.dir.join("portal.log");
+    let (_portal, url) = portal(f, &log)?;
     let (origin, token) = url.split_once("/#token=").context("the address has its token")?;
     let address: SocketAddr = origin.strip_prefix("http://").context("it is plain")?.parse()?;
     ensure!(address.ip().is_loopback(), "{address}");

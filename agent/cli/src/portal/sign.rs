@@ -8,10 +8,12 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qb_model::action::Action;
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::{Name, PublicKey, SiteId};
+use qb_notify::Window;
 use qb_portal::Answer;
 use qb_portal::limits::{BODY_DEADLINE, PLAN_BYTES};
 use qb_portal::view::Problem;
@@ -42,7 +44,7 @@ struct Form {
 /// by another administrator. So a page cannot get an approval signed as an order, or the other way round.
 ///
 /// # Errors
-/// The bytes are anything else.
+/// The bytes are anything else, or name a window for maintenance that cannot be read.
 pub fn check(payload: &[u8], site: SiteId, by: &Name, approves: bool) -> Answer<Intent> {
     let no = |detail: String| Problem::refused("payload", detail, "nothing was signed");
     let intent =
@@ -57,6 +59,12 @@ pub fn check(payload: &[u8], site: SiteId, by: &Name, approves: bool) -> Answer<
             "an intent of somebody else can only be approved"
         };
         return Err(no(format!("The intent is by {}, and this portal signs as {by}: {why}.", intent.by)));
+    }
+    // A site accepts any text as its window, and machines would then wait for ever.
+    if let Action::MaintenanceSet(policy) = &intent.action
+        && !policy.window.is_empty()
+    {
+        Window::parse(&policy.window).map_err(|e| no(format!("The window cannot be read: {e}.")))?;
     }
     Ok(intent)
 }

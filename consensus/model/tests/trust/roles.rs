@@ -45,8 +45,14 @@ fn s17_every_role_class_and_action() {
                     "role"
                 } else if browser
                     && !PORTAL_SET.contains(&class.name)
-                    && !["alert.silence", "alert.unsilence", "alert.acknowledge", "alert.threshold"]
-                        .contains(&class.name)
+                    && ![
+                        "alert.silence",
+                        "alert.unsilence",
+                        "alert.acknowledge",
+                        "alert.threshold",
+                        "heal.pause",
+                    ]
+                    .contains(&class.name)
                 {
                     "key_class"
                 } else {

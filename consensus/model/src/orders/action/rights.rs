@@ -162,7 +162,7 @@ const TABLE: [ActionClass; 58] = [
     since(2, removal(row("node.maintain.stop", Role::Operator, KeyRule::Lasting))),
     since(2, owner("maintenance.set")),
     since(2, owner("heal.set")),
-    since(2, removal(row("heal.pause", Role::Operator, KeyRule::Lasting))),
+    since(2, removal(row("heal.pause", Role::Operator, KeyRule::AsLabels))),
 ];
 
 /// The names of all actions.

@@ -15,7 +15,7 @@ const HOURS = [1, 4, 24, 168];
 /** The words of a command that choose these alerts. */
 const words = ({ rule, subject }: Which): string => `${rule ? ` ${rule}` : ''}${subject ? ` --on ${subject}` : ''}`;
 
-const Field = ({ label, value, set }: { label: string; value: string; set: (text: string) => void }) => (
+export const Field = ({ label, value, set }: { label: string; value: string; set: (text: string) => void }) => (
   <label class="fld block">
     <span class="lbl">{label}</span>
     <span class="inp"><input value={value} autocomplete="off" onInput={(e) => set(e.currentTarget.value)} /></span>

@@ -6,6 +6,7 @@ import { Cmd } from '../ui/parts.tsx';
 import { Attach, Detach } from './members.tsx';
 import { Acknowledge, Silence, Threshold, Unsilence } from './alerts.tsx';
 import { Authorize } from './authorize.tsx';
+import { HealingPolicy, MaintenancePolicy, PauseHealing } from './care.tsx';
 import { Create, LabelDialog } from './create.tsx';
 import { close, Frame } from './frame.tsx';
 import { Help, Search } from './search.tsx';
@@ -37,6 +38,9 @@ export function Dialogs() {
     case 'unsilence': return <Unsilence {...open} />;
     case 'acknowledge': return <Acknowledge {...open} />;
     case 'threshold': return <Threshold rule={open.rule} />;
+    case 'pause-healing': return <PauseHealing paused={open.paused} />;
+    case 'healing': return <HealingPolicy now={open.now} />;
+    case 'maintenance': return <MaintenancePolicy now={open.now} />;
     case 'create': return <Create />;
     case 'label': return <LabelDialog id={open.node} />;
     case 'revoke': return <Terminal icon="octagon-x" title={`Revoke ${node(open.node)}`} what={`${node(open.node)} leaves the site for good: its key is never accepted again. With --then wipe, the node also deletes its keys and state.`} command={`qb node revoke ${node(open.node)}`} />;

@@ -108,7 +108,7 @@ export const PORTAL_SET: readonly ActionName[] = [
 ];
 
 /** That, and what it may sign wherever it may sign `node.label`. */
-export const BROWSER_SET: readonly ActionName[] = [...PORTAL_SET, 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence'];
+export const BROWSER_SET: readonly ActionName[] = [...PORTAL_SET, 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
 
 export type Expect = { object: string; generation: number } | { object: 'trust'; hash: string };
 

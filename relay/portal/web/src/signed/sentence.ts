@@ -171,5 +171,7 @@ export function verb(action: Action): string {
   if ('alert.unsilence' in action) return 'end the silence';
   if ('alert.acknowledge' in action) return 'acknowledge';
   if ('alert.threshold' in action) return 'set thresholds';
+  if ('heal.pause' in action) return action['heal.pause'].paused ? 'pause' : 'resume';
+  if ('heal.set' in action || 'maintenance.set' in action) return 'set the policy';
   return actionName(action).replace('.', ' ');
 }

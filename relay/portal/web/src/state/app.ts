@@ -1,6 +1,7 @@
 // What the page knows of itself: where it is, its theme, the time, what it says aloud.
 
 import { computed, effect, signal } from '@preact/signals';
+import type { HealingView, MaintenancePolicyView } from '../api/schema.ts';
 
 /** Milliseconds; moves twice a second while somebody looks. */
 export const now = signal(Date.now());
@@ -91,6 +92,9 @@ export type Dialog =
   | { kind: 'unsilence'; rule: string | null; subject: string | null }
   | { kind: 'acknowledge'; rule: string; subject: string; since: number }
   | { kind: 'threshold'; rule: string }
+  | { kind: 'pause-healing'; paused: boolean }
+  | { kind: 'healing'; now: HealingView }
+  | { kind: 'maintenance'; now: MaintenancePolicyView }
   | { kind: 'authorize'; nodes: string[] }
   | { kind: 'attach'; cluster: string; nodes: string[] }
   | { kind: 'detach'; cluster: string; nodes: string[] }

@@ -19,6 +19,8 @@ export const LIFE_MS = 15 * 60_000;
 export interface Change {
   action: Action;
   expect: Expect[];
+  /** Whether it is an action of owners, which names the head of the trust log. */
+  namesTrust?: boolean;
 }
 
 /** A change as it would be signed, and what it would do. */
@@ -37,6 +39,7 @@ async function payloadOf(d: SiteData, change: Change, head: Head): Promise<Bytes
   // Without a key here the plan is still shown; it is then never signed.
   const by = author.peek()?.admin.admin ?? d.admins.value.peek()?.[0]?.admin ?? 'nobody';
   const issued = Date.now();
+  const expect = change.namesTrust ? [...change.expect, { object: 'trust', hash: head.trust }] : change.expect;
   return toPayload({
     v: 1,
     site: site.id,
@@ -45,7 +48,7 @@ async function payloadOf(d: SiteData, change: Change, head: Head): Promise<Bytes
     issued_ms: issued,
     expires_ms: issued + LIFE_MS,
     anchor: { index: head.index, hash: head.hash },
-    expect: sorted(change.expect as never[], byText('object')) as Expect[],
+    expect: sorted(expect as never[], byText('object')) as Expect[],
     action: change.action,
   });
 }

@@ -20,6 +20,7 @@ const MENU: Item[] = [
   { page: 'clusters', word: 'Clusters', icon: 'boxes', key: 'c' },
   { page: 'preflight', word: 'Preflight', icon: 'list-checks', key: 'p' },
   { page: 'alerts', word: 'Alerts', icon: 'bell', key: 'a' },
+  { page: 'maintenance', word: 'Maintenance', icon: 'timer', key: 'm' },
   { page: 'intents', word: 'Intents', icon: 'file-signature', key: 'i' },
   { page: 'audit', word: 'Audit', icon: 'scroll-text', key: 'u' },
   { page: 'events', word: 'Events', icon: 'activity', key: 'e' },

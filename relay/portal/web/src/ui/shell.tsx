@@ -26,6 +26,7 @@ import { ClustersPage } from '../pages/clusters.tsx';
 import { ClusterPage } from '../pages/cluster.tsx';
 import { PreflightPage } from '../pages/preflight.tsx';
 import { AlertsPage } from '../pages/alerts.tsx';
+import { MaintenancePage } from '../pages/maintenance.tsx';
 import { EventsPage, IntentsPage } from '../pages/lists.tsx';
 import { AuditPage } from '../pages/audit.tsx';
 import { AddPage } from '../pages/add.tsx';
@@ -164,6 +165,7 @@ function Page() {
     case 'clusters': return object ? <ClusterPage name={object} /> : <ClustersPage />;
     case 'preflight': return <PreflightPage />;
     case 'alerts': return <AlertsPage />;
+    case 'maintenance': return <MaintenancePage />;
     case 'intents': return <IntentsPage />;
     case 'audit': return <AuditPage />;
     case 'events': return <EventsPage />;

@@ -1,0 +1,91 @@
+// What the site does about sick nodes, and when its machines may be disturbed.
+
+import type { CareView, HealingView, MaintenancePolicyView } from '../api/schema.ts';
+import { type Dialog, dialog, sitePath } from '../state/app.ts';
+import { timeText } from '../state/care.ts';
+import { usePart } from '../state/data.ts';
+import { plural } from '../state/format.ts';
+import { Card, Rows } from '../ui/card.tsx';
+import { Cmd, Link, Loading, PageHead, Stale, Status, Time } from '../ui/parts.tsx';
+
+const Opens = ({ what, children }: { what: Dialog; children: string }) => (
+  <button type="button" class="btn" onClick={() => { dialog.value = what; }}>{children}</button>
+);
+
+function HealingState({ view }: { view: HealingView }) {
+  if (view.paused) return <Status tone="act">paused</Status>;
+  if (view.budget === 0) return <Status tone="idle">off</Status>;
+  return view.idle ? <Status tone="act">holds back</Status> : <Status tone="ok">on</Status>;
+}
+
+function Healing({ view }: { view: HealingView }) {
+  const isOn = view.budget > 0;
+  return (
+    <>
+      <Card title="Healing" note={<HealingState view={view} />}>
+        <div class="cb">
+          {view.idle ? <p class="bottom">Healing does nothing: {view.idle}</p> : null}
+          <dl class="kv">
+            <dt>Cordons</dt>
+            <dd>{isOn ? `${plural(view.budget, 'node')} at a time, after ${timeText(view.cordon_after_s ?? 0)} of sickness` : 'never'}</dd>
+            <dt>Replaces</dt>
+            <dd>{isOn && view.replace_after_s !== null ? `workers from the pool, ${timeText(view.replace_after_s)} after their cordon` : 'never'}</dd>
+          </dl>
+          <div class="row wrap gap">
+            {isOn || view.paused ? <Opens what={{ kind: 'pause-healing', paused: !view.paused }}>{view.paused ? 'Resume healing' : 'Pause healing'}</Opens> : null}
+            <Opens what={{ kind: 'healing', now: view }}>Change healing</Opens>
+          </div>
+        </div>
+      </Card>
+      <Card title="Sick nodes">
+        <Rows
+          heads={['Node', 'State', 'Cause', 'Next']}
+          none="No node is sick."
+          rows={view.nodes.map((n) => [<Link to={sitePath('nodes', n.node)} class="a">{n.node}</Link>, n.state, n.cause, n.next === view.idle ? 'nothing' : n.next])}
+        />
+      </Card>
+    </>
+  );
+}
+
+function Consent({ view }: { view: MaintenancePolicyView }) {
+  if (!view.consent) return <>not asked for</>;
+  if (view.consent_until !== null) return <>given until <Time at={view.consent_until} /></>;
+  return (
+    <>
+      needed, and not given
+      <Cmd on="any machine of the site">sudo touch /etc/qb/consent</Cmd>
+    </>
+  );
+}
+
+const Policy = ({ view }: { view: MaintenancePolicyView }) => (
+  <Card title="Drains, restarts and updates">
+    <div class="cb">
+      <dl class="kv">
+        <dt>Window</dt>
+        <dd>{view.window ? <><code>{view.window}</code>, for orders with <code>--window site</code></> : 'none'}</dd>
+        <dt>Consent</dt>
+        <dd><Consent view={view} /></dd>
+        <dt>Upgrades</dt>
+        <dd>{view.drain_upgrades ? 'drain each node first' : 'do not drain nodes'}</dd>
+      </dl>
+      <div class="row wrap gap">
+        <Opens what={{ kind: 'maintenance', now: view }}>Change maintenance</Opens>
+      </div>
+    </div>
+  </Card>
+);
+
+export function MaintenancePage() {
+  const [care, resource] = usePart<CareView>('care', 3_000);
+  if (!care) return <Loading resource={resource} what="its policies" />;
+  return (
+    <>
+      <PageHead title="Maintenance" sub="What the site does about sick nodes, and when machines may be disturbed. Owners set both." />
+      <Stale resource={resource} />
+      <Healing view={care.healing} />
+      <Policy view={care.maintenance} />
+    </>
+  );
+}

@@ -1,0 +1,39 @@
+// What people type for the policies of healing and maintenance, and the commands that set the same.
+
+import type { Actions } from '../signed/intent.ts';
+
+const UNITS: readonly [string, number][] = [['d', 86_400], ['h', 3_600], ['m', 60], ['s', 1]];
+const MOST_SECONDS = 2 ** 32 - 1;
+
+/** Seconds as `qb` takes them, in the largest unit that fits: `90s`, `5m`. */
+export function timeText(seconds: number): string {
+  const [unit, length] = UNITS.find(([, each]) => seconds >= each && seconds % each === 0) ?? ['s', 1];
+  return `${seconds / length}${unit}`;
+}
+
+/** The seconds of a text such as `5m`; null for anything else. */
+function secondsOf(text: string): number | null {
+  const [, count, unit] = /^(\d{1,10}) ?([a-z])$/.exec(text.trim()) ?? [];
+  const seconds = Number(count) * (UNITS.find(([each]) => each === unit)?.[1] ?? Number.NaN);
+  return seconds <= MOST_SECONDS ? seconds : null;
+}
+
+/** The policy in the fields of a form, or what is wrong with them. An empty `replace` means never. */
+export function healingPolicy(budget: string, cordon: string, replace: string): Actions['heal.set'] | string {
+  const [cordon_after_s, replace_after_s] = [secondsOf(cordon), secondsOf(replace)];
+  if (!/^\d{1,5}$/.test(budget.trim()) || Number(budget) > 65_535) return 'Give the nodes as a whole number; 0 turns healing off.';
+  if (cordon_after_s === null || cordon_after_s < 5) return 'Give the time until a cordon such as 5m, at least 5s.';
+  if (replace_after_s === null && replace.trim() !== '') return 'Give the time until a replacement such as 30m, or none.';
+  return { budget: Number(budget), cordon_after_s, replace_after_s };
+}
+
+export function healingCommand({ budget, cordon_after_s, replace_after_s }: Actions['heal.set']): string {
+  const replace = replace_after_s === null ? '' : ` --replace-after ${timeText(replace_after_s)}`;
+  return `qb heal set --budget ${budget} --cordon-after ${timeText(cordon_after_s)}${replace}`;
+}
+
+export function maintenanceCommand({ window, consent, drain_upgrades }: Actions['maintenance.set']): string {
+  const word = (on: boolean): string => (on ? 'on' : 'off');
+  const quoted = window === '' ? 'none' : `'${window.replaceAll("'", "'\\''")}'`;
+  return `qb node policy --window ${quoted} --consent ${word(consent)} --drain-upgrades ${word(drain_upgrades)}`;
+}
