@@ -16,6 +16,7 @@ mod t45_hostile;
 mod t45_schedules;
 mod t50_monitoring;
 mod t52_alerts;
+mod t53_siem;
 mod t55_tokens;
 mod t60_attest;
 mod t65_tunnels;
