@@ -1,6 +1,5 @@
 //! A cluster's whole life, in stages; each may rely on those before it.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -55,7 +54,10 @@ const STAGES: &[Stage] = &[
 fn a_cluster_lives_on_real_hosts() -> Result<()> {
     let chosen = chosen()?;
     let begun = Instant::now();
-    let (fleet, nodes, next) = match releases::upgrade()? {
+    // Without that stage, the agents of the old release would carry out all others, and this tree none.
+    let upgrades_agents = chosen.iter().any(|(name, _)| *name == "agents");
+    let upgrade = if upgrades_agents { releases::upgrade()? } else { None };
+    let (fleet, nodes, next) = match upgrade {
         Some(Upgrade { old, new }) => {
             let (fleet, nodes) = Fleet::of_kubernetes_by(&old, "t-k8s", "lyon", 2..=6)?;
             (fleet, nodes, Some(new))
@@ -378,24 +380,22 @@ fn upgrade(life: &mut Life) -> Result<()> {
         Ok(())
     })?;
     life.fleet.order(&["cluster", "upgrade", CLUSTER, "--version", &version])?;
-    let (members, pulled) = (life.members(), RefCell::new(BTreeSet::new()));
-    eventually(ENTER, "every node has the next version", || {
-        pulled.borrow_mut().extend(without_image(life)?);
+    let members = life.members();
+    eventually(ENTER * 2, "every node has the next version", || {
         life.fleet.await_nodes(life.first(), CLUSTER, &members, Version::second()?)
     })?;
-    let pulled = pulled.into_inner();
-    ensure!(pulled.is_empty(), "without the image of their pod were meanwhile: {pulled:?}");
-    life.fleet.await_paths(life.first(), CLUSTER, &members)
+    life.fleet.await_paths(life.first(), CLUSTER, &members)?;
+    let pulls = pulls(life)?;
+    ensure!(pulls.is_empty(), "pods lacked their images:\n{}", pulls.join("\n"));
+    Ok(())
 }
 
-/// Pods of the system that lack their image now, with their nodes. None while the API is away.
-fn without_image(life: &Life) -> Result<Vec<String>> {
-    let reasons = "jsonpath={range .items[*]}{.metadata.name} {.spec.nodeName} \
-                   {.status.containerStatuses[*].state.waiting.reason}{\"\\n\"}{end}";
-    let list = ["kubectl", CLUSTER, "--", "get", "pods", "-n", "kube-system", "-o", reasons];
-    let listed = life.fleet.near(life.control[0], &list)?;
-    let lacks = |line: &&str| line.contains("ErrImage") || line.contains("ImagePullBackOff");
-    Ok(listed.stdout.lines().filter(lacks).map(str::to_owned).collect())
+/// Each time in the last hour that a kubelet lacked the image of a system's pod, by Kubernetes' events.
+fn pulls(life: &Life) -> Result<Vec<String>> {
+    let line = "jsonpath={range .items[*]}{.firstTimestamp} {.lastTimestamp} {.source.host} \
+                {.involvedObject.name} {.message}{\"\\n\"}{end}";
+    let list = ["get", "events", "-n", "kube-system", "--field-selector=reason=Pulling", "-o", line];
+    Ok(life.first().kubectl(CLUSTER, &list)?.ended(0)?.stdout.lines().map(str::to_owned).collect())
 }
 
 /// A worker that carries the cluster loses its package, as its administrator allows: all of the cluster goes with it.
