@@ -217,6 +217,14 @@ fn lost(site: &Site<'_>) -> Result<()> {
 }
 
 fn power(site: &Site<'_>) -> Result<()> {
+    // Workers came by a token, and have no vote. The last two get one: a majority then outlasts the stage `healing`.
+    let voters = if site.workers.len() >= 4 { 3 } else { 1 };
+    for worker in site.workers.iter().rev().take(voters - 1) {
+        site.first.shell(&format!("qb node authorize {} -y", worker.name()))?;
+    }
+    let status = format!("qb site status | grep '{voters} of {voters} voters answer, leader'");
+    let all_vote = || until(site.first, "all voters answer", &status);
+    all_vote()?;
     let begun = Instant::now();
     site.first.shell("qb site power-off --confirm h1")?;
     Site::is_off(site.first)?;
@@ -236,7 +244,7 @@ fn power(site: &Site<'_>) -> Result<()> {
     )?;
     site.serves()?;
     eprintln!("{:>40}: {:5.1} s", "all machines are on, and serve", begun.elapsed().as_secs_f32());
-    Ok(())
+    all_vote()
 }
 
 fn healing(site: &Site<'_>) -> Result<()> {
