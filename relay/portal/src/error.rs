@@ -228,7 +228,7 @@ impl Problem {
 
     /// An error of this program: `what` failed. The log of the node has details.
     pub fn internal(what: &str) -> Self {
-        let remedy = "on the node that answers: journalctl -u qb-agent -n 50";
+        let remedy = "qb node logs NODE qb-agent, for the node that answers";
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         Self::new(code::INTERNAL, status, "Failed", format!("{what} failed."), remedy)
     }

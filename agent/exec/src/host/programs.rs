@@ -255,7 +255,7 @@ impl Programs for HostPrograms {
                 Ok(Ok(output)) => Ok(output),
                 Ok(Err(error)) if error.kind() == io::ErrorKind::FileTooLarge => Err(StepError::new(
                     format!("{name} printed more than {} bytes", call.max_output),
-                    "the step is tried again; if this repeats, see `journalctl -u qb-exec`",
+                    "the step is tried again; if this repeats, see `qb node logs NODE qb-exec`",
                 )),
                 Ok(Err(error)) => Err(failed(error)),
                 Err(_) => {

@@ -174,7 +174,7 @@ impl Runner {
         found.map(|found| found.found).ok_or_else(|| {
             StepError::new(
                 format!("the helper ended as {word:?} and wrote no result"),
-                format!("`journalctl -u {}` on this machine shows why", unit.name),
+                format!("`qb node logs NODE {}` shows why", unit.name),
             )
         })
     }
@@ -214,7 +214,7 @@ impl Runner {
             )),
             None => Err(StepError::new(
                 format!("the helper ended as {word:?} and wrote no result"),
-                format!("`journalctl -u {}` on this machine shows why; the step is tried again", unit.name),
+                format!("`qb node logs NODE {}` shows why; the step is tried again", unit.name),
             )),
         }
     }

@@ -101,7 +101,7 @@ pub(crate) async fn await_ready(
         if Instant::now() > until {
             return Err(StepError::new(
                 format!("the API server at {server} is not ready{of} after {limit_s} s"),
-                "on this machine `journalctl -u kubelet` and the files in /var/log/pods show why; the step is tried again",
+                "`qb node logs NODE kubelet` shows why, or else the files in /var/log/pods there; the step is tried again",
             ));
         }
         host.status.set(&format!("waiting for {server}/readyz"));
@@ -201,7 +201,7 @@ pub(crate) async fn await_node(
         if Instant::now() > until {
             return Err(StepError::new(
                 format!("the node {name} is not ready after {limit_s} s: {why}"),
-                "on this machine `journalctl -u kubelet` shows why; the step is tried again",
+                "`qb node logs NODE kubelet` shows why; the step is tried again",
             ));
         }
         host.status.set(&format!("waiting for node {name}: {why}"));

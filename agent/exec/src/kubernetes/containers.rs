@@ -14,7 +14,7 @@ const RUNTIME_NAMESPACE: &str = "k8s.io";
 const POD_NAMESPACE: &str = "kube-system";
 /// What to do if `ctr` fails.
 pub(crate) const REMEDY: &str =
-    "`journalctl -u kubelet` and the files in /var/log/pods on this machine show why; it is tried again";
+    "`qb node logs NODE kubelet` shows why, or else the files in /var/log/pods there; it is tried again";
 
 /// Calls the bundle's `ctr` at qb's runtime.
 pub(crate) fn ctr(args: &[&str]) -> Call {

@@ -41,7 +41,7 @@ const LIST_BYTES: usize = 1 << 20;
 /// Bytes of an archive's `manifest.json`, and most entries that are searched for it.
 const TABLE_BYTES: u64 = 1 << 20;
 const ENTRIES: usize = 10_000;
-const REMEDY: &str = "`journalctl -u qb-containerd` on this machine shows why; the step is tried again";
+const REMEDY: &str = "`qb node logs NODE qb-containerd` shows why; the step is tried again";
 
 /// An image in a docker archive's `manifest.json`.
 #[derive(Deserialize)]

@@ -148,7 +148,7 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     let word = subcommand(run.verb);
     output.success(
         &format!("kubeadm {word}"),
-        "it is tried again and continues there; `journalctl -u kubelet` on this machine shows more",
+        "it is tried again and continues there; `qb node logs NODE kubelet` shows more",
     )?;
     if is_upgrade {
         etcd_upgrade::finish(host, run).await?;

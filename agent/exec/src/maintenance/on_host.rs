@@ -9,7 +9,7 @@ use crate::progress::StepError;
 
 /// Time limit of one run of a package manager.
 const LIMIT: Duration = Duration::from_secs(3_000);
-const REMEDY: &str = "`journalctl -u qb-host-machine` on that machine shows more";
+const REMEDY: &str = "`qb node logs NODE qb-host-machine` shows more";
 /// Answer yes, wait for another apt, and keep configuration files that people changed.
 const APT: [&str; 7] = [
     "-y",

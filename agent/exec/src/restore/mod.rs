@@ -52,7 +52,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(500);
 const REVISION_STEP: u64 = 1_000_000_000;
 /// kubeadm's label for control plane nodes since 1.20.
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
-const REMEDY: &str = "`journalctl -u kubelet` on this machine shows more; it is tried again";
+const REMEDY: &str = "`qb node logs NODE kubelet` shows more; it is tried again";
 
 /// The only member of a restored store.
 pub(crate) struct OnlyMember<'a> {

@@ -57,5 +57,5 @@ fn parse(address: &str) -> Result<IpAddr, StepError> {
 }
 
 fn failed(error: pki::PkiError) -> StepError {
-    StepError::new(error.to_string(), "run the order again; if it stays, see `journalctl -u qb-exec`")
+    StepError::new(error.to_string(), "run the order again; if it stays, see `qb node logs NODE qb-exec`")
 }

@@ -157,7 +157,7 @@ impl Exec {
                 step: 0,
                 title: "run the order".to_owned(),
                 text: format!("the executor stopped: {error}"),
-                remedy: "the order is run again; if this repeats, see `journalctl -u qb-exec`".to_owned(),
+                remedy: "the order is run again; if this repeats, see `qb node logs NODE qb-exec`".to_owned(),
                 returned: false,
             })
         })

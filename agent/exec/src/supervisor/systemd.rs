@@ -71,7 +71,7 @@ impl From<SystemdError> for StepError {
                 "install and start D-Bus: `apt-get install dbus` or `dnf install dbus`, then `systemctl start dbus`; it is tried again by itself".to_owned()
             }
             SystemdError::Refused { unit, .. } | SystemdError::Job { unit, .. } => {
-                format!("`systemctl status '{unit}'` and `journalctl -u '{unit}'` show why; it is tried again")
+                format!("`qb node logs NODE '{unit}'` shows why; it is tried again")
             }
         };
         Self::new(error.to_string(), remedy)

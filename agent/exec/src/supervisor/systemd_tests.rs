@@ -339,7 +339,7 @@ async fn a_job_that_fails_and_a_bus_that_is_gone_say_what_helps() {
     let fake = Fake::default();
     let (systemd, bus) = systemd(&fake, "/missing").await;
     let failed = StepError::from(systemd.run(&key(), &dir, &record(1)).await.unwrap_err());
-    assert!(failed.text.contains("ended as failed") && failed.remedy.contains("journalctl -u"), "{failed:?}");
+    assert!(failed.text.contains("ended as failed") && failed.remedy.contains("qb node logs"), "{failed:?}");
     bus.close().await.unwrap();
     let gone = StepError::from(systemd.run(&key(), &dir, &record(1)).await.unwrap_err());
     assert!(gone.text.contains("D-Bus") && gone.remedy.contains("systemctl start dbus"), "{gone:?}");

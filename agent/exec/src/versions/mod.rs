@@ -353,7 +353,7 @@ impl Versions {
         let which = if phase.confirmed { Program::Exec } else { Program::Agent };
         let parts = [phase.missed(state), self.0.init.unit_report(which).await, watch.problem().to_owned()];
         let why: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        let why = format!("{}; `journalctl -u {}` on that machine shows more", why.join(": "), which.name());
+        let why = format!("{}; `qb node logs NODE {}` shows more", why.join(": "), which.name());
         let given_up = self.0.store.change(|state| {
             // Unless the trial has advanced in this very moment.
             let same = Phase::of(state) == Some(phase);

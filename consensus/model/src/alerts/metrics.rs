@@ -70,12 +70,12 @@ table! {
         "percent of the disk that will be in use in four hours",
         "has a disk that fills up: DETAIL",
         "At least 80 % of the agent's disk are in use, and it goes on growing as in the last hour.",
-        "on NAME: du -xhd2 / | sort -h | tail";
+        "qb node run-check NAME disks";
     InodesUsed "inodes-nearly-used", Host, Node, from 90, critical Some(95), hold 0,
         "percent of a file system's inodes in use",
         "uses VALUE % of the inodes of DETAIL",
         "The file system takes few more files, however much space is free. Kubernetes evicts pods from 95 % on.",
-        "on NAME: du --inodes -xd3 / | sort -n | tail";
+        "qb node run-check NAME disks";
     ReadOnly "disk-read-only", Host, Node, from 1, critical Some(1), hold 0,
         "file systems that are read-only",
         "cannot write to DETAIL: its file system is read-only",
@@ -130,7 +130,7 @@ table! {
         "milliseconds that a sync of etcd's log takes on average",
         "takes VALUE ms to make a write to the cluster's store safe",
         "The disk is too slow for etcd: requests to the API wait, and the store loses its leader.",
-        "on NAME: cat /proc/pressure/io; findmnt -T /var/lib/etcd";
+        "qb node run-check NAME kernel-log";
     StoreElections "store-elections", Kubernetes, Cluster, from 5, critical None, hold 60,
         "changes of etcd's leader within 15 min",
         "has a store that changed its leader VALUE times in 15 min",

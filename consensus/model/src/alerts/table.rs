@@ -170,7 +170,7 @@ impl Rule {
                 layer: Layer::Host,
                 thresholds: Some((DISK, "percent of the disk in use")),
                 means: "The file system of the agent's state is nearly full. Kubernetes deletes images from 85 % on and then evicts pods; a full disk costs a voter its vote.",
-                remedy: "on NAME: du -xhd2 / | sort -h | tail",
+                remedy: "qb node run-check NAME disks",
                 ..BASE
             },
             Self::ClusterDegraded => Entry {
@@ -210,7 +210,7 @@ impl Rule {
                     )
                 },
                 means: "Something makes the agent fail again and again. Its journal says what.",
-                remedy: "on NAME: journalctl -u qb-agent -p warning; qb node show NAME",
+                remedy: "qb node logs NAME qb-agent",
                 clear_ms: 3_000,
                 ..BASE
             },
@@ -232,7 +232,7 @@ impl Rule {
                     )
                 },
                 means: "The node renews its certificates when 90 days are left, and could not for two months. When they end, Kubernetes on it stops working.",
-                remedy: "on NAME: journalctl -u qb-exec -p warning; qb node show NAME",
+                remedy: "qb node logs NAME qb-exec",
                 clear_ms: 3_000,
                 ..BASE
             },

@@ -70,4 +70,33 @@ impl WaitingOn {
             ..Self::itself(code, subject, text, since)
         }
     }
+
+    /// Says which machine a remedy is about that the machine itself worded. It is typed there, unless it asks the
+    /// machine from afar: then the name takes the place of `NODE`.
+    #[must_use]
+    pub fn about_machine(self, host: &str) -> Self {
+        const LOGS: &str = "qb node logs NODE";
+        match self.command.as_ref().filter(|command| command.contains(LOGS)) {
+            Some(command) => {
+                Self { command: Some(command.replace(LOGS, &format!("qb node logs {host}"))), ..self }
+            }
+            None => Self { host: Some(host.to_owned()), ..self },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_remedy_that_needs_a_login_names_where_it_is_typed() {
+        let shown = |remedy: &str| {
+            let wait = WaitingOn::person("step.failed", "h2", "", Millis(0), ("operator", remedy.to_owned()));
+            let WaitingOn { host, command, .. } = wait.about_machine("h2");
+            (host, command.unwrap_or_default())
+        };
+        assert_eq!(shown("see `qb node logs NODE kubelet`"), (None, "see `qb node logs h2 kubelet`".into()));
+        assert_eq!(shown("swapoff -a"), (Some("h2".into()), "swapoff -a".into()));
+    }
 }

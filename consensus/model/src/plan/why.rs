@@ -161,16 +161,8 @@ fn working(board: &Board, node: &NodeRecord) -> Option<WaitingOn> {
     }
     let host = node.host.as_str();
     if let (StepState::Failed, Some((error, remedy))) = (work.state, &work.error) {
-        return Some(WaitingOn {
-            host: Some(host.to_owned()),
-            ..WaitingOn::person(
-                "step.failed",
-                host,
-                failed(host, work, error),
-                work.since,
-                ("operator", remedy.clone()),
-            )
-        });
+        let (text, way_out) = (failed(host, work, error), ("operator", remedy.clone()));
+        return Some(WaitingOn::person("step.failed", host, text, work.since, way_out).about_machine(host));
     }
     Some(WaitingOn::itself(
         "step.running",

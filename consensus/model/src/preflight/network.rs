@@ -282,7 +282,7 @@ impl<'a> Picture<'a> {
             }
             let text = format!("lost {lost} of {sent} packets that others sent to it");
             let remedy = format!(
-                "on {}: ip -s link shows errors of its card; try another cable or port",
+                "qb node run-check {} links shows errors of its card; try another cable or port",
                 self.name(to)
             );
             out.say(

@@ -35,7 +35,7 @@ fn system(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
     }
     if let Some(manager) = &open.packages {
         let text = format!("is installing packages: 1 {manager} is at work");
-        let remedy = format!("wait for it; on {name}: journalctl -u apt-daily-upgrade -u dnf-automatic -f");
+        let remedy = format!("wait for it: qb node logs {name} apt-daily-upgrade --follow, or dnf-automatic");
         out.say("HOST-PACKAGES-BUSY", name, text, seen(manager, "nobody at work"), remedy);
     }
 }

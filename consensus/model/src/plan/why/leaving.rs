@@ -50,10 +50,8 @@ fn at_work(
     let by = host_of(state, by);
     if !remedy.is_empty() {
         let text = format!("is not out: {title}: {text}");
-        return Some(WaitingOn {
-            host: Some(by),
-            ..WaitingOn::person("node.release", host, text, since, ("operator", remedy.clone()))
-        });
+        let cause = WaitingOn::person("node.release", host, text, since, ("operator", remedy.clone()));
+        return Some(cause.about_machine(&by));
     }
     let more = if text.is_empty() { String::new() } else { format!(": {text}") };
     Some(WaitingOn::itself("node.release", host, format!("is taken out by {by}: {title}{more}"), since))

@@ -30,7 +30,7 @@ fn images(board: &Board, (node, host): (&NodeId, &str), name: &str, upgrade: &Cl
                 return fit(WaitingOn::itself("upgrade.images", name, text, since));
             }
             let cause = WaitingOn::person("upgrade.images", name, text, since, ("operator", remedy.clone()));
-            fit(WaitingOn { host: Some(host.to_owned()), ..cause })
+            fit(cause.about_machine(host))
         }
     }
 }

@@ -355,7 +355,7 @@ pub static CODES: &[Code] = &[
         title: "Packets get lost",
         means: "At least one packet in ten towards a machine was lost.",
         matters: "Every loss costs a connection a fifth of a second or more.",
-        remedy: "Look at cable, port and card: `ip -s link`, `ethtool -S`.",
+        remedy: "Look at cable, port and card: `qb node run-check NODE links` counts its errors.",
         applies: EVERY,
         ..WARN
     },
