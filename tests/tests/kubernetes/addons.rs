@@ -255,7 +255,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         &format!("qb cluster delete main --confirm main; qb cluster create main --endpoint {API} -y"),
     )?;
     until(first, "all machines are in the pool", "qb cluster attach main -n 3 --plan")?;
-    run(first, "three control plane nodes", "qb cluster attach main -n 3 --control-planes 3 -y")?;
+    run(first, "three control plane nodes", "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h1,h2,h3 -y")?;
     let mirror =
         AddonMirror::start(lab, first, &["local-path", "metallb", "metrics-server", "traefik"], &[])?;
     let mut site = Site { lab, hosts, mirror, ingress: INGRESS.parse()? };
