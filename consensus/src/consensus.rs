@@ -224,6 +224,7 @@ impl Consensus {
         inner.tasks.spawn(watch_seat::publish(seat.clone(), inner.view.clone()));
         inner.tasks.spawn(watch_seat::guard(seat.clone()));
         inner.tasks.spawn(watch_seat::finish_changes(seat.clone()));
+        inner.tasks.spawn(crate::timers::run(seat.clone()));
         inner.tasks.spawn(slow_leader::watch(seat.clone()));
         inner.tasks.spawn(seat.clone().listen());
         Ok(Mode::Seated(seat))

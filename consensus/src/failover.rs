@@ -145,12 +145,15 @@ impl Seat {
     /// no connection, long before the timers do. Runs as long as the seat.
     pub(crate) async fn listen(self: Arc<Self>) {
         let silence = self.context.timing.silence;
+        let mut accepted = self.accepted.subscribe();
         loop {
             let heard = self.suspicion().heard;
             let left = heard.map_or(silence, |at| silence.saturating_sub(at.elapsed()));
             tokio::select! {
                 () = self.cancel.cancelled() => return,
                 () = sleep(left.max(AGAIN)) => {}
+                // The wait begins anew while the process is awake anyway.
+                Ok(()) = accepted.changed() => continue,
             }
             if heard.is_none() || self.suspicion().heard != heard {
                 continue;

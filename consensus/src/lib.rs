@@ -22,6 +22,7 @@
 //! `gate` (requests out, in, and who may make them) · `failover` (a new leader in milliseconds) ·
 //! `follow/` (nodes without a seat) · `change` (commands, reads, membership) · [`autopilot`] (who
 //! should vote, pure) · `rebuild` (a group of one after the loss of a quorum) · `watch_seat` (view, watchdog) ·
+//! `timers` (Raft's timers run only when one can expire) ·
 //! `view` · `blocking` (work that waits for the disk) · `wire` (formats) · `types` (the
 //! consensus library's types, named only there) · `context` (what all share) · [`limits`].
 //!
@@ -70,6 +71,7 @@ mod server;
 mod simulation;
 mod slow_leader;
 mod state;
+mod timers;
 mod types;
 mod view;
 mod watch_seat;

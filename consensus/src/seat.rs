@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use openraft::{Config, SnapshotPolicy};
 use qb_model::RaftId;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
@@ -24,6 +25,7 @@ use crate::log::{LogError, LogStore};
 use crate::network::Network;
 use crate::server::{Assembly, Objecting};
 use crate::state::MachineStore;
+use crate::timers::Accepted;
 use crate::types::{Metrics, Raft};
 use crate::wire::{StoreUuid, WireMember, decode, encode};
 
@@ -208,6 +210,8 @@ pub(crate) struct Seat {
     /// The objections of this node's machine to what the leader sends.
     pub(crate) objecting: Mutex<Option<Objecting>>,
     pub(crate) suspicion: Mutex<Suspicion>,
+    /// Tells [`crate::timers`] that the leader was heard.
+    pub(crate) accepted: watch::Sender<Accepted>,
     /// Ends the tasks that belong to this seat.
     pub(crate) cancel: CancellationToken,
 }
@@ -247,6 +251,7 @@ impl Seat {
             assembly: Mutex::new(None),
             objecting: Mutex::new(None),
             suspicion: Mutex::default(),
+            accepted: watch::Sender::default(),
             cancel: CancellationToken::new(),
         })
     }

@@ -201,7 +201,11 @@ impl Seat {
     }
 
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<RaftAnswer, String> {
+        let heard = (vote_to_wire(&request.vote), Instant::now());
         let answer = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            self.accepted.send_replace(Some(heard));
+        }
         Ok(match answer {
             AppendEntriesResponse::Success => RaftAnswer::Appended,
             AppendEntriesResponse::PartialSuccess(at) => RaftAnswer::AppendedTo(at.as_ref().map(pos)),

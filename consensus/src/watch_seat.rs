@@ -118,7 +118,14 @@ async fn check_disk_space(seat: &Seat) {
 pub(crate) async fn finish_changes(seat: Arc<Seat>) {
     let work = async {
         let mut passing = None;
+        let mut server = seat.raft.server_metrics();
         loop {
+            // Without a timer of its own: changes are rare.
+            while server.borrow_watched().membership_config.membership().get_joint_config().len() < 2 {
+                if server.changed().await.is_err() {
+                    return;
+                }
+            }
             sleep(WATCHDOG_PERIOD).await;
             let now = seat.metrics();
             let at = now.membership_config.log_id().as_ref().map(pos);
