@@ -196,6 +196,7 @@ fn run(given: CliOptions) -> Result<()> {
         [("QB_NODE", prepared.identity.node.to_string()), ("QB_SITE", prepared.enrolment.site.to_string())];
     qb_service::log("qb-agent", FILTER, &fields);
     prepared.log();
+    qb_service::release_memory_at_rest();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ended = runtime.block_on(async {
         let mut term = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;

@@ -5,11 +5,14 @@
 //!   agent, executor, relay ──> log()                      journal, or standard error
 //!                          ──> ready, status, stopping,   NOTIFY_SOCKET
 //!                              extend, alive
+//!   agent, executor        ──> release_memory_at_rest()   the kernel (`memory.rs`)
 //! ```
 //!
 //! # Invariants
 //! - A status is one line of bounded length, so that text from outside cannot add other notifications.
 //! - Failures to notify systemd are logged and never end the program.
+
+mod memory;
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -19,6 +22,8 @@ use sd_notify::NotifyState;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
+
+pub use memory::release_memory_at_rest;
 
 /// Longest status in characters: one line of `systemctl status`.
 pub const STATUS_CHARS: usize = 400;

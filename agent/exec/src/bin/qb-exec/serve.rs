@@ -61,6 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     service::log("qb-exec", "info", &[]);
     // The seal key is in memory: no core dumps, and no debugger of the same user.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    service::release_memory_at_rest();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(serve(options))
 }
