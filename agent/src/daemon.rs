@@ -73,9 +73,11 @@ pub async fn run(prepared: Prepared, stop: impl Future<Output = ()>) -> Result<(
     let start::Parts { enrolment, identity, record, notices, lock: _lock } = parts;
     let agent = Agent::build(config, enrolment, identity, notices)?;
     let node = agent.services.node.clone();
-    let mesh = start_mesh(&agent).await?;
     start_exec(&node).await?;
     start_consensus(&agent.services.epochs).await?;
+    // The mesh listens only once the state names the members. One that is refused has shaken hands in vain, knocks to ask
+    // whether it was revoked, and waits before it dials again.
+    let mesh = start_mesh(&agent).await?;
     restore_peers(&agent);
     let token = entry::join_token(&node);
     agent.start(record.starts().clone(), token);

@@ -79,7 +79,7 @@ impl Handler for PeerRequests {
         match event {
             PeerEvent::Connected(peer) => {
                 tracing::debug!(%peer, "connected");
-                self.with.node.report_now.notify_one();
+                reports::peer_connected(&self.with.node, &peer);
                 self.with.epochs.changed.notify_one();
             }
             PeerEvent::Closed(peer) => {

@@ -5,6 +5,7 @@
 mod contents;
 mod voters;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -115,6 +116,19 @@ fn recipients(node: &Node, sequence: u64) -> Vec<NodeId> {
         all.extend(rotated(connected.into_iter().filter(|n| *n != node.id()).collect(), sequence));
     }
     all
+}
+
+/// Reports at once if the new peer may get reports. After a power cut each node connects to a score of others, and the voters
+/// would get a report for each.
+pub fn peer_connected(node: &Node, peer: &NodeId) {
+    if may_get_reports(peer, &node.voters(), &node.connected()) {
+        node.report_now.notify_one();
+    }
+}
+
+/// Whether [`recipients`] can name this connected peer.
+fn may_get_reports(peer: &NodeId, voters: &[NodeId], connected: &BTreeSet<NodeId>) -> bool {
+    voters.contains(peer) || !voters.iter().any(|voter| connected.contains(voter))
 }
 
 /// A few of the connected members, different ones for each report. A sole voter is thus reached in the end,
@@ -260,9 +274,16 @@ pub fn receive(reports: &Reports, from: NodeId, message: &[u8]) -> Result<Bytes,
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
+
+    #[test]
+    fn a_new_peer_causes_a_report_only_if_it_may_get_one() {
+        let [voter, other_voter, member] = [1, 2, 3].map(|n| NodeId([n; 32]));
+        let voters = [voter, other_voter];
+        assert!(may_get_reports(&voter, &voters, &[voter, other_voter].into()));
+        assert!(may_get_reports(&member, &voters, &[member].into()), "it may know who votes now");
+        assert!(!may_get_reports(&member, &voters, &[member, voter].into()));
+    }
 
     #[test]
     fn who_knows_no_voter_makes_nobody_forget() {

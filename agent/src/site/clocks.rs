@@ -147,9 +147,11 @@ impl Clocks {
 pub fn own_stamp(node: &Node, clocks: &Clocks) -> Option<SignedBytes> {
     let state = node.site();
     state.node(&node.id())?.seat?;
-    let stamp = state.clock(node.id(), node.site_now()).sign(&node.identity.key);
-    clocks.record(node.id(), &stamp);
-    Some(stamp)
+    let clock = state.clock(node.id(), node.site_now());
+    let signed = clock.sign(&node.identity.key);
+    let own = ReceivedClock { clock, signed: signed.clone(), at: Instant::now() };
+    clocks.lock().by_voter.insert(node.id(), own);
+    Some(signed)
 }
 
 /// Whether the site has had no entry for so long that its leader should propose a tick. Intents name a recent

@@ -131,7 +131,8 @@ pub fn is_clock_synchronized(root: &Path) -> bool {
 
 /// A file's text; none if it is missing, unreadable, or no text.
 fn read_text(path: &Path) -> Option<String> {
-    let mut text = String::new();
+    // The kernel's files name no size, and a buffer that has to grow would cost a system call each time.
+    let mut text = String::with_capacity(4_096);
     std::fs::File::open(path).ok()?.take(FILE_BYTES).read_to_string(&mut text).ok()?;
     Some(text)
 }

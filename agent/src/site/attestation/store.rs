@@ -240,6 +240,10 @@ impl AttestationStore {
         if body.site != set.site || body.epoch != set.epoch || body.voters_seq != set.seq {
             return false;
         }
+        // Members fetch the same one again and again, and its signatures were verified when it was stored.
+        if self.lock().checkpoint.as_ref() == Some(&signed) {
+            return false;
+        }
         if !Ballot::count(Purpose::Checkpoint, &signed, &set.nodes).is_majority() {
             return false;
         }
