@@ -56,10 +56,18 @@ fn measure(bench: &mut Bench, nodes: usize) -> Result<()> {
     line["nodes"] = json!(nodes);
     print("node_list", &line)?;
     one_replica(bench, nodes)?;
+    let agents = bench.site.agents.iter().map(|agent| agent.pid()).collect::<Result<Vec<_>>>()?;
+    let parts =
+        [("agents", agents), ("relay", vec![bench.relay.pid()?]), ("clients", vec![std::process::id()])];
+    let before = parts.iter().map(|(_, pids)| idle::ticks(pids)).collect::<Result<Vec<_>>>()?;
     let rates =
         (0..3).map(|_| writes::signed_per_second(bench, SIGNED.0, SIGNED.1)).collect::<Result<_>>()?;
     let mut line = Spread::new(rates).json("signed_intents_per_s");
     line["nodes"] = json!(nodes);
+    for ((part, pids), before) in parts.iter().zip(before) {
+        let micros = (idle::ticks(pids)? - before) as f64 * idle::tick_ms() * 1e3 / (3 * SIGNED.0) as f64;
+        line[format!("cpu_us_an_intent_{part}")] = json!(micros.round());
+    }
     print("signed_intents", &line)?;
     idle::by_role(&mut bench.site, SPAN, &json!({ "nodes": nodes, "after_intents": 3 * SIGNED.0 }))
 }

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 
 use super::{LIMIT, idle, spread, writes};
+use crate::agent::Agent;
 use crate::http;
 use crate::site::Site;
 use crate::wait::eventually;
@@ -14,6 +16,8 @@ use crate::wait::eventually;
 const READS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_millis(50));
 /// How often an agent is started, and how often the whole site.
 const STARTS: usize = 5;
+/// Pause between two requests to an agent that starts.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Measures a site that is at rest.
 pub(super) fn measure(site: &mut Site) -> Result<()> {
@@ -25,14 +29,25 @@ pub(super) fn measure(site: &mut Site) -> Result<()> {
         spread(&format!("node_list_{case}_{agents}"), &reads(site, silent.as_deref())?)?;
     }
     let last = site.agents.last().context("no agent")?.spec.name.clone();
-    let start = |_| {
-        site.agent(&last)?.kill();
-        let began = Instant::now();
-        site.start_one(&last).map(|()| began.elapsed())
-    };
+    let start = |_| start_to_door(site.agent(&last)?);
     spread(&format!("start_to_door_{agents}"), &(0..STARTS).map(start).collect::<Result<Vec<_>>>()?)?;
     let cuts = (0..STARTS).map(|_| power_cut(site)).collect::<Result<Vec<_>>>()?;
-    spread(&format!("power_cut_to_first_write_{agents}"), &cuts)
+    let (waits, processor): (Vec<_>, Vec<_>) = cuts.into_iter().unzip();
+    spread(&format!("power_cut_to_first_write_{agents}"), &waits)?;
+    spread(&format!("power_cut_cpu_until_then_{agents}"), &processor)
+}
+
+/// From the start of an agent that was killed until its door answers.
+fn start_to_door(agent: &mut Agent) -> Result<Duration> {
+    agent.kill();
+    let began = Instant::now();
+    agent.start()?;
+    // `eventually` makes pauses that are as long as a start.
+    while let Err(why) = http::get::<Value>(&agent.socket(), "/v1/sites") {
+        ensure!(began.elapsed() < LIMIT, "{} does not answer: {why:#}", agent.spec.name);
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(began.elapsed())
 }
 
 /// Times of the list of nodes, at one door after the other, from the moment on at which an agent stops.
@@ -54,15 +69,18 @@ fn reads(site: &mut Site, silent: Option<&str>) -> Result<Vec<Duration>> {
     idle::leave_alone(READS.0).map(|()| times)
 }
 
-/// From the moment at which all agents are started again until a voter's door acknowledges a write.
-fn power_cut(site: &mut Site) -> Result<Duration> {
+/// From the moment at which all agents are started again until a voter's door acknowledges a write, and the processor
+/// time that all have used by then.
+fn power_cut(site: &mut Site) -> Result<(Duration, Duration)> {
     let leader = eventually(LIMIT, "a leader is known", || site.leader())?;
     let door = site.agent(&leader)?.socket();
     let signed = writes::labels(site, &site.founder()?, &door, 1)?.concat();
     site.kill();
     let began = Instant::now();
-    site.agents.iter_mut().try_for_each(crate::agent::Agent::start)?;
+    site.agents.iter_mut().try_for_each(Agent::start)?;
     eventually(LIMIT, "a write is acknowledged", || writes::write(site, &door, &signed))?;
     let took = began.elapsed();
-    idle::leave_alone(READS.0).map(|()| took)
+    let pids = site.agents.iter().map(Agent::pid).collect::<Result<Vec<_>>>()?;
+    let processor = Duration::from_secs_f64(idle::ticks(&pids)? as f64 * idle::tick_ms() / 1e3);
+    idle::leave_alone(READS.0).map(|()| (took, processor))
 }

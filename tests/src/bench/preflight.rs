@@ -16,7 +16,7 @@ use qb_model::facts::Facts;
 use qb_model::preflight::{Aim, HostCheck, Matrix, Port, Proto, Requirements, Row, judge};
 use serde_json::json;
 
-use super::{cores, ms, print};
+use super::{cores, idle, ms, print};
 use crate::lab::system::{self, tool};
 use crate::segment::{NET, Segment};
 
@@ -69,12 +69,7 @@ impl Prober {
 
     /// Nanoseconds of processor that its threads have used.
     fn worked(&self) -> Result<u64> {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()))?;
-        let one = |path: std::path::PathBuf| {
-            let text = std::fs::read_to_string(path.join("schedstat")).ok()?;
-            text.split(' ').next()?.parse::<u64>().ok()
-        };
-        Ok(threads.flatten().filter_map(|thread| one(thread.path())).sum())
+        Ok(idle::scheduled(self.child.id())?.nanoseconds)
     }
 
     /// Bytes that went over its card, both ways.
@@ -162,6 +157,8 @@ impl Bench {
             probers.iter().map(what).sum::<Result<u64>>()
         };
         let before = (sum(Prober::worked, &self.probers)?, sum(Prober::carried, &self.probers)?);
+        let pids: Vec<u32> = self.probers.iter().map(|prober| prober.child.id()).collect();
+        let ticks = (idle::ticks(&pids)?, idle::kernel_ticks(&pids)?);
         let begun = Instant::now();
         for prober in &mut self.probers {
             prober.input.as_mut().context("it has an input")?.write_all(b"\n")?;
@@ -186,6 +183,7 @@ impl Bench {
         let found = judge(&hosts, &matrix, &aim);
         let complete = begun.elapsed();
         let after = (sum(Prober::worked, &self.probers)?, sum(Prober::carried, &self.probers)?);
+        let ticks = (idle::ticks(&pids)? - ticks.0, idle::kernel_ticks(&pids)? - ticks.1);
         let nodes = hosts.len();
         let made = if faults { (0..nodes).map(|place| dropped(place).len()).sum() } else { 0 };
         print(
@@ -199,6 +197,7 @@ impl Bench {
                 "complete_ms": ms(complete),
                 "judged_in_ms": ms(complete - answered),
                 "cpu_ms_a_node": (after.0 - before.0) as f64 / nodes as f64 / 1e6,
+                "kernel_percent": (ticks.1 * 100).checked_div(ticks.0),
                 "bytes_a_node": (after.1 - before.1) / nodes as u64,
                 "cores": cores(),
             }),
