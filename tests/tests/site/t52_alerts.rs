@@ -1,5 +1,6 @@
 //! Thresholds, acknowledgements and silences, as people type them. They and the alerts outlive all agents.
 
+use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
@@ -78,8 +79,14 @@ fn story(site: &mut Site) -> Result<()> {
             let bytes = std::fs::read(agent.state.join("alerts")).unwrap_or_default();
             ["node-4", "node-5"].iter().all(|node| String::from_utf8_lossy(&bytes).contains(node))
         };
-        let stored = site.agents.iter().filter(has_stored).count();
-        ensure!(stored >= 3, "{stored}");
+        let voters = site.view()?.voters;
+        let voters: Vec<&Agent> =
+            site.agents.iter().filter(|agent| voters.iter().any(|v| v.host == agent.spec.name)).collect();
+        // Until each zone has one, a seat may move to a node that has not stored them.
+        let zones: BTreeSet<&str> = voters.iter().map(|agent| agent.spec.zone.as_str()).collect();
+        ensure!(voters.len() == 3 && zones.len() == 3, "{} voters in {zones:?}", voters.len());
+        let stored = voters.into_iter().filter(has_stored).count();
+        ensure!(stored == 3, "{stored}");
         Ok(())
     })?;
     site.stop()?;
