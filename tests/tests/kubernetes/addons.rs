@@ -187,8 +187,8 @@ fn storage(site: &Site<'_>) -> Result<()> {
     run(
         &site.hosts[0],
         "a volume outlives its pod",
-        r#"echo '{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
-            spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}' | sed 's/^{/--- {/' | k apply -f -
+        r#"echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}' | k apply -f -
         pod() {
             k run $1 --restart=Never --image=$(image) --overrides='{"spec": {"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}],
                 "containers": [{"name": "c", "image": "'$(image)'", "command": ["sh", "-c", "'"$2"'"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}}'
@@ -255,7 +255,11 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         &format!("qb cluster delete main --confirm main; qb cluster create main --endpoint {API} -y"),
     )?;
     until(first, "all machines are in the pool", "qb cluster attach main -n 3 --plan")?;
-    run(first, "three control plane nodes", "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h1,h2,h3 -y")?;
+    run(
+        first,
+        "three control plane nodes",
+        "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h1,h2,h3 -y",
+    )?;
     let mirror =
         AddonMirror::start(lab, first, &["local-path", "metallb", "metrics-server", "traefik"], &[])?;
     let mut site = Site { lab, hosts, mirror, ingress: INGRESS.parse()? };
