@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
     let Some(exec) = node.exec.get() else { return };
     let (mut state, mut link) = (node.state.clone(), exec.link());
-    let mut sent: Option<Peers> = None;
+    let mut sent: Option<(Peers, bool)> = None;
     loop {
         let site = node.site();
         let backends = backends(&site, &node.id());
@@ -32,11 +32,13 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
             *current = backends;
             news
         });
-        let now = peers(&site, &node.id());
+        // An executor keeps no list before it has the cluster, so it gets the same one again when this node has joined.
+        let serves = site.node(&node.id()).is_some_and(|own| own.phase.serves());
+        let now = peers(&site, &node.id()).map(|peers| (peers, serves));
         let mut retry = false;
         if sent != now {
             retry = match &now {
-                Some(peers) => match exec.peers(peers.clone()).await {
+                Some((peers, _)) => match exec.peers(peers.clone()).await {
                     Ok(()) => false,
                     Err(why) => {
                         tracing::debug!(cluster = %peers.cluster, "cannot send its members to the executor: {why}");
