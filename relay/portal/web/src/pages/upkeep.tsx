@@ -42,17 +42,18 @@ const ADDON_STATES = { applied: ['ok', 'applied'], waits: ['busy', 'waiting'], f
 function Addons({ c }: { c: ClusterView }) {
   const rows = c.addons.map((a) => {
     const [tone, word] = ADDON_STATES[a.state];
-    const state = (
+    const what = (
       <>
-        <Status tone={tone}>{a.removed && a.state !== 'failed' ? 'removing' : word}</Status>
-        {a.text ? <p class="muted">{[a.text, a.remedy].filter(Boolean).join('; ')}</p> : null}
+        {a.name} {a.version}
+        {(a.values ?? []).map((value) => <div key={value} class="muted mono">{value}</div>)}
+        {a.text ? <div class="muted">{[a.text, a.remedy].filter(Boolean).join('; ')}</div> : null}
       </>
     );
-    return [a.name, a.removed ? '' : (a.version ?? 'your manifest'), <span class="mono">{(a.values ?? []).join(' ')}</span>, state];
+    return [what, <span class="nowrap"><Status tone={tone}>{a.removed && a.state !== 'failed' ? 'removing' : word}</Status></span>];
   });
   return (
     <Card title="Add-ons">
-      <Rows heads={['Name', 'Version', 'Options', 'State']} none="It has none." rows={rows} />
+      <Rows heads={['Add-on', 'State']} none="It has none." rows={rows} />
       <div class="pad">
         <p class="muted">An add-on can do everything in its cluster, so it is signed with qb. These list what there is, and plan one:</p>
         <Cmd>qb cluster addon catalogue</Cmd>
