@@ -50,8 +50,9 @@ pub(super) fn holds(f: &mut Fixture, site: SiteId, url: &str) -> Result<()> {
         }
         payloads.push(payload(&founder, &intent)?);
     }
-    let of_alerts = ["alert.silence", "alert.unsilence", "alert.acknowledge", "alert.threshold"];
-    let mut all: Vec<&str> = names.iter().copied().chain(PORTAL_SET).chain(of_alerts).collect();
+    let as_labels =
+        ["alert.silence", "alert.unsilence", "alert.acknowledge", "alert.threshold", "heal.pause"];
+    let mut all: Vec<&str> = names.iter().copied().chain(PORTAL_SET).chain(as_labels).collect();
     all.sort_unstable();
     let mut known = ACTIONS.to_vec();
     known.sort_unstable();
@@ -167,7 +168,6 @@ fn outside(founder: &Signatory, node: NodeId) -> Result<Vec<Action>> {
             cordon_after_s: 300,
             replace_after_s: None,
         }),
-        Action::HealPause { paused: true },
         Action::ClusterDelete { cluster: "clus100".parse()? },
         Action::AdminAdd {
             admin: "eve".parse()?,

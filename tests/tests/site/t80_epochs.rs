@@ -195,6 +195,8 @@ fn a_voter_whose_log_is_rotten_starts_by_itself_and_votes_under_another_number()
 
 fn rotten(site: &mut Site) -> Result<()> {
     grown(site)?;
+    // Until the change from two voters to three is committed, it needs both of the two. A write comes after it in the log.
+    site.qb.ok(&["node", "label", "node-1", "rack=one", "-y"])?;
     let before = site.view()?.voters;
     let lost = before.iter().find(|v| !v.leader).context("a follower")?.clone();
     let agent = site.agent(&lost.host)?;

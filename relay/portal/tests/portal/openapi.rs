@@ -165,7 +165,11 @@ fn schemas_are_what_is_sent() {
 
 /// Fields that an answer may lack: those that are left out where they say nothing, and those that release 0.1.0 did not
 /// send. Whoever adds a field that every door sends marks it `#[schema(required)]`, also where it may be null.
-const MAY_BE_MISSING: [&str; 9] = [
+const MAY_BE_MISSING: [&str; 13] = [
+    "AddonView.bundle",
+    "AddonView.kubernetes",
+    "AddonView.values",
+    "AddonView.version",
     "ApprovalsView.envelope",
     "IntentView.approvals",
     "IntentView.receipt",
