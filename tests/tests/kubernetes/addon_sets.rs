@@ -59,6 +59,9 @@ pub(super) fn of_ones_own(lab: &Lab, first: &Host, second: &Host) -> Result<()> 
         qb site export >/tmp/site.yaml; grep -q 'version: .\?1.0.0' /tmp/site.yaml; qb apply -f /tmp/site.yaml --plan; rm /tmp/site.yaml
         qb cluster addon upgrade main {flags} -y; qb cluster addon list main | grep 'applied .* 1.1.0 .*addresses=10.77.0.200-'
         test -z "$(k get events -o name --field-selector reason=Pulling)"
+        # The site itself refuses what does not fit, whoever words the intent.
+        printf 'apiVersion: addons.qb.io/v1\nversion: 2.0.0\nbundle: %043d\nkubernetes: 1.99-\n' 0 >/tmp/choice
+        fails 3 'is for Kubernetes 1.99 and newer' put -f /tmp/choice; rm /tmp/choice
         fails 3 'only goes up' put --version 1.0.0"#
     );
     run(first, "an add-on of one's own", &script)?;
