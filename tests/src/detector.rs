@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 use qb_model::NodeId;
-use qb_model::liveness::{ECHO, Echo, Observation, REPORT, REPORT_REST, Verdicts, Watch};
+use qb_model::liveness::{ECHO, Echo, Observation, REPORT, REPORT_RARE, REPORT_REST, Verdicts, Watch};
 
 /// What a run is made of.
 #[derive(Debug, Clone, Copy)]
@@ -209,12 +209,13 @@ impl Run {
         match event {
             Event::Report(node, before) => {
                 self.at(self.now + REPORT, Event::Report(node, before + 1));
-                let rests = before % (REPORT_REST.as_secs() as u32) != 0;
+                let rest = if node < self.scene.voters { REPORT_REST } else { REPORT_RARE };
+                let rests = before % (rest.as_secs() as u32) != 0;
                 for voter in (0..self.scene.voters).filter(|v| *v != node) {
                     let often = voter == LEADER || node == LEADER;
                     if (often || !rests) && self.reaches(node, voter) && self.reaches(voter, node) {
                         let at = self.now + self.line();
-                        let next = if often { REPORT } else { REPORT_REST };
+                        let next = if often { REPORT } else { rest };
                         self.at(at, Event::Heard(voter, node, next));
                     }
                 }

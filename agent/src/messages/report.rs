@@ -55,6 +55,9 @@ pub struct ReportAnswer {
     /// Whether the voter leads. `None`: it does not know [`Report::next_ms`] and expects a report each second.
     #[serde(default)]
     pub leads: Option<bool>,
+    /// Whether the voter takes [`REPORT_RARE`](qb_model::liveness::REPORT_RARE) as the time until the next report.
+    #[serde(default)]
+    pub takes_rare: bool,
 }
 
 impl Report {
@@ -145,7 +148,7 @@ mod first {
             let ReportAnswer { addresses, voters, seat, applied, uplinks, alerts, word } = answer;
             let members = Some(Members { seen: DirectoryVersion::default(), addresses, voters, uplinks });
             // Release 0.1.0 accepts every report, because all of its reports are complete.
-            Self { held: true, seat, applied, alerts, word, members, leads: None }
+            Self { held: true, seat, applied, alerts, word, members, leads: None, takes_rare: false }
         }
     }
 }
@@ -231,6 +234,7 @@ pub(crate) mod tests {
             word: None,
             members: Some(members),
             leads: None,
+            takes_rare: false,
         };
         let bytes = answer.clone().write(&first).unwrap();
         let mut golden = vec![1, 1];

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use qb_mesh::PeerInfo;
-use qb_model::liveness::{ECHO, Echo, LivenessChange, Observation, Verdicts, Watch};
+use qb_mesh::{Mesh, PeerInfo};
+use qb_model::liveness::{ECHO, Echo, LivenessChange, Observation, REPORT, Verdicts, Watch};
 use qb_model::wire::{self, Form};
 use qb_model::{Millis, NodeId};
 use tokio::sync::Notify;
@@ -19,6 +19,8 @@ use crate::messages::kind;
 
 /// Longest pause between two rounds: statements that are not repeated expire.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause in gossip after a statement, for each node that it names besides the first.
+const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 
 /// What this node knows of nodes that are gone.
 pub struct FailureDetector {
@@ -80,9 +82,45 @@ impl FailureDetector {
     /// Records the statement of a voter, which came by gossip or with an answer to a report.
     pub fn record_statement(&self, from: NodeId, word: Observation) {
         let now = self.now();
+        let gone = word.gone.clone();
         if self.lock().verdicts.hear(from, word, now) {
-            self.changed.notify_one();
+            // The leader's request to check them may have been lost.
+            self.record_suspects(&gone);
         }
+    }
+
+    /// Records that another node leads than `before`.
+    fn record_election(&self, before: NodeId) {
+        let now = self.now();
+        if let Some(watch) = &mut self.lock().watch {
+            watch.expect_soon(now);
+        }
+        // Voters replace a silent leader long before they miss its next report.
+        self.record_suspects(&[before]);
+    }
+}
+
+/// Paces this voter's gossip. While many nodes come or go, as after a power cut, each would be a statement that every node
+/// has to verify. Single losses do not wait.
+#[derive(Default)]
+struct Outbox {
+    /// The latest statement, until it is sent.
+    word: Option<Observation>,
+    not_before: Duration,
+}
+
+impl Outbox {
+    /// The statement to send now.
+    fn take_due(&mut self, now: Duration) -> Option<Observation> {
+        let word = self.word.take_if(|_| now >= self.not_before)?;
+        let others = word.gone.len().saturating_sub(1) as u32;
+        self.not_before = now + (PAUSE_PER_NODE * others).min(CHECK_INTERVAL);
+        Some(word)
+    }
+
+    /// How long a statement still waits.
+    fn wait(&self, now: Duration) -> Option<Duration> {
+        self.word.as_ref().map(|_| self.not_before.saturating_sub(now))
     }
 }
 
@@ -102,12 +140,11 @@ struct Round {
 pub async fn run(node: Arc<Node>, detector: Arc<FailureDetector>, duplicates: Arc<Duplicates>) {
     let Some(mesh) = node.mesh() else { return };
     let mut peers = mesh.watch_peers();
-    let mut leader = None;
+    let (mut leader, mut outbox) = (None, Outbox::default());
     loop {
         let leads = node.consensus.get().and_then(|consensus| consensus.metrics().borrow().leader);
         if let Some(before) = leader.filter(|before| leads.is_some_and(|leads| leads != *before)) {
-            // Voters replace a silent leader long before they miss its next report.
-            detector.record_suspects(&[before]);
+            detector.record_election(before);
         }
         leader = leads.or(leader);
         let links = peers.borrow_and_update().clone();
@@ -122,17 +159,14 @@ pub async fn run(node: Arc<Node>, detector: Arc<FailureDetector>, duplicates: Ar
         }
         if let Some((word, before)) = statement {
             log_own_view(&node, &before, &word);
-            // All members get the same bytes, so they must be in a format that the whole site understands.
-            let form = Form::of_level(node.site().feature_level());
-            let sent = match wire::encode(form, &word) {
-                Ok(bytes) => mesh.publish(bytes.into()).await.map_err(|e| e.to_string()),
-                Err(e) => Err(e.to_string()),
-            };
-            if let Err(e) = sent {
-                tracing::debug!("cannot gossip lost nodes, answers to reports still name them: {e}");
-            }
+            outbox.word = Some(word);
         }
+        if let Some(word) = outbox.take_due(detector.now()) {
+            gossip(&node, mesh, &word).await;
+        }
+        let next = outbox.wait(detector.now()).map_or(next, |wait| wait.min(next));
         publish(&node, &detector, &news);
+        confirm_rare_reports(&node, &detector);
         if node.votes() {
             node.yield_by_size().await;
         }
@@ -144,6 +178,31 @@ pub async fn run(node: Arc<Node>, detector: Arc<FailureDetector>, duplicates: Ar
             () = node.next_round(CHECK_INTERVAL) => {}
             () = node.cancel.cancelled() => return,
         }
+    }
+}
+
+async fn gossip(node: &Node, mesh: &Mesh, word: &Observation) {
+    // All members get the same bytes, so they must be in a format that the whole site understands.
+    let form = Form::of_level(node.site().feature_level());
+    let sent = match wire::encode(form, word) {
+        Ok(bytes) => mesh.publish(bytes.into()).await.map_err(|e| e.to_string()),
+        Err(e) => Err(e.to_string()),
+    };
+    if let Err(e) = sent {
+        tracing::debug!("cannot gossip lost nodes, answers to reports still name them: {e}");
+    }
+}
+
+/// Keeps nodes that report rarely to this voter from looking silent on its board. The leader heard them a report ago.
+fn confirm_rare_reports(node: &Node, detector: &FailureDetector) {
+    let Some(leader) = node.raft().leader else { return };
+    let now = detector.now();
+    let present: Vec<NodeId> =
+        detector.lock().watch.iter().flat_map(|watch| watch.presumed(&leader, now)).copied().collect();
+    let at = Millis(node.site_now().0.saturating_sub(REPORT.as_millis() as u64));
+    let mut board = node.board();
+    for id in &present {
+        board.confirm(id, at);
     }
 }
 
@@ -268,5 +327,36 @@ fn publish(node: &Node, detector: &FailureDetector, news: &LivenessChange) {
     for id in news.back.iter().filter(|id| state.node(id).is_some()) {
         tracing::info!(node = %id, "{} is back", host(id));
         node.events.publish(now, "node", &host(id), "is back");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gossip_pauses_only_after_a_statement_about_many() {
+        let word = |gone: u8| Observation {
+            gone: (0..gone).map(|n| NodeId([n; 32])).collect(),
+            ..Observation::default()
+        };
+        let (mut outbox, ms) = (Outbox::default(), Duration::from_millis);
+        // When, how many are gone by a new statement, how many by the one that is sent, and the wait.
+        for (now, made, sent, wait) in [
+            (0, Some(1), Some(1), None),
+            (0, Some(11), Some(11), None),
+            (50, Some(12), None, Some(150)),
+            (150, Some(90), None, Some(50)),
+            (200, None, Some(90), None),
+            (300, Some(0), None, Some(900)),
+            (1_200, None, Some(0), None),
+        ] {
+            outbox.word = made.map(word).or(outbox.word.take());
+            assert_eq!(
+                (outbox.take_due(ms(now)), outbox.wait(ms(now))),
+                (sent.map(word), wait.map(ms)),
+                "{now}"
+            );
+        }
     }
 }

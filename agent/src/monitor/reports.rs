@@ -1,5 +1,5 @@
 //! Reports: each node reports its state to the voters, at once when its work changes, otherwise to the leader every second
-//! and to the others every three. They store the latest report of each node on the board, from which other nodes read it.
+//! and to the others more rarely. They store the latest report of each node on the board, from which other nodes read it.
 //! `contents` collects what a report contains, `voters` decides who gets it.
 
 mod contents;
@@ -268,6 +268,7 @@ pub fn receive(reports: &Reports, from: NodeId, message: &[u8]) -> Result<Bytes,
         word: reports.detector.statement(),
         members: reports.directory.changes_since(&reports.node, &reports.uplinks, seen),
         leads: Some(reports.node.raft().leader == Some(reports.node.id())),
+        takes_rare: true,
     };
     answer.write(message).map_err(|e| e.to_string())
 }

@@ -3,20 +3,47 @@
 use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::http;
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
+use serde_json::Value;
 
 use super::{SOON, authorized, grown, told};
 
 #[test]
-fn a_node_comes_back_though_every_seed_is_dead() {
+fn a_node_is_present_between_rare_reports_and_comes_back_though_every_seed_is_dead() {
     let mut fixture = authorized(80).expect("a site starts");
-    let result = seeds_dead(&mut fixture.site).and_then(|()| founder_dials(&mut fixture.site));
+    let site = &mut fixture.site;
+    let result = grown(site)
+        .and_then(|_| rare_reports(site))
+        .and_then(|()| seeds_dead(site))
+        .and_then(|()| founder_dials(site));
     told(&fixture, result);
 }
 
+/// A voter that does not lead gets a node's figures rarely, and shows it as present all the while.
+fn rare_reports(site: &mut Site) -> Result<()> {
+    // The figure that was shown last, and the greatest age of the report while it was.
+    let mut shown: Option<(u64, u64)> = None;
+    eventually(SOON * 2, "the figures skip more time than a node may be silent", || {
+        let nodes = site.nodes()?;
+        let named = |roles: &[&str]| nodes.iter().find(|node| node.roles == roles).context("no such node");
+        let (voter, follower) = (named(&["voter"])?, named(&[])?);
+        let seen: Vec<Value> = http::get(&site.agent(&voter.name)?.socket(), &site.path("/nodes"))?;
+        let seen = seen.iter().find(|node| node["id"] == follower.id).context("it is not listed")?;
+        let figure = |name: &str| seen[name].as_u64().context("it has not reported");
+        let (uptime, age) = (figure("uptime_s")?, figure("report_age_ms")?);
+        let (before, oldest) = shown.unwrap_or((uptime, age));
+        shown = Some((uptime, if uptime == before { oldest.max(age) } else { age }));
+        ensure!(
+            uptime >= before + 8 && oldest < 5_000,
+            "from {before} to {uptime} s, at most {oldest} ms old"
+        );
+        Ok(())
+    })
+}
+
 fn seeds_dead(site: &mut Site) -> Result<()> {
-    grown(site)?;
     let (stored, other) = (site.agent("node-1")?.state.join("membership"), mesh_address(site, "node-3")?);
     eventually(SOON, "the founder has stored where others are", || {
         ensure!(String::from_utf8_lossy(&std::fs::read(&stored)?).contains(&other), "not yet");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::board::{NodeReport, Still};
-use qb_model::liveness::{REPORT, REPORT_REST};
+use qb_model::liveness::{REPORT, REPORT_RARE, REPORT_REST};
 use qb_model::statement::SignedBytes;
 use qb_model::{NodeId, PublicKey};
 use tokio::time::Instant;
@@ -23,6 +23,8 @@ struct Voter {
     applied: u64,
     /// Whether it led when it answered last. `None`: it did not answer, or expects a report each second.
     leads: Option<bool>,
+    /// Whether it relies on the leader to miss this node's reports.
+    takes_rare: bool,
     /// The last complete report that the voter accepted.
     whole: Option<Arc<NodeReport>>,
     /// Up to where this node has the voter's news about members.
@@ -77,6 +79,9 @@ impl Voters {
     ) -> Option<Report> {
         let pace = self.pace(&voter, recipients, this_node_leads);
         let known = self.0.entry(voter).or_default();
+        // A node with a seat sends its clock, of which any next leader needs a recent one.
+        let pace =
+            if pace == REPORT_REST && known.takes_rare && clock.is_none() { REPORT_RARE } else { pace };
         let still = known.whole.as_ref().and_then(|before| Still::since(before, report));
         // Reports are made once a second, so the nearest one is taken.
         let expected = known
@@ -104,7 +109,7 @@ impl Voters {
             (known.leads, known.reported) = (None, None);
             return Vec::new();
         };
-        known.leads = answer.leads;
+        (known.leads, known.takes_rare) = (answer.leads, answer.takes_rare);
         if answer.held {
             let promised = Duration::from_millis(sent.next_ms.into());
             (known.reported, known.applied) = (Some((sent.at, promised)), sent.report.applied);
@@ -133,12 +138,21 @@ mod tests {
         report: NodeReport,
         now: Instant,
         leads: [Option<bool>; 3],
+        takes_rare: [bool; 3],
+        clock: Option<SignedBytes>,
     }
 
     impl Scene {
         fn new(leads: [Option<bool>; 3]) -> Self {
             let report = crate::messages::tests::report();
-            Self { voters: Voters::default(), report, now: Instant::now(), leads }
+            Self {
+                voters: Voters::default(),
+                report,
+                now: Instant::now(),
+                leads,
+                takes_rare: [false; 3],
+                clock: None,
+            }
         }
 
         /// The next report: which voters get it, and in how many milliseconds each expects another.
@@ -146,8 +160,15 @@ mod tests {
             self.now += REPORT;
             self.report.sequence += 1;
             let mut sent = Vec::new();
-            for (voter, leads) in VOTERS.into_iter().zip(self.leads) {
-                let message = self.voters.next_message(voter, &VOTERS, false, &self.report, None, self.now);
+            for ((voter, leads), takes_rare) in VOTERS.into_iter().zip(self.leads).zip(self.takes_rare) {
+                let message = self.voters.next_message(
+                    voter,
+                    &VOTERS,
+                    false,
+                    &self.report,
+                    self.clock.clone(),
+                    self.now,
+                );
                 let Some(message) = message else { continue };
                 sent.push((voter.0[0], message.next_ms));
                 let report = Arc::new(self.report.clone());
@@ -160,6 +181,7 @@ mod tests {
                     word: None,
                     members: None,
                     leads,
+                    takes_rare,
                 };
                 let sent = Sent { at: self.now, report, whole, next_ms: message.next_ms };
                 self.voters.record_answer(voter, sent, Some(&answer));
@@ -185,6 +207,25 @@ mod tests {
         assert_eq!(scene.report().len(), 1);
         scene.voters.expect_all();
         assert_eq!(scene.report().len(), 3, "somebody asked for it");
+    }
+
+    #[test]
+    fn a_voter_that_takes_it_gets_a_report_every_ten_seconds_from_a_node_without_a_seat() {
+        let signed =
+            SignedBytes { body: Vec::new(), key: PublicKey([1; 32]), sig: qb_model::key::Signature([0; 64]) };
+        for (clock, expected) in [(None, [3, 30, 10]), (Some(signed), [10, 30, 10])] {
+            let mut scene = Scene {
+                takes_rare: [true, true, false],
+                clock,
+                ..Scene::new([Some(false), Some(true), Some(false)])
+            };
+            (0..2).for_each(|_| drop(scene.report()));
+            let sent: Vec<_> = (0..30).flat_map(|_| scene.report()).collect();
+            assert_eq!([1, 2, 3].map(|voter| sent.iter().filter(|(to, _)| *to == voter).count()), expected);
+            scene.leads = [Some(true), Some(false), Some(false)];
+            scene.report();
+            assert_eq!(scene.report().len(), 3, "the leader has handed over");
+        }
     }
 
     #[test]

@@ -81,6 +81,13 @@ impl Board {
         newer
     }
 
+    /// Records that a node's stored report still held at a later time.
+    pub fn confirm(&mut self, node: &NodeId, at: Millis) {
+        if let Some(held) = self.reports.get_mut(node).filter(|held| held.at < at) {
+            Arc::make_mut(held).at = at;
+        }
+    }
+
     /// Sets the nodes that are gone: see [`crate::reports::liveness`].
     pub fn set_gone(&mut self, gone: BTreeMap<NodeId, Millis>) {
         self.gone = gone;
@@ -121,7 +128,13 @@ impl Board {
     pub fn merge(&mut self, other: Self, skew: impl Fn(Millis) -> Millis) {
         for heard in other.reports.into_values().map(Arc::unwrap_or_clone) {
             let at = skew(heard.at);
-            self.renew(heard.report, heard.whole, at);
+            let NodeReport { node, incarnation, .. } = heard.report;
+            // A voter that gets few reports may have an older one, and know all the same that the node is present.
+            if !self.renew(heard.report, heard.whole, at)
+                && self.get(&node).is_some_and(|held| held.report.incarnation == incarnation)
+            {
+                self.confirm(&node, at);
+            }
         }
     }
 }
@@ -194,6 +207,20 @@ pub(crate) mod tests {
         assert!(!board.hear(report(1, u64::MAX, 1), Millis(11)));
         assert!(!board.hear(report(1, 8 + MAX_STARTS, 1), Millis(11)));
         assert!(board.hear(report(1, 8, 1), Millis(12)), "the node itself");
+    }
+
+    #[test]
+    fn an_older_report_that_was_confirmed_later_shows_that_a_node_is_present() {
+        let node = NodeId([1; 32]);
+        for (incarnation, at) in [(2, 9_000), (1, 10)] {
+            let (mut own, mut voters) = (Board::default(), Board::default());
+            own.hear(report(1, 2, 7), Millis(10));
+            voters.hear(report(1, incarnation, 5), Millis(5));
+            voters.confirm(&node, Millis(9_000));
+            voters.confirm(&node, Millis(8_000));
+            own.merge(voters, |at| at);
+            assert_eq!(own.get(&node).map(|held| (held.report.sequence, held.at)), Some((7, Millis(at))));
+        }
     }
 
     #[test]

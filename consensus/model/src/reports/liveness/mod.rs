@@ -24,6 +24,9 @@ use std::time::Duration;
 pub const REPORT: Duration = Duration::from_secs(1);
 /// Time between two reports to other voters while nothing changes.
 pub const REPORT_REST: Duration = Duration::from_secs(3);
+/// The same for a node without a seat, to a voter that relies on the leader to miss its reports. Shorter than a step of the
+/// history, so that each step has a sample.
+pub const REPORT_RARE: Duration = Duration::from_secs(10);
 /// How late a report may be before a voter sends an echo request: busy machines take up to half a second. With two echoes,
 /// a silent loss is known within two seconds.
 pub const LATE: Duration = Duration::from_millis(400);
@@ -38,8 +41,8 @@ pub const STEADY: Duration = Duration::from_secs(1);
 pub const AGAIN: Duration = Duration::from_secs(1);
 /// Echoes that may be under way at a time.
 pub const ASKED: usize = 64;
-/// How long a voter's word counts. Each answer to a report repeats it.
-pub const FRESH: Duration = Duration::from_secs(5);
+/// How long a voter's word counts. Each answer to a report repeats it, at least every [`REPORT_RARE`].
+pub const FRESH: Duration = Duration::from_secs(12);
 /// Most nodes in a word: 8 KiB. Of more, every voter names the same ones.
 pub const GONE: usize = 256;
 

@@ -172,7 +172,7 @@ fn a_voter_that_hears_less_often_asks_when_another_one_misses_a_report() {
     assert_eq!(watch.take_silent(), [id(2)]);
     // However long a node promises to be silent, it is asked in time.
     watch.heard(&id(3), ms(1_000_000), ms(9_900));
-    assert_eq!(watch.next(), Some(ms(9_900) + REPORT_REST + LATE));
+    assert_eq!(watch.next(), Some(ms(9_900) + REPORT_RARE + LATE));
 }
 
 #[test]
@@ -251,4 +251,37 @@ fn a_word_is_new_only_if_it_says_something_new() {
     let mut verdicts = Verdicts::default();
     let long = Observation { gone: vec![id(1); GONE + 1], ..word(1, 1, &[]) };
     assert!(!verdicts.hear(id(1), long, ms(0)), "longer than a word may be");
+}
+
+#[test]
+fn a_node_that_reports_rarely_is_present_as_long_as_the_leader_would_miss_it() {
+    const LEADER: u8 = 2;
+    let presumed =
+        |watch: &Watch, now| watch.presumed(&id(LEADER), ms(now)).copied().collect::<BTreeSet<_>>();
+    let watch = || {
+        let mut watch = Scene::new(&[LEADER, 3], &[LEADER, 3, 8, 9]).watch;
+        for (node, next) in [(3, REPORT_REST), (8, REPORT_RARE), (9, REPORT_RARE)] {
+            watch.heard(&id(node), next, ms(5_000));
+        }
+        watch.heard(&id(LEADER), REPORT_REST, ms(7_000));
+        watch
+    };
+    assert_eq!(presumed(&watch(), 8_000), ids(&[8, 9]));
+    assert_eq!(presumed(&watch(), 10_400), ids(&[]), "the leader's own report is late");
+
+    let mut told = watch();
+    told.suspect(&[id(9)], ms(7_500));
+    assert_eq!(presumed(&told, 8_000), ids(&[8]), "the leader misses one");
+
+    let mut late = watch();
+    late.heard(&id(LEADER), REPORT_REST, ms(15_000));
+    assert_eq!((presumed(&late, 15_399), presumed(&late, 15_400)), (ids(&[8, 9]), ids(&[])));
+
+    let mut elected = watch();
+    elected.expect_soon(ms(7_000));
+    elected.heard(&id(LEADER), REPORT_REST, ms(10_000));
+    elected.heard(&id(3), REPORT_REST, ms(10_000));
+    assert_eq!((elected.due(ms(10_399)), presumed(&elected, 10_399)), (vec![], ids(&[8, 9])));
+    elected.due(ms(10_400));
+    assert_eq!(elected.take_silent(), [id(8), id(9)], "they did not turn to the new leader");
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{AGAIN, ASKED, LATE, MISSES, REPORT, REPORT_REST, STEADY};
+use super::{AGAIN, ASKED, LATE, MISSES, REPORT, REPORT_RARE, REPORT_REST, STEADY};
 use crate::basics::ids::NodeId;
 
 /// How many other members the only voter of a site asks about its own connection. One answer is enough.
@@ -42,6 +42,8 @@ struct Peer {
     heard: Duration,
     /// When it will have sent the next report after that, if it is well.
     next: Duration,
+    /// Whether its last report promised the next one after more than [`REPORT_REST`].
+    is_rare: bool,
     /// Since when it has been connected without a break.
     linked: Option<Duration>,
     sight: Sight,
@@ -93,6 +95,7 @@ impl Watch {
             let fresh = || Peer {
                 heard: now,
                 next: REPORT,
+                is_rare: false,
                 linked: None,
                 sight: Sight::Here,
                 asked: false,
@@ -119,8 +122,29 @@ impl Watch {
     /// than the closing and does not count. Returns whether that ends a suspicion.
     pub fn heard(&mut self, node: &NodeId, next: Duration, now: Duration) -> bool {
         let Some(peer) = self.peers.get_mut(node).filter(|peer| peer.linked.is_some()) else { return false };
-        (peer.heard, peer.next) = (now, next.clamp(REPORT, REPORT_REST));
+        (peer.heard, peer.next) = (now, next.clamp(REPORT, REPORT_RARE));
+        peer.is_rare = next > REPORT_REST;
         std::mem::replace(&mut peer.sight, Sight::Here) != Sight::Here
+    }
+
+    /// Expects a report of every node within [`REPORT_REST`], whatever it promised: the leader that would have missed
+    /// one is replaced, and others may be lost with it.
+    pub fn expect_soon(&mut self, now: Duration) {
+        for peer in self.peers.values_mut() {
+            peer.next = peer.next.min(now.saturating_sub(peer.heard) + REPORT_REST);
+        }
+    }
+
+    /// The nodes that report rarely and are present all the same, since the leader has missed none of their reports. None
+    /// while this voter suspects the leader.
+    pub fn presumed(&self, leader: &NodeId, now: Duration) -> impl Iterator<Item = &NodeId> {
+        let is_here = move |peer: &Peer| peer.sight == Sight::Here && now < peer.silent_at();
+        // A voter does not watch itself.
+        let is_led = self.peers.get(leader).is_none_or(is_here);
+        self.peers
+            .iter()
+            .filter(move |(_, peer)| is_led && peer.is_rare && is_here(peer))
+            .map(|(node, _)| node)
     }
 
     /// Another voter misses the reports of these nodes. Each is asked, unless that is under way.
