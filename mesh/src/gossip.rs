@@ -19,10 +19,10 @@ pub(crate) type Gossip = Behaviour<IdentityTransform, WhitelistSubscriptionFilte
 
 /// Fewest neighbours per topic before more are looked for.
 const MESH_LOW: usize = 2;
-/// Neighbours per topic that are aimed at.
-const MESH: usize = 4;
+/// Neighbours per topic that are aimed at. Few, since most nodes get a fact from its author, and verify each further copy.
+const MESH: usize = 3;
 /// Most neighbours per topic.
-const MESH_HIGH: usize = 8;
+const MESH_HIGH: usize = 4;
 /// Neighbours that this node chose itself, so that nobody can surround it.
 const MESH_OUTBOUND: usize = 1;
 /// How often neighbours are adjusted. Facts do not wait for it: who publishes one sends it to all its peers.

@@ -16,8 +16,8 @@ use crate::site::attestation;
 
 /// In a site with at most this many nodes, every node connects to every other.
 pub(crate) const SMALL_SITE: usize = 12;
-/// Number of peers, besides the voters, that a node of a larger site connects to.
-const PEERS: usize = 8;
+/// Number of peers, besides the voters, that a node of a larger site connects to. As many connect to it.
+const PEERS: usize = 4;
 
 /// Updates the mesh whenever the members, the voters or the duplicates change.
 pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>) {
