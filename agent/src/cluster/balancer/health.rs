@@ -429,10 +429,10 @@ mod tests {
     }
 
     #[test]
-    fn a_server_gets_no_more_calm_probes_from_a_larger_cluster() {
+    fn nodes_of_a_larger_cluster_send_fewer_calm_probes() {
         let calm = Pace { connect: CALM_PROBE_EVERY, ready: CALM_READY_EVERY };
         let per_second = |nodes: usize| nodes as f64 / calm.among(nodes).ready.as_secs_f64();
-        assert_eq!([10, 50, 250].map(per_second), [5.0, 12.5, 12.5]);
+        assert_eq!([10, 50, 250].map(per_second), [2.0, 5.0, 12.5]);
         assert_eq!(Pace::FAST.among(250), Pace::FAST);
     }
 }

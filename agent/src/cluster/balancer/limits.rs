@@ -6,13 +6,13 @@ use std::time::Duration;
 pub const UNANSWERED: Duration = Duration::from_millis(50);
 /// Interval between two requests for readiness while nothing is wrong. Every node of the cluster sends them to every
 /// API server, so they are rare: whoever gets no answer probes at once.
-pub const CALM_READY_EVERY: Duration = Duration::from_secs(2);
+pub const CALM_READY_EVERY: Duration = Duration::from_secs(5);
 /// Interval between two connection probes while nothing is wrong. Answers about readiness show the same.
-pub const CALM_PROBE_EVERY: Duration = Duration::from_secs(10);
-/// From so many nodes on, a cluster's calm probes are spread out, so that an API server gets no more of them.
+pub const CALM_PROBE_EVERY: Duration = Duration::from_secs(30);
+/// From so many nodes on, a cluster's calm probes are spread out, so that an API server gets few more of them.
 pub const CALM_NODES: usize = 25;
 /// The most by which they are spread out.
-pub const CALM_SPREAD: usize = 10;
+pub const CALM_SPREAD: usize = 4;
 /// After this time a server that is dead or not ready is probed less often, since it is probably off.
 pub const SETTLED: Duration = Duration::from_secs(10);
 /// Interval of both probes from then on.

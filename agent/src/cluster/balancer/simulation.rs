@@ -307,8 +307,8 @@ fn servers_are_left_alone_while_all_is_well() {
     let before = world.probes;
     (0..60_000).for_each(|_| world.step());
     let each = (world.probes - before) / SERVERS;
-    // Under a steady load of requests: one for readiness every two seconds, and a connection every ten.
-    assert!((30..=37).contains(&each), "{each} probes of each server in a minute");
+    // Under a steady load of requests: one for readiness every five seconds, and a connection every thirty.
+    assert!((12..=15).contains(&each), "{each} probes of each server in a minute");
 }
 
 #[test]
