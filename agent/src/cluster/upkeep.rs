@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_exec::BackupRequest;
+use qb_model::action::NodeRole;
 use qb_model::board::Upkeep;
-use qb_model::state::SiteState;
+use qb_model::state::{NodePhase, SiteState};
 use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -38,7 +39,10 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
     let mut again: Option<(Digest, Instant)> = None;
     loop {
         let now = state.borrow_and_update().clone();
-        let cluster = now.node(&node.id()).and_then(|n| n.phase.cluster().cloned());
+        let is_worker =
+            |phase: &NodePhase| matches!(phase, NodePhase::Attached { role: NodeRole::Worker, .. });
+        let cluster =
+            now.node(&node.id()).filter(|n| !is_worker(&n.phase)).and_then(|n| n.phase.cluster().cloned());
         let found = match &cluster {
             Some(cluster) => exec.upkeep(cluster).await,
             None => None,

@@ -143,6 +143,11 @@ impl Epochs {
         self.lock().trust.clone()
     }
 
+    /// The node that began the current epoch, if a recovery or restore did.
+    pub fn founder(&self) -> Option<qb_model::NodeId> {
+        self.lock().trust.root().map(|root| root.node)
+    }
+
     /// Identifies the epoch that this node is in.
     pub fn current(&self) -> EpochId {
         EpochId::of(&self.lock().trust)

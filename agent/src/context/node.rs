@@ -246,23 +246,17 @@ impl Node {
         } else {
             let record = self.admission.record();
             let named = record.admit.iter().flat_map(|a| a.members.iter().map(|(n, _)| *n));
-            named.chain(record.addresses.iter().map(|(n, _)| *n)).chain(self.epoch_founder()).collect()
+            named.chain(record.addresses.iter().map(|(n, _)| *n)).chain(self.epochs.founder()).collect()
         }
     }
 
-    /// The node that began the current epoch, if a recovery or restore did. A node that has just entered the
-    /// epoch knows of nobody else who has the epoch's state.
-    fn epoch_founder(&self) -> Option<NodeId> {
-        self.epochs.trust().root().map(|root| root.node)
-    }
-
-    /// All voters that this node knows of, the leader first.
+    /// All voters that this node knows of, the leader first. One that has just entered an epoch knows of its founder only.
     pub fn voters(&self) -> Vec<NodeId> {
         let view = self.raft();
         let mut voters: Vec<NodeId> = view.leader.into_iter().collect();
         let record = self.admission.record();
         let more =
-            view.voters.values().copied().chain(self.epoch_founder()).chain(record.voters.iter().copied());
+            view.voters.values().copied().chain(self.epochs.founder()).chain(record.voters.iter().copied());
         for node in more {
             if !voters.contains(&node) {
                 voters.push(node);

@@ -85,7 +85,7 @@ pub(super) async fn start_consensus(epochs: &EpochManager) -> Result<()> {
         node.epochs.set_halted(true);
         consensus.halt().await?;
     }
-    if node.epochs.trust().root().is_some_and(|root| root.node == node.id()) {
+    if node.epochs.founder() == Some(node.id()) {
         // The node that began an epoch is a member of it, even if it was not admitted to the site before.
         node.admission.admitted.send_replace(true);
     }

@@ -197,14 +197,19 @@ impl Systemd {
         Ok(all)
     }
 
-    /// The state of the host's own units, if they run or restart.
+    /// The state of the host's own units, if they run or restart. It is asked for every few seconds, so it takes one request,
+    /// and has neither process nor restarts.
     pub(crate) async fn health(&self, names: &[&str]) -> Result<Vec<UnitHealth>, SystemdError> {
-        let mut all = Vec::new();
-        for name in names {
-            let label = name.strip_suffix(".service").unwrap_or(name);
-            all.extend(self.find(label, name).await?.map(|seen| seen.health));
-        }
-        Ok(all)
+        let listed = timeout(ANSWER, self.manager().await?.list_units_by_names(names)).await;
+        let listed = match listed.map_err(|_| SystemdError::Late(ANSWER))? {
+            Ok(listed) => listed,
+            Err(error) => return Err(self.convert_error(&names.join(", "), error).await),
+        };
+        let health = |(name, _, _, active, ..): bus::Listed| {
+            let label = name.strip_suffix(".service").unwrap_or(&name);
+            Some(UnitHealth { state: state_of(&active)?, ..UnitHealth::unwell(label, "") })
+        };
+        Ok(listed.into_iter().filter_map(health).collect())
     }
 
     /// A loaded unit; none if it does not exist or has ended for good.
@@ -219,12 +224,7 @@ impl Systemd {
             let unit: UnitProxy<'_> = uncached(&bus, path.clone()).await?;
             let service: ServiceProxy<'_> = uncached(&bus, path).await?;
             let active = unit.active_state().await?;
-            let state = match active.as_str() {
-                "active" | "reloading" => UnitState::Running,
-                "activating" => UnitState::Restarting,
-                "deactivating" => UnitState::Stopping,
-                _ => return Ok(None),
-            };
+            let Some(state) = state_of(&active) else { return Ok(None) };
             let health = UnitHealth {
                 name: label.to_owned(),
                 state,
@@ -324,6 +324,16 @@ impl Systemd {
             }
         };
         ManagerProxy::new(&bus).await.map_err(SystemdError::Bus)
+    }
+}
+
+/// A unit's state by its `ActiveState`; none if it has ended for good.
+fn state_of(active: &str) -> Option<UnitState> {
+    match active {
+        "active" | "reloading" => Some(UnitState::Running),
+        "activating" => Some(UnitState::Restarting),
+        "deactivating" => Some(UnitState::Stopping),
+        _ => None,
     }
 }
 

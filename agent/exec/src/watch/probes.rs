@@ -29,6 +29,8 @@ const KUBELET_PORT: u16 = 10248;
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 /// Every so many times the store's metrics are read, too.
 const METRICS_EVERY: u32 = 3;
+/// Every so many times the API server is asked over a new connection, whose handshake costs both sides more than the rest.
+const CONNECT_EVERY: u32 = 30;
 /// Time limit of each half of a request.
 const LIMIT: Duration = Duration::from_secs(5);
 /// The state of a service that does not answer.
@@ -57,6 +59,18 @@ fn checks(page: Option<(StatusCode, Bytes)>) -> Result<(), String> {
     })
 }
 
+/// The API server's page about its readiness. The connection stays `open` as long as the server is ready.
+async fn readiness(node: &ControlPlane, open: &mut Option<Connection>) -> Option<(StatusCode, Bytes)> {
+    if let Some(mut api) = open.take()
+        && let Ok(page) = api.get("/readyz", "*/*", LIMIT).await
+        && page.0.is_success()
+    {
+        *open = Some(api);
+        return Some(page);
+    }
+    open.insert(connect(node).await.ok()?).get("/readyz", "*/*", LIMIT).await.ok()
+}
+
 /// The runtime speaks HTTP/2, whose server answers a greeting with its settings.
 async fn runtime() -> Result<(), String> {
     let greet = async {
@@ -72,15 +86,17 @@ impl Exec {
     pub(super) fn start_probes(&self) {
         let inner = Arc::downgrade(&self.0);
         tokio::spawn(async move {
+            let mut api = None;
             for turn in 0_u32.. {
                 sleep(PROBE_EVERY).await;
+                api = api.filter(|_| turn % CONNECT_EVERY != 0);
                 let Some(exec) = inner.upgrade().map(Self) else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 exec.0.watched().retain(|cluster, _| clusters.contains(cluster));
                 for cluster in clusters.iter().filter(|cluster| exec.is_kubernetes(cluster)) {
                     tokio::join!(
                         exec.probe_node(cluster),
-                        exec.probe_control_plane(cluster, turn % METRICS_EVERY == 0)
+                        exec.probe_control_plane(cluster, &mut api, turn % METRICS_EVERY == 0)
                     );
                 }
             }
@@ -98,10 +114,9 @@ impl Exec {
         observed.probed("qb-containerd", runtime);
     }
 
-    async fn probe_control_plane(&self, cluster: &Name, with_metrics: bool) {
+    async fn probe_control_plane(&self, cluster: &Name, open: &mut Option<Connection>, with_metrics: bool) {
         let Some(node) = ControlPlane::find(&self.0, cluster) else { return };
-        let api =
-            timeout(LIMIT, async { connect(&node).await.ok()?.get("/readyz", "*/*", LIMIT).await.ok() });
+        let api = timeout(LIMIT, readiness(&node, open));
         // The health of this member; that of the whole store would be the same on all.
         let (api, store) = tokio::join!(api, page(STORE_PORT, "/health?serializable=true"));
         let metrics =

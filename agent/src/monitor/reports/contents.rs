@@ -18,13 +18,17 @@ use crate::cluster::labels_and_addons::Maintained;
 use crate::context::events;
 use crate::context::executor::Executor;
 use crate::context::node::Node;
+use crate::host::Load;
 use crate::process::starts::Starts;
 use crate::software::store::Blobs;
 
 /// How often facts are collected again that are expensive to get, such as disk and memory.
 const FACTS_EVERY: Duration = Duration::from_secs(10);
 
-/// How often services are read while all of them are well: systemd answers a dozen questions each time.
+/// How often the machine's load is read. The kernel computes it no more often.
+const LOAD_EVERY: Duration = Duration::from_secs(5);
+
+/// How often services are read while all of them are well.
 const UNITS_EVERY: Duration = Duration::from_secs(5);
 
 /// How long a report waits for other programs and disks of this machine before it uses the previous values. A
@@ -58,6 +62,8 @@ pub(super) struct Collector {
     sources: Sources,
     /// The number of the last report.
     sequence: u64,
+    /// The machine's load, and when it was read.
+    load: (Load, Instant),
     facts_at: Instant,
     facts_query: Pending<Result<qb_model::facts::Facts, qb_exec::FactsError>>,
     units_at: Instant,
@@ -74,6 +80,7 @@ impl Collector {
         Self {
             sources,
             sequence: 0,
+            load: (crate::host::load(), Instant::now()),
             // The facts were read when the agent started.
             facts_at: Instant::now(),
             facts_query: Pending::default(),
@@ -90,6 +97,9 @@ impl Collector {
     pub(super) async fn next_report(&mut self, reports: &Reports) -> NodeReport {
         let node = &reports.node;
         self.sequence += 1;
+        if self.load.1.elapsed() >= LOAD_EVERY {
+            self.load = (crate::host::load(), Instant::now());
+        }
         let are_facts_due = self.facts_at.elapsed() >= FACTS_EVERY;
         if self.facts_query.is_running() || are_facts_due {
             self.facts_at = Instant::now();
@@ -126,7 +136,7 @@ impl Collector {
 
     fn report(&self, reports: &Reports) -> NodeReport {
         let sources = &self.sources;
-        let load = crate::host::load();
+        let (load, read) = &self.load;
         NodeReport {
             v: 1,
             node: reports.node.id(),
@@ -136,7 +146,7 @@ impl Collector {
             mesh: vec![reports.node.mesh_address().to_string()],
             load_milli: load.load_milli,
             memory_used_bytes: load.memory_used_bytes,
-            uptime_s: load.uptime_s,
+            uptime_s: load.uptime_s + read.elapsed().as_secs(),
             started: reports.node.started,
             work: sources.work.borrow().clone(),
             releasing: sources.releases.shown(),
