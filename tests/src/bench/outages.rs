@@ -16,6 +16,8 @@ use crate::wait::eventually;
 const READS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_millis(50));
 /// How often an agent is started, and how often the whole site.
 const STARTS: usize = 5;
+/// Time in which a site comes to rest after one node came or went.
+const SETTLE: Duration = Duration::from_secs(1);
 /// Pause between two requests to an agent that starts.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -37,9 +39,12 @@ pub(super) fn measure(site: &mut Site) -> Result<()> {
     spread(&format!("power_cut_cpu_until_then_{agents}"), &processor)
 }
 
-/// From the start of an agent that was killed until its door answers.
+/// From the start of an agent that was killed until its door answers. Before that, all others have learnt of the loss: they
+/// share its processor here.
 fn start_to_door(agent: &mut Agent) -> Result<Duration> {
+    idle::leave_alone(SETTLE)?;
     agent.kill();
+    idle::leave_alone(SETTLE)?;
     let began = Instant::now();
     agent.start()?;
     // `eventually` makes pauses that are as long as a start.

@@ -64,8 +64,8 @@ pub(super) fn at_rest(fleet: &Fleet, hosts: &[Host]) -> Result<()> {
     worker.push(&exporter, "/root/node-exporter")?;
     worker
         .shell("systemd-run --unit=node-exporter /root/node-exporter --web.listen-address=127.0.0.1:9100")?;
-    // What follows an attach, such as a first backup, is over.
-    leave_alone(SPAN)?;
+    // What follows an attach is over: a first backup, and three minutes in which executors look for options.
+    leave_alone(SPAN * 3 + SPAN / 4)?;
     let readiness = format!(
         "/var/lib/qb/exec/clusters/{CLUSTER}/current/bin/kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://{}:6443 \
         get --raw /metrics | awk '/^apiserver_request_total.*readyz/ {{sum += $NF}} END {{print sum + 0}}'",
