@@ -8,7 +8,7 @@ use std::time::Duration;
 use qb_exec::BackupRequest;
 use qb_model::action::NodeRole;
 use qb_model::board::Upkeep;
-use qb_model::state::{NodePhase, SiteState};
+use qb_model::state::SiteState;
 use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -39,10 +39,9 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
     let mut again: Option<(Digest, Instant)> = None;
     loop {
         let now = state.borrow_and_update().clone();
-        let is_worker =
-            |phase: &NodePhase| matches!(phase, NodePhase::Attached { role: NodeRole::Worker, .. });
-        let cluster =
-            now.node(&node.id()).filter(|n| !is_worker(&n.phase)).and_then(|n| n.phase.cluster().cloned());
+        let phase =
+            now.node(&node.id()).map(|n| &n.phase).filter(|phase| phase.role() != Some(NodeRole::Worker));
+        let cluster = phase.and_then(|phase| phase.cluster().cloned());
         let found = match &cluster {
             Some(cluster) => exec.upkeep(cluster).await,
             None => None,

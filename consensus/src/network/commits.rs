@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     /// Entries are capital letters. Takes requests with the millisecond at which each is made, and returns those that are sent
-    /// with the millisecond at which each leaves. A round trip takes ten.
+    /// with the millisecond at which each leaves. A round trip takes ten, on a clock that is paused.
     async fn sent(made: &'static [(u64, char)]) -> Vec<(u64, char)> {
         let ((mut sender, requests), begun) = (mpsc::channel(made.len()), Instant::now());
         tokio::spawn(async move {
