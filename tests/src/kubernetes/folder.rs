@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 
 use super::debian::{Debian, fresh};
 use super::images::{self, Parts};
-use super::{Version, dir, forge};
+use super::{Version, dir, forge, provided};
 use crate::lab::{Kind, Lab, system};
 
 /// Debian's packages for a version, by release: containerd 1.6, 1.7 and 2, each beside a Kubernetes of its time.
@@ -45,7 +45,9 @@ const PLUGINS: &str = "usr/lib/cni";
 const CNI: [&str; 4] = ["bridge", "host-local", "loopback", "portmap"];
 
 /// Rises with every change of what a folder holds, so that none of an earlier recipe is used.
-const RECIPE: u32 = 3;
+const RECIPE: u32 = 4;
+/// The first minor version whose kubeadm names etcd 3.6.
+const FIRST_WITH_ETCD_3_6: u32 = 34;
 
 const CRICTL: &str = include_str!("../../lab/crictl.sh");
 
@@ -58,7 +60,10 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     let dir = dir(place);
     fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
     let _alone = system::lock(&dir.join("lock"))?;
-    let to = dir.join(format!("{version}-{RECIPE}"));
+    let [etcd_3_5, etcd_3_6] =
+        [5, 6].map(|minor| provided::etcd(minor).filter(|_| version.minor >= FIRST_WITH_ETCD_3_6));
+    let builds: String = etcd_3_5.iter().chain(&etcd_3_6).map(|etcd| format!("-{}", etcd.version)).collect();
+    let to = dir.join(format!("{version}-{RECIPE}{builds}"));
     if to.is_dir() {
         return Ok(to);
     }
@@ -68,6 +73,12 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     let new = fresh(&to)?;
     for path in BIN.into_iter().chain(packages.join(ETCDUTL).exists().then_some(ETCDUTL)) {
         copy(&packages.join(path), &new.join("bin"))?;
+    }
+    if let Some(etcd) = &etcd_3_6 {
+        for name in ["etcdctl", "etcdutl"] {
+            fs::remove_file(new.join("bin").join(name))?;
+            copy(&etcd.folder.join(name), &new.join("bin"))?;
+        }
     }
     for name in BUILT {
         copy(&programs.join(name), &new.join("bin"))?;
@@ -79,8 +90,15 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     fs::set_permissions(new.join("bin/crictl"), fs::Permissions::from_mode(0o755))?;
     let names = forge::image_names(&programs, version)?;
     let coredns = forge::ensure_dns(&dir)?.join("coredns");
-    let parts =
-        Parts { tree: &tree, packages: &packages, programs: &programs, coredns: &coredns, names: &names };
+    let parts = Parts {
+        tree: &tree,
+        packages: &packages,
+        programs: &programs,
+        coredns: &coredns,
+        names: &names,
+        etcd_3_5,
+        etcd_3_6,
+    };
     images::write(&parts, &new.join("images"))?;
     fs::create_dir_all(new.join("manifests"))?;
     fs::write(new.join("manifests/10-about.yaml"), about(version))?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-use super::Version;
 use super::debian::fresh;
+use super::{Version, provided};
 use crate::lab::system;
 
 /// Its packages of one release.
@@ -23,10 +23,16 @@ const INSTALL: Duration = Duration::from_secs(900);
 /// # Errors
 /// There is no installer, or conda-forge has no such version.
 pub(super) fn ensure_programs(dir: &Path, version: Version) -> Result<PathBuf> {
+    if let Some(folder) = provided::kubernetes(version) {
+        return Ok(folder);
+    }
     let plain = version.to_string().split_off(1);
     install(dir, &format!("programs-{version}"), &PACKAGES.map(|package| format!("{package}={plain}")))
         .with_context(|| {
-            format!("conda-forge has no Kubernetes {version} for this machine, or is not reached")
+            format!(
+                "conda-forge has no Kubernetes {version} for this machine, or is not reached: provide its programs by {}",
+                provided::PROGRAMS
+            )
         })
 }
 

@@ -28,16 +28,23 @@ enum Entry {
 pub(super) struct Image {
     /// What runs where nobody says.
     entrypoint: Vec<String>,
+    /// Its arguments, where nobody says.
+    arguments: Vec<String>,
     entries: BTreeMap<PathBuf, Entry>,
 }
 
 impl Image {
     /// An empty one.
     pub(super) fn new(entrypoint: &[&str]) -> Self {
-        Self {
-            entrypoint: entrypoint.iter().map(|&word| word.to_owned()).collect(),
-            entries: BTreeMap::new(),
-        }
+        Self { entrypoint: Vec::new(), arguments: Vec::new(), entries: BTreeMap::new() }.runs(entrypoint, &[])
+    }
+
+    /// With another entrypoint, and default arguments.
+    #[must_use]
+    pub(super) fn runs(self, entrypoint: &[&str], arguments: &[&str]) -> Self {
+        let [entrypoint, arguments] =
+            [entrypoint, arguments].map(|all| all.iter().map(|&word| word.to_owned()).collect());
+        Self { entrypoint, arguments, ..self }
     }
 
     /// With an empty folder and those above it.
@@ -81,7 +88,7 @@ impl Image {
             "architecture": "amd64",
             "os": "linux",
             "created": "1970-01-01T00:00:00Z",
-            "config": { "Entrypoint": self.entrypoint, "Env": [PATH] },
+            "config": { "Entrypoint": self.entrypoint, "Cmd": self.arguments, "Env": [PATH] },
             "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{layer_sum}")] },
             "history": [{ "created": "1970-01-01T00:00:00Z" }],
         }))?;

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 
 use super::closure::{LIBRARIES, LOADER, libraries};
 use super::image::Image;
+use super::provided::Etcd;
 use crate::lab::system;
 
 /// The image of pods that tests run: busybox, whose `httpd` serves and whose `wget` asks.
@@ -40,6 +41,10 @@ pub(super) struct Parts<'a> {
     pub coredns: &'a Path,
     /// The images that this release asks for.
     pub names: &'a [String],
+    /// A build of etcd 3.5 that is newer than Debian's, for a release that names 3.6.
+    pub etcd_3_5: Option<Etcd>,
+    /// A build of etcd 3.6, for the same. Without it, Debian's 3.5 stands for that.
+    pub etcd_3_6: Option<Etcd>,
 }
 
 /// Writes all images of a version into a folder.
@@ -62,13 +67,19 @@ pub(super) fn write(parts: &Parts<'_>, to: &Path) -> Result<()> {
         let script = to.join(name);
         fs::write(&script, text)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
-        let image = if name == "etcd" { parts.etcd(&script)? } else { parts.dns(&script)? };
+        let image = match (name, &parts.etcd_3_6) {
+            ("etcd", Some(etcd)) => parts.plain_etcd(&etcd.folder)?,
+            ("etcd", None) => parts.etcd(&script)?,
+            _ => parts.dns(&script)?,
+        };
         image.write(parts.name(name)?, &to.join(format!("{name}.tar")))?;
-        if parts.name(name)?.contains("/etcd:3.6.") {
-            // What a person adds for the way to etcd 3.6.
-            parts.etcd(&script)?.write("qb.test/etcd:v3.5.30", &to.join("etcd-patch.tar"))?;
-        }
         fs::remove_file(&script)?;
+    }
+    if parts.name("etcd")?.contains("/etcd:3.6.") {
+        // The image that opens the way to etcd 3.6, and that joiners of a store of 3.5 take.
+        let debian = Etcd { version: "3.5.30".to_owned(), folder: parts.packages.join("usr/bin") };
+        let Etcd { version, folder } = parts.etcd_3_5.as_ref().unwrap_or(&debian);
+        parts.plain_etcd(folder)?.write(&format!("qb.test/etcd:v{version}"), &to.join("etcd-patch.tar"))?;
     }
     parts.web()?.write(WEB, &to.join("web.tar"))
 }
@@ -84,6 +95,12 @@ impl Parts<'_> {
             .find(is)
             .map(String::as_str)
             .with_context(|| format!("kubeadm names no image {image}"))
+    }
+
+    /// The `etcd` of a folder, with no script that translates its flags.
+    fn plain_etcd(&self, folder: &Path) -> Result<Image> {
+        let image = Image::new(&["etcd"]).folder("tmp", 0o1777).folder("var/lib/etcd", 0o700);
+        self.with(image, &[("usr/local/bin/etcd", folder.join("etcd"))])
     }
 
     fn etcd(&self, script: &Path) -> Result<Image> {
@@ -145,7 +162,7 @@ impl Parts<'_> {
 }
 
 /// An image with these files and all libraries that they need, from a host's root tree.
-fn with_libraries(tree: &Path, mut image: Image, files: &[(&str, PathBuf)]) -> Result<Image> {
+pub(super) fn with_libraries(tree: &Path, mut image: Image, files: &[(&str, PathBuf)]) -> Result<Image> {
     let programs: Vec<_> = files.iter().map(|(_, from)| from.clone()).collect();
     for (path, from) in files {
         image = image.file(path, from);

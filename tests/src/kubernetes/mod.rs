@@ -11,7 +11,8 @@
 //! ```
 //!
 //! `mirror.rs` publishes the same parts as a company's mirror of registries and files does, and `addons.rs` add-ons.
-//! `hosts.rs` makes hosts stand for other systems.
+//! `provided.rs` finds what nobody packages, such as Kubernetes 1.36 and etcd 3.6. `conformance.rs` makes the images of
+//! Kubernetes' own tests. `hosts.rs` makes hosts stand for other systems.
 //!
 //! conda-forge has the programs of Kubernetes 1.17 to 1.34, Debian has containerd, runc, CNI plugins and etcd.
 //! Nothing is installed on this machine, nothing comes from a registry of images, and everything is made once
@@ -19,6 +20,7 @@
 
 mod addons;
 mod closure;
+pub mod conformance;
 mod debian;
 mod folder;
 mod forge;
@@ -26,6 +28,7 @@ mod hosts;
 mod image;
 mod images;
 mod mirror;
+pub mod provided;
 mod sham;
 
 use std::fmt;

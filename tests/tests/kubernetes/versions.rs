@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::{ENTER, Fleet, LATE};
-use qb_tests::kubernetes::Version;
+use qb_tests::kubernetes::{Version, provided};
 use qb_tests::lab::Host;
 
 use super::CLUSTER;
@@ -24,6 +24,9 @@ fn run_what_is_bundled(host: &Host) -> Result<()> {
     let bundled = host.etcdctl(CLUSTER, &["version"])?.stdout;
     let etcd = bundled.split_whitespace().nth(2).context("no version")?;
     let members = host.etcdctl(CLUSTER, &["endpoint", "status", "--cluster"])?.stdout;
+    // One upgrade takes a store of 3.5 only as far as the bundle's newest 3.5.
+    let held_back = provided::etcd(5).filter(|_| etcd.starts_with("3.6.") && members.contains(" 3.5."));
+    let etcd = held_back.as_ref().map_or(etcd, |build| &build.version);
     ensure!(
         members.lines().all(|member| member.contains(&format!(" {etcd},"))),
         "not all run {etcd}: {members}"
