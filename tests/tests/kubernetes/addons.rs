@@ -31,9 +31,12 @@ k create service clusterip shop --tcp=80:8080; k create ingress shop --rule='sho
 k rollout status daemonset/shop --timeout=200s"#;
 
 /// Reads and writes through this node's own way to the API, as its kubelet and its pods do, one line for each request.
-const API_LOAD: &str = r#"p=/etc/kubernetes/pki; while test -e /run/load; do
-    curl -s -m 30 -o /dev/null -w '%{http_code} %{time_total}\n' --cacert $p/ca.crt --cert $p/apiserver-kubelet-client.crt \
-        --key $p/apiserver-kubelet-client.key -X PATCH -H content-type:application/merge-patch+json \
+const API_LOAD: &str = r#"for part in certificate key; do
+    sed -n "s/.*client-$part-data: //p" /etc/kubernetes/admin.conf | base64 -d
+done >/run/admin.pem
+while test -e /run/load; do
+    curl -s -m 30 -o /dev/null -w '%{http_code} %{time_total}\n' --cacert /etc/kubernetes/pki/ca.crt --cert /run/admin.pem \
+        -X PATCH -H content-type:application/merge-patch+json \
         -d "{\"stringData\":{\"at\":\"$(date +%N)\"}}" https://127.0.0.1:6444/api/v1/namespaces/default/secrets/load
     sleep 0.5
 done >/run/answers"#;

@@ -316,6 +316,12 @@ fn replace(life: &mut Life) -> Result<()> {
     life.well()
 }
 
+/// Where API servers reach kubelets by a role binding, makes the store look like that of a release before it existed.
+const AS_BEFORE_AN_UPGRADE: &str = r"export KUBECONFIG=/etc/kubernetes/admin.conf
+    $k get clusterrolebinding kubeadm:apiserver-kubelet-client || exit 0
+    $k delete clusterrolebinding kubeadm:apiserver-kubelet-client
+    $k -n kube-system get configmap kubeadm-config -o yaml | sed 's/\(kubernetesVersion: v1.[0-9]*\).*/\1.0/' | $k replace -f -";
+
 /// The store goes back to a backup: what was written since is gone, all nodes are in again.
 fn restore(life: &mut Life) -> Result<()> {
     let (members, at) = (life.members(), life.control[0]);
@@ -323,6 +329,9 @@ fn restore(life: &mut Life) -> Result<()> {
         life.first().kubectl(CLUSTER, &["create", "configmap", name])?.ended(0).map(drop)
     };
     note(life, "before")?;
+    life.first().shell(&format!(
+        "k=/var/lib/qb/exec/clusters/{CLUSTER}/current/bin/kubectl\n{AS_BEFORE_AN_UPGRADE}"
+    ))?;
     let ran = life.fleet.near(at, &["cluster", "backup", CLUSTER, "-y"])?;
     ran.ended(0)?;
     note(life, "after")?;

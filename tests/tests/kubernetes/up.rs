@@ -74,6 +74,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let line = said.stdout.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?;
     let invitation = line.split_whitespace().nth(1).context("it has no invitation")?;
     resolves(first, first)?;
+    super::identity::a_locked_out_cluster_heals(first)?;
 
     grow(first, second, line)?;
     super::addon_sets::of_ones_own(lab, first, second)?;

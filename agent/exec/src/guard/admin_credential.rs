@@ -78,7 +78,7 @@ pub(super) async fn limit(host: &Host) -> Result<bool, StepError> {
     if !host.programs.run(kubectl(host, ["get", "clusterrolebinding", LIMITED.0])?).await?.is_ok() {
         return Ok(false);
     }
-    let pem = Zeroizing::new(kubelet_certificate::make(&host.root, LIMITED, clock::now())?);
+    let pem = kubelet_certificate::make(&host.root, LIMITED, clock::now())?;
     let new = with_certificate(config, &pem).ok_or_else(|| StepError::damaged("the new certificate"))?;
     host.root
         .write(&rel_path(ADMIN)?, new.as_bytes(), 0o600)

@@ -2,15 +2,12 @@
 //! and the kubelet does not start any more. A control plane node has the cluster's authority and makes a new one.
 //! A worker gets a join secret once more (`join/renewal.rs`), with which its kubelet asks for one.
 
-use std::time::Duration;
-
 use qb_drivers::host_step::HostUnit;
 use qb_model::alerts::Metric;
 use qb_model::board::Measure;
 use qb_model::ids::Millis;
 use qb_model::limits::DAY_MS;
 use qb_model::words::span;
-use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use secrecy::ExposeSecret as _;
@@ -23,23 +20,18 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::join::kube::KubeSecret;
 use crate::join::renewal::{SECRET, WANTED};
+use crate::kubernetes::authority::{Authority, FOLDER as AUTHORITY, Subject};
 use crate::progress::StepError;
-use crate::tls::files::{read_certificate, read_key};
-use crate::tls::pki::{self, PkiError};
 
 /// Where the kubelet keeps its certificates, and its link to the current one.
 const FOLDER: &str = "var/lib/kubelet/pki";
 const CURRENT: &str = "kubelet-client-current.pem";
-/// The cluster's authority, on control plane nodes.
-const AUTHORITY: &str = "etc/kubernetes/pki";
 /// The credential that a kubelet uses if its own is not valid.
 const BOOTSTRAP: &str = "etc/kubernetes/bootstrap-kubelet.conf";
 /// Bytes of a certificate with its key.
 const FILE_BYTES: u64 = 64 * 1024;
 /// As long as Kubernetes' own ones are valid.
 const VALID_MS: u64 = 365 * DAY_MS;
-/// How far back it begins, since clocks differ.
-const EARLIER_MS: u64 = 5 * 60_000;
 /// The group of kubelets.
 const NODES: &str = "system:nodes";
 
@@ -129,7 +121,7 @@ pub(super) async fn renew_ended(host: &Host) -> Result<bool, StepError> {
     if !crate::kubernetes::api::has(host, &format!("{AUTHORITY}/ca.key"))? {
         return bootstrap(host).await;
     }
-    let pem = Zeroizing::new(make(&host.root, (NODES, &held.user), now)?);
+    let pem = make(&host.root, (NODES, &held.user), now)?;
     let name = format!("kubelet-client-renewed-{}.pem", now.0);
     let disk = |e: std::io::Error| StepError::disk(format!("/{FOLDER}"), &e);
     folder.write(&rel_path(&name)?, pem.as_bytes(), 0o600).map_err(disk)?;
@@ -146,51 +138,23 @@ fn current(folder: &Dir) -> Result<Option<Zeroizing<Vec<u8>>>, StepError> {
 }
 
 /// A certificate for this group and user, then its key, signed by the cluster's authority.
-pub(super) fn make(root: &Dir, user: (&str, &str), now: Millis) -> Result<String, StepError> {
-    let lacks = || {
-        StepError::new(
-            "a certificate must be renewed, and the files of the cluster's authority are missing",
-            "detach this node from its cluster, and attach it again",
-        )
-    };
-    let Ok(folder) = root.sub(&rel_path(AUTHORITY)?) else { return Err(lacks()) };
-    let key = read_key(&folder, &rel_path("ca.key")?)?.ok_or_else(lacks)?;
-    let authority = read_certificate(&folder, &rel_path("ca.crt")?)?.ok_or_else(lacks)?;
-    sign(key.expose_secret(), &String::from_utf8_lossy(&authority), user, now).map_err(|e| {
-        StepError::new(format!("no certificate for {}: {e}", user.1), "detach this node and attach it again")
-    })
-}
-
-fn sign(key: &str, authority: &str, (group, user): (&str, &str), now: Millis) -> Result<String, PkiError> {
-    let issuer = Issuer::from_ca_cert_pem(authority, pki::signing_key(key)?)?;
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name.push(DnType::OrganizationName, group);
-    params.distinguished_name.push(DnType::CommonName, user);
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + Duration::from_millis(now.0.saturating_sub(EARLIER_MS));
-    params.not_after = epoch + Duration::from_millis(now.0 + VALID_MS);
-    let own = KeyPair::generate()?;
-    let certificate = params.signed_by(&own, &issuer)?;
-    Ok(format!("{}{}", certificate.pem(), own.serialize_pem()))
+pub(super) fn make(
+    root: &Dir,
+    (group, user): (&str, &str),
+    now: Millis,
+) -> Result<Zeroizing<String>, StepError> {
+    Authority::read(root)?.issue(Subject { group, user }, now, VALID_MS)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use rcgen::{BasicConstraints, IsCa};
-
     use super::*;
 
     #[test]
     fn a_new_certificate_is_for_the_same_node() {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority = params.self_signed(&key).unwrap().pem();
-        let now = Millis(1_800_000_000_000);
-        let pem = sign(&key.serialize_pem(), &authority, (NODES, "system:node:web-1"), now).unwrap();
+        let (now, subject) = (Millis(1_800_000_000_000), Subject { group: NODES, user: "system:node:web-1" });
+        let pem = Authority::for_test().issue(subject, now, VALID_MS).unwrap();
         let made = held(pem.as_bytes()).unwrap();
         assert_eq!((made.user.as_str(), made.ends), ("system:node:web-1", Millis(now.0 + VALID_MS)));
         assert!(pem.contains("PRIVATE KEY"), "the kubelet wants both in one file");

@@ -39,28 +39,28 @@ pub(crate) async fn is_done(host: &Host, version: &Version) -> Result<bool, Step
     Ok(String::from_utf8_lossy(&text).lines().any(|line| line == format!("kubernetesVersion: v{version}")))
 }
 
-/// Brings kube-proxy, the DNS and kubeadm's configuration in the store to the version in the file `config`.
+/// Brings kube-proxy, the DNS, kubeadm's role bindings and its configuration in the store to the version in the file `config`.
 pub(crate) async fn run(host: &Host, version: &Version, config: &RelPath) -> Result<(), StepError> {
     let config = format!("--config={}", host.dir.path().join(config.as_str()).display());
-    let phase = async |group: &str, name: &str| {
-        let call = Call::tree("kubeadm", ["init", "phase", group, name, &config]).limit(LIMIT);
-        host.programs
-            .run(call)
-            .await?
-            .success(&format!("kubeadm init phase {group} {name}"), REMEDY)
-            .map(drop)
+    let phase = async |name: &str| {
+        let words = ["init", "phase"].into_iter().chain(name.split(' ')).chain([config.as_str()]);
+        let output = host.programs.run(Call::tree("kubeadm", words).limit(LIMIT)).await?;
+        output.success(&format!("kubeadm init phase {name}"), REMEDY).map(drop)
     };
     if minor(version) >= NEEDS_BINDING {
-        phase("kubeconfig", "super-admin").await?;
+        phase("kubeconfig super-admin").await?;
     }
-    let proxy = phase("addon", "kube-proxy").await;
+    let proxy = phase("addon kube-proxy").await;
     host.root.remove(&rel_path(SUPER_ADMIN)?).map_err(|e| StepError::disk(SUPER_ADMIN, &e))?;
     proxy?;
     let ask = ["get", "deployment", "coredns", "-n", "kube-system", "--ignore-not-found", "-o", "name"];
     if !host.programs.run(kubectl(host, ask)?).await?.success("kubectl get deployment", REMEDY)?.is_empty() {
-        phase("addon", "coredns").await?;
+        phase("addon coredns").await?;
     }
-    phase("upload-config", "kubelet").await?;
+    // Besides a token that opens nothing, this phase makes kubeadm's role bindings. Without the one of May 2026, API
+    // servers that joined since then could not reach kubelets: no logs, no exec.
+    phase("bootstrap-token").await?;
+    phase("upload-config kubelet").await?;
     // Last, since it is what says that all is done.
-    phase("upload-config", "kubeadm").await
+    phase("upload-config kubeadm").await
 }

@@ -5,7 +5,7 @@
 //!   every 30 s:  nodes > namespaces > pods of each > workloads > volumes, as tables
 //!                > Lists > KubernetesHealth, in this node's report
 //! ```
-//! Reading uses the client certificate that kubeadm made for the API server. Nothing is ever changed.
+//! Reading uses the executor's own identity (`kubernetes/identity.rs`).
 //!
 //! | file | what |
 //! |---|---|
@@ -30,28 +30,24 @@ mod table;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_drivers::kubeadm::API_SERVER_PORT;
+use hyper::StatusCode;
 use qb_model::board::{Capacity, KubernetesHealth, Trouble};
 use qb_model::ids::{Millis, Name};
 use qb_model::inspection::Workloads;
 use qb_model::settings::Subnet;
-use secrecy::ExposeSecret as _;
 use tokio::time::{Instant, timeout};
 
 use crate::clock;
-use crate::dir::Dir;
 use crate::exec::Exec;
-use crate::host::files::rel_path;
 use crate::kubernetes::control_plane::ControlPlane;
+pub(crate) use crate::kubernetes::identity::connect;
 use crate::network;
 use crate::progress::StepError;
 use crate::reachability::answers::OtherPod;
 use crate::tls::client::{ClientError, Connection};
-use crate::tls::files::{read_certificate, read_key};
 use judge::{Lists, Waiting};
 use table::Table;
 use workloads::Kind;
@@ -133,7 +129,7 @@ impl Exec {
             }
             Err(error) => {
                 tracing::debug!(%cluster, "cannot read the cluster's API: {error}");
-                (silent(&error), Workloads::default())
+                (unreadable(&error), Workloads::default())
             }
         };
         health.after = changed;
@@ -170,9 +166,18 @@ impl From<WatchError> for StepError {
     }
 }
 
-/// The API server of this node does not answer.
-fn silent(error: &WatchError) -> KubernetesHealth {
-    let trouble = Trouble::of_core(API_SERVER, format!("does not answer: {error}"));
+/// The health of a cluster that this node cannot read.
+fn unreadable(error: &WatchError) -> KubernetesHealth {
+    let reason = match error {
+        WatchError::Client(ClientError::Refused(_, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
+            format!(
+                "refuses qb's executor: {error}; check its flags for authentication and its admission webhooks"
+            )
+        }
+        WatchError::Files(_) => format!("cannot be asked: {error}"),
+        _ => format!("does not answer: {error}"),
+    };
+    let trouble = Trouble::of_core(API_SERVER, reason);
     KubernetesHealth { read: clock::now(), troubles: vec![trouble], ..KubernetesHealth::default() }
 }
 
@@ -183,23 +188,6 @@ pub(crate) async fn connect_own(
 ) -> Result<Connection, WatchError> {
     let node = ControlPlane::find(inner, cluster);
     connect(&node.ok_or_else(|| WatchError::Files("this machine runs no control plane".to_owned()))?).await
-}
-
-/// Connects to this node's API server with the certificate that kubeadm made for it.
-pub(crate) async fn connect(node: &ControlPlane) -> Result<Connection, WatchError> {
-    let pki: Dir = node
-        .root
-        .sub(&rel_path("etc/kubernetes/pki")?)
-        .map_err(|e| StepError::disk("/etc/kubernetes/pki", &e))?;
-    let missing = |name: &str| StepError::damaged(format!("/etc/kubernetes/pki/{name}"));
-    let certificate = |name: &str| -> Result<Vec<u8>, StepError> {
-        read_certificate(&pki, &rel_path(name)?)?.ok_or_else(|| missing(name))
-    };
-    let key = read_key(&pki, &rel_path("apiserver-kubelet-client.key")?)?;
-    let key = key.ok_or_else(|| missing("apiserver-kubelet-client.key"))?;
-    let server = SocketAddr::from((node.own_member()?.address, API_SERVER_PORT));
-    let (authority, own) = (certificate("ca.crt")?, certificate("apiserver-kubelet-client.crt")?);
-    Ok(Connection::open(server, &authority, &own, key.expose_secret().as_bytes(), PAGE_LIMIT).await?)
 }
 
 /// All pages of a list. With a name, only objects of that name, and their rows hold them.

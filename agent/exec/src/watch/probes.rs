@@ -15,10 +15,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::{API_SERVER, connect};
+use super::API_SERVER;
 use crate::exec::Exec;
 use crate::kubernetes::api::KUBELET;
 use crate::kubernetes::control_plane::ControlPlane;
+use crate::kubernetes::identity::connect_for_probe;
 use crate::supervisor::{UnitHealth, UnitState};
 use crate::tls::client::{ClientError, Connection};
 
@@ -68,7 +69,7 @@ async fn readiness(node: &ControlPlane, open: &mut Option<Connection>) -> Option
         *open = Some(api);
         return Some(page);
     }
-    open.insert(connect(node).await.ok()?).get("/readyz", "*/*", LIMIT).await.ok()
+    open.insert(connect_for_probe(node).await.ok()?).get("/readyz", "*/*", LIMIT).await.ok()
 }
 
 /// The runtime speaks HTTP/2, whose server answers a greeting with its settings.
