@@ -27,7 +27,7 @@ const CNI_PLUGINS: &str = "/opt/cni/bin";
 const CNI_CONF: &str = "/etc/cni/net.d";
 /// Timing of etcd: a dead or silent member is noticed within a second. With etcd's defaults (100 and 1000 ms) writes
 /// waited for more than a second after each measured loss of the leader.
-const ETCD_TIMING: [(&str, &str); 2] = [("election-timeout", "500"), ("heartbeat-interval", "50")];
+pub(super) const ETCD_TIMING: [(&str, &str); 2] = [("election-timeout", "500"), ("heartbeat-interval", "50")];
 /// Kernel modules that every host of a cluster needs.
 pub(super) const MODULES: [&str; 3] = qb_model::preflight::survey::MODULES;
 /// Kernel settings that every host of a cluster needs.

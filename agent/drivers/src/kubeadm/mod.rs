@@ -16,6 +16,7 @@
 //! same stage causes or that qb has checked itself. docs/kubernetes.md says how the sequences were tested.
 
 mod config;
+pub mod etcd_member;
 mod files;
 mod join;
 mod prepare;

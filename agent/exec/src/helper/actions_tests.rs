@@ -243,6 +243,30 @@ async fn a_member_that_was_announced_and_never_started_is_taken_out_first() {
 }
 
 #[tokio::test]
+async fn a_repeated_join_keeps_a_member_that_votes() {
+    for (version, is_learner, skipped) in [
+        ("1.33.13", false, "--skip-phases=etcd-join,kubelet-start"),
+        ("1.32.13", false, "--skip-phases=control-plane-join/etcd,kubelet-start"),
+        ("1.33.13", true, "--skip-phases=kubelet-start"),
+    ] {
+        let member = format!(
+            r#"{{"ID":2,"name":"h2","peerURLs":["https://10.77.0.2:2380"],"isLearner":{is_learner}}}"#
+        );
+        let machine = Machine::new(move |_| ok(&format!(r#"{{"members":[{member}]}}"#)));
+        machine.write(
+            "cluster/network.json",
+            r#"{"v":1,"own":{"slot":1,"address":"10.77.0.2"},"peers":[],"networks":{"pods":"10.244.0.0/16","overlay":"10.245.0.0/16"},"quiet_link_local":false}"#,
+        );
+        machine.joined();
+        machine.manifests();
+        let run = Kubeadm { version: version.parse().unwrap(), ..run_of(KubeadmVerb::JoinControlPlane) };
+        machine.apply(&HostAction::Kubeadm(run)).await.unwrap();
+        let asked = machine.asked();
+        assert!(asked.last().unwrap().ends_with(skipped), "{asked:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_unit_is_started_anew_when_what_it_reads_has_changed() {
     let machine = Machine::new(|_| ok(""));
     let (start, stop) =

@@ -43,6 +43,9 @@ pub(crate) struct Member {
     name: String,
     #[serde(rename = "peerURLs", default)]
     peers: Vec<String>,
+    /// Whether it still catches up, and has no vote yet.
+    #[serde(rename = "isLearner", default)]
+    is_learner: bool,
 }
 
 /// The peer URL of the member at an address.
@@ -95,6 +98,14 @@ pub(crate) async fn has_member(host: &Host, address: &str) -> Result<bool, StepE
     Ok(members(host, OWN).await?.iter().any(|m| m.peers.contains(&url)))
 }
 
+/// Whether this node's own member runs, and votes.
+pub(super) async fn own_member_votes(host: &Host) -> Result<bool, StepError> {
+    let Some(own) = network::on_host::own_address(host)? else { return Ok(false) };
+    // A member that does not run gives no list, nor does a learner.
+    let all = members(host, OWN).await.unwrap_or_default();
+    Ok(all.iter().any(|member| member.peers.contains(&peer_url(&own)) && !member.is_learner))
+}
+
 /// Addresses of all members except this node's.
 ///
 /// # Errors
@@ -144,6 +155,31 @@ pub(crate) async fn remove_member(host: &Host, address: &str) -> Result<(), Step
     remove(host, OWN, address).await.map(drop)
 }
 
+/// The client URLs of all members with commas between them, as the API has them: for a node without a member.
+pub(super) async fn client_urls(host: &Host) -> Result<String, StepError> {
+    let call =
+        kubectl(host, ["get", "pods", "-n", "kube-system", "-l", "component=etcd", "-o", CLIENT_URLS])?;
+    let urls = host
+        .programs
+        .run(call)
+        .await?
+        .success("kubectl get pods", "it is tried again while a control plane node answers")?;
+    Ok(String::from_utf8_lossy(&urls).split_whitespace().collect::<Vec<_>>().join(","))
+}
+
+/// The name and peer URL of each member, according to those at `endpoints`. A member that never started has its ID as
+/// its name.
+pub(super) async fn names_and_peer_urls(
+    host: &Host,
+    endpoints: &str,
+) -> Result<Vec<(String, String)>, StepError> {
+    let pair = |member: Member| {
+        let name = if member.name.is_empty() { format!("{:x}", member.id) } else { member.name };
+        Some((name, member.peers.into_iter().next()?))
+    };
+    Ok(members(host, endpoints).await?.into_iter().filter_map(pair).collect())
+}
+
 /// Removes the member that an interrupted join of this node added and that never started, and its data.
 pub(crate) async fn remove_unstarted_own(host: &Host) -> Result<(), StepError> {
     let certificates = has(host, &format!("{PKI}/healthcheck-client.crt"))?;
@@ -152,14 +188,7 @@ pub(crate) async fn remove_unstarted_own(host: &Host) -> Result<(), StepError> {
         return Ok(());
     }
     let Some(own) = network::on_host::own_address(host)? else { return Ok(()) };
-    let call =
-        kubectl(host, ["get", "pods", "-n", "kube-system", "-l", "component=etcd", "-o", CLIENT_URLS])?;
-    let urls = host
-        .programs
-        .run(call)
-        .await?
-        .success("kubectl get pods", "it is tried again while a control plane node answers")?;
-    let urls = String::from_utf8_lossy(&urls).split_whitespace().collect::<Vec<_>>().join(",");
+    let urls = client_urls(host).await?;
     if urls.is_empty() {
         return Ok(());
     }
@@ -178,7 +207,28 @@ pub(crate) async fn remove_unstarted_own(host: &Host) -> Result<(), StepError> {
 pub(super) async fn versions(host: &Host) -> Result<Vec<String>, StepError> {
     let call = etcdctl(host, OWN, &["endpoint", "status", "--cluster", "--write-out=json"]);
     let bytes = host.programs.run(call).await?.success("etcdctl endpoint status", REMEDY)?;
-    let all: Vec<serde_json::Value> = serde_json::from_slice(&bytes)
+    versions_in(&bytes)
+}
+
+/// The versions of those members at `endpoints` that answer.
+///
+/// # Errors
+/// None answers.
+pub(super) async fn answering_versions(host: &Host, endpoints: &str) -> Result<Vec<String>, StepError> {
+    // etcdctl asks one member after the other, lists those that answer, and fails if any did not.
+    let call = etcdctl(host, endpoints, &["endpoint", "status", "--write-out=json"]).limit(CHANGE_LIMIT * 3);
+    let output = host.programs.run(call).await?;
+    match versions_in(&output.stdout) {
+        Ok(versions) if !versions.is_empty() => Ok(versions),
+        _ => {
+            Err(StepError::new(format!("no member of etcd answers at {endpoints}: {}", output.tail), REMEDY))
+        }
+    }
+}
+
+/// The versions in the output of `etcdctl endpoint status`.
+fn versions_in(bytes: &[u8]) -> Result<Vec<String>, StepError> {
+    let all: Vec<serde_json::Value> = serde_json::from_slice(bytes)
         .map_err(|_| StepError::new("etcdctl endpoint status gives no list", REMEDY))?;
     Ok(all
         .iter()
@@ -202,7 +252,12 @@ mod tests {
 
     #[test]
     fn the_others_are_known_by_their_urls_and_must_have_started() {
-        let member = |name: &str, url: &str| Member { id: 1, name: name.into(), peers: vec![url.into()] };
+        let member = |name: &str, url: &str| Member {
+            id: 1,
+            name: name.into(),
+            peers: vec![url.into()],
+            is_learner: false,
+        };
         let own = member("h1", "https://10.77.0.1:2380");
         let of = |members: &[Member]| addresses_of_others(members.to_vec(), "10.77.0.1");
         assert_eq!(of(std::slice::from_ref(&own)), Ok(Vec::new()));

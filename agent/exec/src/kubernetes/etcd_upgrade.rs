@@ -5,6 +5,7 @@
 //! kubeadm is allowed to where etcd is. Afterwards the member takes the bundle's newest image of its own minor version,
 //! which opens the way for the next upgrade.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use qb_drivers::host_step::Kubeadm;
@@ -30,26 +31,32 @@ const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A version of etcd 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Version {
-    minor: u32,
+pub(super) struct Version {
+    pub(super) minor: u32,
     patch: u32,
 }
 
 impl Version {
     /// From `3.5.21`, `3.5.21-0` or `v3.5.21`.
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.trim_start_matches('v').strip_prefix("3.")?.split(['.', '-']);
         Some(Self { minor: numbers.next()?.parse().ok()?, patch: numbers.next()?.parse().ok()? })
     }
 
     /// None for images of other software.
-    fn of_image(name: &str) -> Option<Self> {
+    pub(super) fn of_image(name: &str) -> Option<Self> {
         Self::parse(name.rsplit_once("/etcd:")?.1)
     }
 
     /// Whether a store with a member of this version may get one of `next`.
-    fn may_meet(self, next: Self) -> bool {
+    pub(super) fn may_meet(self, next: Self) -> bool {
         self.minor == next.minor || (self.minor + 1 == next.minor && (next.minor != 6 || self >= BEFORE_3_6))
+    }
+}
+
+impl std::fmt::Display for Version {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "3.{}.{}", self.minor, self.patch)
     }
 }
 
@@ -78,12 +85,8 @@ pub(crate) fn has_outgrown(host: &Host, earlier: &str) -> Result<bool, StepError
     Ok(image_of(earlier).zip(image_of(&manifest(host)?)).is_some_and(|(was, is)| is.1.minor > was.1.minor))
 }
 
-/// Whether kubeadm may replace this node's member.
-///
-/// # Errors
-/// A member does not answer: the store could not spare this one.
-pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepError> {
-    let Some((_, own)) = image_of(&manifest(host)?) else { return Ok(false) };
+/// The version of etcd that kubeadm would start; none if the bundle lacks its image.
+pub(super) async fn named_by_kubeadm(host: &Host, run: &Kubeadm) -> Result<Option<Version>, StepError> {
     let list = Call::tree(
         "kubeadm",
         ["config", "images", "list", &format!("--kubernetes-version=v{}", run.version)],
@@ -95,7 +98,16 @@ pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepE
         .success("kubeadm config images list", REMEDY)?;
     let (named, bundled) = (String::from_utf8_lossy(&named), images::in_bundle(host, run.tree.as_ref())?);
     // Somebody's own bundle may leave etcd out.
-    let next = named.lines().filter(|name| bundled.iter().any(|has| has == name)).find_map(Version::of_image);
+    Ok(named.lines().filter(|name| bundled.iter().any(|has| has == name)).find_map(Version::of_image))
+}
+
+/// Whether kubeadm may replace this node's member.
+///
+/// # Errors
+/// A member does not answer: the store could not spare this one.
+pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepError> {
+    let Some((_, own)) = image_of(&manifest(host)?) else { return Ok(false) };
+    let next = named_by_kubeadm(host, run).await?;
     let Some(next) = next.filter(|next| *next > own) else { return Ok(false) };
     let members = etcd::versions(host).await?;
     let is_allowed =
@@ -115,6 +127,8 @@ pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepE
 pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     let manifest = manifest(host)?;
     let Some((image, own)) = image_of(&manifest) else { return Ok(()) };
+    // kubeadm is content with a majority of the members, since May 2026.
+    await_member(host, image, &BTreeSet::new()).await?;
     if let Ok(folder) = host.root.sub(&rel_path(COPIES.0)?) {
         let disk = |e| StepError::disk(COPIES.0, &e);
         for copy in folder.names().map_err(disk)?.iter().filter(|name| name.as_str().starts_with(COPIES.1)) {
@@ -124,15 +138,21 @@ pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> 
     let bundled = images::in_bundle(host, run.tree.as_ref())?;
     let Some(next) = newest_patch(own, &bundled) else { return Ok(()) };
     etcd::other_members(host).await?;
-    let (old, until) = (running(host, "etcd").await?, Instant::now() + START_LIMIT);
+    let old = running(host, "etcd").await?;
     host.root
         .write(&rel_path(MANIFEST)?, manifest.replace(image, next).as_bytes(), 0o600)
         .map_err(|e| StepError::disk(MANIFEST, &e))?;
-    host.status.set(&format!("waiting for {next}"));
-    while running(host, "etcd").await?.is_subset(&old) || !etcd::is_healthy(host).await {
+    await_member(host, next, &old).await
+}
+
+/// Waits until this node's member answers from a container that is none of `old`.
+async fn await_member(host: &Host, image: &str, old: &BTreeSet<String>) -> Result<(), StepError> {
+    let until = Instant::now() + START_LIMIT;
+    host.status.set(&format!("waiting for {image}"));
+    while running(host, "etcd").await?.is_subset(old) || !etcd::is_healthy(host).await {
         if Instant::now() > until {
             return Err(StepError::new(
-                format!("{next} does not answer after {} s", START_LIMIT.as_secs()),
+                format!("{image} does not answer after {} s", START_LIMIT.as_secs()),
                 REMEDY,
             ));
         }

@@ -139,9 +139,10 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         }
     }
     let is_upgrade = matches!(run.verb, KubeadmVerb::UpgradeApply | KubeadmVerb::UpgradeNode);
-    let mut arguments = arguments(host, run)?;
+    let mut arguments = arguments(host, &super::etcd_join::adapt(host, run).await?)?;
     if is_upgrade {
         fill_instance_file(host)?;
+        super::runtime_socket::annotate(host, run, INSTANCE).await?;
         arguments.push(format!("--etcd-upgrade={}", etcd_upgrade::is_allowed(host, run).await?));
     }
     let output = run_program(host, run, &arguments).await?;

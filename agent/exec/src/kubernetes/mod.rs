@@ -5,20 +5,28 @@
 //! | `kubeadm.rs` | runs kubeadm; finds out from the disk what it has done |
 //! | `api.rs` | kubectl; waits for API servers and nodes; applies the bundle's manifests |
 //! | `etcd.rs` | members of the cluster's etcd, with etcdctl |
+//! | `etcd_join.rs` | the etcd member of a joining node: its version, and a repeated join |
 //! | `etcd_upgrade.rs` | which version of etcd a node takes in an upgrade |
+//! | `runtime_socket.rs` | lets `kubeadm upgrade` find the container runtime after a rollback |
 //! | `images.rs`, `containers.rs` | images into qb's container runtime; running containers, with ctr |
 //! | `services.rs` | the systemd units of kubelet and containerd |
 //! | `kubelet.rs` | version and configuration of the kubelet |
 //! | `kernel_settings.rs` | kernel modules and settings that Kubernetes needs |
 //! | `control_plane.rs` | a control plane node, as its own executor finds it on the disk |
+//! | `authority.rs` | client certificates from the cluster's authority |
+//! | `identity.rs` | the executor's own user and role at the API server; runs in the executor, not in the helper |
 
 pub(crate) mod api;
+pub(crate) mod authority;
 pub(crate) mod containers;
 pub(crate) mod control_plane;
 pub(crate) mod etcd;
+pub(crate) mod etcd_join;
 pub(crate) mod etcd_upgrade;
+pub(crate) mod identity;
 pub(crate) mod images;
 pub(crate) mod kernel_settings;
 pub(crate) mod kubeadm;
 pub(crate) mod kubelet;
+mod runtime_socket;
 pub(crate) mod services;

@@ -1,0 +1,112 @@
+//! A joining control plane node's etcd member, when it must run etcd 3.5 although kubeadm would start 3.6.
+//!
+//! kubeadm writes the flags of the version that it names, and 3.5 refuses two of them. A patch cannot remove single
+//! flags, so it replaces image and command together.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::files::ETCD_TIMING;
+
+/// What is read of kubeadm's `JoinConfiguration`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Join {
+    node_registration: Registration,
+    control_plane: ControlPlane,
+}
+
+#[derive(Deserialize)]
+struct Registration {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct ControlPlane {
+    #[serde(rename = "localAPIEndpoint")]
+    endpoint: Endpoint,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Endpoint {
+    advertise_address: String,
+}
+
+/// kubeadm's patch (strategic merge, JSON) that runs the member of the node in the join configuration `config` from
+/// `image`, an etcd 3.5. `members` are the names and peer URLs of etcd's present members; the joiner may be among them.
+///
+/// # Errors
+/// `config` is not the join configuration of a control plane node.
+pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) -> Result<String, String> {
+    let join: Join = serde_yaml_ng::from_str(config).map_err(|e| e.to_string())?;
+    let (name, address) = (join.node_registration.name, join.control_plane.endpoint.advertise_address);
+    let (client, peer) = (format!("https://{address}:2379"), format!("https://{address}:2380"));
+    let others = members.iter().filter(|(_, url)| *url != peer).map(|(name, url)| format!("{name}={url}"));
+    let cluster = Vec::from_iter(others.chain([format!("{name}={peer}")])).join(",");
+    let listen = format!("https://127.0.0.1:2379,{client}");
+    let flags = [
+        ("advertise-client-urls", client.as_str()),
+        ("cert-file", "/etc/kubernetes/pki/etcd/server.crt"),
+        ("client-cert-auth", "true"),
+        ("data-dir", "/var/lib/etcd"),
+        ("experimental-initial-corrupt-check", "true"),
+        ("experimental-watch-progress-notify-interval", "5s"),
+        ("initial-advertise-peer-urls", &peer),
+        ("initial-cluster", &cluster),
+        ("initial-cluster-state", "existing"),
+        ("key-file", "/etc/kubernetes/pki/etcd/server.key"),
+        ("listen-client-urls", &listen),
+        ("listen-metrics-urls", "http://127.0.0.1:2381"),
+        ("listen-peer-urls", &peer),
+        ("name", &name),
+        ("peer-cert-file", "/etc/kubernetes/pki/etcd/peer.crt"),
+        ("peer-client-cert-auth", "true"),
+        ("peer-key-file", "/etc/kubernetes/pki/etcd/peer.key"),
+        ("peer-trusted-ca-file", "/etc/kubernetes/pki/etcd/ca.crt"),
+        ("snapshot-count", "10000"),
+        ("trusted-ca-file", "/etc/kubernetes/pki/etcd/ca.crt"),
+    ];
+    let flags = flags.into_iter().chain(ETCD_TIMING).map(|(flag, value)| format!("--{flag}={value}"));
+    let command = Vec::from_iter(std::iter::once("etcd".to_owned()).chain(flags));
+    Ok(json!({"spec": {"containers": [{"name": "etcd", "image": image, "command": command}]}}).to_string())
+}
+
+/// The join configuration `config` with a folder of patches: kubeadm takes no `--patches` beside `--config`.
+pub fn with_patches(config: &str, folder: &str) -> String {
+    format!("{config}patches:\n  directory: {}\n", json!(folder))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::Value;
+
+    use super::*;
+
+    const CONFIG: &str = "---\nkind: JoinConfiguration\nnodeRegistration:\n  name: 'on'\n\
+        controlPlane:\n  localAPIEndpoint:\n    advertiseAddress: 10.0.0.3\n    bindPort: 6443\n";
+
+    #[test]
+    fn the_joiner_is_named_once_whether_an_earlier_try_added_it_or_not() {
+        let member = |name: &str, host: u8| (name.to_owned(), format!("https://10.0.0.{host}:2380"));
+        for members in [vec![member("a", 1)], vec![member("", 3), member("a", 1)]] {
+            let patch: Value =
+                serde_json::from_str(&patch_for_3_5(CONFIG, "r/etcd:v3.5.33", &members).unwrap()).unwrap();
+            let container = &patch["spec"]["containers"][0];
+            assert_eq!(container["image"], "r/etcd:v3.5.33");
+            let cluster = json!("--initial-cluster=a=https://10.0.0.1:2380,on=https://10.0.0.3:2380");
+            assert!(container["command"].as_array().unwrap().contains(&cluster), "{patch}");
+        }
+        assert!(patch_for_3_5("nodeRegistration: {name: worker}", "r/etcd:v3.5.33", &[]).is_err());
+    }
+
+    #[test]
+    fn the_folder_of_patches_is_added_to_the_configuration() {
+        let config: Value = serde_yaml_ng::from_str(&with_patches(CONFIG, "/a b")).unwrap();
+        assert_eq!(
+            (&config["patches"]["directory"], &config["kind"]),
+            (&json!("/a b"), &json!("JoinConfiguration"))
+        );
+    }
+}
