@@ -67,7 +67,7 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     if to.is_dir() {
         return Ok(to);
     }
-    let tree = lab.prepare([&Kind::kubernetes()])?.remove(0);
+    let tree = lab.prepare([&Kind::for_images()])?.remove(0);
     let packages = packages(&dir, version)?;
     let programs = forge::ensure_programs(&dir, version)?;
     let new = fresh(&to)?;
@@ -117,7 +117,7 @@ pub(super) fn write_image(
     to: &Path,
 ) -> Result<()> {
     let (tree, packages) =
-        (lab.prepare([&Kind::kubernetes()])?.remove(0), packages(&dir(lab.place()), version)?);
+        (lab.prepare([&Kind::for_images()])?.remove(0), packages(&dir(lab.place()), version)?);
     images::of_addon(&tree, &packages.join("bin/busybox"), program)?.write(name, to)
 }
 

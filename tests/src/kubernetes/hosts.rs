@@ -3,14 +3,19 @@
 use anyhow::Result;
 
 use super::debian::{Debian, fresh};
-use crate::lab::{Host, Lab, Release, system};
+use crate::lab::{Host, Kind, Lab, Release, system};
 
-/// Makes a host with dnf a system of rpm: its database provides what qb's package requires, and apt is gone.
-const AS_RPM_SYSTEM: &str = r"cd /tmp; export HOME=/tmp
+/// The script that makes a host with dnf a system of rpm: its database provides what qb's package requires, and apt is gone.
+fn as_rpm_system() -> String {
+    let provides = Kind::rpm_dependencies().join(", ").replace(">=", "=");
+    format!(
+        r"cd /tmp; export HOME=/tmp
     printf 'Name: system\nVersion: 1\nRelease: 1\nSummary: s\nLicense: none\nBuildArch: noarch\n' >system.spec
-    printf 'Provides: glibc = 2.28, systemd = 239, /bin/sh\n%%description\n%%files\n' >>system.spec
+    printf 'Provides: {provides}, /bin/sh\n%%description\n%%files\n' >>system.spec
     mkdir -p /etc/rpm /etc/dnf/vars; echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros; echo 1 >/etc/dnf/vars/releasever
-    rpmbuild -bb --quiet system.spec; rpm -i rpmbuild/RPMS/noarch/*.rpm; rm /usr/bin/apt-get /usr/bin/dpkg";
+    rpmbuild -bb --quiet system.spec; rpm -i rpmbuild/RPMS/noarch/*.rpm; rm /usr/bin/apt-get /usr/bin/dpkg"
+    )
+}
 
 /// Prepares a new host, if its kind needs that.
 ///
@@ -35,7 +40,7 @@ pub fn adapt(lab: &Lab, host: &Host) -> Result<()> {
         }
     }
     if kind.include.contains("dnf") {
-        host.shell(AS_RPM_SYSTEM)?;
+        host.shell(&as_rpm_system())?;
     }
     Ok(())
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::LazyLock;
 
 use clap::ValueEnum;
+use qb_package::manifest::{Manifest, PerFormat};
 use serde::{Deserialize, Serialize};
 
 /// A release of Debian.
@@ -31,32 +33,30 @@ impl fmt::Display for Release {
     }
 }
 
-/// What a host has besides the smallest Debian: an init system, what the packages of qb depend on, and
-/// what a person reaches for.
-const PACKAGES: [&str; 9] = [
-    "ca-certificates",
-    "curl",
-    "dbus",
-    "iproute2",
-    "iputils-ping",
-    "nftables",
-    "procps",
-    "systemd",
-    "systemd-sysv",
-];
+/// What makes the smallest Debian a system that boots.
+const BASE: [&str; 2] = ["systemd", "systemd-sysv"];
 
-/// What hosts of Kubernetes have besides: what kubelet, kubeadm, kube-proxy and CNI plugins run, and the one
-/// library that Debian's runc needs. No container runtime: that comes with the bundle.
-const KUBERNETES: [&str; 8] =
-    ["conntrack", "ebtables", "ethtool", "iptables", "kmod", "libseccomp2", "mount", "socat"];
+/// Programs that tests run on hosts and qb does not need. A [stock](Kind::stock) host has none of them.
+const TEST_TOOLS: [&str; 3] = ["curl", "iputils-ping", "nftables"];
+
+/// The dependencies that the package `qb-agent` declares. Hosts reach no mirror, so their trees have them already.
+static DEPENDENCIES: LazyLock<PerFormat> = LazyLock::new(|| {
+    let manifest = Manifest::parse(include_str!("../../../packaging/qb-agent.toml"));
+    manifest.expect("packaging/qb-agent.toml is a valid description of a package").depends
+});
+
+/// The package to install for one entry of `Depends`: the last alternative, without its version.
+fn package_name(dependency: &str) -> Option<&str> {
+    dependency.rsplit('|').next()?.split_whitespace().next()
+}
 
 /// What a root tree holds. Equal kinds share one tree.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kind {
     /// The release.
     pub release: Release,
-    /// Packages besides the usual ones.
+    /// Packages besides the base system and the dependencies of `qb-agent`.
     #[serde(default)]
     pub include: BTreeSet<String>,
     /// Whether the host can be a node of Kubernetes: a disk of its own for containers and etcd, switches that
@@ -65,18 +65,40 @@ pub struct Kind {
     pub kubernetes: bool,
 }
 
+impl Default for Kind {
+    fn default() -> Self {
+        Self::of(Release::default())
+    }
+}
+
 impl Kind {
-    /// A host of this release with the usual packages.
+    /// A host that can be a node of Kubernetes and has only the base system and the dependencies of `qb-agent`.
+    pub fn stock(release: Release) -> Self {
+        Self { release, include: BTreeSet::new(), kubernetes: true }
+    }
+
+    /// A host of this release with the tools that tests run.
     pub fn of(release: Release) -> Self {
-        Self { release, include: BTreeSet::new(), kubernetes: false }
+        Self { kubernetes: false, ..Self::stock(release) }.with(TEST_TOOLS)
     }
 
-    /// A host of Debian 12 that can be a node of Kubernetes.
+    /// A host of Debian 12 for every release that tests run: Kubernetes before 1.32 and qb before 0.3.0 need
+    /// `conntrack`.
     pub fn kubernetes() -> Self {
-        Self { kubernetes: true, ..Self::default() }
+        Self { kubernetes: true, ..Self::default() }.with(["conntrack"])
     }
 
-    /// The same with the release that `QB_DEBIAN` names, if it is set, and with dnf if `QB_RPM` is.
+    /// The tree that the images of tests take their libraries from, and kube-proxy's image its tools.
+    pub fn for_images() -> Self {
+        Self::default().with(["conntrack", "iptables", "kmod"])
+    }
+
+    /// What the rpm of `qb-agent` requires, such as `glibc >= 2.28`.
+    pub fn rpm_dependencies() -> &'static [String] {
+        &DEPENDENCIES.rpm
+    }
+
+    /// [`Self::kubernetes`] with the release that `QB_DEBIAN` names, if it is set, and with dnf if `QB_RPM` is.
     ///
     /// # Errors
     /// It names none.
@@ -98,8 +120,8 @@ impl Kind {
 
     /// All packages that are asked for, in order.
     pub fn packages(&self) -> BTreeSet<&str> {
-        let more: &[&str] = if self.kubernetes { &KUBERNETES } else { &[] };
-        PACKAGES.iter().chain(more).copied().chain(self.include.iter().map(String::as_str)).collect()
+        let declared = DEPENDENCIES.deb.iter().filter_map(|dependency| package_name(dependency));
+        BASE.into_iter().chain(declared).chain(self.include.iter().map(String::as_str)).collect()
     }
 
     /// The name of its tree: the release, and a sum of all packages.
@@ -121,5 +143,21 @@ mod tests {
         assert_eq!(one, Kind::default().with(["less", "jq"]).key());
         assert!(one != plain.key() && one.starts_with("bookworm-"), "{one}");
         assert_ne!(plain.key(), Kind::of(Release::Trixie).key());
+    }
+
+    #[test]
+    fn a_stock_host_has_the_base_and_the_declared_dependencies() {
+        assert_eq!(package_name("libc6 (>= 2.28)"), Some("libc6"));
+        assert_eq!(package_name("default-dbus-system-bus | dbus-system-bus | dbus"), Some("dbus"));
+        let stock = Kind::stock(Release::Trixie);
+        let packages = stock.packages();
+        for name in &packages {
+            assert!(
+                BASE.contains(name) || DEPENDENCIES.deb.iter().any(|entry| entry.contains(name)),
+                "{name}"
+            );
+        }
+        assert!(packages.contains("iptables") && !packages.contains("conntrack"), "{packages:?}");
+        assert!(TEST_TOOLS.iter().all(|tool| !packages.contains(tool)), "{packages:?}");
     }
 }
