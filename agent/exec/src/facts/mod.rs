@@ -33,7 +33,7 @@ use qb_model::ids::HostName;
 
 pub use load::{Load, load};
 pub use ports::port_holder;
-pub use privileged::SurveyRequest;
+pub use privileged::{SurveyRequest, has_cluster, survey_as_root};
 
 /// Bytes of any file that is read here: a distribution's list of modules has 600 KiB.
 const FILE_BYTES: u64 = 4 << 20;

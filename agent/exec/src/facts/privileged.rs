@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use qb_model::ids::Digest;
 use qb_model::preflight::Proto;
-use qb_model::preflight::survey::Privileged;
+use qb_model::preflight::survey::{PROGRAMS, Privileged};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -53,6 +53,16 @@ pub(crate) fn survey(root: &Path, own: &Path, request: &SurveyRequest) -> Privil
         pod_networks: if ours { Vec::new() } else { other_runtimes::pod_networks(root) },
         label: selinux::useless_type(root, own),
     }
+}
+
+/// Surveys this machine without an executor, for a command that root runs. Blocks for up to half a second.
+pub fn survey_as_root(request: &SurveyRequest) -> Privileged {
+    survey(Path::new("/"), Path::new(PROGRAMS), request)
+}
+
+/// Whether the installed executor has a cluster on this machine. Only root can tell.
+pub fn has_cluster() -> bool {
+    other_runtimes::has_own_cluster(Path::new(PROGRAMS))
 }
 
 /// Ids leave the machine as digests only.

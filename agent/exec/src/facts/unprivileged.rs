@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use qb_model::ids::HostName;
-use qb_model::preflight::survey::{self, Disk, FOLDERS, Open, Resolver, TOOLS, TimeKeeper};
+use qb_model::preflight::packages::{self, TOOLS};
+use qb_model::preflight::survey::{self, Disk, FOLDERS, Open, Resolver, TimeKeeper};
 
 use super::addresses::{Link, link_name, reachable_v4};
 use super::{is_clock_synchronized, is_nested, kernel, read_text, selinux};
@@ -50,7 +51,7 @@ fn read_files(root: &Path, name: &HostName, link: Option<&str>) -> Open {
     let mounts = read_text(&root.join("proc/self/mountinfo")).unwrap_or_default();
     let machine = read_text(&root.join("etc/machine-id")).filter(|id| !id.trim().is_empty());
     Open {
-        distribution: distribution(&read_text(&root.join("etc/os-release")).unwrap_or_default()),
+        distribution: distribution(root),
         systemd: Some(root.join("run/systemd/system").exists()),
         nested: is_nested(root),
         cgroup,
@@ -80,13 +81,8 @@ fn read_files(root: &Path, name: &HostName, link: Option<&str>) -> Open {
 }
 
 /// The distribution and those that it is like: `ID` and `ID_LIKE`.
-fn distribution(os_release: &str) -> Vec<String> {
-    let value = |key: &str| {
-        let line = os_release.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        line.unwrap_or_default().trim().trim_matches('"').to_owned()
-    };
-    let all = format!("{} {}", value("ID"), value("ID_LIKE"));
-    all.split_whitespace().map(str::to_ascii_lowercase).collect()
+pub(crate) fn distribution(root: &Path) -> Vec<String> {
+    packages::distribution(&read_text(&root.join("etc/os-release")).unwrap_or_default())
 }
 
 /// The file systems of the directories that a cluster fills. Directories may not exist yet: then their parents count.
@@ -163,7 +159,7 @@ fn addresses_of(hosts: &str, name: &str) -> Vec<String> {
 
 fn tools_missing(root: &Path) -> Vec<String> {
     let is_there = |tool: &str| PROGRAMS.iter().any(|folder| root.join(folder).join(tool).exists());
-    TOOLS.iter().filter(|(tool, _)| !is_there(tool)).map(|(tool, _)| (*tool).to_owned()).collect()
+    TOOLS.iter().filter(|tool| !is_there(tool.program)).map(|tool| tool.program.to_owned()).collect()
 }
 
 fn firewalls(root: &Path) -> Vec<String> {

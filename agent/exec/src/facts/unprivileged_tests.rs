@@ -54,7 +54,7 @@ fn a_host_is_surveyed_by_its_files() {
     assert!(open.machine_id.is_some() && open.card.is_some());
     assert_eq!((open.mtu, open.default_route), (Some(1400), Some(true)));
     assert_eq!(open.routes.unwrap(), ["192.0.2.0/24".parse().unwrap()]);
-    assert_eq!(open.tools_missing, ["conntrack", "iptables", "mount", "nsenter", "umount"]);
+    assert_eq!(open.tools_missing, ["conntrack", "iptables", "losetup", "mount", "nsenter", "umount"]);
     assert_eq!(open.firewalls, ["firewalld", "ufw"]);
     assert_eq!(
         (open.proxies, open.no_proxy.as_str()),

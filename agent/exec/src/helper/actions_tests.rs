@@ -363,9 +363,11 @@ async fn a_kubelet_starts_with_time_for_its_pods_to_end() {
 async fn a_host_of_others_is_refused() {
     let machine = Machine::new(|_| ok(""));
     let fit = async || check(&machine.host, &HostAction::Fit).await;
+    machine.write("root/etc/os-release", "ID=fedora\n");
     let error = fit().await.unwrap_err();
-    assert!(error.text.contains("no conntrack") && error.remedy.contains("iptables"), "{error:?}");
-    for program in ["conntrack", "ip", "iptables", "mount", "nsenter", "umount"] {
+    assert!(error.text.contains("no iptables"), "{error:?}");
+    assert!(error.remedy.starts_with("dnf install iproute iptables util-linux;"), "{error:?}");
+    for program in ["ip", "iptables", "mount", "umount"] {
         machine.write(&format!("root/usr/sbin/{program}"), "");
     }
     assert_eq!(fit().await, Ok(true));

@@ -3,9 +3,10 @@
 
 use qb_drivers::RelPath;
 use qb_drivers::host_step::HostUnit;
-use qb_model::preflight::survey::TOOLS;
+use qb_model::preflight::packages::{PackageManager, TOOLS, install_tools};
 
 use crate::cluster_dir::HOST_RECORD;
+use crate::facts::unprivileged::distribution;
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
@@ -17,16 +18,14 @@ const ETCD: &str = "var/lib/etcd";
 
 /// Checks the host. There is nothing to apply.
 pub(crate) async fn check(host: &Host) -> Result<bool, StepError> {
-    let missing: Vec<_> = TOOLS.iter().filter(|(name, _)| !has_program(host, name)).collect();
+    // Programs that only some releases need are checked by preflight, which knows the release, and by kubeadm.
+    let missing: Vec<_> =
+        TOOLS.iter().filter(|tool| tool.is_needed(None) && !has_program(host, tool.program)).collect();
     if !missing.is_empty() {
-        let names: Vec<_> = missing.iter().map(|(name, _)| *name).collect();
-        let packages: Vec<_> = missing.iter().map(|(_, package)| *package).collect();
+        let names: Vec<_> = missing.iter().map(|tool| tool.program).collect();
         return Err(StepError::new(
             format!("this machine has no {}", names.join(", no ")),
-            format!(
-                "install these packages of its distribution: {}; the step is tried again",
-                packages.join(", ")
-            ),
+            format!("{}; the step is tried again", install_tools(&distribution(host.root.path()), &missing)),
         ));
     }
     units(host).await?;
@@ -65,9 +64,14 @@ async fn units(host: &Host) -> Result<(), StepError> {
         let seen = host.units.status(unit.name()).await?;
         let file = seen.file.trim_start_matches('/');
         if !file.is_empty() && !known.iter().any(|path| path.as_str() == file) {
+            let manager = PackageManager::of(&distribution(host.root.path()));
+            let command =
+                manager.map(|manager| format!(" (`{}`)", manager.remove("kubelet"))).unwrap_or_default();
             return Err(StepError::new(
                 format!("this machine has a {} that is not qb's: /{file}", unit.name()),
-                "remove the package that brings it (`apt-get remove kubelet` or `dnf remove kubelet`), or the file if no package does; the step is tried again",
+                format!(
+                    "remove the package that brings it{command}, or the file if no package does; the step is tried again"
+                ),
             ));
         }
     }

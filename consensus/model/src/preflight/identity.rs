@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use super::packages::install_package;
 use super::survey::{Open, Resolver, Survey};
 use super::{Aim, Findings, HostCheck, Subject, count, seen};
 use crate::basics::ids::Digest;
@@ -68,12 +69,22 @@ fn names(host: &Subject<'_>, open: &Open, out: &mut Findings) {
 fn clock(host: &Subject<'_>, open: &Open, out: &mut Findings) {
     // A container has the clock of the machine around it.
     let Some(time) = open.time.as_ref().filter(|_| !open.nested) else { return };
-    let what = match (time.service.as_str(), time.synchronized) {
-        ("", _) => "0 services keep its clock".to_owned(),
-        (service, Some(false)) => format!("1 service keeps its clock, {service}, and has not found the time"),
+    let (what, how) = match (time.service.as_str(), time.synchronized) {
+        // timedatectl only starts a service that is installed.
+        ("", _) => (
+            "0 services keep its clock".to_owned(),
+            format!(
+                "timedatectl set-ntp true; if that fails: {}",
+                install_package(&open.distribution, "chrony")
+            ),
+        ),
+        (service, Some(false)) => (
+            format!("1 service keeps its clock, {service}, and has not found the time"),
+            "timedatectl timesync-status shows the server that it asks".to_owned(),
+        ),
         _ => return,
     };
-    let remedy = format!("on {}: timedatectl set-ntp true, then timedatectl timesync-status", host.name);
+    let remedy = format!("on {}: {how}", host.name);
     out.say("HOST-CLOCK-UNSYNCED", host.name, what, seen("not synchronized", "synchronized"), remedy);
 }
 

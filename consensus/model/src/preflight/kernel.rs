@@ -1,5 +1,6 @@
 //! The findings of a host's kernel, for a real Kubernetes.
 
+use super::packages::PackageManager;
 use super::survey::{Survey, USEFUL_OPTIONS};
 use super::{Findings, Subject, bytes, seen};
 
@@ -74,10 +75,17 @@ fn modules(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
     }
     let names = missing.join(", ");
     let text = format!("lacks {} of the kernel's modules: {names}", missing.len());
-    let remedy = format!(
-        "on {}: restart it if its kernel was upgraded; else install all modules (kernel-modules-extra on RHEL), then modprobe {}",
-        host.name, missing[0]
-    );
+    let distribution = &survey.open.distribution;
+    let install = match PackageManager::of(distribution) {
+        Some(apt @ PackageManager::Apt) if distribution.iter().any(|id| id == "ubuntu") => {
+            apt.install("--reinstall linux-modules-$(uname -r)")
+        }
+        Some(apt @ PackageManager::Apt) => apt.install("--reinstall linux-image-$(uname -r)"),
+        Some(dnf @ PackageManager::Dnf) => dnf.install("kernel-modules-extra-$(uname -r)"),
+        Some(zypper @ PackageManager::Zypper) => zypper.install("kernel-default"),
+        None => "install the package with all modules of this kernel".to_owned(),
+    };
+    let remedy = format!("on {}: restart it if its kernel was upgraded; else {install}", host.name);
     out.say("HOST-KERNEL-MODULE", host.name, text, seen("missing", names), remedy);
 }
 
@@ -90,10 +98,7 @@ fn groups(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
         let names = missing.join(", ");
         let text = format!("lacks {} of {} control group controllers: {names}", missing.len(), needed.len());
         let remedy = match missing[0] {
-            "memory" => format!(
-                "on {}: add cgroup_enable=memory to the kernel's command line, then restart it",
-                host.name
-            ),
+            "memory" => boot_with(host, survey, "cgroup_enable=memory"),
             _ => format!(
                 "on {}: look for cgroup_disable in /proc/cmdline, take it away, then restart it",
                 host.name
@@ -105,19 +110,34 @@ fn groups(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
         let text = format!(
             "uses control groups of version 1, which Kubernetes only keeps as they are since 1.{CGROUP_V1}"
         );
-        let remedy = format!(
-            "on {}: add systemd.unified_cgroup_hierarchy=1 to the kernel's command line, then restart it",
-            host.name
-        );
+        let remedy = boot_with(host, survey, "systemd.unified_cgroup_hierarchy=1");
         out.say("HOST-CGROUP-V1", host.name, text, seen("version 1", "version 2"), remedy);
     }
 }
 
+/// The remedy that adds a parameter to the kernel's command line.
+fn boot_with(host: &Subject<'_>, survey: &Survey, parameter: &str) -> String {
+    let by_grub =
+        |update| format!("add {parameter} to GRUB_CMDLINE_LINUX in /etc/default/grub, run {update}");
+    let how = match PackageManager::of(&survey.open.distribution) {
+        // Boards without GRUB, such as the Raspberry Pi, run Debian's family too.
+        Some(PackageManager::Apt) => format!("{} (without GRUB: to cmdline.txt)", by_grub("update-grub")),
+        Some(PackageManager::Dnf) => format!("grubby --update-kernel=ALL --args={parameter}"),
+        Some(PackageManager::Zypper) => by_grub("grub2-mkconfig -o /boot/grub2/grub.cfg"),
+        None => format!("add {parameter} to the kernel's command line"),
+    };
+    format!("on {}: {how}, then restart it", host.name)
+}
+
+/// Kubernetes supports swap with control groups of version 2 only, and qb's kubelets are configured to accept it.
 fn swap(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
+    if survey.open.cgroup != Some(1) {
+        return;
+    }
     for swap in survey.open.swaps.iter().flatten() {
         let size = bytes(swap.bytes);
         let kind = if swap.is_file { "file" } else { "partition" };
-        let text = format!("swaps to the {kind} {}, {size}", swap.path);
+        let text = format!("swaps to the {kind} {}, {size}, with control groups of version 1", swap.path);
         let remedy = format!("on {}: swapoff {}, and take its line out of /etc/fstab", host.name, swap.path);
         out.say("HOST-SWAP", host.name, text, seen(size, "no swap"), remedy);
     }

@@ -14,6 +14,8 @@
 //! | `matrix` | what nodes hear of one another |
 //! | `machine` `kernel` `software` `identity` | findings of one host each, and between their identities |
 //! | `network` `overlap` `site` | findings between nodes, with the cluster's networks, of the site |
+//! | `packages` | the programs that a node needs, and each distribution's commands that install them |
+//! | `standalone` | one machine that has no site yet |
 //! | `members` | which of them an attach has nothing to do with |
 //! | `changes` | what differs between two runs |
 
@@ -27,8 +29,10 @@ mod matrix;
 mod members;
 mod network;
 mod overlap;
+pub mod packages;
 mod site;
 mod software;
+mod standalone;
 pub mod survey;
 
 use serde::{Deserialize, Serialize};
@@ -43,6 +47,7 @@ pub use codes::{Applies, CODES, Code, codes, explain, page};
 pub use matrix::{Cell, Matrix, ProbeResult, Row, Size};
 pub use members::spare_members;
 pub use network::{Outcome, Picture};
+pub use standalone::{judge_download_space, judge_standalone};
 use survey::Survey;
 
 /// A transport protocol.

@@ -17,16 +17,25 @@ const fn subnet(one: u8, two: u8, bits: u8) -> Subnet {
     Subnet { address: Ipv4Addr::new(one, two, 0, 0), bits }
 }
 
+/// Networks for pods and services in which no host has an address. Those that no host has a route to come first.
+pub(super) fn free_networks(hosts: &[HostCheck]) -> Option<(Subnet, Subnet)> {
+    let own: Vec<Subnet> = hosts.iter().flat_map(addresses).map(Subnet::host).collect();
+    let surveys = hosts.iter().filter_map(|host| host.survey.as_ref());
+    let routes: Vec<Subnet> =
+        surveys.flat_map(|survey| survey.open.routes.iter().flatten()).copied().collect();
+    let avoids = |(pods, services): &(Subnet, Subnet), taken: &[Subnet]| {
+        !taken.iter().any(|other| other.overlaps(*pods) || other.overlaps(*services))
+    };
+    let is_valid = |(pods, services): &(Subnet, Subnet)| {
+        Settings { pods: *pods, services: *services, ..Settings::default() }.check().is_ok()
+    };
+    let free = OTHERS.into_iter().filter(|pair| is_valid(pair) && avoids(pair, &own));
+    free.min_by_key(|pair| !avoids(pair, &routes))
+}
+
 /// Adds the findings of all hosts: at most one for each network of each.
 pub(super) fn judge(hosts: &[HostCheck], settings: &Settings, out: &mut Findings) {
-    let all: Vec<Subnet> = hosts.iter().flat_map(addresses).map(Subnet::host).collect();
-    let hit = |settings: &Settings| {
-        settings.networks().iter().any(|(_, network)| all.iter().any(|host| network.holds(*host)))
-    };
-    let others = OTHERS.into_iter().find(|(pods, services)| {
-        let other = Settings { pods: *pods, services: *services, ..Settings::default() };
-        other.check().is_ok() && !hit(&other)
-    });
+    let others = free_networks(hosts);
     for host in hosts {
         let own: Vec<Ipv4Addr> = addresses(host).collect();
         for (word, network) in settings.networks() {

@@ -1,6 +1,7 @@
 //! The findings of a host's software, for a real Kubernetes.
 
-use super::survey::{POD_NETWORK, PROGRAMS, Survey, TOOLS};
+use super::packages::{PackageManager, TOOLS, Tool, install_tools};
+use super::survey::{POD_NETWORK, PROGRAMS, Survey};
 use super::{Findings, Port, Subject, count, port_text, seen};
 use crate::orders::settings::{Cni, Subnet};
 
@@ -35,22 +36,34 @@ fn system(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
     }
     if let Some(manager) = &open.packages {
         let text = format!("is installing packages: 1 {manager} is at work");
-        let remedy = format!("wait for it: qb node logs {name} apt-daily-upgrade --follow, or dnf-automatic");
+        let remedy = match PackageManager::of(&open.distribution) {
+            Some(PackageManager::Apt) => {
+                format!("wait for it: qb node logs {name} apt-daily-upgrade --follow")
+            }
+            Some(PackageManager::Dnf) => format!("wait for it: qb node logs {name} dnf-automatic --follow"),
+            _ => "wait until the package manager has finished".to_owned(),
+        };
         out.say("HOST-PACKAGES-BUSY", name, text, seen(manager, "nobody at work"), remedy);
     }
 }
 
 fn tools(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
-    let missing: Vec<_> =
-        TOOLS.iter().filter(|(tool, _)| survey.open.tools_missing.iter().any(|m| m == tool)).collect();
+    // Executors before 0.3.0 refuse a machine without any program that their agent reports, whatever the release.
+    let agent = host.check.facts.as_ref().map_or("", |facts| facts.agent.as_str());
+    let needs_all = agent.starts_with("0.1.") || agent.starts_with("0.2.");
+    let is_missing = |tool: &&Tool| survey.open.tools_missing.iter().any(|name| name == tool.program);
+    let missing: Vec<&Tool> = TOOLS
+        .iter()
+        .filter(is_missing)
+        .filter(|tool| needs_all || tool.is_needed(host.aim.minor()))
+        .collect();
     if missing.is_empty() {
         return;
     }
-    let names: Vec<_> = missing.iter().map(|(tool, _)| *tool).collect();
-    let packages: Vec<_> = missing.iter().map(|(_, package)| *package).collect();
-    let text = format!("lacks {}: {}", count(missing.len() as u32, "program"), names.join(", "));
-    let remedy = format!("on {}: install of its distribution {}", host.name, packages.join(", "));
-    out.say("HOST-TOOL", host.name, text, seen("missing", names.join(", ")), remedy);
+    let names = missing.iter().map(|tool| tool.program).collect::<Vec<_>>().join(", ");
+    let text = format!("lacks {}: {names}", count(missing.len() as u32, "program"));
+    let remedy = format!("on {}: {}", host.name, install_tools(&survey.open.distribution, &missing));
+    out.say("HOST-TOOL", host.name, text, seen("missing", names), remedy);
 }
 
 fn guards(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
@@ -77,7 +90,7 @@ fn guards(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
         );
         out.say("HOST-SELINUX-LABEL", name, text, seen(label, "bin_t"), remedy);
     } else if survey.open.selinux {
-        let text = "has SELinux in force, with 0 rules for qb".to_owned();
+        let text = "has SELinux enforcing, with 0 rules that confine pods".to_owned();
         let remedy = format!("on {name}: ausearch -m avc -ts recent shows what it refused");
         out.say("HOST-SELINUX", name, text, seen("enforcing", "permissive"), remedy);
     }
@@ -123,16 +136,16 @@ fn others(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
             format!("on {name}: if no other Kubernetes lives here, move it away: mv {first} /root/")
         } else {
             format!(
-                "on {name}: remove what brought {first} (kubeadm reset, k3s-uninstall.sh), or attach another node"
+                "on {name}: remove what brought {first} (kubeadm reset, k3s-uninstall.sh), or use another machine"
             )
         };
         out.say("HOST-LEFTOVERS", name, text, seen(left.join(", "), "nothing"), remedy);
     }
     for runtime in runtimes {
         let text = format!("runs {runtime}, 1 container runtime beside qb's own");
-        let remedy = format!(
-            "on {name}: systemctl disable --now docker.socket docker containerd, unless it is needed"
-        );
+        // systemctl refuses all units if one of them does not exist.
+        let units = if runtime == "dockerd" { "docker.socket docker" } else { runtime };
+        let remedy = format!("on {name}, unless it is needed: systemctl disable --now {units}");
         out.say("HOST-RUNTIME", name, text, seen(runtime, "none but qb's"), remedy);
     }
 }

@@ -8,16 +8,6 @@ use super::{Port, Proto};
 use crate::basics::ids::Digest;
 use crate::orders::settings::Subnet;
 
-/// Programs of the distribution that kubelet and kubeadm start, with the packages that have them.
-pub const TOOLS: [(&str, &str); 6] = [
-    ("conntrack", "conntrack (conntrack-tools on RHEL)"),
-    ("ip", "iproute2 (iproute on RHEL)"),
-    ("iptables", "iptables"),
-    ("mount", "mount (util-linux on RHEL)"),
-    ("nsenter", "util-linux"),
-    ("umount", "mount (util-linux on RHEL)"),
-];
-
 /// Modules of the kernel that a node loads.
 pub const MODULES: [&str; 3] = ["br_netfilter", "overlay", "vxlan"];
 
@@ -158,7 +148,7 @@ pub struct Open {
     pub routes: Option<Vec<Subnet>>,
     /// Whether there is a way to everywhere else.
     pub default_route: Option<bool>,
-    /// Programs of [`TOOLS`] that are not there.
+    /// Programs of [`TOOLS`](super::packages::TOOLS) that are not there.
     pub tools_missing: Vec<String>,
     /// Firewall managers that are switched on: `firewalld`, `ufw`.
     pub firewalls: Vec<String>,

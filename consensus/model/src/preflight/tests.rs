@@ -150,6 +150,12 @@ impl World {
         self.hosts[n].survey.as_mut().unwrap().privileged.as_mut().unwrap()
     }
 
+    fn use_cgroup_v1(&mut self, n: usize) {
+        let all = ["cpu", "cpuacct", "cpuset", "devices", "freezer", "memory", "pids"];
+        self.open(n).cgroup = Some(1);
+        self.open(n).controllers = Some(all.map(str::to_owned).to_vec());
+    }
+
     fn cell(&mut self, from: usize, to: usize) -> &mut Cell {
         &mut self.matrix[from].as_mut().unwrap()[to]
     }

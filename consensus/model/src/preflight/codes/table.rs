@@ -277,7 +277,7 @@ pub static CODES: &[Code] = &[
     Code {
         code: "HOST-SELINUX",
         title: "SELinux enforces",
-        means: "SELinux is in force, and no rule of it is for qb.",
+        means: "SELinux enforces. qb's packages label their programs so that they start; pods get no SELinux domain of their own.",
         matters: "Pods that use folders of the machine may be refused.",
         remedy: "Look for refusals with `ausearch -m avc -ts recent`.",
         ..WARN
@@ -302,17 +302,17 @@ pub static CODES: &[Code] = &[
     Code {
         code: "HOST-SWAP",
         title: "The machine swaps",
-        means: "Memory can be moved to a disk.",
-        matters: "Pods get slow instead of being ended where they take too much. qb's kubelets start all the same.",
-        remedy: "`swapoff -a`, and take the line out of `/etc/fstab`.",
+        means: "Swap is on, and the machine uses control groups of version 1. With version 2, swap is supported and is not reported.",
+        matters: "Pods that take too much memory may get slow instead of being ended. qb's kubelets start all the same.",
+        remedy: "Boot with control groups of version 2, or run `swapoff -a` and take the line out of `/etc/fstab`.",
         ..WARN
     },
     Code {
         code: "HOST-TOOL",
         title: "A program is missing",
-        means: "The machine lacks a program of its distribution that the kubelet starts.",
+        means: "The machine lacks a program of its distribution that this release of Kubernetes needs. The package `qb-agent` depends on all of them except `conntrack`, which only Kubernetes before 1.32 and agents before 0.3.0 need.",
         matters: "The node cannot be prepared.",
-        remedy: "Install the package that has it.",
+        remedy: "Install the package that has it; the finding gives the command for apt, dnf or zypper.",
         ..SURE
     },
     Code {

@@ -118,9 +118,7 @@ const OF_KERNELS: &[Case] = &[
     (
         |w| {
             w.version = "1.30.1".parse().unwrap();
-            w.open(0).cgroup = Some(1);
-            let all = ["cpu", "cpuacct", "cpuset", "devices", "freezer", "memory", "pids"];
-            w.open(0).controllers = Some(all.map(str::to_owned).to_vec());
+            w.use_cgroup_v1(0);
         },
         &[],
     ),
@@ -135,9 +133,14 @@ const OF_KERNELS: &[Case] = &[
             "W HOST-CGROUP-V1 lyon-r1-01 uses control groups of version 1, which Kubernetes only keeps as they are since 1.31",
         ],
     ),
+    (|w| w.open(0).swaps = Some(vec![Swap { path: "/dev/vdb".into(), is_file: false, bytes: 2 << 30 }]), &[]),
     (
-        |w| w.open(0).swaps = Some(vec![Swap { path: "/dev/vdb".into(), is_file: false, bytes: 2 << 30 }]),
-        &["W HOST-SWAP lyon-r1-01 swaps to the partition /dev/vdb, 2 GiB"],
+        |w| {
+            w.version = "1.30.1".parse().unwrap();
+            w.use_cgroup_v1(0);
+            w.open(0).swaps = Some(vec![Swap { path: "/dev/vdb".into(), is_file: false, bytes: 2 << 30 }]);
+        },
+        &["W HOST-SWAP lyon-r1-01 swaps to the partition /dev/vdb, 2 GiB, with control groups of version 1"],
     ),
     (
         |w| w.open(0).limits[0].value = 64,
@@ -167,7 +170,10 @@ const OF_SOFTWARE: &[Case] = &[
         |w| w.open(0).firewalls = vec!["firewalld".into()],
         &["W HOST-FIREWALL lyon-r1-01 has firewalld switched on; its role needs 2 ports: 8472/udp, 6443/tcp"],
     ),
-    (|w| w.open(0).selinux = true, &["W HOST-SELINUX lyon-r1-01 has SELinux in force, with 0 rules for qb"]),
+    (
+        |w| w.open(0).selinux = true,
+        &["W HOST-SELINUX lyon-r1-01 has SELinux enforcing, with 0 rules that confine pods"],
+    ),
     (
         |w| w.privileged(0).iptables_mixed = Some(true),
         &["W HOST-IPTABLES-MIXED lyon-r1-01 has rules in 2 kinds of iptables at once, legacy and nft"],
@@ -329,6 +335,38 @@ fn each_fault_is_named_and_nothing_beside() {
     assert_eq!(tried, codes().collect::<BTreeSet<_>>());
 }
 
+/// Without a site, the same faults are found, and no remedy needs another node or a command of a site.
+#[test]
+fn a_standalone_machine_has_the_same_findings_and_remedies_of_its_own() {
+    let mut tried = BTreeSet::new();
+    for (fault, _) in [OF_MACHINES, OF_KERNELS, OF_SOFTWARE, OF_LEFTOVERS, OF_IDENTITIES].concat() {
+        let mut world = World::small();
+        fault(&mut world);
+        let needs = |role| needs(role, true);
+        let aim = Aim {
+            needs: &needs,
+            version: Some(&world.version),
+            settings: Some(&world.settings),
+            zones: &[],
+            dark_relays: &[],
+            architectures: &["x86_64".to_owned()],
+        };
+        for host in world.hosts.iter().filter(|host| host.facts.is_some()) {
+            let found = judge_standalone(host, &aim);
+            let in_a_site = judge(std::slice::from_ref(host), &Matrix::new(1), &aim);
+            assert!(found.iter().map(|f| &f.text).eq(in_a_site.iter().map(|f| &f.text)));
+            for finding in found {
+                let needs_site = ["qb node", "qb cluster"].iter().any(|words| finding.remedy.contains(words));
+                assert!(!needs_site, "{finding:?}");
+                tried.insert(finding.code);
+            }
+        }
+    }
+    for code in ["HOST-ARCH", "HOST-CORES", "HOST-INIT", "HOST-OS", "HOST-TOOL", "PORT-BUSY"] {
+        assert!(tried.contains(code), "{code}");
+    }
+}
+
 /// The code of an expected line.
 pub(super) fn code_of(line: &'static str) -> &'static str {
     line.split(' ').nth(1).unwrap()
@@ -352,11 +390,12 @@ fn three_control_planes_in_one_zone_are_told_where_there_are_others() {
 fn all_faults_at_once_are_each_named() {
     let mut world = World::small();
     world.facts(0).cores = 1;
+    world.use_cgroup_v1(1);
     world.open(1).swaps = Some(vec![Swap { path: "/swap".into(), is_file: true, bytes: 1 << 30 }]);
     world.open(2).tools_missing = vec!["iptables".into()];
     world.set(1, 0, 6443, ProbeResult::Refused);
     let codes: Vec<String> = world.findings().into_iter().map(|f| f.code).collect();
-    assert_eq!(codes, ["HOST-CORES", "NET-REFUSED", "HOST-TOOL", "HOST-SWAP"]);
+    assert_eq!(codes, ["HOST-CORES", "NET-REFUSED", "HOST-TOOL", "HOST-CGROUP-V1", "HOST-SWAP"]);
 }
 
 #[test]

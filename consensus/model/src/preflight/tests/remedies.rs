@@ -74,3 +74,66 @@ fn memory_is_told_so_that_the_difference_shows() {
     assert_eq!(text(1_900), None);
     assert_eq!(text(1_690).as_deref(), Some("has 1690 MiB of memory, a control plane node needs 1700 MiB"));
 }
+
+#[test]
+fn programs_are_asked_for_by_release() {
+    let lacks = |agent: &str, version: &str| {
+        let mut world = World::of(&[NodeRole::ControlPlane]);
+        world.version = version.parse().unwrap();
+        world.facts(0).agent = agent.into();
+        world.open(0).tools_missing = vec!["conntrack".into(), "nsenter".into()];
+        world.findings().pop().map(|finding| finding.wanted)
+    };
+    assert_eq!(lacks("0.3.0", "1.31.9").as_deref(), Some("conntrack, nsenter"));
+    assert_eq!(lacks("0.3.0", "1.32.0").as_deref(), Some("nsenter"));
+    assert_eq!(lacks("0.3.0", "1.36.2"), None);
+    assert_eq!(lacks("0.2.0", "1.36.2").as_deref(), Some("conntrack, nsenter"), "its executor requires them");
+}
+
+#[test]
+fn remedies_are_commands_of_the_distribution() {
+    let on = |id: &str, fault: fn(&mut World)| {
+        let mut world = World::small();
+        world.open(0).distribution = vec![id.into()];
+        fault(&mut world);
+        let finding = world.findings().into_iter().find(|finding| finding.code != "HOST-OS").unwrap();
+        finding.remedy.trim_start_matches("on lyon-r1-01: ").to_owned()
+    };
+    let tools: fn(&mut World) =
+        |w| w.open(0).tools_missing = ["conntrack", "ip", "mount", "umount"].map(str::to_owned).to_vec();
+    assert_eq!(on("debian", tools), "apt update && apt install conntrack iproute2 mount");
+    assert_eq!(on("rhel", tools), "dnf install conntrack-tools iproute util-linux");
+    assert_eq!(on("suse", tools), "zypper install conntrack-tools iproute2 util-linux");
+    assert_eq!(on("alpine", tools), "install the packages that have conntrack, ip, mount, umount");
+
+    let module: fn(&mut World) = |w| w.privileged(0).modules_missing = Some(vec!["vxlan".into()]);
+    assert!(on("ubuntu", module).ends_with("apt install --reinstall linux-modules-$(uname -r)"));
+    assert!(on("rhel", module).ends_with("dnf install kernel-modules-extra-$(uname -r)"));
+    let clock: fn(&mut World) = |w| w.open(0).time.as_mut().unwrap().service.clear();
+    assert!(on("suse", clock).ends_with("zypper install chrony"));
+    let cgroups: fn(&mut World) = |w| w.use_cgroup_v1(0);
+    assert!(on("rhel", cgroups).starts_with("grubby --update-kernel=ALL --args=systemd.unified"));
+    assert!(on("debian", cgroups).contains("update-grub"));
+}
+
+#[test]
+fn only_the_runtime_that_runs_is_stopped() {
+    let all = remedies(|w| w.privileged(0).runs = vec!["crio".into(), "dockerd".into()]);
+    assert!(all[0].ends_with("--now crio") && all[1].ends_with("--now docker.socket docker"), "{all:?}");
+}
+
+#[test]
+fn networks_are_proposed_that_the_machine_has_no_route_to() {
+    let mut world = World::of(&[NodeRole::ControlPlane]);
+    world.open(0).routes = Some(vec!["10.0.0.0/8".parse().unwrap()]);
+    let (pods, services) = overlap::free_networks(&world.hosts).unwrap();
+    assert_eq!(format!("{pods} {services}"), "172.20.0.0/16 172.21.0.0/16");
+}
+
+#[test]
+fn a_download_needs_room_for_the_files_and_their_bundle() {
+    let host = "oslo".parse().unwrap();
+    assert_eq!(judge_download_space(&host, "/root", 2 << 30, 1 << 30), None);
+    let finding = judge_download_space(&host, "/root", 1 << 30, 1 << 30).unwrap();
+    assert_eq!(finding.text, "has 1 GiB free in /root, the download needs 2 GiB");
+}

@@ -1,0 +1,55 @@
+//! Preflight of one machine that has no site yet, for `qb up`. The rules are the same as for an attach. Remedies differ
+//! where those of an attach name another node or a command that needs a site.
+
+use super::{Aim, Finding, Findings, HostCheck, Matrix, bytes, judge, overlap, seen};
+use crate::basics::ids::HostName;
+
+/// The findings of a machine that is to be the only node of a new cluster, errors first.
+pub fn judge_standalone(host: &HostCheck, aim: &Aim<'_>) -> Vec<Finding> {
+    let mut findings = judge(std::slice::from_ref(host), &Matrix::new(1), aim);
+    for finding in &mut findings {
+        if let Some(remedy) = remedy(finding, host, aim) {
+            finding.remedy = remedy;
+        }
+    }
+    findings
+}
+
+/// The finding if a bundle cannot be built in `path`, where `free` bytes are left. Its files and the bundle that is
+/// made of them are there at the same time.
+pub fn judge_download_space(host: &HostName, path: &str, free: u64, bundle_bytes: u64) -> Option<Finding> {
+    let (mut out, needed) = (Findings::default(), bundle_bytes.saturating_mul(2));
+    if free < needed {
+        let (have, need) = (bytes(free), bytes(needed));
+        let text = format!("has {have} free in {path}, the download needs {need}");
+        let remedy =
+            format!("on {host}: free some space there, or bring a bundle file and add --bundle FILE");
+        out.say("HOST-DISK", host.as_str(), text, seen(have, need), remedy);
+    }
+    out.0.pop()
+}
+
+/// The remedy without a site; none if that of an attach works.
+fn remedy(finding: &Finding, host: &HostCheck, aim: &Aim<'_>) -> Option<String> {
+    Some(match finding.code.as_str() {
+        "HOST-ARCH" => {
+            let version = aim.version.map_or_else(|| "VERSION".to_owned(), ToString::to_string);
+            format!(
+                "use a bundle for this machine: qb bundle build --version {version} --arch {}",
+                finding.found
+            )
+        }
+        "HOST-CORES" | "HOST-MEMORY" => format!("give this machine {}, or use another one", finding.wanted),
+        "HOST-INIT" => "use a machine that boots with systemd".to_owned(),
+        "HOST-OS" => "continue, or use a distribution of one of these families".to_owned(),
+        "HOST-PACKAGES-BUSY" => "wait until the package manager has finished".to_owned(),
+        "NET-OVERLAP" | "NET-ROUTE-OVERLAP" => {
+            let flags = overlap::free_networks(std::slice::from_ref(host)).map_or_else(
+                || "--pods NETWORK --services NETWORK".to_owned(),
+                |(pods, services)| format!("--pods {pods} --services {services}"),
+            );
+            format!("choose other networks by adding to the command: {flags}")
+        }
+        _ => return None,
+    })
+}
