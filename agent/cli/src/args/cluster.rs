@@ -254,7 +254,7 @@ pub struct AttachArgs {
 }
 
 /// Reads the code of a finding that may be ignored.
-fn finding_code(text: &str) -> Result<String, String> {
+pub(super) fn finding_code(text: &str) -> Result<String, String> {
     let code = text.to_ascii_uppercase();
     match qb_model::preflight::explain(&code) {
         Some(known) if known.may_ignore || known.severity == Severity::Warning => Ok(code),

@@ -117,7 +117,8 @@ pub(super) async fn fetch(
     fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)
 }
 
-fn mirrors(args: &MirrorArgs) -> Result<Mirrors, CliError> {
+/// The mirrors that flags and environment name.
+pub(in crate::cmd) fn mirrors(args: &MirrorArgs) -> Result<Mirrors, CliError> {
     let usual = std::env::var("QB_MIRROR").ok().filter(|host| !host.is_empty());
     match (&args.mirror, &args.mirrors, usual) {
         (Some(host), _, _) => Mirrors::all(host),
