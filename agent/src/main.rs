@@ -14,6 +14,7 @@ use qb_agent::daemon;
 use qb_agent::membership::join::{self, Join};
 use qb_agent::membership::reset::{self, Reset};
 use qb_agent::membership::show;
+use qb_agent::monitor::preflight::local::{self, Planned};
 use qb_agent::process::start;
 
 /// What is logged if the variable `QB_LOG` is not set.
@@ -65,6 +66,14 @@ enum Command {
         /// Directory to write them to
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
+    },
+    /// Check this machine as the only node of a new cluster and print the findings as JSON; `qb up` runs it
+    #[command(hide = true)]
+    Preflight {
+        #[command(flatten)]
+        planned: Planned,
+        #[command(flatten)]
+        given: Box<CliOptions>,
     },
     /// Run a process of the rehearsal driver; the agent starts it
     #[command(hide = true, disable_help_flag = true)]
@@ -118,6 +127,10 @@ fn main() -> ExitCode {
         Command::Identity(Change::Reset { yes, exec_state, given }) => {
             given.read().map_err(Into::into).and_then(|o| reset_identity(&Reset::new(&o, exec_state), yes))
         }
+        Command::Preflight { planned, given } => given
+            .read()
+            .map_err(Into::into)
+            .and_then(|o| print(&serde_json::to_string(&local::findings(&planned, o)?)?)),
         Command::Man { dir } => man(&dir).map_err(Into::into),
         Command::StandIn { args } => qb_exec::standin::main(&args).map_err(anyhow::Error::from),
     };

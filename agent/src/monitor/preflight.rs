@@ -13,10 +13,12 @@
 //! | file | what it does |
 //! |---|---|
 //! | `member` | the part of each node in a run |
+//! | `local` | checks this machine before it has a site, for `qb up` |
 //! | `runs` | stores finished runs in memory; those of other nodes are requested from the voters |
 //! | `schedule` | checks clusters that serve every hour |
 
 mod bundle;
+pub mod local;
 pub mod member;
 mod runs;
 pub mod schedule;

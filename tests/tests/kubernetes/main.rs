@@ -20,6 +20,7 @@ mod life;
 mod policies;
 mod restart;
 mod rolling;
+mod unfit;
 mod up;
 mod versions;
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use qb_tests::command::Ran;
 use qb_tests::fleet::{ENTER, LATE, Packages};
 use qb_tests::kubernetes::{Mirror, Version};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Kind, Lab, Release};
 
 /// Name of the cluster that nobody named.
 pub(super) const MAIN: &str = "main";
@@ -61,9 +61,10 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let packages = Packages::find()?;
     install(first, &packages, &["qb-agent", "qb"])?;
     install(second, &packages, &["qb-agent"])?;
-    let before = first.picture()?;
+    super::unfit::is_refused_before_any_change(first)?;
+    let (before, rules) = (first.picture()?, filter_rules(first)?);
     let mirror = mirror(lab, first)?;
-    let up = command(&mirror);
+    let up = [&command(&mirror)[..], &["--pods", "10.200.0.0/16"]].concat();
 
     let fresh = first.picture()?;
     let planned = qb(first, &[&up[..], &["--plan"]].concat())?.ended(0)?.stdout;
@@ -75,6 +76,8 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let invitation = line.split_whitespace().nth(1).context("it has no invitation")?;
     resolves(first, first)?;
     super::identity::a_locked_out_cluster_heals(first)?;
+
+    first.shell("qb kubectl main -- -n kube-system get pods -o wide | grep -F ' 10.200.'")?;
 
     grow(first, second, line)?;
     super::addon_sets::of_ones_own(lab, first, second)?;
@@ -90,7 +93,17 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     qb(first, &["node", "revoke", "h2", "--confirm", "h2"])?.ended(0)?;
     qb(first, &["down", "--confirm", "h1"])?.ended(0)?;
     first.ok(&["rm", "-r", "/root/catalogue"])?;
-    first.await_picture(&before, Duration::from_secs(60))
+    first.await_picture(&before, Duration::from_secs(60))?;
+    let left = filter_rules(first)?;
+    ensure!(left == rules, "rules of iptables are left: {left}");
+    Ok(())
+}
+
+/// The rules of iptables and its chains that are not built in. A picture has them only where `nft` is installed.
+fn filter_rules(host: &Host) -> Result<String> {
+    let saved = host.shell("iptables-save && ip6tables-save")?.stdout;
+    let is_own = |line: &&str| line.starts_with("-A") || line.starts_with(':') && line.contains(" - [");
+    Ok(saved.lines().filter(is_own).collect::<Vec<_>>().join("\n"))
 }
 
 /// Lets the second machine in with the line that `qb up` printed, and attaches it.
@@ -150,6 +163,7 @@ pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn one_command_makes_a_cluster_and_another_undoes_it() -> Result<()> {
     let lab = Lab::create("t-up")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    // Nothing but the dependencies of the packages: with more, a missing one would not show.
+    let hosts = lab.boot(1..=2, &Kind::stock(Release::Trixie))?;
     story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

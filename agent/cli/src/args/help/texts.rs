@@ -9,11 +9,11 @@ pub const ROOT: &str = "Examples:
 pub const UP: &str = "Examples:
   sudo qb up
   sudo qb up --bundle kubeadm-1.36.2.qbb    without the internet
-  sudo qb up --plan                         show the steps, change nothing
+  sudo qb up --plan                         check and show the steps, change nothing
 
-This machine needs the packages qb-agent and qb. Interrupted, the same command continues. At the end
-it prints the line that lets further machines in. The keys are stored without a passphrase, readable
-by root only. `sudo qb down` removes all of it.";
+This machine needs the packages qb-agent and qb. It is checked before anything is changed. Interrupted,
+the same command continues. At the end it prints the line that lets further machines in. The keys are
+stored without a passphrase, readable by root only. `sudo qb down` removes all of it.";
 /// Of `qb down`.
 pub const DOWN: &str = "Examples:
   sudo qb down

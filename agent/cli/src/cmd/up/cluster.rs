@@ -29,8 +29,8 @@ use crate::out::{findings, waiting};
 use crate::proof::audit;
 use crate::text::{clean, span};
 
-use super::machine;
 use super::steps::Source;
+use super::{again, machine};
 
 /// How long to wait without `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -87,21 +87,21 @@ pub(super) async fn make(
     let known = session.api.clusters().await?.into_iter().find(|known| known.name == args.cluster);
     if let Some(other) = node.cluster.as_ref().filter(|other| **other != args.cluster) {
         return Err(CliError::refused(format!("This machine is a node of cluster {other} already."))
-            .remedy(format!("sudo qb up {other}")));
+            .remedy(again::with_cluster(other.as_str())));
     }
     match &known {
         Some(known) if known.rehearsal => {
             return Err(CliError::refused(format!("Cluster {} is a rehearsal.", known.name))
-                .remedy("choose another name: sudo qb up NAME"));
+                .remedy(format!("choose another name: {}", again::with_cluster("NAME"))));
         }
         Some(_) => {}
         None => {
             let bundle = bundle(ctx, &mut session, source, &args.mirror).await?;
-            create(inner, &args.cluster, &bundle).await?;
+            create(inner, args, &bundle).await?;
         }
     }
     if node.cluster.is_none() {
-        attach(inner, &args.cluster, node).await?;
+        attach(inner, args, node).await?;
     }
     let cluster = ready(ctx, &mut session, &args.cluster, begun).await?;
     pods(ctx, &mut session, &cluster, begun).await?;
@@ -156,12 +156,12 @@ async fn bundle(
     }
 }
 
-async fn create(inner: &Ctx, cluster: &Name, bundle: &BundleView) -> Result<(), CliError> {
+async fn create(inner: &Ctx, up: &UpArgs, bundle: &BundleView) -> Result<(), CliError> {
     let args = CreateArgs {
-        cluster: cluster.clone(),
+        cluster: up.cluster.clone(),
         driver: Some(KUBEADM.parse()?),
-        pods: None,
-        services: None,
+        pods: up.pods,
+        services: up.services,
         endpoints: Vec::new(),
         cni: None,
         version: None,
@@ -171,15 +171,15 @@ async fn create(inner: &Ctx, cluster: &Name, bundle: &BundleView) -> Result<(), 
     cluster::run(inner, ClusterCommand::Create(args)).await
 }
 
-async fn attach(inner: &Ctx, cluster: &Name, node: &NodeView) -> Result<(), CliError> {
+async fn attach(inner: &Ctx, up: &UpArgs, node: &NodeView) -> Result<(), CliError> {
     let args = AttachArgs {
-        cluster: cluster.clone(),
+        cluster: up.cluster.clone(),
         nodes: vec![node.id.to_string()],
         count: None,
         auto: false,
         control_plane: Vec::new(),
         control_planes: None,
-        ignore: Vec::new(),
+        ignore: up.ignore.clone(),
     };
     // The wait below also serves a cluster that was ordered by an earlier run.
     let mut inner = inner.clone();
@@ -211,7 +211,7 @@ async fn ready(
                 if errors(&cluster) > 0 {
                     ctx.out.print_err(findings::findings(&cluster.findings, &ctx.out.err).trim_end());
                     return Err(CliError::findings("This machine cannot run Kubernetes yet.")
-                        .remedy("fix this, then: sudo qb up"));
+                        .remedy(format!("fix this, then: {}", again::command())));
                 }
                 let why = cluster.waiting_on.as_ref().map(waiting::short).unwrap_or_default();
                 check_time(ctx, begun, &why)?;
@@ -268,7 +268,7 @@ fn check_time(ctx: &Ctx, begun: Instant, why: &str) -> Result<(), CliError> {
     let after = span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
     let text =
         format!("Not finished after {after}, but it continues. It waits for {}.", why.trim_end_matches('.'));
-    Err(CliError::still_going(text).remedy("sudo qb up"))
+    Err(CliError::still_going(text).remedy(again::command()))
 }
 
 /// Adds the cluster to root's kubeconfig.

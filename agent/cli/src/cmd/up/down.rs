@@ -15,14 +15,14 @@ use crate::local::files;
 use crate::prompt::read_line;
 use crate::text::names;
 
-use super::{for_site, machine, site};
+use super::{again, for_site, machine, site};
 
 /// Runs `qb down`.
 ///
 /// # Errors
 /// Other machines belong to the site, the user does not confirm, or a step fails. Then the same command continues.
 pub async fn down(ctx: &Ctx) -> Result<(), CliError> {
-    machine::check("down").await?;
+    machine::check().await?;
     let own = site::choose(ctx)?;
     if !own.exists {
         ctx.out.hint("This machine belongs to no site. Nothing is left to do.");
@@ -76,7 +76,7 @@ fn confirm(ctx: &Ctx, name: &str, what: &str) -> Result<(), CliError> {
             return Err(CliError::usage(
                 "Cannot ask for confirmation without a terminal. Nothing was changed.",
             )
-            .remedy(format!("sudo qb down --confirm {name}")));
+            .remedy(again::with(&["--confirm", name])));
         }
         None => read_line(&format!("{what}.\nThis cannot be undone. Type {name} to continue: "))?,
     };

@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use qb_model::preflight::Finding;
+use qb_model::preflight::packages::{self, PackageManager};
 use qb_model::{Name, SiteId};
 use tokio::process::Command;
 
@@ -11,6 +13,8 @@ use crate::error::CliError;
 use crate::local::enrolment::read_charter;
 use crate::local::files;
 use crate::local::system;
+
+use super::again;
 
 /// Where `qb up` puts the enrolment file. The agent looks here first.
 pub(super) const ENROLMENT: &str = "/etc/qb/site.enroll.json";
@@ -33,14 +37,49 @@ const SERVICES: [&str; 2] = ["qb-agent.service", "qb-exec.service"];
 /// Checks that this command can work here.
 ///
 /// # Errors
-/// The user is not root, or the agent's package is missing.
-pub(super) async fn check(command: &str) -> Result<(), CliError> {
-    system::check_root(format!("sudo qb {command}"))?;
+/// The user is not root, systemd does not run the machine, or the agent's package is missing.
+pub(super) async fn check() -> Result<(), CliError> {
+    system::check_root(again::command())?;
+    if !Path::new("/run/systemd/system").exists() {
+        return Err(CliError::usage(
+            "This machine was not started by systemd, which runs the services of a node.",
+        )
+        .remedy("use a machine that boots with systemd"));
+    }
     let unit = run("systemctl", &["cat", SERVICES[0]]).await;
     unit.map(drop).map_err(|_| {
+        let os_release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+        let install = match PackageManager::of(&packages::distribution(&os_release)) {
+            Some(apt @ PackageManager::Apt) => format!(" ({})", apt.install("./qb-agent_*.deb")),
+            Some(rpm) => format!(" ({})", rpm.install("./qb-agent-*.rpm")),
+            None => String::new(),
+        };
         CliError::usage("The service qb-agent is not installed on this machine.")
-            .remedy("install the package qb-agent, such as: apt install ./qb-agent_VERSION_amd64.deb")
+            .remedy(format!("install the package qb-agent{install}, then: {}", again::command()))
     })
+}
+
+/// The findings of `qb-agent preflight` with these flags; none if the installed agent is too old to have that command.
+///
+/// # Errors
+/// The agent's program is missing, or cannot examine this machine.
+pub(super) async fn preflight(flags: &[String]) -> Result<Option<Vec<Finding>>, CliError> {
+    let mut command = Command::new("qb-agent");
+    let done = command.arg("preflight").args(flags).stdin(Stdio::null()).output().await;
+    let done = done.map_err(|e| CliError::failed(format!("Cannot run qb-agent: {e}.")))?;
+    if done.status.success() {
+        let findings = serde_json::from_slice(&done.stdout);
+        return findings
+            .map(Some)
+            .map_err(|e| CliError::failed(format!("qb-agent printed invalid findings: {e}.")));
+    }
+    if run("qb-agent", &["help", "preflight"]).await.is_err() {
+        return Ok(None);
+    }
+    let words = String::from_utf8_lossy(&done.stderr);
+    let why = words.trim().trim_start_matches("qb-agent: ").trim_end_matches('.');
+    Err(CliError::failed(format!("Nothing was changed, because {why}."))
+        .remedy(format!("fix this, then: {}", again::command())))
 }
 
 /// The site that this machine belongs to, or will belong to once its agent starts.

@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `machine` | the agent's package, its services, the site of this machine |
 //! | `steps` | what is left to do, as text for the user; decided from what was found |
+//! | `check` | arguments, bundle file and machine, before anything is changed |
+//! | `again` | the command as it was typed, for remedies |
 //! | `site` | creates the site and lets this machine in |
 //! | `cluster` | bundle, cluster, and the wait until pods run |
 //! | `workloads` | whether the pods of a new cluster run |
 //! | `invitation` | the line that lets further machines in |
 //! | `down` | `qb down` |
 
+mod again;
+mod check;
 mod cluster;
 pub mod down;
 mod invitation;
@@ -36,16 +40,18 @@ use steps::{Found, Source};
 /// Runs `qb up`. Interrupted, it continues where it was.
 ///
 /// # Errors
-/// This machine cannot run an agent or belongs to somebody else's site, the user declines, or a step fails.
+/// This machine cannot run an agent or belongs to somebody else's site, preflight finds an error, the user declines, or
+/// a step fails.
 pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     if ctx.globals.expect.is_some() {
         return Err(CliError::usage("--expect cannot be used with qb up, which makes several changes."));
     }
-    machine::check("up").await?;
+    machine::check().await?;
     let own = site::choose(ctx)?;
     let found = look(ctx, &own, &args.cluster).await?;
     let source = cluster::source(&args)?;
     let steps = steps::describe(&found, &own.name, &args.cluster, &source);
+    check::run(ctx, &args, &found, &source).await?;
     if ctx.globals.plan.is_some() {
         let text = if steps.is_empty() { "Nothing is left to do.".to_owned() } else { steps.join("\n") };
         return ctx.out.print(&text);
@@ -140,7 +146,7 @@ fn confirm(ctx: &Ctx, steps: &[String]) -> Result<(), CliError> {
     }
     if !ctx.can_prompt() {
         return Err(CliError::usage("Cannot ask for confirmation without a terminal. Nothing was changed.")
-            .remedy("sudo qb up --yes"));
+            .remedy(again::with(&["--yes"])));
     }
     if ask_yes_no("Continue")? { Ok(()) } else { Err(CliError::failed("You declined. Nothing was changed.")) }
 }
