@@ -101,6 +101,11 @@ pub enum VendorError {
     /// The package holds a site's file: it is some site's variant.
     #[error("the package holds {}: give the generic package, not one made for a site", crate::SITE_FILE)]
     HasSite,
+    /// The package is an rpm with a signature, which would not hold for a site's variant.
+    #[error(
+        "this rpm is signed for a repository: give the unsigned one from the published folder releases/VERSION"
+    )]
+    Signed,
     /// The package has no place for the site's file.
     #[error(
         "the package has no directory {}: only a package that has one can be made for a site",

@@ -101,6 +101,13 @@ fn entry(tag: u32, kind: u32, offset: u32, count: u32) -> [u8; ENTRY] {
     out
 }
 
+/// Whether the header at the start of these bytes has a tag in its index, whoever wrote it.
+pub(crate) fn lists(bytes: &[u8], tag: u32) -> bool {
+    let entries = bytes.get(8..).and_then(<[u8]>::first_chunk).map_or(0, |count| u32::from_be_bytes(*count));
+    let index = bytes.get(PROLOGUE..).unwrap_or_default().chunks_exact(ENTRY);
+    index.take(limits::HEADER_TAGS.min(entries as usize)).any(|entry| entry.starts_with(&tag.to_be_bytes()))
+}
+
 /// Where each tag's data lies, from the begin of the data; and the data without the trailer.
 fn lay(tags: &Tags) -> (Vec<(u32, std::ops::Range<usize>)>, Vec<u8>) {
     let (mut places, mut data) = (Vec::with_capacity(tags.len()), Vec::new());

@@ -27,6 +27,7 @@ const LEAD: usize = 96;
 
 /// Tags by their names in rpm.
 mod tag {
+    pub(super) const RSA: u32 = 268;
     pub(super) const SHA1: u32 = 269;
     pub(super) const SHA256: u32 = 273;
     pub(super) const SIGNED_SIZE: u32 = 1000;

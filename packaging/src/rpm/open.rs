@@ -29,6 +29,9 @@ impl Rpm {
     /// Takes a vendor's package apart: what it is, where its files' member lies, and the rest.
     pub(crate) fn open(bytes: &[u8]) -> Result<(Rpm, Identity, Range<usize>), VendorError> {
         let bad = VendorError::malformed;
+        if bytes.get(LEAD..).is_some_and(|signatures| header::lists(signatures, tag::RSA)) {
+            return Err(VendorError::Signed);
+        }
         let (main, start) =
             headers(bytes).ok_or_else(|| bad("headers", "damaged, or not as this builder writes them"))?;
         let (mut tags, _) = main;
