@@ -125,6 +125,8 @@ pub const PACKAGE_FILES: usize = 256;
 pub const PACKAGE_CHUNK: usize = 64 * 1024;
 /// Packages that are hashed at the same time: each has tens of megabytes.
 pub const HASHING: usize = 2;
+/// Bytes up to which a file of the repository does not count as a download: every machine reads several indexes each day.
+pub const REPOSITORY_INDEX_BYTES: u64 = 256 * 1024;
 /// Downloads that one address may start at once: the machines of some racks behind one address.
 pub const DOWNLOADS: u32 = 256;
 /// Time after which one address may start another download.

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use qb_model::dsse::{SecretKey, Signer as _};
 
 use crate::config::{DatabaseConfig, Settings};
+use crate::door::repository;
 use crate::store::{Server, transfer};
 use crate::tls::Certificate;
 use crate::{clock, key, store};
@@ -37,6 +38,21 @@ pub fn check(settings: &Settings) -> Result<Vec<String>> {
             lines.push(text.to_owned());
         }
         None => {}
+    }
+    if let Some(folder) = &settings.service.repository {
+        let index = folder.join(repository::INDEX);
+        lines.push(match std::fs::File::open(&index) {
+            Ok(_) => format!(
+                "repository: {} at {}{}",
+                folder.display(),
+                config.url.trim_end_matches('/'),
+                repository::PATH
+            ),
+            Err(error) => format!(
+                "warning: cannot read {}: {error}; set repository to a folder that `just publish` made",
+                index.display()
+            ),
+        });
     }
     let state = &config.state;
     let mut key = key::read(state)?;

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
-use crate::door::{RelayDoor, downloads, invitations, line, observe};
+use crate::door::{RelayDoor, downloads, invitations, line, observe, repository};
 use crate::limiter::Limiters;
 use crate::limits::{KEEP, REGISTERING, SWEEP};
 use crate::packages::{Packages, VendorPackages};
@@ -92,7 +92,7 @@ impl Relay {
     pub fn router(self: &Arc<Self>) -> Router {
         let access = Access::Network { origins: self.origins.clone(), hosts: self.hosts.clone() };
         let door = DoorConfig { access, server_key: self.public };
-        let own = link::routes().merge(downloads::routes());
+        let own = link::routes().merge(downloads::routes()).merge(repository::routes());
         let own = own.merge(invitations::routes()).merge(readiness::routes());
         let own = own.with_state(Arc::clone(self));
         let own = own.merge(qb_portal::pages());

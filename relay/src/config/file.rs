@@ -22,6 +22,7 @@ pub(super) struct File {
     pub(super) signup: Option<String>,
     pub(super) packages: Option<PathBuf>,
     pub(super) download_hosts: Option<Vec<String>>,
+    pub(super) repository: Option<PathBuf>,
     pub(super) metrics_listen: Option<SocketAddr>,
     pub(super) drain_seconds: Option<u64>,
     pub(super) acme: Option<AcmeConfig>,

@@ -157,6 +157,7 @@ impl Settings {
             drain: Duration::from_secs(drain),
             database: flags.file.as_deref().map(database_of).transpose()?.flatten(),
             acme: file.acme.clone(),
+            repository: file.repository.clone(),
             alert_networks: networks.collect::<Result<_>>()?,
         };
         ensure!(

@@ -31,6 +31,8 @@ pub struct ServiceConfig {
     pub acme: Option<AcmeConfig>,
     /// Networks that are not public, and that sites may have the relay send alerts to all the same.
     pub alert_networks: Vec<IpNet>,
+    /// A folder that `just publish` made, which the relay serves to everybody; none by default.
+    pub repository: Option<std::path::PathBuf>,
 }
 
 /// An authority that issues certificates by ACME. Naming one accepts its terms of service.

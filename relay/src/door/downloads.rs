@@ -45,7 +45,7 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
 }
 
 /// Counts a download of the client's address.
-fn admitted(relay: &Relay, peer: Option<Extension<Peer>>) -> Answer<()> {
+pub(super) fn admitted(relay: &Relay, peer: Option<Extension<Peer>>) -> Answer<()> {
     let Some(from) = peer.and_then(|Extension(Peer(from))| from) else { return Ok(()) };
     let rate = Rate { every: DOWNLOAD_EVERY, burst: DOWNLOADS };
     relay.limiters.downloads.admit(&counted_address(from), rate, Instant::now()).map_err(|wait| {
@@ -110,7 +110,8 @@ fn no_package() -> Problem {
     )
 }
 
-fn not_found(detail: &str, remedy: &str) -> Problem {
+/// The answer 404.
+pub(super) fn not_found(detail: &str, remedy: &str) -> Problem {
     Problem::new("not_found", StatusCode::NOT_FOUND, "Not found", detail, remedy)
 }
 

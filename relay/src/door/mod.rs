@@ -12,6 +12,7 @@
 //! | `tunnel` | tunnels to clusters |
 //! | `register` | registration of sites |
 //! | `downloads` | downloads of agent packages |
+//! | `repository` | the published folder: signed repositories and `install.sh` |
 //! | `line` | tunnels through which nodes download releases |
 
 pub(crate) mod downloads;
@@ -23,6 +24,7 @@ mod orgs;
 mod quota;
 mod reads;
 mod register;
+pub(crate) mod repository;
 mod tunnel;
 
 use std::sync::Arc;

@@ -22,6 +22,7 @@ mod packages;
 mod postgres;
 mod program;
 mod quotas;
+mod repository;
 mod schedules;
 mod sessions;
 mod site;
