@@ -94,6 +94,8 @@ pub fn line(of: &Line<'_>) -> Result<String, Unquotable> {
         "echo \"$s  $p\" | sha256sum -c - || { echo \"qb: the package has another digest; \
          nothing is installed: make a new command with qb package line\" >&2; exit 1; }"
             .to_owned(),
+        // A new machine has no package lists yet, and the agent has dependencies. If one is missing, the next step says so.
+        "case $i in apt*) $r apt-get -qq update || true;; esac".to_owned(),
         "$r $i $p".to_owned(),
         format!("echo \"qb: now compare. The site words that qb-agent id prints here must be: {words}\""),
     ];

@@ -59,9 +59,12 @@ pub struct LineArgs {
     #[command(flatten)]
     pub from: FromArgs,
     /// A file on the machines with the CA certificates for the download, if the relay's certificate is not from a
-    /// public CA
+    /// public CA; with --cloud-init a file on this computer
     #[arg(long, value_name = "FILE")]
     pub cacert: Option<String>,
+    /// Print user data for cloud-init instead, with which a new machine installs the agent and asks to join
+    #[arg(long)]
+    pub cloud_init: bool,
 }
 
 /// `qb package fetch`.

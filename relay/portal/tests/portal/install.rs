@@ -98,6 +98,7 @@ fn each_system_gets_its_own_package_by_its_own_program() {
         let url = format!("https://relay.example/packages/{SITE}/qb-agent.{format}");
         assert!(called.lines().next().unwrap().ends_with(&url), "{called}");
         assert!(called.contains(by) && called.contains("sudo") == asked, "{called}");
+        assert_eq!(called.contains("apt-get -qq update"), format == "deb", "{called}");
         assert!(out.contains(WORDS), "{out}");
         let left = called.split("/tmp/").nth(1).and_then(|rest| rest.split('/').next()).unwrap();
         assert!(!Path::new("/tmp").join(left).exists(), "the folder is gone");

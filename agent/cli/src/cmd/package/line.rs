@@ -11,12 +11,15 @@ use crate::local::files;
 use crate::text::site_words;
 
 use super::check::download_verified;
+use super::cloud_init;
 use super::print::{output_path, print};
 use super::site_package::SitePackage;
 use super::vendor::VendorPackage;
 
 pub(super) async fn line(ctx: &Ctx, args: &LineArgs) -> Result<(), CliError> {
     let current = ctx.current_site()?;
+    let local_cacert = args.cacert.as_deref().filter(|_| args.cloud_init);
+    let certificates = local_cacert.map(cloud_init::read_certificates).transpose()?;
     let (url, deb, deb_from) =
         download_verified(ctx, &current, &args.from, Format::Deb, Arch::X86_64).await?;
     let (_, rpm, rpm_from) = download_verified(ctx, &current, &args.from, Format::Rpm, Arch::X86_64).await?;
@@ -37,10 +40,11 @@ pub(super) async fn line(ctx: &Ctx, args: &LineArgs) -> Result<(), CliError> {
     let (relay, site, words) =
         (url.to_string(), current.config.id.to_string(), site_words(current.config.id));
     let digests = (deb.sha256(), rpm.sha256());
-    let cacert = args.cacert.as_deref();
+    let cacert = if certificates.is_some() { Some(cloud_init::CACERT) } else { args.cacert.as_deref() };
     let line =
         Line { relay: &relay, site: &site, words: &words, deb: &digests.0, rpm: &digests.1, arm, cacert };
     let line = install::line(&line).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
+    let user_data = args.cloud_init.then(|| cloud_init::user_data(&line, certificates.as_deref()));
     if ctx.out.documents() {
         let one = |package: &SitePackage, from: &VendorPackage| {
             json!({
@@ -51,27 +55,34 @@ pub(super) async fn line(ctx: &Ctx, args: &LineArgs) -> Result<(), CliError> {
         };
         let mut packages = vec![one(&deb, &deb_from), one(&rpm, &rpm_from)];
         packages.extend(for_arm.iter().map(|(package, from)| one(package, from)));
-        let document = json!({
+        let mut document = json!({
             "v": 1, "line": line, "site": current.config.id, "words": words, "relay": relay, "packages": packages,
         });
+        if let Some(user_data) = user_data {
+            document["cloud_init"] = user_data.into();
+        }
         return ctx.out.document(&document);
     }
-    ctx.out.print(&format!("{line}\n"))?;
-    ctx.out.hint(&format!(
-        "Both packages of qb-agent {} are verified. Run the line on each machine as root; it must print these site \
-         words: {words}",
-        deb_from.vendor.version()
-    ));
+    ctx.out.print(&user_data.unwrap_or_else(|| format!("{line}\n")))?;
+    let next = if args.cloud_init {
+        "A machine that boots with this user data appears in qb node list. It holds no secret, and names these exact \
+         packages: make it again after the relay was upgraded or the site's relays changed."
+            .to_owned()
+    } else {
+        format!("Run the line on each machine as root; it must print these site words: {words}")
+    };
+    ctx.out.hint(&format!("Both packages of qb-agent {} are verified. {next}", deb_from.vendor.version()));
     [&deb_from, &rpm_from]
         .into_iter()
         .chain(for_arm.iter().map(|(_, from)| from))
         .for_each(|from| from.warn_if_from_relay(ctx));
     // Only for this hint: rustls-native-certs reads the variable itself.
     if url.tls() && cacert.is_none() && std::env::var_os("SSL_CERT_FILE").is_some() {
-        ctx.out.hint(
+        ctx.out.hint(&format!(
             "This computer trusts the relay because of SSL_CERT_FILE. Machines that do not trust its CA need that file \
-             as well: give its path there with --cacert FILE",
-        );
+             as well: give its path {} with --cacert FILE",
+            if args.cloud_init { "here" } else { "there" }
+        ));
     }
     Ok(())
 }

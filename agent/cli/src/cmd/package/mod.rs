@@ -2,6 +2,7 @@
 
 pub mod build;
 pub mod check;
+mod cloud_init;
 pub mod line;
 pub mod print;
 pub mod site_package;
