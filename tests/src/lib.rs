@@ -13,6 +13,7 @@
 //!             lab/  fleet/                          hosts with systemd, a site on them from its packages
 //!             kubernetes/                           real Kubernetes for those hosts, built once
 //!             small_release.rs                      a release of Kubernetes in miniature, on a mirror
+//!             publish.rs                            published folders, and a web server for hosts
 //!             releases.rs                           programs of the releases that customers have
 //!             detector.rs                           the failure detector in sites of any size, in virtual time
 //!             chaos/  (qb-chaos)                    faults under load; its history must be linearizable
@@ -40,6 +41,7 @@ pub mod kubernetes;
 pub mod lab;
 pub mod packages;
 pub mod process;
+pub mod publish;
 pub mod relay;
 pub mod releases;
 pub mod segment;

@@ -16,6 +16,7 @@ mod exports;
 mod faults;
 mod health;
 mod identity;
+mod install;
 mod life;
 mod policies;
 mod restart;

@@ -6,6 +6,7 @@
 mod faults;
 mod faults_qb;
 mod hosts;
+mod install;
 mod preflight;
 mod story;
 mod sweep;
