@@ -4,6 +4,7 @@ import hashlib
 import http.server
 import json
 import pathlib
+import re
 import sys
 import tempfile
 import threading
@@ -14,7 +15,8 @@ sys.dont_write_bytecode = True
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 
-import renew  # noqa: E402  (found through the line above)
+import publishers  # noqa: E402  (found through the line above)
+import renew  # noqa: E402
 
 RELEASES = """# Releases.
 
@@ -23,6 +25,7 @@ minor = "1.36"
 containerd = "2.3.4"
 runc = "1.4.3"
 cni = "1.9.1"
+extra_images = ["etcd:3.5.32-0"]
 releases = [
     { version = "1.36.2", images = ["coredns/coredns:v1.14.2", "etcd:3.6.8-0", "pause:3.10.2"] },
 ]
@@ -36,11 +39,31 @@ CONSTANTS = """
 		36: "3.6.9-0",
 	}
 """
+ADDON = """[[release]]
+version = "1.0.0"
+files = [{{ url = "https://raw.githubusercontent.com/a/app.yaml", sha256 = "{manifest}" }}]
+images = [
+    "docker.io/library/app:1{pin}",
+]
+
+[[edit]]
+replace = ["app", "docker.io/library/app:1"]
+"""
+APP = "registry-1.docker.io/v2/library/app"
 DOWNLOADS = "github.com/{}/releases/download"
 
 
 def digest(text):
     return hashlib.sha256(text.encode()).hexdigest()
+
+
+def constants(version):
+    return publishers.CONSTANTS.format(version=version).removeprefix("https://")
+
+
+def index(image, archs=renew.ARCHS):
+    entries = [{"digest": f"sha256:{arch}", "platform": {"os": "linux", "architecture": arch}} for arch in archs]
+    return json.dumps({"manifests": [*entries, {"digest": "sha256:attestation"}], "of": image})
 
 
 class Publishers:
@@ -49,7 +72,8 @@ class Publishers:
     def __init__(self, newest="v1.36.2\n"):
         self.answers = {"dl.k8s.io/release/stable-1.36.txt": newest}
         version = newest.strip().removeprefix("v")
-        self.answers[renew.CONSTANTS.format(version=version).removeprefix("https://")] = CONSTANTS
+        self.answers[constants(version)] = CONSTANTS
+        self.answers[constants("1.36.2")] = CONSTANTS.replace("3.6.9", "3.6.8").replace("1.14.3", "1.14.2")
         for patch in {"1.36.2", version}:
             self.kubernetes(patch)
         for etcd in ("3.6.8", "3.6.9"):
@@ -64,6 +88,21 @@ class Publishers:
         lines = "".join(f"{digest(f'runc.{arch}')} *runc.{arch}\r\n" for arch in renew.ARCHS)
         signed = f"-----BEGIN PGP SIGNED MESSAGE-----\r\nHash: SHA512\r\n\r\n{lines}-----BEGIN PGP SIGNATURE-----\r\n"
         self.answers[f"{DOWNLOADS.format('opencontainers/runc')}/v1.4.3/runc.sha256sum"] = signed
+        for arch in renew.ARCHS:
+            self.file(f"{DOWNLOADS.format('opencontainers/runc')}/v1.4.3/runc.{arch}")
+        self.answers["raw.githubusercontent.com/a/app.yaml"] = "kind: List"
+        self.answers["auth.docker.io/token?service=hub&scope=pull"] = '{"token": "anonymous"}'
+        self.answers[f"{APP}/manifests/1"] = index("app")
+        self.layers(APP, "docker.example")
+
+    def file(self, path):
+        self.answers[path] = ("to", "https://release-assets.githubusercontent.com/file?signed")
+        self.answers["release-assets.githubusercontent.com/file?signed"] = "a program"
+
+    def layers(self, base, host):
+        self.answers[f"{base}/manifests/sha256:amd64"] = json.dumps({"layers": [{"digest": "sha256:layer"}]})
+        self.answers[f"{base}/blobs/sha256:layer"] = ("to", f"https://{host}/layer")
+        self.answers[f"{host}/layer"] = "a layer"
 
     def kubernetes(self, version):
         for arch in renew.ARCHS:
@@ -72,15 +111,19 @@ class Publishers:
                 # Sent on to another host; a digest alone, without the end of a line.
                 self.answers[f"dl.k8s.io/{path}"] = ("to", f"/cdn.dl.k8s.io/{path}")
                 self.answers[f"cdn.dl.k8s.io/{path}"] = digest(f"{name}-{version}-{arch}")
+                self.answers[f"dl.k8s.io/{path.removesuffix('.sha256')}"] = "a program"
         own = [f"{part}:v{version}" for part in renew.PARTS]
         others = ["coredns/coredns:v1.14.2", "coredns/coredns:v1.14.3", "etcd:3.6.8-0", "etcd:3.6.9-0", "pause:3.10.2"]
-        for image in own + others:
+        for image in [*own, *others, "etcd:3.5.32-0"]:
             path = "v2/{}/manifests/{}".format(*image.split(":"))
             self.answers[f"registry.k8s.io/{path}"] = ("to", f"/region-docker.pkg.dev/{path}")
-            self.answers[f"region-docker.pkg.dev/{path}"] = json.dumps({"manifests": [image]})
+            self.answers[f"region-docker.pkg.dev/{path}"] = index(image)
+            self.layers(f"registry.k8s.io/v2/{image.split(':')[0]}", "cdn.registry.k8s.io")
 
     def sums(self, path, names):
         self.answers[path] = "".join(f"{digest(name)}  {name}\n" for name in names)
+        for name in names:
+            self.file(f"{path.rsplit('/', 1)[0]}/{name}")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -88,7 +131,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         answer = self.server.publishers.answers.get(self.path.removeprefix("/"), 404)
-        if answer == "breaks off":
+        # Docker Hub wants a token, and the store behind it refuses one.
+        if self.path.startswith(f"/{APP}") != (self.headers["Authorization"] == "Bearer anonymous"):
+            self.send_response(401)
+            self.send_header("WWW-Authenticate", 'Bearer realm="https://auth.docker.io/token",service="hub",scope="pull"')
+            self.end_headers()
+        elif answer == "breaks off":
             self.send_response(200)
             self.send_header("Content-Length", "64")
             self.end_headers()
@@ -114,12 +162,13 @@ class Renewals(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.folder = pathlib.Path(folder.name)
         (self.folder / "releases.toml").write_text(RELEASES)
-        (self.folder / "files.toml").write_text((HERE / "files.toml").read_text())
+        for name in ("files.toml", "hosts.txt"):
+            (self.folder / name).write_text((HERE / name).read_text())
         (self.folder / "digests.toml").write_text("# Digests.\n")
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.addCleanup(self.server.server_close)
         self.addCleanup(self.server.shutdown)
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        threading.Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
         self.publishers = self.server.publishers = Publishers()
 
     def renew(self, *arguments):
@@ -130,7 +179,7 @@ class Renewals(unittest.TestCase):
         return code, said
 
     def texts(self):
-        return {path.name: path.read_text() for path in self.folder.iterdir()}
+        return {path.name: path.read_text() for path in self.folder.rglob("*.*")}
 
     def digests(self):
         return tomllib.loads(self.texts()["digests.toml"])
@@ -139,8 +188,8 @@ class Renewals(unittest.TestCase):
         before = self.texts()
         code, said = self.renew()
         self.assertEqual((code, self.texts()), (0, before), said)
-        # Seven files for two architectures, seven images.
-        self.assertEqual(said[-2:], ["21 new, 0 as recorded, 0 not found or different.", "Nothing was written: --write does that."])
+        # Seven files for two architectures, eight images.
+        self.assertEqual(said[-2:], ["22 new, 0 as recorded, 0 not found or different.", "Nothing was written: --write does that."])
 
     def test_digests_are_the_publishers_own(self):
         self.assertEqual(self.renew("--write")[0], 0)
@@ -148,9 +197,10 @@ class Renewals(unittest.TestCase):
         self.assertEqual(digests["kubelet-arm64"]["1.36.2"], {"sha256": digest("kubelet-1.36.2-arm64"), "sources": ["publisher"]})
         self.assertEqual(digests["runc-amd64"]["1.4.3"]["sha256"], digest("runc.amd64"))
         self.assertEqual(digests["etcd-amd64"]["3.6.8"]["sha256"], digest("etcd-v3.6.8-linux-amd64.tar.gz"))
-        self.assertEqual(digests["image"]["etcd:3.6.8-0"]["sha256"], digest('{"manifests": ["etcd:3.6.8-0"]}'))
+        self.assertEqual(digests["image"]["etcd:3.6.8-0"]["sha256"], digest(index("etcd:3.6.8-0")))
+        self.assertIn("etcd:3.5.32-0", digests["image"])
         # A second run finds all of it again and has nothing to change.
-        self.assertEqual(self.renew(), (0, ["0 new, 21 as recorded, 0 not found or different."]))
+        self.assertEqual(self.renew(), (0, ["0 new, 22 as recorded, 0 not found or different."]))
 
     def test_a_new_patch_release_comes_with_what_its_kubeadm_installs(self):
         self.server.publishers = Publishers("v1.36.10\n")
@@ -190,15 +240,85 @@ class Renewals(unittest.TestCase):
         for text in (
             f"! https://{at}kubeadm.sha256: 404 Not Found",
             f"! https://{at}kubelet.sha256: no digest of kubelet",
-            f"! https://{at}kubectl.sha256: ",
+            f"! https://{at}kubectl.sha256: the answer broke off",
             "SHA256SUMS: no digest of etcd-v3.6.8-linux-amd64.tar.gz",
             "manifests/3.10.2: no index of images",
             "stable-1.36.txt: no release of 1.36",
-            "16 new, 0 as recorded, 6 not found or different.",
+            "17 new, 0 as recorded, 6 not found or different.",
         ):
             self.assertIn(text, said)
         self.assertNotIn("kubeadm-amd64", self.digests())
         self.assertIn("kubeadm-arm64", self.digests())
+
+    def problems(self, *arguments):
+        code, said = self.renew(*arguments)
+        problems = [line for line in said if line.startswith("!")]
+        self.assertEqual(code, 1 if problems else 0, said)
+        return problems
+
+    def addon(self, pin="", manifest="kind: List"):
+        (self.folder / "addons").mkdir(exist_ok=True)
+        (self.folder / "addons/app.toml").write_text(ADDON.format(manifest=digest(manifest), pin=pin))
+
+    def test_a_release_that_is_only_half_published_is_left_out(self):
+        self.server.publishers = Publishers("v1.36.10\n")
+        del self.server.publishers.answers["registry.k8s.io/v2/kube-proxy/manifests/v1.36.10"]
+        (problem,) = self.problems("--write")
+        self.assertIn("Kubernetes 1.36.10 is left out", problem)
+        self.assertEqual(self.texts()["releases.toml"], RELEASES)
+
+    def test_the_images_of_recorded_releases_are_compared_with_kubeadm(self):
+        # As in old releases, pause is in another file.
+        self.publishers.answers[constants("1.36.2")] = CONSTANTS.replace("PauseVersion", "Other")
+        self.publishers.answers[constants("1.36.2").replace(".go", "_unix.go")] = 'PauseVersion = "3.2"'
+        names = "coredns/coredns:v1.14.3, etcd:3.6.9-0, pause:3.2"
+        self.assertEqual(self.problems(), [f"! Kubernetes 1.36.2: its kubeadm names {names}"])
+
+    def test_a_host_that_the_list_lacks_is_named(self):
+        self.publishers.layers("registry.k8s.io/v2/pause", "d1.cloudfront.net")
+        self.publishers.layers("registry.k8s.io/v2/etcd", "new.example")
+        (problem,) = self.problems()
+        self.assertIn("v2/etcd/blobs/sha256:layer leads to new.example", problem)
+
+    def test_what_has_a_digest_must_be_there_too(self):
+        answers = self.publishers.answers
+        del answers["dl.k8s.io/release/v1.36.2/bin/linux/arm64/kubelet"]
+        answers["region-docker.pkg.dev/v2/pause/manifests/3.10.2"] = index("pause", ["amd64"])
+        answers["registry.k8s.io/v2/kube-proxy/blobs/sha256:layer"] = ("to", "http://127.0.0.1:1/layer")
+        circle = "registry.k8s.io/v2/kube-scheduler/blobs/sha256:layer"
+        answers[circle] = ("to", f"/{circle}")
+        ends = ["leads to an address without https", "more than 10 redirects", "no image for arm64", "404 Not Found"]
+        self.assertEqual([problem.rsplit(": ", 1)[1] for problem in self.problems()], ends)
+
+    def test_images_of_addons_are_pinned(self):
+        self.addon()
+        self.assertEqual(self.problems("--write"), [])
+        pinned = ADDON.format(manifest=digest("kind: List"), pin=f"@sha256:{digest(index('app'))}")
+        self.assertEqual(self.texts()["app.toml"], pinned)
+        self.assertEqual(self.renew(), (0, ["0 new, 24 as recorded, 0 not found or different."]))
+
+    def test_a_pin_stays_when_the_tag_moves_but_must_be_there(self):
+        old = digest(index("old"))
+        self.addon(f"@sha256:{old}", "another manifest")
+        before = self.texts()["app.toml"]
+        changed, gone = self.problems("--write")
+        self.assertIn("app.yaml", changed)
+        self.assertIn(f"manifests/sha256:{old}: 404", gone)
+        self.publishers.answers[f"{APP}/manifests/sha256:{old}"] = index("old")
+        self.assertEqual(self.problems("--write"), [changed])
+        self.assertEqual(self.texts()["app.toml"], before)
+
+    def test_every_image_of_the_real_addons_can_be_pinned(self):
+        for path in HERE.glob("addons/*.toml"):
+            text = path.read_text("utf-8")
+            for image in {image for release in tomllib.loads(text)["release"] for image in release["images"]}:
+                text = text if "@" in image else renew.with_pin(text, image, "0" * 64)
+            self.assertTrue(all("@" in i for release in tomllib.loads(text)["release"] for i in release["images"]))
+
+    def test_the_documented_hosts_are_those_of_the_catalogue(self):
+        page = (HERE.parent.parent / "docs/configuration.md").read_text("utf-8")
+        documented = tomllib.loads(re.search(r"download_hosts = \[.*?\]", page, re.S)[0])["download_hosts"]
+        self.assertEqual(documented, renew.listed_hosts((HERE / "hosts.txt").read_text("utf-8")))
 
     def test_the_files_are_as_the_script_writes_them(self):
         text = (HERE / "digests.toml").read_text("utf-8")
