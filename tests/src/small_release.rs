@@ -20,6 +20,9 @@ const FILE: &str = "application/octet-stream";
 /// Its version.
 pub const VERSION: &str = "1.35.2";
 
+/// The image that its bundle has besides those that kubeadm names.
+const EXTRA_IMAGE: &str = "etcd:3.5.32-0";
+
 /// What the mirror has, by path: type and content.
 pub type Files = BTreeMap<String, (&'static str, Vec<u8>)>;
 
@@ -75,7 +78,7 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// An image for amd64 without layers, below a path of the mirror. Returns its digest.
-fn image(files: &mut Files, path: &str, tag: &str) -> String {
+pub fn image(files: &mut Files, path: &str, tag: &str) -> String {
     let config = json!({"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": []}, "n": tag});
     let config = config.to_string().into_bytes();
     let digest = format!("sha256:{}", sha256(&config));
@@ -95,14 +98,24 @@ fn image(files: &mut Files, path: &str, tag: &str) -> String {
 /// # Errors
 /// The folder cannot be written.
 pub fn publish(catalogue: &Path) -> Result<Files> {
+    publish_release(catalogue, VERSION, &["etcd:3.6.1-0", "coredns/coredns:v1.12.1", "pause:3.10.1"])
+}
+
+/// The same for another version, with these images besides Kubernetes' own, the first of which is etcd's.
+///
+/// # Errors
+/// The folder cannot be written.
+pub fn publish_release(catalogue: &Path, kubernetes: &str, images: &[&str]) -> Result<Files> {
+    let etcd = images.first().and_then(|image| image.strip_prefix("etcd:")?.split('-').next());
+    let etcd = etcd.context("the first image is not etcd's")?;
     let mut files = Files::new();
     let plain = ["kubeadm", "kubelet", "kubectl", "runc", "etcd"];
     let packed = [
         ("containerd", &["bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr"][..], "bin"),
         ("cni", &["bridge", "host-local", "loopback", "portmap"], "cni"),
     ];
-    let versions = [("runc", "1.3.0"), ("etcd", "3.6.1"), ("containerd", "2.1.0"), ("cni", "1.9.0")];
-    let version = |name: &str| versions.iter().find(|(part, _)| *part == name).map_or(VERSION, |(_, v)| v);
+    let versions = [("runc", "1.3.0"), ("etcd", etcd), ("containerd", "2.1.0"), ("cni", "1.9.0")];
+    let version = |name: &str| versions.iter().find(|(part, _)| *part == name).map_or(kubernetes, |(_, v)| v);
     let (mut places, mut digests) = (String::new(), String::new());
     let mut add = |name: &str, content: Vec<u8>, place: &str| -> Result<()> {
         writeln!(places, "[{name}]\nurl = \"https://files.example/{name}-{{arch}}\"\n{place}")?;
@@ -122,19 +135,51 @@ pub fn publish(catalogue: &Path) -> Result<Files> {
         let take: Vec<String> = paths.iter().map(place).collect();
         add(name, archive(paths)?, &format!("take = [{}]", take.join(", ")))?;
     }
-    for part in ["kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler"] {
-        image(&mut files, &format!("/registry.k8s.io/{part}"), &format!("v{VERSION}"));
+    let own = qb_drivers::kubeadm::images::COMPONENTS.map(|name| format!("{name}:v{kubernetes}"));
+    digests.push_str("[image]\n");
+    for name in own.iter().map(String::as_str).chain(images.iter().copied()).chain([EXTRA_IMAGE]) {
+        let (path, tag) = name.split_once(':').context("an image has no tag")?;
+        let digest = image(&mut files, &format!("/registry.k8s.io/{path}"), tag);
+        writeln!(digests, "{name:?} = {{ sha256 = \"{digest}\", sources = [] }}")?;
     }
-    image(&mut files, "/registry.k8s.io/etcd", "3.6.1-0");
-    let pinned = image(&mut files, "/registry.k8s.io/coredns/coredns", "v1.12.1");
-    writeln!(digests, "[image]\n\"coredns/coredns:v1.12.1\" = {{ sha256 = \"{pinned}\", sources = [] }}")?;
     let releases = format!(
         "[[minor]]\nend_of_support = \"2099-01-01\"\nkernel = \"5.4\"\ncontainerd = \"2.1.0\"\nrunc = \"1.3.0\"\n\
-         cni = \"1.9.0\"\nreleases = [{{ version = \"{VERSION}\", images = [\"etcd:3.6.1-0\", \"coredns/coredns:v1.12.1\"] }}]\n"
+         cni = \"1.9.0\"\nextra_images = [{EXTRA_IMAGE:?}]\nreleases = [{{ version = \"{kubernetes}\", images = {images:?} }}]\n"
     );
     std::fs::create_dir_all(catalogue)?;
     for (name, text) in [("releases.toml", releases), ("files.toml", places), ("digests.toml", digests)] {
         std::fs::write(catalogue.join(name), text).with_context(|| format!("cannot write {name}"))?;
     }
     Ok(files)
+}
+
+/// Removes the digest of an image, such as `pause:3.10.1`, from the catalogue in a folder.
+///
+/// # Errors
+/// The file cannot be read or written.
+pub fn unpin(catalogue: &Path, image: &str) -> Result<()> {
+    let path = catalogue.join("digests.toml");
+    let text = std::fs::read_to_string(&path)?;
+    let kept: Vec<&str> = text.lines().filter(|line| !line.contains(image)).collect();
+    Ok(std::fs::write(path, kept.join("\n"))?)
+}
+
+/// A docker archive that names the images of Kubernetes 1.36.2, CoreDNS aside, and holds `bytes` bytes in their place.
+///
+/// # Errors
+/// None are expected: it is written to memory.
+pub fn placeholder_images(bytes: usize) -> Result<Vec<u8>> {
+    let own = qb_drivers::kubeadm::images::COMPONENTS.map(|name| format!("{name}:v1.36.2"));
+    let names = own.iter().map(String::as_str).chain(["etcd:3.6.8-0", "pause:3.10.2"]);
+    let names: Vec<String> = names.map(|name| format!("registry.k8s.io/{name}")).collect();
+    let table = json!([{ "RepoTags": names }]).to_string().into_bytes();
+    let layer: Vec<u8> = (0..bytes).map(|n| (n ^ (n >> 8) ^ (n >> 20)) as u8).collect();
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, content) in [("manifest.json", table), ("layer", layer)] {
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, path, content.as_slice())?;
+    }
+    Ok(archive.into_inner()?)
 }

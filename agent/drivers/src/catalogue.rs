@@ -12,10 +12,11 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::RelPath;
+use crate::kubeadm::images::{self, COMPONENTS};
 use qb_model::ids::Version;
 
 #[cfg(test)]
@@ -31,8 +32,8 @@ const OWN: [&str; 3] = [
 
 /// Architectures: as hosts and bundles name them, and as publishers do.
 pub const ARCHS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
-/// Images of Kubernetes' own parts, whose tag is its version.
-const PARTS: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler"];
+/// The registry that all images of releases are downloaded from. It has those of the frozen `k8s.gcr.io`, too.
+pub const REGISTRY: &str = "registry.k8s.io";
 
 /// Why the catalogue has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,6 +60,27 @@ pub enum CatalogueError {
     },
 }
 
+/// How much of a release was run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Extent {
+    /// The whole life of a cluster with several control plane nodes and workers.
+    Cluster,
+    /// Less than that.
+    Partial,
+}
+
+/// The patch release with which qb was tested in a minor version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tested {
+    /// The release that ran. The catalogue need not offer it.
+    pub version: Version,
+    /// How much of it ran.
+    pub extent: Extent,
+    /// What ran, and with which runtime and etcd.
+    pub notes: String,
+}
+
 /// One release of Kubernetes, and what belongs to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
@@ -70,6 +92,10 @@ pub struct Release {
     pub kernel: String,
     /// The images that a cluster is made of, as `etcd:3.6.8-0`: without the registry.
     pub images: Vec<String>,
+    /// Images that its bundle has although kubeadm does not name them, written the same way.
+    pub extra_images: Vec<String>,
+    /// What was run of its minor version; none if nothing was.
+    pub tested: Option<Tested>,
     /// Versions of what is not Kubernetes, by the name of its file.
     parts: BTreeMap<String, Version>,
 }
@@ -78,6 +104,11 @@ impl Release {
     /// The minor version: 36 of 1.36.4.
     pub fn minor(&self) -> u32 {
         self.version.as_str().split('.').nth(1).and_then(|n| n.parse().ok()).unwrap_or_default()
+    }
+
+    /// The full name by which kubeadm of this release looks for one of its images on a node.
+    pub fn name_on_node(&self, image: &str) -> String {
+        format!("{}/{image}", images::registry(&self.version).unwrap_or(REGISTRY))
     }
 
     /// The version of a part: `containerd`, `runc`, `cni`, `etcd`, `crictl`, or a program of Kubernetes itself.
@@ -126,6 +157,9 @@ struct Line {
     runc: Version,
     cni: Version,
     crictl: Option<Version>,
+    #[serde(default)]
+    extra_images: Vec<String>,
+    tested: Option<Tested>,
 }
 
 #[derive(Deserialize)]
@@ -176,7 +210,7 @@ impl Line {
                 file: FILES[0],
                 reason: format!("{} names no image of etcd", patch.version),
             })?;
-            let own = PARTS.map(|part| format!("{part}:v{}", patch.version));
+            let own = COMPONENTS.map(|part| format!("{part}:v{}", patch.version));
             let mut parts: BTreeMap<String, Version> =
                 parts.iter().map(|(name, version)| ((*name).to_owned(), version.clone())).collect();
             parts.insert("etcd".to_owned(), etcd);
@@ -185,6 +219,8 @@ impl Line {
                 end_of_support: self.end_of_support.clone(),
                 kernel: self.kernel.clone(),
                 images: own.into_iter().chain(patch.images).collect(),
+                extra_images: self.extra_images.clone(),
+                tested: self.tested.clone(),
                 parts,
             })
         };
@@ -226,6 +262,13 @@ impl Catalogue {
         let mut newest: Vec<&Release> = self.releases.iter().collect();
         newest.dedup_by_key(|release| release.minor());
         newest
+    }
+
+    /// The release that is installed unless another one is asked for: the newest patch of the newest minor version
+    /// that ran as a whole cluster. In a catalogue that records no such run, the newest release.
+    pub fn default_release(&self) -> Option<&Release> {
+        let ran = |release: &&Release| release.tested.as_ref().is_some_and(|t| t.extent == Extent::Cluster);
+        self.releases.iter().find(ran).or(self.releases.first())
     }
 
     /// Where a cluster can go from a release, nearest first: to the newest of the same minor version, and of

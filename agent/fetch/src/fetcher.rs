@@ -75,6 +75,8 @@ pub enum Artifact {
         digest: Option<Checksum>,
         /// For which machines: `amd64`.
         arch: String,
+        /// The name in its archive, by which nodes find it.
+        archived_as: ImageName,
     },
 }
 
@@ -118,7 +120,16 @@ impl Artifact {
             return Err(error(format!("it is pinned to {own} and to {given}")));
         }
         let digest = digest.or(name.digest);
-        Ok(Self::Image { name, digest, arch: architecture(arch).to_owned() })
+        Ok(Self::Image { archived_as: name.clone(), name, digest, arch: architecture(arch).to_owned() })
+    }
+
+    /// The same image under another name in its archive. A file stays as it is.
+    #[must_use]
+    pub fn archived_as(mut self, name: ImageName) -> Self {
+        if let Self::Image { archived_as, .. } = &mut self {
+            *archived_as = name;
+        }
+        self
     }
 }
 
@@ -148,7 +159,7 @@ pub enum Signature {
         /// Who signed.
         by: &'static str,
     },
-    /// None was verified.
+    /// There is none that this program can verify. One that is invalid is an error instead.
     Unverified {
         /// Why not, as a sentence without its full stop.
         reason: String,
@@ -197,8 +208,8 @@ impl Fetcher {
             let meter = Meter::new(number, listener);
             let fetched = match artifact {
                 Artifact::File { url, digest } => self.file(url, *digest, &meter).await?,
-                Artifact::Image { name, digest, arch } => {
-                    image::fetch(self, name, *digest, arch, &meter).await?
+                Artifact::Image { name, digest, arch, archived_as } => {
+                    image::fetch(self, name, archived_as, *digest, arch, &meter).await?
                 }
             };
             meter.notify(Change::Finished);

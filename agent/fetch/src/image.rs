@@ -34,6 +34,7 @@ struct Config {
 pub(crate) async fn fetch(
     fetcher: &Fetcher,
     name: &ImageName,
+    archived_as: &ImageName,
     pinned: Option<Checksum>,
     arch: &str,
     meter: &Meter<'_>,
@@ -69,7 +70,7 @@ pub(crate) async fn fetch(
         signature::check(fetcher, &place, name, &digest, meter),
     )
     .await;
-    let parts = parts?;
+    let (signature, parts) = (signature?, parts?);
     if let Some((_, _, config)) = parts.first() {
         let config = std::fs::read(config).map_err(|e| FetchError::disk(config, &e))?;
         match serde_json::from_slice::<Config>(&config) {
@@ -80,7 +81,7 @@ pub(crate) async fn fetch(
             Err(_) => return Err(wrong("it is no image of a container".to_owned())),
         }
     }
-    let image = Image { name: name.clone(), index, text, manifest, parts };
+    let image = Image { name: archived_as.clone(), index, text, manifest, parts };
     let store = fetcher.store.clone();
     let written = tokio::task::spawn_blocking(move || image.write(&store)).await;
     let (path, size) = written
@@ -161,4 +162,60 @@ async fn parts(
     .await?;
     let fetched: std::collections::BTreeMap<_, _> = fetched.into_iter().collect();
     Ok(all.iter().filter_map(|part| fetched.get(&part.digest).cloned()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+    use crate::fetcher::{Options, Signature};
+
+    const LIST: &str = include_str!("../tests/data/pause-3.10.sig.json");
+    const PAYLOAD: &[u8] = include_bytes!("../tests/data/pause-3.10.payload.json");
+    const DIGEST: &str = "sha256:ee6521f290b2168b6e0935a181d4cff9be1ac3f505666ef0e3c98fae8199917a";
+
+    /// Checks the signatures of the real `pause:3.10`, which lie in the store, so that no registry is asked.
+    async fn check(
+        layers: impl Fn(serde_json::Value) -> Vec<serde_json::Value>,
+    ) -> Result<Signature, FetchError> {
+        let (folder, digest) = (tempfile::tempdir().unwrap(), DIGEST.parse().unwrap());
+        let fetcher =
+            Fetcher::new(Options { env: Box::new(|_| None), ..Options::new(folder.path()) }).unwrap();
+        let real: serde_json::Value = serde_json::from_str(LIST).unwrap();
+        let list = serde_json::json!({ "layers": layers(real["layers"][0].clone()) }).to_string();
+        fetcher
+            .store
+            .put(&fetcher.store.signatures(&digest), |file| file.write_all(list.as_bytes()))
+            .unwrap();
+        fetcher.store.write(PAYLOAD).unwrap();
+        let place = Place { registry: "http://127.0.0.1:1".parse().unwrap(), repository: "pause".to_owned() };
+        let name = "registry.k8s.io/pause:3.10".parse().unwrap();
+        signature::check(&fetcher, &place, &name, &digest, &Meter::new(0, &|_| {})).await
+    }
+
+    fn changed(layer: &serde_json::Value, from: &str, to: &str) -> serde_json::Value {
+        assert!(layer.to_string().contains(from));
+        serde_json::from_str(&layer.to_string().replace(from, to)).unwrap()
+    }
+
+    #[tokio::test]
+    async fn one_valid_signature_is_enough() {
+        let found = check(|real| vec![changed(&real, "MEUCIQDnykdU", "MEUCIQDnykdV"), real]).await;
+        assert_eq!(found, Ok(Signature::Verified { by: "Kubernetes" }));
+    }
+
+    #[tokio::test]
+    async fn an_invalid_signature_is_an_error_whatever_follows_it() {
+        let layers = |real| {
+            vec![changed(&real, "MEUCIQDnykdU", "MEUCIQDnykdV"), changed(&real, "c0d23d6ad4", "0000000000")]
+        };
+        assert_eq!(check(layers).await.unwrap_err().kind, ErrorKind::Mismatch);
+    }
+
+    #[tokio::test]
+    async fn a_signature_in_an_unknown_log_proves_nothing() {
+        let found = check(|real| vec![changed(&real, "c0d23d6ad4", "0000000000")]).await.unwrap();
+        assert!(matches!(&found, Signature::Unverified { reason } if reason.contains("log")), "{found:?}");
+    }
 }

@@ -41,7 +41,7 @@
 //! # Invariants
 //! - Nothing is returned whose digest was not compared. Where none was known beforehand, [`Fetched::pinned`] says so.
 //! - Images of Kubernetes are signed in a way that can be verified offline, and are. Of everything else
-//!   [`Signature`] says that only the digest was compared.
+//!   [`Signature`] says that only the digest was compared. An image whose signature is invalid is not returned.
 //! - A login is sent to the server that it is for, over https or to this computer, and only after that server asked.
 //!   A redirect to another server takes nothing along.
 //! - No password, token or query of an address gets into an error, an event or an argument of a program.

@@ -5,13 +5,13 @@ use std::io::Write as _;
 use serde::Deserialize;
 
 use crate::checksum::Checksum;
-use crate::error::FetchError;
+use crate::error::{ErrorKind, FetchError};
 use crate::fetcher::{Fetcher, Signature};
 use crate::image::{Place, document};
 use crate::manifest::ACCEPT;
 use crate::progress::Meter;
 use crate::reference::ImageName;
-use verify::{Annotations, Signer, verify};
+use verify::{Annotations, Signer, is_verifiable, verify};
 
 mod verify;
 
@@ -39,24 +39,30 @@ struct Layer {
 }
 
 /// Who signs an image, where that is known.
-fn signer(image: &ImageName) -> Option<&'static Signer> {
+pub(crate) fn signer(image: &ImageName) -> Option<&'static Signer> {
     (image.registry == "registry.k8s.io").then_some(&KUBERNETES)
 }
 
-/// Looks for a valid signature of an image. That there is none is a result, not an error: it says why.
+/// Looks for a valid signature of an image. That none can be found or verified is a result, which says why.
+///
+/// # Errors
+/// The image has no valid signature, and one in its signer's name is invalid.
 pub(crate) async fn check(
     fetcher: &Fetcher,
     place: &Place,
     image: &ImageName,
     digest: &Checksum,
     meter: &Meter<'_>,
-) -> Signature {
+) -> Result<Signature, FetchError> {
     let Some(signer) = signer(image) else {
-        return Signature::unverified("it is not known who signs it");
+        return Ok(Signature::unverified("it is not known who signs it"));
     };
     match find(fetcher, place, image, digest, signer, meter).await {
-        Ok(signature) => signature,
-        Err(error) => Signature::Unverified { reason: error.to_string() },
+        // Mirrors often lack signatures, and the registry itself has lost some for days.
+        Err(error) if error.kind != ErrorKind::Mismatch => {
+            Ok(Signature::Unverified { reason: format!("its signature cannot be downloaded: {error}") })
+        }
+        found => found,
     }
 }
 
@@ -83,7 +89,7 @@ async fn find(
     let Ok(List { layers }) = serde_json::from_slice(&list) else {
         return Ok(Signature::unverified("its signatures cannot be read"));
     };
-    let mut reason = "it has no signature".to_owned();
+    let (mut reason, mut invalid) = ("it has no signature".to_owned(), None);
     for layer in layers.into_iter().take(SIGNATURES) {
         let (Ok(checksum), Ok(annotations)) =
             (layer.digest.parse::<Checksum>(), serde_json::from_value::<Annotations>(layer.annotations))
@@ -91,6 +97,10 @@ async fn find(
             "its signature has a form that is not known".clone_into(&mut reason);
             continue;
         };
+        if let Err(why) = is_verifiable(&annotations, signer) {
+            reason = format!("its signature {why}");
+            continue;
+        }
         let url = place.url("blobs", &layer.digest)?;
         let payload = document(fetcher, place, &url, Some(checksum), "", meter).await?;
         match verify(&payload, &annotations, digest, &image.repository, signer) {
@@ -100,8 +110,16 @@ async fn find(
                 }
                 return Ok(Signature::Verified { by: signer.name });
             }
-            Err(why) => reason = format!("its signature {why}"),
+            Err(why) => invalid = Some(why),
         }
     }
-    Ok(Signature::Unverified { reason })
+    match invalid {
+        None => Ok(Signature::Unverified { reason }),
+        Some(why) => Err(FetchError::new(
+            ErrorKind::Mismatch,
+            image.to_string(),
+            format!("its signature is invalid: it {why}"),
+            "do not use this image; ask who runs the registry or mirror",
+        )),
+    }
 }

@@ -9,19 +9,23 @@
 //! | file | what |
 //! |---|---|
 //! | `parts.rs` | [`Parts`]: what is downloaded for a release, and where it lies in a bundle |
-//! | `unpack.rs` | files out of archives |
+//! | `trust.rs` | which images are neither pinned nor signed |
+//! | `unpack.rs`, `archive.rs` | files out of archives; the names of the images in an archive |
 //! | `origins.rs` | [`Origin`]: where each file came from, recorded in the bundle |
 //! | `tree.rs` | [`Tree`]: a folder with the files of a bundle, its manifest and its bytes |
 //! | `error.rs` | [`BuildError`] |
 
+mod archive;
 mod error;
 mod origins;
 mod parts;
 mod tree;
+mod trust;
 mod unpack;
 
 pub use error::{BuildError, ErrorKind};
 pub use origins::{ORIGINS, Origin};
 pub use parts::{Parts, architecture, find};
 pub use tree::{KUBEADM, Tree};
+pub use trust::{UNVERIFIED, has_file, refuse_unverified, unverifiable, unverified};
 pub use unpack::{copy, empty, unpack};

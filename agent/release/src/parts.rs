@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use qb_drivers::addon_sets;
-use qb_drivers::catalogue::{ARCHS, Catalogue, Download, Release};
+use qb_drivers::catalogue::{ARCHS, Catalogue, Download, REGISTRY, Release};
 use qb_fetch::{Artifact, Fetched, ImageName, Signature};
 use qb_model::Version;
 
 use crate::error::BuildError;
 use crate::origins::{ORIGINS, Origin};
+use crate::trust::{UNVERIFIED, unverified};
 use crate::unpack::{link, unpack};
-
-/// The registry of Kubernetes' own images.
-const REGISTRY: &str = "registry.k8s.io";
 
 /// The release with this version.
 ///
@@ -60,10 +58,18 @@ impl Parts {
         more: &[String],
     ) -> Result<Self, BuildError> {
         let files = catalogue.downloads(release, arch)?;
-        let own = release.images.iter().map(|image| (format!("{REGISTRY}/{image}"), catalogue.image(image)));
         let mut parts = Self::of_files(files)?;
-        for (name, digest) in own.chain(more.iter().map(|image| (image.clone(), None))) {
-            parts.add_image(&name, digest, arch)?;
+        // Somebody may ask for an image that the release brings anyway.
+        let is_asked_for = |image: &&String| {
+            more.iter().any(|name| name.split('@').next() == Some(release.name_on_node(image).as_str()))
+        };
+        for image in release.images.iter().chain(release.extra_images.iter().filter(|i| !is_asked_for(i))) {
+            let artifact = Artifact::image(&format!("{REGISTRY}/{image}"), catalogue.image(image), arch)?;
+            parts.add_image(&release.name_on_node(image), artifact)?;
+        }
+        for name in more {
+            let known = name.strip_prefix(REGISTRY).and_then(|name| catalogue.image(name.strip_prefix('/')?));
+            parts.add_image(name, Artifact::image(name, known, arch)?)?;
         }
         Ok(parts)
     }
@@ -85,7 +91,9 @@ impl Parts {
         });
         let mut parts = Self::of_files(files.collect::<Result<_, _>>()?)?;
         if let Some(arch) = arch {
-            release.images.iter().try_for_each(|image| parts.add_image(image, None, arch))?;
+            for image in &release.images {
+                parts.add_image(image, Artifact::image(image, None, arch)?)?;
+            }
         }
         Ok(parts)
     }
@@ -96,14 +104,15 @@ impl Parts {
         Ok(Self { files, images: Vec::new(), artifacts })
     }
 
-    fn add_image(&mut self, name: &str, digest: Option<&str>, arch: &str) -> Result<(), BuildError> {
+    /// Adds an image that nodes find by this name.
+    fn add_image(&mut self, name: &str, artifact: Artifact) -> Result<(), BuildError> {
         let image: ImageName = name.parse()?;
         if let Some(other) = self.images.iter().find(|other| image_file(other) == image_file(&image)) {
             let text = format!("{other} and {image} would be the same file, {}", image_file(&image));
             return Err(BuildError::usage(text).remedy("leave one out, or give one of them another tag"));
         }
+        self.artifacts.push(artifact.archived_as(image.clone()));
         self.images.push(image);
-        self.artifacts.push(Artifact::image(name, digest, arch)?);
         Ok(())
     }
 
@@ -157,6 +166,11 @@ impl Parts {
             });
         }
         origins.extend(more);
+        let (unverified, list) = (unverified(fetched), into.join(UNVERIFIED));
+        if !unverified.is_empty() {
+            std::fs::write(&list, unverified.join("\n") + "\n")
+                .map_err(|e| BuildError::file("write", &list, &e))?;
+        }
         let text = serde_json::to_vec_pretty(&origins).map_err(|e| BuildError::failed(e.to_string()))?;
         let list = into.join(ORIGINS);
         std::fs::write(&list, text).map_err(|e| BuildError::file("write", &list, &e))

@@ -11,10 +11,13 @@ use qb_drivers::agent::elf_arch;
 use qb_drivers::bundle::limits::ARTIFACTS;
 use qb_drivers::bundle::{ArtifactKind, BUNDLE_BYTES, Label, Place, Tally, Unsigned};
 use qb_drivers::kubeadm::PROGRAMS;
+use qb_drivers::kubeadm::images::{DNS_ARCHIVE, Required, VERSION_FILE};
 use qb_model::{Millis, Name, Version};
 
+use crate::archive::image_names;
 use crate::error::BuildError;
 use crate::origins::ORIGINS;
+use crate::trust::UNVERIFIED;
 
 /// The driver for Kubernetes.
 pub const KUBEADM: &str = "kubeadm";
@@ -35,6 +38,8 @@ type Progress<'a> = &'a mut dyn FnMut(u64);
 pub struct Tree {
     root: PathBuf,
     files: BTreeMap<RelPath, u64>,
+    /// The content of those files that do not lie in the folder, which may be somebody's own.
+    generated: BTreeMap<RelPath, Vec<u8>>,
     arch: &'static str,
     /// The bundle's name and its driver.
     names: [String; 2],
@@ -81,7 +86,46 @@ impl Tree {
                 BuildError::usage(text).remedy("remove images and plugins that the cluster does not need")
             );
         }
-        Ok(Self { root: root.to_owned(), files, arch, names })
+        Ok(Self { root: root.to_owned(), files, generated: BTreeMap::new(), arch, names })
+    }
+
+    /// Checks that the archives hold the required images of this version of Kubernetes, and adds the file that has
+    /// nodes check them again.
+    ///
+    /// # Errors
+    /// An image is missing, or an archive cannot be read.
+    pub fn check_images(mut self, version: &Version, required: &Required) -> Result<Self, BuildError> {
+        let remedy =
+            "save the images that `kubeadm config images list` names into images/, with `docker save`";
+        // Nodes import no archive from a folder below.
+        let is_archive = |name: &str| name.ends_with(".tar") && !name.contains('/');
+        let mut present = Vec::new();
+        for path in self.files.keys().filter(|p| p.as_str().strip_prefix("images/").is_some_and(is_archive)) {
+            present.extend(image_names(&self.root.join(path.as_str())).map_err(|e| {
+                let why = e.to_string().escape_debug().take(200).collect::<String>();
+                BuildError::usage(format!("{path} cannot be read as a docker archive: {why}")).remedy(remedy)
+            })?);
+        }
+        required
+            .check(&present, self.has_dns())
+            .map_err(|e| BuildError::usage(e.to_string()).remedy(remedy))?;
+        let path: RelPath = VERSION_FILE.parse().map_err(BuildError::local)?;
+        let content = format!("{version}\n").into_bytes();
+        self.files.insert(path.clone(), content.len() as u64);
+        self.generated.insert(path, content);
+        Ok(self)
+    }
+
+    /// The architecture of its programs, such as `x86_64`.
+    pub fn arch(&self) -> &'static str {
+        self.arch
+    }
+
+    fn open(&self, path: &RelPath) -> io::Result<Box<dyn Read>> {
+        Ok(match self.generated.get(path) {
+            Some(content) => Box::new(io::Cursor::new(content.clone())),
+            None => Box::new(File::open(self.root.join(path.as_str()))?),
+        })
     }
 
     /// The size of all files in bytes.
@@ -91,7 +135,8 @@ impl Tree {
 
     /// Whether CoreDNS is among the images: without it, a cluster resolves no names of services.
     pub fn has_dns(&self) -> bool {
-        self.files.keys().any(|path| path.as_str().starts_with("images/coredns"))
+        let mut archives = self.files.keys().filter_map(|path| path.as_str().strip_prefix("images/"));
+        archives.any(|name| name.starts_with(DNS_ARCHIVE))
     }
 
     /// Reads all files and describes them in a manifest, which a publisher signs.
@@ -112,7 +157,7 @@ impl Tree {
             let executable = path.as_str().starts_with("bin/") || path.as_str().starts_with("cni/");
             let kind = ArtifactKind::File(Place { path: path.clone(), executable });
             let name: Name = format!("file-{number}").parse().map_err(named)?;
-            let mut file = Counted { file: File::open(&at).map_err(fail)?, progress: &mut *progress };
+            let mut file = Counted { file: self.open(path).map_err(fail)?, progress: &mut *progress };
             tally.add(name, kind, None, &mut file).map_err(fail)?;
         }
         let [name, driver] = &self.names;
@@ -137,7 +182,7 @@ impl Tree {
         for path in self.files.keys() {
             let at = self.root.join(path.as_str());
             let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", at.display()));
-            let file = File::open(&at).map_err(named)?;
+            let file = self.open(path).map_err(named)?;
             let mut file = Counted { file, progress: &mut *progress };
             loop {
                 match file.read(&mut piece).map_err(named)? {
@@ -152,7 +197,7 @@ impl Tree {
 
 /// A file whose reading advances a progress bar.
 struct Counted<'a, 'b> {
-    file: File,
+    file: Box<dyn Read>,
     progress: &'a mut (dyn FnMut(u64) + 'b),
 }
 
@@ -170,7 +215,7 @@ fn list(root: &Path, folders: &[&str]) -> Result<BTreeMap<RelPath, u64>, BuildEr
     for folder in folders.iter().filter(|folder| root.join(folder).is_dir()) {
         walk(root, folder, DEPTH, &mut files)?;
     }
-    for name in [ORIGINS, addon_sets::DEFINITION] {
+    for name in [ORIGINS, UNVERIFIED, addon_sets::DEFINITION] {
         files.extend(name.parse().ok().zip(root.join(name).metadata().ok().map(|file| file.len())));
     }
     Ok(files)

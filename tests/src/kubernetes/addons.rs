@@ -37,8 +37,7 @@ impl AddonMirror {
         let (temporary, mut files) = (tempfile::Builder::new().prefix("qb-addons-").tempdir()?, Files::new());
         for (name, text) in CATALOGUE.iter().filter(|(name, _)| names.contains(name)).chain(own) {
             // No image here has its publisher's digest.
-            let text = without_image_digests(text);
-            host.write_file(&format!("{ON_HOST}/{name}.toml"), text.as_bytes(), 0o644)?;
+            let mut text = without_image_digests(text);
             let set = Set::parse(&text).map_err(|why| anyhow!("{name}: {why}"))?;
             if set.helm.is_some() {
                 host.push(&forge::ensure_helm(&dir(lab.place()))?, "/usr/local/bin/helm")?;
@@ -60,10 +59,13 @@ impl AddonMirror {
                     };
                     let archive = temporary.path().join(format!("{}.tar", last.replace(':', "-")));
                     folder::write_image(lab, Version::first()?, (image, program.as_deref()), &archive)?;
-                    publish_image(&archive, temporary.path(), &mut files).with_context(|| image.clone())?;
+                    let (_, digest) = publish_image(&archive, temporary.path(), &mut files)
+                        .with_context(|| image.clone())?;
                     fs::remove_file(&archive)?;
+                    text = with_digest(&text, image, &digest);
                 }
             }
+            host.write_file(&format!("{ON_HOST}/{name}.toml"), text.as_bytes(), 0o644)?;
         }
         let flags = format!("--mirror {} --catalogue /root/catalogue", serve(lab, files)?);
         Ok(Self { flags, folder, _dir: temporary })
@@ -82,6 +84,17 @@ impl AddonMirror {
 
 fn program(folder: Option<&Path>, name: &str) -> Option<PathBuf> {
     Some(folder?.join("programs").join(name)).filter(|path| path.is_file())
+}
+
+/// Pins an image in the lists `images` of a set. Edits and objects that name it stay as they are.
+fn with_digest(text: &str, image: &str, digest: &str) -> String {
+    let pin = |rest: &str| {
+        let (list, after) = rest.split_at(rest.find(']').unwrap_or(rest.len()));
+        list.replace(&format!("{image:?}"), &format!("\"{image}@sha256:{digest}\"")) + after
+    };
+    let mut parts = text.split("images = [");
+    let first = parts.next().unwrap_or_default().to_owned();
+    std::iter::once(first).chain(parts.map(pin)).collect::<Vec<_>>().join("images = [")
 }
 
 fn without_image_digests(text: &str) -> String {

@@ -26,6 +26,8 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub(super) const FILE: &str = "application/octet-stream";
 /// The host of programs at their publisher.
 const PUBLISHER: &str = "files.example";
+/// The archive of the etcd that kubeadm does not name.
+const EXTRA_ETCD: &str = "etcd-patch.tar";
 
 /// Programs by their name in the catalogue, with their version there unless it is that of Kubernetes or etcd: the place in a bundle of each file of them. What
 /// has several is published as an archive.
@@ -72,20 +74,30 @@ impl Mirror {
         let catalogue = dir.path().join("catalogue");
         fs::create_dir_all(&catalogue)?;
         let plain = version.to_string().split_off(1);
-        let (mut others, mut images) = (Vec::new(), Vec::new());
+        let (mut others, mut extra, mut images) = (Vec::new(), Vec::new(), Vec::new());
+        let mut pinned = "[image]\n".to_owned();
         for entry in fs::read_dir(parts.join("images"))? {
-            let name = publish_image(&entry?.path(), dir.path(), &mut files)?;
-            let own = name.strip_prefix("registry.k8s.io/").filter(|name| !name.starts_with("kube-"));
-            others.extend(own.map(|name| format!("{name:?}")));
-            images.extend(Some(name).filter(|name| name.starts_with("registry.k8s.io/")));
+            let path = entry?.path();
+            let (name, digest) = publish_image(&path, dir.path(), &mut files)?;
+            let Some(own) = name.strip_prefix("registry.k8s.io/") else { continue };
+            writeln!(pinned, "{own:?} = {{ sha256 = \"{digest}\", sources = [] }}")?;
+            if path.ends_with(EXTRA_ETCD) {
+                extra.push(format!("{own:?}"));
+            } else if !own.starts_with("kube-") {
+                others.push(format!("{own:?}"));
+            }
+            images.push(name);
         }
         // The catalogue takes the version of etcd's programs from the tag of its image.
         let etcd = others.iter().find_map(|name| name.strip_prefix("\"etcd:")?.split('-').next());
         let etcd = etcd.context("there is no image of etcd")?;
         publish_programs(&parts, dir.path(), &catalogue, [&plain, etcd], &mut files)?;
+        let digests = catalogue.join("digests.toml");
+        fs::write(&digests, fs::read_to_string(&digests)? + &pinned)?;
         let releases = format!(
             "[[minor]]\nend_of_support = \"2099-01-01\"\nkernel = \"5.4\"\ncontainerd = \"1.7.24\"\nrunc = \"1.1.5\"\n\
-             cni = \"1.1.1\"\nreleases = [{{ version = \"{plain}\", images = [{}] }}]\n",
+             cni = \"1.1.1\"\nextra_images = [{}]\nreleases = [{{ version = \"{plain}\", images = [{}] }}]\n",
+            extra.join(", "),
             others.join(", ")
         );
         fs::write(catalogue.join("releases.toml"), releases)?;
@@ -129,13 +141,15 @@ fn publish_programs(
     Ok(fs::write(catalogue.join("digests.toml"), digests)?)
 }
 
-/// Publishes an image that lies as a docker archive, as a registry has it. Returns its name.
-pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Result<String> {
+/// Publishes an image that lies as a docker archive, as a registry has it. Returns its name there, and its digest in
+/// hexadecimal digits.
+pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Result<(String, String)> {
     let into = dir.join(archive.file_stem().context("an archive has a name")?);
     tar::Archive::new(File::open(archive)?).unpack(&into)?;
     let index: Value = serde_json::from_slice(&fs::read(into.join("manifest.json"))?)?;
     let text = |value: &Value| value.as_str().map(str::to_owned).context("the archive names no such file");
-    let name = text(&index[0]["RepoTags"][0])?;
+    // What old releases call by the former name of their registry is downloaded by the present one.
+    let name = text(&index[0]["RepoTags"][0])?.replace("k8s.gcr.io/", "registry.k8s.io/");
     let (repository, tag) = name.rsplit_once(':').context("an image has a tag")?;
     let base = format!("/v2/{repository}");
     let mut blob = |kind: &str, path: PathBuf| -> Result<Value> {
@@ -155,7 +169,7 @@ pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Re
     for reference in [tag, &format!("sha256:{digest}")] {
         files.insert(format!("{base}/manifests/{reference}"), (MANIFEST, path.clone()));
     }
-    Ok(name)
+    Ok((name, digest))
 }
 
 fn sha256(path: &Path) -> Result<String> {

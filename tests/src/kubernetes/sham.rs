@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use qb_drivers::kubeadm::PROGRAMS;
 
-/// Writes a folder from which a bundle of Kubernetes can be built that holds nothing of it; its images have so many bytes.
+/// Writes a folder from which a bundle of Kubernetes 1.36.2 can be built that holds nothing of it. Its images have
+/// about so many bytes.
 ///
 /// # Errors
 /// The disk.
@@ -18,8 +19,7 @@ pub fn sham_folder(at: &Path, images: usize) -> Result<()> {
         file.extend(program.bytes().cycle().take(20_000));
         write(&at.join(program), &file)?;
     }
-    let images: Vec<u8> = (0..images).map(|n| (n ^ (n >> 8) ^ (n >> 20)) as u8).collect();
-    write(&at.join("images/pause.tar"), &images)
+    write(&at.join("images/pause.tar"), &crate::small_release::placeholder_images(images)?)
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::small_release::{VERSION, publish, serve};
+use qb_tests::small_release::{VERSION, publish, serve, unpin};
 use qb_tests::tls;
 
 use super::t40_relay::Linked;
@@ -20,11 +20,11 @@ fn a_site_downloads_a_release_and_stores_what_its_publisher_signs() {
         }
     })
     .expect("a site with a relay");
-    let result = downloaded(&mut linked);
+    let result = downloaded(&mut linked, dir.path());
     linked.told(result);
 }
 
-fn downloaded(linked: &mut Linked) -> Result<()> {
+fn downloaded(linked: &mut Linked, catalogue: &Path) -> Result<()> {
     let far = format!("relay:{}", linked.relay.url());
     let site = &mut linked.site;
     let build = |version| {
@@ -38,7 +38,13 @@ fn downloaded(linked: &mut Linked) -> Result<()> {
     let key = site.qb.ok(&["key", "export-public", "lyon-publisher"])?.stdout;
     site.qb.ok(&["bundle", "trust", "acme", key.trim(), "-y"])?;
 
-    let built = run(build(VERSION))?.ended(0)?;
+    unpin(catalogue, "pause:3.10.1")?;
+    let refused = run(build(VERSION))?.ended(3)?;
+    ensure!(refused.stderr.contains("neither a pinned digest nor a valid signature"), "{}", refused.stderr);
+    let allowed = build(VERSION);
+    let allowed: Vec<&str> =
+        allowed.iter().map(String::as_str).chain(["--allow-unverified-images"]).collect();
+    let built = site.qb.ok(&allowed)?;
     ensure!(built.stderr.contains(&format!("downloaded Kubernetes {VERSION}")), "{}", built.stderr);
     let digest = built.stdout.trim();
     let listed = site.qb.ok(&["--door", &far, "bundle", "list"])?.stdout;

@@ -112,6 +112,9 @@ pub struct MirrorArgs {
     /// A folder with a newer catalogue of releases and add-ons [default: that of qb]
     #[arg(long, value_name = "DIR")]
     pub catalogue: Option<PathBuf>,
+    /// Accept downloaded images that have neither a pinned digest nor a signature that qb can verify
+    #[arg(long)]
+    pub allow_unverified_images: bool,
 }
 
 /// `qb bundle build`.
@@ -161,7 +164,10 @@ pub struct BuildArgs {
     /// A file with further CA certificates to trust for downloads; can be repeated
     #[arg(long = "cacert", value_name = "FILE", requires = "version", conflicts_with = "files")]
     pub roots: Vec<PathBuf>,
-    /// Add an image, such as ghcr.io/acme/app:1.2; can be repeated
+    /// Accept downloaded images that have neither a pinned digest nor a signature that qb can verify
+    #[arg(long, requires = "version", conflicts_with = "files")]
+    pub allow_unverified_images: bool,
+    /// Add an image, such as ghcr.io/acme/app:1.2@sha256:DIGEST; can be repeated
     #[arg(long = "image", value_name = "IMAGE", requires = "version", conflicts_with = "files")]
     pub images: Vec<String>,
     /// Add a manifest that is applied to new clusters; can be repeated
@@ -187,6 +193,7 @@ impl BuildArgs {
             mirrors: self.mirrors.clone(),
             roots: self.roots.clone(),
             catalogue: self.catalogue.clone(),
+            allow_unverified_images: self.allow_unverified_images,
         }
     }
 
@@ -204,6 +211,7 @@ impl BuildArgs {
             mirror: from.mirror,
             mirrors: from.mirrors,
             roots: from.roots,
+            allow_unverified_images: from.allow_unverified_images,
             images: Vec::new(),
             manifests: Vec::new(),
             on_site: false,

@@ -164,7 +164,7 @@ pub struct Globals {
 /// The nouns that a command begins with.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make a Kubernetes cluster on this machine: a site, the newest release, and a running pod
+    /// Make a Kubernetes cluster on this machine: a site, a tested release, and a running pod
     #[command(after_help = help::UP)]
     Up(up::UpArgs),
     /// Undo `qb up`: delete the site of this machine, with its clusters and keys

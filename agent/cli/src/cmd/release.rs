@@ -1,6 +1,6 @@
 //! `qb release`: the releases of Kubernetes in the catalogue of this program. Needs no site and no network.
 
-use qb_drivers::catalogue::{Catalogue, CatalogueError, Release};
+use qb_drivers::catalogue::{Catalogue, CatalogueError, Extent, Release, Tested};
 use serde::Serialize;
 
 use crate::args::Format;
@@ -35,6 +35,12 @@ pub struct ReleaseView {
     pub next: Vec<String>,
     /// The names of the container images.
     pub images: Vec<String>,
+    /// Further images of its bundle, which kubeadm does not name.
+    pub extra_images: Vec<String>,
+    /// Which patch release of its minor version qb's tests ran, and how far; null if none.
+    pub tested: Option<Tested>,
+    /// Whether `qb up` and `qb cluster create` download it unless another version is given.
+    pub default: bool,
 }
 
 impl ReleaseView {
@@ -52,6 +58,23 @@ impl ReleaseView {
             kernel: release.kernel.clone(),
             next: catalogue.next(release).iter().map(|to| to.version.to_string()).collect(),
             images: release.images.clone(),
+            extra_images: release.extra_images.clone(),
+            tested: release.tested.clone(),
+            default: catalogue.default_release() == Some(release),
+        }
+    }
+
+    /// How far it was run, in a few words. Names the patch release if another one ran in its place.
+    fn tested_summary(&self) -> String {
+        let Some(tested) = &self.tested else { return "not run".to_owned() };
+        let extent = match tested.extent {
+            Extent::Cluster => "whole cluster",
+            Extent::Partial => "in part",
+        };
+        if tested.version.as_str() == self.version {
+            extent.to_owned()
+        } else {
+            format!("{extent} ({})", tested.version)
         }
     }
 }
@@ -66,7 +89,9 @@ pub fn releases(all: bool, today: &str) -> Result<(Vec<ReleaseView>, usize), Cat
     let shown: Vec<&Release> = if all {
         catalogue.releases().iter().collect()
     } else {
-        catalogue.newest().into_iter().take(SHOWN).collect()
+        let is_shown =
+            |(at, release): &(usize, &Release)| *at < SHOWN || catalogue.default_release() == Some(*release);
+        catalogue.newest().into_iter().enumerate().filter(is_shown).map(|(_, release)| release).collect()
     };
     let views = shown.into_iter().map(|release| ReleaseView::new(&catalogue, release, today)).collect();
     Ok((views, catalogue.releases().len()))
@@ -81,17 +106,19 @@ pub fn table(releases: &[ReleaseView], paint: &Paint) -> Table {
         Column::cut("ETCD", 1),
         Column::cut("MACHINES", 3),
         Column::cut("NEXT", 4),
+        Column::cut("TESTED", 5),
     ]);
     for release in releases {
         let (tone, word) = if release.supported { (Tone::Good, "until") } else { (Tone::Unknown, "ended") };
         let machines = format!("{}, Linux {}", release.architectures.join(" "), release.kernel);
-        let row: [Cell; 6] = [
+        let row: [Cell; 7] = [
             release.version.as_str().into(),
             Cell::state(tone, &format!("{word} {}", release.end_of_support), paint),
             release.containerd.as_str().into(),
             release.etcd.as_str().into(),
             machines.into(),
             release.next.join(" ").into(),
+            release.tested_summary().into(),
         ];
         table.row(row);
     }
@@ -112,6 +139,12 @@ pub fn run(out: &Out, verb: &ReleaseCommand) -> Result<(), CliError> {
             return out.print(&views.iter().map(|r| format!("{}\n", r.version)).collect::<String>());
         }
         Format::Table | Format::Wide => out.print(&out.render(&table(&views, &out.paint)))?,
+    }
+    if let Some(default) = views.iter().find(|release| release.default) {
+        out.hint(&format!(
+            "The default is {}: the newest patch of the newest minor version that ran as a whole cluster.",
+            default.version
+        ));
     }
     if let Some(text) = hidden_rows(views.len(), known, "release") {
         out.hint(&format!("{text}  All: qb release list --all"));

@@ -25,7 +25,7 @@ fn tree(at: &Path) {
     for program in PROGRAMS {
         write(at.join(program), &elf(62, program));
     }
-    write(at.join("images/pause.tar"), &vec![7; 3 << 20]);
+    write(at.join("images/pause.tar"), &crate::small_release::placeholder_images(3 << 20).unwrap());
     write(at.join("manifests/dns.yaml"), b"kind: List\n");
 }
 
@@ -53,7 +53,7 @@ fn a_folder_becomes_a_bundle_that_goes_to_the_site_and_comes_back() {
     let ran = lab.qb(&["bundle", "verify", "k8s.qbb"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(
-        ran.out.contains(&digest) && ran.out.contains("x86_64") && ran.out.contains("14 artifacts"),
+        ran.out.contains(&digest) && ran.out.contains("x86_64") && ran.out.contains("15 artifacts"),
         "{}",
         ran.out
     );
@@ -114,6 +114,57 @@ fn what_a_folder_lacks_is_named() {
     assert!(!lab.folder.path().join("kubeadm-1.36.2.qbb").exists());
     let ran = lab.qb(&["bundle", "build", "--version", "1.36", "--from", "files"]);
     assert!(ran.code == 2 && ran.err.contains("The exact version of the files is missing"), "{ran:?}");
+}
+
+#[test]
+fn a_folder_must_have_the_images_that_its_kubeadm_names() {
+    let lab = Lab::new(1);
+    let files = lab.folder.path().join("files");
+    let build = |version| lab.qb(&["bundle", "build", "--version", version, "--from", "files"]);
+    tree(&files);
+    // This kubeadm cannot run, so the names are those that the driver expects.
+    let ran = build("1.36.3");
+    let lacks = "registry.k8s.io/kube-proxy:v1.36.3 (it has registry.k8s.io/kube-proxy:v1.36.2)";
+    assert!(
+        ran.code == 2 && ran.err.contains("cannot run on this computer") && ran.err.contains(lacks),
+        "{ran:?}"
+    );
+    write(files.join("images/other.tar"), b"not an archive");
+    let ran = build("1.36.2");
+    assert!(
+        ran.code == 2 && ran.err.contains("images/other.tar cannot be read as a docker archive"),
+        "{ran:?}"
+    );
+    assert!(!lab.folder.path().join("kubeadm-1.36.2.qbb").exists());
+}
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[test]
+fn kubeadm_is_asked_where_it_can_run() {
+    let lab = Lab::new(1);
+    let files = lab.folder.path().join("files");
+    tree(&files);
+    let build = |script: &str| {
+        let asked = "[ \"$*\" = 'config images list --kubernetes-version=v1.36.2' ] || exit 9";
+        write(files.join("bin/kubeadm"), format!("#!/bin/sh\n{asked}\n{script}\n").as_bytes());
+        lab.qb(&["bundle", "build", "--version", "1.36.2", "--from", "files"])
+    };
+    let ran = build("echo registry.k8s.io/etcd:3.6.9-0");
+    assert!(
+        ran.code == 2 && ran.err.contains("etcd:3.6.9-0 (it has registry.k8s.io/etcd:3.6.8-0)"),
+        "{ran:?}"
+    );
+    let ran = build("echo unsupported version >&2; exit 1");
+    assert!(ran.code == 2 && ran.err.contains("unsupported version"), "{ran:?}");
+    let ran = build("echo registry.k8s.io/etcd:3.6.8-0");
+    assert!(ran.code == 0 && !ran.err.contains("cannot run"), "{ran:?}");
+
+    // One for other machines is not started.
+    for program in PROGRAMS {
+        write(files.join(program), &elf(183, program));
+    }
+    let ran = build("exit 1");
+    assert!(ran.code == 0 && ran.err.contains("it is for Linux on aarch64"), "{ran:?}");
 }
 
 #[test]

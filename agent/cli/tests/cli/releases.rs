@@ -27,6 +27,14 @@ fn releases_are_listed_without_a_site() {
     assert!(all.len() > some.len() && all[0] == some[0]);
     assert!(all.iter().all(|release| release["architectures"].as_array().is_some_and(|a| a.len() == 2)));
 
+    let defaults: Vec<&Value> = all.iter().filter(|release| release["default"] == true).collect();
+    let [default] = defaults[..] else { panic!("{defaults:?}") };
+    assert_eq!(default["tested"]["extent"], "cluster");
+    assert!(
+        shown.err.contains(&format!("The default is {}", default["version"].as_str().unwrap())),
+        "{shown:?}"
+    );
+
     let names = list(&["--all", "-o", "name"]);
     let versions: String = all.iter().map(|r| format!("{}\n", r["version"].as_str().unwrap())).collect();
     assert_eq!(names.out, versions);
@@ -47,4 +55,5 @@ fn support_ends_after_its_last_day() {
     let line = |version: &str| text.lines().find(|line| line.starts_with(version)).unwrap();
     assert!(line("1.36.").contains("until 2027-06-28") && line("1.36.").contains("amd64 arm64, Linux 5.4"));
     assert!(line("1.35.").contains("ended 2027-02-28"), "{text}");
+    assert!(line("1.21.").contains("in part (1.21.2)") && line("1.25.").contains("not run"), "{text}");
 }

@@ -163,9 +163,75 @@ fn etcd_can_be_upgraded_with_kubernetes() {
     }
 }
 
+/// All members need 3.5.32 or later before the first goes to 3.6 (etcd.io/docs/v3.6/upgrades/upgrade_3_6).
+#[test]
+fn releases_with_etcd_3_6_bring_the_3_5_that_precedes_it() {
+    for release in catalogue().releases().iter().filter(|release| line(&release.parts["etcd"]) == (3, 6)) {
+        let tags =
+            release.extra_images.iter().filter_map(|image| image.strip_prefix("etcd:")?.split('-').next());
+        let mut versions = tags.map(|tag| tag.parse::<Version>().unwrap());
+        assert!(
+            versions.any(|etcd| line(&etcd) == (3, 5) && at_least(&etcd, "3.5.32")),
+            "{}",
+            release.version
+        );
+    }
+}
+
+/// Whole names are compared: kubeadm up to 1.21 looks for `k8s.gcr.io/...`.
+#[test]
+fn images_have_the_names_that_the_driver_expects() {
+    for release in catalogue().releases() {
+        let names: Vec<String> = release.images.iter().map(|image| release.name_on_node(image)).collect();
+        assert_eq!(images::Required::predicted(&release.version).check(&names, true), Ok(()));
+        let registry = if release.minor() <= 21 { "k8s.gcr.io/" } else { "registry.k8s.io/" };
+        assert!(names.iter().all(|name| name.starts_with(registry)), "{names:?}");
+    }
+}
+
+/// Kubernetes signs its images since 1.24, and mirrors often leave signatures out.
+#[test]
+fn the_default_release_and_unsigned_ones_have_every_image_pinned() {
+    let catalogue = catalogue();
+    let unsigned = catalogue.releases().iter().filter(|release| release.minor() < 24);
+    for release in unsigned.chain(catalogue.default_release()) {
+        for image in release.images.iter().chain(&release.extra_images) {
+            assert!(catalogue.image(image).is_some(), "{}: {image}", release.version);
+        }
+    }
+}
+
+#[test]
+fn the_default_is_the_newest_patch_of_the_newest_minor_version_that_ran() {
+    let default = |extents: [&str; 2]| {
+        let minor = |(minor, extent): (u32, &str)| {
+            let patch = |n| format!("{{ version = '1.{minor}.{n}', images = ['etcd:3.6.8-0'] }}");
+            format!(
+                "[[minor]]\nend_of_support = ''\nkernel = ''\ncontainerd = '2.0.0'\nrunc = '1.0.0'\ncni = '1.0.0'\n\
+                 releases = [{}, {}]\ntested = {{ version = '1.{minor}.1', extent = '{extent}', notes = '' }}\n",
+                patch(1),
+                patch(2)
+            )
+        };
+        let text: String = [35, 36].into_iter().zip(extents).map(minor).collect();
+        Catalogue::parse(&text, "", "").unwrap().default_release().unwrap().version.to_string()
+    };
+    assert_eq!(default(["cluster", "cluster"]), "1.36.2");
+    assert_eq!(default(["cluster", "partial"]), "1.35.2");
+    assert_eq!(default(["partial", "partial"]), "1.36.2");
+}
+
+#[test]
+fn what_was_tested_is_of_its_minor_version() {
+    let catalogue = catalogue();
+    assert_eq!(catalogue.default_release().unwrap().tested.as_ref().unwrap().extent, Extent::Cluster);
+    for release in catalogue.releases() {
+        assert!(release.tested.iter().all(|tested| line(&tested.version) == line(&release.version)));
+    }
+}
+
 /// The versions that kubeadm names: `CoreDNSVersion` and `SupportedEtcdVersion` in
-/// cmd/kubeadm/app/constants/constants.go of each release, as `kubeadm config images list` prints them. Pause is
-/// compared in `kubeadm/release.rs`, with what the driver writes into containerd's configuration.
+/// cmd/kubeadm/app/constants/constants.go of each release, as `kubeadm config images list` prints them.
 #[test]
 fn dns_and_store_are_those_of_kubeadm() {
     const KUBEADM: [(u32, &str, &str); 17] = [

@@ -18,6 +18,7 @@
 mod config;
 pub mod etcd_member;
 mod files;
+pub mod images;
 mod join;
 mod prepare;
 mod release;

@@ -40,7 +40,7 @@ impl Release {
 
     /// The registry in the names of images. The new name came with 1.25, and with a patch release of each older minor
     /// version that was still maintained then.
-    fn registry(self) -> &'static str {
+    pub(super) fn registry(self) -> &'static str {
         let renamed = match self.minor {
             ..=21 => false,
             22 => self.patch >= 17,
@@ -49,6 +49,11 @@ impl Release {
             _ => true,
         };
         if renamed { "registry.k8s.io" } else { "k8s.gcr.io" }
+    }
+
+    /// The path of CoreDNS in the registry.
+    pub(super) fn dns_repository(self) -> &'static str {
+        if self.minor >= 21 { "coredns/coredns" } else { "coredns" }
     }
 
     /// The pause image that kubeadm of this release uses.
@@ -173,16 +178,6 @@ mod tests {
         }
         for version in ["1.19.16", "1.37.0", "2.20.0", "0.20.0"] {
             assert_eq!(of(version), None, "{version}");
-        }
-    }
-
-    /// The runtime is told to use an image that the bundle brings.
-    #[test]
-    fn the_catalogue_has_the_pause_image_that_is_configured() {
-        for release in crate::catalogue::Catalogue::read().unwrap().releases() {
-            let pause = Release::of(&release.version).unwrap().pause();
-            let image = pause.split_once('/').unwrap().1.to_owned();
-            assert!(release.images.contains(&image), "{}: {image}", release.version);
         }
     }
 }

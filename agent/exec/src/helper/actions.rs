@@ -6,7 +6,7 @@
 use qb_drivers::host_step::{HostAction, HostUnit, KubeadmVerb};
 
 use crate::host::{Host, files};
-use crate::kubernetes::{api, images, kernel_settings, kubeadm, services};
+use crate::kubernetes::{api, image_check, images, kernel_settings, kubeadm, services};
 use crate::progress::StepError;
 use crate::{certificates, cleanup, join, network, preflight, restore, rollback};
 
@@ -22,6 +22,7 @@ pub(crate) async fn check(host: &Host, action: &HostAction) -> Result<bool, Step
         HostAction::Start { unit } => services::is_running(host, *unit).await,
         HostAction::Stop { unit } => services::is_stopped(host, *unit).await,
         HostAction::Images { tree, without, pause } => {
+            image_check::verify(host, tree.as_ref()).await?;
             images::are_imported(host, &images::RequiredImages { tree: tree.as_ref(), without, pause }).await
         }
         HostAction::Network(network) => network::on_host::check(host, network).await,

@@ -91,3 +91,21 @@ async fn images_that_a_power_cut_may_have_emptied_are_imported_anew() {
     machine.apply(&images).await.unwrap();
     assert!(!machine.asked().iter().any(|line| changes(&line)));
 }
+
+#[tokio::test]
+async fn a_bundle_must_have_the_images_that_its_kubeadm_names() {
+    let named = Arc::new(Mutex::new(format!("{PAUSE}\nx/etcd:4\nk8s.gcr.io/coredns:1.7.0\n")));
+    let listed = Arc::clone(&named);
+    let machine = with_images(move |call| match call.args.last().map(String::as_str) {
+        Some("--kubernetes-version=v1.20.14") => ok(&listed.lock().unwrap()),
+        _ => ok(&format!("{PAUSE}\ndocker.io/library/web:1\n")),
+    });
+    let images = selected(&machine).await;
+    // Bundles of earlier releases state no version, and are taken as they are.
+    assert!(machine.is(&images).await);
+    fs::write(machine.base.join("cluster/bundle/t/kubernetes-version"), "1.20.14\n").unwrap();
+    let error = format!("{:?}", check(&machine.host, &images).await.unwrap_err());
+    assert!(error.contains("lacks: x/etcd:4 (it has docker.io/x/etcd:3)"), "{error}");
+    *named.lock().unwrap() = format!("{PAUSE}\ndocker.io/x/etcd:3\nk8s.gcr.io/coredns:1.7.0\n");
+    assert!(machine.is(&images).await);
+}

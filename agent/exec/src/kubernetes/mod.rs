@@ -9,6 +9,7 @@
 //! | `etcd_upgrade.rs` | which version of etcd a node takes in an upgrade |
 //! | `runtime_socket.rs` | lets `kubeadm upgrade` find the container runtime after a rollback |
 //! | `images.rs`, `containers.rs` | images into qb's container runtime; running containers, with ctr |
+//! | `image_check.rs` | whether a bundle has the images that its kubeadm names |
 //! | `services.rs` | the systemd units of kubelet and containerd |
 //! | `kubelet.rs` | version and configuration of the kubelet |
 //! | `kernel_settings.rs` | kernel modules and settings that Kubernetes needs |
@@ -24,6 +25,7 @@ pub(crate) mod etcd;
 pub(crate) mod etcd_join;
 pub(crate) mod etcd_upgrade;
 pub(crate) mod identity;
+pub(crate) mod image_check;
 pub(crate) mod images;
 pub(crate) mod kernel_settings;
 pub(crate) mod kubeadm;

@@ -73,6 +73,45 @@ struct Entry {
     index: u64,
 }
 
+/// Whether a signature claims to be by this signer, under the authority and the log that this program knows. Only
+/// then does a failure of [`verify`] mean that it is invalid: real images also carry signatures of their builds, some
+/// of 2022 have those of another account, and sigstore can change its keys. The error is as that of [`verify`].
+pub(crate) fn is_verifiable(annotations: &Annotations, signer: &Signer) -> Result<(), String> {
+    let certificate = CertificateDer::from_pem_slice(annotations.certificate.as_bytes())
+        .map_err(|_| "has no certificate that can be read")?;
+    is_of(&certificate, signer)?;
+    let issuer = key_id(&certificate, |extension| match extension {
+        ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref().map(|id| id.0.to_vec()),
+        _ => None,
+    });
+    let mut known = CertificateDer::pem_slice_iter(FULCIO).flatten().filter_map(|authority| {
+        key_id(&authority, |extension| match extension {
+            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+            _ => None,
+        })
+    });
+    if !known.any(|id| issuer.as_ref() == Some(&id)) {
+        return Err("has a certificate of an authority that this program does not know".to_owned());
+    }
+    let promise: Promise = serde_json::from_str(&annotations.entry)
+        .map_err(|_| "has no entry of a public log that can be read")?;
+    // A log is named by the digest of its key.
+    let log = SubjectPublicKeyInfoDer::from_pem_slice(REKOR).map(|key| Checksum::of(&key).hex());
+    if !log.is_ok_and(|log| log == promise.payload.log) {
+        return Err("is in a public log that this program does not know".to_owned());
+    }
+    Ok(())
+}
+
+/// The identifier of a key, from the first extension of a certificate in which `read` finds one.
+fn key_id(
+    certificate: &CertificateDer<'_>,
+    read: impl Fn(&ParsedExtension<'_>) -> Option<Vec<u8>>,
+) -> Option<Vec<u8>> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    certificate.extensions().iter().find_map(|extension| read(extension.parsed_extension()))
+}
+
 /// Verifies one signature of the image with this digest at a path of a registry. The error is the end of a sentence
 /// that begins with the signature.
 pub(crate) fn verify(
@@ -210,6 +249,17 @@ mod tests {
     fn a_real_signature_is_valid() {
         let digest = DIGEST.parse().unwrap();
         assert_eq!(verify(PAYLOAD, &annotations(|same| same), &digest, "pause", &KUBERNETES), Ok(()));
+    }
+
+    #[test]
+    fn only_signatures_in_the_signers_name_are_judged() {
+        let real = annotations(|same| same);
+        assert_eq!(is_verifiable(&real, &KUBERNETES), Ok(()));
+        let other = Signer { identity: "somebody@example.com", ..KUBERNETES };
+        assert!(is_verifiable(&real, &other).unwrap_err().contains("is by krel-trust@"));
+        // These letters of the certificate are within the identifier of its issuer's key.
+        let rotated = annotations(|text| text.replace("39Ppz1YkEZb5", "39Ppz1YkEZb6"));
+        assert!(is_verifiable(&rotated, &KUBERNETES).unwrap_err().contains("authority"));
     }
 
     #[test]

@@ -364,24 +364,40 @@ async fn images_come_from_mirrors_under_their_own_names() {
     let folder = tempfile::tempdir().unwrap();
     let mut content = Content::default();
     let digest = content.image("3.10");
-    // The signature of the real image, for another one.
-    let list = include_bytes!("../data/pause-3.10.sig.json").to_vec();
-    content.0.insert(format!("manifests/{}.sig", digest.replace(':', "-")), (MANIFEST.to_owned(), list));
-    content.add(
-        "blobs",
-        "application/octet-stream",
-        include_bytes!("../data/pause-3.10.payload.json").to_vec(),
-    );
     let server = Server::start(move |seen, _| content.answer(seen)).await;
     let mirrors = Mirrors::parse(&format!("\"registry.k8s.io\" = \"{}\"", server.url("/k8s"))).unwrap();
     let (fetcher, _) = fetcher_with(folder.path(), &[], |options| options.mirrors = mirrors).unwrap();
     let wanted = Artifact::image("registry.k8s.io/pause:3.10", Some(&digest), "amd64").unwrap();
-    let got = fetch(&fetcher, wanted).await.unwrap();
+    let got = fetch(&fetcher, wanted.clone()).await.unwrap();
     assert_eq!(check(&got, "amd64"), json!(["registry.k8s.io/pause:3.10"]));
     assert_eq!(got.origin, format!("registry.k8s.io/pause:3.10@{digest}"));
     assert_eq!(server.paths()[0], format!("/v2/k8s/pause/manifests/{digest}"));
-    let reason = "its signature is for another image: registry.k8s.io/pause".to_owned();
-    assert_eq!(got.signature, Signature::Unverified { reason });
+    assert!(matches!(&got.signature, Signature::Unverified { reason } if reason.contains(".sig")), "{got:?}");
+
+    let renamed =
+        fetch(&fetcher, wanted.archived_as("k8s.gcr.io/pause:3.10".parse().unwrap())).await.unwrap();
+    assert_eq!(check(&renamed, "amd64"), json!(["k8s.gcr.io/pause:3.10"]));
+    assert_eq!(renamed.origin, got.origin);
+}
+
+#[tokio::test]
+async fn an_image_with_the_signature_of_another_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut content = Content::default();
+    let digest = content.image("3.10");
+    let list = include_bytes!("../data/pause-3.10.sig.json").to_vec();
+    content.0.insert(format!("manifests/{}.sig", digest.replace(':', "-")), (MANIFEST.to_owned(), list));
+    let payload = include_bytes!("../data/pause-3.10.payload.json").to_vec();
+    content.add("blobs", "application/octet-stream", payload);
+    let server = Server::start(move |seen, _| content.answer(seen)).await;
+    let mirrors = Mirrors::all(&server.url("")).unwrap();
+    let (fetcher, _) = fetcher_with(folder.path(), &[], |options| options.mirrors = mirrors).unwrap();
+    for pinned in [None, Some(digest.as_str())] {
+        let wanted = Artifact::image("registry.k8s.io/pause:3.10", pinned, "amd64").unwrap();
+        let error = fetch(&fetcher, wanted).await.unwrap_err();
+        assert_eq!(error.kind, ErrorKind::Mismatch);
+        assert!(error.reason.contains("its signature is invalid: it is for another image"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use qb_drivers::bundle::Unsigned;
+use qb_drivers::bundle::{Unsigned, parse_manifest};
 use qb_drivers::catalogue::{Catalogue, FILES};
+use qb_drivers::kubeadm::images::Required;
 use qb_fetch::{FetchError, Fetched, Fetcher, Mirrors, Options, Totals};
 use qb_model::document::Download;
 use qb_model::envelope::Envelope;
@@ -135,11 +136,18 @@ fn next(stage: &Stage, is_wanted: bool, idle: Duration) -> Next {
     match stage {
         // Whoever asks again after a while wants another attempt, not the old failure.
         Stage::Failed(_) if idle >= ABANDONED => Next::Start,
+        // Since then the catalogue may have got the digests, or the registry its signatures.
+        Stage::Built(bundle) if idle >= ABANDONED && has_unverified_images(bundle) => Next::Start,
         _ if is_wanted => Next::Continue,
         Stage::Storing => Next::Refuse,
         Stage::Downloading { .. } if idle < ABANDONED => Next::Refuse,
         _ => Next::Start,
     }
+}
+
+fn has_unverified_images(bundle: &Unsigned) -> bool {
+    parse_manifest(&bundle.manifest)
+        .is_ok_and(|manifest| qb_release::has_file(&manifest, qb_release::UNVERIFIED))
 }
 
 /// The download of the wanted release. Starts it if there is none.
@@ -263,13 +271,22 @@ async fn build(job: &Job, config: &Config, relays: &[String]) -> Result<Unsigned
         let error = BuildError::from(error);
         if away { error.remedy(NO_LINE) } else { error }
     })?;
+    // The publisher sees from the manifest that there are such images, and decides whether to sign.
+    for image in qb_release::unverified(&fetched) {
+        tracing::warn!("this image has neither a pinned digest nor a valid signature: {image}");
+    }
     let (version, tree) = (job.version.clone(), job.tree(&folder));
     let built = tokio::task::spawn_blocking(move || {
         qb_release::empty(&tree)?;
         parts.lay_out(&fetched, Vec::new(), &tree)?;
-        Tree::scan(&tree)?.describe(&version, crate::context::events::now(), &mut |_| {})
+        scan(&tree, &version)?.describe(&version, crate::context::events::now(), &mut |_| {})
     });
     built.await.map_err(BuildError::local)?
+}
+
+/// Reads the files of a bundle. The agent starts no process, so only the executors ask its kubeadm for the images.
+fn scan(tree: &Path, version: &Version) -> Result<Tree, BuildError> {
+    Tree::scan(tree)?.check_images(version, &Required::predicted(version))
 }
 
 /// Downloads all parts by this node's own line, or by that of a relay: its address as a proxy.
@@ -345,7 +362,7 @@ fn store(bundles: &Arc<Bundles>, job: &Arc<Job>, envelope: &str) -> Answer<()> {
     let (bundles, job) = (Arc::clone(bundles), Arc::clone(job));
     bundles.node.tasks.clone().spawn_blocking(move || {
         let folder = bundles.node.config.state.join(FOLDER);
-        let stage = match receive(&bundles, &unsigned, &job.tree(&folder)) {
+        let stage = match receive(&bundles, &unsigned, &job.tree(&folder), &job.version) {
             Ok(digest) => {
                 super::publish_arrival(&bundles, &digest);
                 remove(&folder);
@@ -359,7 +376,12 @@ fn store(bundles: &Arc<Bundles>, job: &Arc<Job>, envelope: &str) -> Answer<()> {
 }
 
 /// Verifies and stores the bundle as one that somebody pushes.
-fn receive(bundles: &Arc<Bundles>, head: &[u8], tree: &Path) -> Result<Digest, BuildError> {
+fn receive(
+    bundles: &Arc<Bundles>,
+    head: &[u8],
+    tree: &Path,
+    version: &Version,
+) -> Result<Digest, BuildError> {
     struct Into(Receiver);
 
     impl Write for Into {
@@ -375,7 +397,7 @@ fn receive(bundles: &Arc<Bundles>, head: &[u8], tree: &Path) -> Result<Digest, B
 
     let mut into = Into(Receiver::new(bundles));
     into.write_all(head).map_err(BuildError::local)?;
-    Tree::scan(tree)?.write(&mut into, &mut |_| {}).map_err(BuildError::local)?;
+    scan(tree, version)?.write(&mut into, &mut |_| {}).map_err(BuildError::local)?;
     into.0.finish().map_err(BuildError::local)
 }
 

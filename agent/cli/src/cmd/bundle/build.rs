@@ -76,7 +76,8 @@ async fn build_kubernetes(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
             other => release::find(&catalogue, other.as_ref())?.version.clone(),
         };
         let arch = release::architecture(args.arch.as_deref())?;
-        let view = on_site::build(&ctx.session().await?, &key, &version, arch).await?;
+        let view =
+            on_site::build(&ctx.session().await?, &key, &version, arch, args.allow_unverified_images).await?;
         return if ctx.out.documents() {
             ctx.out.document(&view)
         } else {

@@ -6,6 +6,7 @@ pub mod choose;
 pub mod download;
 pub mod export;
 pub mod find;
+mod kubeadm;
 pub mod list;
 mod merge;
 pub mod offer;

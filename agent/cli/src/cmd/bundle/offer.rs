@@ -73,7 +73,7 @@ pub(super) async fn offer(
         accept(session, &name, key.public, Confirm::Done).await?;
     }
     if by_site {
-        return on_site::build(session, &key, &version, arch).await;
+        return on_site::build(session, &key, &version, arch, args.mirror.allow_unverified_images).await;
     }
     download_and_push(session, &key, &args.mirror, version, &arches).await
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use qb_drivers::bundle::{ArtifactKind, Manifest, manifest_digest, parse_manifest};
 use qb_drivers::catalogue::{Catalogue, Download as Pinned};
+use qb_drivers::kubeadm::images::VERSION_FILE;
 use qb_model::document::{Document as _, Download};
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
@@ -28,12 +29,14 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// Has the site download a release, signs its bundle, and waits until the site has it.
 ///
 /// # Errors
-/// The site refuses, a download fails, or the bundle is not what was asked for.
+/// The site refuses, a download fails, or the bundle is not what was asked for or has unverified images that were not
+/// allowed.
 pub(in crate::cmd) async fn build(
     session: &Session<'_>,
     key: &Key,
     version: &Version,
     arch: &str,
+    allow_unverified_images: bool,
 ) -> Result<BundleView, CliError> {
     let out = &session.ctx.out;
     let mut bar = ByteBar::new(out, "download at the site", 0);
@@ -57,7 +60,7 @@ pub(in crate::cmd) async fn build(
             (DownloadState::Downloading, _) => bar.set(view.done, view.total),
             (DownloadState::Built, None) => {
                 let text = view.manifest.unwrap_or_default();
-                let equal = check(&text, version, arch)?;
+                let equal = check(&text, version, arch, allow_unverified_images)?;
                 out.hint(&format!(
                     "{} downloaded Kubernetes {version}. {equal} programs have the digests in the catalogue of this program; for the \
                      rest you trust that node.",
@@ -134,7 +137,12 @@ impl Ask<'_> {
 
 /// Compares the manifest that a node made with what was asked for, and with this program's catalogue. Returns how many
 /// programs have the digest that their publisher prints.
-fn check(text: &str, version: &Version, arch: &str) -> Result<usize, CliError> {
+fn check(
+    text: &str,
+    version: &Version,
+    arch: &str,
+    allow_unverified_images: bool,
+) -> Result<usize, CliError> {
     let refused = |why: &str| {
         CliError::refused(format!("The site built another bundle than the one that was asked for: {why}."))
             .remedy(
@@ -148,6 +156,9 @@ fn check(text: &str, version: &Version, arch: &str) -> Result<usize, CliError> {
     if qb_release::architecture(&manifest.arch).ok() != Some(arch) {
         return Err(refused(&format!("it is for {}", manifest.arch)));
     }
+    if !allow_unverified_images {
+        refuse_unverified(&manifest)?;
+    }
     // A node can have a newer catalogue than this program.
     let pinned = Catalogue::read().ok().and_then(|catalogue| {
         let release = qb_release::find(&catalogue, version).ok()?;
@@ -155,6 +166,26 @@ fn check(text: &str, version: &Version, arch: &str) -> Result<usize, CliError> {
     });
     compare(&manifest, &pinned.unwrap_or_default())
         .map_err(|file| refused(&format!("{file} has another digest")))
+}
+
+/// Refuses a bundle unless its manifest shows that the node found every image pinned or signed.
+fn refuse_unverified(manifest: &Manifest) -> Result<(), CliError> {
+    let has = |path| qb_release::has_file(manifest, path);
+    let (text, remedy) = if has(qb_release::UNVERIFIED) {
+        (
+            "The node downloaded images that have neither a pinned digest nor a valid signature; its log names them.",
+            "give the node a catalogue that pins them (release_catalogue in agent.toml) and repeat the command after a minute",
+        )
+    } else if !has(VERSION_FILE) {
+        (
+            "The node's agent is older than 0.3.0 and does not report whether it verified the images.",
+            "upgrade that agent",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(CliError::refused(text)
+        .remedy(format!("{remedy}, or accept the images with --allow-unverified-images")))
 }
 
 /// How many files of a manifest have the digest that is pinned for them.
@@ -194,6 +225,13 @@ mod tests {
             "chunks": {"size": 32, "sha256": Digest(digest)}, "artifacts": [file],
         });
         serde_json::from_value(all).unwrap()
+    }
+
+    #[test]
+    fn a_node_of_an_earlier_release_vouches_for_no_image() {
+        assert!(refuse_unverified(&manifest(VERSION_FILE, [1; 32])).is_ok());
+        let error = refuse_unverified(&manifest("bin/kubelet", [1; 32])).unwrap_err();
+        assert!(error.text.contains("older than 0.3.0"), "{error}");
     }
 
     #[test]

@@ -45,16 +45,17 @@ pub fn catalogue(folder: Option<&Path>) -> Result<Catalogue, CliError> {
     Catalogue::parse(&read(releases)?, &read(places)?, &read(digests)?).map_err(|e| catalogue_error(&e))
 }
 
-/// The release for a version on the command line: that one, the newest of its minor version, or the newest of all.
+/// The release for a version on the command line: that one, the newest of its minor version, or the default.
 ///
 /// # Errors
 /// The catalogue has no such release.
 pub fn find<'a>(catalogue: &'a Catalogue, version: Option<&ReleaseVersion>) -> Result<&'a Release, CliError> {
-    let found = catalogue.releases().iter().find(|release| match version {
-        None => true,
-        Some(ReleaseVersion::Exact(version)) => release.version == *version,
-        Some(ReleaseVersion::Newest { minor }) => release.minor() == *minor,
-    });
+    let mut all = catalogue.releases().iter();
+    let found = match version {
+        None => catalogue.default_release(),
+        Some(ReleaseVersion::Exact(version)) => all.find(|release| release.version == *version),
+        Some(ReleaseVersion::Newest { minor }) => all.find(|release| release.minor() == *minor),
+    };
     found.ok_or_else(|| {
         let shown = version.map(ToString::to_string).unwrap_or_default();
         CliError::usage(format!("The catalogue of this qb has no release {shown} of Kubernetes."))
@@ -103,18 +104,26 @@ pub(super) async fn download(
 /// Downloads the parts of a bundle, or finds them in the cache.
 ///
 /// # Errors
-/// Something cannot be downloaded, or is not what its digest says.
+/// Something cannot be downloaded, is not what its digest or signature says, or is an unverified image that
+/// was not allowed.
 pub(super) async fn fetch(
     ctx: &Ctx,
     from: &MirrorArgs,
     cache: &Path,
     parts: &Parts,
 ) -> Result<Vec<Fetched>, CliError> {
+    let check = |images: Vec<String>| {
+        if from.allow_unverified_images { Ok(()) } else { qb_release::refuse_unverified(&images) }
+    };
+    check(qb_release::unverifiable(parts.artifacts()))?;
     let mut options = Options::new(cache);
     options.mirrors = mirrors(from)?;
     options.roots.clone_from(&from.roots);
     let (progress, fetcher) = (Progress::new(&ctx.out), Fetcher::new(options).map_err(fetch_error)?);
-    fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)
+    let fetched =
+        fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)?;
+    check(qb_release::unverified(&fetched))?;
+    Ok(fetched)
 }
 
 /// The mirrors that flags and environment name.
@@ -148,21 +157,19 @@ fn add_manifest(manifest: &Path, tree: &Path) -> Result<Origin, CliError> {
     })
 }
 
-/// Says how far publishers' signatures were verified, and which digests nobody has printed.
+/// Says what the downloads were verified by, and names the images that were not.
 pub(super) fn report(out: &Out, fetched: &[Fetched]) {
+    let pinned = fetched.iter().filter(|f| f.pinned).count();
     let signed = fetched.iter().filter(|f| matches!(f.signature, Signature::Verified { .. })).count();
     let size: u64 = fetched.iter().map(|f| f.size).sum();
     out.hint(&format!(
-        "Downloaded {}. Verified: the digest of every file, and the publisher's signature of {signed} images.",
+        "Downloaded {}. Verified: the pinned digest of {pinned} files and images, and the publisher's signature of \
+         {signed} images.",
         bytes(size)
     ));
-    let unpinned: Vec<&str> = fetched.iter().filter(|f| !f.pinned).map(|f| f.origin.as_str()).collect();
-    if !unpinned.is_empty() {
-        out.hint(&format!(
-            "The catalogue has no digest of {} images, which are as the registry sent them: {}.",
-            unpinned.len(),
-            unpinned.join(", ")
-        ));
+    let unverified = qb_release::unverified(fetched);
+    if !unverified.is_empty() {
+        out.hint(&format!("Not verified, and taken as the registry sent them: {}.", unverified.join(", ")));
     }
 }
 

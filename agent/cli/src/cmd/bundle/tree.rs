@@ -21,7 +21,7 @@ pub(in crate::cmd) const KUBEADM: &str = qb_release::KUBEADM;
 /// Signs the bundle of a folder and writes it atomically. Returns its digest.
 ///
 /// # Errors
-/// A file cannot be read or changed meanwhile, or the bundle cannot be written.
+/// An image that its kubeadm names is missing, a file cannot be read or changed meanwhile, or the bundle cannot be written.
 pub(super) fn build(
     folder: &Path,
     version: &Version,
@@ -35,7 +35,8 @@ pub(super) fn build(
             "The folder has no images/coredns-VERSION.tar: the cluster will resolve no names of services.",
         );
     }
-    sign(&tree, version, key, to, out)
+    let required = super::kubeadm::required_images(folder, tree.arch(), version, out)?;
+    sign(&tree.check_images(version, &required)?, version, key, to, out)
 }
 
 /// The same for a folder that was read.
