@@ -26,8 +26,6 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub(super) const FILE: &str = "application/octet-stream";
 /// The host of programs at their publisher.
 const PUBLISHER: &str = "files.example";
-/// The archive of the etcd that kubeadm does not name.
-const EXTRA_ETCD: &str = "etcd-patch.tar";
 
 /// Programs by their name in the catalogue, with their version there unless it is that of Kubernetes or etcd: the place in a bundle of each file of them. What
 /// has several is published as an archive.
@@ -74,16 +72,13 @@ impl Mirror {
         let catalogue = dir.path().join("catalogue");
         fs::create_dir_all(&catalogue)?;
         let plain = version.to_string().split_off(1);
-        let (mut others, mut extra, mut images) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut others, mut images) = (Vec::new(), Vec::new());
         let mut pinned = "[image]\n".to_owned();
         for entry in fs::read_dir(parts.join("images"))? {
-            let path = entry?.path();
-            let (name, digest) = publish_image(&path, dir.path(), &mut files)?;
+            let (name, digest) = publish_image(&entry?.path(), dir.path(), &mut files)?;
             let Some(own) = name.strip_prefix("registry.k8s.io/") else { continue };
             writeln!(pinned, "{own:?} = {{ sha256 = \"{digest}\", sources = [] }}")?;
-            if path.ends_with(EXTRA_ETCD) {
-                extra.push(format!("{own:?}"));
-            } else if !own.starts_with("kube-") {
+            if !own.starts_with("kube-") {
                 others.push(format!("{own:?}"));
             }
             images.push(name);
@@ -96,8 +91,7 @@ impl Mirror {
         fs::write(&digests, fs::read_to_string(&digests)? + &pinned)?;
         let releases = format!(
             "[[minor]]\nend_of_support = \"2099-01-01\"\nkernel = \"5.4\"\ncontainerd = \"1.7.24\"\nrunc = \"1.1.5\"\n\
-             cni = \"1.1.1\"\nextra_images = [{}]\nreleases = [{{ version = \"{plain}\", images = [{}] }}]\n",
-            extra.join(", "),
+             cni = \"1.1.1\"\nreleases = [{{ version = \"{plain}\", images = [{}] }}]\n",
             others.join(", ")
         );
         fs::write(catalogue.join("releases.toml"), releases)?;
