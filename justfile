@@ -1,5 +1,8 @@
 # `just` lists the recipes. They need sh, cargo and python3; `.ci/setup` installs what is missing,
 # and the recipes that build programs ask it for Node.js.
+#
+# The list shows one line of comment for each recipe. A recipe of tests belongs to a suite in `.config/suites.ini`, and calls
+# `.ci/cargo-test`, which fails where a filter selects nothing: `just test-scripts` checks both.
 
 set shell := ["sh", "-euc"]
 
@@ -11,124 +14,237 @@ all := "--locked --workspace --features qb-tests/lab"
 _list:
     @just --list --unsorted
 
-# Builds qb and runs a whole site with its relay and portal on this machine; --populated fills it. As root,
-# --kubernetes runs real Kubernetes on three hosts of the laboratory
+# Builds everything, tests too
+[group('build and run')]
+build: web
+    cargo build {{ all }} --all-targets
+
+# Builds the web portal's pages, which every program embeds. Nothing if none changed
+[group('build and run')]
+web:
+    @.ci/web
+
+# Builds the programs as packages ship them, for this machine only
+[group('build and run')]
+release: web
+    cargo build --locked --profile dist -p qb-agent -p qb-exec -p qb-cli -p qb-relay --bins
+    @ls -l target/dist/qb-agent target/dist/qb target/dist/qb-relay
+
+# Programs that run on glibc 2.28 and newer, in target/portable; MACHINE is x86_64 or aarch64
+[group('build and run')]
+portable MACHINE="x86_64": web
+    @.ci/setup zig
+    @packaging/portable {{ MACHINE }}
+
+# Packages of agent, relay and command line, deb and rpm, in target/packages; `just package x86_64` leaves arm64 out
+[group('build and run')]
+package *MACHINES="x86_64 aarch64": web
+    @.ci/setup zig
+    @for machine in {{ MACHINES }}; do packaging/portable "$machine"; done
+    @packaging/packages {{ MACHINES }}
+
+# Runs a site with relay and portal on this machine; --populated fills it; as root, --kubernetes runs real Kubernetes
+[group('build and run')]
 demo *ARGS: web
     cargo build --locked -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests -p qb-package --bins
     @case " {{ ARGS }} " in *" --kubernetes "*) .ci/setup lab package zig kubernetes; .ci/packages;; esac
     target/debug/qb-demo {{ ARGS }}
 
-# All tests: pages, Rust, the queue's loom model, the golden vectors in a second language, the catalogue's renewal
-test: test-pages test-rust test-loom test-golden test-catalogue
+# A laboratory of hosts with systemd on this machine, as root: just lab up -n 5; just lab --help
+[group('build and run')]
+[positional-arguments]
+lab *ARGS:
+    @cargo build --locked --quiet -p qb-tests --bin qb-lab
+    @target/debug/qb-lab "$@"
+
+# Writes the generated pages of docs/ anew: what the programs say of themselves
+[group('build and run')]
+generate: build
+    QB_BLESS=1 .ci/cargo-test {{ all }} --lib --test main --test portal --test site -- \
+        is_what_the_table_says page_and_portal_say documents:: the_page_of_all_commands
+    cd relay/portal/web && npm run --silent types
+
+# Formats all code
+[group('build and run')]
+fmt:
+    cargo fmt --all
+
+# Formats, and takes the lints' own corrections
+[group('build and run')]
+fix: fmt
+    cargo clippy {{ all }} --all-targets --fix --allow-dirty --allow-staged
+    cargo fmt --all
+
+# Records in tests/releases what a release promises and stores; FOLDER has its packages. Run it in that release's sources
+[group('build and run')]
+record-release FOLDER: build
+    @.ci/setup package postgres
+    target/debug/qb-surface "{{ FOLDER }}"
+
+# Everything that CI asks of the text; edits nothing
+[group('check')]
+check: check-fmt layers docs lint deny clippy
+
+# Formatting; edits nothing
+[group('check')]
+check-fmt:
+    cargo fmt --all --check
+
+# Lints of all code, tests too
+[group('check')]
+clippy:
+    cargo clippy {{ all }} --all-targets -- -D warnings
+
+# Which crate may know what, where the system is touched, the licence of every crate
+[group('check')]
+layers:
+    python3 .ci/layers.py
+
+# Links, paths, recipes and commands that documents name
+[group('check')]
+docs:
+    @.ci/docs
+
+# Lints of shell, Python and TypeScript, for files that are newer than these lints
+[group('check')]
+lint:
+    @.ci/lint
+
+# Licences, bans and sources of dependencies; advisories where their database can be reached
+[group('check')]
+deny:
+    .ci/deny
+
+# What CI runs, as root: the laboratory needs that. Ends with the ten steps that took longest
+[group('check')]
+ci:
+    @.ci/run
+
+# The tests that every change has to pass
+[group('test')]
+test: test-pages test-rust test-loom test-golden test-catalogue test-scripts
+
+# Every suite that has not passed on this tree yet, then a table; takes hours. SUITE... chooses some, --table only shows
+[group('test')]
+[positional-arguments]
+test-all *ARGS:
+    @exec python3 .ci/suites.py "$@"
 
 # Types and tests of the portal's pages. Nothing if none changed
+[group('test')]
 test-pages:
     @.ci/web test
 
 # Tests of every crate, of whole sites and of the pages in a real browser; FILTER chooses some: 'package(qb-mesh)'
+[group('test')]
 test-rust FILTER="all()": build
     @.ci/setup browser package registry
     @if command -v cargo-nextest >/dev/null; then \
-        cargo nextest run {{ all }} --no-fail-fast -E '({{ FILTER }}) - (binary(arm) | binary(windows) | binary(servers) | binary(lab) | binary(cuts) | binary(kubernetes) | binary(mixed) | binary(releases))'; \
+        cargo nextest run {{ all }} --no-tests=fail --no-fail-fast -E '({{ FILTER }}) - (package(qb-tests) & kind(test) - binary(site) - binary(browser))'; \
+    elif [ '{{ FILTER }}' != 'all()' ]; then \
+        echo 'A filter needs cargo-nextest: cargo install --locked cargo-nextest' >&2; exit 2; \
     else \
-        cargo test --locked --workspace --all-targets --no-fail-fast; \
+        .ci/cargo-test --locked --workspace --all-targets --no-fail-fast; \
     fi
 
 # Every interleaving of the durable queue, checked by loom
+[group('test')]
 test-loom:
-    CARGO_TARGET_DIR=target/loom RUSTFLAGS="--cfg loom" cargo test --locked -p qb-queue --release --lib
-
-# Whole sites in one thread, one process for each seed; a seed that fails tells how it is run alone
-simulate SEEDS="1000":
-    QB_SIM_SEEDS={{ SEEDS }} cargo test --locked -p qb-consensus --lib simulation
-
-# Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`
-mutants *NAMES:
-    python3 .ci/mutants.py {{ NAMES }}
-
-# Every decoder under N seeded mutations of valid inputs, on any toolchain
-test-decoders N="100000":
-    QB_FUZZ_RUNS={{ N }} cargo test --locked -p qb-model --test main decoders
-    QB_FUZZ_RUNS={{ N }} cargo test --locked -p qb-consensus --lib fuzzing
-    QB_FUZZ_RUNS={{ N }} cargo test --locked -p qb-mesh --lib frame
-
-# libFuzzer on one decoder, a file of fuzz/fuzz_targets; needs a nightly toolchain and cargo-fuzz
-fuzz TARGET *ARGS:
-    QB_FUZZ_CORPUS="$PWD/fuzz/corpus" just test-decoders 0
-    QB_FUZZ_SITE="$PWD/fuzz/corpus/snapshot/0" cargo +nightly fuzz run {{ TARGET }} -- {{ ARGS }}
+    CARGO_TARGET_DIR=target/loom RUSTFLAGS="--cfg loom" .ci/cargo-test --locked -p qb-queue --release --lib
 
 # The signed formats in Python, against the vectors that the Rust tests pin
+[group('test')]
 test-golden:
     @.ci/setup python
     @py=python3; $py -c 'import cryptography' 2>/dev/null || py=target/venv/bin/python; \
         $py tests/golden/verify.py
 
 # What renews the catalogue of Kubernetes releases, against publishers on loopback
+[group('test')]
 test-catalogue:
     python3 packaging/catalogue/test_renew.py
 
+# The scripts behind these recipes, and that every recipe of tests is in a suite of test-all
+[group('test')]
+test-scripts:
+    python3 .ci/test_suites.py
+
 # A whole site from founding to detach, checked, on the binaries that the tests use
+[group('test')]
 smoke: build
     target/debug/qb-smoke
 
-# A laboratory of hosts with systemd on this machine, as root: just lab up -n 5; just lab --help
-[positional-arguments]
-lab *ARGS:
-    @cargo build --locked --quiet -p qb-tests --bin qb-lab
-    @target/debug/qb-lab "$@"
+# Every decoder under N seeded mutations of valid inputs, on any toolchain
+[group('test')]
+test-decoders N="100000":
+    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-model --test main -- decoders
+    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-consensus --lib -- fuzzing
+    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-mesh --lib -- frame
 
-# Tests of the laboratory and in it, as root; makes root trees and packages the first time, which takes minutes
-test-lab: build
-    @.ci/setup lab package zig
-    @.ci/packages
-    target/debug/qb-lab prepare bookworm bullseye trixie >/dev/null
-    target/debug/qb-lab prepare bookworm --include libfaketime >/dev/null
-    @if command -v cargo-nextest >/dev/null; then \
-        QB_BIN_DIR="$PWD/target/portable" cargo nextest run {{ all }} --test lab --no-fail-fast; \
-    else \
-        QB_BIN_DIR="$PWD/target/portable" cargo test {{ all }} --test lab --no-fail-fast -- --test-threads=1; \
-    fi
+# Whole sites in one thread, one process for each seed; a seed that fails tells how it is run alone
+[group('test')]
+simulate SEEDS="1000":
+    QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test --locked -p qb-consensus --lib -- simulation
 
-# Sites on a network that is cut while they run, found by multicast, cloned: plain processes, as root
-test-cuts: build
-    cargo test {{ all }} --test cuts
+# Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`
+[group('test')]
+mutants *NAMES:
+    python3 .ci/mutants.py {{ NAMES }}
 
 # A site in which an agent for arm64 runs under qemu
+[group('test')]
 test-arm: build
     @.ci/setup zig qemu
     env -u RUSTC_WORKSPACE_WRAPPER QB_PACKAGES_FROM=debug packaging/portable aarch64 qb-agent qb-exec
-    cargo test {{ all }} --test arm
+    .ci/cargo-test {{ all }} --test arm
 
-# `qb` is checked for macOS, built for Windows and used under wine. As root, in a network of its own
-test-desktops: build
-    @.ci/setup wine
-    .ci/desktops
-    unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test windows'
+# Sites on a network that is cut while they run, found by multicast, cloned: plain processes
+[group('test as root')]
+test-cuts: build
+    .ci/cargo-test {{ all }} --test cuts
 
-# An administrator's day in Firefox and in WebKit. As root, in a network of their own
+# Kills, stops and cuts a site under load, and proves its history linearizable: just chaos --seconds 60 --seed 3
+[group('test as root')]
+[positional-arguments]
+chaos *ARGS: build
+    target/debug/qb-chaos "$@"
+
+# Backups and alerts go to real servers, and a burnt site comes back; in a network of its own
+[group('test as root')]
+test-servers: build
+    @.ci/setup servers
+    unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test servers'
+
+# Several instances of a relay over PostgreSQL; FILTER chooses some; in a network of their own
+[group('test as root')]
+test-instances FILTER="": build
+    @.ci/setup postgres
+    cargo build {{ all }} --test instances
+    unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test instances -- {{ FILTER }} --nocapture'
+
+# The relay as docs/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container; in a network of its own
+[group('test as root')]
+test-relay: test-instances
+    @.ci/setup relay
+    QB_STORE=postgres unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test relay'
+    unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test deployment -- --test-threads=1'
+
+# An administrator's day in Firefox and in WebKit; in a network of their own
+[group('test as root')]
 test-browsers: build
     @.ci/setup browsers
     for name in firefox webkit; do QB_BROWSER=$name PATH="$PWD/target/gecko/bin:$PATH" unshare --net sh -euc \
-        'ip link set lo up; exec xvfb-run -a -s "-screen 0 1600x1200x24" cargo test {{ all }} --test browser a_day'; done
+        'ip link set lo up; exec xvfb-run -a -s "-screen 0 1600x1200x24" .ci/cargo-test {{ all }} --test browser -- a_day'; done
 
-# Backups and alerts go to real servers, and a burnt site comes back. As root, in a network of its own
-test-servers: build
-    @.ci/setup servers
-    unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test servers'
+# `qb` is checked for macOS, built for Windows and used under wine; in a network of its own
+[group('test as root')]
+test-desktops: build
+    @.ci/setup wine
+    .ci/desktops
+    unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test windows'
 
-# Several instances of a relay over PostgreSQL; FILTER chooses some. As root, in a network of their own
-test-instances FILTER="": build
-    @.ci/setup postgres
-    cargo test {{ all }} --test instances --no-run
-    unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test instances -- {{ FILTER }} --nocapture'
-
-# The relay as docs/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container. As root, in a network of its own
-test-relay: test-instances
-    @.ci/setup relay
-    QB_STORE=postgres unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test relay'
-    unshare --net sh -euc 'ip link set lo up; exec cargo test {{ all }} --test deployment -- --test-threads=1'
-
-# This tree beside the releases in the folder QB_RELEASES, in one site; as root, their hosts are upgraded, too
+# This tree beside the releases in the folder QB_RELEASES; as root, hosts of the newest are upgraded, too
+[group('test as root')]
 test-releases: build
     @.ci/setup package browser
     @if [ -n "${QB_RELEASES:-}" ] && [ "$(id -u)" = 0 ]; then \
@@ -136,61 +252,74 @@ test-releases: build
         .ci/packages; \
         target/debug/qb-lab prepare bookworm >/dev/null; \
     fi
-    cargo test {{ all }} --test mixed --test releases -- --nocapture
+    .ci/cargo-test {{ all }} --test mixed --test releases -- --nocapture
 
-# Kills, stops and cuts a site under load, and proves its history linearizable, as root: just chaos --seconds 60 --seed 3
-[positional-arguments]
-chaos *ARGS: build
-    target/debug/qb-chaos "$@"
+# The same with 0.1.0 in place of the newest release
+[group('test as root')]
+test-first-release:
+    QB_PREVIOUS=0.1.0 just test-releases
 
-# A real cluster's whole life in the laboratory, as root; QB_KUBERNETES=v1.21.2,v1.22.4 begins and ends with others.
-# FILTER chooses some: `one_command` is `qb up`. CLUSTERS run at once
+# Tests of the laboratory and in it; makes root trees and packages the first time, which takes minutes
+[group('test as root')]
+test-lab: build
+    @.ci/setup lab package zig
+    @.ci/packages
+    target/debug/qb-lab prepare bookworm bullseye trixie >/dev/null
+    target/debug/qb-lab prepare bookworm --include libfaketime >/dev/null
+    @if command -v cargo-nextest >/dev/null; then \
+        QB_BIN_DIR="$PWD/target/portable" cargo nextest run {{ all }} --no-tests=fail --test lab --no-fail-fast; \
+    else \
+        QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test lab --no-fail-fast -- --test-threads=1; \
+    fi
+
+# Tests on real clusters; FILTER chooses some, CLUSTERS run at once; QB_KUBERNETES=v1.21.2,v1.22.4 chooses releases
+[group('test real Kubernetes, as root')]
 test-kubernetes FILTER="" CLUSTERS="1": build
     @.ci/setup lab package zig kubernetes servers browser
     @.ci/packages
-    QB_BIN_DIR="$PWD/target/portable" cargo test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
+    QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
 
-# Machines as people have them: preflight names each condition, and nodes of a cluster survive each event. As root
+# `qb up`, a second machine, an add-on and `qb down`
+[group('test real Kubernetes, as root')]
+test-up: (test-kubernetes "one_command")
+
+# A cluster's life from install to upgrade and leave, under kills, and every test that no other recipe selects
+[group('test real Kubernetes, as root')]
+test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_cared_for --skip add_ons --skip are_told --skip comes_back")
+
+# Machines as people have them: preflight names each condition, and nodes of a cluster survive each event
+[group('test real Kubernetes, as root')]
 test-machines: (test-kubernetes "all_events")
-    QB_BIN_DIR="$PWD/target/portable" cargo test {{ all }} --test lab each_fault_is_named -- --nocapture
+    QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test lab -- each_fault_is_named --nocapture
 
-# A cluster's short life on Debian 11 and 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd. As root
-test-versions:
-    QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
-    QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
+# Faults of a real cluster: each is told while it lasts, and no longer. QB_FAULTS=frozen,DNS chooses some
+[group('test real Kubernetes, as root')]
+test-health: (test-kubernetes "are_told")
 
-# Grants, options, maintenance under load, power, healing and exports, on real clusters. As root; QB_HOSTS=3 is shorter
+# Grants, options, maintenance under load, power, healing and exports, on real clusters. QB_HOSTS=3 is shorter
+[group('test real Kubernetes, as root')]
 test-care:
     @.ci/setup relay
     just test-kubernetes is_cared_for
 
-# Add-ons on real clusters, and options that change under load. As root; QB_ADDONS: see tests/lab/README.md
+# Add-ons on real clusters, and options that change under load. QB_ADDONS: see tests/lab/README.md
+[group('test real Kubernetes, as root')]
 test-addons:
     @.ci/setup network
     just test-kubernetes add_ons
 
-# Faults of a real cluster: each is told while it lasts, and no longer. As root; QB_FAULTS=frozen,DNS chooses some
-test-health: (test-kubernetes "are_told")
-
-# A site and a cluster come back from S3 on other machines, and a cluster from before its upgrade. As root
+# A site and a cluster come back from S3 on other machines, and a cluster from before its upgrade
+[group('test real Kubernetes, as root')]
 test-disaster: test-servers (test-kubernetes "comes_back")
 
-# Figures of the packages and of bundles on hosts of the laboratory, as JSON lines, as root
-bench-lab: build
-    @.ci/setup lab package zig
-    @.ci/packages
-    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --lab
-    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --bundles
+# A cluster's short life on Debian 11 and 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd
+[group('test real Kubernetes, as root')]
+test-versions:
+    QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
+    QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
-# Figures of real Kubernetes on hosts of the laboratory, as JSON lines, as root; a minute for each loss
-bench-kubernetes RUNS="10": build
-    @.ci/setup bench lab package zig kubernetes
-    @.ci/packages
-    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench release
-    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --kubernetes {{ RUNS }}
-
-# Figures as JSON lines, on release binaries; --builds measures builds, too; `site` compares consensus with etcd,
-# `relay` a relay with nats-server, `preflight`, as root, a hundred nodes with nmap; also `rest`, `growth`, `balancers`
+# Figures as JSON lines, on release binaries; also --builds, `site`, `relay`, `rest`, `growth`, `balancers`, `preflight`
+[group('measure and search')]
 [positional-arguments]
 bench *ARGS: web
     @if [ "${1:-}" = balancers ]; then \
@@ -207,77 +336,24 @@ bench *ARGS: web
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"
 
-# Everything that CI asks of the text; edits nothing
-check: check-fmt layers docs lint deny clippy
+# Figures of the packages and of bundles on hosts of the laboratory, as JSON lines, as root
+[group('measure and search')]
+bench-lab: build
+    @.ci/setup lab package zig
+    @.ci/packages
+    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --lab
+    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --bundles
 
-# Formatting; edits nothing
-check-fmt:
-    cargo fmt --all --check
+# Figures of real Kubernetes on hosts of the laboratory, as JSON lines, as root; a minute for each loss
+[group('measure and search')]
+bench-kubernetes RUNS="10": build
+    @.ci/setup bench lab package zig kubernetes
+    @.ci/packages
+    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench release
+    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --kubernetes {{ RUNS }}
 
-# Lints of all code, tests too
-clippy:
-    cargo clippy {{ all }} --all-targets -- -D warnings
-
-# Which crate may know what, where the system is touched, the licence of every crate
-layers:
-    python3 .ci/layers.py
-
-# Links, paths, recipes and commands that documents name
-docs:
-    @.ci/docs
-
-# Lints of shell, Python and TypeScript, for files that are newer than these lints
-lint:
-    @.ci/lint
-
-# Licences, bans and sources of dependencies; advisories where their database can be reached
-deny:
-    .ci/deny
-
-# Builds the web portal's pages, which every program embeds. Nothing if none changed
-web:
-    @.ci/web
-
-# Writes the generated pages of docs/ anew: what the programs say of themselves
-generate: build
-    QB_BLESS=1 cargo test {{ all }} --lib --test main --test portal --test site -- \
-        is_what_the_table_says page_and_portal_say documents:: the_page_of_all_commands
-    cd relay/portal/web && npm run --silent types
-
-# Formats all code
-fmt:
-    cargo fmt --all
-
-# Formats, and takes the lints' own corrections
-fix: fmt
-    cargo clippy {{ all }} --all-targets --fix --allow-dirty --allow-staged
-    cargo fmt --all
-
-# Writes down what programs of customers rely on in a release, in tests/releases; FOLDER has its packages
-record-release FOLDER: build
-    @.ci/setup package
-    target/debug/qb-surface "{{ FOLDER }}"
-
-# What CI runs, as root: the laboratory needs that. Ends with the ten steps that took longest
-ci:
-    @.ci/run
-
-# Builds everything, tests too
-build: web
-    cargo build {{ all }} --all-targets
-
-# Builds the programs as packages ship them, for this machine only
-release: web
-    cargo build --locked --profile dist -p qb-agent -p qb-exec -p qb-cli -p qb-relay --bins
-    @ls -l target/dist/qb-agent target/dist/qb target/dist/qb-relay
-
-# Programs that run on glibc 2.28 and newer, in target/portable; MACHINE is x86_64 or aarch64
-portable MACHINE="x86_64": web
-    @.ci/setup zig
-    @packaging/portable {{ MACHINE }}
-
-# Packages of agent, relay and command line, deb and rpm, in target/packages; `just package x86_64` leaves arm64 out
-package *MACHINES="x86_64 aarch64": web
-    @.ci/setup zig
-    @for machine in {{ MACHINES }}; do packaging/portable "$machine"; done
-    @packaging/packages {{ MACHINES }}
+# libFuzzer on one decoder, a file of fuzz/fuzz_targets; needs a nightly toolchain and cargo-fuzz
+[group('measure and search')]
+fuzz TARGET *ARGS:
+    QB_FUZZ_CORPUS="$PWD/fuzz/corpus" just test-decoders 0
+    QB_FUZZ_SITE="$PWD/fuzz/corpus/snapshot/0" cargo +nightly fuzz run {{ TARGET }} -- {{ ARGS }}
