@@ -3,13 +3,19 @@
 #[path = "../../tests/releases/samples.rs"]
 mod samples;
 
-use qb_model::Millis;
+use std::collections::BTreeMap;
+
+use qb_model::alerts::{Alert, AlertList};
 use qb_model::charter::Charter;
+use qb_model::history::{History, Period};
+use qb_model::{Digest, Millis};
+use qb_notify::Ledger;
 
 use crate::context::enrolment;
 use crate::context::epochs::Epochs;
 use crate::context::identity::Identity;
 use crate::membership::record::{Membership, verify_admit};
+use crate::monitor::saved;
 use crate::process::starts::Record;
 use crate::site::attestation::AttestationStore;
 use crate::software::store::Blobs;
@@ -48,7 +54,23 @@ fn a_state_folder_of_every_release_opens_whole() {
             for digest in blobs.list() {
                 assert!(blobs.get(&digest).is_some(), "{of}: bundle {digest}");
             }
-            assert_eq!(blobs.list().len(), usize::from(founder), "{of}");
+            let bundles = if version == samples::FIRST { 1 } else { 2 };
+            assert_eq!(blobs.list().len(), if founder { bundles } else { 0 }, "{of}");
         }
+    }
+}
+
+/// A file that cannot be read counts as empty, so each is asked for what it held.
+#[test]
+fn alerts_and_history_of_every_release_are_read() {
+    for (version, dir) in samples::since_0_2("voter") {
+        let alerts = saved::load::<AlertList>(&dir.path().join("alerts")).list();
+        let is_silent = |alert: &Alert| alert.rule.word() == "node-silent" && alert.subject == "node-3";
+        assert!(alerts.iter().any(is_silent), "{version}: {alerts:?}");
+        let ledgers: BTreeMap<Digest, Ledger> = saved::load(&dir.path().join("alerts-sent"));
+        assert_eq!(ledgers.len(), 1, "{version}");
+        let history: History = saved::load(&dir.path().join("history"));
+        let began = alerts.iter().find(|alert| is_silent(alert)).expect("the alert").since;
+        assert!(!history.of_site(Period::Hour, began.plus(60_000)).is_empty(), "{version}");
     }
 }

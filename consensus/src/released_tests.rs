@@ -49,7 +49,7 @@ async fn a_log_of_every_release_leads_to_the_same_site() {
         }
         log.close().await;
         assert!(compared, "{version}: the log ends before {}", signed.index);
-        assert_eq!(samples::told(&site), samples::LIVED, "{version}");
+        assert_eq!(samples::told(&site), samples::lived(&version), "{version}");
     }
 }
 
@@ -63,7 +63,11 @@ fn a_snapshot_of_every_release_opens_whole() {
             let state =
                 if backup::is_one(&bytes) { backup::state_of(&bytes).unwrap_or_default() } else { &bytes };
             let site = SiteState::from_own_snapshot(state).unwrap_or_else(|e| panic!("of {version}: {e}"));
-            assert_eq!((samples::told(&site).as_str(), site.epoch()), (samples::LIVED, epoch), "{version}");
+            assert_eq!(
+                (samples::told(&site).as_str(), site.epoch()),
+                (samples::lived(&version), epoch),
+                "{version}"
+            );
         }
     }
     for (version, dir) in samples::of("survivor") {

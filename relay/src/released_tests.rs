@@ -34,7 +34,9 @@ async fn a_database_of_every_release_opens_whole() {
             ["owner"],
             "{version}"
         );
-        assert!(relay.store.invitations(0).await.expect("invitations").is_empty(), "{version}");
+        let since_0_2 = usize::from(version != samples::FIRST);
+        assert_eq!(relay.store.invitations(0).await.expect("invitations").len(), since_0_2, "{version}");
+        assert_eq!(relay.store.channels(id).await.expect("channels").len(), since_0_2, "{version}");
         relay.close().await;
     }
 }

@@ -7,21 +7,39 @@ use std::path::{Path, PathBuf};
 
 use qb_model::state::SiteState;
 
-/// What the sampled site was when its machines were stopped.
-pub(crate) const LIVED: &str = "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
-    clus100 rehearsal; ana Operator, mira Owner";
+/// The first release. It knows only feature level 1, and has neither sealed backups nor PostgreSQL.
+pub(crate) const FIRST: &str = "0.1.0";
 
-/// Unpacks the samples of one kind, one of each release, into directories that end with what is returned.
+/// What the sampled site of a release was when its machines were stopped, in the words of [`told`].
+pub(crate) fn lived(version: &str) -> &'static str {
+    if version == FIRST {
+        "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
+        clus100 rehearsal; ana Operator, mira Owner; level 1"
+    } else {
+        "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
+        clus100 rehearsal, k8s kubeadm; ana Operator, mira Owner; level 2, silence ticket, full from 80, channel hook, \
+        backups every 15, target share, cordon after 300, healing paused, no drains, ana edit in k8s, audit-log=on"
+    }
+}
+
+/// Unpacks the samples of one kind, one of each release, in order, into directories that end with what is returned.
 pub(crate) fn of(kind: &str) -> Vec<(String, tempfile::TempDir)> {
+    of_releases(kind, |_| true)
+}
+
+/// The same for a kind that the first release does not have.
+pub(crate) fn since_0_2(kind: &str) -> Vec<(String, tempfile::TempDir)> {
+    of_releases(kind, |release| !release.ends_with(FIRST))
+}
+
+fn of_releases(kind: &str, has: impl Fn(&Path) -> bool) -> Vec<(String, tempfile::TempDir)> {
     let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let root = above.find(|dir| dir.join("Cargo.lock").is_file()).expect("the root of the sources");
-    let folders = std::fs::read_dir(root.join("tests/releases"))
-        .expect("the releases")
-        .flatten()
-        .map(|entry| entry.path());
-    let all: Vec<_> = folders.filter(|path| path.is_dir()).map(|path| unpacked(&path, kind)).collect();
-    assert!(!all.is_empty(), "no release left a sample of {kind}");
-    all
+    let mut releases = find(&root.join("tests/releases"), "");
+    releases.retain(|path| path.is_dir() && has(path));
+    releases.sort();
+    assert!(!releases.is_empty(), "no release left a sample of {kind}");
+    releases.iter().map(|path| unpacked(path, kind)).collect()
 }
 
 fn unpacked(release: &Path, kind: &str) -> (String, tempfile::TempDir) {
@@ -41,7 +59,7 @@ pub(crate) fn find(dir: &Path, name: &str) -> Vec<PathBuf> {
     entries.filter(|path| path.file_name().is_some_and(|n| n.to_string_lossy().starts_with(name))).collect()
 }
 
-/// A site in words, to compare with [`LIVED`].
+/// A site in words, to compare with [`lived`].
 pub(crate) fn told(state: &SiteState) -> String {
     let mut nodes: Vec<String> = Vec::new();
     for node in state.nodes().values() {
@@ -54,5 +72,27 @@ pub(crate) fn told(state: &SiteState) -> String {
     let clusters: Vec<_> = state.clusters().values().map(|c| format!("{} {}", c.name, c.driver)).collect();
     let admins = state.trust().admins().iter().map(|(id, admin)| format!("{id} {:?}", admin.role));
     let admins: Vec<_> = admins.collect();
-    format!("{}: {}; {}; {}", state.name(), nodes.join(", "), clusters.join(", "), admins.join(", "))
+    let parts = [nodes, clusters, admins, standing_orders(state)].map(|part| part.join(", "));
+    format!("{}: {}", state.name(), parts.join("; "))
+}
+
+/// The feature level, and the standing orders at the site's own time, so that none ends as the samples age.
+fn standing_orders(state: &SiteState) -> Vec<String> {
+    let now = state.log_time();
+    let mut all = vec![format!("level {}", state.feature_level())];
+    all.extend(state.silences(now).map(|(silence, _)| format!("silence {}", silence.reason)));
+    all.extend(state.thresholds("disk-nearly-full").map(|from| format!("full from {}", from.warning)));
+    all.extend(state.alert_channels().map(|channel| format!("channel {}", channel.name)));
+    all.extend(state.backup_schedule().map(|schedule| format!("backups every {}", schedule.every_minutes)));
+    all.extend(state.backup_targets().map(|target| format!("target {}", target.name)));
+    all.extend(state.healing_policy().map(|(policy, _)| format!("cordon after {}", policy.cordon_after_s)));
+    all.extend(state.is_healing_paused().then(|| "healing paused".to_owned()));
+    all.extend((!state.maintenance_policy().drain_upgrades).then(|| "no drains".to_owned()));
+    for cluster in state.clusters().keys() {
+        let grants = state.grants(cluster, now).into_iter();
+        all.extend(grants.map(|(grant, _)| format!("{} {} in {cluster}", grant.admin, grant.role)));
+        let options = state.options(cluster).into_iter().flat_map(|(set, _)| &set.options);
+        all.extend(options.map(|option| format!("{}={}", option.key, option.value)));
+    }
+    all
 }

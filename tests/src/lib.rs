@@ -15,14 +15,15 @@
 //!             small_release.rs                      a release of Kubernetes in miniature, on a mirror
 //!             publish.rs                            published folders, and a web server for hosts
 //!             releases.rs                           programs of the releases that customers have
+//!             skipped.rs  stages.rs                 what a test leaves out, and says so
 //!             detector.rs                           the failure detector in sites of any size, in virtual time
 //!             chaos/  (qb-chaos)                    faults under load; its history must be linearizable
 //!             surface/  (qb-surface)                what customers' programs rely on, of every release
 //!             writers/  (qb-writers)                an API server's interruptions, as its clients see them
 //! ```
 //!
-//! Invariants: nothing of the product is linked but `qb-model`, and `qb-link` by `hostile.rs`, a relay in
-//! the wrong hands, which must speak as a relay does, and by the bench of idle links; nothing leaves 127.0.0.0/8; no
+//! Invariants: nothing of the product is linked but `qb-model`, `qb-backup` for a sample of its format, and `qb-link` by
+//! `hostile.rs`, which must speak as a relay does, and by the bench of idle links; nothing leaves 127.0.0.0/8; no
 //! process outlives the program that started it; nothing sleeps for a fixed time, everything waits
 //! for a condition with a deadline; a failure shows the last lines of every agent's log.
 
@@ -49,11 +50,15 @@ pub mod servers;
 pub mod signals;
 pub mod signing;
 pub mod site;
+mod skipped;
 pub mod small_release;
 pub mod smoke;
+pub mod stages;
 pub mod surface;
 pub mod tls;
 pub mod tunnel;
 pub mod views;
 pub mod wait;
 pub mod writers;
+
+pub use skipped::skipped;

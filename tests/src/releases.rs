@@ -13,9 +13,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::binaries::{self, Binaries};
 use crate::fleet::Packages;
+use crate::skipped;
 
 /// Variable that names the folder of releases.
 pub const RELEASES: &str = "QB_RELEASES";
+/// The version of the first release.
+pub const FIRST: &str = "0.1.0";
+/// Variable that names another release than the newest as the one that this tree is mixed with and replaces.
+const PREVIOUS: &str = "QB_PREVIOUS";
 /// The sums of a release's packages, as `sha256sum` writes them.
 const SUMS: &str = "SHA256SUMS";
 /// The packages with programs, and where each program lies in them.
@@ -37,45 +42,82 @@ pub struct Release {
     pub packages: Packages,
 }
 
-/// The oldest release of the folder: sites of that one still have to be understood. None where `QB_RELEASES` is not
-/// set, which is said on stderr, since a test that compares with nothing proves nothing.
+impl Release {
+    /// Whether it is the first release, which knows only feature level 1 and the first form of messages.
+    pub fn is_first(&self) -> bool {
+        self.version == FIRST
+    }
+}
+
+/// The folders of all releases, oldest first. None where `QB_RELEASES` is not set, which is reported as skipped, since a
+/// test that compares with nothing proves nothing.
+fn folders() -> Result<Vec<PathBuf>> {
+    let Some(dir) = std::env::var_os(RELEASES).map(PathBuf::from) else {
+        skipped(&format!("{RELEASES} names no folder of released packages, so no release is compared"));
+        return Ok(Vec::new());
+    };
+    let entries = fs::read_dir(&dir).with_context(|| format!("{RELEASES}: cannot read {}", dir.display()))?;
+    let all = entries.flatten().filter(|e| e.path().is_dir());
+    let versions: BTreeMap<_, _> =
+        all.filter_map(|e| Some((ordered(e.file_name().to_str()?)?, e.path()))).collect();
+    ensure!(!versions.is_empty(), "{RELEASES}: no release lies in {}", dir.display());
+    Ok(versions.into_values().collect())
+}
+
+/// The oldest release of the folder. None where `QB_RELEASES` is not set.
 ///
 /// # Errors
 /// The folder has no release, a package is not the one that its sum names, or `dpkg-deb` fails.
 pub fn oldest() -> Result<Option<Release>> {
-    let Some(dir) = std::env::var_os(RELEASES).map(PathBuf::from) else {
-        eprintln!("compared with no release: {RELEASES} names no folder of released packages");
-        return Ok(None);
-    };
-    let entries = fs::read_dir(&dir).with_context(|| format!("{RELEASES}: cannot read {}", dir.display()))?;
-    let all = entries.flatten().filter(|e| e.path().is_dir());
-    let versions = all.filter_map(|e| Some((ordered(e.file_name().to_str()?)?, e.path())));
-    let (_, oldest) =
-        versions.min().with_context(|| format!("{RELEASES}: no release lies in {}", dir.display()))?;
-    open(&oldest).map(Some)
+    folders()?.first().map(|dir| open(dir)).transpose()
+}
+
+/// The release that this tree's programs replace: the newest of the folder, or the one that `QB_PREVIOUS` names.
+///
+/// # Errors
+/// As [`oldest`]; or the folder lacks the release that is named.
+pub fn previous() -> Result<Option<Release>> {
+    let all = folders()?;
+    let Some(newest) = all.last() else { return Ok(None) };
+    let Some(named) = std::env::var_os(PREVIOUS) else { return open(newest).map(Some) };
+    let found = all.iter().find(|dir| dir.file_name() == Some(named.as_os_str()));
+    open(found.with_context(|| format!("{PREVIOUS} is {}, which {RELEASES} lacks", named.display()))?)
+        .map(Some)
+}
+
+/// The releases of the folder that came after this one, oldest first.
+///
+/// # Errors
+/// As [`oldest`].
+pub fn after(release: &Release) -> Result<Vec<Release>> {
+    let later = folders()?.into_iter().skip_while(|dir| *dir != release.packages.dir).skip(1);
+    later.map(|dir| open(&dir)).collect()
 }
 
 /// What an upgrade leads from and to.
 #[derive(Debug, Clone)]
 pub struct Upgrade {
-    /// The oldest release.
+    /// The [`previous`] release.
     pub old: Release,
     /// This tree, by its packages.
     pub new: Release,
 }
 
-/// The way from the oldest release to this tree's packages, in `target/packages` or where `QB_PACKAGES` says. None
-/// where there is no release, or nothing newer: that is said on stderr.
+/// The way from the [`previous`] release to this tree's packages, in `target/packages` or where `QB_PACKAGES` says. None
+/// where there is no release, or nothing newer: that is reported as skipped.
 ///
 /// # Errors
-/// As [`oldest`]; or there are no packages of this tree.
+/// As [`previous`]; or there are no packages of this tree.
 pub fn upgrade() -> Result<Option<Upgrade>> {
-    let Some(old) = oldest()? else { return Ok(None) };
+    let Some(old) = previous()? else { return Ok(None) };
     let packages = Packages::find()?;
     let binaries = programs(&packages)?;
     let new = Release { version: version_of(&binaries.agent)?, binaries, packages };
     if ordered(&new.version) <= ordered(&old.version) {
-        eprintln!("upgraded nothing: the packages here are {}, as the release is", new.version);
+        skipped(&format!(
+            "the packages here are {}, no newer than the release, so nothing is upgraded",
+            new.version
+        ));
         return Ok(None);
     }
     Ok(Some(Upgrade { old, new }))

@@ -54,6 +54,7 @@ async fn sites_key_and_waiting_intents_go_to_postgresql_and_back() {
 #[tokio::test]
 async fn the_directory_of_every_release_is_imported_whole_and_left_as_it_was() {
     for (version, dir) in samples::of("relay") {
+        let before = std::fs::read(dir.path().join("relay.sqlite")).unwrap();
         let mut relay = Program::on(Some(Arc::new(Postgres::start())));
         relay.configure("");
         relay.ok(&format!("import {}", dir.path().display())).await;
@@ -65,7 +66,30 @@ async fn the_directory_of_every_release_is_imported_whole_and_left_as_it_was() {
             let had: i64 = old.query_row(&count, (), |row| row.get(0)).unwrap();
             assert_eq!(relay.database.as_ref().unwrap().sql(&count), had.to_string(), "{version}: {table}");
         }
-        assert!(old.prepare("SELECT 1 FROM sessions").is_err(), "{version} was not migrated");
+        assert!(std::fs::read(dir.path().join("relay.sqlite")).unwrap() == before, "{version} was changed");
+    }
+}
+
+#[tokio::test]
+async fn the_database_of_every_release_opens_whole() {
+    for (version, dir) in samples::since_0_2("postgres") {
+        let database = Arc::new(Postgres::start());
+        let dump = std::fs::read(dir.path().join("relay.sql")).unwrap();
+        std::fs::write(database.path("dump"), dump).unwrap();
+        database.run("psql", &["-Xq", "--set=ON_ERROR_STOP=1", "--file=dump", "relay"]);
+        // Invitations and intents are left out: the relay deletes them once they have expired.
+        let tables = ["org_keys", "trust", "roster", "views", "channels"];
+        let rows = || tables.map(|table| database.sql(&format!("SELECT count(*) FROM {table}")));
+        let before = rows();
+        assert!(before.iter().all(|count| count != "0"), "{version}: {before:?}");
+        let relay = Program::on(Some(database.clone())).started("").await;
+        let sites = relay.json("site list").await;
+        assert_eq!([&sites[0]["org"], &sites[0]["name"]], ["acme", "lyon"], "{version}");
+        assert_eq!(rows(), before, "{version}");
+        let (_, files) = samples::of("files").into_iter().find(|(of, _)| *of == version).unwrap();
+        let enrolment = std::fs::read(files.path().join("site.enroll.json")).unwrap();
+        let trusted = qb_model::enrolment::Enrolment::parse(&enrolment).unwrap().relays[0].key;
+        assert_eq!(relay.key, trusted, "{version}");
     }
 }
 

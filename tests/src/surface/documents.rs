@@ -15,6 +15,7 @@ use crate::command::Qb;
 use crate::http;
 use crate::packages;
 use crate::relay::Relay;
+use crate::releases::{FIRST, version_of};
 use crate::site::{Layout, Site};
 use crate::wait::eventually;
 
@@ -58,11 +59,14 @@ impl Recorder {
     /// Takes the site through its life, and gives the documents of all commands.
     ///
     /// # Errors
-    /// A command ends otherwise than it did in 0.1.0, or what it should bring about does not come.
+    /// A command ends otherwise than it did in its release, or what it should bring about does not come.
     pub fn documents(&mut self) -> Result<Record> {
         self.begin()?;
         self.grow()?;
         self.cluster()?;
+        if version_of(&self.site.qb.program)? != FIRST {
+            self.since_0_2()?;
+        }
         self.owners()?;
         self.read_everything()?;
         self.end()?;
@@ -188,6 +192,62 @@ impl Recorder {
             ("cluster detach", "clus100 node-3 -y", 0),
             ("cluster attach", "clus100 node-3 -y", 0),
         ])
+    }
+
+    /// The commands that came with 0.2.0, as far as they answer without real Kubernetes.
+    fn since_0_2(&mut self) -> Result<()> {
+        let share = self.site.dir.join("share");
+        std::fs::create_dir(&share)?;
+        let share = share.display().to_string();
+        // A port of the first machine on which nothing listens.
+        let hook =
+            format!("hook webhook --url http://{}:9/qb -y --no-wait", self.site.agents[0].spec.address);
+        self.run_all(&[
+            ("node rename", "node-4 spare -y", 0),
+            ("node rename", "spare node-4 -y", 0),
+            ("node policy", "--drain-upgrades off -y", 0),
+            ("node policy", "", 0),
+            ("node maintenance", "", 0),
+            ("node reboot", "node-4 --plan", 0),
+            ("heal set", "--cordon-after 5m --replace-after 30m -y", 0),
+            ("heal pause", "-y", 0),
+            ("heal status", "", 0),
+            ("heal resume", "-y", 0),
+            ("cluster options", "clus100", 0),
+            ("cluster addon catalogue", "", 0),
+            ("cluster addon catalogue", "metallb", 0),
+            ("alert silence", "unit-failed --on node-2 --for 2h --reason ticket -y", 0),
+            ("alert threshold", "store-slow --warning 50 -y", 0),
+            ("alert rules", "", 0),
+            ("alert unsilence", "unit-failed --on node-2 -y", 0),
+            ("alert test", "store-slow 20 150 150 150 150 150 150 150", 0),
+            ("alert channel add", &hook, 0),
+            ("alert channel list", "", 0),
+            ("alert channel remove", "hook -y", 0),
+            ("backup list", "", 0),
+            ("backup schedule", "--every 15m -y", 0),
+            ("backup schedule", "", 0),
+            ("backup target add", &format!("share {share} -y"), 0),
+            ("backup target list", "", 0),
+            ("backup fetch", &share, 0),
+            ("backup target remove", "share -y", 0),
+            ("relay org invite", "acme -y", 0),
+            ("relay org list", "", 0),
+            ("session list", &format!("--door relay:{}", self.relay.url()), 0),
+        ])?;
+        let (fetched, file) = (format!("{share}.backup"), format!("{share}.yaml"));
+        self.site.qb.ok(&["backup", "fetch", &share, "lyon", "-o", &fetched])?;
+        self.site.qb.ok(&["site", "export", "-o", &file])?;
+        self.run_all(&[
+            ("backup show", &fetched, 0),
+            ("backup drill", &format!("{fetched} --with lyon"), 0),
+            ("site export", "", 0),
+            ("apply", &format!("-f {file} --plan"), 0),
+        ])?;
+        // Its exit code also tells of this machine's own disk.
+        let health = self.site.qb.run(&["cluster", "health", "clus100", "-o", "json"])?.json()?;
+        self.record("cluster health", &health);
+        Ok(())
     }
 
     /// Owners, keys, and an intent that waits for a second signature.

@@ -10,6 +10,7 @@
 //! | `routes` | the API: from the OpenAPI document of a door, and the relay's own routes |
 //! | `settings` | keys of configuration files, variables: from what the programs say of a wrong file |
 //! | `packages` | packages, paths, units, users: from the debs, or from their descriptions |
+//! | `stored` | samples of the folders and files that a release writes |
 //! | `words` | codes that scripts match on: from the sources |
 //!
 //! `tests/releases/VERSION/` holds the records of a release. `just record-release FOLDER` makes them from the
@@ -115,7 +116,9 @@ pub fn of(binaries: &Binaries, packages: Option<&Path>, before: &[&Surface], net
 /// The packages of a release, where somebody has them; else says that nothing is compared.
 pub fn released(version: &str) -> Option<Packages> {
     let Some(all) = std::env::var_os(RELEASES) else {
-        eprintln!("compared with nothing: {RELEASES} names no folder of released packages");
+        crate::skipped(&format!(
+            "{RELEASES} names no folder of released packages, so no release is compared"
+        ));
         return None;
     };
     Some(Packages { dir: Path::new(&all).join(version) })

@@ -67,6 +67,37 @@ pub(super) fn cluster(mixed: &mut Mixed) -> Result<()> {
     mixed.serves(3)
 }
 
+/// Orders of feature level 2, if the old release knows it: the first raises the site to that level, at which it then
+/// lives with both releases. Each is taken back by the other command line.
+pub(super) fn level_2(mixed: &mut Mixed) -> Result<()> {
+    if mixed.release.is_first() {
+        return Ok(());
+    }
+    for line in [
+        "node rename node-5 spare",
+        "node rename spare node-5",
+        "alert silence unit-failed --on node-2 --for 2h --reason ticket",
+        "alert unsilence unit-failed --on node-2",
+        "alert threshold store-slow --warning 50",
+        "alert threshold store-slow --reset",
+        "heal pause",
+        "heal resume",
+        // These stay, and are part of every later snapshot.
+        "backup schedule --every 15m",
+        "node policy --drain-upgrades off",
+    ] {
+        mixed.order(&line.split(' ').chain(["-y"]).collect::<Vec<_>>())?;
+        mixed.settled()?;
+    }
+    for door in mixed.doors() {
+        for kind in 0..2 {
+            let shown = mixed.qb(kind).json(&["--door", &door, "backup", "schedule"])?;
+            ensure!(shown["schedule"]["every_minutes"] == 15, "{door}: {shown}");
+        }
+    }
+    Ok(())
+}
+
 /// The founder dies, the other release leads, and all goes on.
 pub(super) fn founder_killed(mixed: &mut Mixed) -> Result<()> {
     let founder = mixed.led_by(0)?;
@@ -85,9 +116,12 @@ pub(super) fn founder_killed(mixed: &mut Mixed) -> Result<()> {
 }
 
 impl Mixed {
-    /// Orders with this release's command line what the old one does not know, at a door of each: nothing comes of it.
-    /// A leader of this release says which agents are too old.
+    /// Orders with this release's command line what the first release does not know, at a door of each: nothing comes of
+    /// it. A leader of this release says which agents are too old.
     fn too_new(&mut self) -> Result<()> {
+        if !self.release.is_first() {
+            return Ok(());
+        }
         let before = self.site.desired()?;
         let leader = self.site.leader()?;
         let knows = self.site.agent(&leader)?.program == self.kinds[1 - self.old].agent;
@@ -119,9 +153,12 @@ pub(super) fn both_sign(mixed: &mut Mixed) -> Result<()> {
     mixed.all_report(5)
 }
 
-/// The audit is whole from the founding on. The old command line cannot read the orders that only this release knows.
+/// The audit is whole from the founding on. The command line of the first release cannot read orders of level 2.
 pub(super) fn end(mixed: &mut Mixed) -> Result<()> {
     mixed.qb(1 - mixed.old).ok(&["audit", "verify"])?;
+    if !mixed.release.is_first() {
+        mixed.qb(mixed.old).ok(&["audit", "verify"])?;
+    }
     mixed.order(&["cluster", "delete", CLUSTER, "--confirm", CLUSTER])?;
     mixed.site.stop()
 }

@@ -1,4 +1,4 @@
-//! Upgrades on hosts with the packages of the old release: by a new agent that fails its trial, by the package
+//! Upgrades on hosts with the packages of the previous release: by a new agent that fails its trial, by the package
 //! manager, over the mesh; and the relay's. A cluster serves throughout. Only root can have such hosts.
 
 use std::collections::BTreeMap;
@@ -37,9 +37,9 @@ const STAGES: &[Stage] = &[
 ];
 
 #[test]
-fn hosts_of_the_old_release_are_upgraded_while_a_cluster_serves() -> Result<()> {
+fn hosts_of_the_previous_release_are_upgraded_while_a_cluster_serves() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("upgraded no host: only root can have a laboratory of hosts");
+        qb_tests::skipped("only root can have a laboratory, so no host is upgraded");
         return Ok(());
     }
     let Some(Upgrade { old, new }) = releases::upgrade()? else { return Ok(()) };

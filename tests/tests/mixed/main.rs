@@ -1,12 +1,12 @@
-//! Sites of two releases at once: the oldest that still has to be understood, and this tree's. Each is driven
-//! through its life by both command lines in turn, at doors of both, behind a relay of either; who founds the site
-//! leads it first, then somebody of the other release.
+//! Sites of two releases at once: an old one, and this tree's. Each is driven through its life by both command lines in
+//! turn, at doors of both, behind a relay of either; who founds the site leads it first, then somebody of the other release.
 //!
-//! The same life twice: in one site an agent of the release founds, in the other one of this tree. So every order
-//! is given by both command lines, and every part is carried out by both kinds of nodes.
+//! With the previous release the same life runs twice: in one site an agent of the release founds, in the other one of this
+//! tree. So every order is given by both command lines, and every part is carried out by both kinds of nodes. The oldest
+//! release founds a third site, in which nodes of the releases between run for a while, too.
 //!
 //! `QB_RELEASES` names the released packages (`just test-releases`); without it there is nothing to compare with,
-//! and the tests say so.
+//! and the tests say so. `QB_PREVIOUS=0.1.0` lets that release play the previous one.
 
 mod carry;
 mod change;
@@ -43,6 +43,8 @@ struct Mixed {
     kinds: [Binaries; 2],
     /// Which of them is the old release.
     old: usize,
+    /// That release.
+    release: Release,
     /// Orders that were given: who gives the next one, and where.
     orders: usize,
     _dir: tempfile::TempDir,
@@ -56,6 +58,7 @@ const LIFE: &[Stage] = &[
     ("authorize", grow::authorize),
     ("token", grow::token),
     ("cluster", change::cluster),
+    ("level-2", change::level_2),
     ("admins", people::admins),
     ("owners", people::owners),
     ("preflight", carry::preflight),
@@ -69,24 +72,31 @@ const LIFE: &[Stage] = &[
     ("founder-killed", change::founder_killed),
     ("both-sign", change::both_sign),
     ("there-and-back", replace::there_and_back),
+    ("releases-between", replace::releases_between),
     ("recovered", replace::recovered),
     ("upgraded", replace::upgraded),
+    ("no-way-back", replace::no_way_back),
     ("end", change::end),
 ];
 
 #[test]
-fn a_site_that_the_old_release_founded_takes_new_nodes() {
-    live(171, 0);
+fn a_site_that_the_previous_release_founded_takes_new_nodes() {
+    live(171, releases::previous, 0);
 }
 
 #[test]
-fn a_site_that_this_release_founded_takes_old_nodes() {
-    live(172, 1);
+fn a_site_that_this_release_founded_takes_nodes_of_the_previous_one() {
+    live(172, releases::previous, 1);
+}
+
+#[test]
+fn a_site_that_the_oldest_release_founded_takes_new_nodes() {
+    live(173, releases::oldest, 0);
 }
 
 /// The whole life of a site with addresses 127.0.`net`.*. `old` is 0 if the old release founds it, else 1.
-fn live(net: u8, old: usize) {
-    let Some(release) = releases::oldest().expect("releases can be opened") else { return };
+fn live(net: u8, release: fn() -> Result<Option<Release>>, old: usize) {
+    let Some(release) = release().expect("releases can be opened") else { return };
     let mut mixed = Mixed::new(net, &release, old).expect("a site is made");
     for (name, stage) in LIFE {
         let began = Instant::now();
@@ -118,7 +128,7 @@ impl Mixed {
         // Links are between two releases: the founder's nodes dial a relay of the other one.
         let relay = Relay::open(dir.path(), 18_400 + u16::from(net), &kinds[1])?;
         site.create_at(&relay)?;
-        Ok(Self { site, relay, kinds, old, orders: 0, _dir: dir })
+        Ok(Self { site, relay, kinds, old, release: release.clone(), orders: 0, _dir: dir })
     }
 
     /// The command line of the founder's release (0) or the other (1).

@@ -1,7 +1,10 @@
 //! Agents are replaced where they are: there and back, as by an upgrade that fails its trial, and for good.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::wait::eventually;
+use qb_tests::{process, releases};
 use serde_json::Value;
 
 use super::{Mixed, SOON};
@@ -9,7 +12,11 @@ use super::{Mixed, SOON};
 impl Mixed {
     /// Ends a node's agent and starts that of a release in its place: it goes on with all it had.
     fn becomes(&mut self, node: &str, kind: usize) -> Result<()> {
-        let program = self.kinds[kind].agent.clone();
+        self.runs(node, self.kinds[kind].agent.clone())
+    }
+
+    /// The same with any agent's program.
+    fn runs(&mut self, node: &str, program: PathBuf) -> Result<()> {
         let before = self.site.desired()?;
         let voted = self.votes(node)?;
         let agent = self.site.agent(node)?;
@@ -56,6 +63,18 @@ pub(super) fn there_and_back(mixed: &mut Mixed) -> Result<()> {
     mixed.verified().map(drop)
 }
 
+/// A voter of the old release runs each release that came after it, and returns: the site has three releases meanwhile.
+pub(super) fn releases_between(mixed: &mut Mixed) -> Result<()> {
+    for release in releases::after(&mixed.release)? {
+        let node = mixed.old_node(true)?;
+        mixed.runs(&node, release.binaries.agent)?;
+        mixed.labelled(&release.version)?;
+        mixed.verified()?;
+        mixed.becomes(&node, mixed.old)?;
+    }
+    Ok(())
+}
+
 /// Most voters are lost: an owner's signature begins an epoch, in which nodes of both releases meet again. The site of
 /// the old release goes on from what is left, the other one from a backup that the other command line took.
 pub(super) fn recovered(mixed: &mut Mixed) -> Result<()> {
@@ -96,8 +115,8 @@ pub(super) fn recovered(mixed: &mut Mixed) -> Result<()> {
     mixed.labelled("epoch")
 }
 
-/// One after the other, every node and the relay get this release; then the site is of one, goes on, and takes what
-/// only this release knows.
+/// One after the other, every node and the relay get this release; then the site is of one, goes on, and takes orders
+/// of feature level 2.
 pub(super) fn upgraded(mixed: &mut Mixed) -> Result<()> {
     let (old, new) = (mixed.old, 1 - mixed.old);
     let qb = mixed.qb(new);
@@ -115,4 +134,25 @@ pub(super) fn upgraded(mixed: &mut Mixed) -> Result<()> {
     mixed.settled()?;
     qb.ok(&["node", "rename", "web-7", "node-5", "-y"])?;
     mixed.verified().map(drop)
+}
+
+/// At feature level 2 an agent of the first release stops and names the remedy; the node goes on with a newer one.
+pub(super) fn no_way_back(mixed: &mut Mixed) -> Result<()> {
+    if !mixed.release.is_first() {
+        return Ok(());
+    }
+    let old = mixed.release.binaries.agent.clone();
+    let agent = mixed.site.agent("node-3")?;
+    agent.stop()?;
+    let new = std::mem::replace(&mut agent.program, old);
+    agent.start()?;
+    eventually(SOON, "the old agent stops and says why", || {
+        let said = process::tail(&agent.log, 20);
+        ensure!(agent.ended().is_some() && said.contains("install a newer agent"), "{said}");
+        Ok(())
+    })?;
+    agent.program = new;
+    mixed.site.start_one("node-3")?;
+    mixed.all_report(5)?;
+    mixed.serves(3)
 }

@@ -1,4 +1,4 @@
-//! A script that a customer wrote against a release, with the programs of that release and with these.
+//! The script that a customer wrote against each release, with the programs of that release and with these.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,20 +11,18 @@ use qb_tests::site::{Layout, Site};
 use qb_tests::surface;
 use qb_tests::wait::eventually;
 
-/// The release that the script was written against.
-const VERSION: &str = "0.1.0";
 /// How long the script may take.
 const LIMIT: Duration = Duration::from_secs(180);
 /// Machines of the site.
 const MACHINES: u8 = 3;
 
-/// Runs the script with these programs; machines at 127.0.`net`.* start when it has made their enrolment file.
-fn run(binaries: &Binaries, net: u8) -> Result<()> {
+/// Runs the script of a release with these programs; machines at 127.0.`net`.* start when it has made their enrolment file.
+fn run(version: &str, binaries: &Binaries, net: u8) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, net] };
     let mut site = Site::open_of(&layout, binaries, MACHINES)?;
     site.ports_free()?;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(VERSION).join("customer.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(version).join("customer.sh");
     let first = site.agents.first().context("a site has machines")?;
     let programs = binaries.qb.parent().context("programs lie in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
@@ -50,15 +48,19 @@ fn run(binaries: &Binaries, net: u8) -> Result<()> {
 }
 
 #[test]
-fn a_script_of_the_first_release_works() {
+fn a_script_of_every_release_works() {
     let binaries = Binaries::find().expect("the programs");
-    run(&binaries, 183).expect("the script of a customer");
+    for version in surface::recorded().expect("the records of releases").keys() {
+        run(version, &binaries, 183).unwrap_or_else(|e| panic!("the script of {version}: {e:#}"));
+    }
 }
 
 /// So that the test above is about what there was, and not about what somebody wishes there had been.
 #[test]
-fn it_works_with_the_release_that_it_was_written_against() {
-    let Some(packages) = surface::released(VERSION) else { return };
-    let binaries = releases::programs(&packages).expect("the packages of the release");
-    run(&binaries, 184).expect("the script of a customer");
+fn each_works_with_the_release_that_it_was_written_against() {
+    for version in surface::recorded().expect("the records of releases").keys() {
+        let Some(packages) = surface::released(version) else { return };
+        let binaries = releases::programs(&packages).expect("the packages of the release");
+        run(version, &binaries, 184).unwrap_or_else(|e| panic!("the script of {version}: {e:#}"));
+    }
 }

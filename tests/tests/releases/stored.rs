@@ -44,11 +44,11 @@ fn goes_on(version: &str, binaries: &Binaries) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [a, b, c] };
     let mut site = left_by(version, &layout, binaries)?;
-    let done = site.start().and_then(|()| is_whole(&mut site));
+    let done = site.start().and_then(|()| is_whole(version, &mut site));
     done.map_err(|e| e.context(site.tails(10)))
 }
 
-fn is_whole(site: &mut Site) -> Result<()> {
+fn is_whole(version: &str, site: &mut Site) -> Result<()> {
     eventually(SOON, "the site has a leader", || site.leader().map(drop))?;
     let nodes = site.nodes()?;
     let shown: Vec<_> =
@@ -67,6 +67,11 @@ fn is_whole(site: &mut Site) -> Result<()> {
         (site.dir.to_string_lossy().into_owned(), site.qb.program.to_string_lossy().into_owned());
     let run = |args: &[&str]| qb.ok(&[&["-C", &dir, &program], args].concat());
     run(&["audit", "verify"])?;
+    if version != samples::FIRST {
+        let targets = run(&["backup", "target", "list", "-o", "json"])?.json()?;
+        let healing = run(&["heal", "status", "-o", "json"])?.json()?;
+        ensure!(targets[0]["name"] == "share" && healing["paused"] == true, "{targets} {healing}");
+    }
     // A machine whose clock is before that of the sample signs nothing that the site would take.
     let head: Value = site.get("/head")?;
     if head["log_time"].as_u64().is_some_and(|time| now().0 > time) {

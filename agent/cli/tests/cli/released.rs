@@ -5,8 +5,9 @@ mod samples;
 
 use std::fs::read;
 
+use qb_backup::{Description, Opener, SiteDescription};
 use qb_cli::local::keyfile;
-use qb_cli::local::keyfile::Kind;
+use qb_cli::local::keyfile::{KeyFile, Kind};
 use qb_cli::local::memory::Memory;
 use qb_cli::local::sealed;
 use qb_cli::proof::audit;
@@ -71,5 +72,29 @@ fn files_that_every_release_wrote_are_read() {
             sealed::open(&file("lyon.sealed"), passphrase).unwrap_or_else(|e| panic!("{version}: {e}"));
         let backup = qb_model::backup::read(export.site, &backup).unwrap();
         assert_eq!(backup.state.nodes().len(), 3, "{version}");
+    }
+}
+
+#[test]
+fn sealed_backups_of_every_release_open_with_the_owners_key() {
+    for (version, dir) in samples::since_0_2("backups") {
+        let (_, own) = samples::of("qb").into_iter().find(|(of, _)| *of == version).unwrap();
+        let seed = KeyFile::load(&own.path().join("keys/lyon.key")).unwrap().seed(passphrase).unwrap();
+        let file = |name: &str| read(dir.path().join(name)).unwrap();
+
+        let (sealed, mut content) = (file("site.backup"), Vec::new());
+        let opener = Opener::<_, SiteDescription>::read(sealed.as_slice()).unwrap();
+        let site = opener.header().backup.site;
+        opener.open(&seed, &mut content).unwrap_or_else(|e| panic!("of {version}: {e}"));
+        let state = qb_model::backup::read(site, &content).unwrap().state;
+        assert_eq!((state.nodes().len(), state.feature_level()), (3, 2), "{version}");
+
+        let (sealed, mut snapshot) = (file("cluster.backup"), Vec::new());
+        let opener = Opener::<_, Description>::read(sealed.as_slice()).unwrap();
+        let about = opener.header().backup.clone();
+        assert_eq!((about.site, about.cluster.as_str(), about.revision), (site, "k8s", 4711), "{version}");
+        let identity = opener.open(&seed, &mut snapshot).unwrap_or_else(|e| panic!("of {version}: {e}"));
+        assert_eq!(identity.as_slice(), b"the identity of a cluster", "{version}");
+        assert_eq!(snapshot, b"the snapshot of a store", "{version}");
     }
 }

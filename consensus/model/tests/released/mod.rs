@@ -19,7 +19,7 @@ fn a_backup_of_every_release_opens_whole() {
         assert_eq!((enrolment.seeds.len(), enrolment.relays.len()), (1, 1), "{version}");
         let opened = backup::read(enrolment.site, &file("lyon.backup"));
         let backup = opened.unwrap_or_else(|e| panic!("of {version}: {e}"));
-        assert_eq!(samples::told(&backup.state), samples::LIVED, "{version}");
+        assert_eq!(samples::told(&backup.state), samples::lived(&version), "{version}");
         let charter = Charter::verify(&enrolment.charter).unwrap();
         let records: Vec<_> = backup.state.audit().iter().map(|record| (**record).clone()).collect();
         let proof = verify_chain(enrolment.site, &charter, &records).unwrap();

@@ -1,6 +1,8 @@
 //! Makes samples of a release's files: runs a small site through all its features and packs its folders.
 //! Every later release opens them whole; the crates that own the formats test that.
 
+mod since_0_2;
+
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,6 +19,7 @@ use crate::binaries::Binaries;
 use crate::command::{Qb, Ran};
 use crate::http;
 use crate::relay::Relay;
+use crate::releases::{FIRST, version_of};
 use crate::site::{Layout, Site};
 use crate::wait::eventually;
 
@@ -35,6 +38,8 @@ struct Maker {
     site: Site,
     relay: Relay,
     into: PathBuf,
+    /// Whether the release is the first, which lacks all that `since_0_2` makes.
+    is_first: bool,
 }
 
 /// Makes the samples with a release's programs; machines have the addresses 127.0.`net`.*.
@@ -49,7 +54,8 @@ pub fn make(binaries: &Binaries, into: &Path, net: u8) -> Result<()> {
     site.ports_free()?;
     site.agents.first_mut().context("a site has machines")?.executor = Some(binaries.exec.clone());
     fs::create_dir_all(into)?;
-    let mut maker = Maker { site, relay, into: into.to_owned() };
+    let is_first = version_of(&binaries.qb)? == FIRST;
+    let mut maker = Maker { site, relay, into: into.to_owned(), is_first };
     let made = maker.begin().and_then(|()| maker.live()).and_then(|()| maker.end());
     made.map_err(|e| e.context(maker.site.tails(10)))
 }
@@ -109,13 +115,19 @@ impl Maker {
             "cluster attach clus100 --control-plane node-1 node-2 -y",
             &format!("admin add ana --role operator --public-key {} -y", ana.trim()),
             "token mint --label rack=r7 -y -o rack.token",
-            "audit export -o audit.json",
         ])?;
+        if !self.is_first {
+            self.standing_orders()?;
+            self.sealed_backups()?;
+        }
+        self.qb("audit export -o audit.json", 0)?;
         // A backup is what voters signed last, which may be a moment ago.
-        let backup = self.site.dir.join("lyon.backup");
+        let (backup, last) = (self.site.dir.join("lyon.backup"), self.site.head()?.index);
         eventually(SOON, "a backup with everything", || {
             let taken = self.qb("site backup lyon.backup --no-passphrase -o json", 0)?.json()?;
-            let whole = taken["trust_head"].as_str() == Some(&self.site.head()?.trust);
+            let site = taken["site"].as_str().context("it names no site")?.parse()?;
+            let (records, _) = qb_model::backup::read(site, &fs::read(&backup)?)?.state.chain_head();
+            let whole = records >= last;
             if !whole {
                 fs::remove_file(&backup)?;
             }
@@ -142,6 +154,9 @@ impl Maker {
         self.pack("follower", &follower, |path| !path.starts_with("blobs"))?;
         let relay = self.relay.packages().with_extension("");
         self.pack("relay", &relay, |_| true)?;
+        if !self.is_first {
+            self.postgres(&relay)?;
+        }
         let dir = self.site.dir.clone();
         let of_qb = ["config.toml", "keys", "known", "charters", "intents"];
         self.pack("qb", &dir, |path| of_qb.iter().any(|own| path.starts_with(own)))?;
