@@ -160,8 +160,8 @@ fn the_publishers_manifests_of_add_ons_are_applied() -> Result<()> {
     up::with_pool(&lab, &hosts)?;
     let mirror = AddonMirror::start(&lab, &hosts[0], &APPLIED.map(|(name, ..)| name), &[])?;
     if !mirror.has_manifests() {
-        eprintln!(
-            "QB_ADDONS names no folder with the publishers' files: only Traefik's objects, which are qb's own, are tried"
+        qb_tests::skipped(
+            "QB_ADDONS names no folder with the publishers' files: only Traefik's objects, which are qb's own, are tried",
         );
         return run(
             &hosts[0],

@@ -67,7 +67,7 @@ impl Site<'_> {
     fn has(&self, program: &str) -> bool {
         let has = self.mirror.has_program(program);
         if !has {
-            eprintln!("QB_ADDONS has no programs/{program}: what needs it is not tried");
+            qb_tests::skipped(&format!("QB_ADDONS has no programs/{program}: what needs it is not tried"));
         }
         has
     }
@@ -267,11 +267,8 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         AddonMirror::start(lab, first, &["local-path", "metallb", "metrics-server", "traefik"], &[])?;
     let mut site = Site { lab, hosts, mirror, ingress: INGRESS.parse()? };
     ingress(&mut site)?;
-    let chosen = std::env::var("QB_STAGES").ok();
-    let stages = STAGES
-        .iter()
-        .filter(|(name, _)| chosen.as_ref().is_none_or(|chosen| chosen.split(',').any(|one| one == *name)));
-    let failed: Vec<&str> = stages
+    let failed: Vec<&str> = qb_tests::stages::chosen(&STAGES)?
+        .into_iter()
         .filter_map(|(name, stage)| {
             stage(&site).inspect_err(|e| eprintln!("{name} FAILED: {e:#}")).err().map(|_| *name)
         })

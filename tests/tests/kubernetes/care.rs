@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::{ENTER, LATE};
-use qb_tests::lab::{Host, Kind, Lab, MACHINE, State, address};
+use qb_tests::lab::{Host, Lab, MACHINE, State, address};
 use qb_tests::wait::eventually;
 
 use super::events::well;
-use super::up;
 
 /// What scripts can use. `k` is kubectl, `stored` prints a Secret as the store has it, and `fails` wants an exit code and
 /// words.
@@ -215,7 +214,6 @@ fn maintenance(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
 
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let [first, second] = hosts else { unreachable!("two hosts") };
-    up::two_machines(lab, hosts)?;
     grants(first)?;
     maintenance(lab, first, second)?;
     options(first, second)?;
@@ -237,6 +235,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn a_running_cluster_is_cared_for() -> Result<()> {
     let lab = Lab::create("t-care")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = super::ready::two_machines(&lab)?;
     story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

@@ -10,7 +10,7 @@ use qb_tests::lab::{Host, Kind, Lab, MACHINE, address};
 use qb_tests::servers::Server;
 use serde_json::Value;
 
-use super::up::{MAIN, command, install, mirror, qb, resolves, two_machines};
+use super::up::{MAIN, command, install, mirror, qb, resolves};
 
 /// The name of the recovery key.
 const SPARE: &str = "spare";
@@ -130,7 +130,6 @@ fn a_lost_cluster_comes_back_on_another_machine() -> Result<()> {
 
 fn across_an_upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let first = &hosts[0];
-    two_machines(lab, hosts)?;
     kubectl(first, &["create", "configmap", "before"])?;
     kubectl(first, &["create", "secret", "generic", "ledger", "--from-literal=total=42"])?;
     first
@@ -178,6 +177,6 @@ fn across_an_upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn a_cluster_comes_back_from_before_its_upgrade() -> Result<()> {
     let lab = Lab::create("t-yesterday")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = super::ready::two_machines(&lab)?;
     across_an_upgrade(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 use serde_json::Value;
 
 use super::events::{certificate, well};
-use super::up::{self, MAIN, qb};
+use super::up::{MAIN, qb};
 
 /// How long a fault may take to be told.
 const TOLD: Duration = Duration::from_secs(240);
@@ -80,16 +80,16 @@ fn tell(hosts: &[Host], &(name, host, begin, end, words): &Fault) -> Result<()> 
     Ok(())
 }
 
-fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    up::two_machines(lab, hosts)?;
+fn story(hosts: &[Host]) -> Result<()> {
     let far = r#"k run far --image=$(image) --overrides='{"spec":{"nodeName":"h2"}}' --command -- busybox sleep 86400"#;
     hosts[0].shell(&format!("{TOOLS}{far}; k wait --for=condition=Ready --timeout=60s pod/far"))?;
     hosts[1].write_file("/root/nearly.pem", certificate(&hosts[1], 10)?.as_bytes(), 0o600)?;
     well(&hosts[0])?;
     let chosen = std::env::var("QB_FAULTS").unwrap_or_default();
+    let unknown = chosen.split(',').find(|word| !FAULTS.iter().any(|fault| fault.0.contains(word)));
+    ensure!(unknown.is_none(), "QB_FAULTS has {unknown:?}, which is in the name of no fault");
     let faults: Vec<_> =
         FAULTS.iter().filter(|fault| chosen.split(',').any(|word| fault.0.contains(word))).collect();
-    ensure!(!faults.is_empty(), "QB_FAULTS names no fault");
     let missed = faults
         .iter()
         .filter(|fault| tell(hosts, fault).inspect_err(|e| eprintln!("{:>26}: {e:#}", fault.0)).is_err());
@@ -101,6 +101,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn faults_are_told_while_they_last() -> Result<()> {
     let lab = Lab::create("t-health")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes().with(["libfaketime"]))?;
-    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    let hosts = super::ready::two_machines(&lab)?;
+    story(&hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

@@ -19,6 +19,7 @@ mod identity;
 mod install;
 mod life;
 mod policies;
+mod ready;
 mod restart;
 mod rolling;
 mod unfit;

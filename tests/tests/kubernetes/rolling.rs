@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use qb_tests::fleet::ENTER;
-use qb_tests::lab::{Host, Kind, Lab, State};
+use qb_tests::lab::{Host, Lab, State};
 use qb_tests::wait::eventually;
 
 use super::care::{SOURCE, run, until};
-use super::up;
 
 /// The port of the Service on every node.
 const PORT: u16 = 30_080;
@@ -308,16 +307,12 @@ const STAGES: [(&str, Stage); 7] = [
 
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let (first, workers) = hosts.split_first().context("no host")?;
-    up::with_workers(lab, hosts)?;
     run(first, "a Service with two replicas", SHOP)?;
-    let (site, chosen) = (Site { lab, first, workers }, std::env::var("QB_STAGES").ok());
-    let is_chosen =
-        |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.split(',').any(|one| one == name));
+    let site = Site { lab, first, workers };
     let run_stage = |(name, stage): &(&str, Stage)| {
         stage(&site).inspect_err(|e| eprintln!("{name} FAILED: {e:#}")).is_err().then(|| name.to_string())
     };
-    let failed: Vec<String> =
-        STAGES.iter().filter(|(name, _)| is_chosen(name)).filter_map(run_stage).collect();
+    let failed: Vec<String> = qb_tests::stages::chosen(&STAGES)?.into_iter().filter_map(run_stage).collect();
     ensure!(failed.is_empty(), "these stages failed: {failed:?}");
     Ok(())
 }
@@ -325,9 +320,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn a_site_under_load_is_cared_for() -> Result<()> {
     let lab = Lab::create("t-roll")?;
-    let hosts = lab.boot(
-        1..=std::env::var("QB_HOSTS").map_or(Ok(5), |hosts| hosts.parse::<u8>())?.max(3),
-        &Kind::kubernetes(),
-    )?;
+    let count = std::env::var("QB_HOSTS").map_or(Ok(5), |hosts| hosts.parse::<u8>())?.max(3);
+    let hosts = super::ready::with_workers(&lab, count)?;
     story(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
 }

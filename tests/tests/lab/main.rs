@@ -8,6 +8,7 @@ mod faults_qb;
 mod hosts;
 mod install;
 mod preflight;
+mod saved;
 mod story;
 mod sweep;
 mod upgrade;
