@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod given_up;
+mod selinux;
 mod stage;
 
 use stage::{BARE, DEBIAN, FRESH, IMAGE, REDHAT, Stage, System};

@@ -29,6 +29,8 @@ pub(crate) struct System {
     pub check: Option<i32>,
     /// Whether something of a cluster is mounted below qb's folders and does not go.
     pub mounted: bool,
+    /// Programs that fail.
+    pub broken: &'static [&'static str],
 }
 
 /// A Debian that runs.
@@ -60,6 +62,7 @@ pub(crate) const FRESH: System = System {
     starts: true,
     check: Some(0),
     mounted: false,
+    broken: &[],
 };
 
 /// Folders that scripts name; nothing outside of them is theirs.
@@ -197,6 +200,7 @@ impl Stage {
 fn answer(program: &str, system: &System) -> String {
     let yes = |good: bool| if good { "exit 0" } else { "exit 1" };
     match program {
+        _ if system.broken.contains(&program) => "exit 1".to_owned(),
         "systemctl" => format!(
             "case \"$*\" in\n*is-active*) echo {}; exit 3 ;;\n*is-enabled*) {} ;;\nshow*) echo {} ;;\nstart* | restart*) {} ;;\nesac",
             system.state,

@@ -12,6 +12,7 @@ use super::uncached;
 use super::{
     ANSWER, MARK, Properties, SLICE, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit,
 };
+use crate::jobs::order::Lane;
 use crate::jobs::runner::{HelperUnit, Helpers, ROOT};
 use crate::progress::StepError;
 
@@ -88,6 +89,8 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
     let environment: Vec<String> = [format!("{MARK}={}", unit.mark)].into_iter().chain(root).collect();
     // The journal gets what the helper prints, but not systemd's three lines about each start.
     let quiet = ["SyslogLevel", "LogLevelMax"].map(|name| (name, Variant::I32(NOTICE)));
+    // With NoNewPrivileges SELinux refuses the change of domain with which rpm and dpkg start the scripts of packages.
+    let updates_packages = unit.name == Lane::Machine.unit();
     let mut all = vec![
         ("Description", Variant::from(format!("qb: {}", unit.title))),
         // The job ends when the service has ended.
@@ -101,11 +104,32 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
         ("TimeoutStopUSec", Variant::U64(10_000_000)),
         ("StandardOutput", word("journal")),
         ("StandardError", word("journal")),
-        ("NoNewPrivileges", Variant::Bool(true)),
+        ("NoNewPrivileges", Variant::Bool(!updates_packages)),
         ("LimitCORE", Variant::U64(0)),
         ("UMask", Variant::U32(0o022)),
         ("CollectMode", word("inactive-or-failed")),
     ];
     all.extend(quiet.into_iter().filter(|_| unit.frequent.is_some()));
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_helper_that_updates_packages_may_change_its_selinux_domain() {
+        for (lane, restricted) in [(Lane::Machine, false), (Lane::Order, true), (Lane::Question, true)] {
+            let unit = HelperUnit {
+                name: lane.unit().to_owned(),
+                title: String::new(),
+                file: "/job".into(),
+                mark: Digest([0; 32]),
+                limit: Duration::ZERO,
+                frequent: None,
+            };
+            let all = properties(Path::new("/qb-exec"), &unit);
+            assert!(all.contains(&("NoNewPrivileges", Variant::Bool(restricted))), "{}", unit.name);
+        }
+    }
 }
