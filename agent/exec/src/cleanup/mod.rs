@@ -108,7 +108,8 @@ pub(crate) async fn apply(host: &Host) -> Result<(), StepError> {
     let mut now = Record::new();
     record::collect::links(&mut now).await?;
     settings(host, &before, &now);
-    Ok(())
+    // The record is deleted next, and may lie on another disk: files that came back after a power cut would stay.
+    crate::kubernetes::kubeadm::sync(host)
 }
 
 /// Whether nothing of the cluster is left. Changes by others are reported.

@@ -63,6 +63,8 @@ pub(crate) enum SystemProgram {
     Ip6tablesLegacyRestore,
     /// Updates packages of Debian and Ubuntu.
     AptGet,
+    /// Completes an interrupted update of Debian and Ubuntu.
+    Dpkg,
     /// Updates packages of Fedora and Red Hat.
     Dnf,
     /// Updates packages of SUSE.
@@ -97,6 +99,7 @@ impl SystemProgram {
             Self::Ip6tablesLegacySave => ("ip6tables-legacy-save", "iptables"),
             Self::Ip6tablesLegacyRestore => ("ip6tables-legacy-restore", "iptables"),
             Self::AptGet => ("apt-get", "apt"),
+            Self::Dpkg => ("dpkg", "dpkg"),
             Self::Dnf => ("dnf", "dnf"),
             Self::Zypper => ("zypper", "zypper"),
             Self::Systemctl => ("systemctl", "systemd"),

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::host::Host;
-use crate::host::programs::SystemProgram::{self, AptGet, Dnf, Systemctl, Zypper};
+use crate::host::programs::SystemProgram::{self, AptGet, Dnf, Dpkg, Systemctl, Zypper};
 use crate::host::programs::{Call, Output, SYSTEM_DIRS};
 use crate::progress::StepError;
 
@@ -82,6 +82,11 @@ pub(crate) async fn update(host: &Host, security: bool) -> Result<bool, StepErro
 }
 
 async fn update_by_apt(host: &Host, security: bool) -> Result<(), StepError> {
+    if is_dpkg_interrupted(host) {
+        // It may fail on a half unpacked package, which apt then installs again, or on the lock of a running dpkg,
+        // for which apt waits. apt reports what is left.
+        run(host, Dpkg, &["--force-confdef", "--force-confold", "--configure", "--pending"]).await?;
+    }
     // Otherwise a source that cannot be reached is only a warning, and the machine would be called current.
     let output = run(host, AptGet, &["-o", "APT::Update::Error-Mode=any", "update"]).await?;
     output.success("apt-get update", REMEDY)?;
@@ -102,6 +107,16 @@ async fn update_by_apt(host: &Host, security: bool) -> Result<(), StepError> {
     }
     let args = [&APT[..], &["--only-upgrade", "--no-remove", "install", "--"], &chosen].concat();
     run(host, AptGet, &args).await?.success("apt-get install", REMEDY).map(drop)
+}
+
+/// Whether dpkg's journal has entries, as after a power cut during an update. apt refuses to work then.
+fn is_dpkg_interrupted(host: &Host) -> bool {
+    let entries = std::fs::read_dir(host.root.path().join("var/lib/dpkg/updates"));
+    entries
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|entry| entry.file_name().to_string_lossy().parse::<u32>().is_ok())
 }
 
 /// The packages of a simulated upgrade that come from a source for security: `Inst NAME [OLD] (NEW SOURCES [ARCH])`.
