@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use qb_tests::kubernetes;
-use qb_tests::lab::{self, Kind, Lab, MACHINE, Place, Release, State};
+use qb_tests::lab::{self, Kind, Lab, MACHINE, Place, Release, State, Vm};
 use serde_json::{Value, json};
 
 /// A laboratory of hosts on this machine: systemd as PID 1, own disk, own card, one segment
@@ -27,6 +27,7 @@ const EXAMPLES: &str = "\
 Examples:
   qb-lab up -n 5                               five hosts of Debian 12 (90 s the first time, then 5 s)
   qb-lab boot 6 --release bullseye             one more, of Debian 11
+  qb-lab boot 7 --vm                           one with a kernel of its own, under emulation (a minute)
   qb-lab push 1 target/qb-agent.deb /root/     a file onto a host
   qb-lab exec 1 -- apt-get install -y /root/qb-agent.deb
   qb-lab sh 1                                  a shell on it
@@ -130,7 +131,7 @@ enum Verb {
         #[arg(value_name = "I", value_parser = host)]
         host: u8,
     },
-    /// Cuts a host's power: SIGKILL of its PID 1; the disk stays
+    /// Cuts a host's power: SIGKILL of its PID 1, or of qemu; the disk stays
     Kill {
         /// Number of the host
         #[arg(value_name = "I", value_parser = host)]
@@ -191,11 +192,23 @@ struct Made {
     /// Hosts that can be nodes of Kubernetes
     #[arg(long)]
     kubernetes: bool,
+    /// Virtual machines: Debian's kernel under qemu with software emulation; needs `.ci/setup vm`
+    #[arg(long)]
+    vm: bool,
+    /// With SELinux enforcing Debian's policy, instead of AppArmor
+    #[arg(long, requires = "vm")]
+    selinux: bool,
 }
 
 impl Made {
-    fn kind(self) -> Kind {
-        Kind { kubernetes: self.kubernetes, ..Kind::of(self.release).with(self.include) }
+    fn boot(self, lab: &Lab, hosts: impl IntoIterator<Item = u8>) -> Result<()> {
+        let kind = Kind { kubernetes: self.kubernetes, ..Kind::of(self.release) };
+        if self.vm {
+            let vm = Vm { selinux: self.selinux, include: self.include.into_iter().collect() };
+            lab.boot_vm(hosts, &kind, &vm).map(drop)
+        } else {
+            lab.boot(hosts, &kind.with(self.include)).map(drop)
+        }
     }
 }
 
@@ -247,10 +260,10 @@ fn run(options: Options) -> Result<ExitCode> {
     let lab = Lab::open(&name)?;
     match options.verb {
         Verb::Up { hosts, made } => {
-            lab.boot(1..=hosts, &made.kind())?;
+            made.boot(&lab, 1..=hosts)?;
             print_table(&status(&lab)?);
         }
-        Verb::Boot { hosts, made } => drop(lab.boot(hosts, &made.kind())?),
+        Verb::Boot { hosts, made } => made.boot(&lab, hosts)?,
         Verb::Exec { host, command } => return code(lab.host(host).attach(&command)?),
         Verb::Sh { host } => return code(lab.host(host).attach(&["bash".to_owned(), "-l".to_owned()])?),
         Verb::Net { command } => {
@@ -319,6 +332,7 @@ fn status(lab: &Lab) -> Result<Value> {
             "address": host.address(),
             "release": kind.release,
             "include": kind.include,
+            "vm": host.is_vm(),
             "state": state,
             "system": system.trim(),
         }));

@@ -1,6 +1,7 @@
 //! One host: a machine with systemd as PID 1, its own disk and its own card.
 
 use std::fs::{self, DirBuilder, File};
+use std::io::IsTerminal as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,6 +14,7 @@ use serde::Serialize;
 
 use super::place::{MAX_HOST, Place, address};
 use super::release::Kind;
+use super::vm::{self, Vm};
 use super::{cgroups, net, system, tree};
 use crate::command::Ran;
 use crate::wait::eventually;
@@ -31,9 +33,12 @@ const INIT_SCRIPT: &str = include_str!("../../lab/init.sh");
 const JOIN_SCRIPT: &str = include_str!("../../lab/join.sh");
 
 /// Units that disturb: timers that look for updates where there is no way out, a login on a console that is a
-/// pipe, modules of a kernel that is not the host's.
-const MASKED: [&str; 4] =
-    ["apt-daily.timer", "apt-daily-upgrade.timer", "console-getty.service", "systemd-modules-load.service"];
+/// pipe.
+const MASKED: [&str; 3] = ["apt-daily.timer", "apt-daily-upgrade.timer", "console-getty.service"];
+/// Masked as well on hosts that share this machine's kernel.
+const LOAD_MODULES: &str = "systemd-modules-load.service";
+/// The file, in a host's folder, that makes it a virtual machine.
+const VM_FILE: &str = "vm.json";
 
 /// Folders of a node of Kubernetes that lie on this machine's disk itself, since containers have overlays of their
 /// own there, and no overlay can lie on an overlay; what each is called beside the overlay's upper layer.
@@ -112,13 +117,32 @@ impl Host {
         serde_json::from_slice(&bytes).with_context(|| format!("{} is damaged", path.display()))
     }
 
+    /// Whether it is a virtual machine.
+    pub fn is_vm(&self) -> bool {
+        self.dir().join(VM_FILE).is_file()
+    }
+
+    /// A time limit of ordinary hosts, as it counts for this one.
+    fn scaled(&self, limit: Duration) -> Duration {
+        if self.is_vm() { limit * vm::SLOWDOWN } else { limit }
+    }
+
     /// Gives it an empty disk on a tree of this kind, unless it has a disk.
     pub(super) fn make(&self, kind: &Kind) -> Result<()> {
+        self.make_as(kind, None)
+    }
+
+    /// The same, as a virtual machine if one is given.
+    pub(super) fn make_as(&self, kind: &Kind, vm: Option<&Vm>) -> Result<()> {
         ensure!((1..=MAX_HOST).contains(&self.index), "host {}: there are hosts 1 to {MAX_HOST}", self.index);
         if self.exists() {
             return Ok(());
         }
         tree::ensure_tree(&self.place, kind)?;
+        if self.is_vm() {
+            // Its maker was killed before the host was complete.
+            fs::remove_dir_all(self.dir())?;
+        }
         let disk = self.dir().join("disk");
         for below in ["upper/etc/systemd/system", "work", "root"] {
             let dir = disk.join(below);
@@ -129,7 +153,7 @@ impl Host {
         (1..=MAX_HOST).for_each(|i| names += &format!("{} h{i}\n", address(i)));
         fs::write(disk.join("upper/etc/hostname"), format!("{}\n", self.name()))?;
         fs::write(disk.join("upper/etc/hosts"), names)?;
-        for unit in MASKED {
+        for unit in MASKED.into_iter().chain(vm.is_none().then_some(LOAD_MODULES)) {
             let link = disk.join("upper/etc/systemd/system").join(unit);
             match std::os::unix::fs::symlink("/dev/null", link) {
                 // Its maker was killed after this.
@@ -137,7 +161,10 @@ impl Host {
                 made => made.with_context(|| format!("cannot mask {unit}"))?,
             }
         }
-        if kind.kubernetes {
+        if let Some(vm) = vm {
+            fs::write(self.dir().join(VM_FILE), serde_json::to_vec(vm)?)?;
+            vm.make_disk(&self.place, self.index, kind)?;
+        } else if kind.kubernetes {
             for (_, name) in OWN_DISK {
                 DirBuilder::new().recursive(true).mode(0o755).create(disk.join("data").join(name))?;
             }
@@ -151,10 +178,11 @@ impl Host {
         fs::rename(&new, &to).with_context(|| format!("cannot write {}", to.display()))
     }
 
-    /// Its PID 1 as this machine counts, once that is systemd.
+    /// Its PID 1 as this machine counts, once that is systemd; of a virtual machine, qemu.
     fn leader(&self) -> Result<Option<u32>> {
         let all = cgroups::processes(&self.place.tag, &self.name())?;
-        Ok(all.into_iter().find(|pid| is_leader(*pid)))
+        let leads: fn(u32) -> bool = if self.is_vm() { vm::is_qemu } else { is_leader };
+        Ok(all.into_iter().find(|pid| leads(*pid)))
     }
 
     /// How it is.
@@ -180,17 +208,38 @@ impl Host {
     /// Switches it on, if it is off, and returns at once.
     pub(super) fn start(&self) -> Result<Starting> {
         let kind = self.kind()?;
-        let tree = tree::ensure_tree(&self.place, &kind)?;
         let _alone = self.lock()?;
         if self.state()? != State::Off {
             return Ok(Starting(None));
         }
         self.clear()?;
+        let mut command = if self.is_vm() { self.qemu()? } else { self.nspawn(&kind)? };
+        let console = File::create(self.dir().join("console.log")).context("cannot write a console's log")?;
+        let errors = console.try_clone()?;
+        command.stdin(Stdio::null()).stdout(console).stderr(errors);
+        let mut child = command.spawn().context("cannot start a host's supervisor")?;
+        let wait = move || drop(child.wait());
+        Ok(Starting(Some(std::thread::spawn(wait))))
+    }
+
+    /// Connects a virtual machine to the bridge, and returns the command that runs it.
+    fn qemu(&self) -> Result<Command> {
+        let vm: Vm = serde_json::from_slice(&fs::read(self.dir().join(VM_FILE))?).context(VM_FILE)?;
+        net::connect_tap(&self.place, self.index)?;
+        let mut command = system::program("setsid");
+        command.arg("sh").arg(self.script("join.sh", JOIN_SCRIPT)?);
+        command.args(cgroups::make(&self.place.tag, &self.name())?).args(["--", "sh"]);
+        command.args(vm.boot_arguments(&self.place, self.index)).current_dir(self.dir());
+        Ok(command)
+    }
+
+    /// The same for an ordinary host.
+    fn nspawn(&self, kind: &Kind) -> Result<Command> {
+        let tree = tree::ensure_tree(&self.place, kind)?;
         net::connect(&self.place, self.index)?;
         let groups = cgroups::make(&self.place.tag, &self.name())?;
         let init = self.script("init.sh", INIT_SCRIPT)?;
         let boot = self.script("boot.sh", BOOT_SCRIPT)?;
-        let console = File::create(self.dir().join("console.log")).context("cannot write a console's log")?;
         // A session of its own: it outlives this program, which is what `up` is for. Mounts made from now on
         // stay with it; what is unmounted here (a namespace's name) is unmounted there.
         let mut command = system::program("setsid");
@@ -201,11 +250,7 @@ impl Host {
         if kind.kubernetes {
             command.args(self.kubernetes_options());
         }
-        let errors = console.try_clone()?;
-        command.stdin(Stdio::null()).stdout(console).stderr(errors);
-        let mut child = command.spawn().context("cannot start a host's supervisor")?;
-        let wait = move || drop(child.wait());
-        Ok(Starting(Some(std::thread::spawn(wait))))
+        Ok(command)
     }
 
     /// What `systemd-nspawn` is told besides for a node of Kubernetes.
@@ -248,26 +293,35 @@ impl Host {
     /// It takes too long, or a unit failed; says which.
     pub fn wait_running(&self) -> Result<()> {
         let begun = Instant::now();
-        let ended = eventually(BOOT, &format!("host {} is running", self.index), || {
+        let ended = self.eventually(self.scaled(BOOT), "it is running", |_| {
+            if self.is_vm() && self.state()? == State::Off {
+                return Ok(Err(None));
+            }
             let said = self.exec(&["systemctl", "is-system-running"])?;
             match said.stdout.trim() {
                 "running" => Ok(Ok(())),
-                word @ ("degraded" | "maintenance" | "stopping") => Ok(Err(word.to_owned())),
+                word @ ("degraded" | "maintenance" | "stopping") => Ok(Err(Some(word.to_owned()))),
                 word => Err(anyhow!("it is {word}{}", said.stderr.trim())),
             }
         })?;
-        if begun.elapsed() >= SLOW {
+        if begun.elapsed() >= SLOW && !self.is_vm() {
             let blame = self.exec(&["systemd-analyze", "blame", "--no-pager"])?.stdout;
             let slowest = blame.lines().take(5).map(str::trim).collect::<Vec<_>>().join("; ");
             eprintln!("lab: host {} took {} s: {slowest}", self.index, begun.elapsed().as_secs());
         }
         let Err(word) = ended else { return Ok(()) };
+        let word = word.with_context(|| format!("host {} went off: {}", self.index, self.console_end()))?;
         let failed = self.exec(&["systemctl", "--failed", "--no-legend", "--plain"])?;
         bail!("host {} is {word}: {}", self.index, failed.stdout.trim())
     }
 
-    fn enter(&self) -> Result<Command> {
+    /// The command that runs these arguments on the host; variables may come first.
+    fn enter(&self, args: &[&str], terminal: bool) -> Result<Command> {
         let pid = self.running()?;
+        let args = [&["env", "-i"], &ENVIRONMENT[..], args].concat();
+        if self.is_vm() {
+            return Ok(vm::ssh(&self.place, self.index, &args, terminal));
+        }
         let join = self.script("join.sh", JOIN_SCRIPT)?;
         let mut command = system::program("sh");
         command.arg(join).args(cgroups::of_process(pid)?).args([
@@ -277,14 +331,13 @@ impl Host {
             &pid.to_string(),
         ]);
         command.args(["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd", "--"]);
-        command.args(["env", "-i"]).args(ENVIRONMENT);
+        command.args(args);
         Ok(command)
     }
 
     fn feed(&self, args: &[&str], input: &[u8], limit: Duration) -> Result<system::Done> {
         ensure!(!args.is_empty(), "no command for host {}", self.index);
-        let mut command = self.enter()?;
-        command.args(args);
+        let (command, limit) = (self.enter(args, false)?, self.scaled(limit));
         let mut done =
             system::run(command, input, limit).with_context(|| format!("on host {}", self.index))?;
         done.line = format!("h{}: {}", self.index, args.join(" "));
@@ -294,7 +347,7 @@ impl Host {
     /// Runs a command as root to its end, whatever that is.
     ///
     /// # Errors
-    /// The host is off, or the command is not done after [`EXEC`].
+    /// The host is off, or the command is not done after [`EXEC`]; a virtual machine has ten times as long.
     pub fn exec(&self, args: &[&str]) -> Result<Ran> {
         self.exec_within(EXEC, args)
     }
@@ -328,9 +381,10 @@ impl Host {
     /// # Errors
     /// The host is off.
     pub fn attach(&self, args: &[String]) -> Result<i32> {
-        let mut command = self.enter()?;
         // What draws on a terminal needs its name.
-        command.args(std::env::var("TERM").map(|term| format!("TERM={term}"))).args(args);
+        let term = std::env::var("TERM").map(|term| format!("TERM={term}"));
+        let args: Vec<&str> = term.iter().chain(args).map(String::as_str).collect();
+        let mut command = self.enter(&args, std::io::stdin().is_terminal())?;
         let status = command.status().context("cannot start a shell")?;
         Ok(status.code().unwrap_or(255))
     }
@@ -365,8 +419,8 @@ impl Host {
         Ok(self.feed(&["cat", "--", path], b"", EXEC)?.ok()?.stdout)
     }
 
-    /// Cuts its power: its processes are gone in the middle of what they did. Its disk stays; what was not
-    /// synced stays too, since this kernel runs on.
+    /// Cuts its power: its processes are gone in the middle of what they did. Its disk stays. A virtual
+    /// machine loses what it had not synced; an ordinary host does not, since this kernel runs on.
     ///
     /// # Errors
     /// It is not on, or something of it does not go.
@@ -384,7 +438,7 @@ impl Host {
         let _alone = self.lock()?;
         self.running()?;
         let asked = self.exec(&["systemctl", "--no-block", "poweroff"])?;
-        eventually(OFF, &format!("host {} goes down", self.index), || {
+        eventually(self.scaled(OFF), &format!("host {} goes down", self.index), || {
             ensure!(self.state()? == State::Off, "it runs: {}", asked.stderr.trim());
             Ok(())
         })?;
@@ -409,6 +463,7 @@ impl Host {
         let groups: Vec<_> =
             cgroups::find(&self.place.tag)?.iter().map(|dir| dir.join(self.name())).collect();
         cgroups::remove(&groups)?;
+        vm::hang_up(&self.dir())?;
         net::disconnect(&self.place, self.index)
     }
 
@@ -425,7 +480,9 @@ impl Host {
     /// # Errors
     /// Time is over.
     pub fn eventually<T>(&self, limit: Duration, what: &str, look: impl Fn(&Self) -> Result<T>) -> Result<T> {
-        eventually(limit, &format!("host {}: {what}", self.index), || look(self))
+        let pause = if self.is_vm() { vm::POLL_PAUSE } else { Duration::ZERO };
+        let check = || look(self).inspect_err(|_| std::thread::sleep(pause));
+        eventually(limit, &format!("host {}: {what}", self.index), check)
     }
 }
 

@@ -11,6 +11,7 @@
 //!     tree.rs               cgroups.rs     root trees, made once; control groups of hosts
 //!        |
 //!     release.rs  place.rs  system.rs      pure: what a tree holds, names; programs with a deadline
+//!     vm.rs                                hosts with a kernel of their own
 //! ```
 //!
 //! Invariants: this machine's own network and mounts are never changed; everything carries the name of its
@@ -28,6 +29,7 @@ mod saved;
 mod sweep;
 pub(crate) mod system;
 mod tree;
+mod vm;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -49,6 +51,7 @@ pub use saved::{Inputs, Setup};
 pub use system::require;
 pub use tree::MIRROR;
 pub(crate) use tree::mirror;
+pub use vm::Vm;
 
 /// Variable with which a laboratory of tests stays for a look.
 pub const KEEP: &str = "QB_LAB_KEEP";
@@ -131,6 +134,24 @@ impl Lab {
         let hosts: Vec<_> = hosts.into_iter().map(|i| self.host(i)).collect();
         hosts.iter().try_for_each(|host| host.make(kind))?;
         self.start(hosts)
+    }
+
+    /// [`Self::boot`] for virtual machines. Each takes a whole core while it works.
+    ///
+    /// # Errors
+    /// qemu is missing, or one does not boot; says what its console said.
+    pub fn boot_vm(&self, hosts: impl IntoIterator<Item = u8>, kind: &Kind, vm: &Vm) -> Result<Vec<Host>> {
+        let hosts: Vec<_> = hosts.into_iter().map(|i| self.host(i)).collect();
+        hosts.iter().try_for_each(|host| host.make_as(kind, Some(vm)))?;
+        self.start(hosts)
+    }
+
+    /// Makes the root tree of a virtual machine ahead, if it is missing.
+    ///
+    /// # Errors
+    /// qemu is missing, or the mirror of Debian does not answer.
+    pub fn prepare_vm(&self, kind: &Kind, vm: &Vm) -> Result<PathBuf> {
+        vm.ensure_tree(&self.place, kind)
     }
 
     /// Boots hosts that have a disk, and waits until all are running.
@@ -224,8 +245,12 @@ impl Lab {
     /// Lets at most so many Mbit/s through a host's cable, each way, until it boots again.
     ///
     /// # Errors
-    /// The host is off.
+    /// The host is off, or is a virtual machine.
     pub fn narrow(&self, host: u8, mbit: u32) -> Result<()> {
+        ensure!(
+            !self.host(host).is_vm(),
+            "host {host} is a virtual machine, whose bandwidth cannot be limited"
+        );
         net::narrow(&self.place, host, mbit)
     }
 

@@ -80,7 +80,21 @@ pub(super) fn connect(place: &Place, host: u8) -> Result<()> {
     Ok(())
 }
 
-fn mac(number: u8) -> String {
+/// Gives a virtual machine a new tap on the bridge.
+pub(super) fn connect_tap(place: &Place, host: u8) -> Result<()> {
+    disconnect(place, host)?;
+    let port = port(host);
+    ip(&place.net(), &format!("tuntap add dev {port} mode tap\nlink set {port} master {BRIDGE}\n"))?;
+    plug(place, host, !read(place)?.unplugged.contains(&host))
+}
+
+fn has_port(place: &Place, host: u8) -> bool {
+    let net = place.net();
+    path(&net).exists() && tool("ip", ["-n", &net, "link", "show", &port(host)], "").is_ok()
+}
+
+/// The MAC address of a host, or of this machine.
+pub(super) fn mac(number: u8) -> String {
     let [a, b, c] = NET;
     format!("02:{a:02x}:{b:02x}:{c:02x}:00:{number:02x}")
 }
@@ -88,7 +102,7 @@ fn mac(number: u8) -> String {
 /// Takes a host's card away.
 pub(super) fn disconnect(place: &Place, host: u8) -> Result<()> {
     let (net, own) = (place.net(), place.host_net(host));
-    if path(&net).exists() && tool("ip", ["-n", &net, "link", "show", &port(host)], "").is_ok() {
+    if has_port(place, host) {
         // By name and before the namespace: the kernel gives a namespace's cards back only later.
         tool("ip", ["-n", &net, "link", "del", &port(host)], "")?;
     }
@@ -141,7 +155,7 @@ pub(super) fn change(place: &Place, edit: impl FnOnce(&mut Faults)) -> Result<()
     apply(place, &faults)?;
     for host in before.unplugged.symmetric_difference(&faults.unplugged) {
         // A host that is off has no card; it gets one as it is plugged then.
-        if path(&place.host_net(*host)).exists() {
+        if has_port(place, *host) {
             plug(place, *host, !faults.unplugged.contains(host))?;
         }
     }

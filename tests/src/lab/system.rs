@@ -205,7 +205,7 @@ pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|program| program.is_file())
 }
 
-fn find(tool: &str) -> Option<PathBuf> {
+pub(super) fn find(tool: &str) -> Option<PathBuf> {
     PATH.split(':').map(|dir| Path::new(dir).join(tool)).find(|path| path.is_file())
 }
 
