@@ -54,6 +54,7 @@
 //! | `bundle/` | verifies and unpacks bundles |
 //! | `tls/`, `seal.rs` | certificates and HTTPS; secrets that only one node can open (HPKE) |
 //! | `dir.rs`, `cluster_dir.rs` | file access that follows no links; where a cluster's files are |
+//! | `blocking.rs` | runs code that waits for the disk without holding up other tasks |
 //! | `progress.rs`, `clock.rs` | progress and errors of steps; the machine's clock |
 //!
 //! A folder uses only those that do not use it: there are no circles of imports.
@@ -75,6 +76,7 @@
 mod access;
 mod addons;
 mod backup;
+mod blocking;
 mod bundle;
 mod certificates;
 mod cleanup;

@@ -46,6 +46,45 @@ pub(super) struct InitConfiguration {
     #[serde(rename = "localAPIEndpoint")]
     pub(super) local_api_endpoint: Endpoint,
     pub(super) node_registration: NodeRegistration,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) timeouts: Option<Timeouts>,
+}
+
+/// How long kubeadm waits for a service to start. Its default of 4 minutes is too short for a slow machine. The executor
+/// gives up sooner when nothing advances. kubeadm also sizes the startup probes of the control plane by this.
+const START_TIMEOUT: &str = "30m0s";
+/// How long kubeadm repeats a request. This is less than the executor waits, so that kubeadm's own error is reported.
+const REQUEST_TIMEOUT: &str = "4m0s";
+
+/// kubeadm's own time limits, since v1beta4.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Timeouts {
+    control_plane_component_health_check: &'static str,
+    kubelet_health_check: &'static str,
+    tls_bootstrap: &'static str,
+    #[serde(rename = "kubernetesAPICall")]
+    kubernetes_api_call: &'static str,
+    #[serde(rename = "etcdAPICall")]
+    etcd_api_call: &'static str,
+}
+
+impl Timeouts {
+    /// The limits for a release; none if its configuration lacks them.
+    pub(super) fn of(release: Release) -> Option<Self> {
+        release.api().ends_with("v1beta4").then_some(Self {
+            control_plane_component_health_check: START_TIMEOUT,
+            kubelet_health_check: START_TIMEOUT,
+            tls_bootstrap: START_TIMEOUT,
+            kubernetes_api_call: REQUEST_TIMEOUT,
+            etcd_api_call: REQUEST_TIMEOUT,
+        })
+    }
+
+    /// The one limit that older configurations have: see [`ApiServer::timeout_for_control_plane`].
+    pub(super) fn for_control_plane(release: Release) -> Option<&'static str> {
+        Self::of(release).is_none().then_some(START_TIMEOUT)
+    }
 }
 
 /// A bootstrap token that grants nothing: no role is bound to its group, and it expires after a second. Without an
@@ -105,6 +144,8 @@ pub(super) struct JoinConfiguration {
     pub(super) node_registration: NodeRegistration,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) control_plane: Option<JoinControlPlane>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) timeouts: Option<Timeouts>,
 }
 
 /// How a joining node finds the cluster: from a file with its authority and a certificate that is valid for minutes.
@@ -156,6 +197,9 @@ pub(super) struct Networking {
 pub(super) struct ApiServer {
     #[serde(rename = "certSANs")]
     pub(super) cert_sans: Vec<String>,
+    /// How long kubeadm waits for the control plane, before v1beta4.
+    #[serde(rename = "timeoutForControlPlane", skip_serializing_if = "Option::is_none")]
+    pub(super) timeout_for_control_plane: Option<&'static str>,
 }
 
 /// A component with extra arguments.

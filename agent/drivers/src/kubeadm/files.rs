@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::config::{
     ApiServer, Args, BootstrapToken, ClusterConfiguration, Component, Conntrack, Discovery, Endpoint, Etcd,
     FileDiscovery, InitConfiguration, JoinConfiguration, JoinControlPlane, KubeProxyConfiguration,
-    KubeletConfiguration, LocalEtcd, Networking, NodeRegistration,
+    KubeletConfiguration, LocalEtcd, Networking, NodeRegistration, Timeouts,
 };
 use super::shutdown::GRACE;
 use super::{API_SERVER_PORT, BALANCER, Compiler, DISCOVERY};
@@ -101,6 +101,7 @@ impl Compiler<'_> {
             bootstrap_tokens: vec![BootstrapToken::without_permissions()],
             local_api_endpoint: self.endpoint(),
             node_registration: self.registration(),
+            timeouts: Timeouts::of(self.release),
         };
         let mut text = self.documents("kubeadm.yaml", &[yaml(&init), yaml(&self.cluster_configuration())])?;
         text.push_str(&self.documents("kubeadm.yaml", &[yaml(&self.kubelet()), yaml(&self.proxy())])?);
@@ -118,6 +119,7 @@ impl Compiler<'_> {
             node_registration: self.registration(),
             control_plane: (self.order.role == NodeRole::ControlPlane)
                 .then(|| JoinControlPlane { local_api_endpoint: self.endpoint() }),
+            timeouts: Timeouts::of(self.release),
         };
         self.cluster_file(super::CONFIG, self.documents("kubeadm.yaml", &[yaml(&join)])?)
     }
@@ -167,7 +169,10 @@ impl Compiler<'_> {
                 service_subnet: settings.services.to_string(),
                 dns_domain: "cluster.local".to_owned(),
             },
-            api_server: ApiServer { cert_sans },
+            api_server: ApiServer {
+                cert_sans,
+                timeout_for_control_plane: Timeouts::for_control_plane(self.release),
+            },
             controller_manager: Component { extra_args: Args::of(self.release, &given) },
             etcd: Etcd {
                 local: LocalEtcd {
@@ -254,6 +259,8 @@ impl Compiler<'_> {
             "",
             "[Service]",
             "Type=notify",
+            "# A slow machine needs longer than the default, most of all with many containers.",
+            "TimeoutStartSec=10min",
             &format!("Environment=PATH={}", self.search_path()),
             &format!("ExecStart={home}/current/bin/containerd --config {home}/config/containerd.toml"),
             "# Containers live on when the runtime is started anew.",

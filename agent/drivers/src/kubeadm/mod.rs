@@ -81,7 +81,7 @@ const CRICTL: &str = "bin/crictl";
 /// The phase of kubeadm's `init` and `upgrade` that installs its DNS.
 const DNS_PHASE: &str = "addon/coredns";
 const MIB: u64 = 1 << 20;
-/// Time limits in seconds: several times what the runs took on two slow cores.
+/// Seconds for which a run may make no progress: several times what whole runs took on two slow cores.
 const INIT_LIMIT_S: u16 = 300;
 const JOIN_LIMIT_S: u16 = 300;
 const UPGRADE_LIMIT_S: u16 = 600;

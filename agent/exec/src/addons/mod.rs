@@ -197,12 +197,7 @@ impl Exec {
             self.0.check_has_cluster(&addon.cluster)?;
             if let Some((choice, bundle)) = addon.choice.as_ref().zip(bundle) {
                 addon.check(choice, bundle.head().manifest())?;
-                let (dir, folder) = (Arc::clone(&dir), folder.clone());
-                let unpacked =
-                    tokio::task::spawn_blocking(move || unpack::unpack(&dir, &folder, &bundle)).await;
-                unpacked
-                    .map_err(|_| StepError::cancelled())?
-                    .map_err(|e| StepError::new(e.to_string(), "nothing was installed"))?;
+                self.0.unpacker.unpack((&dir, &folder), &bundle, |_| ()).await?;
             }
             let job = HostJob::new(
                 addon.cluster.clone(),

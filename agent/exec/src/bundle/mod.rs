@@ -1,7 +1,8 @@
 //! Bundles of software for clusters. The agent opens the bundle's file and hands it to the executor; it could still
 //! change the file. Therefore the head is verified and kept in memory, and each chunk is verified whenever it is read.
-//! Unpacking is in `unpack.rs`.
+//! Unpacking is in `unpack.rs`, its progress in `progress.rs`.
 
+pub(crate) mod progress;
 pub(crate) mod unpack;
 
 use std::fs::File;
@@ -95,11 +96,14 @@ impl Bundle {
         &self.beginning
     }
 
+    /// Bytes of its files for this machine.
+    fn unpacked_bytes(&self) -> u64 {
+        self.head.manifest().artifacts_for(std::env::consts::ARCH).map(|(_, a)| a.unpacked).sum()
+    }
+
     /// Checks that the disk of this directory has room for its files.
     pub(crate) fn fits(&self, dir: &Dir) -> Result<(), TakeError> {
-        let unpacked: u64 =
-            self.head.manifest().artifacts_for(std::env::consts::ARCH).map(|(_, a)| a.unpacked).sum();
-        let (need, free) = (unpacked.saturating_add(SPARE_BYTES), dir.free_bytes()?);
+        let (need, free) = (self.unpacked_bytes().saturating_add(SPARE_BYTES), dir.free_bytes()?);
         if need > free {
             return Err(TakeError::Room { need: need >> 20, free: free >> 20 });
         }

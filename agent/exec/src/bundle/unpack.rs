@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use qb_drivers::RelPath;
 use qb_drivers::bundle::limits::ENTRIES;
@@ -14,6 +16,18 @@ use qb_model::ids::{Digest, PublicKey};
 use crate::bundle::{Bundle, SYNC_EVERY, TakeError};
 use crate::cluster_dir::cluster_dir;
 use crate::dir::Dir;
+
+/// Bytes that are written between two counts. [`SYNC_EVERY`] is a multiple of it.
+const PIECE: u64 = 1 << 20;
+
+/// What the thread that unpacks shares with the task that waits for it.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    /// Bytes of files that are written.
+    pub(super) written: AtomicU64,
+    /// Set when nobody waits any more: unpacking then fails at its next piece.
+    pub(super) abandoned: AtomicBool,
+}
 
 /// Why a bundle was not unpacked. Nothing of it is left on the disk.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +80,7 @@ pub(crate) fn unpacked_manifest(
 }
 
 /// Unpacks a bundle into `into`/`sha256-<hex>` below `dir`.
-pub(crate) fn unpack(dir: &Dir, into: &RelPath, bundle: &Bundle) -> Result<(), UnpackError> {
+pub(crate) fn unpack(dir: &Dir, into: &RelPath, bundle: &Bundle, meter: &Meter) -> Result<(), UnpackError> {
     let io = |source: io::Error| UnpackError::Io { artifact: "all".to_owned(), source };
     let clean = |text: &str| text.parse::<RelPath>().map_err(|e| io(io::Error::other(e)));
     let name = directory_name(&bundle.head().digest());
@@ -75,7 +89,7 @@ pub(crate) fn unpack(dir: &Dir, into: &RelPath, bundle: &Bundle) -> Result<(), U
     dir.make_dirs(&temporary).map_err(io)?;
     let target = dir.sub(&temporary).map_err(io)?;
     target.open_to_all().map_err(io)?;
-    let unpacked = Tree { target: &target, seen: BTreeMap::new() }.fill(bundle);
+    let unpacked = Tree { target: &target, meter, seen: BTreeMap::new() }.fill(bundle);
     // Everything is synced before the directory gets its name.
     if let Err(error) = unpacked.and_then(|()| target.sync_all().map_err(io)) {
         dir.remove_tree(&temporary).map_err(io)?;
@@ -91,6 +105,7 @@ pub(crate) fn unpack(dir: &Dir, into: &RelPath, bundle: &Bundle) -> Result<(), U
 /// The state of unpacking.
 struct Tree<'a> {
     target: &'a Dir,
+    meter: &'a Meter,
     /// Existing names in lower case, with the exact name, and whether it is a directory.
     seen: BTreeMap<String, (String, bool)>,
 }
@@ -178,12 +193,16 @@ impl Tree<'_> {
         let mut file = self.target.create_new(at, mode)?;
         let mut left = size;
         while left > 0 {
-            let most = left.min(SYNC_EVERY);
+            if self.meter.abandoned.load(Relaxed) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            let most = left.min(PIECE);
             if io::copy(&mut from.take(most), &mut file)? != most {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             left -= most;
-            if left > 0 {
+            self.meter.written.fetch_add(most, Relaxed);
+            if left > 0 && (size - left).is_multiple_of(SYNC_EVERY) {
                 file.sync_data()?;
             }
         }

@@ -83,7 +83,9 @@ fn files_and_archives_unpack_again_and_again_into_one_tree() {
     let dir = Dir::open(temp.path()).unwrap();
     let into: RelPath = "bundle".parse().unwrap();
     for _ in 0..2 {
-        unpack(&dir, &into, &bundle).unwrap();
+        let meter = Meter::default();
+        unpack(&dir, &into, &bundle, &meter).unwrap();
+        assert_eq!(meter.written.load(Relaxed), (image.len() + 7 + 10 + 6) as u64);
         // The tree, and its head.
         assert_eq!(dir.sub(&into).unwrap().names().unwrap().len(), 2);
     }
@@ -123,7 +125,7 @@ fn places_that_clash_are_refused_and_leave_nothing() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::open(temp.path()).unwrap();
         let into: RelPath = "bundle".parse().unwrap();
-        let result = unpack(&dir, &into, &bundle_of(&artifacts));
+        let result = unpack(&dir, &into, &bundle_of(&artifacts), &Meter::default());
         assert!(matches!(result, Err(UnpackError::Entry { .. })), "{what}: {result:?}");
         assert_eq!(dir.sub(&into).unwrap().names().unwrap(), [], "{what}");
     }
@@ -137,7 +139,7 @@ fn a_file_that_changes_under_the_reader_is_refused() {
     let temp = tempfile::tempdir().unwrap();
     let dir = Dir::open(temp.path()).unwrap();
     let into: RelPath = "bundle".parse().unwrap();
-    let why = unpack(&dir, &into, &bundle).unwrap_err().to_string();
+    let why = unpack(&dir, &into, &bundle, &Meter::default()).unwrap_err().to_string();
     assert!(why.contains("chunk 1 of the bundle"), "{why}");
     assert_eq!(dir.sub(&into).unwrap().names().unwrap(), []);
 }
@@ -165,7 +167,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     for (name, archive) in cases {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::create(&temp.path().join("node")).unwrap();
-        let result = unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 512));
+        let result = unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 512), &Meter::default());
         assert!(matches!(result, Err(UnpackError::Entry { .. })), "{name}: {result:?}");
         assert_eq!(dir.sub(&"bundle".parse().unwrap()).unwrap().names().unwrap(), [], "{name}");
         let outside = std::fs::read_dir(temp.path()).unwrap().count();
@@ -183,5 +185,16 @@ fn a_header_that_lies_about_its_size_is_refused() {
     archive[..512].copy_from_slice(header.as_bytes());
     let temp = tempfile::tempdir().unwrap();
     let dir = Dir::open(temp.path()).unwrap();
-    assert!(unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 100 << 10)).is_err());
+    assert!(
+        unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 100 << 10), &Meter::default()).is_err()
+    );
+}
+
+#[test]
+fn unpacking_that_was_given_up_stops_and_leaves_nothing() {
+    let temp = tempfile::tempdir().unwrap();
+    let (dir, into) = (Dir::open(temp.path()).unwrap(), "bundle".parse().unwrap());
+    let meter = Meter { abandoned: true.into(), ..Meter::default() };
+    assert!(unpack(&dir, &into, &bundle_of(&[plain("VERSION", b"1.36.2", false)]), &meter).is_err());
+    assert!(dir.sub(&into).unwrap().names().unwrap().is_empty());
 }

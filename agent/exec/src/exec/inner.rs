@@ -11,6 +11,7 @@ use super::ExecConfig;
 use super::floor::{self, Floor};
 use super::problems::Problems;
 use super::site::Binding;
+use crate::bundle::progress::Unpacker;
 use crate::dir::Dir;
 use crate::jobs::runner::{Helpers, Runner};
 use crate::progress::StepError;
@@ -36,6 +37,8 @@ pub(crate) struct Inner {
     pub(crate) peers: Mutex<BTreeMap<Name, Vec<NetworkMember>>>,
     /// Hands jobs to helpers.
     pub(crate) runner: Runner,
+    /// Unpacks bundles.
+    pub(crate) unpacker: Unpacker,
     /// Digest of the join secret that was opened last.
     pub(super) opened: Mutex<Option<Digest>>,
     /// Grants for which a certificate was signed.

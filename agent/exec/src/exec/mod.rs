@@ -106,6 +106,7 @@ impl Exec {
             maintenance_begun: Arc::default(),
             peers,
             runner,
+            unpacker: Default::default(),
         };
         let exec = Self(Arc::new(inner));
         exec.start_units(units).await;

@@ -5,8 +5,10 @@
 //! |---|---|
 //! | `mod.rs` | reads the job, and calls the operation that does it |
 //! | `actions.rs` | steps of orders: which part of the crate carries out which action |
+//! | `watchdog.rs` | gives a job up when it stops advancing |
 
 pub(crate) mod actions;
+mod watchdog;
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -65,15 +67,38 @@ pub fn host(file: &Path) -> Result<(), HelperError> {
     let job: HostJob = serde_json::from_slice(&bytes).map_err(|e| wrong(&e.to_string()))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(HelperError::Result)?;
-    let ended = runtime.block_on(async {
-        let host = open(root, folder, lane, &job)?;
-        run_work(&host, &job.work).await
+    let ended = std::thread::scope(|scope| {
+        let (_job, running) = std::sync::mpsc::channel();
+        // Somebody waits for the answer to a question, and not for long.
+        if let Some(limit) = watchdog::limit().filter(|_| lane != Lane::Question) {
+            let (dir, status_file) = (&dir, folder.join(lane.status_file()));
+            scope.spawn(move || {
+                let Err(stalled) = watchdog::watch(limit, &status_file, &running) else { return };
+                let remedy = "check the load and the disks of this machine; the step is tried again";
+                if let Err(error) =
+                    finish(dir, lane, mark, Err(StepError::new(format!("it {stalled}"), remedy)))
+                {
+                    eprintln!("{error}");
+                }
+                // systemd ends the programs that the job has started.
+                std::process::exit(1);
+            });
+        }
+        runtime.block_on(async {
+            let host = open(root, folder, lane, &job)?;
+            run_work(&host, &job.work).await
+        })
     });
+    finish(&dir, lane, mark, ended)
+}
+
+/// Writes the result of a job, and a failure to the journal, too.
+fn finish(dir: &Dir, lane: Lane, mark: Digest, ended: Result<Outcome, StepError>) -> Result<(), HelperError> {
     let ended = ended.map_err(|e| JobFailure { text: e.text, remedy: e.remedy });
     if let Err(failure) = &ended {
         eprintln!("{}; {}", failure.text, failure.remedy);
     }
-    write(&dir, lane, &JobResult { mark, ended })
+    write(dir, lane, &JobResult { mark, ended })
 }
 
 /// Writes the result where the executor reads it.

@@ -9,18 +9,25 @@
 //! | `programs.rs`, `redact.rs` | starts programs with limits; removes secrets from their output |
 //! | `units.rs` | trait for the systemd units of the host |
 //! | `status.rs` | the line that shows people what a long step is doing |
+//! | `stall.rs`, `activity.rs` | tells slow work from work that hangs, by its output and its processes |
 
+pub(crate) mod activity;
 pub(crate) mod files;
 pub(crate) mod owned_files;
 pub(crate) mod programs;
 pub(crate) mod redact;
+pub(crate) mod stall;
 pub(crate) mod status;
 pub(crate) mod units;
+
+use std::time::Duration;
 
 use qb_model::ids::Name;
 
 use crate::dir::Dir;
+use activity::Processes;
 use programs::Programs;
+use stall::StallTimer;
 use status::StatusFile;
 use units::HostUnits;
 
@@ -38,4 +45,15 @@ pub(crate) struct Host {
     pub(crate) units: Box<dyn HostUnits>,
     /// Shows what a long step is doing.
     pub(crate) status: StatusFile,
+}
+
+impl Host {
+    /// Starts the timer of a wait for the container runtime, the kubelet or the control plane. It runs slower while they
+    /// are busy.
+    pub(crate) fn stall_timer(&self, limit: Duration) -> StallTimer {
+        StallTimer::start(
+            limit,
+            Processes { root: self.root.path().to_owned(), program: None, services: true },
+        )
+    }
 }

@@ -1,28 +1,30 @@
 //! Starts programs on the host. The helper starts programs in this file only. They come from the cluster's verified
 //! bundle tree, or from a fixed list of system programs. Each gets an argument vector, a fixed environment and
-//! directory, and a time limit. Its output is limited in size, and secrets are removed before it is shown.
+//! directory, and a limit of its time without progress. Its output is limited in size, and secrets are removed before it is shown.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use qb_drivers::RelPath;
 
+use super::activity::Processes;
 use super::redact::Redactor;
+use super::stall::{StallTimer, Stalled};
 use crate::host::status::StatusFile;
 use crate::limits::{OUTPUT_BYTES, TAIL_BYTES};
 use crate::progress::StepError;
 
 /// The system's directories of programs, in search order.
 pub(crate) const SYSTEM_DIRS: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
-/// Default time limit.
+/// Default limit of the time without progress.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Bytes that are read at once.
 const CHUNK: usize = 8 * 1024;
@@ -121,7 +123,7 @@ pub(crate) struct Call {
     pub(crate) args: Vec<String>,
     /// Its standard input.
     pub(crate) input: Vec<u8>,
-    /// Time limit.
+    /// For how long it may make no progress: see [`StallTimer`].
     pub(crate) limit: Duration,
     /// Most bytes of its standard output: more is an error.
     pub(crate) max_output: usize,
@@ -164,7 +166,7 @@ impl Call {
         Self { input: input.into(), ..self }
     }
 
-    /// Sets its time limit.
+    /// Sets for how long it may make no progress.
     pub(crate) fn limit(self, limit: Duration) -> Self {
         Self { limit, ..self }
     }
@@ -225,7 +227,7 @@ pub(crate) trait Programs: Send + Sync {
     /// Runs a program to its end.
     ///
     /// # Errors
-    /// It does not exist, cannot be started, took too long or printed too much. Another exit status than 0 is no error
+    /// It does not exist, cannot be started, stopped advancing or printed too much. Another exit status than 0 is no error
     /// here.
     fn run(&self, call: Call) -> BoxFuture<'_, Result<Output, StepError>>;
 }
@@ -254,23 +256,49 @@ impl Programs for HostPrograms {
                 )
             };
             let mut child = self.command(&program, &call).spawn().map_err(failed)?;
-            match timeout(call.limit, self.run_child(&mut child, &call)).await {
+            // The programs of a bundle have the node's services do most of their work.
+            let services = matches!(call.program, Program::Tree(_));
+            let processes = Processes { root: self.root.clone(), program: child.id(), services };
+            let timer = Mutex::new(StallTimer::start(call.limit, processes));
+            let ended = tokio::select! {
+                biased;
+                output = self.run_child(&mut child, &call, &timer) => Ok(output),
+                stalled = until_stalled(&timer) => Err(stalled),
+            };
+            match ended {
                 Ok(Ok(output)) => Ok(output),
                 Ok(Err(error)) if error.kind() == io::ErrorKind::FileTooLarge => Err(StepError::new(
                     format!("{name} printed more than {} bytes", call.max_output),
                     "the step is tried again; if this repeats, see `qb node logs NODE qb-exec`",
                 )),
                 Ok(Err(error)) => Err(failed(error)),
-                Err(_) => {
+                Err(stalled) => {
                     // The program itself ends now, and its children when the unit ends.
                     let _ = child.kill().await;
                     Err(StepError::new(
-                        format!("{name} took more than {} s", call.limit.as_secs()),
-                        "the step is tried again; look at the load and the disks of this machine",
+                        format!("{name} {stalled}"),
+                        if services {
+                            "`qb node logs NODE kubelet` or `qb node logs NODE qb-containerd` may show why; the step is tried again"
+                        } else {
+                            "check the disks and the network of this machine; the step is tried again"
+                        },
                     ))
                 }
             }
         })
+    }
+}
+
+/// Waits until the program of this timer has stopped advancing.
+async fn until_stalled(timer: &Mutex<StallTimer>) -> Stalled {
+    // Nothing panics while the lock is held.
+    let lock = || timer.lock().unwrap_or_else(PoisonError::into_inner);
+    let interval = lock().interval();
+    loop {
+        sleep(interval).await;
+        if let Err(stalled) = lock().check() {
+            return stalled;
+        }
     }
 }
 
@@ -328,7 +356,12 @@ impl HostPrograms {
     }
 
     /// Writes its input and reads its output until it ends.
-    async fn run_child(&self, child: &mut Child, call: &Call) -> io::Result<Output> {
+    async fn run_child(
+        &self,
+        child: &mut Child,
+        call: &Call,
+        timer: &Mutex<StallTimer>,
+    ) -> io::Result<Output> {
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let feed = async {
             let Some(mut stdin) = stdin else { return Ok(()) };
@@ -338,13 +371,15 @@ impl HostPrograms {
                 written => written,
             }
         };
-        let tail = std::sync::Mutex::new(Tail::default());
+        let tail = Mutex::new(Tail::default());
         let receive = |bytes: &[u8]| {
             // Nothing panics while the lock is held.
-            let mut tail = tail.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
             tail.push(bytes);
             if call.shows_output {
-                self.status.set(&tail.last_line(&self.redactor));
+                let line = tail.last_line(&self.redactor);
+                self.status.set(&line);
+                timer.lock().unwrap_or_else(PoisonError::into_inner).observe(&line);
             }
         };
         let (_, stdout, _) = tokio::try_join!(feed, read_all(stdout, call.max_output, &receive), async {
@@ -352,7 +387,7 @@ impl HostPrograms {
             read_to_end(stderr, &receive).await
         })?;
         let status = child.wait().await?.code();
-        let tail = tail.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let tail = tail.into_inner().unwrap_or_else(PoisonError::into_inner);
         Ok(Output { status, stdout, tail: self.redactor.clean(&tail.bytes) })
     }
 }

@@ -49,11 +49,37 @@ async fn too_much_too_long_and_missing_are_failures() {
     let much = host.run(Call::tree("tool", ["much"]).max_output(1000)).await.unwrap_err();
     assert!(much.text.contains("more than 1000 bytes"), "{}", much.text);
     let long = host.run(Call::tree("tool", ["long"]).limit(Duration::from_millis(50))).await.unwrap_err();
-    assert!(long.text.contains("took more than"), "{}", long.text);
+    assert!(long.text.starts_with("tool made no progress for "), "{}", long.text);
     let missing = host.run(Call::tree("other", [""; 0])).await.unwrap_err();
     assert!(missing.text.contains("bin/other"), "{}", missing.text);
     let system = host.run(Call::system(SystemProgram::Nft, ["list"])).await.unwrap_err();
     assert!(system.remedy.contains("nftables"), "{}", system.remedy);
+}
+
+/// Time passes here only when the test says so, and only after the program has printed its next line.
+#[tokio::test(start_paused = true)]
+async fn a_program_that_prints_new_lines_outlasts_its_limit_until_it_stops() {
+    let (temp, host) = host("mkfifo next; exec 3<>next; n=0; while :; do echo phase $n; read -r n <&3; done");
+    let limit = Duration::from_secs(300);
+    // The paused clock does not jump while a blocking task runs.
+    let (resume, paused) = std::sync::mpsc::channel::<()>();
+    let _holds_the_clock = tokio::task::spawn_blocking(move || paused.recv());
+    let phases = async {
+        for phase in 0..4 {
+            while crate::host::status::read(&temp.path().join("told")) != format!("phase {phase}") {
+                tokio::task::yield_now().await;
+            }
+            tokio::time::advance(limit * 3 / 4).await;
+            std::fs::write(temp.path().join("next"), format!("{}\n", (phase + 1).min(3))).unwrap();
+        }
+        drop(resume);
+        std::future::pending::<()>().await;
+    };
+    let error = tokio::select! {
+        ended = host.run(Call::tree("tool", [""; 0]).limit(limit).show_output()) => ended.unwrap_err(),
+        () = phases => unreachable!(),
+    };
+    assert!(error.text.contains(" s, since \"phase 3\" at "), "{}", error.text);
 }
 
 #[test]

@@ -19,6 +19,10 @@ impl StatusFile {
     pub(crate) fn set(&self, line: &str) {
         let Some(path) = &self.0 else { return };
         let line: String = line.trim().chars().filter(|c| !c.is_control()).take(STATUS_BYTES / 4).collect();
+        // Rewriting it would count as written bytes, and so as progress.
+        if read(path) == line {
+            return;
+        }
         if let Err(error) = std::fs::write(path, line) {
             tracing::debug!(%error, "cannot write the status line");
         }

@@ -146,7 +146,7 @@ const LONG: Duration = Duration::from_secs(900);
 /// Time for the checks before and after an action.
 const MARGIN: Duration = Duration::from_secs(90);
 
-/// How long a helper may take for an action.
+/// For how long a helper may make no progress with an action.
 pub(crate) fn time_limit(action: &HostAction) -> Duration {
     match action {
         HostAction::Kubeadm(run) => Duration::from_secs(run.limit_s.into()) + MARGIN,

@@ -19,6 +19,7 @@ use tokio::sync::Mutex;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking;
 use crate::dir::Dir;
 use crate::facts::privileged;
 use crate::facts::privileged::SurveyRequest;
@@ -32,6 +33,9 @@ const STATUS_EVERY: Duration = Duration::from_millis(500);
 /// The variable that names the executor's directory to a helper whose job lies elsewhere.
 pub(crate) const ROOT: &str = "QB_EXEC_ROOT";
 
+/// The variable that tells a helper for how many seconds its job may make no progress.
+pub(crate) const STALL_LIMIT: &str = "QB_STALL_LIMIT_S";
+
 /// The systemd unit of a helper.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HelperUnit {
@@ -43,7 +47,7 @@ pub(crate) struct HelperUnit {
     pub(crate) file: PathBuf,
     /// Digest of the job, to recognize the helper of this very job.
     pub(crate) mark: Digest,
-    /// Time limit.
+    /// Time limit, which the helper has extended while its job advances.
     pub(crate) limit: Duration,
     /// Set for jobs that run every half minute: the executor's directory, since their files lie elsewhere.
     pub(crate) frequent: Option<PathBuf>,
@@ -77,7 +81,7 @@ pub(crate) struct Task<'a> {
     /// What it does, for people.
     pub(crate) title: &'a str,
     pub(crate) job: HostJob,
-    /// Time limit.
+    /// For how long it may make no progress.
     pub(crate) limit: Duration,
 }
 
@@ -196,7 +200,10 @@ impl Runner {
         for name in [lane.result(), lane.status_file()] {
             self.dir_of(lane).remove(&path(name)?).map_err(error)?;
         }
-        self.dir_of(lane).write(&path(lane.file())?, bytes, 0o600).map_err(error)
+        let at = path(lane.file())?;
+        let write = || self.dir_of(lane).write(&at, bytes, 0o600).map_err(error);
+        // Frequent jobs are written to memory. For the others, the flush can take long on a busy disk.
+        if lane.is_frequent() { write() } else { blocking::call(write) }
     }
 
     fn result(&self, unit: &HelperUnit, lane: Lane, word: &str) -> Result<Outcome, StepError> {
@@ -208,10 +215,14 @@ impl Runner {
                 Ok(reported) => Ok(reported),
                 Err(error) => Err(StepError::new(error.text, error.remedy)),
             },
-            None if word == "timeout" => Err(StepError::new(
-                format!("the helper took more than {} s", unit.limit.as_secs()),
-                "check the load and the disks of this machine; the step is tried again",
-            )),
+            None if word == "timeout" => {
+                let last = status::read(&self.dir_of(lane).path().join(lane.status_file()));
+                let last = if last.is_empty() { last } else { format!(", after \"{last}\"") };
+                Err(StepError::new(
+                    format!("the helper stood still for more than {} s{last}", unit.limit.as_secs()),
+                    "check the load and the disks of this machine; the step is tried again",
+                ))
+            }
             None => Err(StepError::new(
                 format!("the helper ended as {word:?} and wrote no result"),
                 format!("`qb node logs NODE {}` shows why; the step is tried again", unit.name),

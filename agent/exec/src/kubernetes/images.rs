@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use qb_drivers::RelPath;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cluster_dir::ADDONS;
 use crate::dir::Dir;
@@ -35,7 +35,7 @@ const EXPIRY_LABEL: &str = "containerd.io/gc.expire=";
 /// How long the runtime may take to answer after its start.
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// Time limit for one import on a slow disk.
+/// For how long one import may make no progress.
 const IMPORT_LIMIT: Duration = Duration::from_secs(300);
 /// Bytes of the list of images.
 const LIST_BYTES: usize = 1 << 20;
@@ -111,12 +111,21 @@ pub(crate) async fn import(host: &Host, required: &RequiredImages<'_>) -> Result
         let new: Vec<&str> = new.map(String::as_str).collect();
         host.dir.write(&at, new.join("\n").as_bytes(), 0o600).map_err(disk)?;
         let folder = required.tree(host)?.path().join(IMAGES);
-        for (name, _) in &missing {
-            host.status.set(&format!("importing {name}"));
+        // The sizes are only shown: the import reports a file that cannot be read.
+        let size = |name: &RelPath| folder.join(name.as_str()).metadata().map_or(0, |file| file.len());
+        let (mut done, total) = (0, missing.iter().map(|(name, _)| size(name)).sum::<u64>() >> 20);
+        for (number, (name, _)) in (1..).zip(&missing) {
+            host.status.set(&format!(
+                "{name} ({number} of {}), {} of {total} MiB",
+                missing.len(),
+                done >> 20
+            ));
+            done += size(name);
             let file = folder.join(name.as_str()).display().to_string();
             let call = ctr(&["images", "import", &file]).limit(IMPORT_LIMIT);
             host.programs.run(call).await?.success(&format!("ctr images import {name}"), REMEDY)?;
         }
+        host.status.set("flushing the images to the disk");
         sync(host)?;
     }
     host.dir.remove(&at).map_err(disk)?;
@@ -192,6 +201,7 @@ pub(crate) async fn release(host: &Host, trees: &[RelPath]) -> Result<(), StepEr
 /// and 1.7.3.
 async fn protect(host: &Host, all: &[(RelPath, Vec<String>)]) -> Result<(), StepError> {
     for tag in all.iter().flat_map(|(_, tags)| tags) {
+        host.status.set(&format!("pinning {tag}"));
         output_of(host, &["images", "label", tag, PINNED]).await?;
     }
     Ok(())
@@ -261,14 +271,14 @@ fn full_name(name: &str) -> String {
 
 /// Waits until the runtime answers, and returns its images.
 async fn await_runtime(host: &Host) -> Result<BTreeSet<String>, StepError> {
-    let until = Instant::now() + START_LIMIT;
+    let mut timer = host.stall_timer(START_LIMIT);
     loop {
         if let Some(have) = list(host).await? {
             return Ok(have);
         }
-        if Instant::now() > until {
+        if let Err(stalled) = timer.check() {
             return Err(StepError::new(
-                format!("qb's container runtime does not answer within {} s", START_LIMIT.as_secs()),
+                format!("qb's container runtime does not answer, and {stalled}"),
                 REMEDY,
             ));
         }

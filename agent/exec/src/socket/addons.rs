@@ -13,11 +13,13 @@ use crate::exec::Exec;
 use crate::limits::{ANSWER_BYTES, REQUEST_BYTES, SILENCE};
 use crate::progress::{StageError, StepError};
 
-async fn verify(exec: &Exec, request: AddonRequest) -> Result<VerifiedAddon, Answer> {
+async fn verify(
+    exec: &Exec,
+    stream: &mut Session,
+    request: AddonRequest,
+) -> Result<Option<VerifiedAddon>, WireError> {
     let exec = exec.clone();
-    // Verifying a long trust log takes long, and would block other tasks.
-    let verified = tokio::task::spawn_blocking(move || exec.verify_addon(&request)).await;
-    verified.map_err(|e| refused(&e))?.map_err(|e| refused(&e))
+    super::server::verify(stream, move || exec.verify_addon(&request)).await
 }
 
 async fn report(
@@ -39,10 +41,7 @@ pub(super) async fn import(
     request: AddonRequest,
     size: Option<u64>,
 ) -> Result<(), WireError> {
-    let addon = match verify(exec, request).await {
-        Ok(addon) => addon,
-        Err(refusal) => return stream.send(&refusal, ANSWER_BYTES).await,
-    };
+    let Some(addon) = verify(exec, &mut stream, request).await? else { return Ok(()) };
     let mut bundle = None;
     if let Some((choice, size)) = addon.choice.as_ref().zip(size).filter(|_| !exec.has_addon(&addon)) {
         let required = RequiredBundle { ordered: choice.bundle, publishers: addon.publishers.clone(), size };
@@ -59,10 +58,8 @@ pub(super) async fn apply(
     mut stream: Session,
     request: AddonRequest,
 ) -> Result<(), WireError> {
-    match verify(exec, request).await {
-        Ok(addon) => report(&mut stream, "apply an add-on", exec.apply_addon(&addon, stop)).await,
-        Err(refusal) => stream.send(&refusal, ANSWER_BYTES).await,
-    }
+    let Some(addon) = verify(exec, &mut stream, request).await? else { return Ok(()) };
+    report(&mut stream, "apply an add-on", exec.apply_addon(&addon, stop)).await
 }
 
 impl RemoteExec {

@@ -30,8 +30,11 @@ use crate::socket::wire::{About, Answer, Order, Request, Session, WireError};
 use crate::supervisor::UnitHealth;
 use crate::versions::{Upgrade, VersionsView};
 
-/// How long sealing a backup may take: 8 GiB, the largest store, at 16 MiB/s.
-const EXPORT_LIMIT: Duration = Duration::from_secs(500);
+/// How long sealing a backup may take: 8 GiB, the largest store, at 1 MiB/s. The protocol has no progress for it. An
+/// executor that ends closes the connection at once.
+const EXPORT_LIMIT: Duration = Duration::from_secs(8_192);
+/// How long unpacking and hashing new programs may take, for which the protocol has no progress either.
+const INSTALL_LIMIT: Duration = Duration::from_secs(600);
 
 /// Why the executor did not do what was requested.
 #[derive(Debug, thiserror::Error)]
@@ -319,7 +322,7 @@ impl RemoteExec {
         let mut stream = self.connect().await?;
         stream.send(&Request::Upgrade(Box::new(upgrade)), REQUEST_BYTES).await?;
         loop {
-            match stream.receive(ANSWER_BYTES, ANSWER_LIMIT).await? {
+            match stream.receive(ANSWER_BYTES, INSTALL_LIMIT).await? {
                 Answer::Send => wire::send_file(&stream.stream, &bundle).await?,
                 answer => return versions(answer),
             }

@@ -8,7 +8,7 @@ use qb_model::ids::{Digest, PublicKey};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -194,15 +194,10 @@ impl Server {
     async fn carry_out(&self, mut stream: Session, order: Order, ahead: bool) -> Result<(), WireError> {
         let Order { assignment, grounds, own, join, bundle } = order;
         let exec = self.0.exec.clone();
-        // Verifying a long trust log takes long, and would block other tasks.
-        let verify = move || exec.verify(exec.claim(&own)?, assignment, &grounds);
-        let verified = match tokio::task::spawn_blocking(verify).await {
-            Ok(Ok(verified)) => verified,
-            Ok(Err(error)) => return stream.send(&refused(&error), ANSWER_BYTES).await,
-            Err(error) => return stream.send(&refused(&error), ANSWER_BYTES).await,
-        };
+        let check = move || exec.verify(exec.claim(&own)?, assignment, &grounds);
+        let Some(verified) = verify(&mut stream, check).await? else { return Ok(()) };
         // The semaphore is never closed.
-        let Ok(_one) = self.0.orders.acquire().await else { return Ok(()) };
+        let Ok(_one) = keep_alive(&mut stream, self.0.orders.acquire()).await? else { return Ok(()) };
         let (order, publishers) = (verified.assignment().clone(), verified.publishers().to_vec());
         // A bundle that is unpacked already is complete, and not needed again.
         let size = bundle.filter(|_| !self.0.exec.has_unpacked(&order, &publishers));
@@ -231,10 +226,8 @@ impl Server {
     /// Takes another node out of a cluster. This does not wait for orders of this node.
     async fn release(&self, mut stream: Session, request: ReleaseRequest) -> Result<(), WireError> {
         let exec = self.0.exec.clone();
-        let verified = match tokio::task::spawn_blocking(move || exec.verify_release(request)).await {
-            Ok(Ok(verified)) => verified,
-            Ok(Err(error)) => return stream.send(&refused(&error), ANSWER_BYTES).await,
-            Err(error) => return stream.send(&refused(&error), ANSWER_BYTES).await,
+        let Some(verified) = verify(&mut stream, move || exec.verify_release(request)).await? else {
+            return Ok(());
         };
         let (progress, shown) = watch::channel(Vec::new());
         let run = self.0.exec.release(verified, progress, &self.0.stop);
@@ -245,10 +238,8 @@ impl Server {
     /// Updates role bindings, without waiting for orders of this node.
     async fn bindings(&self, mut stream: Session, request: BindingsRequest) -> Result<(), WireError> {
         let exec = self.0.exec.clone();
-        let verified = match tokio::task::spawn_blocking(move || exec.verify_bindings(&request)).await {
-            Ok(Ok(verified)) => verified,
-            Ok(Err(error)) => return stream.send(&refused(&error), ANSWER_BYTES).await,
-            Err(error) => return stream.send(&refused(&error), ANSWER_BYTES).await,
+        let Some(verified) = verify(&mut stream, move || exec.verify_bindings(&request)).await? else {
+            return Ok(());
         };
         // The only progress is that the executor is alive.
         let (_progress, shown) = watch::channel(Vec::new());
@@ -281,10 +272,8 @@ impl Server {
     /// Updates labels, taints and add-ons, without waiting for orders of this node.
     async fn labels(&self, mut stream: Session, request: LabelsRequest) -> Result<(), WireError> {
         let exec = self.0.exec.clone();
-        let verified = match tokio::task::spawn_blocking(move || exec.verify_keep(&request)).await {
-            Ok(Ok(verified)) => verified,
-            Ok(Err(error)) => return stream.send(&refused(&error), ANSWER_BYTES).await,
-            Err(error) => return stream.send(&refused(&error), ANSWER_BYTES).await,
+        let Some(verified) = verify(&mut stream, move || exec.verify_keep(&request)).await? else {
+            return Ok(());
         };
         // The only progress is that the executor is alive.
         let (_progress, shown) = watch::channel(Vec::new());
@@ -292,6 +281,31 @@ impl Server {
         let run = async { run.await.map_or_else(Answer::Stopped, |()| Answer::Well) };
         run_and_report(&mut stream, run, shown).await
     }
+}
+
+/// Waits for work that comes before the steps of a request, and meanwhile reports that the executor is alive.
+async fn keep_alive<T>(stream: &mut Session, work: impl Future<Output = T>) -> Result<T, WireError> {
+    tokio::pin!(work);
+    loop {
+        match timeout(ALIVE, &mut work).await {
+            Ok(done) => return Ok(done),
+            Err(_) => stream.send(&Answer::Progress(Vec::new()), ANSWER_BYTES).await?,
+        }
+    }
+}
+
+/// Verifies a request on a thread of its own: a long trust log takes long, and so does writing to a busy disk. Returns none
+/// if the request was refused, which the caller has been told.
+pub(super) async fn verify<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
+    stream: &mut Session,
+    check: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<Option<T>, WireError> {
+    let refusal = match keep_alive(stream, tokio::task::spawn_blocking(check)).await? {
+        Ok(Ok(verified)) => return Ok(Some(verified)),
+        Ok(Err(error)) => refused(&error),
+        Err(error) => refused(&error),
+    };
+    stream.send(&refusal, ANSWER_BYTES).await.map(|()| None)
 }
 
 /// Sends the progress of a running request, and its result. The caller has nothing more to send: any byte, or the end
@@ -391,4 +405,25 @@ pub(super) async fn receive_bundle(
         Ok(bundle)
     };
     Ok(tokio::task::spawn_blocking(open).await.map_err(std::io::Error::other)?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::limits::SILENCE;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_agent_hears_from_an_executor_that_is_slow_before_its_first_step() {
+        let session = |stream| Session { stream, form: qb_model::wire::Form::Sized };
+        let (executor, agent) = UnixStream::pair().unwrap();
+        let (mut executor, mut agent) = (session(executor), session(agent));
+        let slow = async {
+            keep_alive(&mut executor, tokio::time::sleep(SILENCE * 4)).await.unwrap();
+            executor.send(&Answer::Well, ANSWER_BYTES).await.unwrap();
+        };
+        let listen =
+            async { while agent.receive::<Answer>(ANSWER_BYTES, SILENCE).await.unwrap() != Answer::Well {} };
+        tokio::join!(slow, listen);
+    }
 }

@@ -5,9 +5,8 @@ use qb_drivers::config::Schema;
 use qb_drivers::{ConfigCheck, FileSpec, RelPath};
 use qb_model::ids::Digest;
 
-use crate::bundle::unpack;
 use crate::cluster_dir::cluster_dir;
-use crate::progress::StepError;
+use crate::progress::{StepError, StepState};
 use crate::stage::Context;
 
 /// Bytes of a rendered file or a schema.
@@ -30,14 +29,14 @@ pub(super) fn is_unpacked(context: &Context, bundle: &Digest, into: &RelPath) ->
     Ok(context.dir.has_dir(&at))
 }
 
-pub(super) fn unpack(context: &Context, into: &RelPath) -> Result<(), StepError> {
+pub(super) async fn unpack(context: &Context, id: u16, into: &RelPath) -> Result<(), StepError> {
     let bundle = context.bundle.as_ref().ok_or_else(|| {
         let text =
             format!("the bundle of {} {} is not on this node", context.order.driver, context.order.version);
         StepError::new(text, "it is fetched from a node that has it; if none has, `qb bundle push FILE.qbb`")
     })?;
-    unpack::unpack(&context.dir, into, bundle)
-        .map_err(|e| StepError::new(e.to_string(), "nothing was installed"))
+    let on_status = |line: &str| context.report(id, StepState::Applying, line);
+    context.inner.unpacker.unpack((&context.dir, into), bundle, on_status).await
 }
 
 pub(super) fn are_written(context: &Context, files: &[FileSpec]) -> Result<bool, StepError> {

@@ -35,6 +35,7 @@ use qb_model::ids::{Digest, PublicKey};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking;
 use crate::bundle::{Bundle, TakeError, unpack};
 use crate::clock;
 use crate::cluster_dir::cluster_dir;
@@ -152,7 +153,7 @@ impl Exec {
         // Dropping this future cancels the task. The task holds a lock until its step has stopped, so that the next run
         // waits for it.
         let _cancel_on_drop = cancel.drop_guard();
-        tokio::spawn(run_steps(Arc::clone(&self.0), run)).await.unwrap_or_else(|error| {
+        tokio::spawn(blocking::run(run_steps(Arc::clone(&self.0), run))).await.unwrap_or_else(|error| {
             Err(StageError {
                 step: 0,
                 title: "run the order".to_owned(),
@@ -172,6 +173,11 @@ impl Exec {
 /// Runs an order to its end. Only one runs at a time: an interrupted run holds the lock until its step has stopped.
 async fn run_steps(inner: Arc<Inner>, run: Run) -> Result<StageDone, StageError> {
     let lock = Arc::clone(&inner.running);
+    if lock.try_lock().is_err() {
+        let title = "wait for earlier work on this machine".to_owned();
+        let (state, since) = (StepState::Applying, clock::now());
+        run.progress.send_replace(vec![StepProgress { step: 1, title, state, since, detail: String::new() }]);
+    }
     let _running = lock.lock().await;
     let before = |e: StepError| StageError {
         step: 0,

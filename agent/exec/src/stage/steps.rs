@@ -48,7 +48,7 @@ pub(crate) fn is_verified_by_apply(action: &StepAction) -> bool {
 pub(crate) async fn apply(context: &mut Context, id: u16, action: &StepAction) -> Result<(), StepError> {
     match action {
         StepAction::Directories { paths } => files::make(context, paths),
-        StepAction::Unpack { into, .. } => files::unpack(context, into),
+        StepAction::Unpack { into, .. } => files::unpack(context, id, into).await,
         StepAction::Files { files } => files::write(context, files),
         // Only a check: a failed one has returned its error already.
         StepAction::CheckConfig { .. } => Ok(()),

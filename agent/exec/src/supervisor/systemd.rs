@@ -29,6 +29,8 @@ const SLICE: &str = "qb-workloads.slice";
 const MARK: &str = "QB_UNIT";
 /// Time limit for an answer of systemd.
 const ANSWER: Duration = Duration::from_secs(10);
+/// The same for steps, where a late answer would fail a stage. Reloading all units is slow on a slow machine.
+const PATIENT_ANSWER: Duration = Duration::from_secs(120);
 /// Time limit of a job, besides the unit's own time to stop. systemd gives a unit 90 s to start, and a container runtime
 /// may need them after a power cut.
 const JOB: Duration = Duration::from_secs(100);
@@ -315,8 +317,9 @@ impl Systemd {
         let bus = match &*held {
             Some(bus) => bus.clone(),
             None => {
-                let made = timeout(ANSWER, Connection::system()).await;
-                let made = made.map_err(|_| SystemdError::Late(ANSWER))?.map_err(SystemdError::Bus)?;
+                let made = timeout(PATIENT_ANSWER, Connection::system()).await;
+                let made =
+                    made.map_err(|_| SystemdError::Late(PATIENT_ANSWER))?.map_err(SystemdError::Bus)?;
                 let manager = ManagerProxy::new(&made).await.map_err(SystemdError::Bus)?;
                 // systemd reports jobs only to subscribers.
                 manager.subscribe().await.map_err(SystemdError::Bus)?;

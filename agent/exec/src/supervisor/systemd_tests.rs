@@ -298,7 +298,15 @@ async fn a_helper_runs_with_the_whole_host_and_is_found_by_its_mark() {
     assert_eq!(Helpers::run(&systemd, &unit).await, Ok("done".to_owned()));
     let started = fake.0.lock().unwrap().units[name].clone();
     assert_eq!(started.argv.join(" "), "/run/qb/bin/qb-exec host /var/lib/qb/exec/host/order.json");
-    for has in ["TimeoutStartUSec", "KillMode", "NoNewPrivileges", "Slice", "CollectMode", "LimitCORE"] {
+    for has in [
+        "TimeoutStartUSec",
+        "NotifyAccess",
+        "KillMode",
+        "NoNewPrivileges",
+        "Slice",
+        "CollectMode",
+        "LimitCORE",
+    ] {
         assert!(started.names.iter().any(|n| n == has), "{has}");
     }
     // Whatever gives it a view of its own would hide its mounts from the host.

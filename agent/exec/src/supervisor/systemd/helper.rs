@@ -10,16 +10,16 @@ use zbus::Variant;
 
 use super::uncached;
 use super::{
-    ANSWER, MARK, Properties, SLICE, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit,
+    MARK, PATIENT_ANSWER, Properties, SLICE, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit,
 };
 use crate::jobs::order::Lane;
-use crate::jobs::runner::{HelperUnit, Helpers, ROOT};
+use crate::jobs::runner::{HelperUnit, Helpers, ROOT, STALL_LIMIT};
 use crate::progress::StepError;
 
 /// How often a helper of an earlier executor is checked.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// Time for the job besides the unit's time limit, which systemd enforces.
-const MARGIN: Duration = Duration::from_secs(30);
+/// How often a helper that has outlasted its time limit is checked, in case the signal of its end was lost.
+const LOST_CHECK: Duration = Duration::from_secs(30);
 /// The priority `notice` of syslog.
 const NOTICE: i32 = 5;
 
@@ -35,7 +35,18 @@ impl Helpers for Systemd {
             // systemd may keep a failed unit loaded, which would prevent a new one of the same name.
             let _ = manager.reset_failed_unit(&unit.name).await;
             let begin = manager.start_transient_unit(&unit.name, "fail", &properties, &[]);
-            Ok(self.job_within(&unit.name, &manager, begin, unit.limit + MARGIN).await?)
+            let lost = async {
+                sleep(unit.limit).await;
+                while !matches!(self.helper(&unit.name).await, Ok(None)) {
+                    sleep(LOST_CHECK).await;
+                }
+            };
+            // There is no limit here: systemd ends a helper that has stopped asking for more time.
+            tokio::select! {
+                biased;
+                ended = self.job_within(&unit.name, &manager, begin, Duration::MAX) => Ok(ended?),
+                () = lost => Ok("lost".to_owned()),
+            }
         })
     }
 
@@ -69,8 +80,8 @@ impl Systemd {
             let mark = |line: &String| line.strip_prefix(MARK)?.strip_prefix('=')?.parse().ok();
             Ok(Some(environment.iter().find_map(mark)))
         };
-        match timeout(ANSWER, ask).await {
-            Err(_) => Err(SystemdError::Late(ANSWER)),
+        match timeout(PATIENT_ANSWER, ask).await {
+            Err(_) => Err(SystemdError::Late(PATIENT_ANSWER)),
             Ok(Err(error)) if is_no_such_unit(&error) => Ok(None),
             Ok(Err(error)) => Err(self.convert_error(name, error).await),
             Ok(Ok(mark)) => Ok(mark),
@@ -86,7 +97,8 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
     let exec = vec![(text(program), vec![text(program), "host".to_owned(), text(&unit.file)], false)];
     let limit = u64::try_from(unit.limit.as_micros()).unwrap_or(u64::MAX);
     let root = unit.frequent.iter().map(|root| format!("{ROOT}={}", text(root)));
-    let environment: Vec<String> = [format!("{MARK}={}", unit.mark)].into_iter().chain(root).collect();
+    let own = [format!("{MARK}={}", unit.mark), format!("{STALL_LIMIT}={}", unit.limit.as_secs())];
+    let environment: Vec<String> = own.into_iter().chain(root).collect();
     // The journal gets what the helper prints, but not systemd's three lines about each start.
     let quiet = ["SyslogLevel", "LogLevelMax"].map(|name| (name, Variant::I32(NOTICE)));
     // With NoNewPrivileges SELinux refuses the change of domain with which rpm and dpkg start the scripts of packages.
@@ -99,6 +111,8 @@ fn properties<'a>(program: &Path, unit: &HelperUnit) -> Properties<'a> {
         ("Environment", Variant::from(environment)),
         ("Slice", word(SLICE)),
         ("TimeoutStartUSec", Variant::U64(limit)),
+        // The helper has that limit extended while its job advances.
+        ("NotifyAccess", word("main")),
         // All processes that it started end with it.
         ("KillMode", word("control-group")),
         ("TimeoutStopUSec", Variant::U64(10_000_000)),

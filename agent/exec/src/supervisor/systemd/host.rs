@@ -1,9 +1,13 @@
 //! Reads and changes the host's own units, for helpers.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::{ANSWER, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit, uncached};
+use super::{
+    ANSWER, PATIENT_ANSWER, ServiceProxy, Systemd, SystemdError, UnitProxy, is_no_such_unit, uncached,
+};
 use crate::host::units::{HostUnits, UnitStatus};
 use crate::progress::StepError;
 
@@ -50,7 +54,14 @@ impl HostUnits for Systemd {
             let manager = self.manager().await?;
             // systemd refuses to start a unit that failed too often.
             let _ = manager.reset_failed_unit(name).await;
-            Ok(self.job(name, &manager, manager.restart_unit(name, "replace")).await?)
+            // The unit has a time limit of its own, and the helper's watchdog ends a wait in which nothing happens.
+            match self
+                .job_within(name, &manager, manager.restart_unit(name, "replace"), Duration::MAX)
+                .await?
+            {
+                result if result == "done" => Ok(()),
+                result => Err(SystemdError::Job { unit: name.to_owned(), result }.into()),
+            }
         })
     }
 
@@ -81,8 +92,8 @@ impl Systemd {
         name: &str,
         ask: impl Future<Output = Result<T, QueryError>>,
     ) -> Result<T, SystemdError> {
-        match timeout(ANSWER, ask).await {
-            Err(_) => Err(SystemdError::Late(ANSWER)),
+        match timeout(PATIENT_ANSWER, ask).await {
+            Err(_) => Err(SystemdError::Late(PATIENT_ANSWER)),
             Ok(Err(QueryError::Systemd(error))) => Err(error),
             Ok(Err(QueryError::Bus(error))) => Err(self.convert_error(name, error).await),
             Ok(Ok(answer)) => Ok(answer),
