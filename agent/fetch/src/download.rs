@@ -57,13 +57,14 @@ pub(crate) async fn download(
     };
     meter.add(partial.len);
     let (mut tries, mut restarted) = (Tries::default(), false);
+    // A server that starts over each time and never gets further makes no progress.
+    let mut furthest = partial.len;
     while !partial.is_complete() {
-        let before = partial.len;
         match step(http, wanted, &mut partial, meter).await {
             Ok(_) if partial.is_complete() => break,
             // It was put together of several answers, perhaps of different versions of the file.
             Ok(Source::Pieces) if !restarted => {
-                restarted = true;
+                (restarted, furthest) = (true, 0);
                 restart(&mut partial, meter)?;
             }
             Ok(_) => {
@@ -74,7 +75,10 @@ pub(crate) async fn download(
                               runs the server or mirror why it differs";
                 return Err(FetchError::mismatch(wanted.url, reason, remedy));
             }
-            Err(failure) => http.wait(&mut tries, failure, partial.len > before, meter).await?,
+            Err(failure) => {
+                http.wait(&mut tries, failure, partial.len > furthest, meter).await?;
+                furthest = furthest.max(partial.len);
+            }
         }
     }
     let size = partial.len;

@@ -8,8 +8,6 @@ use crate::error::FetchError;
 const TRIES: u32 = 6;
 /// The same while no connection was made at all: a wrong name or a missing network does not heal by waiting.
 const CONNECTS: u32 = 3;
-/// Failed tries of a download in all, also of one that always gets a little further.
-const MOST: u32 = 100;
 /// The pause after the first failure; each further one is twice as long.
 const FIRST: Duration = Duration::from_millis(500);
 /// The longest pause of our own choice.
@@ -48,27 +46,20 @@ impl From<FetchError> for Failure {
 pub(crate) struct Tries {
     /// In a row, without anything new.
     failed: u32,
-    /// In all.
-    total: u32,
     /// Whether there ever was a connection.
     connected: bool,
 }
 
 impl Tries {
     /// The pause before the next try, or the error that ends the download. `progress` says whether the failed
-    /// try brought anything new.
+    /// try got further than all before it.
     pub(crate) fn next(&mut self, failure: Failure, progress: bool) -> Result<Duration, FetchError> {
         let Temporary { mut error, after, connected } = match failure {
             Failure::Final(error) => return Err(error),
             Failure::Temporary(temporary) => temporary,
         };
         self.failed = if progress { 1 } else { self.failed + 1 };
-        self.total += 1;
         self.connected |= connected || progress;
-        if self.total >= MOST {
-            error.reason = format!("{}, {} times in all", error.reason, self.total);
-            return Err(error);
-        }
         if self.failed >= if self.connected { TRIES } else { CONNECTS } {
             error.reason = format!("{}, {} times in a row", error.reason, self.failed);
             return Err(error);
@@ -134,11 +125,9 @@ mod tests {
     #[test]
     fn progress_begins_the_count_anew() {
         let mut tries = Tries::default();
-        for _ in 1..MOST {
+        for _ in 0..1_000 {
             assert_eq!(tries.next(failure(None, true), true).unwrap(), FIRST);
         }
-        let error = tries.next(failure(None, true), true).unwrap_err();
-        assert_eq!(error.reason, "it broke off, 100 times in all");
     }
 
     #[test]

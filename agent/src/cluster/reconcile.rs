@@ -169,7 +169,7 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
     }
     let grounds = grounds(&state, order)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
-    set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying, String::new()));
+    set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying));
     let supplies = supplies(reconciler, order, tries).await?;
     if order.stage == Stage::Upgrade {
         drain_for_upgrade(reconciler, order, tries).await?;
@@ -258,7 +258,7 @@ async fn end_drain(reconciler: &Reconciler, order: &Assignment, tries: u32) {
 
 /// Reports what a drain or its end waits for, and pauses until the next look.
 async fn show_and_pause(reconciler: &Reconciler, order: &Assignment, tries: u32, title: &str) {
-    set_work(reconciler, order, tries, (1, 1), (title, Shown::Applying, String::new()));
+    set_work(reconciler, order, tries, (1, 1), (title, Shown::Applying));
     tokio::time::sleep(DRAIN_PAUSE).await;
 }
 
@@ -286,7 +286,7 @@ async fn supplies(
         Stage::Prepare | Stage::Upgrade => {
             let go_on = |progress: &str| {
                 let title = format!("get the bundle: {progress}");
-                set_work(reconciler, order, tries, (1, 1), (&title, Shown::Applying, String::new()));
+                set_work(reconciler, order, tries, (1, 1), (&title, Shown::Applying));
                 open_order(&reconciler.node.site(), reconciler).as_ref() == Some(order)
             };
             let bundle = bundles::get_while(&reconciler.bundles, &order.bundle, go_on).await;
@@ -327,8 +327,16 @@ async fn publish_progress(
                 StepState::Done => Shown::Done,
                 StepState::Failed => Shown::Failed,
             };
-            set_work(&reconciler, &order, tries, (step.step, of), (&step.title, state, step.detail.clone()));
+            set_work(&reconciler, &order, tries, (step.step, of), (&title_with_detail(step), state));
         }
+    }
+}
+
+/// What a step does, and how far it is. A failure is reported as the step's error instead.
+fn title_with_detail(step: &StepProgress) -> String {
+    match step.state {
+        StepState::Applying if !step.detail.is_empty() => format!("{}: {}", step.title, step.detail),
+        _ => step.title.clone(),
     }
 }
 
@@ -337,7 +345,7 @@ fn set_work(
     order: &Assignment,
     tries: u32,
     (step, steps): (u16, u16),
-    (title, state, _detail): (&str, Shown, String),
+    (title, state): (&str, Shown),
 ) {
     let since = events::now();
     reconciler.work.send_if_modified(|current| {
@@ -396,6 +404,17 @@ fn record_failure(reconciler: &Reconciler, order: &Assignment, tries: u32, faile
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_running_step_says_how_far_it_is() {
+        let title = |state, detail: &str| {
+            let (title, detail) = ("unpack".to_owned(), detail.to_owned());
+            title_with_detail(&StepProgress { step: 4, title, state, since: Millis(0), detail })
+        };
+        assert_eq!(title(StepState::Applying, "12 of 833 MiB"), "unpack: 12 of 833 MiB");
+        assert_eq!(title(StepState::Applying, ""), "unpack");
+        assert_eq!(title(StepState::Failed, "the disk is full"), "unpack");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_its_own_order_cuts_a_pause_short() {

@@ -21,7 +21,7 @@ pub(crate) mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,7 @@ use qb_model::assignment::KUBEADM;
 use qb_model::state::{NodePhase, SiteState};
 use qb_model::{Digest, PublicKey};
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use super::store::Blobs;
 use super::store::bitmap::Bitmap;
@@ -42,6 +43,10 @@ use remote::RemoteHeads;
 
 /// How long a caller waits for a bundle before it gets the progress instead, and must ask again.
 const MAX_WAIT: Duration = Duration::from_secs(20);
+/// How long a bundle may make no progress while chunks are requested or it is verified: more than two requests may take.
+const STALL_LIMIT: Duration = Duration::from_secs(300);
+/// How often a caller that waits gets the progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause before the next attempt to fetch a bundle that no node had.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Interval at which the folder for copied files is checked.
@@ -102,8 +107,10 @@ impl Default for Fetches {
 pub struct Fetching {
     /// The progress, or the last error, as text; none when fetching has ended.
     progress: watch::Sender<Option<String>>,
-    /// How many chunks are here.
+    /// How many chunks are here, and then also how many of them are verified again.
     received: AtomicU32,
+    /// Whether chunks are requested or the whole is verified, rather than no source known.
+    active: AtomicBool,
     /// What other nodes are told of it.
     shared: Mutex<SharedStatus>,
 }
@@ -121,11 +128,22 @@ impl Fetching {
     /// Waits until fetching ends. Returns its progress if it stands still before, or if `go_on` says no.
     async fn wait(&self, go_on: impl Fn(&str) -> bool) -> Option<String> {
         let mut progress = self.progress.subscribe();
+        let mut received = self.received.load(Ordering::Relaxed);
+        let (mut advanced, mut was_active) = (Instant::now(), Instant::now());
         loop {
-            let before = self.received.load(Ordering::Relaxed);
-            let _ = tokio::time::timeout(MAX_WAIT, progress.wait_for(Option::is_none)).await;
+            let _ = tokio::time::timeout(PROGRESS_INTERVAL, progress.wait_for(Option::is_none)).await;
             let words = progress.borrow().clone()?;
-            if self.received.load(Ordering::Relaxed) <= before || !go_on(&words) {
+            let before = std::mem::replace(&mut received, self.received.load(Ordering::Relaxed));
+            if received > before {
+                advanced = Instant::now();
+            }
+            if received > before || self.active.load(Ordering::Relaxed) {
+                was_active = Instant::now();
+            }
+            if advanced.elapsed() >= STALL_LIMIT {
+                return Some(format!("{words}, and no progress for {} s", advanced.elapsed().as_secs()));
+            }
+            if was_active.elapsed() >= MAX_WAIT || !go_on(&words) {
                 return Some(words);
             }
         }
@@ -195,7 +213,8 @@ fn publish_arrival(bundles: &Bundles, digest: &Digest) {
 /// # Errors
 /// The bundle is not complete yet: the progress, or why it cannot be fetched.
 pub async fn get(bundles: &Arc<Bundles>, digest: &Digest) -> Result<Arc<File>, String> {
-    get_while(bundles, digest, |_| false).await
+    let begun = Instant::now();
+    get_while(bundles, digest, |_| begun.elapsed() < MAX_WAIT).await
 }
 
 /// As [`get`], but waits for as long as chunks arrive.
@@ -232,7 +251,7 @@ fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
     }
     let progress = watch::Sender::new(Some("no node was asked for the bundle yet".to_owned()));
     let shared = Mutex::new(SharedStatus { reaches: true, coming: Bitmap::default() });
-    let fetching = Arc::new(Fetching { progress, received: AtomicU32::new(0), shared });
+    let fetching = Arc::new(Fetching { progress, received: AtomicU32::new(0), active: false.into(), shared });
     all.insert(*digest, Arc::clone(&fetching));
     let (task_bundles, digest, fetched) = (bundles.clone(), *digest, Arc::clone(&fetching));
     bundles.node.tasks.spawn(async move {
@@ -389,14 +408,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_line_is_waited_for_and_a_dead_one_is_not() {
-        for (chunks, ends, expected) in [(9, true, None), (2, false, Some("slow")), (0, false, Some("slow"))]
-        {
+        let (brisk, slow) = (MAX_WAIT * 3 / 4, STALL_LIMIT * 3 / 4);
+        for (chunks, each, active, ends, expected) in [
+            (9, brisk, false, true, None),
+            (2, brisk, false, false, Some("slow")),
+            (0, brisk, false, false, Some("slow")),
+            // The last chunk waits for the disk, and then the whole is verified.
+            (3, slow, true, true, None),
+            (3, slow, true, false, Some("slow, and no progress for 300 s")),
+        ] {
             let shared = Mutex::new(SharedStatus { reaches: true, coming: Bitmap::default() });
             let progress = watch::Sender::new(Some("slow".to_owned()));
-            let fetching = Fetching { progress, received: AtomicU32::new(0), shared };
+            let fetching = Fetching { progress, received: AtomicU32::new(0), active: active.into(), shared };
             let line = async {
                 for _ in 0..chunks {
-                    tokio::time::sleep(MAX_WAIT * 3 / 4).await;
+                    tokio::time::sleep(each).await;
                     fetching.received.fetch_add(1, Ordering::Relaxed);
                 }
                 if ends {
@@ -404,7 +430,7 @@ mod tests {
                 }
             };
             let (stopped, ()) = tokio::join!(fetching.wait(|_| true), line);
-            assert_eq!(stopped.as_deref(), expected, "{chunks} chunks");
+            assert_eq!(stopped.as_deref(), expected, "{chunks} chunks, one in {each:?}");
         }
     }
 }

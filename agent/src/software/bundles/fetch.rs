@@ -23,6 +23,8 @@ use crate::software::store::chunk_sources::{self, Peer, SETTLE_FROM, SETTLE_MS, 
 
 /// Deadline of a request for a chunk or a head: 1 MiB at 1 Mbit/s, and the wait behind other requests.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
+/// The longest deadline, for slower lines: the most that the mesh allows.
+const SLOW_CHUNK_DEADLINE: Duration = Duration::from_secs(120);
 /// Deadline of a request for the status of a node.
 const STATUS_DEADLINE: Duration = Duration::from_secs(3);
 /// Interval of these requests. Each takes 250 bytes.
@@ -35,13 +37,19 @@ const REST_MS: u64 = 3_000;
 /// The result of a request.
 enum Reply {
     Status(NodeId, Option<BlobAnswer>),
-    Chunk(u32, Source, Result<BlobAnswer, String>),
+    /// With the time that the request took.
+    Chunk(u32, Source, Result<BlobAnswer, String>, Duration),
 }
 
 /// Fetches a bundle until it is complete, or until the site does not use it any more.
 pub(super) async fn run(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetching>) {
     let needed = || references(&bundles.node.site()).iter().any(|named| named.bundle == *digest);
-    fetch_until(digest, &fetching.progress, || try_fetch(bundles, digest, fetching), needed).await;
+    let attempt = || async {
+        let fetched = try_fetch(bundles, digest, fetching).await;
+        fetching.active.store(false, Ordering::Relaxed);
+        fetched
+    };
+    fetch_until(digest, &fetching.progress, attempt, needed).await;
 }
 
 /// Repeats `fetch` until it succeeds, or until it fails and the bundle is not needed any more. If it is
@@ -64,7 +72,7 @@ async fn fetch_until<F: Future<Output = Result<(), String>>>(
 
 async fn try_fetch(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetching>) -> Result<(), String> {
     let origin = Origin::of(&bundles.node, digest).await;
-    let partial = partial(bundles, digest, &origin).await?;
+    let partial = partial(bundles, digest, &origin, fetching).await?;
     Fetch {
         bundles,
         digest,
@@ -78,15 +86,35 @@ async fn try_fetch(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetch
         status_requests: 0,
         all_answered: false,
         progressed: 0,
+        deadline: CHUNK_DEADLINE,
         running: JoinSet::new(),
     }
     .run()
     .await?;
-    let (blobs, done) = (bundles.store.clone(), partial);
-    let finished = tokio::task::spawn_blocking(move || blobs.finish(&done)).await;
-    finished.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+    finish(bundles, &partial, fetching).await?;
     super::publish_arrival(bundles, digest);
     Ok(())
+}
+
+/// Verifies the complete bundle, which reads all of it again, and publishes how far that is.
+async fn finish(bundles: &Bundles, partial: &Arc<Partial>, fetching: &Fetching) -> Result<(), String> {
+    let (blobs, complete, all) = (bundles.store.clone(), Arc::clone(partial), partial.head().chunks());
+    let mut finished = tokio::task::spawn_blocking(move || blobs.finish(&complete));
+    fetching.active.store(true, Ordering::Relaxed);
+    loop {
+        let verified = partial.verified_chunks();
+        fetching.received.store(all.saturating_add(verified), Ordering::Relaxed);
+        fetching.progress.send_replace(Some(format!("{verified} of {all} MiB verified")));
+        if let Ok(finished) = tokio::time::timeout(CHECK_INTERVAL, &mut finished).await {
+            return finished.map_err(|e| e.to_string())?.map_err(|e| e.to_string());
+        }
+    }
+}
+
+/// The deadline of the next request for a chunk, after one that took so long, with or without success. With a fixed one, no
+/// chunk would ever arrive over a line that is slower than it assumes.
+fn next_deadline(took: Duration) -> Duration {
+    took.saturating_mul(3).clamp(CHUNK_DEADLINE, SLOW_CHUNK_DEADLINE)
 }
 
 /// Opens the partial bundle. If there is none, fetches its head from another node or the mirror.
@@ -94,9 +122,13 @@ async fn partial(
     bundles: &Arc<Bundles>,
     digest: &Digest,
     origin: &Option<Origin>,
+    fetching: &Fetching,
 ) -> Result<Arc<Partial>, String> {
     let (blobs, requested, keys) = (bundles.store.clone(), *digest, signers(&bundles.node));
+    // The chunks that are here already are verified again, which takes its time.
+    fetching.active.store(true, Ordering::Relaxed);
     let resumed = tokio::task::spawn_blocking(move || blobs.resume(&requested, &keys)).await;
+    fetching.active.store(false, Ordering::Relaxed);
     if let Some(partial) = resumed.map_err(|e| e.to_string())? {
         return Ok(partial);
     }
@@ -178,6 +210,8 @@ struct Fetch<'a> {
     /// Whether all nodes have answered a status request once.
     all_answered: bool,
     progressed: u64,
+    /// The deadline of the next request for a chunk.
+    deadline: Duration,
     running: JoinSet<Reply>,
 }
 
@@ -243,6 +277,7 @@ impl Fetch<'_> {
 
     fn publish_progress(&self) {
         self.fetching.received.store(self.partial.have().count(), Ordering::Relaxed);
+        self.fetching.active.store(!self.requested.is_empty(), Ordering::Relaxed);
         self.fetching.progress.send_replace(Some(self.progress()));
     }
 
@@ -256,7 +291,8 @@ impl Fetch<'_> {
                     None => drop(self.peers.remove(&peer)),
                 }
             }
-            Reply::Chunk(chunk, source, answer) => {
+            Reply::Chunk(chunk, source, answer, took) => {
+                self.deadline = next_deadline(took);
                 self.requested.remove(&chunk);
                 let failed = match answer {
                     Ok(answer) if self.partial.have().has(chunk) => {
@@ -331,11 +367,11 @@ impl Fetch<'_> {
         for (chunk, source) in requests {
             let (bundles, digest) = (self.bundles.clone(), *self.digest);
             let (partial, origin) = (Arc::clone(&self.partial), self.origin.clone());
+            let (deadline, begun) = (self.deadline, Instant::now());
             self.running.spawn(async move {
                 let answer = match (source, origin) {
                     (Source::Peer(peer), _) => {
-                        ask(&bundles.node, Lane::Blob, peer, &digest, BlobPart::Chunk(chunk), CHUNK_DEADLINE)
-                            .await
+                        ask(&bundles.node, Lane::Blob, peer, &digest, BlobPart::Chunk(chunk), deadline).await
                     }
                     (Source::Mirror, Some(origin)) => match partial.head().chunk(chunk) {
                         Some(range) => origin
@@ -346,7 +382,8 @@ impl Fetch<'_> {
                     },
                     (Source::Mirror, None) => Err("no mirror is configured".to_owned()),
                 };
-                Reply::Chunk(chunk, source, write_chunk(&bundles, partial, chunk, answer).await)
+                let took = begun.elapsed();
+                Reply::Chunk(chunk, source, write_chunk(&bundles, partial, chunk, answer).await, took)
             });
         }
     }
@@ -378,6 +415,12 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn a_slow_line_gets_longer_deadlines() {
+        let next = |seconds| next_deadline(Duration::from_secs(seconds)).as_secs();
+        assert_eq!([0, 10, 30, 90].map(next), [30, 30, 90, 120]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_bundle_that_nothing_names_any_more_is_given_up() {

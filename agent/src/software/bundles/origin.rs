@@ -28,8 +28,8 @@ use crate::context::node::Node;
 use crate::software::bundles::Bundles;
 use crate::uplink::route;
 
-/// Deadline of one range request: 1 MiB at 1 Mbit/s.
-const READ: Duration = Duration::from_secs(20);
+/// How long a mirror may send nothing.
+const SILENCE: Duration = Duration::from_secs(20);
 /// The folder in the agent's state for copied files.
 const INBOX: &str = "bundles-in";
 /// Bytes of a file that are read at a time.
@@ -119,20 +119,15 @@ impl Server {
 
     /// Reads at most this many bytes from an offset.
     async fn read(&self, from: u64, most: usize) -> Result<Vec<u8>, String> {
-        timeout(READ, self.exchange(from, most))
-            .await
-            .unwrap_or_else(|_| Err(format!("the server does not answer within {} s", READ.as_secs())))
-    }
-
-    async fn exchange(&self, from: u64, most: usize) -> Result<Vec<u8>, String> {
         let Target { host, port, tls, .. } = &self.target;
-        let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(|e| e.to_string())?;
+        let stream =
+            unless_silent(TcpStream::connect((host.as_str(), *port))).await?.map_err(|e| e.to_string())?;
         if !tls {
             return self.ask(stream, from, most).await;
         }
         let name = ServerName::try_from(host.clone()).map_err(|e| e.to_string())?;
         let config = route::machine_tls().map_err(|e| e.to_string())?;
-        let stream = tokio_rustls::TlsConnector::from(config).connect(name, stream).await;
+        let stream = unless_silent(tokio_rustls::TlsConnector::from(config).connect(name, stream)).await?;
         self.ask(stream.map_err(|e| e.to_string())?, from, most).await
     }
 
@@ -148,13 +143,16 @@ impl Server {
             .body(Empty::<Bytes>::new())
             .map_err(|e| e.to_string())?;
         let exchange = async {
-            let answer = sender.send_request(request).await.map_err(|e| e.to_string())?;
+            let answer = unless_silent(sender.send_request(request)).await?.map_err(|e| e.to_string())?;
             // A server without support for ranges would send the whole file for each chunk.
             if answer.status() != StatusCode::PARTIAL_CONTENT {
                 return Err(format!("the server answers {} to a range request, not 206", answer.status()));
             }
-            let body = Limited::new(answer.into_body(), most).collect().await;
-            Ok(body.map_err(|e| e.to_string())?.to_bytes().to_vec())
+            let (mut body, mut bytes) = (Limited::new(answer.into_body(), most), Vec::new());
+            while let Some(frame) = unless_silent(body.frame()).await? {
+                bytes.extend_from_slice(&frame.map_err(|e| e.to_string())?.into_data().unwrap_or_default());
+            }
+            Ok(bytes)
         };
         tokio::pin!(connection);
         tokio::select! {
@@ -162,6 +160,13 @@ impl Server {
             Err(error) = &mut connection => Err(error.to_string()),
         }
     }
+}
+
+/// Waits for the next thing that a mirror sends.
+async fn unless_silent<T>(next: impl Future<Output = T>) -> Result<T, String> {
+    timeout(SILENCE, next)
+        .await
+        .map_err(|_| format!("the server has sent nothing for {} s", SILENCE.as_secs()))
 }
 
 /// The address of a mirror. Plain http is allowed, since all bytes are verified.
@@ -220,5 +225,32 @@ fn import_file(path: &std::path::Path, mut receiver: Receiver) -> Result<Digest,
             return receiver.finish().map_err(|e| e.to_string());
         }
         receiver.write(&piece[..read]).map_err(|e| e.to_string())?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_mirror_is_waited_for_and_a_silent_one_is_not() {
+        let server = Server { target: target("http://mirror").unwrap(), path: "/b".into(), head: Vec::new() };
+        for (sent, expected) in
+            [(5, Ok(vec![7; 5])), (4, Err("the server has sent nothing for 20 s".to_owned()))]
+        {
+            let (near, mut far) = tokio::io::duplex(4_096);
+            let mirror = async {
+                far.read_u8().await.unwrap();
+                far.write_all(b"HTTP/1.1 206 Partial Content\r\ncontent-length: 5\r\n\r\n").await.unwrap();
+                for _ in 0..sent {
+                    tokio::time::sleep(SILENCE * 3 / 4).await;
+                    far.write_u8(7).await.unwrap();
+                }
+            };
+            assert_eq!(tokio::join!(server.ask(near, 0, 5), mirror).0, expected);
+        }
     }
 }

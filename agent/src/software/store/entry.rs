@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, peek};
@@ -88,6 +89,8 @@ pub struct Partial {
     stored: Arc<StoredBundle>,
     path: PathBuf,
     map: PathBuf,
+    /// Bytes that [`Self::verify`] has read so far.
+    verified: AtomicU64,
 }
 
 impl Partial {
@@ -133,7 +136,7 @@ impl Partial {
     fn of(head: Arc<VerifiedHead>, file: File, have: Bitmap, path: &Path, map: PathBuf) -> Self {
         let (start, size) = (head.start(), head.file_size());
         let stored = Arc::new(StoredBundle { file, start, size, have: Mutex::new(have) });
-        Self { head, stored, path: path.to_owned(), map }
+        Self { head, stored, path: path.to_owned(), map, verified: AtomicU64::new(0) }
     }
 
     /// The manifest and the table of chunks.
@@ -154,6 +157,12 @@ impl Partial {
     /// Whether all chunks are present.
     pub fn is_complete(&self) -> bool {
         self.stored.bits().count() == self.head.chunks()
+    }
+
+    /// How far the last verification of the whole bundle has come, in chunks.
+    pub fn verified_chunks(&self) -> u32 {
+        let chunks = self.verified.load(Ordering::Relaxed) / CHUNK_BYTES as u64;
+        u32::try_from(chunks).unwrap_or(u32::MAX).min(self.head.chunks())
     }
 
     /// Verifies and writes a chunk.
@@ -179,7 +188,10 @@ impl Partial {
     /// Reads and verifies the whole bundle again, by chunk and by artifact, and flushes it to the disk. After
     /// an error, all chunks count as missing.
     pub(super) fn verify(&self) -> Result<(), BlobError> {
-        let read = |to: &mut [u8], at: u64| self.stored.file.read_exact_at(to, at);
+        let read = |to: &mut [u8], at: u64| {
+            self.verified.store(at, Ordering::Relaxed);
+            self.stored.file.read_exact_at(to, at)
+        };
         let verified = Contents::new(&self.head, Box::new(read)).verify();
         let synced = verified.and_then(|()| self.stored.file.sync_all());
         if synced.is_err() {
