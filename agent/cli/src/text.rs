@@ -100,6 +100,11 @@ pub fn span(ms: u64) -> String {
     }
 }
 
+/// The time for which something has run so far, in whole seconds or coarser, so that it does not flicker.
+pub fn elapsed(ms: u64) -> String {
+    if ms < 60_000 { format!("{} s", ms / 1000) } else { span(ms) }
+}
+
 /// The first 8 hexadecimal digits of a hash, in two groups.
 pub fn short_hash(bytes: &[u8; 32]) -> String {
     format!("{:02x}{:02x} {:02x}{:02x}", bytes[0], bytes[1], bytes[2], bytes[3])

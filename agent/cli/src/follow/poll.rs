@@ -1,9 +1,11 @@
 //! Waits for a change that the site has accepted, by asking again and again.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::deadline::Deadline;
 use super::reconnect::reconnect;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -12,8 +14,9 @@ use crate::text::{clean, span};
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Asks until nothing is left to wait for, for `usual` or as long as `--wait` says. `look` returns lines that say what goes
-/// on, each of which is printed once, and whether all is done. `later` is the command that shows it afterwards.
+/// Asks until nothing is left to wait for, as long as `--wait` says, or else until nothing is new for `usual`. `look`
+/// returns lines that say what goes on, each of which is printed once, and whether all is done.
+/// `later` is the command that shows it afterwards.
 ///
 /// # Errors
 /// That of `look`; the time is over, or the user interrupts.
@@ -28,6 +31,9 @@ pub async fn until_done(
         return Ok(());
     }
     let limit = session.ctx.globals.wait.unwrap_or(usual);
+    let deadline = Mutex::new(Deadline::new(session.ctx.globals.wait, usual, Instant::now()));
+    // Nothing panics while the lock is held.
+    let deadline = || deadline.lock().unwrap_or_else(PoisonError::into_inner);
     let follow = async {
         let (mut printed, mut answered) = (Vec::new(), Instant::now());
         loop {
@@ -37,6 +43,7 @@ pub async fn until_done(
                         .iter()
                         .filter(|line| !printed.contains(*line))
                         .for_each(|line| session.ctx.out.hint(&clean(line)));
+                    lines.iter().for_each(|line| deadline().observe(line.clone()));
                     (printed, answered) = (lines, Instant::now());
                     if is_done {
                         return Ok(());
@@ -48,10 +55,20 @@ pub async fn until_done(
             tokio::time::sleep(PAUSE).await;
         }
     };
-    let after = span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+    let unfinished = |waited: Duration| {
+        let after = span(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+        CliError::still_going(format!("Not finished after {after}, but it continues.")).remedy(later)
+    };
+    // This runs beside the requests, since one of them may hang.
+    let expire = async {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            deadline().check(unfinished)?;
+        }
+    };
     tokio::select! {
         done = follow => done,
-        () = tokio::time::sleep(limit) => Err(CliError::still_going(format!("Not finished after {after}, but it continues.")).remedy(later)),
+        expired = expire => expired,
         () = interrupted() => Err(CliError::interrupted("Interrupted. What the site has accepted goes on.").remedy(later)),
     }
 }

@@ -9,6 +9,7 @@ pub mod paint;
 pub mod plan;
 pub mod progress;
 pub mod redraw;
+pub mod status_line;
 pub mod table;
 pub mod waiting;
 

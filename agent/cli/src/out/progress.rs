@@ -3,7 +3,7 @@
 use qb_model::preflight::Severity;
 use qb_portal::view::{ClusterView, MemberView, StageView};
 
-use crate::text::{Clock, clean, plural, span};
+use crate::text::{Clock, clean, elapsed, plural, span};
 
 use super::paint::{Paint, Tone};
 use super::waiting;
@@ -39,9 +39,10 @@ fn member_line(member: &MemberView, word: &str, host: usize, clock: &Clock, pain
         if let Some(error) = &work.error {
             return Some(format!("{name}  {bar}  {}", paint.tone(Tone::Broken, &clean(error))));
         }
-        let age = clock.ago(work.since);
+        // The title comes last, since a narrow terminal cuts the line.
+        let age = elapsed(clock.now.since(work.since));
         return Some(format!(
-            "{name}  {bar}  {} of {}  {}  {age}",
+            "{name}  {bar}  {} of {}  {age}  {}",
             work.step,
             work.steps,
             clean(&work.title)
@@ -89,6 +90,28 @@ pub fn block(cluster: &ClusterView, label: &str, clock: &Clock, paint: &Paint) -
     }
     lines.push(format!("  {label}   Ctrl-C stops watching; the change continues"));
     lines
+}
+
+/// What goes on now: a line for each node that works, such as `prepare lyon-r2-02, step 4 of 12 (35 s): unpack`, or else
+/// what the cluster waits for.
+pub fn current(cluster: &ClusterView, clock: &Clock) -> Vec<String> {
+    let line = |member: &MemberView| {
+        let work = member.work.as_ref().filter(|work| work.error.is_none())?;
+        let (stage, age) = (clean(&work.stage), elapsed(clock.now.since(work.since)));
+        Some(format!(
+            "{stage} {}, step {} of {} ({age}): {}",
+            member.host,
+            work.step,
+            work.steps,
+            clean(&work.title)
+        ))
+    };
+    let lines: Vec<String> = cluster.members.iter().filter_map(line).collect();
+    if lines.is_empty() {
+        cluster.waiting_on.iter().map(|w| waiting::sentence(w, clock)).collect()
+    } else {
+        lines
+    }
 }
 
 /// What happened between two states, one line each, such as `10:42:07 join lyon-r2-02 started`.

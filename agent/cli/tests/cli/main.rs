@@ -30,6 +30,7 @@ mod remedies;
 mod rows;
 mod settings;
 mod site;
+mod slow;
 #[path = "../../../../tests/src/small_release.rs"]
 #[allow(unreachable_pub, reason = "a library has it, too")]
 mod small_release;

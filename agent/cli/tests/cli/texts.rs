@@ -181,7 +181,7 @@ fn progress_as_a_block() {
             "✓ preflight    no finding                    1.0 s",
             "✓ prepare      1 of 3 nodes                   21 s",
             "✓ initialize   lyon-r1-01                     24 s",
-            "◌ join         lyon-r1-02  ████████░░░░░░░░  6 of 9  kubeadm join  14 s",
+            "◌ join         lyon-r1-02  ████████░░░░░░░░  6 of 9  14 s  kubeadm join",
             "               lyon-r1-03  ░░░░░░░░░░░░░░░░  waits for lyon-r1-02: etcd takes one new member at a time",
             "  01K9P4XW   Ctrl-C stops watching; the change continues",
         ]
@@ -195,6 +195,7 @@ fn progress_as_lines_says_each_thing_once() {
     assert_eq!(lines[0], "10:40:07 preflight started");
     assert_eq!(lines.last().unwrap(), "10:40:53 join lyon-r1-02 started");
     assert!(progress::changes(Some(&c), &c, &clock()).is_empty());
+    assert_eq!(progress::current(&c, &clock()), ["join lyon-r1-02, step 6 of 9 (14 s): kubeadm join"]);
     let mut failed = c.clone();
     failed.members[1].work.as_mut().unwrap().error = Some("port 6443 is taken".into());
     assert_eq!(

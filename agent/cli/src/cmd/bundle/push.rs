@@ -13,12 +13,14 @@ use hyper::body::Frame;
 use qb_drivers::bundle::{HEAD_BYTES, Manifest, peek};
 use qb_model::Digest;
 use qb_portal::view::BundleView;
+use tokio::sync::oneshot;
 
 use crate::client::Outgoing;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::byte_bar::ByteBar;
+use crate::out::status_line::StatusLine;
 use crate::text::short_hash;
 
 /// Bytes that are read and sent at a time.
@@ -40,7 +42,16 @@ pub async fn push(session: &Session<'_>, path: &Path) -> Result<BundleView, CliE
     let (_, manifest) = peek(&head).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
     let what = format!("{} {}", manifest.name, manifest.version);
     let bar = ByteBar::new(&session.ctx.out, what, size);
-    session.api.push_bundle((size, body(file, head, bar))).await
+    let (sending, sent) = oneshot::channel();
+    let verifying = async {
+        // The sender is dropped with the body, after its last piece.
+        let _ = sent.await;
+        StatusLine::new(&session.ctx.out).keep_showing("the site verifies the bundle").await
+    };
+    tokio::select! {
+        pushed = session.api.push_bundle((size, body(file, head, bar, sending))) => pushed,
+        never = verifying => match never {},
+    }
 }
 
 /// Reads digest and manifest of a bundle file, without verifying its signature.
@@ -72,13 +83,13 @@ pub async fn push_bytes(session: &Session<'_>, file: Vec<u8>) -> Result<BundleVi
     session.api.push_bundle((size, body)).await
 }
 
-fn body(file: File, head: Vec<u8>, bar: ByteBar) -> Outgoing {
-    let start = Some((Arc::new(file), bar, Some(head)));
+fn body(file: File, head: Vec<u8>, bar: ByteBar, sending: oneshot::Sender<()>) -> Outgoing {
+    let start = Some((Arc::new(file), bar, sending, Some(head)));
     StreamBody::new(stream::unfold(start, |state| async move {
-        let (file, mut bar, head) = state?;
+        let (file, mut bar, sending, head) = state?;
         if let Some(head) = head {
             bar.add(head.len() as u64);
-            return Some((Ok(Frame::data(Bytes::from(head))), Some((file, bar, None))));
+            return Some((Ok(Frame::data(Bytes::from(head))), Some((file, bar, sending, None))));
         }
         if bar.had <= HEAD_BYTES as u64 && bar.had < bar.of {
             tokio::time::sleep(REFUSAL_PAUSE).await;
@@ -94,7 +105,7 @@ fn body(file: File, head: Vec<u8>, bar: ByteBar) -> Outgoing {
             Ok(piece) if piece.is_empty() => None,
             Ok(piece) => {
                 bar.add(piece.len() as u64);
-                Some((Ok(Frame::data(Bytes::from(piece))), Some((file, bar, None))))
+                Some((Ok(Frame::data(Bytes::from(piece))), Some((file, bar, sending, None))))
             }
             Err(error) => Some((Err(error), None)),
         }

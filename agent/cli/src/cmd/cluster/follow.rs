@@ -10,19 +10,21 @@ use crate::change::outcome;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::follow::deadline::Deadline;
 use crate::follow::reconnect::{MAX_OUTAGE, reconnect};
 use crate::interrupt::interrupted;
 use crate::out::paint::Tone;
-use crate::out::progress::{block, changes, errors};
+use crate::out::progress::{block, changes, current, errors};
 use crate::out::redraw::Redraw;
+use crate::out::status_line::StatusLine;
 use crate::out::{findings, waiting};
 use crate::text::{clean, plural, span};
 
 /// How often the progress is fetched.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// How long to wait without `--wait`.
+/// For how long nothing may advance, without `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// How long to wait for an upgrade or restore without `--wait`: they take minutes for each node.
+/// The same for an upgrade or restore, which also wait for images and drains.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(7_200);
 
 /// The state that ends the following.
@@ -147,6 +149,8 @@ struct ProgressView<'a> {
     label: String,
     since: Millis,
     redraw: Option<Redraw>,
+    /// Without a terminal: says now and then what goes on.
+    status: StatusLine,
     last: Option<ClusterView>,
 }
 
@@ -173,6 +177,7 @@ impl ProgressView<'_> {
                 for line in changes(Some(&old), cluster, &clock) {
                     out.print_err(&line);
                 }
+                self.status.show(&current(cluster, &clock));
             }
         }
         self.last = Some(cluster.clone());
@@ -232,11 +237,12 @@ async fn poll(
     let ctx = session.ctx;
     let out = &ctx.out;
     let usual = if matches!(goal, Goal::Upgraded(_) | Goal::Restored) { UPGRADE_TIMEOUT } else { TIMEOUT };
-    let timeout = ctx.globals.wait.unwrap_or(usual);
+    let mut deadline = Deadline::new(ctx.globals.wait, usual, Instant::now());
     let redraw = (out.live && !out.documents()).then(|| Redraw::new(console::Term::stderr()));
     // Attaching resets the stages. For other changes, the stages of the last attach are not news.
     let since = if *goal == Goal::Serves { Millis(0) } else { view.at.unwrap_or_default() };
-    let mut shown = ProgressView { ctx, label: id.to_owned(), since, redraw, last: None };
+    let mut shown =
+        ProgressView { ctx, label: id.to_owned(), since, redraw, status: StatusLine::new(out), last: None };
     let (started, mut last_answer) = (Instant::now(), Instant::now());
     loop {
         match fetch(session, name, view).await {
@@ -256,9 +262,10 @@ async fn poll(
                     out.print_err(findings::findings(&findings, &out.err).trim_end());
                     return Err(error);
                 }
-                if started.elapsed() >= timeout {
-                    return Err(timed_out(timeout, cluster.as_ref(), &intent, view.id.as_str()));
+                if let Some(cluster) = &cluster {
+                    deadline.observe_cluster(cluster);
                 }
+                deadline.check(|waited| timed_out(waited, cluster.as_ref(), &intent, view.id.as_str()))?;
             }
             Err(error) => reconnect(session, error, last_answer, MAX_OUTAGE).await?,
         }

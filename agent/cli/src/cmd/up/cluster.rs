@@ -22,9 +22,11 @@ use crate::cmd::cluster;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
+use crate::follow::deadline::Deadline;
 use crate::follow::reconnect::{MAX_OUTAGE, reconnect};
 use crate::local::keyfile::Kind;
-use crate::out::progress::{changes, errors};
+use crate::out::progress::{changes, current, errors};
+use crate::out::status_line::StatusLine;
 use crate::out::{findings, waiting};
 use crate::proof::audit;
 use crate::text::{clean, span};
@@ -32,12 +34,10 @@ use crate::text::{clean, span};
 use super::steps::Source;
 use super::{again, machine};
 
-/// How long to wait without `--wait`.
+/// For how long nothing may advance, without `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(900);
 /// How often the cluster's state is read.
 const POLL: Duration = Duration::from_millis(300);
-/// How long pods may take to start before their state is printed.
-const PATIENCE: Duration = Duration::from_secs(20);
 /// How often pods are listed: each time is a run of kubectl.
 const PODS_POLL: Duration = Duration::from_millis(700);
 
@@ -105,6 +105,7 @@ pub(super) async fn make(
     }
     let cluster = ready(ctx, &mut session, &args.cluster, begun).await?;
     pods(ctx, &mut session, &cluster, begun).await?;
+    confirmed(ctx, &mut session, &args.cluster, begun).await?;
     let took = span(u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX));
     super::done(
         ctx,
@@ -196,6 +197,8 @@ async fn ready(
 ) -> Result<ClusterView, CliError> {
     let mut last: Option<ClusterView> = None;
     let mut last_answer = Instant::now();
+    let (mut status, mut deadline) =
+        (StatusLine::new(&ctx.out), Deadline::new(ctx.globals.wait, TIMEOUT, begun));
     loop {
         match session.api.cluster(name).await {
             Ok(cluster) => {
@@ -203,18 +206,22 @@ async fn ready(
                 let before =
                     last.clone().unwrap_or_else(|| cluster::follow::state_before(&cluster, Millis(0)));
                 for line in changes(Some(&before), &cluster, &ctx.out.clock()) {
+                    status.clear();
                     ctx.out.hint(&line);
                 }
                 if cluster.state == ClusterState::Ready && cluster.endpoint.is_some() {
                     return Ok(cluster);
                 }
                 if errors(&cluster) > 0 {
+                    status.clear();
                     ctx.out.print_err(findings::findings(&cluster.findings, &ctx.out.err).trim_end());
                     return Err(CliError::findings("This machine cannot run Kubernetes yet.")
                         .remedy(format!("fix this, then: {}", again::command())));
                 }
                 let why = cluster.waiting_on.as_ref().map(waiting::short).unwrap_or_default();
-                check_time(ctx, begun, &why)?;
+                status.show(&current(&cluster, &ctx.out.clock()));
+                deadline.observe_cluster(&cluster);
+                deadline.check(|waited| unfinished(waited, &why))?;
                 last = Some(cluster);
             }
             Err(error) => reconnect(session, error, last_answer, MAX_OUTAGE).await?,
@@ -238,37 +245,60 @@ async fn pods(
     // Its usual cache is in the user's home, where it would stay.
     let cache = format!("--cache-dir={}", session.ctx.paths.runtime().join("kubectl").display());
     let args = [&config, &cache, "--request-timeout=10s", "get", "deployments,pods", "-A", "-o", "json"];
-    let (since, mut printed) = (Instant::now(), String::new());
+    let (mut status, mut deadline) =
+        (StatusLine::new(&ctx.out), Deadline::new(ctx.globals.wait, TIMEOUT, begun));
     loop {
         let why = match machine::run(program(), &args).await {
             Ok(list) => {
                 let list = serde_json::from_slice(&list)
                     .map_err(|e| CliError::failed(format!("kubectl printed no JSON: {e}.")))?;
-                match super::workloads::waits_for(&list) {
-                    None => return Ok(()),
-                    Some(why) => why,
-                }
+                let Some(why) = super::workloads::waits_for(&list) else { return Ok(()) };
+                let (ready, all) = super::workloads::ready_pods(&list);
+                let why = format!("{ready} of {all} pods are ready, waiting for {why}");
+                deadline.observe(why.clone());
+                why
             }
             Err(error) => error.text,
         };
-        if since.elapsed() > PATIENCE && printed != why {
-            ctx.out.hint(&format!("Still waiting for {}.", why.trim_end_matches('.')));
-            printed.clone_from(&why);
-        }
-        check_time(ctx, begun, &why)?;
+        status.show(&[format!("start pods ({}): {}", status.elapsed(), clean(why.trim_end_matches('.')))]);
+        deadline.check(|waited| unfinished(waited, &why))?;
         tokio::time::sleep(PODS_POLL).await;
     }
 }
 
-fn check_time(ctx: &Ctx, begun: Instant, why: &str) -> Result<(), CliError> {
-    let limit = ctx.globals.wait.unwrap_or(TIMEOUT);
-    if begun.elapsed() < limit {
-        return Ok(());
+/// Waits until the site itself has read the cluster and found it working: kubectl may get answers that the site does not.
+async fn confirmed(
+    ctx: &Ctx,
+    session: &mut Session<'_>,
+    name: &Name,
+    begun: Instant,
+) -> Result<(), CliError> {
+    let mut last_answer = Instant::now();
+    let (mut status, deadline) = (StatusLine::new(&ctx.out), Deadline::new(ctx.globals.wait, TIMEOUT, begun));
+    loop {
+        match session.api.cluster(name).await {
+            Ok(cluster) => {
+                last_answer = Instant::now();
+                let Some(waits) = cluster.waiting_on.filter(|waits| waits.code.starts_with("kubernetes."))
+                else {
+                    return Ok(());
+                };
+                let why = format!("{name} {}", waiting::short(&waits));
+                status.show(&[format!("check the cluster ({}): {why}", status.elapsed())]);
+                deadline.check(|waited| unfinished(waited, &why))?;
+            }
+            Err(error) => reconnect(session, error, last_answer, MAX_OUTAGE).await?,
+        }
+        tokio::time::sleep(POLL).await;
     }
-    let after = span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+}
+
+/// The error when the time to wait is over.
+fn unfinished(waited: Duration, why: &str) -> CliError {
+    let after = span(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
     let text =
-        format!("Not finished after {after}, but it continues. It waits for {}.", why.trim_end_matches('.'));
-    Err(CliError::still_going(text).remedy(again::command()))
+        format!("Not finished after {after}, but it continues. Last state: {}.", why.trim_end_matches('.'));
+    CliError::still_going(text).remedy(again::command())
 }
 
 /// Adds the cluster to root's kubeconfig.

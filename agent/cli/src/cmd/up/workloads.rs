@@ -30,6 +30,12 @@ pub fn waits_for(list: &Value) -> Option<String> {
     (!scheduled).then(|| "its first pod".to_owned())
 }
 
+/// How many pods are ready, and how many there are.
+pub fn ready_pods(list: &Value) -> (usize, usize) {
+    let pods = list["items"].as_array().into_iter().flatten().filter(|item| item["kind"] == "Pod");
+    (pods.clone().filter(|pod| is_ready(pod)).count(), pods.count())
+}
+
 fn name(object: &Value) -> String {
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
 }
@@ -88,6 +94,7 @@ mod tests {
             Some("coredns: ContainerCreating")
         );
         assert_eq!(of(&[etcd.clone(), dns(1), waiting, pod("coredns-b", true, "ReplicaSet")]), None);
+        assert_eq!(ready_pods(&json!({ "items": [etcd, dns(0), pod("a", false, "ReplicaSet")] })), (1, 2));
         let proxy = pod("kube-proxy", false, "DaemonSet");
         assert_eq!(of(&[etcd.clone(), proxy]).as_deref(), Some("kube-proxy: ContainerCreating"));
         assert_eq!(of(&[etcd, pod("kube-proxy", true, "DaemonSet")]), None);
