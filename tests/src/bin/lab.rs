@@ -192,6 +192,9 @@ struct Made {
     /// Hosts that can be nodes of Kubernetes
     #[arg(long)]
     kubernetes: bool,
+    /// Hosts for Kubernetes with nothing but the base system and the dependencies of qb-agent
+    #[arg(long, conflicts_with = "kubernetes")]
+    stock: bool,
     /// Virtual machines: Debian's kernel under qemu with software emulation; needs `.ci/setup vm`
     #[arg(long)]
     vm: bool,
@@ -202,7 +205,11 @@ struct Made {
 
 impl Made {
     fn boot(self, lab: &Lab, hosts: impl IntoIterator<Item = u8>) -> Result<()> {
-        let kind = Kind { kubernetes: self.kubernetes, ..Kind::of(self.release) };
+        let kind = match (self.stock, self.kubernetes) {
+            (true, _) => Kind::stock(self.release),
+            (_, true) => Kind { release: self.release, ..Kind::kubernetes() },
+            _ => Kind::of(self.release),
+        };
         if self.vm {
             let vm = Vm { selinux: self.selinux, include: self.include.into_iter().collect() };
             lab.boot_vm(hosts, &kind, &vm).map(drop)

@@ -122,6 +122,22 @@ impl Host {
         self.dir().join(VM_FILE).is_file()
     }
 
+    /// From its next boot on, a virtual machine has AppArmor instead of SELinux. There is no way back, since new files
+    /// get no labels.
+    ///
+    /// # Errors
+    /// It is no virtual machine.
+    pub fn disable_selinux(&self) -> Result<()> {
+        let vm = Vm { selinux: false, ..self.vm()? };
+        Ok(fs::write(self.dir().join(VM_FILE), serde_json::to_vec(&vm)?)?)
+    }
+
+    fn vm(&self) -> Result<Vm> {
+        let bytes = fs::read(self.dir().join(VM_FILE));
+        let bytes = bytes.with_context(|| format!("host {} is not a virtual machine", self.index))?;
+        serde_json::from_slice(&bytes).with_context(|| format!("{VM_FILE} of host {} is damaged", self.index))
+    }
+
     /// A time limit of ordinary hosts, as it counts for this one.
     fn scaled(&self, limit: Duration) -> Duration {
         if self.is_vm() { limit * vm::SLOWDOWN } else { limit }
@@ -224,7 +240,7 @@ impl Host {
 
     /// Connects a virtual machine to the bridge, and returns the command that runs it.
     fn qemu(&self) -> Result<Command> {
-        let vm: Vm = serde_json::from_slice(&fs::read(self.dir().join(VM_FILE))?).context(VM_FILE)?;
+        let vm = self.vm()?;
         net::connect_tap(&self.place, self.index)?;
         let mut command = system::program("setsid");
         command.arg("sh").arg(self.script("join.sh", JOIN_SCRIPT)?);

@@ -2,7 +2,6 @@
 //!
 //! The control plane runs on an ordinary host, since it is too slow under emulation.
 
+mod life;
 mod machine;
-mod selinux;
-mod stock;
 mod worker;

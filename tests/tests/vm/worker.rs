@@ -35,7 +35,7 @@ pub(super) fn timed(what: &str, step: impl FnOnce() -> Result<()>) -> Result<()>
 
 impl Site {
     /// Orders a cluster of one node, boots the virtual machine meanwhile, and runs a test with both.
-    pub(super) fn run(lab: &str, vm: &Vm, test: fn(&Self) -> Result<()>) -> Result<()> {
+    pub(super) fn run(lab: &str, vm: &Vm, test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         Lab::open(lab)?.prepare_vm(&Kind::kubernetes(), vm)?;
         let (fleet, mut nodes) = Fleet::of_kubernetes(lab, "lyon", 2..=2)?;
         fleet.create_kubernetes(CLUSTER, &[])?;
@@ -56,7 +56,7 @@ impl Site {
         self.worker.eventually(STEP, what, |_| check())
     }
 
-    fn kubectl(&self, args: &[&str]) -> Result<String> {
+    pub(super) fn kubectl(&self, args: &[&str]) -> Result<String> {
         Ok(self.control.kubectl(CLUSTER, args)?.ended(0)?.stdout)
     }
 
@@ -66,12 +66,17 @@ impl Site {
         self.fleet.deploy_web(&self.control, CLUSTER)
     }
 
-    /// Lets the worker into the site and orders its attach.
-    pub(super) fn attach(&self) -> Result<()> {
+    /// Lets the worker into the site.
+    pub(super) fn authorize(&self) -> Result<()> {
         self.until("it knocks", || self.fleet.await_knocks(&[3]).map(drop))?;
         let fingerprint = self.worker.id()?.fingerprint;
         self.fleet.far(&["node", "authorize", &fingerprint, "-y"])?.ended(0)?;
-        self.worker.ok(&["sync"])?;
+        // rpm and this test do not sync what they wrote.
+        self.worker.ok(&["sync"]).map(drop)
+    }
+
+    /// Orders the worker's attach, once its preflight passes.
+    pub(super) fn attach(&self) -> Result<()> {
         let attach = ["cluster", "attach", CLUSTER, "h3"];
         self.worker.eventually(LATE * 4, "preflight passes", |_| {
             self.fleet.far(&[&attach[..], &["--plan"]].concat())?.ended(0)
