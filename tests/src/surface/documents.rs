@@ -203,8 +203,6 @@ impl Recorder {
         let hook =
             format!("hook webhook --url http://{}:9/qb -y --no-wait", self.site.agents[0].spec.address);
         self.run_all(&[
-            ("node rename", "node-4 spare -y", 0),
-            ("node rename", "spare node-4 -y", 0),
             ("node policy", "--drain-upgrades off -y", 0),
             ("node policy", "", 0),
             ("node maintenance", "", 0),
