@@ -43,6 +43,18 @@ package *MACHINES="x86_64 aarch64": web
     @for machine in {{ MACHINES }}; do packaging/portable "$machine"; done
     @packaging/packages {{ MACHINES }}
 
+# Builds the packages and adds them to a signed folder for a web server or a relay; `just publish --help` has the options
+[group('build and run')]
+[positional-arguments]
+publish *ARGS:
+    @.ci/setup publish
+    @packaging/publish "$@"
+
+# With the internet: compares the catalogue of releases and add-ons with its publishers, and writes their digests
+[group('build and run')]
+renew-catalogue:
+    python3 packaging/catalogue/renew.py --write
+
 # Runs a site with relay and portal on this machine; --populated fills it; as root, --kubernetes runs real Kubernetes
 [group('build and run')]
 demo *ARGS: web
@@ -122,7 +134,7 @@ ci:
 
 # The tests that every change has to pass
 [group('test')]
-test: test-pages test-rust test-loom test-golden test-catalogue test-scripts
+test: test-pages test-rust test-loom test-golden test-catalogue test-publish test-scripts
 
 # Every suite that has not passed on this tree yet, then a table; takes hours. SUITE... chooses some, --table only shows
 [group('test')]
@@ -163,6 +175,12 @@ test-golden:
 [group('test')]
 test-catalogue:
     python3 packaging/catalogue/test_renew.py
+
+# What writes the folder of `just publish`, on small packages
+[group('test')]
+test-publish:
+    @.ci/setup publish
+    python3 -B packaging/publishing/test_publish.py
 
 # The scripts behind these recipes, and that every recipe of tests is in a suite of test-all
 [group('test')]
@@ -262,10 +280,11 @@ test-first-release:
 # Tests of the laboratory and in it; makes root trees and packages the first time, which takes minutes
 [group('test as root')]
 test-lab: build
-    @.ci/setup lab package zig
+    @.ci/setup lab package zig publish cloudinit
     @.ci/packages
     target/debug/qb-lab prepare bookworm bullseye trixie >/dev/null
     target/debug/qb-lab prepare bookworm --include libfaketime >/dev/null
+    target/debug/qb-lab prepare bookworm --include dnf --include rpm --include zypper >/dev/null
     @if command -v cargo-nextest >/dev/null; then \
         QB_BIN_DIR="$PWD/target/portable" cargo nextest run {{ all }} --no-tests=fail --test lab --no-fail-fast; \
     else \
@@ -275,7 +294,7 @@ test-lab: build
 # Tests on real clusters; FILTER chooses some, CLUSTERS run at once; QB_KUBERNETES=v1.21.2,v1.22.4 chooses releases
 [group('test real Kubernetes, as root')]
 test-kubernetes FILTER="" CLUSTERS="1": build
-    @.ci/setup lab package zig kubernetes servers browser
+    @.ci/setup lab package zig kubernetes servers browser publish
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
 
@@ -285,7 +304,7 @@ test-up: (test-kubernetes "one_command")
 
 # A cluster's life from install to upgrade and leave, under kills, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_cared_for --skip add_ons --skip are_told --skip comes_back")
+test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_cared_for --skip add_ons --skip are_told --skip comes_back --skip conformance --skip from_etcd_3_5")
 
 # Machines as people have them: preflight names each condition, and nodes of a cluster survive each event
 [group('test real Kubernetes, as root')]
@@ -317,6 +336,27 @@ test-disaster: test-servers (test-kubernetes "comes_back")
 test-versions:
     QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
     QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
+
+# The default release, Kubernetes 1.36 with etcd 3.6: `qb up`, a life, care, repairs, health. QB_PROGRAMS: see tests/lab/README.md
+[group('test real Kubernetes, as root')]
+test-default-release:
+    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command lives_on_real_hosts is_cared_for all_events are_told"
+
+# A store goes from etcd 3.5 to 3.6, with joiners and a restore between. Needs QB_PROGRAMS
+[group('test real Kubernetes, as root')]
+test-etcd: (test-kubernetes "from_etcd_3_5")
+
+# Kubernetes' own conformance specs on two machines. Needs QB_PROGRAMS; QB_FOCUS chooses some
+[group('test real Kubernetes, as root')]
+test-conformance:
+    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes conformance
+
+# Workers with a kernel of their own, under emulation: cgroups v2, AppArmor, SELinux, kernel updates, power cuts
+[group('test real Kubernetes, as root')]
+test-vm FILTER="": build
+    @.ci/setup lab vm package zig kubernetes
+    @.ci/packages
+    QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
 # Figures as JSON lines, on release binaries; also --builds, `site`, `relay`, `rest`, `growth`, `balancers`, `preflight`
 [group('measure and search')]
