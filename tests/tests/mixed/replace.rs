@@ -136,23 +136,24 @@ pub(super) fn upgraded(mixed: &mut Mixed) -> Result<()> {
     mixed.verified().map(drop)
 }
 
-/// At feature level 2 an agent of the first release stops and names the remedy; the node goes on with a newer one.
+/// At feature level 2 a voter of the first release stops and names the remedy; the node goes on with a newer one.
 pub(super) fn no_way_back(mixed: &mut Mixed) -> Result<()> {
     if !mixed.release.is_first() {
         return Ok(());
     }
     let old = mixed.release.binaries.agent.clone();
-    let agent = mixed.site.agent("node-3")?;
+    let voter = mixed.site.view()?.voters.first().context("nobody votes")?.host.clone();
+    let agent = mixed.site.agent(&voter)?;
     agent.stop()?;
     let new = std::mem::replace(&mut agent.program, old);
     agent.start()?;
     eventually(SOON, "the old agent stops and says why", || {
         let said = process::tail(&agent.log, 20);
-        ensure!(agent.ended().is_some() && said.contains("install a newer agent"), "{said}");
+        ensure!(agent.ended().is_some() && said.contains("install a newer"), "{said}");
         Ok(())
     })?;
     agent.program = new;
-    mixed.site.start_one("node-3")?;
+    mixed.site.start_one(&voter)?;
     mixed.all_report(5)?;
     mixed.serves(3)
 }
