@@ -68,7 +68,7 @@ pub fn host(file: &Path) -> Result<(), HelperError> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(HelperError::Result)?;
     let ended = std::thread::scope(|scope| {
-        let (_job, running) = std::sync::mpsc::channel();
+        let (_job, running) = std::sync::mpsc::sync_channel(0);
         // Somebody waits for the answer to a question, and not for long.
         if let Some(limit) = watchdog::limit().filter(|_| lane != Lane::Question) {
             let (dir, status_file) = (&dir, folder.join(lane.status_file()));

@@ -42,7 +42,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let file = temp.path().join("status");
         status::StatusFile::at(file.clone()).set("removing mounts");
-        let (job, running) = std::sync::mpsc::channel();
+        let (job, running) = std::sync::mpsc::sync_channel(0);
         let stalled = watch(Duration::from_millis(20), &file, &running).unwrap_err().to_string();
         // Other tests of this process may have written files meanwhile.
         assert!(stalled.contains("removing mounts") || stalled.contains("MiB written"), "{stalled}");

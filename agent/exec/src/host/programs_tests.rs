@@ -62,7 +62,7 @@ async fn a_program_that_prints_new_lines_outlasts_its_limit_until_it_stops() {
     let (temp, host) = host("mkfifo next; exec 3<>next; n=0; while :; do echo phase $n; read -r n <&3; done");
     let limit = Duration::from_secs(300);
     // The paused clock does not jump while a blocking task runs.
-    let (resume, paused) = std::sync::mpsc::channel::<()>();
+    let (resume, paused) = std::sync::mpsc::sync_channel::<()>(0);
     let _holds_the_clock = tokio::task::spawn_blocking(move || paused.recv());
     let phases = async {
         for phase in 0..4 {

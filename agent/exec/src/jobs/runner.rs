@@ -19,7 +19,6 @@ use tokio::sync::Mutex;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-use crate::blocking;
 use crate::dir::Dir;
 use crate::facts::privileged;
 use crate::facts::privileged::SurveyRequest;
@@ -200,10 +199,7 @@ impl Runner {
         for name in [lane.result(), lane.status_file()] {
             self.dir_of(lane).remove(&path(name)?).map_err(error)?;
         }
-        let at = path(lane.file())?;
-        let write = || self.dir_of(lane).write(&at, bytes, 0o600).map_err(error);
-        // Frequent jobs are written to memory. For the others, the flush can take long on a busy disk.
-        if lane.is_frequent() { write() } else { blocking::call(write) }
+        self.dir_of(lane).write(&path(lane.file())?, bytes, 0o600).map_err(error)
     }
 
     fn result(&self, unit: &HelperUnit, lane: Lane, word: &str) -> Result<Outcome, StepError> {

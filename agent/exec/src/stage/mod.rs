@@ -153,7 +153,7 @@ impl Exec {
         // Dropping this future cancels the task. The task holds a lock until its step has stopped, so that the next run
         // waits for it.
         let _cancel_on_drop = cancel.drop_guard();
-        tokio::spawn(blocking::run(run_steps(Arc::clone(&self.0), run))).await.unwrap_or_else(|error| {
+        blocking::spawn(run_steps(Arc::clone(&self.0), run)).await.unwrap_or_else(|error| {
             Err(StageError {
                 step: 0,
                 title: "run the order".to_owned(),
