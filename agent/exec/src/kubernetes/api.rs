@@ -8,7 +8,7 @@ use hyper::Method;
 use qb_drivers::RelPath;
 use qb_model::ids::{HostName, Version};
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::host::Host;
 use crate::host::files::{rel_path, tree};
@@ -95,12 +95,12 @@ pub(crate) async fn await_ready(
     version: Option<&Version>,
     limit_s: u16,
 ) -> Result<(), StepError> {
-    let until = Instant::now() + Duration::from_secs(limit_s.into());
+    let mut timer = host.stall_timer(Duration::from_secs(limit_s.into()));
     let of = version.map(|version| format!(" at {version}")).unwrap_or_default();
     while !is_ready(host, server, version).await? {
-        if Instant::now() > until {
+        if let Err(stalled) = timer.check() {
             return Err(StepError::new(
-                format!("the API server at {server} is not ready{of} after {limit_s} s"),
+                format!("the API server at {server} is not ready{of}, and {stalled}"),
                 "`qb node logs NODE kubelet` shows why, or else the files in /var/log/pods there; the step is tried again",
             ));
         }
@@ -195,12 +195,12 @@ pub(crate) async fn await_node(
     external: bool,
     limit_s: u16,
 ) -> Result<(), StepError> {
-    let until = Instant::now() + Duration::from_secs(limit_s.into());
+    let mut timer = host.stall_timer(Duration::from_secs(limit_s.into()));
     loop {
         let Err(why) = check_node(host, name, version, external).await else { return Ok(()) };
-        if Instant::now() > until {
+        if let Err(stalled) = timer.check() {
             return Err(StepError::new(
-                format!("the node {name} is not ready after {limit_s} s: {why}"),
+                format!("the node {name} is not ready, and {stalled}: {why}"),
                 "`qb node logs NODE kubelet` shows why; the step is tried again",
             ));
         }

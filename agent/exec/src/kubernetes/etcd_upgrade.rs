@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use qb_drivers::host_step::Kubeadm;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::containers::{REMEDY, running};
 use super::{etcd, images};
@@ -147,14 +147,11 @@ pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> 
 
 /// Waits until this node's member answers from a container that is none of `old`.
 async fn await_member(host: &Host, image: &str, old: &BTreeSet<String>) -> Result<(), StepError> {
-    let until = Instant::now() + START_LIMIT;
+    let mut timer = host.stall_timer(START_LIMIT);
     host.status.set(&format!("waiting for {image}"));
     while running(host, "etcd").await?.is_subset(old) || !etcd::is_healthy(host).await {
-        if Instant::now() > until {
-            return Err(StepError::new(
-                format!("{image} does not answer after {} s", START_LIMIT.as_secs()),
-                REMEDY,
-            ));
+        if let Err(stalled) = timer.check() {
+            return Err(StepError::new(format!("{image} does not answer, and {stalled}"), REMEDY));
         }
         sleep(POLL_PAUSE).await;
     }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use qb_drivers::RelPath;
 use qb_drivers::kubeadm::upkeep::backup_name;
 use qb_model::ids::{Digest, Generation, HostName, Version};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::backup;
 use crate::backup::on_host::{FOLDER, SNAPSHOT};
@@ -139,10 +139,10 @@ pub(crate) async fn stop_control_plane(host: &Host, limit_s: u16) -> Result<(), 
         host.dir.write(&to, &content, 0o600).map_err(error)?;
         host.root.remove(&from).map_err(error)?;
     }
-    let until = Instant::now() + Duration::from_secs(limit_s.into());
+    let mut timer = host.stall_timer(Duration::from_secs(limit_s.into()));
     while let Some(part) = running_part(host).await? {
-        if Instant::now() > until {
-            return Err(StepError::new(format!("{part} still runs after {limit_s} s"), REMEDY));
+        if let Err(stalled) = timer.check() {
+            return Err(StepError::new(format!("{part} still runs, and {stalled}"), REMEDY));
         }
         host.status.set(&format!("waiting for {part} to end"));
         sleep(POLL_PAUSE).await;
