@@ -6,11 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::kubernetes::{Version, conformance, provided};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 use serde_json::Value;
 
 use super::care::run;
-use super::up;
+use super::ready;
 
 /// Names a regular expression that chooses some of the specs.
 const FOCUS: &str = "QB_FOCUS";
@@ -69,7 +69,6 @@ fn results(report: &Value) -> Vec<(&str, &str)> {
 
 fn story(lab: &Lab, hosts: &[Host], programs: &Path) -> Result<()> {
     let scratch = tempfile::Builder::new().prefix("qb-conformance-").tempdir()?;
-    up::two_machines(lab, hosts)?;
     import_images(lab, hosts, programs, scratch.path())?;
     let status = ginkgo(lab, &hosts[0], programs, scratch.path())?.status()?;
     let report = fs::read(scratch.path().join("report.json")).context("ginkgo wrote no report")?;
@@ -96,13 +95,13 @@ fn kubernetes_own_conformance_specs_pass() -> Result<()> {
     let version = Version::first()?;
     let Some(programs) = provided::kubernetes(version).filter(|folder| folder.join("e2e.test").exists())
     else {
-        eprintln!(
-            "skipped: {} has no e2e.test of {version}, so conformance is not tested",
+        qb_tests::skipped(&format!(
+            "{} has no e2e.test of {version}, so conformance is not tested",
             provided::PROGRAMS
-        );
+        ));
         return Ok(());
     };
     let lab = Lab::create("t-conformance")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = ready::two_machines(&lab)?;
     story(&lab, &hosts, &programs).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
 }

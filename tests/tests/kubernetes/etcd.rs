@@ -79,10 +79,10 @@ fn story(fleet: &Fleet, nodes: &[Host], [old, new]: [&str; 2]) -> Result<()> {
 #[test]
 fn a_store_goes_from_etcd_3_5_to_3_6() -> Result<()> {
     let (Some(old), Some(new)) = (provided::etcd(5), provided::etcd(6)) else {
-        eprintln!(
-            "skipped: {} has no builds of etcd 3.5 and 3.6, so the step between them is not tested",
+        qb_tests::skipped(&format!(
+            "{} has no builds of etcd 3.5 and 3.6, so the step between them is not tested",
             provided::PROGRAMS
-        );
+        ));
         return Ok(());
     };
     ensure!(
