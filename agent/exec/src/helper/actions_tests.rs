@@ -380,7 +380,7 @@ async fn a_host_of_others_is_refused() {
     assert_eq!(fit().await, Ok(true));
     let theirs = UnitStatus { file: "/lib/systemd/system/kubelet.service".into(), ..UnitStatus::default() };
     machine.units.units.lock().unwrap().insert("kubelet.service".into(), theirs);
-    assert!(fit().await.unwrap_err().remedy.contains("apt-get remove kubelet"));
+    assert!(fit().await.unwrap_err().remedy.contains("dnf remove kubelet"));
 }
 
 fn leaver(role: NodeRole) -> LeavingNode {
