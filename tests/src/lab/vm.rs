@@ -127,7 +127,13 @@ pub(super) fn is_qemu(pid: u32) -> bool {
 /// `ssh`, which runs a command on a host; with `terminal`, the command gets one.
 pub(super) fn ssh(place: &Place, host: u8, args: &[&str], terminal: bool) -> Command {
     let mut command = system::program("nsenter");
-    command.args([&net::within(&place.net()), "ssh", "-F", "ssh_config", if terminal { "-t" } else { "-T" }]);
+    command.args([
+        net::within(&place.net()).as_str(),
+        "ssh",
+        "-F",
+        "ssh_config",
+        if terminal { "-t" } else { "-T" },
+    ]);
     command.arg(format!("h{host}")).arg(command_line(args)).current_dir(place.host_dir(host));
     command
 }
