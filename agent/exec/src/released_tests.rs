@@ -33,7 +33,8 @@ fn a_folder_of_every_release_opens_whole() {
             assert_eq!(unit.stand_in, stand_in, "{version}");
         }
         let members = Registry::open(sub("clusters/clus100/data")).expect("a registry").nodes();
-        let names: Vec<String> = members.iter().map(|member| member.host.to_string()).collect();
+        let mut names: Vec<String> = members.iter().map(|member| member.host.to_string()).collect();
+        names.sort();
         assert_eq!(names, ["node-1", "node-2"], "{version}");
     }
 }
