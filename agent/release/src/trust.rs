@@ -20,7 +20,7 @@ pub fn has_file(manifest: &Manifest, path: &str) -> bool {
 pub fn unverifiable(artifacts: &[Artifact]) -> Vec<String> {
     let describe = |artifact: &Artifact| match artifact {
         Artifact::Image { name, digest: None, .. } if !name.has_known_signer() => {
-            Some(format!("{name} (qb verifies signatures of registry.k8s.io only)"))
+            Some(format!("{name} (only signatures of registry.k8s.io can be verified)"))
         }
         _ => None,
     };
