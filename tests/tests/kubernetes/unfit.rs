@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use qb_drivers::bundle::{ArtifactKind, Label, Tally};
 use qb_model::Millis;
-use qb_model::key::SecretKey;
+use qb_model::dsse::SecretKey;
 use qb_tests::fleet::LATE;
 use qb_tests::lab::Host;
 
