@@ -9,6 +9,7 @@ mod hosts;
 mod install;
 mod preflight;
 mod saved;
+mod slow;
 mod story;
 mod sweep;
 mod upgrade;
