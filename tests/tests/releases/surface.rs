@@ -7,6 +7,14 @@ use qb_tests::{releases, surface};
 const CORRECTED: [&str; 1] =
     ["GET /enroll/{site} 200 can be application/json: object now, and was application/json: string"];
 
+/// Where a release's packages declared less than they need. Without these a stock system installed them, and then could not
+/// be a node or verify a server. Each further dependency has to be added here, and to `docs/upgrade.md`.
+const DECLARED: [&str; 2] = [
+    "package qb can be ca-certificates now, and was libc6 (>= 2.28)",
+    "package qb-agent can be ca-certificates or iproute2 or iptables or kmod or mount or procps or util-linux now, and was \
+     default-dbus-system-bus | dbus-system-bus | dbus or libc6 (>= 2.28) or systemd (>= 239)",
+];
+
 #[test]
 fn what_was_written_against_a_release_finds_everything() {
     let before = surface::recorded().expect("the records of releases");
@@ -17,7 +25,7 @@ fn what_was_written_against_a_release_finds_everything() {
     let mut told = String::new();
     for (version, surface) in &before {
         for broken in surface::broken_promises(surface, &now) {
-            if !CORRECTED.contains(&broken.to_string().as_str()) {
+            if !CORRECTED.iter().chain(&DECLARED).any(|known| *known == broken.to_string()) {
                 told.push_str(&format!("\n  {version}: {broken}"));
             }
         }
