@@ -1,9 +1,11 @@
 //! A store's way from etcd 3.5 to 3.6, with real builds of both: held back by the first upgrade, kept by joiners and by
 //! a restore, taken by the second upgrade.
 
+use std::process::Command;
+
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::{ENTER, Fleet, LATE};
-use qb_tests::kubernetes::{Version, provided};
+use qb_tests::kubernetes::{Version, ensure_folder, provided};
 use qb_tests::lab::Host;
 
 use super::CLUSTER;
@@ -26,9 +28,8 @@ fn await_members(host: &Host, count: usize, version: &str) -> Result<()> {
     })
 }
 
-fn upgrade(fleet: &Fleet, first: &Host, members: &[u8], version: &str) -> Result<()> {
-    let file = fleet.kubernetes_bundle(version.parse()?)?;
-    let order = ["cluster", "upgrade", CLUSTER, "--version", version, "--bundle", &file, "-y", "--no-wait"];
+fn upgrade(fleet: &Fleet, first: &Host, members: &[u8], version: &str, file: &str) -> Result<()> {
+    let order = ["cluster", "upgrade", CLUSTER, "--version", version, "--bundle", file, "-y", "--no-wait"];
     fleet.near(first.index(), &order)?.ended(0)?;
     first.eventually(ENTER * 2, "all nodes have the version", |first| {
         fleet.await_nodes(first, CLUSTER, members, version.parse()?)
@@ -52,18 +53,44 @@ fn restore(fleet: &Fleet, first: &Host) -> Result<()> {
     fleet.await_kubernetes(first, CLUSTER, &[first.index()])
 }
 
-fn story(fleet: &Fleet, nodes: &[Host], [old, new]: [&str; 2]) -> Result<()> {
-    let (first, all) = (&nodes[0], Vec::from_iter(nodes.iter().map(Host::index)));
+/// Makes a cluster of one node, with some data.
+fn create(fleet: &Fleet, first: &Host) -> Result<()> {
     fleet.create_kubernetes(CLUSTER, &[])?;
     fleet.order(&["cluster", "attach", CLUSTER, "--control-plane", &first.name()])?;
-    fleet.await_kubernetes(first, CLUSTER, &all[..1])?;
-    first.kubectl(CLUSTER, &["create", "configmap", "ledger"])?.ended(0)?;
+    fleet.await_kubernetes(first, CLUSTER, &[first.index()])?;
+    first.kubectl(CLUSTER, &["create", "configmap", "ledger"])?.ended(0).map(drop)
+}
+
+/// The bundle has no image of etcd 3.5, as those of qb 0.2.0. After a restore nobody could join a member of 3.5.
+fn without_the_image(fleet: &Fleet, nodes: &[Host], [_, new]: [&str; 2]) -> Result<()> {
+    let (first, scratch) = (&nodes[0], tempfile::tempdir()?);
+    create(fleet, first)?;
+    let [from, file] = ["from", "old.qbb"].map(|name| scratch.path().join(name).display().to_string());
+    let complete = ensure_folder(&fleet.lab, RELEASES[0].parse()?)?;
+    ensure!(
+        Command::new("cp").arg("-a").arg(complete).arg(&from).status()?.success(),
+        "cannot copy the folder"
+    );
+    std::fs::remove_file(format!("{from}/images/etcd-patch.tar"))?;
+    let build =
+        ["bundle", "build", "--driver", "kubeadm", "--version", RELEASES[0], "--from", &from, "-o", &file];
+    fleet.run(&build)?.ended(0)?;
+    upgrade(fleet, first, &[first.index()], RELEASES[0], &file)?;
+    let status = first.etcdctl(CLUSTER, &["endpoint", "status"])?.stdout;
+    ensure!(status.contains(" 3.5."), "the upgrade did not hold etcd back: {status}");
+    restore(fleet, first)?;
+    await_members(first, 1, new)
+}
+
+fn with_the_image(fleet: &Fleet, nodes: &[Host], [old, new]: [&str; 2]) -> Result<()> {
+    let (first, all) = (&nodes[0], Vec::from_iter(nodes.iter().map(Host::index)));
+    create(fleet, first)?;
 
     // As the rollback of an earlier try at this upgrade leaves a node.
     first
         .kubectl(CLUSTER, &["annotate", "node", &first.name(), "kubeadm.alpha.kubernetes.io/cri-socket-"])?
         .ended(0)?;
-    upgrade(fleet, first, &all[..1], RELEASES[0])?;
+    upgrade(fleet, first, &all[..1], RELEASES[0], &fleet.kubernetes_bundle(RELEASES[0].parse()?)?)?;
     await_members(first, 1, old).context("after the first upgrade")?;
     restore(fleet, first)?;
     await_members(first, 1, old).context("after the restore")?;
@@ -72,12 +99,11 @@ fn story(fleet: &Fleet, nodes: &[Host], [old, new]: [&str; 2]) -> Result<()> {
     fleet.await_kubernetes(first, CLUSTER, &all)?;
     await_members(first, 3, old).context("after two nodes joined")?;
 
-    upgrade(fleet, first, &all, RELEASES[1])?;
+    upgrade(fleet, first, &all, RELEASES[1], &fleet.kubernetes_bundle(RELEASES[1].parse()?)?)?;
     await_members(first, 3, new).context("after the second upgrade")
 }
 
-#[test]
-fn a_store_goes_from_etcd_3_5_to_3_6() -> Result<()> {
+fn run(hosts: u8, story: fn(&Fleet, &[Host], [&str; 2]) -> Result<()>) -> Result<()> {
     let (Some(old), Some(new)) = (provided::etcd(5), provided::etcd(6)) else {
         qb_tests::skipped(&format!(
             "{} has no builds of etcd 3.5 and 3.6, so the step between them is not tested",
@@ -89,7 +115,17 @@ fn a_store_goes_from_etcd_3_5_to_3_6() -> Result<()> {
         Version::first()?.to_string().starts_with("v1.33."),
         "this test begins with Kubernetes 1.33: unset QB_KUBERNETES"
     );
-    let (fleet, nodes) = Fleet::of_kubernetes("t-etcd", "lyon", 2..=4)?;
+    let (fleet, nodes) = Fleet::of_kubernetes("t-etcd", "lyon", 2..=hosts + 1)?;
     story(&fleet, &nodes, [&old.version, &new.version])
         .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
+}
+
+#[test]
+fn upgrades_go_from_etcd_3_5_to_3_6() -> Result<()> {
+    run(3, with_the_image)
+}
+
+#[test]
+fn a_restore_goes_from_etcd_3_5_to_3_6_if_the_bundle_has_no_3_5() -> Result<()> {
+    run(1, without_the_image)
 }

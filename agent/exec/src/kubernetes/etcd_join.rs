@@ -78,7 +78,9 @@ pub(super) async fn adapt(host: &Host, run: &Kubeadm) -> Result<Kubeadm, StepErr
     let Some(config) = run.config.as_ref().filter(|_| minor >= FIRST_WITH_3_6) else {
         return Ok(run.clone());
     };
-    let Some(named) = named_by_kubeadm(host, run).await? else { return Ok(run.clone()) };
+    let Some(named) = named_by_kubeadm(host, &run.version, run.tree.as_ref()).await? else {
+        return Ok(run.clone());
+    };
     make_credentials(host, config).await?;
     let endpoints = etcd::client_urls(host).await?;
     let versions = etcd::answering_versions(host, &endpoints).await?;

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use qb_drivers::RelPath;
 use qb_drivers::host_step::Kubeadm;
 use tokio::time::sleep;
 
@@ -86,17 +87,15 @@ pub(crate) fn has_outgrown(host: &Host, earlier: &str) -> Result<bool, StepError
 }
 
 /// The version of etcd that kubeadm would start; none if the bundle lacks its image.
-pub(super) async fn named_by_kubeadm(host: &Host, run: &Kubeadm) -> Result<Option<Version>, StepError> {
-    let list = Call::tree(
-        "kubeadm",
-        ["config", "images", "list", &format!("--kubernetes-version=v{}", run.version)],
-    );
-    let named = host
-        .programs
-        .run(list.of_tree(run.tree.as_ref()))
-        .await?
-        .success("kubeadm config images list", REMEDY)?;
-    let (named, bundled) = (String::from_utf8_lossy(&named), images::in_bundle(host, run.tree.as_ref())?);
+pub(super) async fn named_by_kubeadm(
+    host: &Host,
+    version: &qb_model::ids::Version,
+    tree: Option<&RelPath>,
+) -> Result<Option<Version>, StepError> {
+    let list =
+        Call::tree("kubeadm", ["config", "images", "list", &format!("--kubernetes-version=v{version}")]);
+    let named = host.programs.run(list.of_tree(tree)).await?.success("kubeadm config images list", REMEDY)?;
+    let (named, bundled) = (String::from_utf8_lossy(&named), images::in_bundle(host, tree)?);
     // Somebody's own bundle may leave etcd out.
     Ok(named.lines().filter(|name| bundled.iter().any(|has| has == name)).find_map(Version::of_image))
 }
@@ -107,7 +106,7 @@ pub(super) async fn named_by_kubeadm(host: &Host, run: &Kubeadm) -> Result<Optio
 /// A member does not answer: the store could not spare this one.
 pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepError> {
     let Some((_, own)) = image_of(&manifest(host)?) else { return Ok(false) };
-    let next = named_by_kubeadm(host, run).await?;
+    let next = named_by_kubeadm(host, &run.version, run.tree.as_ref()).await?;
     let Some(next) = next.filter(|next| *next > own) else { return Ok(false) };
     let members = etcd::versions(host).await?;
     let is_allowed =
@@ -145,8 +144,22 @@ pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> 
     await_member(host, next, &old).await
 }
 
+/// Whether this node's member runs an older minor version than kubeadm names, of which the bundle has no image. No other
+/// member could then join it. Only bundles of qb 0.2.0 and of people's own making lack that image.
+pub(crate) async fn lacks_image_for_joiners(
+    host: &Host,
+    version: &qb_model::ids::Version,
+) -> Result<bool, StepError> {
+    let Some((_, own)) = image_of(&manifest(host)?) else { return Ok(false) };
+    let bundled = images::in_bundle(host, None)?;
+    if bundled.iter().filter_map(|name| Version::of_image(name)).any(|image| image.minor == own.minor) {
+        return Ok(false);
+    }
+    Ok(named_by_kubeadm(host, version, None).await?.is_some_and(|named| named.minor == own.minor + 1))
+}
+
 /// Waits until this node's member answers from a container that is none of `old`.
-async fn await_member(host: &Host, image: &str, old: &BTreeSet<String>) -> Result<(), StepError> {
+pub(crate) async fn await_member(host: &Host, image: &str, old: &BTreeSet<String>) -> Result<(), StepError> {
     let mut timer = host.stall_timer(START_LIMIT);
     host.status.set(&format!("waiting for {image}"));
     while running(host, "etcd").await?.is_subset(old) || !etcd::is_healthy(host).await {

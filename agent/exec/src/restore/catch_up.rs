@@ -11,6 +11,8 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
 use crate::kubernetes::api::{kubectl, minor};
+use crate::kubernetes::containers::running;
+use crate::kubernetes::etcd_upgrade::{await_member, lacks_image_for_joiners};
 use crate::progress::StepError;
 
 /// From this minor version on, `admin.conf` has its rights by a binding, which an older store lacks. kubeadm makes it
@@ -20,8 +22,11 @@ const SUPER_ADMIN: &str = "etc/kubernetes/super-admin.conf";
 /// Time limit of one phase of kubeadm.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// Whether the store names this version.
+/// Whether the store names this version, and other members can join it.
 pub(crate) async fn is_done(host: &Host, version: &Version) -> Result<bool, StepError> {
+    if lacks_image_for_joiners(host, version).await? {
+        return Ok(false);
+    }
     let ask = [
         "get",
         "configmap",
@@ -61,6 +66,14 @@ pub(crate) async fn run(host: &Host, version: &Version, config: &RelPath) -> Res
     // servers that joined since then could not reach kubelets: no logs, no exec.
     phase("bootstrap-token").await?;
     phase("upload-config kubelet").await?;
-    // Last, since it is what says that all is done.
-    phase("upload-config kubeadm").await
+    // The last of these, since it is what says that they are done.
+    phase("upload-config kubeadm").await?;
+    // The other control plane nodes were reset, and have to join again. What holds an upgrade of etcd back are faults in
+    // old records of its members, and a restored store has new ones.
+    if lacks_image_for_joiners(host, version).await? {
+        let old = running(host, "etcd").await?;
+        phase("etcd local").await?;
+        await_member(host, "the bundle's etcd", &old).await?;
+    }
+    Ok(())
 }
