@@ -15,10 +15,11 @@ const STORY: &str = "tests/tests/lab/install.sh";
 
 /// Copies of the folder `qb`, each changed in one way.
 const DAMAGE: &str = r#"
-    flip() { for file; do printf '\377\376' | dd of="$file" bs=1 seek=$(($(wc -c <"$file") - 40)) conv=notrunc; done; }
+    flip() { for file; do printf '\377\376' | dd of="$file" bs=1 seek=$(($(wc -c <"$file") - 40)) conv=notrunc status=none; done; }
     for name in package list entry index; do cp -r qb "changed-$name"; done
     flip changed-package/releases/*/qb-agent* changed-package/rpm/*/qb-agent* changed-package/releases/*/*.tar.gz
-    flip changed-list/dists/*/main/*/Packages* changed-list/dists/*/main/*/by-hash/*/* changed-list/rpm/*/repodata/*primary*
+    flip changed-list/rpm/*/repodata/*primary*
+    flip $(find changed-list/dists/*/main -type f -size +100c)
     sed -i 's/^Label: qb/Label: qc/' changed-entry/dists/*/InRelease
     sed -i 's/<revision>/&1/' changed-entry/rpm/*/repodata/repomd.xml
     sed -i 's/NOTES/NOTED/' changed-index/index.asc
@@ -64,10 +65,13 @@ fn play(hosts: &[(Host, &str)], part: &str, publisher: &Publisher) -> Result<()>
         ensure!(ran.code == 0, "{manager} on {}:\n{}{}", host.name(), ran.stdout, ran.stderr);
         Ok(())
     };
-    std::thread::scope(|scope| {
+    let failures: Vec<String> = std::thread::scope(|scope| {
         let all: Vec<_> = hosts.iter().map(|host| scope.spawn(|| on(host))).collect();
-        all.into_iter().try_for_each(|one| one.join().unwrap_or_else(|why| std::panic::resume_unwind(why)))
-    })
+        let ends = all.into_iter().map(|one| one.join().unwrap_or_else(|why| std::panic::resume_unwind(why)));
+        ends.filter_map(Result::err).map(|error| format!("{error:#}")).collect()
+    });
+    ensure!(failures.is_empty(), "{part}: {}", failures.join("\n"));
+    Ok(())
 }
 
 #[test]
