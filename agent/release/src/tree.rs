@@ -95,8 +95,8 @@ impl Tree {
     /// # Errors
     /// An image is missing, or an archive cannot be read.
     pub fn check_images(mut self, version: &Version, required: &Required) -> Result<Self, BuildError> {
-        let remedy =
-            "save the images that `kubeadm config images list` names into images/, with `docker save`";
+        let remedy = "save the images that `kubeadm config images list` names into images/, with `docker save`; if nodes \
+            pull them from a registry, pass --allow-missing-images";
         // Nodes import no archive from a folder below.
         let is_archive = |name: &str| name.ends_with(".tar") && !name.contains('/');
         let mut present = Vec::new();

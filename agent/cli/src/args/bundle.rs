@@ -146,6 +146,9 @@ pub struct BuildArgs {
     /// Download what this TOML file lists, with addresses and SHA-256 digests, for driver kubeadm
     #[arg(long, value_name = "FILE", requires = "version", group = "files")]
     pub sources: Option<PathBuf>,
+    /// Accept --from or --sources without all images that kubeadm names; nodes must then pull those from a registry
+    #[arg(long, requires = "files")]
+    pub allow_missing_images: bool,
     /// Where to store downloads [default: cache/bundles beside the configuration]
     #[arg(long, value_name = "DIR", requires = "version")]
     pub cache: Option<PathBuf>,
@@ -206,6 +209,7 @@ impl BuildArgs {
             arch: Some(arch),
             from: None,
             sources: None,
+            allow_missing_images: false,
             cache: None,
             catalogue: from.catalogue,
             mirror: from.mirror,

@@ -16,7 +16,8 @@ pub struct UpArgs {
     /// Install Kubernetes from this bundle instead of downloading it
     #[arg(long, value_name = "FILE", conflicts_with = "version")]
     pub bundle: Option<PathBuf>,
-    /// The version of Kubernetes, such as 1.35 for its newest patch or 1.35.8; default: see `qb release list`
+    /// The version of Kubernetes, such as 1.35 for its newest patch or 1.35.8. Without it, only minor versions that
+    /// were tested as whole clusters count; default: the newest
     #[arg(long, value_name = "VERSION", value_parser = super::values::release_version)]
     pub version: Option<ReleaseVersion>,
     /// The pod network, /8 to /20, of which each node gets a /24; default: 10.244.0.0/16

@@ -136,6 +136,11 @@ fn a_folder_must_have_the_images_that_its_kubeadm_names() {
         "{ran:?}"
     );
     assert!(!lab.folder.path().join("kubeadm-1.36.2.qbb").exists());
+    // Nodes do not check such a bundle either: it lacks the file with its version.
+    let ran =
+        lab.qb(&["bundle", "build", "--version", "1.36.3", "--from", "files", "--allow-missing-images"]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert!(lab.qb(&["bundle", "verify", "kubeadm-1.36.3.qbb"]).out.contains("15 artifacts"));
 }
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
@@ -145,7 +150,7 @@ fn kubeadm_is_asked_where_it_can_run() {
     let files = lab.folder.path().join("files");
     tree(&files);
     let build = |script: &str| {
-        let asked = "[ \"$*\" = 'config images list --kubernetes-version=v1.36.2' ] || exit 9";
+        let asked = "/bin/grep -qx 'kubernetesVersion: v1.36.2' \"${4#--config=}\" || exit 9";
         write(files.join("bin/kubeadm"), format!("#!/bin/sh\n{asked}\n{script}\n").as_bytes());
         lab.qb(&["bundle", "build", "--version", "1.36.2", "--from", "files"])
     };

@@ -13,6 +13,8 @@ pub const COMPONENTS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler"];
 /// How the archive of CoreDNS is named in `images/`. Without one, the driver tells kubeadm to install no DNS.
 pub const DNS_ARCHIVE: &str = "coredns";
+/// The arguments with which kubeadm prints its images, one a line. It reads [`list_configuration`].
+pub const LIST_ARGUMENTS: [&str; 4] = ["config", "images", "list", "--config=/dev/stdin"];
 /// Stands for the tag of a required image where only kubeadm knows it.
 const ANY_TAG: &str = "*";
 
@@ -29,9 +31,17 @@ pub fn registry(version: &Version) -> Option<&'static str> {
     Release::of(version).map(Release::registry)
 }
 
-/// The arguments with which kubeadm prints its images, one a line. Without a version it would ask the internet.
-pub fn list_arguments(version: &Version) -> [String; 4] {
-    ["config".into(), "images".into(), "list".into(), format!("--kubernetes-version=v{version}")]
+/// What kubeadm reads on its standard input when it is run with [`LIST_ARGUMENTS`].
+///
+/// Without a version it would ask the internet for one. Without the placeholders it would take name and address of
+/// the machine, and fail on a name such as `build_01` or on a default route without a global address.
+pub fn list_configuration(version: &Version) -> String {
+    let api = Release::of(version).map_or("kubeadm.k8s.io/v1beta4", Release::api);
+    format!(
+        "apiVersion: {api}\nkind: InitConfiguration\nlocalAPIEndpoint: {{advertiseAddress: 192.0.2.1}}\n\
+         nodeRegistration: {{name: node, criSocket: \"unix:///none\"}}\n---\n\
+         apiVersion: {api}\nkind: ClusterConfiguration\nkubernetesVersion: v{version}\n"
+    )
 }
 
 /// The images that a bundle must have.
@@ -42,7 +52,7 @@ pub struct Required {
 }
 
 impl Required {
-    /// What kubeadm printed for [`list_arguments`], and the pause image that the driver configures.
+    /// What kubeadm printed for [`LIST_ARGUMENTS`], and the pause image that the driver configures.
     pub fn listed(version: &Version, output: &str) -> Self {
         let mut names: Vec<String> =
             output.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();

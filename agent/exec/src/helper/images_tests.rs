@@ -96,8 +96,8 @@ async fn images_that_a_power_cut_may_have_emptied_are_imported_anew() {
 async fn a_bundle_must_have_the_images_that_its_kubeadm_names() {
     let named = Arc::new(Mutex::new(format!("{PAUSE}\nx/etcd:4\nk8s.gcr.io/coredns:1.7.0\n")));
     let listed = Arc::clone(&named);
-    let machine = with_images(move |call| match call.args.last().map(String::as_str) {
-        Some("--kubernetes-version=v1.20.14") => ok(&listed.lock().unwrap()),
+    let machine = with_images(move |call| match String::from_utf8_lossy(&call.input).lines().last() {
+        Some("kubernetesVersion: v1.20.14") => ok(&listed.lock().unwrap()),
         _ => ok(&format!("{PAUSE}\ndocker.io/library/web:1\n")),
     });
     let images = selected(&machine).await;

@@ -2,7 +2,7 @@
 //! bundle may not have been able to run that program.
 
 use qb_drivers::RelPath;
-use qb_drivers::kubeadm::images::{DNS_ARCHIVE, Required, VERSION_FILE, list_arguments};
+use qb_drivers::kubeadm::images::{DNS_ARCHIVE, LIST_ARGUMENTS, Required, VERSION_FILE, list_configuration};
 use qb_model::ids::Version;
 
 use super::images;
@@ -29,7 +29,7 @@ pub(crate) async fn verify(host: &Host, at: Option<&RelPath>) -> Result<(), Step
     let Some(stated) = stated.map_err(|e| StepError::disk(VERSION_FILE, &e))? else { return Ok(()) };
     let version: Version =
         String::from_utf8_lossy(&stated).trim().parse().map_err(|_| StepError::damaged(VERSION_FILE))?;
-    let list = Call::tree("kubeadm", list_arguments(&version)).of_tree(at);
+    let list = Call::tree("kubeadm", LIST_ARGUMENTS).input(list_configuration(&version)).of_tree(at);
     let listed = host.programs.run(list).await?.success("kubeadm config images list", REMEDY)?;
     let archives = tree.sub(&rel_path("images")?).and_then(|folder| folder.names());
     let archives = archives.map_err(|e| StepError::disk("images", &e))?;

@@ -106,7 +106,7 @@ async fn build_kubernetes(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
         }
     };
     let to = ctx.file().map_or_else(|| format!("kubeadm-{version}.qbb").into(), ToOwned::to_owned);
-    let digest = tree::build(&folder, &version, &key.secret, &to, &ctx.out)?;
+    let digest = tree::build(&folder, &version, &key.secret, &to, args.allow_missing_images, &ctx.out)?;
     report_written(ctx, &digest, &to, &format!("qb bundle push {}", to.display()))
 }
 

@@ -1,10 +1,10 @@
 //! Asks the kubeadm of a new bundle for its images, where this computer can run it.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use qb_drivers::kubeadm::images::{Required, list_arguments};
+use qb_drivers::kubeadm::images::{LIST_ARGUMENTS, Required, list_configuration};
 use qb_model::Version;
 
 use crate::error::CliError;
@@ -50,7 +50,15 @@ pub(super) fn required_images(
 /// Runs kubeadm without this process's environment, which can hold the passphrase of a key.
 fn run(kubeadm: &Path, version: &Version) -> io::Result<Output> {
     let run = |program: &Path| {
-        Command::new(program).args(list_arguments(version)).env_clear().stdin(Stdio::null()).output()
+        let mut command = Command::new(program);
+        command.args(LIST_ARGUMENTS).env_clear();
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        if let Some(mut input) = child.stdin.take() {
+            // It fits into the pipe. A kubeadm that ends without reading it explains that by its status.
+            let _ = input.write_all(list_configuration(version).as_bytes());
+        }
+        child.wait_with_output()
     };
     match run(&std::path::absolute(kubeadm)?) {
         // Downloads are not executable, and the files of somebody's folder are not ours to change.

@@ -18,7 +18,8 @@ use crate::text::now;
 /// The driver for Kubernetes.
 pub(in crate::cmd) const KUBEADM: &str = qb_release::KUBEADM;
 
-/// Signs the bundle of a folder and writes it atomically. Returns its digest.
+/// Signs the bundle of a folder and writes it atomically. Returns its digest. With `allow_missing_images`, neither this
+/// computer nor the nodes compare it with its kubeadm.
 ///
 /// # Errors
 /// An image that its kubeadm names is missing, a file cannot be read or changed meanwhile, or the bundle cannot be written.
@@ -27,6 +28,7 @@ pub(super) fn build(
     version: &Version,
     key: &SecretKey,
     to: &Path,
+    allow_missing_images: bool,
     out: &Out,
 ) -> Result<Digest, CliError> {
     let tree = Tree::scan(folder)?;
@@ -34,6 +36,9 @@ pub(super) fn build(
         out.hint(
             "The folder has no images/coredns-VERSION.tar: the cluster will resolve no names of services.",
         );
+    }
+    if allow_missing_images {
+        return sign(&tree, version, key, to, out);
     }
     let required = super::kubeadm::required_images(folder, tree.arch(), version, out)?;
     sign(&tree.check_images(version, &required)?, version, key, to, out)
