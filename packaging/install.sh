@@ -204,6 +204,13 @@ plan_packages() {
         fi
         pending="$pending $name"
     done
+    # All packages share one repository: the system's next update would take the others to this minor release, too.
+    for name in $present; do
+        case "$packages " in *" $name "*) continue ;; esac
+        state="$(package_state "$name")"
+        [ -z "$wanted" ] || [ "$(echo "${state#* }" | cut -d. -f1,2)" = "${version%.*}" ] \
+            || die "$name ${state#* } is installed, and all packages follow one minor release. Name it too, or get only qb $version with --archive."
+    done
 }
 
 # write_file PATH: replaces the file by standard input in one step, and records how to undo that.
@@ -264,8 +271,8 @@ refresh_repository() {
     case "$manager" in
         apt) apt_update -o Dir::Etc::SourceList="$source_file" -o Dir::Etc::SourceParts=- \
             -o APT::Get::List-Cleanup=0 -o APT::Update::Error-Mode=any ;;
-        dnf) dnf -y -q makecache --refresh --repo=qb --setopt=qb.skip_if_unavailable=0 ;;
-        zypper) zypper --non-interactive --quiet refresh --force qb ;;
+        dnf) dnf -y makecache --refresh --repo=qb --setopt=qb.skip_if_unavailable=0 ;;
+        zypper) zypper --non-interactive refresh --force qb ;;
     esac
 }
 

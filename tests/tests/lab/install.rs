@@ -164,6 +164,7 @@ fn from_a_relay(fleet: &Fleet) -> Result<()> {
     let first_boot = publisher.shell(&format!("unpacked='{SOURCES}/target/cloud-init'{CLOUD_INIT}"))?;
     let new = fleet.lab.boot([3], &Kind::default())?.remove(0);
     new.exec_within(LATE * 2, &["sh", "-c", &first_boot])?.ended(0)?;
+    fleet.await_knocks(&[new.index()])?;
     fleet.same_words(&new)
 }
 

@@ -97,8 +97,7 @@ later() {
         zypper) zypper -n refresh && zypper -n update ;;
     esac >output 2>&1 || fail "the system's update"
     runs '7.9.1 7.9.1'
-    installs --version 7.10 qb
-    runs '7.10.0 7.9.1'
+    refuses 'qb-agent 7.9.1 is installed, and all' --version 7.10 qb
     installs --version 7.10
     runs '7.10.0 7.10.0'
     refuses 'newer than 7.9.0' --version 7.9.0

@@ -182,7 +182,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     (
         "qb package line",
-        "  qb package line\n  qb package line --vendor qb-agent_0.1.0-1_amd64.deb --vendor qb-agent-0.1.0-1.x86_64.rpm\n  qb package line --via https://relay.example --cacert /etc/qb/relay-ca.crt\n  qb package line --cloud-init",
+        "  qb package line\n  qb package line --vendor qb-agent_0.1.0-1_amd64.deb --vendor qb-agent-0.1.0-1.x86_64.rpm\n  qb package line --cloud-init --via https://relay.example --cacert relay-ca.crt",
     ),
     (
         "qb package fetch",
