@@ -4,9 +4,9 @@
 use std::fs::File;
 use std::path::Path;
 
-use qb_drivers::bundle::{ANY_ARCH, Contents, VerifiedHead, claimed_keys};
+use qb_drivers::bundle::{ANY_ARCH, Contents, VerifiedHead, claimed_keys, peek};
 use qb_model::preflight::{self, Finding, Severity};
-use qb_model::settings::Settings;
+use qb_model::settings::{Settings, Subnet};
 
 use crate::args::up::UpArgs;
 use crate::cmd::bundle::{push, release};
@@ -29,7 +29,7 @@ const DOWNLOAD_BYTES: u64 = 1 << 30;
 pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source) -> Result<(), CliError> {
     // Nothing is downloaded or created for a cluster that exists, and its site knows its version and networks.
     if found.cluster {
-        return Ok(());
+        return found.settings.as_ref().map_or(Ok(()), |has| same_networks(has, args.pods, args.services));
     }
     let settings = networks(args)?;
     let mut flags = vec![
@@ -58,6 +58,30 @@ pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source
     if let Some((path, head)) = file {
         ctx.out.hint(&format!("Verifying {} ({}).", path.display(), bytes(head.file_size())));
         verify_contents(path, &head)?;
+    }
+    Ok(())
+}
+
+/// Checks that a file begins like a bundle.
+///
+/// # Errors
+/// It cannot be read, or is something else.
+pub(super) fn is_bundle(path: &Path) -> Result<(), CliError> {
+    peek(&push::beginning(path)?).map(drop).map_err(|e| {
+        let text = format!("{} is not a bundle that this qb can read ({e}).", path.display());
+        CliError::usage(text).remedy("name a file that `qb bundle build --version VERSION` wrote")
+    })
+}
+
+/// Refuses networks that differ from those of the existing cluster: they cannot be changed.
+fn same_networks(has: &Settings, pods: Option<Subnet>, services: Option<Subnet>) -> Result<(), CliError> {
+    for (flag, given, has) in [("--pods", pods, has.pods), ("--services", services, has.services)] {
+        if given.is_some_and(|given| given != has) {
+            let text = format!("The cluster exists already with {flag} {has}, which cannot be changed.");
+            let remedy =
+                format!("leave out {flag}; or delete the site with all its data first: sudo qb down");
+            return Err(CliError::refused(text).remedy(remedy));
+        }
     }
     Ok(())
 }
@@ -146,4 +170,26 @@ fn ignorable(found: &[Finding]) -> Option<String> {
             && !["HOST-CORES", "HOST-MEMORY"].contains(code)
     };
     codes.iter().all(works).then(|| codes.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_networks_than_those_of_an_existing_cluster_are_refused() {
+        let (has, other) = (Settings::default(), "10.200.0.0/16".parse().ok());
+        assert_eq!(same_networks(&has, None, None), Ok(()));
+        assert_eq!(same_networks(&has, Some(has.pods), Some(has.services)), Ok(()));
+        assert!(same_networks(&has, other, None).unwrap_err().text.contains("--pods 10.244.0.0/16"));
+        assert!(same_networks(&has, None, other).unwrap_err().text.contains("--services 10.96.0.0/16"));
+    }
+
+    #[test]
+    fn a_file_that_is_not_a_bundle_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "root:x:0:0").unwrap();
+        let text = is_bundle(file.path()).unwrap_err().text;
+        assert!(text.starts_with(&format!("{} is not a bundle", file.path().display())), "{text}");
+    }
 }

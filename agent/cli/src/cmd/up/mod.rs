@@ -49,6 +49,7 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     machine::check().await?;
     let own = site::choose(ctx)?;
     let found = look(ctx, &own, &args.cluster).await?;
+    args.bundle.as_deref().map(check::is_bundle).transpose()?;
     let source = cluster::source(&args)?;
     let steps = steps::describe(&found, &own.name, &args.cluster, &source);
     check::run(ctx, &args, &found, &source).await?;
@@ -135,6 +136,7 @@ async fn look(ctx: &Ctx, own: &OwnSite, cluster: &Name) -> Result<Found, CliErro
     let clusters = session.api.clusters().await?;
     let known = clusters.iter().find(|known| known.name == *cluster);
     found.cluster = known.is_some();
+    found.settings = known.and_then(|known| known.settings.clone());
     found.attached = known.is_some_and(|known| known.members.iter().any(|m| m.node == site.door.node));
     Ok(found)
 }

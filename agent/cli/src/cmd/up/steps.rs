@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use qb_model::settings::Settings;
 use qb_model::{Name, Version};
 
 /// What exists already.
@@ -15,6 +16,8 @@ pub struct Found {
     pub bundle: Option<Version>,
     /// The cluster exists.
     pub cluster: bool,
+    /// Its networks, if it has any.
+    pub settings: Option<Settings>,
     /// This machine is one of its nodes, or becomes one.
     pub attached: bool,
 }
