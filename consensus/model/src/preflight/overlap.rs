@@ -23,14 +23,15 @@ pub(super) fn free_networks(hosts: &[HostCheck]) -> Option<(Subnet, Subnet)> {
     let surveys = hosts.iter().filter_map(|host| host.survey.as_ref());
     let routes: Vec<Subnet> =
         surveys.flat_map(|survey| survey.open.routes.iter().flatten()).copied().collect();
-    let avoids = |(pods, services): &(Subnet, Subnet), taken: &[Subnet]| {
-        !taken.iter().any(|other| other.overlaps(*pods) || other.overlaps(*services))
+    let avoids = |settings: &Settings, taken: &[Subnet]| {
+        !settings.networks().iter().any(|(_, network)| taken.iter().any(|other| other.overlaps(*network)))
     };
-    let is_valid = |(pods, services): &(Subnet, Subnet)| {
-        Settings { pods: *pods, services: *services, ..Settings::default() }.check().is_ok()
-    };
-    let free = OTHERS.into_iter().filter(|pair| is_valid(pair) && avoids(pair, &own));
-    free.min_by_key(|pair| !avoids(pair, &routes))
+    let all = OTHERS.into_iter().map(|(pods, services)| Settings { pods, services, ..Settings::default() });
+    let free = all.filter(|settings| settings.check().is_ok() && avoids(settings, &own));
+    // Only the routes into the two networks that can be chosen count here.
+    let is_routed = |network: Subnet| routes.iter().any(|route| route.overlaps(network));
+    let best = free.min_by_key(|settings| is_routed(settings.pods) || is_routed(settings.services));
+    best.map(|settings| (settings.pods, settings.services))
 }
 
 /// Adds the findings of all hosts: at most one for each network of each.

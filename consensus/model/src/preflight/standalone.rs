@@ -44,11 +44,17 @@ fn remedy(finding: &Finding, host: &HostCheck, aim: &Aim<'_>) -> Option<String> 
         "HOST-OS" => "continue, or use a distribution of one of these families".to_owned(),
         "HOST-PACKAGES-BUSY" => "wait until the package manager has finished".to_owned(),
         "NET-OVERLAP" | "NET-ROUTE-OVERLAP" => {
-            let flags = overlap::free_networks(std::slice::from_ref(host)).map_or_else(
-                || "--pods NETWORK --services NETWORK".to_owned(),
-                |(pods, services)| format!("--pods {pods} --services {services}"),
-            );
-            format!("choose other networks by adding to the command: {flags}")
+            let chosen = aim.settings.into_iter().flat_map(|settings| [settings.pods, settings.services]);
+            let can_move =
+                chosen.map(|network| format!(" {network}")).any(|end| finding.wanted.ends_with(&end));
+            match overlap::free_networks(std::slice::from_ref(host)).filter(|_| can_move) {
+                Some((pods, services)) => {
+                    format!(
+                        "choose other networks by adding to the command: --pods {pods} --services {services}"
+                    )
+                }
+                None => format!("change this machine's network so that it has {}", finding.wanted),
+            }
         }
         _ => return None,
     })
