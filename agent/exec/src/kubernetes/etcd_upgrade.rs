@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use qb_drivers::RelPath;
 use qb_drivers::host_step::Kubeadm;
+use qb_drivers::kubeadm::images::{LIST_ARGUMENTS, list_configuration};
 use tokio::time::sleep;
 
 use super::containers::{REMEDY, running};
@@ -92,8 +93,7 @@ pub(super) async fn named_by_kubeadm(
     version: &qb_model::ids::Version,
     tree: Option<&RelPath>,
 ) -> Result<Option<Version>, StepError> {
-    let list =
-        Call::tree("kubeadm", ["config", "images", "list", &format!("--kubernetes-version=v{version}")]);
+    let list = Call::tree("kubeadm", LIST_ARGUMENTS).input(list_configuration(version));
     let named = host.programs.run(list.of_tree(tree)).await?.success("kubeadm config images list", REMEDY)?;
     let (named, bundled) = (String::from_utf8_lossy(&named), images::in_bundle(host, tree)?);
     // Somebody's own bundle may leave etcd out.

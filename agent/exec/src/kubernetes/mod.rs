@@ -15,7 +15,6 @@
 //! | `kernel_settings.rs` | kernel modules and settings that Kubernetes needs |
 //! | `control_plane.rs` | a control plane node, as its own executor finds it on the disk |
 //! | `authority.rs` | client certificates from the cluster's authority |
-//! | `identity.rs` | the executor's own user and role at the API server; runs in the executor, not in the helper |
 
 pub(crate) mod api;
 pub(crate) mod authority;
@@ -24,7 +23,6 @@ pub(crate) mod control_plane;
 pub(crate) mod etcd;
 pub(crate) mod etcd_join;
 pub(crate) mod etcd_upgrade;
-pub(crate) mod identity;
 pub(crate) mod image_check;
 pub(crate) mod images;
 pub(crate) mod kernel_settings;

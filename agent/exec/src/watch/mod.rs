@@ -5,11 +5,12 @@
 //!   every 30 s:  nodes > namespaces > pods of each > workloads > volumes, as tables
 //!                > Lists > KubernetesHealth, in this node's report
 //! ```
-//! Reading uses the executor's own identity (`kubernetes/identity.rs`).
+//! Reading uses the executor's own identity.
 //!
 //! | file | what |
 //! |---|---|
 //! | `mod.rs` | reads the lists |
+//! | `identity.rs` | the executor's own user and role at the API server |
 //! | `judge.rs` | what is wrong by these lists, and since when something waits. Pure |
 //! | `member.rs` | what is known of this node's member of the store. Pure |
 //! | `probes.rs` | asks kubelet, runtime, API server and that member whether they work |
@@ -19,6 +20,7 @@
 //! | `table.rs` | the form of the lists, and how a pod is. Pure |
 //! | `workloads.rs` | deployments and their like, and claims of volumes. Pure |
 
+mod identity;
 mod inspect;
 mod judge;
 pub(crate) mod kubelet;
@@ -43,11 +45,11 @@ use tokio::time::{Instant, timeout};
 use crate::clock;
 use crate::exec::Exec;
 use crate::kubernetes::control_plane::ControlPlane;
-pub(crate) use crate::kubernetes::identity::connect;
 use crate::network;
 use crate::progress::StepError;
 use crate::reachability::answers::OtherPod;
 use crate::tls::client::{ClientError, Connection};
+pub(crate) use identity::connect;
 use judge::{Lists, Waiting};
 use table::Table;
 use workloads::Kind;

@@ -16,10 +16,10 @@ use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::API_SERVER;
+use super::identity::connect_for_probe;
 use crate::exec::Exec;
 use crate::kubernetes::api::KUBELET;
 use crate::kubernetes::control_plane::ControlPlane;
-use crate::kubernetes::identity::connect_for_probe;
 use crate::supervisor::{UnitHealth, UnitState};
 use crate::tls::client::{ClientError, Connection};
 

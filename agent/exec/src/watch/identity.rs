@@ -17,11 +17,11 @@ use qb_model::limits::DAY_MS;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::authority::{Authority, Subject};
-use super::control_plane::ControlPlane;
+use super::WatchError;
 use crate::clock;
+use crate::kubernetes::authority::{Authority, Subject};
+use crate::kubernetes::control_plane::ControlPlane;
 use crate::tls::client::{ClientError, Connection};
-use crate::watch::WatchError;
 
 /// The group of all executors. Names of admins have no colon, so that none of them can be mistaken for an executor.
 const GROUP: &str = "qb:system:executors";
