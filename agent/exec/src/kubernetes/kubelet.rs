@@ -11,6 +11,24 @@ use crate::progress::StepError;
 /// Its configuration.
 const CONFIG: &str = "var/lib/kubelet/config.yaml";
 const CONFIG_BYTES: u64 = 256 * 1024;
+/// The kubelet's certificate and key.
+pub(crate) const CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
+
+/// This node's name in Kubernetes, from the kubelet's certificate.
+///
+/// # Errors
+/// That file cannot be read, or names no node.
+pub(crate) async fn node_name() -> Result<String, StepError> {
+    let name = |pem: &[u8]| {
+        let mut blocks = x509_parser::pem::Pem::iter_from_buffer(pem).flatten();
+        let block = blocks.find(|block| block.label == "CERTIFICATE")?;
+        let certificate = block.parse_x509().ok()?;
+        let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;
+        name.strip_prefix("system:node:").map(str::to_owned)
+    };
+    let pem = tokio::fs::read(CERTIFICATE).await.map_err(|e| StepError::disk(CERTIFICATE, &e))?;
+    name(&zeroize::Zeroizing::new(pem)).ok_or_else(|| StepError::damaged(CERTIFICATE))
+}
 
 /// The version of the selected tree's kubelet.
 pub(crate) async fn version(host: &Host) -> Result<Version, StepError> {

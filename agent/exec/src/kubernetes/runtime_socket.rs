@@ -7,9 +7,9 @@ use qb_drivers::host_step::Kubeadm;
 use qb_drivers::kubeadm::CONTAINERD_SOCKET;
 
 use super::api::{has, kubectl, minor};
+use super::kubelet::node_name;
 use crate::host::Host;
 use crate::progress::StepError;
-use crate::watch::kubelet::node_name;
 
 const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 
