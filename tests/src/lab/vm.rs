@@ -110,6 +110,8 @@ impl Lab {
             let file = file?;
             host.push(&file.path(), &format!("/srv/apt/{}", file.file_name().to_string_lossy()))?;
         }
+        // apt would keep back a kernel whose recommended packages the source lacks.
+        host.write_file("/etc/apt/apt.conf.d/lab", b"APT::Install-Recommends false;\n", 0o644)?;
         host.write_file("/etc/apt/sources.list", b"deb [trusted=yes] file:/srv/apt ./\n", 0o644)
     }
 }
