@@ -316,6 +316,10 @@ impl Host {
             let said = self.exec(&["systemctl", "is-system-running"])?;
             match said.stdout.trim() {
                 "running" => Ok(Ok(())),
+                // An update that qb resumes during the boot keeps systemd in this state for minutes.
+                "starting" if self.is_vm() => {
+                    self.ok(&["systemctl", "is-active", "multi-user.target"]).map(|_| Ok(()))
+                }
                 word @ ("degraded" | "maintenance" | "stopping") => Ok(Err(Some(word.to_owned()))),
                 word => Err(anyhow!("it is {word}{}", said.stderr.trim())),
             }
