@@ -68,7 +68,7 @@ pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source
 /// It cannot be read, or is something else.
 pub(super) fn is_bundle(path: &Path) -> Result<(), CliError> {
     peek(&push::beginning(path)?).map(drop).map_err(|e| {
-        let text = format!("{} is not a bundle that this qb can read ({e}).", path.display());
+        let text = format!("{} cannot be read as a bundle ({e}).", path.display());
         CliError::usage(text).remedy("name a file that `qb bundle build --version VERSION` wrote")
     })
 }
