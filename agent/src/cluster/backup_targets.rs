@@ -32,6 +32,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 const LIST_EVERY: Duration = Duration::from_secs(3_600);
 /// The longest pause after failures, which double it.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// How often a backup of the site is made again because it lacks the newest essentials, and the pause before each time.
+const AWAIT_SIGNATURES: (u32, Duration) = (10, Duration::from_secs(1));
 /// Most copies that are told.
 const MOST_TOLD: usize = 1_000;
 /// The folder, below the agent's state, of files on their way.
@@ -57,6 +59,14 @@ pub struct BackupTargets {
 
 /// What a restore must not forget: rights, machines and clusters. When it changes, the site is backed up at once.
 type Essentials = (Digest, Vec<NodeId>, Vec<Name>);
+
+fn essentials(state: &SiteState) -> Essentials {
+    (
+        state.trust().head(),
+        state.nodes().keys().copied().collect(),
+        state.clusters().keys().cloned().collect(),
+    )
+}
 
 /// What a target should have.
 #[derive(PartialEq)]
@@ -186,11 +196,6 @@ impl BackupTargets {
 
     async fn due(&self, state: &SiteState, now: Millis) -> Due {
         let schedule = state.backup_schedule();
-        let essentials = (
-            state.trust().head(),
-            state.nodes().keys().copied().collect(),
-            state.clusters().keys().cloned().collect(),
-        );
         let mut stored = backups::list(&self.bundles).await;
         stored.retain(|backup| {
             backup.taken <= now
@@ -199,7 +204,7 @@ impl BackupTargets {
         // The newest of each cluster stands first in the list, so it is collected last.
         let clusters =
             stored.into_iter().rev().map(|backup| (backup.cluster, (backup.taken, backup.digest))).collect();
-        Due { site: (essentials, now.0 / schedule.unwrap_or_default().every_ms()), clusters, schedule }
+        Due { site: (essentials(state), now.0 / schedule.unwrap_or_default().every_ms()), clusters, schedule }
     }
 
     /// Gives a target what it lacks, and deletes what the signed schedule does not keep.
@@ -246,6 +251,24 @@ impl BackupTargets {
         result
     }
 
+    /// A verified backup of the site. It holds the last state that the voters have signed, which lacks an order for a
+    /// moment. So it is made again until it has the present essentials; if the signatures stay away, the last one serves.
+    async fn site_backup(&self) -> Result<bytes::Bytes> {
+        let mut tries = 0;
+        loop {
+            let wanted = self.bundles.node.site();
+            let bytes = epochs::backup(&self.epochs).await.map_err(|problem| anyhow!(problem.detail))?;
+            let (site, copy) = (wanted.site(), bytes.clone());
+            let read = tokio::task::spawn_blocking(move || qb_model::backup::read(site, &copy)).await?;
+            let held = essentials(&read.context("the site's backup cannot be read back")?.state);
+            if held == essentials(&wanted) || tries == AWAIT_SIGNATURES.0 {
+                return Ok(bytes);
+            }
+            tries += 1;
+            sleep(AWAIT_SIGNATURES.1).await;
+        }
+    }
+
     /// Sends the backup in a bundle, or without one a new backup of the site, and notes its size in `copy`.
     async fn send(&self, store: &Store, copy: &mut StoredCopy, bundle: Option<Digest>) -> Result<()> {
         let (bundles, state, taken) = (self.bundles.clone(), self.bundles.node.site(), copy.taken);
@@ -260,10 +283,8 @@ impl BackupTargets {
                 .await?
                 .with_context(cluster)?;
         } else {
-            let bytes = epochs::backup(&self.epochs).await.map_err(|problem| anyhow!(problem.detail))?;
+            let bytes = self.site_backup().await?;
             let seal = move || {
-                qb_model::backup::read(state.site(), &bytes)
-                    .context("the site's backup cannot be read back")?;
                 let digest = Digest(Sha256::digest(&bytes).into());
                 let about = SiteDescription { site: state.site(), name: state.name().clone(), taken, digest };
                 anyhow::Ok(qb_backup::seal(
