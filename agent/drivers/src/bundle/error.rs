@@ -23,6 +23,11 @@ pub enum BundleError {
         /// The limit.
         most: u64,
     },
+    /// Its first bytes are not the length of a manifest, as with text, archives and most other files.
+    #[error(
+        "the file is not a bundle, since it does not begin with a signed manifest; name a file that `qb bundle build` wrote"
+    )]
+    NotABundle,
     /// It ends too early, or has bytes after its end.
     #[error("the bundle is damaged: {0}; push it again")]
     Damaged(&'static str),

@@ -192,7 +192,7 @@ pub fn manifest_digest(manifest: &[u8]) -> Digest {
 pub(super) fn envelope_end(beginning: &[u8]) -> Option<Result<usize, BundleError>> {
     let length = u32::from_be_bytes(*beginning.first_chunk::<4>()?) as usize;
     if length > ENVELOPE_BYTES {
-        return Some(Err(BundleError::TooLarge { have: length as u64, most: ENVELOPE_BYTES as u64 }));
+        return Some(Err(BundleError::NotABundle));
     }
     Some(Ok(4 + length))
 }
