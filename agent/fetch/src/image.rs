@@ -11,6 +11,7 @@ use crate::error::{ErrorKind, FetchError, escaped};
 use crate::fetcher::{Fetched, Fetcher};
 use crate::http::Request;
 use crate::manifest::{self, Descriptor, Document, Manifest};
+use crate::mirror::Mirrors;
 use crate::progress::Meter;
 use crate::reference::ImageName;
 use crate::signature;
@@ -21,7 +22,7 @@ const DOCUMENT_BYTES: usize = 4 << 20;
 /// Where an image is.
 pub(crate) struct Place {
     registry: Url,
-    repository: String,
+    pub(crate) repository: String,
 }
 
 #[derive(Deserialize)]
@@ -39,10 +40,8 @@ pub(crate) async fn fetch(
     arch: &str,
     meter: &Meter<'_>,
 ) -> Result<Fetched, FetchError> {
-    let (registry, repository) = fetcher.mirrors.image(name)?;
-    let place = Place { registry, repository };
-    let url =
-        place.url("manifests", &pinned.map_or_else(|| name.tag.clone(), |digest| digest.to_string()))?;
+    let place = Place::of(name, &fetcher.mirrors)?;
+    let url = place.first_document(name, pinned)?;
     let wrong = |reason: String| {
         FetchError::mismatch(
             &url,
@@ -97,6 +96,20 @@ pub(crate) async fn fetch(
 }
 
 impl Place {
+    /// The image's registry, or the mirror of it.
+    pub(crate) fn of(name: &ImageName, mirrors: &Mirrors) -> Result<Self, FetchError> {
+        mirrors.image(name).map(|(registry, repository)| Self { registry, repository })
+    }
+
+    /// The address of the image's index or manifest: by its digest if that is known, else by its tag.
+    pub(crate) fn first_document(
+        &self,
+        name: &ImageName,
+        pinned: Option<Checksum>,
+    ) -> Result<Url, FetchError> {
+        self.url("manifests", &pinned.map_or_else(|| name.tag.clone(), |digest| digest.to_string()))
+    }
+
     pub(crate) fn url(&self, kind: &str, what: &str) -> Result<Url, FetchError> {
         let path = format!("/v2/{}/{kind}/{what}", self.repository);
         self.registry

@@ -29,6 +29,7 @@
 //! |---|---|
 //! | `fetcher.rs` | [`Fetcher`]: many artifacts side by side; [`Options`], [`Artifact`], [`Fetched`] |
 //! | `download.rs`, `range.rs`, `retry.rs` | one file: going on where it broke off, trying again |
+//! | `reach.rs` | [`check_servers`]: whether a download can begin |
 //! | `http.rs`, `answer.rs` | one request: redirects, and why a server refuses |
 //! | `auth.rs`, `challenge.rs`, `credentials.rs`, `helper.rs` | logins of docker and podman, tokens of registries |
 //! | `mirror.rs`, `proxy.rs` | [`Mirrors`] in place of publishers; proxies of the environment |
@@ -72,6 +73,7 @@ mod mirror;
 mod progress;
 mod proxy;
 mod range;
+mod reach;
 mod reference;
 mod retry;
 mod signature;
@@ -84,5 +86,6 @@ pub use fetcher::{Artifact, Environment, Fetched, Fetcher, Options, Signature};
 pub use http::{Pause, client, failure, with_remedy};
 pub use mirror::Mirrors;
 pub use progress::{Change, Event, Totals};
+pub use reach::check_servers;
 pub use reference::ImageName;
 pub use reqwest;

@@ -55,6 +55,11 @@ pub(crate) struct Partial {
     pub(crate) tag: Option<String>,
 }
 
+/// Where the store in the folder `root` keeps a complete file.
+pub(crate) fn path_in(root: &Path, checksum: &Checksum) -> PathBuf {
+    root.join(format!("sha256-{}", checksum.hex()))
+}
+
 impl Store {
     /// Makes the folder, for this user alone: images can be private. Deletes what other runs left half written.
     pub(crate) fn open(root: &Path) -> Result<Self, FetchError> {
@@ -79,7 +84,7 @@ impl Store {
     }
 
     fn path(&self, checksum: &Checksum) -> PathBuf {
-        self.0.join(format!("sha256-{}", checksum.hex()))
+        path_in(&self.0, checksum)
     }
 
     /// The path of an image's signatures.

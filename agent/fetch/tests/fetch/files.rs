@@ -1,6 +1,6 @@
 //! Files over HTTP.
 
-use qb_fetch::{Artifact, Checksum, ErrorKind, Mirrors};
+use qb_fetch::{Artifact, Checksum, ErrorKind, Mirrors, Options, check_servers};
 
 use crate::common::{Counts, Server, broken, fetch, fetcher, fetcher_with, file, status};
 
@@ -29,6 +29,28 @@ async fn a_second_run_downloads_nothing() {
     let mut paths = server.paths();
     paths.sort();
     assert_eq!(paths, ["/a", "/bb"]);
+}
+
+#[tokio::test]
+async fn a_server_is_checked_once_for_what_the_store_lacks() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("store");
+    let options = || Options { env: Box::new(|_| None), ..Options::new(&store) };
+    let server = Server::start(|seen, _| match seen.path.as_str() {
+        "/gone" => status(404, &[]),
+        path => file(seen, path.as_bytes(), "\"1\""),
+    })
+    .await;
+    let all = ["/a", "/gone"].map(|path| artifact(&server, path, path.as_bytes()));
+    check_servers(options(), &all).await.unwrap();
+    assert_eq!(server.paths(), ["/a"]);
+    assert!(!store.exists());
+
+    fetch(&fetcher(folder.path()).0, all[0].clone()).await.unwrap();
+    check_servers(options(), &all[..1]).await.unwrap();
+    let error = check_servers(options(), &all).await.unwrap_err();
+    assert_eq!((error.kind, error.subject), (ErrorKind::Refused, server.url("/gone")));
+    assert_eq!(server.paths(), ["/a", "/a", "/gone"]);
 }
 
 #[tokio::test]
