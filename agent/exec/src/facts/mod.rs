@@ -10,10 +10,11 @@
 //! | `ports.rs` | which process listens on a port |
 //! | `kernel.rs` | modules, settings, options, control groups, swap, routes |
 //! | `unprivileged.rs` | for preflight: what any program may read |
-//! | `privileged.rs` | for preflight: what only root may read, also `other_runtimes.rs`, `selinux.rs` and `disk_latency.rs` |
+//! | `privileged.rs` | for preflight: what only root may read, also `other_runtimes.rs`, `selinux.rs`, `firewall.rs` and `disk_latency.rs` |
 
 pub mod addresses;
 mod disk_latency;
+mod firewall;
 pub(crate) mod kernel;
 mod load;
 pub mod machine;
@@ -31,6 +32,7 @@ use std::path::Path;
 use qb_model::facts::Facts;
 use qb_model::ids::HostName;
 
+pub use firewall::firewall_accepts;
 pub use load::{Load, load};
 pub use ports::port_holder;
 pub use privileged::{SurveyRequest, has_cluster, survey_as_root};

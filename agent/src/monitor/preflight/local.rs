@@ -105,6 +105,9 @@ pub fn findings(planned: &Planned, options: Options) -> Result<Vec<Finding>> {
         architectures: &planned.architectures,
     };
     let mut findings = preflight::judge_standalone(&check, &aim);
+    let ports = [&needs.ports[..], &agent_ports(&config)].concat();
+    let accepts = |manager: &str| qb_exec::facts::firewall_accepts(manager, planned.pods);
+    preflight::judge_firewalls(&mut findings, &ports, planned.pods, accepts);
     if let Some(cache) = &planned.cache {
         let (free, path) = (facts_at(&config, cache)?.disk_free_bytes, cache.display().to_string());
         let finding = preflight::judge_download_space(&check.host, &path, free, planned.bundle_bytes);
@@ -142,16 +145,23 @@ fn facts_at(config: &Config, directory: &Path) -> Result<Facts> {
     Ok(host::facts(&Config { state: existing.to_owned(), ..config.clone() })?)
 }
 
+fn tcp((port, service): (u16, &str)) -> Port {
+    Port { proto: Proto::Tcp, port, service: service.to_owned() }
+}
+
+/// The ports on which the agent listens for other machines.
+fn agent_ports(config: &Config) -> [Port; 3] {
+    [(config.mesh_port, "agent's mesh"), (config.knock_port, "agent"), (config.api_port, "agent's API")]
+        .map(tcp)
+}
+
 /// The ports of cluster and agent that are in use, each with its process or the system's error.
 fn busy_ports(config: &Config, needs: &Requirements) -> Vec<(Port, String)> {
-    let tcp = |(port, service): (u16, &str)| Port { proto: Proto::Tcp, port, service: service.to_owned() };
-    let agent =
-        [(config.mesh_port, "agent's mesh"), (config.knock_port, "agent"), (config.api_port, "agent's API")];
     let (any, loopback) = (IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv4Addr::LOCALHOST));
     let of_role = needs.ports.iter().map(|port| (port.clone(), any));
     let all = of_role
         .chain(LOCAL_PORTS.map(|port| (tcp(port), loopback)))
-        .chain(agent.map(|port| (tcp(port), config.address)));
+        .chain(agent_ports(config).map(|port| (port, config.address)));
     all.filter_map(|(port, address)| {
         let at = SocketAddr::new(address, port.port);
         let by = match port.proto {

@@ -47,7 +47,7 @@ pub use codes::{Applies, CODES, Code, codes, explain, page};
 pub use matrix::{Cell, Matrix, ProbeResult, Row, Size};
 pub use members::spare_members;
 pub use network::{Outcome, Picture};
-pub use standalone::{judge_download_space, judge_standalone};
+pub use standalone::{judge_download_space, judge_firewalls, judge_standalone};
 use survey::Survey;
 
 /// A transport protocol.

@@ -85,9 +85,8 @@ fn guards(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
     if survey.open.selinux && !label.is_empty() && !host.check.serving {
         let text =
             format!("has SELinux in force, which starts 0 services from {PROGRAMS}: its type is {label}");
-        let remedy = format!(
-            "on {name}: semanage fcontext -a -t bin_t '{PROGRAMS}(/.*)?' && restorecon -R {PROGRAMS}"
-        );
+        let remedy =
+            format!("on {name}: semodule -X 200 -i /usr/share/qb/qb-agent.cil && restorecon -R /var/lib/qb");
         out.say("HOST-SELINUX-LABEL", name, text, seen(label, "bin_t"), remedy);
     } else if survey.open.selinux {
         let text = "has SELinux enforcing, with 0 rules that confine pods".to_owned();
@@ -108,7 +107,15 @@ fn guards(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
 /// What lets a cluster through a firewall manager.
 pub(super) fn open_ports(firewall: &str, ports: &[Port], pods: Option<Subnet>) -> String {
     if firewall == "ufw" {
-        return "ufw disable, or ufw default allow routed and ufw allow each of these ports".to_owned();
+        let of_pods = pods.into_iter().flat_map(|pods| {
+            [
+                format!("ufw allow from {pods}"),
+                format!("ufw route allow from {pods}"),
+                format!("ufw route allow to {pods}"),
+            ]
+        });
+        let of_ports = ports.iter().map(|port| format!("ufw allow {}", port_text(port)));
+        return of_ports.chain(of_pods).collect::<Vec<_>>().join(" && ");
     }
     let ports: Vec<String> = ports.iter().map(|port| format!("--add-port={}", port_text(port))).collect();
     let trusted = pods.map(|pods| format!(" && firewall-cmd --permanent --zone=trusted --add-source={pods}"));

@@ -1,8 +1,10 @@
 //! Preflight of one machine that has no site yet, for `qb up`. The rules are the same as for an attach. Remedies differ
 //! where those of an attach name another node or a command that needs a site.
 
-use super::{Aim, Finding, Findings, HostCheck, Matrix, bytes, judge, overlap, seen};
+use super::software::open_ports;
+use super::{Aim, Finding, Findings, HostCheck, Matrix, Port, Severity, bytes, judge, overlap, seen, sort};
 use crate::basics::ids::HostName;
+use crate::orders::settings::Subnet;
 
 /// The findings of a machine that is to be the only node of a new cluster, errors first.
 pub fn judge_standalone(host: &HostCheck, aim: &Aim<'_>) -> Vec<Finding> {
@@ -13,6 +15,27 @@ pub fn judge_standalone(host: &HostCheck, aim: &Aim<'_>) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Corrects the findings about firewall managers for a machine that no other one probes. One that `accepts` nothing
+/// from the pod network is an error: pods could not reach the API server. The remedy opens all `ports`, those of the
+/// agent included, so that the next machine can join.
+pub fn judge_firewalls(
+    findings: &mut [Finding],
+    ports: &[Port],
+    pods: Subnet,
+    accepts: impl Fn(&str) -> bool,
+) {
+    for finding in findings.iter_mut().filter(|finding| finding.code == "HOST-FIREWALL") {
+        let manager = &finding.found;
+        finding.remedy = format!("on {}: {}", finding.subject, open_ports(manager, ports, Some(pods)));
+        if !accepts(manager) {
+            finding.severity = Severity::Error;
+            finding.text =
+                format!("has {manager} switched on, with no rule that accepts the pod network {pods}");
+        }
+    }
+    sort(findings);
 }
 
 /// The finding if a bundle cannot be built in `path`, where `free` bytes are left. Its files and the bundle that is

@@ -41,7 +41,7 @@ pub static CODES: &[Code] = &[
         code: "HOST-CORES",
         title: "Too few processors",
         means: "The machine has fewer processors than its role needs.",
-        matters: "Kubernetes refuses a control plane on less, and it would be too slow to hold elections.",
+        matters: "Kubernetes refuses a control plane on less, even if this finding is ignored, and it would be too slow to hold elections.",
         remedy: "Give the virtual machine more, choose another machine, or give this one a smaller role.",
         applies: EVERY,
         ..BASE
@@ -75,7 +75,7 @@ pub static CODES: &[Code] = &[
     Code {
         code: "HOST-FIREWALL",
         title: "A firewall manager is switched on",
-        means: "firewalld or ufw runs. All ports of the role were tried and have findings of their own if one is closed.",
+        means: "firewalld or ufw runs. Between machines, all ports of the role are tried and have findings of their own. For `qb up` it is an error until a rule accepts the pod network.",
         matters: "It may still drop what pods send through the machine, and replaces rules when it reloads.",
         remedy: "Switch it off, or let it accept the cluster's pod network and forwarding.",
         ..WARN
@@ -164,7 +164,7 @@ pub static CODES: &[Code] = &[
         code: "HOST-MEMORY",
         title: "Too little memory",
         means: "The machine has less memory than its role needs.",
-        matters: "Parts of the cluster are ended by the kernel when it gets tight.",
+        matters: "Parts of the cluster are ended by the kernel when it gets tight. kubeadm refuses a control plane with less than 1,700 MiB, even if this finding is ignored.",
         remedy: "Add some, choose another machine, or give this one a smaller role.",
         applies: EVERY,
         ..BASE
@@ -277,7 +277,7 @@ pub static CODES: &[Code] = &[
     Code {
         code: "HOST-SELINUX",
         title: "SELinux enforces",
-        means: "SELinux enforces. qb's packages label their programs so that they start; pods get no SELinux domain of their own.",
+        means: "qb's packages label their programs so that they start; pods get no SELinux domain of their own.",
         matters: "Pods that use folders of the machine may be refused.",
         remedy: "Look for refusals with `ausearch -m avc -ts recent`.",
         ..WARN
@@ -287,7 +287,7 @@ pub static CODES: &[Code] = &[
         title: "SELinux starts nothing from qb's folder",
         means: "SELinux is in force, and the folder with the programs of clusters does not have a type for programs.",
         matters: "systemd may start neither container runtime nor kubelet.",
-        remedy: "`semanage fcontext -a -t bin_t '/var/lib/qb/exec(/.*)?'`, then `restorecon -R /var/lib/qb/exec`.",
+        remedy: "`semodule -X 200 -i /usr/share/qb/qb-agent.cil`, then `restorecon -R /var/lib/qb`.",
         ..BASE
     },
     Code {

@@ -53,6 +53,24 @@ fn ports_are_opened_in_the_firewall_that_is_there() {
     );
 }
 
+#[test]
+fn a_firewall_stops_a_standalone_machine_until_it_accepts_pods() {
+    let mut world = World::small();
+    world.open(0).firewalls = vec!["firewalld".to_owned(), "ufw".to_owned()];
+    let mut found = world.findings();
+    let ports = [Port { proto: Proto::Tcp, port: 7444, service: "agent".to_owned() }];
+    judge_firewalls(&mut found, &ports, "10.9.0.0/16".parse().unwrap(), |manager| manager == "firewalld");
+    let [closed, open] = &found[..] else { panic!("{found:?}") };
+    assert_eq!((closed.severity, open.severity), (Severity::Error, Severity::Warning));
+    assert_eq!(closed.text, "has ufw switched on, with no rule that accepts the pod network 10.9.0.0/16");
+    assert_eq!(
+        closed.remedy,
+        "on lyon-r1-01: ufw allow 7444/tcp && ufw allow from 10.9.0.0/16 && ufw route allow from 10.9.0.0/16 && \
+         ufw route allow to 10.9.0.0/16"
+    );
+    assert!(open.remedy.contains("--add-port=7444/tcp && "), "{}", open.remedy);
+}
+
 /// 2 GiB less what the kernel keeps, and a little less than is needed: both figures are told apart.
 #[test]
 fn memory_is_told_so_that_the_difference_shows() {
