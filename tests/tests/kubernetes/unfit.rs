@@ -55,9 +55,17 @@ const CASES: &[(&str, i32, &[&str])] = &[
     ("qb up --bundle changed.qbb -y", 2, &["Cannot use changed.qbb"]),
     ("qb up --bundle future.qbb -y", 1, &["1.99.0"]),
     ("qb up --mirrors missing.toml -y", 1, &["missing.toml"]),
+    ("qb up --bundle /etc/passwd -y", 2, &["/etc/passwd: the file is not a bundle"]),
+    ("qb up --mirror http://127.0.0.1:9 -y", 4, &["Cannot download Kubernetes", "sudo qb up --bundle FILE"]),
     ("qb up --bundle good.qbb", 2, &["sudo qb up --bundle good.qbb --yes"]),
     ("setpriv --reuid 65534 env HOME=/tmp qb up --bundle good.qbb", 2, &["sudo qb up --bundle good.qbb"]),
     ("taskset -c 0 qb up --bundle good.qbb -y", 6, &["HOST-CORES", "give this machine 2 cores"]),
+    ("taskset -c 0 qb up --bundle good.qbb -y --ignore HOST-CORES", 6, &["give this machine 2 cores"]),
+    (
+        "mkdir /etc/ufw; echo ENABLED=yes >/etc/ufw/ufw.conf; trap 'rm -r /etc/ufw' EXIT; qb up --bundle good.qbb -y",
+        6,
+        &["HOST-FIREWALL", "7444/tcp", "-y --ignore HOST-FIREWALL"],
+    ),
     ("qb up --bundle good.qbb --pods 10.77.0.0/16 -y", 6, &["NET-OVERLAP", "--pods 10.244.0.0/16"]),
     (
         "unshare -m sh -c 'mount -t tmpfs -o size=64m tmpfs /var/lib/kubelet && qb up --bundle good.qbb -y'",

@@ -134,11 +134,18 @@ impl Ctx {
     /// # Errors
     /// The key does not exist or is of another kind, or the passphrase is wrong.
     pub fn open_key(&self, name: &Name, kind: Kind, site: &Name) -> Result<Key, CliError> {
-        let path = self.paths.key(name.as_str());
-        if !path.exists() {
+        if !self.paths.key(name.as_str()).exists() {
             return Err(CliError::no_key(site.as_str()));
         }
-        let file = KeyFile::load(&path)?;
+        self.open_key_file(name, kind)
+    }
+
+    /// The same for a key that belongs to no site.
+    ///
+    /// # Errors
+    /// The file cannot be read, the key is of another kind, or the passphrase is wrong.
+    pub fn open_key_file(&self, name: &Name, kind: Kind) -> Result<Key, CliError> {
+        let file = KeyFile::load(&self.paths.key(name.as_str()))?;
         if file.kind != kind {
             let text = format!(
                 "Key {name} has the kind {}, but this command needs the kind {}.",

@@ -9,7 +9,7 @@ use qb_model::dsse::SecretKey;
 use qb_model::{Digest, Name, Version};
 
 use crate::args::bundle::{BuildArgs, ReleaseVersion};
-use crate::context::{Ctx, CurrentSite};
+use crate::context::{Ctx, CurrentSite, Key};
 use crate::error::{CliError, sentence};
 use crate::local::files;
 use crate::local::keyfile::Kind;
@@ -62,12 +62,30 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     }
 }
 
+/// The publisher key of this name, or else the current site's. A named one needs no site: a bundle for `qb up` is built
+/// before there is one.
+fn signing_key(ctx: &Ctx, named: Option<&Name>) -> Result<Key, CliError> {
+    let Some(name) = named else {
+        if ctx.config.site.is_empty() {
+            return Err(CliError::usage(
+                "This computer has no site whose publisher key could sign the bundle.",
+            )
+            .remedy("create a key with qb key new builder --kind publisher, and add: --publisher builder"));
+        }
+        let current = ctx.current_site()?;
+        return ctx.open_key(&publisher(&current)?, Kind::Publisher, &current.name);
+    };
+    if !ctx.paths.key(name.as_str()).exists() {
+        return Err(CliError::refused(format!("This computer has no key {name}."))
+            .remedy(format!("choose one of qb key list, or create it: qb key new {name} --kind publisher")));
+    }
+    ctx.open_key_file(name, Kind::Publisher)
+}
+
 /// Builds a bundle of Kubernetes: from a folder, from a list of addresses, or by the catalogue.
 async fn build_kubernetes(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
-    let current = ctx.current_site()?;
-    let name = args.publisher.clone().map_or_else(|| publisher(&current), Ok)?;
     // Asked for before the download, which can take long.
-    let key = ctx.open_key(&name, Kind::Publisher, &current.name)?;
+    let key = signing_key(ctx, args.publisher.as_ref())?;
     if args.on_site {
         let catalogue = release::catalogue(None)?;
         let version = match args.version {
@@ -107,7 +125,13 @@ async fn build_kubernetes(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     };
     let to = ctx.file().map_or_else(|| format!("kubeadm-{version}.qbb").into(), ToOwned::to_owned);
     let digest = tree::build(&folder, &version, &key.secret, &to, args.allow_missing_images, &ctx.out)?;
-    report_written(ctx, &digest, &to, &format!("qb bundle push {}", to.display()))
+    let file = to.display();
+    let next = if ctx.config.site.is_empty() {
+        format!("sudo qb up --bundle {file}")
+    } else {
+        format!("qb bundle push {file}")
+    };
+    report_written(ctx, &digest, &to, &next)
 }
 
 fn write_bundle(

@@ -112,18 +112,36 @@ pub(super) async fn fetch(
     cache: &Path,
     parts: &Parts,
 ) -> Result<Vec<Fetched>, CliError> {
-    let check = |images: Vec<String>| {
-        if from.allow_unverified_images { Ok(()) } else { qb_release::refuse_unverified(&images) }
-    };
-    check(qb_release::unverifiable(parts.artifacts()))?;
-    let mut options = Options::new(cache);
-    options.mirrors = mirrors(from)?;
-    options.roots.clone_from(&from.roots);
-    let (progress, fetcher) = (Progress::new(&ctx.out), Fetcher::new(options).map_err(fetch_error)?);
+    allow_unverified(from, &qb_release::unverifiable(parts.artifacts()))?;
+    let fetcher = Fetcher::new(options(from, cache)?).map_err(fetch_error)?;
+    let progress = Progress::new(&ctx.out);
     let fetched =
         fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)?;
-    check(qb_release::unverified(&fetched))?;
+    allow_unverified(from, &qb_release::unverified(&fetched))?;
     Ok(fetched)
+}
+
+/// Checks that the download of a release for this computer can begin. Nothing is written.
+///
+/// # Errors
+/// A flag is wrong, an image cannot be verified and is not allowed, or a server does not give what `cache` lacks.
+pub(in crate::cmd) async fn check_download(
+    from: &MirrorArgs,
+    version: &qb_model::Version,
+    cache: &Path,
+) -> Result<(), CliError> {
+    let catalogue = catalogue(from.catalogue.as_deref())?;
+    let parts = Parts::new(&catalogue, qb_release::find(&catalogue, version)?, architecture(None)?, &[])?;
+    allow_unverified(from, &qb_release::unverifiable(parts.artifacts()))?;
+    qb_fetch::check_servers(options(from, cache)?, parts.artifacts()).await.map_err(fetch_error)
+}
+
+fn allow_unverified(from: &MirrorArgs, images: &[String]) -> Result<(), CliError> {
+    if from.allow_unverified_images { Ok(()) } else { Ok(qb_release::refuse_unverified(images)?) }
+}
+
+fn options(from: &MirrorArgs, cache: &Path) -> Result<Options, CliError> {
+    Ok(Options { mirrors: mirrors(from)?, roots: from.roots.clone(), ..Options::new(cache) })
 }
 
 /// The mirrors that flags and environment name.

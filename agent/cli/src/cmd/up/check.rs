@@ -5,6 +5,7 @@ use std::fs::File;
 use std::path::Path;
 
 use qb_drivers::bundle::{ANY_ARCH, Contents, VerifiedHead, claimed_keys, peek};
+use qb_model::Version;
 use qb_model::preflight::{self, Finding, Severity};
 use qb_model::settings::{Settings, Subnet};
 
@@ -13,6 +14,7 @@ use crate::cmd::bundle::{push, release};
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::local::system;
+use crate::out::byte_bar::ByteBar;
 use crate::out::findings;
 use crate::text::bytes;
 
@@ -25,7 +27,8 @@ const DOWNLOAD_BYTES: u64 = 1 << 30;
 /// Checks everything that a new cluster needs, and prints the findings.
 ///
 /// # Errors
-/// An argument is invalid, the bundle file is damaged, or preflight finds an error that `--ignore` does not name.
+/// An argument is invalid, the bundle file is damaged, the download cannot begin, or preflight finds an error that
+/// `--ignore` does not name.
 pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source) -> Result<(), CliError> {
     // Nothing is downloaded or created for a cluster that exists, and its site knows its version and networks.
     if found.cluster {
@@ -37,11 +40,12 @@ pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source
         format!("--pods={}", settings.pods),
         format!("--services={}", settings.services),
     ];
-    let mut file = None;
+    let (mut file, mut download) = (None, None);
     match source {
         _ if found.bundle.as_ref() == Some(source.version()) => {}
-        Source::Download { .. } => {
+        Source::Download { version } => {
             download_sources(args)?;
+            download = Some(version);
             flags.push(format!("--bundle-bytes={DOWNLOAD_BYTES}"));
             flags.push(format!("--cache={}", ctx.paths.cache().display()));
         }
@@ -54,10 +58,15 @@ pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source
         }
     }
     preflight(ctx, args, &flags).await?;
+    if let Some(version) = download {
+        let checked =
+            release::check_download(&args.mirror, version, &ctx.paths.cache().join("bundles")).await;
+        checked.map_err(|error| cannot_download(version, error))?;
+    }
     // This reads the whole file, so it comes last.
     if let Some((path, head)) = file {
         ctx.out.hint(&format!("Verifying {} ({}).", path.display(), bytes(head.file_size())));
-        verify_contents(path, &head)?;
+        verify_contents(path, &head, ByteBar::new(&ctx.out, "verify", head.manifest().size()))?;
     }
     Ok(())
 }
@@ -67,10 +76,8 @@ pub(super) async fn run(ctx: &Ctx, args: &UpArgs, found: &Found, source: &Source
 /// # Errors
 /// It cannot be read, or is something else.
 pub(super) fn is_bundle(path: &Path) -> Result<(), CliError> {
-    peek(&push::beginning(path)?).map(drop).map_err(|e| {
-        let text = format!("{} cannot be read as a bundle ({e}).", path.display());
-        CliError::usage(text).remedy("name a file that `qb bundle build --version VERSION` wrote")
-    })
+    let manifest = peek(&push::beginning(path)?);
+    manifest.map(drop).map_err(|e| CliError::usage(format!("Cannot use {}: {e}.", path.display())))
 }
 
 /// Refuses networks that differ from those of the existing cluster: they cannot be changed.
@@ -108,6 +115,16 @@ fn download_sources(args: &UpArgs) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Adds to the error of a download that nothing was changed, and how to do without one.
+fn cannot_download(version: &Version, mut error: CliError) -> CliError {
+    error.text = format!("Cannot download Kubernetes {version}, so nothing was changed. {}", error.text);
+    let offline = format!(
+        "or build a bundle on a computer with the internet (qb bundle build --version {version}), and here: sudo qb up --bundle FILE"
+    );
+    let remedy = error.remedy.take().map_or_else(|| offline.clone(), |own| format!("{own}\n{offline}"));
+    error.remedy(remedy)
+}
+
 fn damaged(path: &Path, why: &str) -> CliError {
     CliError::usage(format!("Cannot use {}: {} Nothing was changed.", path.display(), sentence(why)))
         .remedy(format!("copy or build the file again, then: {}", again::command()))
@@ -129,9 +146,12 @@ fn read_head(path: &Path) -> Result<VerifiedHead, CliError> {
 }
 
 /// Compares every byte of the file with its manifest.
-fn verify_contents(path: &Path, head: &VerifiedHead) -> Result<(), CliError> {
+fn verify_contents(path: &Path, head: &VerifiedHead, mut bar: ByteBar) -> Result<(), CliError> {
     let file = File::open(path).map_err(|e| CliError::file("read", path, &e))?;
-    let read = |to: &mut [u8], offset: u64| system::read_at(&file, to, offset);
+    let read = |to: &mut [u8], offset: u64| {
+        bar.add(to.len() as u64);
+        system::read_at(&file, to, offset)
+    };
     Contents::new(head, Box::new(read)).verify().map_err(|e| damaged(path, &e.to_string()))
 }
 
@@ -143,7 +163,8 @@ async fn preflight(ctx: &Ctx, args: &UpArgs, flags: &[String]) -> Result<(), Cli
         );
         return Ok(());
     };
-    preflight::pass_over(&mut found, &args.ignore);
+    let ignored: Vec<String> = args.ignore.iter().filter(|code| may_ignore(code)).cloned().collect();
+    preflight::pass_over(&mut found, &ignored);
     let text = findings::findings(&found, &ctx.out.err);
     if !preflight::stops(&found) {
         if !found.is_empty() {
@@ -164,12 +185,14 @@ fn ignorable(found: &[Finding]) -> Option<String> {
     let errors = found.iter().filter(|finding| finding.severity == Severity::Error);
     let mut codes: Vec<&str> = errors.map(|finding| finding.code.as_str()).collect();
     codes.dedup();
-    // kubeadm itself refuses a control plane with too few processors or too little memory.
-    let works = |code: &&str| {
-        preflight::explain(code).is_some_and(|known| known.may_ignore)
-            && !["HOST-CORES", "HOST-MEMORY"].contains(code)
-    };
-    codes.iter().all(works).then(|| codes.join(","))
+    codes.iter().all(|code| may_ignore(code)).then(|| codes.join(","))
+}
+
+/// Whether a cluster can come about in spite of a finding. kubeadm itself refuses a control plane with too few
+/// processors or too little memory.
+fn may_ignore(code: &str) -> bool {
+    preflight::explain(code).is_some_and(|known| known.may_ignore)
+        && !["HOST-CORES", "HOST-MEMORY"].contains(&code)
 }
 
 #[cfg(test)]
@@ -190,6 +213,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "root:x:0:0").unwrap();
         let text = is_bundle(file.path()).unwrap_err().text;
-        assert!(text.starts_with(&format!("{} is not a bundle", file.path().display())), "{text}");
+        let cause = "it does not begin with a signed manifest; name a file that `qb bundle build` wrote";
+        assert_eq!(
+            text,
+            format!("Cannot use {}: the file is not a bundle, since {cause}.", file.path().display())
+        );
     }
 }

@@ -14,12 +14,15 @@ use crate::cmd::site::create;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
+use crate::follow::deadline::Deadline;
 use crate::local::{enrolment, files};
+use crate::out::status_line::StatusLine;
+use crate::text::clean;
 
 use super::machine;
 
-/// How long the agent may take to start and to become a member.
-const START: Duration = Duration::from_secs(90);
+/// For how long a started agent may get no closer to being a member, without `--wait`.
+const START: Duration = Duration::from_secs(300);
 /// How often its state is read meanwhile.
 const POLL: Duration = Duration::from_millis(200);
 
@@ -97,13 +100,15 @@ pub(super) async fn enter(ctx: &Ctx, inner: &Ctx) -> Result<NodeView, CliError> 
         files::write(machine::ENROLMENT.as_ref(), &file, 0o644, true)?;
     }
     machine::start().await?;
-    let begun = Instant::now();
+    let mut status = StatusLine::new(&ctx.out);
+    let mut deadline = Deadline::new(ctx.globals.wait, START, Instant::now());
     let mut asked = false;
     loop {
         let problem = match inner.session().await {
             Ok(mut session) => match own_node(&session).await? {
                 Some(node) if is_member(&node) => return Ok(node),
                 Some(node) if node.state == NodeState::Waiting && !asked => {
+                    status.clear();
                     ctx.out.trace(&format!("authorizing {}", node.fingerprint));
                     let args = AuthorizeArgs { nodes: vec![node.id.to_string()], waiting: false };
                     authorize::run(&mut session, args).await?;
@@ -119,10 +124,13 @@ pub(super) async fn enter(ctx: &Ctx, inner: &Ctx) -> Result<NodeView, CliError> 
             Err(error) if error.exit == Exit::Unreachable => error.text,
             Err(error) => return Err(error),
         };
-        if begun.elapsed() > START {
-            let text = format!("The agent did not start within {} s: {problem}", START.as_secs());
-            return Err(CliError::failed(text).remedy("journalctl -u qb-agent -u qb-exec -n 50"));
-        }
+        let problem = clean(problem.trim_end_matches('.'));
+        status.show(&[format!("start the agent ({}): {problem}", status.elapsed())]);
+        deadline.observe(problem.clone());
+        deadline.check(|waited| {
+            CliError::failed(format!("The agent did not start within {} s: {problem}.", waited.as_secs()))
+                .remedy("journalctl -u qb-agent -u qb-exec -n 50")
+        })?;
         tokio::time::sleep(POLL).await;
     }
 }
