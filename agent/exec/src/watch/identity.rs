@@ -135,7 +135,9 @@ impl Identity {
             }
             sleep(POLL_PAUSE).await;
         }
-        tracing::info!("the ClusterRole {ROLE} or its binding was missing or incomplete, and was set");
+        tracing::info!(
+            "the API server did not grant the rights of the ClusterRole {ROLE}, so it was applied"
+        );
         Ok(api)
     }
 }
