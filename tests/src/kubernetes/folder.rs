@@ -62,7 +62,11 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
     let _alone = system::lock(&dir.join("lock"))?;
     let [etcd_3_5, etcd_3_6] =
         [5, 6].map(|minor| provided::etcd(minor).filter(|_| version.minor >= FIRST_WITH_ETCD_3_6));
-    let builds: String = etcd_3_5.iter().chain(&etcd_3_6).map(|etcd| format!("-{}", etcd.version)).collect();
+    // A provided release of Kubernetes runs with the provided runtime, and the others with Debian's of their time.
+    let runtime = ["containerd", "runc"]
+        .map(|name| provided::kubernetes(version).and_then(|_| provided::newest(name, "")));
+    let builds = etcd_3_5.iter().chain(&etcd_3_6).chain(runtime.iter().flatten());
+    let builds: String = builds.map(|build| format!("-{}", build.version)).collect();
     let to = dir.join(format!("{version}-{RECIPE}{builds}"));
     if to.is_dir() {
         return Ok(to);
@@ -78,6 +82,14 @@ pub fn ensure_folder(lab: &Lab, version: Version) -> Result<PathBuf> {
         for name in ["etcdctl", "etcdutl"] {
             fs::remove_file(new.join("bin").join(name))?;
             copy(&etcd.folder.join(name), &new.join("bin"))?;
+        }
+    }
+    for build in runtime.iter().flatten() {
+        for file in fs::read_dir(&build.folder)? {
+            let file = file?;
+            fs::remove_file(new.join("bin").join(file.file_name()))
+                .with_context(|| format!("{} is not a program of the runtime", file.path().display()))?;
+            copy(&file.path(), &new.join("bin"))?;
         }
     }
     for name in BUILT {

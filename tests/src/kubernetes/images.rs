@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 
 use super::closure::{LIBRARIES, LOADER, libraries};
 use super::image::Image;
-use super::provided::Etcd;
+use super::provided::Build;
 use crate::lab::system;
 
 /// The image of pods that tests run: busybox, whose `httpd` serves and whose `wget` asks.
@@ -42,9 +42,9 @@ pub(super) struct Parts<'a> {
     /// The images that this release asks for.
     pub names: &'a [String],
     /// A build of etcd 3.5 that is newer than Debian's, for a release that names 3.6.
-    pub etcd_3_5: Option<Etcd>,
+    pub etcd_3_5: Option<Build>,
     /// A build of etcd 3.6, for the same. Without it, Debian's 3.5 stands for that.
-    pub etcd_3_6: Option<Etcd>,
+    pub etcd_3_6: Option<Build>,
 }
 
 /// Writes all images of a version into a folder.
@@ -77,8 +77,8 @@ pub(super) fn write(parts: &Parts<'_>, to: &Path) -> Result<()> {
     }
     if parts.name("etcd")?.contains("/etcd:3.6.") {
         // The image that opens the way to etcd 3.6, and that joiners of a store of 3.5 take.
-        let debian = Etcd { version: "3.5.30".to_owned(), folder: parts.packages.join("usr/bin") };
-        let Etcd { version, folder } = parts.etcd_3_5.as_ref().unwrap_or(&debian);
+        let debian = Build { version: "3.5.30".to_owned(), folder: parts.packages.join("usr/bin") };
+        let Build { version, folder } = parts.etcd_3_5.as_ref().unwrap_or(&debian);
         parts.plain_etcd(folder)?.write(&format!("qb.test/etcd:v{version}"), &to.join("etcd-patch.tar"))?;
     }
     parts.web()?.write(WEB, &to.join("web.tar"))

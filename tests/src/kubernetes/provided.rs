@@ -16,21 +16,26 @@ pub fn kubernetes(version: Version) -> Option<PathBuf> {
     Some(folder()?.join("kubernetes").join(version.to_string())).filter(|path| path.is_dir())
 }
 
-/// A build of etcd.
+/// A build of a program.
 #[derive(Debug, Clone)]
-pub struct Etcd {
+pub struct Build {
     /// Its version, such as `3.6.13`.
     pub version: String,
-    /// The folder with `etcd`, `etcdctl` and `etcdutl`.
+    /// The folder with its files.
     pub folder: PathBuf,
 }
 
-/// The newest provided build of etcd 3.`minor`.
-pub fn etcd(minor: u32) -> Option<Etcd> {
-    let builds = std::fs::read_dir(folder()?.join("etcd")).ok()?.flatten().filter_map(|entry| {
-        let version = entry.file_name().into_string().ok()?;
-        let patch: u32 = version.strip_prefix(&format!("3.{minor}."))?.parse().ok()?;
-        Some((patch, Etcd { version, folder: entry.path() }))
+/// The newest provided build of a program whose version begins with `prefix`.
+pub fn newest(program: &str, prefix: &str) -> Option<Build> {
+    let builds = std::fs::read_dir(folder()?.join(program)).ok()?.flatten().filter_map(|entry| {
+        let version = entry.file_name().into_string().ok().filter(|name| name.starts_with(prefix))?;
+        let numbers: Vec<u32> = version.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        Some((numbers, Build { version, folder: entry.path() }))
     });
-    builds.max_by_key(|(patch, _)| *patch).map(|(_, etcd)| etcd)
+    builds.max_by(|one, other| one.0.cmp(&other.0)).map(|(_, build)| build)
+}
+
+/// The newest provided build of etcd 3.`minor`, with `etcd`, `etcdctl` and `etcdutl`.
+pub fn etcd(minor: u32) -> Option<Build> {
+    newest("etcd", &format!("3.{minor}."))
 }

@@ -112,6 +112,18 @@ pub(super) fn make(tag: &str, member: &str) -> Result<Vec<PathBuf>> {
     Ok(made)
 }
 
+/// Limits the processor time of a member to `percent` of one core.
+pub(super) fn limit_cpu(tag: &str, member: &str, percent: u32) -> Result<()> {
+    // Microseconds in each period of 100 ms, the default of both versions of control groups.
+    let quota = (percent * 1_000).to_string();
+    let mut files = make(tag, member)?
+        .into_iter()
+        .flat_map(|dir| ["cpu.max", "cpu.cfs_quota_us"].map(|file| dir.join(file)));
+    let file =
+        files.find(|file| file.exists()).context("this machine has no controller for processor time")?;
+    fs::write(&file, quota).with_context(|| format!("cannot write {}", file.display()))
+}
+
 fn inherit_cpus(from: &Path, to: &Path) -> Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let value = fs::read(from.join(file)).with_context(|| format!("cannot read {file}"))?;

@@ -162,6 +162,9 @@ fn comes_back(lab: &Lab, host: &Host) -> Result<()> {
 }
 
 fn maintenance(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
+    // Switching the saved cluster off and on may have raised such alerts, and resolved ones stay listed.
+    first
+        .shell("qb alert list -o json >/tmp/alerts; grep -c node-silent /tmp/alerts >/root/silent || true")?;
     run(
         first,
         "a budget holds a drain",
@@ -204,7 +207,7 @@ fn maintenance(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
         first,
         "nobody was called",
         r#"test -z "$(k get node h2 -o jsonpath={.spec.unschedulable})"; qb node maintenance
-        qb alert list -o json >/tmp/alerts; fails 1 '^0$' grep -c node-silent /tmp/alerts"#,
+        qb alert list -o json >/tmp/alerts; test "$(grep -c node-silent /tmp/alerts)" = "$(cat /root/silent)""#,
     )?;
     first.eventually(LATE, "the bundle has logs and no address", |host| {
         host.shell("cd; rm -f help.json; qb support bundle help.json; grep -q qb-containerd help.json; ! grep 10.77.0 help.json")

@@ -1,9 +1,12 @@
 //! The executor's own identity at the API server: it needs no rights of kubeadm's certificates, and gets its own back.
 
-use anyhow::{Result, ensure};
-use qb_tests::fleet::LATE;
+use anyhow::{Result, anyhow, ensure};
+use qb_tests::fleet::{ENTER, Fleet, LATE};
+use qb_tests::kubernetes::Version;
 use qb_tests::lab::Host;
+use qb_tests::releases::{self, Release, Upgrade};
 
+use super::CLUSTER;
 use super::care::run;
 use super::up::{MAIN, qb};
 
@@ -29,4 +32,36 @@ pub(super) fn a_locked_out_cluster_heals(host: &Host) -> Result<()> {
         ensure!(health.contains("1 of 1 node"), "{health}");
         Ok(())
     })
+}
+
+/// Whether the agents of `release` get 403 from a cluster of the Kubernetes version under test.
+pub(super) fn is_locked_out(release: &Release) -> Result<bool> {
+    Ok(["0.1.0", "0.2.0"].contains(&release.version.as_str()) && Version::first()? >= "v1.36.2".parse()?)
+}
+
+fn upgrade_locked_out(fleet: &mut Fleet, nodes: &[Host], new: &Release) -> Result<()> {
+    let first = &nodes[0];
+    fleet.create_kubernetes(CLUSTER, &[])?;
+    fleet.order(&["cluster", "attach", CLUSTER, "--control-plane", &first.name()])?;
+    first.eventually(ENTER, "the old agent is locked out", |first| {
+        let waiting = fleet.local(first, &format!("/clusters/{CLUSTER}"))?["waiting_on"]["text"].to_string();
+        ensure!(waiting.contains("403 Forbidden"), "it waits on {waiting}");
+        Ok(())
+    })?;
+    fleet.upgrade_to(new, nodes)?;
+    fleet.await_kubernetes(first, CLUSTER, &[2])?;
+    fleet.order(&["cluster", "attach", CLUSTER, &nodes[1].name()])?;
+    fleet.await_kubernetes(first, CLUSTER, &[2, 3])?;
+    fleet.await_nodes(first, CLUSTER, &[2, 3], Version::first()?)
+}
+
+#[test]
+fn new_agents_heal_a_locked_out_cluster() -> Result<()> {
+    let Some(Upgrade { old, new }) = releases::upgrade()? else { return Ok(()) };
+    if !is_locked_out(&old)? {
+        qb_tests::skipped(&format!("Kubernetes {} does not lock out qb {}", Version::first()?, old.version));
+        return Ok(());
+    }
+    let (mut fleet, nodes) = Fleet::of_kubernetes_by(&old, "t-locked", "lyon", 2..=3)?;
+    upgrade_locked_out(&mut fleet, &nodes, &new).map_err(|e| anyhow!("{e:#}\n{}", fleet.journals()))
 }

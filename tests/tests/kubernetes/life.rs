@@ -58,11 +58,12 @@ fn a_cluster_lives_on_real_hosts() -> Result<()> {
     let upgrades_agents = chosen.iter().any(|(name, _)| *name == "agents");
     let upgrade = if upgrades_agents { releases::upgrade()? } else { None };
     let (fleet, nodes, next) = match upgrade {
-        Some(Upgrade { old, new }) => {
+        // Agents that are locked out never see a healthy cluster: `identity` tests their upgrade.
+        Some(Upgrade { old, new }) if !super::identity::is_locked_out(&old)? => {
             let (fleet, nodes) = Fleet::of_kubernetes_by(&old, "t-k8s", "lyon", 2..=6)?;
             (fleet, nodes, Some(new))
         }
-        None => {
+        _ => {
             let (fleet, nodes) = Fleet::of_kubernetes("t-k8s", "lyon", 2..=6)?;
             (fleet, nodes, None)
         }

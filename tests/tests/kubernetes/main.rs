@@ -22,6 +22,7 @@ mod policies;
 mod ready;
 mod restart;
 mod rolling;
+mod slow;
 mod unfit;
 mod up;
 mod versions;

@@ -57,7 +57,9 @@ fn serves(hosts: &[Host]) -> Result<()> {
     }
     hosts[0].eventually(ENTER, "the cluster's own pods are ready", |_| {
         let pods = get(&["pods", "-A", "--no-headers"])?;
-        ensure!(pods.lines().all(|pod| pod.contains(" 1/1 ") && pod.contains(" Running ")), "{pods}");
+        // A pod that ended in order when its host was switched off stays listed.
+        let mut live = pods.lines().filter(|pod| !pod.contains(" Completed "));
+        ensure!(live.all(|pod| pod.contains(" 1/1 ") && pod.contains(" Running ")), "{pods}");
         Ok(())
     })?;
     well(&hosts[0])

@@ -119,7 +119,7 @@ impl Site {
             Ok(())
         })?;
         self.until("a pod reaches a Service by name", || {
-            self.in_pod("timeout 10 wget -q -O - http://web.default.svc.cluster.local/").map(drop)
+            self.in_pod("busybox timeout 10 wget -q -O - http://web.default.svc.cluster.local/").map(drop)
         })?;
         self.until("the cluster is ready", || {
             self.fleet.await_ready_within(Duration::ZERO, &self.control, CLUSTER, &[2, 3]).map(drop)
