@@ -48,6 +48,9 @@ fn restore(fleet: &Fleet, first: &Host) -> Result<()> {
     first.eventually(ENTER, "what came after the backup is gone", |first| {
         let found = first.kubectl(CLUSTER, &["get", "configmap", "-o", "name"])?.ended(0)?.stdout;
         ensure!(!found.contains("later"), "it has {found}");
+        // The API answers before the restore has ended, and until then the site refuses other changes.
+        let work = fleet.local(first, &format!("/clusters/{CLUSTER}"))?["members"][0]["work"].take();
+        ensure!(work.is_null(), "its node works on {work}");
         Ok(())
     })?;
     fleet.await_kubernetes(first, CLUSTER, &[first.index()])
