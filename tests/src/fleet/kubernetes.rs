@@ -27,7 +27,11 @@ impl Fleet {
     /// # Errors
     /// Packages or programs are missing, or it does not come to that.
     pub fn of_kubernetes(lab: &str, site: &str, hosts: RangeInclusive<u8>) -> Result<(Self, Vec<Host>)> {
-        Self::create(lab, site)?.into_kubernetes(hosts, Self::install_by_line)
+        Self::create(lab, site)?.into_kubernetes(
+            hosts,
+            &Kind::chosen_for_kubernetes()?,
+            Self::install_by_line,
+        )
     }
 
     /// The same on hosts that a release's packages are on, ordered by its `qb`.
@@ -41,18 +45,24 @@ impl Fleet {
         hosts: RangeInclusive<u8>,
     ) -> Result<(Self, Vec<Host>)> {
         let fleet = Self::create_of(lab, site, release.packages.clone(), release.binaries.qb.clone())?;
-        fleet.into_kubernetes(hosts, Self::install_all_by_hand)
+        // Before 0.3.0 qb asked for conntrack with every release of Kubernetes.
+        fleet.into_kubernetes(
+            hosts,
+            &Kind::chosen_for_kubernetes()?.with(["conntrack"]),
+            Self::install_all_by_hand,
+        )
     }
 
     fn into_kubernetes(
         mut self,
         hosts: RangeInclusive<u8>,
+        kind: &Kind,
         install: fn(&Self, &[Host]) -> Result<()>,
     ) -> Result<(Self, Vec<Host>)> {
         self.qb.kubectl = Some(ensure_folder(&self.lab, Version::first()?)?.join("bin/kubectl"));
         let nodes = self.explained(|fleet| {
             fleet.create_site()?;
-            let nodes = fleet.machines(hosts.clone(), &Kind::chosen_for_kubernetes()?)?;
+            let nodes = fleet.machines(hosts.clone(), kind)?;
             nodes.iter().try_for_each(|node| crate::kubernetes::adapt(&fleet.lab, node))?;
             install(fleet, &nodes)?;
             let numbers: Vec<_> = hosts.collect();

@@ -87,6 +87,11 @@ impl Version {
         Self::pair().map(|[_, second]| second)
     }
 
+    /// Whether kubeadm refuses a host without the program `conntrack`.
+    pub(crate) fn needs_conntrack(self) -> bool {
+        self.minor < 32
+    }
+
     /// Whether API servers leave watches open without ever telling anything on them, where the store had no leader
     /// for a moment (kubernetes/kubernetes#102464).
     pub(crate) fn forgets_watches(self) -> bool {

@@ -8,6 +8,8 @@ use clap::ValueEnum;
 use qb_package::manifest::{Manifest, PerFormat};
 use serde::{Deserialize, Serialize};
 
+use crate::kubernetes::Version;
+
 /// A release of Debian.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, ValueEnum, Serialize, Deserialize,
@@ -82,10 +84,12 @@ impl Kind {
         Self { kubernetes: false, ..Self::stock(release) }.with(TEST_TOOLS)
     }
 
-    /// A host of Debian 12 for every release that tests run: Kubernetes before 1.32 and qb before 0.3.0 need
-    /// `conntrack`.
+    /// A host of Debian 12 that can be a node of the Kubernetes under test. It has `conntrack` only where that
+    /// needs it.
     pub fn kubernetes() -> Self {
-        Self { kubernetes: true, ..Self::default() }.with(["conntrack"])
+        // A test that cannot read its version fails with that error when it makes its bundle.
+        let is_needed = Version::first().is_ok_and(Version::needs_conntrack);
+        Self { kubernetes: true, ..Self::default() }.with(is_needed.then_some("conntrack"))
     }
 
     /// The tree that the images of tests take their libraries from, and kube-proxy's image its tools.

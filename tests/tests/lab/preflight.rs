@@ -199,7 +199,7 @@ fn wanted(said: &[&str]) -> Said {
 fn each_fault_is_named_and_nothing_beside() -> Result<()> {
     let fleet = Fleet::create("t-preflight", "lyon")?;
     fleet.create_site()?;
-    let nodes = fleet.machines([2, 3, 4], &Kind::kubernetes().with(["libfaketime"]))?;
+    let nodes = fleet.machines([2, 3, 4], &Kind::kubernetes().with(["conntrack", "libfaketime"]))?;
     fleet.install_by_line(&nodes)?;
     fleet.await_knocks(&[2, 3, 4])?;
     fleet.authorize(&nodes)?;
