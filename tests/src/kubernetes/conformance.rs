@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
+use super::debian::Debian;
 use super::image::Image;
 use super::images::with_libraries;
 use crate::lab::{Kind, Lab, system};
@@ -48,13 +49,14 @@ const FILES: [(&str, &str); 5] = [
 pub fn write_images(lab: &Lab, agnhost: &Path, names: &[String], to: &Path) -> Result<Vec<PathBuf>> {
     let tree = lab.prepare([&Kind::default().with(PACKAGES)])?.remove(0);
     let base = base(&tree, to)?;
+    let busybox = newer_busybox(lab, to)?;
     let tools = TOOLS.map(|(name, from)| (format!("usr/bin/{name}"), tree.join(from)));
     let tools = Vec::from_iter(tools.iter().map(|(path, from)| (path.as_str(), from.clone())));
     let mut archives = Vec::new();
     for name in names {
         let last = name.rsplit('/').next().unwrap_or_default();
         let image = match last.split_once(':').map(|(name, _)| name) {
-            Some("busybox") => base.clone().runs(&[], &["sh"]),
+            Some("busybox") => base.clone().file("usr/bin/busybox", &busybox).runs(&[], &["sh"]),
             Some("glibc-dns-testing") => with_libraries(&tree, base.clone(), &tools)?.runs(&[], &["sh"]),
             Some("nginx") => {
                 let image = base.clone().folder("var/lib/nginx", 0o1777).folder("var/log/nginx", 0o1777);
@@ -73,6 +75,15 @@ pub fn write_images(lab: &Lab, agnhost: &Path, names: &[String], to: &Path) -> R
         archives.push(archive);
     }
     Ok(archives)
+}
+
+/// Unpacks the busybox of Debian 14 below `scratch`. The shells of Debian's older ones drop variables such as `data-1`,
+/// which specs expect to see.
+fn newer_busybox(lab: &Lab, scratch: &Path) -> Result<PathBuf> {
+    let to = scratch.join("busybox");
+    fs::create_dir_all(&to)?;
+    Debian::open(super::dir(lab.place()).join("apt-forky"), "forky")?.unpack(&["busybox-static"], &to)?;
+    Ok(to.join("usr/bin/busybox"))
 }
 
 /// busybox under all its names, and [`FILES`]. Their sources, and a certificate for `agnhost`, are written to `scratch`.
