@@ -166,6 +166,7 @@ impl Dir {
             Err(errno) => return Err(errno.into()),
         }
         let mut file = File::from(create_new(&parent, &temporary, mode)?);
+        crate::selinux_label::inherit(&file, &parent)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         rustix::fs::renameat(&parent, &temporary, &parent, name)?;

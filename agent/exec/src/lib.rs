@@ -53,7 +53,7 @@
 //! | `facts/`, `probe/` | facts about this machine; probes of ports between nodes |
 //! | `bundle/` | verifies and unpacks bundles |
 //! | `tls/`, `seal.rs` | certificates and HTTPS; secrets that only one node can open (HPKE) |
-//! | `dir.rs`, `cluster_dir.rs` | file access that follows no links; where a cluster's files are |
+//! | `dir.rs`, `selinux_label.rs`, `cluster_dir.rs` | file access that follows no links; labels of new files; where a cluster's files are |
 //! | `blocking.rs` | runs code that waits for the disk without holding up other tasks |
 //! | `progress.rs`, `clock.rs` | progress and errors of steps; the machine's clock |
 //!
@@ -108,6 +108,7 @@ pub mod removal;
 mod restore;
 mod rollback;
 pub mod seal;
+mod selinux_label;
 mod socket;
 mod stage;
 pub mod standin;

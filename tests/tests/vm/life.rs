@@ -14,6 +14,7 @@ type Stage = (&'static str, fn(&Site) -> Result<()>);
 const STAGES: &[Stage] = &[
     ("kernel", update_kernel),
     ("apparmor", install_apparmor),
+    ("module", unload_module),
     ("leave", leave),
     ("attach-again", attach_again),
     ("upgrade", upgrade),
@@ -93,6 +94,12 @@ fn install_apparmor(site: &Site) -> Result<()> {
     )?;
     site.kubectl(&["delete", "pod", "-l", "app=web", "--field-selector=spec.nodeName=h3"])?;
     expect_in_pod(site, "/proc/self/attr/current", "cri-containerd.apparmor.d (enforce)")
+}
+
+/// As after a boot that did not load it.
+fn unload_module(site: &Site) -> Result<()> {
+    site.worker.shell("modprobe -r br_netfilter")?;
+    site.until("the executor loads it again", || site.worker.shell(AS_NODE).map(drop))
 }
 
 fn leave(site: &Site) -> Result<()> {

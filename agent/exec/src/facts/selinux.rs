@@ -3,11 +3,7 @@
 use std::path::Path;
 
 use super::read_text;
-
-/// The attribute with the label of a file.
-const LABEL: &str = "security.selinux";
-/// Bytes of a label.
-const LABEL_BYTES: usize = 256;
+use crate::selinux_label;
 
 /// The type of a directory below `/var/lib` that the policy has no rule for.
 const INHERITED: &str = "var_lib_t";
@@ -27,8 +23,8 @@ pub(super) fn useless_type(root: &Path, own: &Path) -> String {
         // As before the executor's first start: the policy decides which type it will get.
         return if has_rule_for(root, own) == Some(false) { INHERITED.to_owned() } else { String::new() };
     }
-    let mut label = [0; LABEL_BYTES];
-    let length = rustix::fs::getxattr(own, LABEL, &mut label[..]).unwrap_or_default();
+    let mut label = [0; selinux_label::BYTES];
+    let length = rustix::fs::getxattr(own, selinux_label::ATTRIBUTE, &mut label[..]).unwrap_or_default();
     let label = String::from_utf8_lossy(&label[..length]);
     type_of(&label).filter(|kind| !is_startable(kind)).unwrap_or_default().to_owned()
 }

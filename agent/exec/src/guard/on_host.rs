@@ -3,6 +3,7 @@
 use qb_drivers::host_step::{HostUnit, Sysctl};
 use qb_drivers::kubeadm::kernel_settings;
 use qb_drivers::kubeadm::upkeep::is_turn;
+use qb_model::preflight::survey::MODULES;
 
 use super::record::{self, Repair};
 use super::{admin_credential, culprit, kubelet_certificate};
@@ -17,6 +18,14 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
     let mut repairs = Vec::new();
     let mut add = |what: String, by: String| repairs.push(Repair { at: clock::now(), what, by });
     let root = host.root.path();
+    // First, since some settings exist only with their module. A boot can fail to load them.
+    for module in MODULES.map(str::to_owned) {
+        let modules = std::slice::from_ref(&module);
+        if !kernel::check(host, modules, &[])? {
+            kernel::apply(host, modules, &[]).await?;
+            add(format!("kernel module {module}"), String::new());
+        }
+    }
     for (key, value) in kernel_settings() {
         let setting = Sysctl { key: key.to_owned(), value: value.to_owned() };
         if !kernel::check(host, &[], std::slice::from_ref(&setting))? {
