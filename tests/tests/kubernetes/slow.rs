@@ -19,7 +19,7 @@ fn build_bundle(lab: &Lab, host: &Host) -> Result<()> {
     let build =
         ["bundle", "build", "--version", &mirror.version, "--publisher", "builder", "-o", "/root/k.qbb"];
     up::qb(host, &[&build[..], &from].concat())?.ended(0)?;
-    host.shell("rm -r /root/.config/qb /root/.cache/qb").map(drop)
+    host.shell("rm -r /root/.config/qb").map(drop)
 }
 
 /// With firewalld as it comes, `qb up` stops. The command that it prints lets it go on.
