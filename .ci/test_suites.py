@@ -239,7 +239,7 @@ class Recipes(unittest.TestCase):
 
     def test_what_one_recipe_skips_another_one_selects(self) -> None:
         for word in re.findall(r"--skip[ =](\w+)", self.code):
-            self.assertTrue(re.search(rf'test-kubernetes "?{word}\b', self.code), f"no recipe runs {word}")
+            self.assertTrue(re.search(rf'test-kubernetes ("[\w ]*)?\b{word}\b', self.code), f"no recipe runs {word}")
 
     def test_no_recipe_lets_an_empty_selection_pass(self) -> None:
         for line in self.code.splitlines():
