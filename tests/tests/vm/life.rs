@@ -136,6 +136,13 @@ fn upgrade(site: &Site) -> Result<()> {
         Ok(())
     })?;
     site.fleet.order(&["cluster", "upgrade", CLUSTER, "--version", &version])?;
+    // Not before the worker has received and verified the bundle, which takes it most of one step's time.
+    site.worker.eventually(STEP * 2, "the control plane is upgraded", |_| {
+        let shown =
+            site.kubectl(&["get", "node", "h2", "-o", "jsonpath={.status.nodeInfo.kubeletVersion}"])?;
+        ensure!(shown == version, "it runs {shown}");
+        Ok(())
+    })?;
     let rewritten =
         format!("test -e {DIR}/before.json -a /var/lib/kubelet/config.yaml -nt {DIR}/before.json");
     site.cut_power("while kubeadm upgrades", &rewritten)?;
