@@ -112,13 +112,14 @@ pub(super) fn make(tag: &str, member: &str) -> Result<Vec<PathBuf>> {
     Ok(made)
 }
 
-/// Limits the processor time of a member to `percent` of one core.
+/// Limits the processor time of a member's whole laboratory to `percent` of one core. The member cannot see a limit up there,
+/// and so counts all its cores, as a slow machine does.
 pub(super) fn limit_cpu(tag: &str, member: &str, percent: u32) -> Result<()> {
     // Microseconds in each period of 100 ms, the default of both versions of control groups.
     let quota = (percent * 1_000).to_string();
     let mut files = make(tag, member)?
         .into_iter()
-        .flat_map(|dir| ["cpu.max", "cpu.cfs_quota_us"].map(|file| dir.join(file)));
+        .flat_map(|dir| ["cpu.max", "cpu.cfs_quota_us"].map(|file| dir.with_file_name(file)));
     let file =
         files.find(|file| file.exists()).context("this machine has no controller for processor time")?;
     fs::write(&file, quota).with_context(|| format!("cannot write {}", file.display()))

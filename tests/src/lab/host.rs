@@ -331,7 +331,7 @@ impl Host {
         bail!("host {} is {word}: {}", self.index, failed.stdout.trim())
     }
 
-    /// Makes it a slow machine: all its processes together get `percent` of one core, until it goes off.
+    /// Makes it a slow machine: it and the other hosts of its laboratory together get `percent` of one core.
     ///
     /// # Errors
     /// This machine's control groups cannot limit processor time.
