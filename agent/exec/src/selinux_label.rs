@@ -20,8 +20,15 @@ pub(crate) fn inherit(file: impl AsFd, directory: impl AsFd) -> io::Result<()> {
     let Some(label) = labels.and_then(|(own, directory)| with_type_of(&own, &directory)) else {
         return Ok(());
     };
-    rustix::fs::fsetxattr(file, ATTRIBUTE, label.as_bytes(), rustix::fs::XattrFlags::empty())
-        .map_err(|e| io::Error::other(format!("SELinux refuses the label {label}: {e}")))
+    rustix::fs::fsetxattr(file, ATTRIBUTE, label.as_bytes(), rustix::fs::XattrFlags::empty()).map_err(|e| {
+        let remedy = "`ausearch -m avc -ts recent` shows what the policy has to allow";
+        io::Error::other(format!("SELinux refuses the label {label} for a new file ({e}); {remedy}"))
+    })
+}
+
+/// The type in a label such as `system_u:object_r:var_lib_t:s0`, which may end with a zero byte.
+pub(crate) fn type_of(label: &str) -> Option<&str> {
+    label.trim_end_matches('\0').split(':').nth(2)
 }
 
 /// The label of an open file; none if it has none, as without SELinux.
@@ -33,7 +40,7 @@ fn read(file: impl AsFd) -> Option<String> {
 
 /// The label `own` (`user:role:type:level`) with the type of `other`; none if it has that type already.
 fn with_type_of(own: &str, other: &str) -> Option<String> {
-    let wanted = other.split(':').nth(2)?;
+    let wanted = type_of(other)?;
     let mut fields: Vec<&str> = own.split(':').collect();
     let before = std::mem::replace(fields.get_mut(2)?, wanted);
     (before != wanted).then(|| fields.join(":"))

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::read_text;
-use crate::selinux_label;
+use crate::selinux_label::{self, type_of};
 
 /// The type of a directory below `/var/lib` that the policy has no rule for.
 const INHERITED: &str = "var_lib_t";
@@ -41,11 +41,6 @@ fn has_rule_for(root: &Path, directory: &Path) -> Option<bool> {
         let mut fields = line.split_whitespace();
         fields.next() == Some(&pattern) && fields.next_back().and_then(type_of).is_some_and(is_startable)
     }))
-}
-
-/// `system_u:object_r:var_lib_t:s0`, with a zero at its end.
-fn type_of(label: &str) -> Option<&str> {
-    label.trim_end_matches('\0').split(':').nth(2)
 }
 
 /// Types of programs. A directory below `/var/lib` has `var_lib_t`, if no rule says otherwise.
