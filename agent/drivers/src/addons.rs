@@ -1,11 +1,28 @@
-//! Add-ons of a cluster: the objects of a manifest, the objects that an earlier manifest left over, and the record of
-//! both.
+//! Add-ons of a cluster: the objects of a manifest, and the record of which of them qb created.
+//!
+//! | file | what |
+//! |---|---|
+//! | `addons.rs` | [`Update`]: the record, and who created each object |
+//! | `addons/manifest.rs` | parses and checks a manifest before it is signed |
+//! | `addons/jobs.rs` | runs each Job once for each version |
+//! | `addons/removal.rs` | which left over objects are deleted |
 
-use qb_model::ids::Name;
+mod jobs;
+pub mod manifest;
+mod removal;
+
+use std::fmt;
+
+use qb_model::ids::{Digest, Name};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
+use crate::addon_sets::rollout::items;
 use crate::kept::{self, RecordError};
+
+pub use jobs::{JobProblem, JobStep};
+pub use removal::{CONTENT_FORMAT, Container, Removal, planned_deletions};
 
 /// The label of every object of an add-on.
 pub const ADDON_LABEL: &str = "qb.addon";
@@ -13,6 +30,8 @@ pub const ADDON_LABEL: &str = "qb.addon";
 const NAMESPACE: &str = "default";
 /// Prefix of the names of add-ons' records.
 const PREFIX: &str = "qb-addon-";
+/// The field manager of `kubectl apply`.
+const APPLY_MANAGER: &str = "kubectl-client-side-apply";
 
 /// The desired state of an add-on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +40,9 @@ pub struct Addon {
     pub name: Name,
     /// The lines of its manifest; none if the add-on is to be removed.
     pub manifest: Option<Vec<String>>,
+    /// What identifies its version, if the manifest does not: that of an add-on of the catalogue is applied in parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 impl Addon {
@@ -33,12 +55,18 @@ impl Addon {
     pub fn label(&self) -> String {
         format!("{ADDON_LABEL}={}", self.name)
     }
+
+    /// The digest of its version. It is stored in clusters: computing it differently would run every Job again.
+    fn digest(&self) -> Digest {
+        let text = self.version.clone().or_else(|| self.manifest.as_ref().map(|lines| lines.join("\n")));
+        Digest(Sha256::digest(text.unwrap_or_default().as_bytes()).into())
+    }
 }
 
-/// The identity of an object.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The identity of an object. It is displayed as `Kind namespace/name`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Object {
+pub struct Object {
     api_version: String,
     kind: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,27 +75,43 @@ struct Object {
 }
 
 impl Object {
-    fn of(at: usize, value: &Value) -> Result<Self, RecordError> {
-        let text = |value: &Value, what| {
-            let text = value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-            text.ok_or(RecordError::Nameless { at: at + 1, what })
-        };
-        let meta = &value["metadata"];
+    /// The identity of a value, or the field that it lacks.
+    fn of(value: &Value) -> Result<Self, &'static str> {
+        let text = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
         Ok(Self {
-            api_version: text(&value["apiVersion"], "apiVersion")?,
-            kind: text(&value["kind"], "kind")?,
-            namespace: meta["namespace"].as_str().filter(|name| !name.is_empty()).map(str::to_owned),
-            name: text(&meta["name"], "metadata.name, or it is no text")?,
+            api_version: text(&value["apiVersion"]).ok_or("apiVersion")?,
+            kind: text(&value["kind"]).ok_or("kind")?,
+            namespace: text(&value["metadata"]["namespace"]),
+            name: text(&value["metadata"]["name"]).ok_or("metadata.name")?,
         })
     }
 
-    /// The identity of an object does not include the version of its API.
-    fn key(&self) -> (Option<&str>, &str, &str, &str) {
-        let group = self.api_version.split_once('/').map(|(group, _)| group);
-        (group, &self.kind, self.namespace.as_deref().unwrap_or(NAMESPACE), &self.name)
+    /// The API group, which is empty for the core API, and the kind.
+    fn group_kind(&self) -> (&str, &str) {
+        (self.api_version.split_once('/').map_or("", |(group, _)| group), &self.kind)
     }
 
-    fn manifest(&self) -> Value {
+    /// Whether both name the same object. The version of the API does not matter.
+    fn is_same(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|object| object.namespace.as_deref().unwrap_or(NAMESPACE));
+        self.group_kind() == other.group_kind() && self.name == other.name && own == others
+    }
+
+    /// Whether it names an object as the API has it. The API ignores a namespace in the manifest of a cluster-wide object.
+    fn names(&self, live: &Value) -> bool {
+        live["metadata"]["name"] == self.name.as_str()
+            && Self::of(live).is_ok_and(|other| match other.namespace {
+                Some(_) => self.is_same(&other),
+                None => self.group_kind() == other.group_kind(),
+            })
+    }
+
+    fn find<'a>(&self, live: &'a [Value]) -> Option<&'a Value> {
+        live.iter().find(|one| self.names(one))
+    }
+
+    /// A manifest with nothing but the identity, for `kubectl get` and `kubectl delete`.
+    fn reference(&self) -> Value {
         let Self { api_version, kind, namespace, name } = self;
         let mut meta = json!({ "name": name });
         if let Some(namespace) = namespace {
@@ -77,201 +121,248 @@ impl Object {
     }
 }
 
-/// Changes for an add-on, in this order.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AddonChanges {
-    /// The extended record, if there are new objects. It is stored before they are created, so that no object is ever
-    /// without a record.
-    pub before: Option<String>,
-    /// The list of objects to apply; none if there are none.
-    pub apply: Option<String>,
-    /// Objects of an earlier manifest that this one does not name. The last comes first, so that an object is deleted
-    /// before its kind or namespace. [`deletion`] decides which of them are deleted.
-    pub left: Vec<String>,
-    /// The final record, if it differs.
-    pub after: Option<String>,
-    /// Whether the record is deleted.
-    pub forget: bool,
-}
-
-/// The changes that bring an add-on to its desired state. `labelled` is the output of `kubectl label --local -o json`
-/// for its manifest, empty if the add-on is to be removed. `answer` is kubectl's output for its record.
-///
-/// # Errors
-/// An input does not have the format of kubectl's output, or the manifest has no object, or one without a name.
-pub fn changes(addon: &Addon, labelled: &[u8], answer: &[u8]) -> Result<AddonChanges, RecordError> {
-    let name = addon.record();
-    let found = kept::objects(answer)?;
-    let recorded = found.iter().any(|o| o["kind"] == "ConfigMap");
-    let previous: Vec<Object> = kept::read(&found, &name)?.unwrap_or_default();
-    let manifest = kept::objects(labelled)?;
-    if addon.manifest.is_some() && manifest.is_empty() {
-        return Err(RecordError::Nothing);
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.namespace {
+            Some(namespace) => write!(f, "{} {namespace}/{}", self.kind, self.name),
+            None => write!(f, "{} {}", self.kind, self.name),
+        }
     }
-    let desired = manifest.iter().enumerate().map(|(at, value)| Object::of(at, value));
-    let desired = desired.collect::<Result<Vec<_>, _>>()?;
-    let left: Vec<&Object> =
-        previous.iter().filter(|h| !desired.iter().any(|w| w.key() == h.key())).collect();
-    let all: Vec<Object> = left.iter().map(|o| (*o).clone()).chain(desired.iter().cloned()).collect();
-    Ok(AddonChanges {
-        before: (all != previous && !desired.is_empty()).then(|| kept::record(&name, &all)),
-        apply: (!desired.is_empty()).then(|| list(manifest)),
-        left: left.iter().rev().map(|o| o.manifest().to_string()).collect(),
-        after: (all != desired && !desired.is_empty()).then(|| kept::record(&name, &desired)),
-        forget: desired.is_empty() && recorded,
-    })
 }
 
-/// The list of left over objects to delete; none if there are none. `applied` is kubectl's output for the objects that
-/// were just applied, `found` for those left over.
-///
-/// An object may have two names, since kinds move to other API groups, and may belong to another add-on by now. It is
-/// deleted only if it was not applied just now and still has this add-on's label.
-///
-/// # Errors
-/// An input does not have the format of kubectl's output.
-pub fn deletion(addon: &Addon, applied: &[u8], found: &[u8]) -> Result<Option<String>, RecordError> {
-    let (applied, mut found) = (kept::objects(applied)?, kept::objects(found)?);
-    found.retain(|object| {
-        let meta = &object["metadata"];
-        meta["labels"][ADDON_LABEL] == addon.name.as_str()
-            && !applied.iter().any(|other| other["metadata"]["uid"] == meta["uid"])
-    });
-    let items = found.iter().enumerate().map(|(at, object)| Object::of(at, object).map(|o| o.manifest()));
-    let items = items.collect::<Result<Vec<_>, _>>()?;
-    Ok((!items.is_empty()).then(|| list(items)))
+/// Who created an object, with its UID: an object that was deleted and created again is judged again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Origin {
+    /// This add-on created it.
+    Created(String),
+    /// It existed before, or nothing proves that it did not.
+    Existed(String),
 }
 
-fn list(items: Vec<Value>) -> String {
-    json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string()
+impl Origin {
+    fn uid(&self) -> &str {
+        let (Self::Created(uid) | Self::Existed(uid)) = self;
+        uid
+    }
+}
+
+/// An object in the record. Releases up to 0.2.0 write only its identity, and ignore the other fields.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    #[serde(flatten)]
+    object: Object,
+    /// None until the object was seen in the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin: Option<Origin>,
+    /// Of a Job: its latest run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    run: Option<jobs::Run>,
+}
+
+impl Entry {
+    fn is_created(&self) -> bool {
+        matches!(self.origin, Some(Origin::Created(_)))
+    }
+}
+
+fn uid(live: &Value) -> &str {
+    live["metadata"]["uid"].as_str().unwrap_or_default()
+}
+
+/// Whether the API server's own bookkeeping shows that an object had the add-on's label from its creation on. Labelling
+/// an existing object moves the time of the field manager past that of the creation. So does any later change, which is
+/// why the answer is recorded.
+fn was_labelled_at_creation(live: &Value, addon: &Name) -> bool {
+    let meta = &live["metadata"];
+    let Some(created) = meta["creationTimestamp"].as_str() else { return false };
+    // Both times are RFC 3339 in UTC and whole seconds, so their texts compare as the times do.
+    let by_kubectl: Vec<&Value> = items(&meta["managedFields"])
+        .filter(|entry| entry["time"].as_str().is_some_and(|time| time <= created))
+        .filter(|entry| entry["manager"].as_str().is_some_and(|name| name.starts_with("kubectl")))
+        .collect();
+    let [only] = by_kubectl.as_slice() else { return false };
+    meta["labels"][ADDON_LABEL] == addon.as_str()
+        && only["manager"] == APPLY_MANAGER
+        && only["fieldsV1"]["f:metadata"]["f:labels"].get(format!("f:{ADDON_LABEL}")).is_some()
+}
+
+/// One pass that brings an add-on to its desired state. The executor feeds it what the cluster has, and stores
+/// [`Self::changed_record`] before and after each change, so that no object is ever without a record.
+#[derive(Debug, Clone)]
+pub struct Update {
+    addon: Addon,
+    /// The record as the cluster has it; none if it has no such ConfigMap.
+    stored: Option<Vec<Entry>>,
+    entries: Vec<Entry>,
+    /// The objects of the manifest.
+    desired: Vec<(Object, Value)>,
+}
+
+impl Update {
+    /// `labelled` is the output of `kubectl label --local -o json` for the manifest, empty if the add-on is to be
+    /// removed. `answer` is kubectl's output for its record.
+    ///
+    /// # Errors
+    /// An input does not have the format of kubectl's output, or the manifest has no object, or one without a name.
+    pub fn new(addon: &Addon, labelled: &[u8], answer: &[u8]) -> Result<Self, RecordError> {
+        let found = kept::objects(answer)?;
+        let entries: Vec<Entry> = kept::read(&found, &addon.record())?.unwrap_or_default();
+        let mut desired = Vec::new();
+        for (at, value) in kept::objects(labelled)?.into_iter().enumerate() {
+            let object = Object::of(&value).map_err(|what| RecordError::Nameless { at: at + 1, what })?;
+            desired.push((object, value));
+        }
+        if addon.manifest.is_some() && desired.is_empty() {
+            return Err(RecordError::Nothing);
+        }
+        let stored = (!found.is_empty()).then(|| entries.clone());
+        Ok(Self { addon: addon.clone(), stored, entries, desired })
+    }
+
+    /// Entries of an earlier manifest that this one does not name.
+    fn left(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| !self.desired.iter().any(|(own, _)| own.is_same(&entry.object)))
+    }
+
+    /// References to the objects that [`Self::observe`] needs to see, grouped by API version and kind.
+    pub fn references(&self) -> Vec<Vec<Value>> {
+        let all = self.desired.iter().map(|(object, _)| object).chain(self.left().map(|entry| &entry.object));
+        let mut groups = std::collections::BTreeMap::<_, Vec<Value>>::new();
+        for object in all {
+            groups.entry((&object.api_version, &object.kind)).or_default().push(object.reference());
+        }
+        groups.into_values().collect()
+    }
+
+    /// Notes who created the objects that exist. `live` has them with their managed fields. It must be called before
+    /// anything is applied: an object that exists before it enters the record is never the add-on's.
+    pub fn observe(&mut self, live: &[Value]) {
+        // By UID, since an object may have two names: kinds move to other API groups.
+        let known: Vec<Origin> = self.entries.iter().filter_map(|entry| entry.origin.clone()).collect();
+        let recorded: Vec<Object> = self.entries.iter().map(|entry| entry.object.clone()).collect();
+        for (object, _) in &self.desired {
+            match self.entries.iter_mut().find(|entry| entry.object.is_same(object)) {
+                Some(entry) => entry.object.clone_from(object),
+                None => {
+                    let run = object.is_job().then(|| jobs::Run::pending(self.addon.digest()));
+                    self.entries.push(Entry { object: object.clone(), origin: None, run });
+                }
+            }
+        }
+        for entry in &mut self.entries {
+            let Some(found) = entry.object.find(live) else { continue };
+            entry.origin = known.iter().find(|origin| origin.uid() == uid(found)).cloned().or_else(|| {
+                let is_ours = recorded.iter().any(|object| object.names(found))
+                    && was_labelled_at_creation(found, &self.addon.name);
+                let id = uid(found).to_owned();
+                Some(if is_ours { Origin::Created(id) } else { Origin::Existed(id) })
+            });
+        }
+    }
+
+    /// The list of objects to apply, without Jobs; none if there are none.
+    pub fn to_apply(&self) -> Option<String> {
+        let others = self.desired.iter().filter(|(object, _)| !object.is_job());
+        list(others.map(|(_, value)| value.clone()).collect())
+    }
+
+    /// Whether applying creates an object other than a Job.
+    pub fn creates(&self, live: &[Value]) -> bool {
+        self.desired.iter().any(|(object, _)| !object.is_job() && object.find(live).is_none())
+    }
+
+    /// Whether an earlier manifest has left objects.
+    pub fn has_left(&self) -> bool {
+        self.left().next().is_some()
+    }
+
+    /// Drops the left over objects from the record, once they are deleted or known to stay.
+    pub fn forget_left(&mut self) {
+        self.entries.retain(|entry| self.desired.iter().any(|(own, _)| own.is_same(&entry.object)));
+    }
+
+    /// The manifest of the record, if it differs from the stored one and is not empty. The caller must store it.
+    pub fn changed_record(&mut self) -> Option<String> {
+        if self.entries.is_empty() || self.stored.as_ref() == Some(&self.entries) {
+            return None;
+        }
+        self.stored = Some(self.entries.clone());
+        Some(kept::record(&self.addon.record(), &self.entries))
+    }
+
+    /// Whether the cluster has a record that is no longer needed.
+    pub fn is_record_obsolete(&self) -> bool {
+        self.entries.is_empty() && self.stored.is_some()
+    }
+}
+
+/// A manifest of these objects; none if there are none.
+pub fn list(items: Vec<Value>) -> Option<String> {
+    (!items.is_empty()).then(|| json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn addon(manifest: bool) -> Addon {
-        let manifest = manifest.then(|| vec!["...".to_owned()]);
-        Addon { name: "dns".parse().unwrap(), manifest }
-    }
-
-    /// Objects as kubectl prints them: one after the other.
-    fn printed(objects: &[(&str, &str, &str)]) -> Vec<u8> {
-        let one = |(api, kind, name): &(&str, &str, &str)| {
-            let meta = json!({ "name": name, "namespace": "apps", "labels": { ADDON_LABEL: "dns" } });
-            json!({ "apiVersion": api, "kind": kind, "metadata": meta }).to_string()
-        };
-        objects.iter().map(one).collect::<Vec<_>>().join("\n").into_bytes()
-    }
-
-    fn names<'a>(manifests: impl IntoIterator<Item = &'a String>) -> Vec<String> {
-        let all: String = manifests.into_iter().map(String::as_str).collect();
-        let objects = kept::objects(all.as_bytes()).unwrap();
-        objects
-            .iter()
-            .map(|i| format!("{}/{}", i["kind"].as_str().unwrap(), i["metadata"]["name"].as_str().unwrap()))
-            .collect()
-    }
-
-    #[test]
-    fn what_a_newer_manifest_lacks_is_deleted_and_so_is_all_of_a_removed_one() {
-        let first =
-            printed(&[("v1", "Service", "a"), ("apps/v1", "Deployment", "b"), ("v1", "ConfigMap", "c")]);
-        let changes_of = |labelled: &[u8], answer: &str| {
-            changes(&addon(!labelled.is_empty()), labelled, answer.as_bytes()).unwrap()
-        };
-        let made = changes_of(&first, "");
-        assert_eq!(names(&made.apply), ["Service/a", "Deployment/b", "ConfigMap/c"]);
-        let record = made.before.clone().unwrap();
-        assert_eq!((made.left.len(), made.after, made.forget), (0, None, false));
-        // Again: it is applied, and nothing is written down anew.
-        let again = changes_of(&first, &record);
-        assert_eq!((again.before, again.left.len(), again.after), (None, 0, None));
-        assert_eq!(again.apply, made.apply);
-        // A newer API version of the same object is the same object.
-        let second = printed(&[("apps/v2", "Deployment", "b"), ("v1", "Secret", "d")]);
-        let newer = changes_of(&second, &record);
-        assert_eq!(names(&newer.apply), ["Deployment/b", "Secret/d"]);
-        assert_eq!(names(&newer.left), ["ConfigMap/c", "Service/a"], "the last one first");
-        let grown = newer.before.unwrap();
-        for part in ["Service", "ConfigMap", "apps/v2", "Secret"] {
-            assert!(grown.contains(part), "{grown}");
-        }
-        // Killed in between: what is left over is still known.
-        let between = changes_of(&second, &grown);
-        assert_eq!(names(&between.left), ["ConfigMap/c", "Service/a"]);
-        assert_eq!(between.before, None);
-        let after = between.after.unwrap();
-        assert!(!after.contains("Service"));
-        let gone = changes_of(b"", &after);
-        assert_eq!(names(&gone.left), ["Secret/d", "Deployment/b"]);
-        assert!(gone.forget && gone.apply.is_none() && gone.before.is_none() && gone.after.is_none());
-        assert_eq!(changes_of(b"", ""), AddonChanges::default());
-    }
-
-    #[test]
-    fn only_what_names_the_object_is_written_down_and_deleted() {
-        let made = changes(&addon(true), &printed(&[("v1", "Service", "a")]), b"").unwrap();
-        let record: Value = serde_json::from_str(&made.before.unwrap()).unwrap();
-        assert_eq!(record["metadata"]["name"], "qb-addon-dns");
-        assert_eq!(
-            record["data"]["kept"],
-            r#"[{"apiVersion":"v1","kind":"Service","namespace":"apps","name":"a"}]"#
-        );
-        let gone = changes(&addon(false), b"", record.to_string().as_bytes()).unwrap();
-        let service = r#"{"apiVersion":"v1","kind":"Service","metadata":{"name":"a","namespace":"apps"}}"#;
-        assert_eq!(gone.left, [service]);
-        let found = printed(&[("v1", "Service", "a")]);
-        let delete = deletion(&addon(false), b"", &found).unwrap();
-        assert_eq!(delete.unwrap(), format!(r#"{{"apiVersion":"v1","items":[{service}],"kind":"List"}}"#));
-        assert_eq!(deletion(&addon(false), b"", b"").unwrap(), None);
+    fn addon() -> Addon {
+        Addon { name: "dns".parse().unwrap(), manifest: Some(vec!["...".to_owned()]), version: None }
     }
 
     #[test]
     fn an_object_without_a_namespace_is_the_one_in_the_default_namespace() {
         let claim = |namespace: Option<&str>| {
-            let mut meta = json!({ "name": "data" });
-            if let Some(namespace) = namespace {
-                meta["namespace"] = namespace.into();
-            }
-            let kind = "PersistentVolumeClaim";
-            json!({ "apiVersion": "v1", "kind": kind, "metadata": meta }).to_string()
+            let meta = json!({ "name": "data", "namespace": namespace });
+            json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta }).to_string()
         };
-        let left = |before, now| {
-            let made = changes(&addon(true), claim(before).as_bytes(), b"").unwrap();
-            let record = made.before.unwrap();
-            changes(&addon(true), claim(now).as_bytes(), record.as_bytes()).unwrap().left.len()
+        let leaves = |before, now| {
+            let mut first = Update::new(&addon(), claim(before).as_bytes(), b"").unwrap();
+            first.observe(&[]);
+            let record = first.changed_record().unwrap();
+            Update::new(&addon(), claim(now).as_bytes(), record.as_bytes()).unwrap().has_left()
         };
         for same in [None, Some(""), Some("default")] {
-            assert_eq!((left(None, same), left(same, None)), (0, 0), "{same:?}");
-            assert_eq!((left(Some("apps"), same), left(same, Some("apps"))), (1, 1), "{same:?}");
+            assert!(!leaves(None, same) && !leaves(same, None), "{same:?}");
+            assert!(leaves(Some("apps"), same) && leaves(same, Some("apps")), "{same:?}");
         }
     }
 
     #[test]
-    fn what_was_just_applied_or_is_another_add_ons_stays() {
-        let object = |api: &str, uid: &str, labels: Value| {
-            let meta = json!({ "name": "a", "namespace": "apps", "uid": uid, "labels": labels });
-            json!({ "apiVersion": api, "kind": "Ingress", "metadata": meta }).to_string()
-        };
-        let of = |name: &str| json!({ ADDON_LABEL: name });
-        let applied = object("networking.k8s.io/v1", "1", of("dns"));
-        for (uid, labels, goes) in [
-            ("1", of("dns"), false),
-            ("2", of("dns"), true),
-            ("2", of("web"), false),
-            ("2", Value::Null, false),
-        ] {
-            let found = object("extensions/v1beta1", uid, labels);
-            let delete = deletion(&addon(true), applied.as_bytes(), found.as_bytes()).unwrap();
-            assert_eq!(delete.is_some(), goes, "{found}");
-        }
+    fn the_record_has_the_fields_that_older_releases_read() {
+        let service =
+            r#"{"apiVersion":"v1","kind":"Service","metadata":{"name":"a","namespace":"b","uid":"7"}}"#;
+        let mut update = Update::new(&addon(), service.as_bytes(), b"").unwrap();
+        update.observe(&[serde_json::from_str(service).unwrap()]);
+        let record: Value = serde_json::from_str(&update.changed_record().unwrap()).unwrap();
+        assert_eq!(record["metadata"]["name"], "qb-addon-dns");
+        assert_eq!(
+            record["data"]["kept"],
+            r#"[{"apiVersion":"v1","kind":"Service","namespace":"b","name":"a","origin":{"existed":"7"}}]"#
+        );
+        assert_eq!(update.changed_record(), None);
+    }
+
+    #[test]
+    fn a_plan_lists_what_may_be_deleted() {
+        let text = "items:
+- {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
+- {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, namespace: shop}}
+- {apiVersion: v1, kind: Service, metadata: {name: web}}
+kind: List";
+        let objects = manifest::objects(text).unwrap();
+        let lines = [
+            "  - Namespace shop  unless it existed before the add-on or holds objects of others",
+            "  - PersistentVolumeClaim shop/data  unless it existed before the add-on or is bound",
+            "  - Service web  unless it existed before the add-on",
+        ];
+        assert_eq!(planned_deletions(&objects, &[]), lines);
+        assert_eq!(planned_deletions(&objects, &objects[..2]), lines[2..]);
     }
 
     #[test]
     fn manifests_that_make_nothing_or_something_without_a_name() {
-        let refused = |labelled: &str| changes(&addon(true), labelled.as_bytes(), b"").unwrap_err();
+        let refused = |labelled: &str| Update::new(&addon(), labelled.as_bytes(), b"").unwrap_err();
         assert_eq!(refused(""), RecordError::Nothing);
         assert_eq!(refused(r#"{"apiVersion":"v1","kind":"List","items":[]}"#), RecordError::Nothing);
         let named = |meta: &str| format!(r#"{{"apiVersion":"v1","kind":"Pod","metadata":{{{meta}}}}}"#);

@@ -38,7 +38,10 @@ pub(crate) fn form(error: serde_json::Error) -> RecordError {
 }
 
 /// The objects in an answer: none, one, several in sequence, or a list.
-pub(crate) fn objects(answer: &[u8]) -> Result<Vec<Value>, RecordError> {
+///
+/// # Errors
+/// It is not JSON, or holds something else than objects.
+pub fn objects(answer: &[u8]) -> Result<Vec<Value>, RecordError> {
     let mut all = Vec::new();
     for value in serde_json::Deserializer::from_slice(answer).into_iter::<Value>() {
         match value.map_err(form)? {

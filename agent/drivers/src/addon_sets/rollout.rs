@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::identity;
 
 /// The elements of a list; none of anything else.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -36,8 +36,17 @@ pub fn workload_path(object: &Value) -> Option<String> {
     Some(format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", kind.to_ascii_lowercase()))
 }
 
-/// What a workload, as the API has it, lacks; none if all its pods are of its newest template, and ready.
-pub fn unready(object: &Value) -> Option<String> {
+/// The pods of a workload, by its status.
+struct Pods {
+    wanted: u64,
+    /// Ready ones of any template.
+    ready: u64,
+    /// Ready ones that are certainly of the newest template.
+    done: u64,
+}
+
+/// Counts the pods of a workload. The error says that its controller has not seen its newest template.
+fn pods(object: &Value) -> Result<Pods, String> {
     let (status, number) = (&object["status"], |value: &Value| value.as_u64().unwrap_or_default());
     let (wanted, [all, new, ready]) = match object["kind"] == "DaemonSet" {
         true => (
@@ -48,9 +57,36 @@ pub fn unready(object: &Value) -> Option<String> {
     };
     let (wanted, [all, new, ready]) = (number(wanted), [all, new, ready].map(|field| number(&status[field])));
     if number(&status["observedGeneration"]) < number(&object["metadata"]["generation"]) {
-        return Some(format!("{} has not begun", identity(object)));
+        return Err(format!("{} has not begun", identity(object)));
     }
     // Of the ready pods, as many as there are old ones may be old.
-    let done = ready.saturating_sub(all.saturating_sub(new));
-    (done < wanted).then(|| format!("{} has {done} of {wanted} pods ready", identity(object)))
+    Ok(Pods { wanted, ready, done: ready.saturating_sub(all.saturating_sub(new)) })
+}
+
+/// What a workload, as the API has it, lacks; none if all its pods are of its newest template, and ready.
+pub fn unready(object: &Value) -> Option<String> {
+    pods(object).map_or_else(Some, |Pods { wanted, done, .. }| {
+        (done < wanted).then(|| format!("{} has {done} of {wanted} pods ready", identity(object)))
+    })
+}
+
+/// Says so if an object, as the API has it, should run pods and none of its newest template is ready. One ready pod is
+/// enough: a node that is down is not a failure of an add-on.
+pub fn without_ready_pod(object: &Value) -> Option<String> {
+    let (spec, status) = (&object["spec"], &object["status"]);
+    if object["apiVersion"] == "v1" && object["kind"] == "Pod" {
+        let is_ready =
+            items(&status["conditions"]).any(|one| one["type"] == "Ready" && one["status"] == "True");
+        return (!is_ready && status["phase"] != "Succeeded")
+            .then(|| format!("{} is not ready", identity(object)));
+    }
+    workload_path(object).filter(|_| object["apiVersion"] == "apps/v1")?;
+    // Such a workload keeps its old pods until a person replaces them.
+    let is_held = spec["paused"] == true
+        || spec["updateStrategy"]["type"] == "OnDelete"
+        || spec["updateStrategy"]["rollingUpdate"]["partition"].as_u64().is_some_and(|first| first > 0);
+    pods(object).map_or_else(Some, |Pods { wanted, ready, done }| {
+        let ready = if is_held { ready } else { done };
+        (ready == 0 && wanted > 0).then(|| format!("{} has 0 of {wanted} pods ready", identity(object)))
+    })
 }

@@ -60,7 +60,9 @@ impl VerifiedAddon {
 
     fn manifest<'a>(&self, objects: impl Iterator<Item = &'a Value>) -> Addon {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": Vec::from_iter(objects)});
-        Addon { name: self.name.clone(), manifest: Some(vec![list.to_string()]) }
+        let version =
+            self.choice.as_ref().map(|choice| format!("{} {}", choice.bundle, choice.words().join(" ")));
+        Addon { name: self.name.clone(), manifest: Some(vec![list.to_string()]), version }
     }
 
     /// Checks that neither a node nor anybody else on this node's links has one of the addresses.
@@ -103,8 +105,8 @@ impl VerifiedAddon {
 }
 
 impl Exec {
-    /// Takes the next steps. Once an intent is done, its objects are only applied again: what its pods do later is a
-    /// matter of the cluster's health.
+    /// Takes the next steps. Once an intent is done, its objects are only applied again, and one ready pod of
+    /// each workload is enough.
     pub(crate) async fn apply_addon(
         &self,
         addon: &VerifiedAddon,

@@ -1,6 +1,7 @@
 //! Labels and taints of nodes, and add-ons of a cluster. Signed intents define the desired state, and are verified
 //! here. Labels, taints and add-ons that no intent names are never changed: removing one needs an intent, too.
 
+mod addon;
 pub(crate) mod on_host;
 
 use std::time::Duration;
@@ -125,10 +126,10 @@ fn wanted_by(name: &Name, action: Action) -> Result<Maintained, AccessError> {
             Ok(Maintained::Marks(NodeMarks { host, labels, taints }))
         }
         Action::ClusterAddonSet { cluster, addon, manifest } if cluster == *name => {
-            Ok(Maintained::Addon(Addon { name: addon, manifest: Some(manifest) }))
+            Ok(Maintained::Addon(Addon { name: addon, manifest: Some(manifest), version: None }))
         }
         Action::ClusterAddonRemove { cluster, addon } if cluster == *name => {
-            Ok(Maintained::Addon(Addon { name: addon, manifest: None }))
+            Ok(Maintained::Addon(Addon { name: addon, manifest: None, version: None }))
         }
         other => {
             Err(AccessError::Intent(format!("{} does not set labels or add-ons of {name}", other.name())))

@@ -21,8 +21,6 @@ use crate::host::status::StatusFile;
 struct Cluster {
     objects: BTreeMap<String, Value>,
     commands: Vec<String>,
-    /// What kubectl says when it fails at this word.
-    fails: Option<(&'static str, &'static str)>,
 }
 
 #[derive(Clone, Default)]
@@ -40,39 +38,16 @@ fn items(input: &[u8]) -> Vec<Value> {
     }
 }
 
-/// A manifest of these tests is one object per line, as `Kind/name`, after its API if that matters.
-fn labelled(manifest: &str, label: &str) -> Vec<u8> {
-    let (label, value) = label.split_once('=').unwrap();
-    let one = |line: &str| {
-        let (api, object) = line.split_once(' ').unwrap_or(("v1", line));
-        let (kind, name) = object.split_once('/').unwrap();
-        let meta = json!({ "name": name, "labels": { label: value } });
-        json!({ "apiVersion": api, "kind": kind, "metadata": meta }).to_string()
-    };
-    manifest.lines().map(one).collect::<Vec<_>>().join("\n").into_bytes()
-}
-
 impl Cluster {
     fn answer(&mut self, args: &[&str], input: &[u8]) -> Vec<u8> {
         match args[0] {
-            "label" => labelled(std::str::from_utf8(input).unwrap(), args.last().unwrap()),
-            "get" if args[1] == "--ignore-not-found" => {
-                let named = items(input);
-                let found = named.iter().filter_map(|o| self.objects.get(&key(o)));
-                found.map(Value::to_string).collect::<String>().into_bytes()
-            }
             "get" => {
                 let wanted = |kind: &str, name: &str| {
                     let kind = if kind == "node" { "Node" } else { "ConfigMap" };
                     self.objects.get(&format!("{kind}/{name}"))
                 };
-                let found: Vec<&Value> = match args[1].split_once('/') {
-                    Some((kind, name)) => {
-                        let (other, record) = args[2].split_once('/').unwrap();
-                        [wanted(kind, name), wanted(other, record)].into_iter().flatten().collect()
-                    }
-                    None => wanted(args[1], args[2]).into_iter().collect(),
-                };
+                let named = args[1..3].iter().map(|arg| arg.split_once('/').unwrap());
+                let found: Vec<&Value> = named.filter_map(|(kind, name)| wanted(kind, name)).collect();
                 match found.as_slice() {
                     [] => Vec::new(),
                     [one] => one.to_string().into_bytes(),
@@ -96,21 +71,7 @@ impl Cluster {
                 Vec::new()
             }
             "apply" => {
-                let mut applied = items(input);
-                for object in &mut applied {
-                    // One object, whichever API it was named by.
-                    let uid = key(object);
-                    object["metadata"]["uid"] = uid.into();
-                }
-                self.objects.extend(applied.iter().map(|o| (key(o), o.clone())));
-                json!({ "kind": "List", "items": applied }).to_string().into_bytes()
-            }
-            "delete" if args[1] == "configmap" => {
-                self.objects.remove(&format!("ConfigMap/{}", args[2]));
-                Vec::new()
-            }
-            "delete" => {
-                items(input).iter().for_each(|o| drop(self.objects.remove(&key(o))));
+                self.objects.extend(items(input).into_iter().map(|o| (key(&o), o)));
                 Vec::new()
             }
             other => panic!("{other}"),
@@ -131,9 +92,6 @@ impl Programs for Played {
                 args[..2].join(" ")
             };
             cluster.commands.push(word);
-            if let Some((_, output)) = cluster.fails.filter(|(word, _)| *word == args[0]) {
-                return Ok(Output { status: Some(1), tail: output.to_owned(), ..Output::default() });
-            }
             let stdout = cluster.answer(&args, &call.input);
             assert!(stdout.len() <= call.max_output);
             Ok(Output { status: Some(0), stdout, ..Output::default() })
@@ -172,18 +130,10 @@ impl Place {
         std::mem::take(&mut self.played.0.lock().unwrap().commands)
     }
 
-    fn objects(&self) -> Vec<String> {
-        self.played.0.lock().unwrap().objects.keys().cloned().collect()
-    }
-
     fn node(&self) -> (String, String) {
         let cluster = self.played.0.lock().unwrap();
         let node = &cluster.objects["Node/n1"];
         (node["metadata"]["labels"].to_string(), node["spec"]["taints"].to_string())
-    }
-
-    fn fail(&self, word: &'static str, tail: &'static str) {
-        self.played.0.lock().unwrap().fails = Some((word, tail));
     }
 }
 
@@ -196,15 +146,6 @@ fn marks(host: &str, labels: &[&str], taints: &[&str]) -> Maintained {
         labels: labels.iter().map(label).collect(),
         taints: taints.iter().map(taint).collect(),
     })
-}
-
-fn addon(lines: &[&str]) -> Maintained {
-    addon_called("dns", lines)
-}
-
-fn addon_called(name: &str, lines: &[&str]) -> Maintained {
-    let manifest = (!lines.is_empty()).then(|| lines.iter().map(|line| (*line).to_owned()).collect());
-    Maintained::Addon(Addon { name: name.parse().unwrap(), manifest })
 }
 
 #[tokio::test]
@@ -232,95 +173,10 @@ async fn one_that_fails_does_not_hold_the_others() {
 }
 
 #[tokio::test]
-async fn an_add_on_is_applied_replaced_and_removed() {
-    let place = place();
-    update(&place.host, &[addon(&["Service/a", "Deployment/b"])]).await.unwrap();
-    let record = "apply ConfigMap/qb-addon-dns";
-    let apply = "apply Service/a Deployment/b";
-    assert_eq!(place.commands(), ["label --local", "get configmap", record, apply]);
-    assert_eq!(place.objects(), ["ConfigMap/qb-addon-dns", "Deployment/b", "Node/n1", "Service/a"]);
-    update(&place.host, &[addon(&["Service/a", "Deployment/b"])]).await.unwrap();
-    assert_eq!(
-        place.commands(),
-        ["label --local", "get configmap", apply],
-        "applied again: people may have changed it"
-    );
-    update(&place.host, &[addon(&["Deployment/b", "Job/c"])]).await.unwrap();
-    let steps = [
-        "label --local",
-        "get configmap",
-        record,
-        "apply Deployment/b Job/c",
-        "get --ignore-not-found",
-        "delete --ignore-not-found",
-        record,
-    ];
-    assert_eq!(place.commands(), steps);
-    assert_eq!(place.objects(), ["ConfigMap/qb-addon-dns", "Deployment/b", "Job/c", "Node/n1"]);
-    update(&place.host, &[addon(&[])]).await.unwrap();
-    let get = "get --ignore-not-found";
-    assert_eq!(
-        place.commands(),
-        ["get configmap", get, get, "delete --ignore-not-found", "delete configmap"]
-    );
-    assert_eq!(place.objects(), ["Node/n1"]);
-    update(&place.host, &[addon(&[])]).await.unwrap();
-    assert_eq!(place.commands(), ["get configmap"], "gone is gone");
-}
-
-#[tokio::test]
-async fn what_moved_to_another_api_or_add_on_is_not_deleted() {
-    let place = place();
-    let has = |object: &str| place.objects().contains(&object.to_owned());
-    update(&place.host, &[addon(&["extensions/v1beta1 Ingress/a", "Service/b"])]).await.unwrap();
-    update(&place.host, &[addon(&["networking.k8s.io/v1 Ingress/a", "Service/b"])]).await.unwrap();
-    assert!(has("Ingress/a"), "it is what was just applied");
-    update(&place.host, &[addon_called("web", &["Service/b"])]).await.unwrap();
-    update(&place.host, &[addon(&["networking.k8s.io/v1 Ingress/a"])]).await.unwrap();
-    assert!(has("Service/b"), "another add-on has it now");
-    update(&place.host, &[addon(&[])]).await.unwrap();
-    assert!(has("Service/b") && !has("Ingress/a"));
-}
-
-#[tokio::test]
-async fn what_fails_is_told_and_is_found_again() {
-    let place = place();
-    place.fail("label", "error: error parsing STDIN: yaml: line 2: mapping values are not allowed");
-    let error = update(&place.host, &[addon(&["Service/a"])]).await.unwrap_err();
-    assert!(
-        error.text.contains("yaml: line 2") && error.remedy.contains("set the add-on again"),
-        "{error:?}"
-    );
-    place.fail("apply", "error: no matches for kind \"Foo\"");
-    assert!(update(&place.host, &[addon(&["Service/a"])]).await.unwrap_err().text.contains("Foo"));
-    // What may have been made is known, whatever became of it.
-    assert_eq!(place.objects(), ["Node/n1"]);
-}
-
-#[tokio::test]
-async fn kinds_that_are_gone_are_no_failure_of_a_removal() {
-    let place = place();
-    update(&place.host, &[addon(&["Kind/k", "Foo/a"])]).await.unwrap();
-    for output in [
-        "error: unable to recognize \"STDIN\": no matches for kind \"Foo\" in version \"example.org/v1\"",
-        "kind.example.org \"k\" deleted\nerror: resource mapping not found for name: \"a\" namespace: \"\" from \"STDIN\": no matches for kind \"Foo\" in version \"example.org/v1\"\nensure CRDs are installed first",
-    ] {
-        assert!(only_unknown_kinds(output), "{output}");
-    }
-    for output in ["", "The connection to the server 127.0.0.1:6444 was refused", "a deleted b\nForbidden"] {
-        assert!(!only_unknown_kinds(output), "{output}");
-    }
-    place.fail("delete", "Error from server (Forbidden): it may not");
-    let error = update(&place.host, &[addon(&[])]).await.unwrap_err();
-    assert!(error.text.contains("Forbidden"), "{error:?}");
-    assert!(place.objects().contains(&"ConfigMap/qb-addon-dns".to_owned()), "it is still known");
-}
-
-#[tokio::test]
 async fn only_an_administrators_credential_will_do() {
     let place = place();
     fs::write(place.host.root.path().join(ADMIN), "").unwrap();
-    let error = update(&place.host, &[addon(&["Service/a"])]).await.unwrap_err();
+    let error = update(&place.host, &[marks("n1", &["disk"], &[])]).await.unwrap_err();
     assert!(error.text.contains("admin.conf"), "{error:?}");
     assert!(place.commands().is_empty());
 }

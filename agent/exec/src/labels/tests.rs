@@ -56,7 +56,9 @@ async fn what_admins_signed_is_kept() {
     let remove = Action::ClusterAddonRemove { cluster: cluster(), addon: "old".parse().unwrap() };
     let all = [set(cluster()), label(), remove].map(|action| signed(1, action)).to_vec();
     let verified = machine.exec.verify_keep(&request(all)).unwrap();
-    let addon = |name: &str, manifest| Maintained::Addon(Addon { name: name.parse().unwrap(), manifest });
+    let addon = |name: &str, manifest| {
+        Maintained::Addon(Addon { name: name.parse().unwrap(), manifest, version: None })
+    };
     let labels = vec![Label { key: "disk".into(), value: "ssd".into() }];
     let marks = NodeMarks { host: "n1".parse().unwrap(), labels, taints: Vec::new() };
     let wanted =

@@ -1,0 +1,464 @@
+//! Add-ons against a simulated kubectl. Object names are unique, so the simulation needs no namespaces in its keys.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use futures::future::BoxFuture;
+use serde_json::json;
+
+use super::*;
+use crate::cleanup::tests::NotedUnits;
+use crate::dir::Dir;
+use crate::host::programs::{Call, Programs};
+use crate::host::status::StatusFile;
+
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const UNKNOWN: &str = "error: no matches for kind \"Foo\" in version \"v1\"\nensure CRDs are installed first";
+
+#[derive(Default)]
+struct Cluster {
+    /// By name.
+    objects: BTreeMap<String, Value>,
+    /// Counts requests, and gives times and UIDs.
+    clock: u32,
+    jobs_created: u32,
+    /// kubectl fails with this output if it has this argument.
+    fails: Option<(&'static str, &'static str)>,
+    /// The executor is killed after this many further calls.
+    calls_left: Option<u32>,
+}
+
+fn name(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap()
+}
+
+impl Cluster {
+    fn apply(&mut self, manifest: &Value) -> Result<Value, String> {
+        self.clock += 1;
+        let now = format!("{:06}", self.clock);
+        let mut new = manifest.clone();
+        new["metadata"]["annotations"][LAST_APPLIED] = manifest.to_string().into();
+        new["metadata"]["uid"] = now.as_str().into();
+        new["metadata"]["creationTimestamp"] = now.as_str().into();
+        let labels = manifest["metadata"]["labels"].as_object().into_iter().flatten();
+        let labels: BTreeMap<_, _> = labels.map(|(key, _)| (format!("f:{key}"), json!({}))).collect();
+        new["metadata"]["managedFields"] = json!([
+            {"manager": "kubectl-client-side-apply", "time": now, "fieldsV1": {"f:metadata": {"f:labels": labels}}}
+        ]);
+        match self.objects.get(name(manifest)) {
+            Some(old) if old["metadata"]["annotations"] == new["metadata"]["annotations"] => {
+                return Ok(old.clone());
+            }
+            Some(old) if old["kind"] == "Job" && old["spec"] != new["spec"] => {
+                return Err(
+                    "The Job is invalid: spec.template: Invalid value: core.Pod{}: field is immutable".into(),
+                );
+            }
+            Some(old) => {
+                for field in ["uid", "creationTimestamp"] {
+                    new["metadata"][field] = old["metadata"][field].clone();
+                }
+                new["status"] = old["status"].clone();
+            }
+            None => self.jobs_created += u32::from(new["kind"] == "Job"),
+        }
+        self.objects.insert(name(manifest).to_owned(), new.clone());
+        Ok(new)
+    }
+
+    fn content(&self, is_inside: impl Fn(&Value) -> bool) -> String {
+        let line = |object: &Value| {
+            let meta = &object["metadata"];
+            let owner = &meta["ownerReferences"][0]["uid"];
+            let fields = [&object["apiVersion"], &object["kind"], &meta["name"], &meta["uid"], owner];
+            fields.map(|field| field.as_str().unwrap_or_default()).join("\t") + "\t\t\n"
+        };
+        self.objects.values().filter(|object| is_inside(object)).map(line).collect()
+    }
+
+    fn answer(&mut self, args: &[&str], input: &[u8]) -> Result<String, String> {
+        let mut input = kept::objects(input).unwrap();
+        if let Some((_, output)) = self.fails.filter(|(word, _)| args.contains(word)) {
+            return Err(output.to_owned());
+        }
+        if args[0] != "label" && input.iter().any(|object| object["kind"] == "Foo") {
+            if args[0] == "apply" {
+                for object in input.iter().filter(|object| object["kind"] != "Foo") {
+                    self.apply(object)?;
+                }
+            }
+            return Err(UNKNOWN.to_owned());
+        }
+        let found: Vec<Value> = match args {
+            ["label", .., label] => {
+                let (key, value) = label.split_once('=').unwrap();
+                input.iter_mut().for_each(|object| object["metadata"]["labels"][key] = value.into());
+                input
+            }
+            ["apply", ..] => input.iter().map(|object| self.apply(object)).collect::<Result<_, _>>()?,
+            ["get", "configmap", record, ..] => self.objects.get(*record).cloned().into_iter().collect(),
+            ["get", "configmaps", ..] => self.objects.values().cloned().collect(),
+            ["get", "--ignore-not-found", ..] => {
+                let served = |wanted: &Value| {
+                    let mut object = self.objects.get(name(wanted))?.clone();
+                    object["apiVersion"] = wanted["apiVersion"].clone();
+                    Some(object)
+                };
+                input.iter().filter_map(served).collect()
+            }
+            ["api-resources", ..] => return Ok("all\n".to_owned()),
+            ["get", _, "--all-namespaces", ..] => {
+                return Ok(self.content(|object| object["kind"] == "Counter"));
+            }
+            ["get", "all", scope, ..] => {
+                let namespace = scope.strip_prefix("--namespace=").unwrap();
+                return Ok(self.content(|object| object["metadata"]["namespace"] == namespace));
+            }
+            ["delete", "configmap", record, ..] => self.objects.remove(*record).into_iter().collect(),
+            ["delete", ..] => input.iter().filter_map(|object| self.objects.remove(name(object))).collect(),
+            other => panic!("{other:?}"),
+        };
+        Ok(addons::list(found).unwrap_or_default())
+    }
+}
+
+struct Kubectl(Arc<Mutex<Cluster>>);
+
+impl Programs for Kubectl {
+    fn run(&self, call: Call) -> BoxFuture<'_, Result<Output, StepError>> {
+        Box::pin(async move {
+            let args: Vec<&str> = call.args[2..].iter().map(String::as_str).collect();
+            let mut cluster = self.0.lock().unwrap();
+            if let Some(left) = &mut cluster.calls_left {
+                *left = left.checked_sub(1).ok_or_else(|| StepError::new("killed", "again"))?;
+            }
+            Ok(match cluster.answer(&args, &call.input) {
+                Ok(text) => Output { status: Some(0), stdout: text.into_bytes(), tail: String::new() },
+                Err(tail) => Output { status: Some(1), stdout: Vec::new(), tail },
+            })
+        })
+    }
+}
+
+struct Fixture {
+    _temp: tempfile::TempDir,
+    host: Host,
+    cluster: Arc<Mutex<Cluster>>,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let (temp, cluster) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(Cluster::default())));
+        let host = Host {
+            cluster: "c1".parse().unwrap(),
+            dir: Dir::create(&temp.path().join("cluster")).unwrap(),
+            root: Dir::create(&temp.path().join("root")).unwrap(),
+            programs: Box::new(Kubectl(cluster.clone())),
+            units: Box::<NotedUnits>::default(),
+            status: StatusFile::default(),
+        };
+        Self { _temp: temp, host, cluster }
+    }
+
+    fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().unwrap()
+    }
+
+    /// Sets an add-on; with no objects, removes it.
+    async fn set_named(&self, addon: &str, objects: &[Value]) -> Result<(), StepError> {
+        let manifest = (!objects.is_empty()).then(|| objects.iter().map(Value::to_string).collect());
+        update(&self.host, &Addon { name: addon.parse().unwrap(), manifest, version: None }, true).await
+    }
+
+    async fn set(&self, objects: &[Value]) -> Result<(), StepError> {
+        self.set_named("web", objects).await
+    }
+
+    /// Creates an object by hand, and returns its UID.
+    fn create(&self, object: &Value) -> Value {
+        self.cluster().apply(object).unwrap()["metadata"]["uid"].clone()
+    }
+
+    /// Applies objects as release 0.2.0 does.
+    fn set_as_before(&self, objects: &[Value]) {
+        let entry = |o: &Value| json!({"apiVersion": o["apiVersion"], "kind": o["kind"], "namespace": o["metadata"]["namespace"], "name": name(o)});
+        let mut record = object("v1 ConfigMap kube-system/qb-addon-web");
+        record["data"]["kept"] = objects.iter().map(entry).collect::<Value>().to_string().into();
+        self.create(&record);
+        for mut object in objects.iter().cloned() {
+            object["metadata"]["labels"]["qb.addon"] = "web".into();
+            self.create(&object);
+        }
+    }
+
+    fn edit(&self, name: &str, field: &str, value: Value) {
+        self.cluster().objects.get_mut(name).unwrap()[field] = value;
+    }
+
+    fn end_job(&self, condition: &str) {
+        self.edit("migrate", "status", json!({"conditions": [{"type": condition, "status": "True"}]}));
+    }
+
+    fn names(&self) -> String {
+        self.cluster().objects.keys().cloned().collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// An object from `API KIND [NAMESPACE/]NAME`.
+fn object(text: &str) -> Value {
+    let [api, kind, name] = text.split(' ').collect::<Vec<_>>()[..] else { panic!("{text}") };
+    let meta = match name.split_once('/') {
+        Some((namespace, name)) => json!({"namespace": namespace, "name": name}),
+        None => json!({"name": name}),
+    };
+    json!({"apiVersion": api, "kind": kind, "metadata": meta})
+}
+
+fn shop() -> [Value; 3] {
+    ["v1 Namespace shop", "v1 ConfigMap shop/settings", "v1 Service shop/front"].map(object)
+}
+
+fn job(image: &str) -> Value {
+    let mut job = object("batch/v1 Job shop/migrate");
+    job["spec"] = json!({"ttlSecondsAfterFinished": 0, "template": image});
+    job
+}
+
+#[tokio::test]
+async fn what_an_add_on_created_is_deleted_when_no_manifest_has_it() {
+    let f = Fixture::new();
+    f.set(&shop()).await.unwrap();
+    // A change hides from the API server's managed fields who created it.
+    let mut changed = shop();
+    changed[1]["data"] = json!({"a": "b"});
+    f.set(&changed[..2]).await.unwrap();
+    assert_eq!(f.names(), "qb-addon-web settings shop");
+    for _ in 0..2 {
+        f.set(&[]).await.unwrap();
+        assert_eq!(f.names(), "");
+    }
+}
+
+#[tokio::test]
+async fn what_existed_before_stays_wherever_the_executor_is_killed() {
+    for calls in 0..12 {
+        let f = Fixture::new();
+        f.create(&shop()[0]);
+        f.create(&shop()[1]);
+        for manifest in [&shop()[..], &[]] {
+            f.cluster().calls_left = Some(calls);
+            let _ = f.set(manifest).await;
+            f.cluster().calls_left = None;
+            f.set(manifest).await.unwrap();
+        }
+        assert_eq!(f.names(), "settings shop", "killed after {calls} calls");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_with_the_label_and_an_object_that_was_replaced_by_hand_stay() {
+    let f = Fixture::new();
+    let mut copy = shop()[1].clone();
+    copy["metadata"]["labels"]["qb.addon"] = "web".into();
+    f.create(&copy);
+    f.set(&shop()).await.unwrap();
+    f.cluster().objects.remove("front");
+    f.create(&shop()[2]);
+    f.set(&shop()).await.unwrap();
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.names(), "front settings shop");
+}
+
+#[tokio::test]
+async fn of_an_older_releases_objects_only_those_that_it_provably_created_are_deleted() {
+    for is_applied_again in [false, true] {
+        let f = Fixture::new();
+        f.create(&shop()[0]);
+        f.create(&shop()[1]);
+        f.set_as_before(&shop());
+        if is_applied_again {
+            f.set(&shop()).await.unwrap();
+        }
+        f.set(&[]).await.unwrap();
+        assert_eq!(f.names(), "settings shop");
+    }
+}
+
+#[tokio::test]
+async fn a_namespace_stays_only_for_what_would_outlive_the_add_on() {
+    for (other, is_owned, stays) in [
+        ("v1 Secret shop/theirs", false, true),
+        ("v1 Secret elsewhere/theirs", false, false),
+        ("v1 Pod shop/a-pod", true, false),
+        ("v1 PersistentVolumeClaim shop/data", true, true),
+        ("v1 ServiceAccount shop/default", false, false),
+        ("v1 ConfigMap shop/kube-root-ca.crt", false, false),
+        ("a.example/v1 ConfigMap shop/kube-root-ca.crt", false, true),
+    ] {
+        let f = Fixture::new();
+        f.set(&shop()).await.unwrap();
+        let (mut between, mut other) = (object("apps/v1 ReplicaSet shop/between"), object(other));
+        between["metadata"]["ownerReferences"] =
+            json!([{"uid": f.cluster().objects["front"]["metadata"]["uid"]}]);
+        let owner = f.create(&between);
+        if is_owned {
+            other["metadata"]["ownerReferences"] = json!([{"uid": owner}]);
+        }
+        f.create(&other);
+        f.set(&[]).await.unwrap();
+        assert_eq!(f.cluster().objects.contains_key("shop"), stays, "{other}");
+        assert!(!f.names().contains("front"));
+    }
+}
+
+#[tokio::test]
+async fn a_namespace_stays_if_the_add_on_still_uses_it_or_it_cannot_be_listed() {
+    let f = Fixture::new();
+    f.set(&shop()).await.unwrap();
+    f.set(&shop()[1..]).await.unwrap();
+    assert_eq!(f.names(), "front qb-addon-web settings shop");
+    let f = Fixture::new();
+    f.set(&shop()).await.unwrap();
+    f.cluster().fails = Some(("api-resources", "error: unable to retrieve the complete list of server APIs"));
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.names(), "shop");
+}
+
+#[tokio::test]
+async fn definitions_in_use_and_bound_claims_and_volumes_stay() {
+    let manifest = [
+        "apiextensions.k8s.io/v1 CustomResourceDefinition counters",
+        "a.example/v1 Counter shop/own",
+        "v1 PersistentVolumeClaim shop/claim",
+        "v1 PersistentVolume volume",
+    ];
+    for (is_used, left) in [(false, ""), (true, "claim counters theirs volume")] {
+        let f = Fixture::new();
+        f.set(&manifest.map(object)).await.unwrap();
+        if is_used {
+            f.create(&object("a.example/v1 Counter elsewhere/theirs"));
+            f.edit("claim", "spec", json!({"volumeName": "volume"}));
+            f.edit("volume", "spec", json!({"claimRef": {"name": "claim"}}));
+        }
+        f.set(&[]).await.unwrap();
+        assert_eq!(f.names(), left);
+    }
+}
+
+#[tokio::test]
+async fn what_moved_to_another_api_or_add_on_is_not_deleted() {
+    let (f, shared) = (Fixture::new(), object("v1 Service shop/shared"));
+    f.set(&[object("extensions/v1beta1 Ingress shop/way"), shared.clone()]).await.unwrap();
+    f.set_named("dns", std::slice::from_ref(&shared)).await.unwrap();
+    f.set(&[object("networking.k8s.io/v1 Ingress shop/way"), shared]).await.unwrap();
+    assert_eq!(f.names(), "qb-addon-dns qb-addon-web shared way");
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.names(), "qb-addon-dns shared");
+}
+
+#[tokio::test]
+async fn failures_are_reported_and_leave_the_record() {
+    let f = Fixture::new();
+    let error = f.set(&[object("v1 Service shop/front"), object("v1 Foo shop/foo")]).await.unwrap_err();
+    assert!(error.text.contains("Foo") && error.remedy.contains("set the add-on again"), "{error:?}");
+    f.cluster().fails = Some(("delete", "Error from server (Forbidden): it may not"));
+    assert!(f.set(&[]).await.unwrap_err().text.contains("Forbidden"));
+    assert_eq!(f.names(), "front qb-addon-web");
+    f.cluster().fails = None;
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.names(), "", "a kind that the API does not have is no failure of a removal");
+}
+
+#[tokio::test]
+async fn a_job_runs_once_for_each_version() {
+    let f = Fixture::new();
+    let waits_for = async |objects: &[Value]| {
+        let error = f.set(objects).await.unwrap_err();
+        assert_eq!(error.remedy, "", "{error:?}");
+        error.text
+    };
+    assert_eq!(waits_for(&[job("1")]).await, "Job shop/migrate has not finished");
+    f.cluster().objects.remove("migrate");
+    f.set(&[job("1")]).await.unwrap();
+    assert_eq!(f.cluster().jobs_created, 1, "its time to live is over");
+
+    waits_for(&[job("2")]).await;
+    assert!(waits_for(&[job("3")]).await.contains("is being deleted"), "a changed Job is replaced");
+    waits_for(&[job("3")]).await;
+    assert_eq!(f.cluster().jobs_created, 3);
+
+    let [_, settings, front] = shop();
+    assert!(waits_for(&[job("3"), settings]).await.contains("not finished"), "it goes on running");
+    f.end_job("Complete");
+    let next = [job("3"), front];
+    assert!(waits_for(&next).await.contains("is being deleted"));
+    waits_for(&next).await;
+    f.end_job("Complete");
+    f.set(&next).await.unwrap();
+    assert_eq!(f.cluster().jobs_created, 4);
+}
+
+#[tokio::test]
+async fn a_failed_job_is_reported_after_it_is_gone() {
+    let f = Fixture::new();
+    f.set(&[job("1")]).await.unwrap_err();
+    f.end_job("Failed");
+    for _ in 0..2 {
+        let error = f.set(&[job("1")]).await.unwrap_err();
+        assert!(error.text == "Job shop/migrate has failed" && !error.remedy.is_empty(), "{error:?}");
+        f.cluster().objects.remove("migrate");
+    }
+    assert_eq!(f.cluster().jobs_created, 1);
+}
+
+#[tokio::test]
+async fn a_job_that_an_older_release_ran_does_not_run_again() {
+    for is_gone in [false, true] {
+        let f = Fixture::new();
+        f.set_as_before(&[job("1")]);
+        f.end_job("Complete");
+        f.cluster().objects.retain(|name, _| !is_gone || name != "migrate");
+        f.set(&[job("1")]).await.unwrap();
+        assert_eq!(f.cluster().jobs_created, 1);
+    }
+}
+
+#[tokio::test]
+async fn somebody_elses_job_is_not_replaced() {
+    let f = Fixture::new();
+    let uid = f.create(&job("theirs"));
+    let error = f.set(&[job("1")]).await.unwrap_err();
+    assert!(error.text.ends_with("The Job is invalid: spec.template: field is immutable"), "{error:?}");
+    assert!(error.remedy.contains("another name"), "{error:?}");
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.cluster().objects["migrate"]["metadata"]["uid"], uid);
+}
+
+#[tokio::test]
+async fn an_add_on_waits_while_no_pod_of_its_version_is_ready() {
+    let (f, mut web) = (Fixture::new(), object("apps/v1 Deployment shop/web"));
+    web["spec"]["replicas"] = 2.into();
+    let manifest = [web];
+    assert_eq!(f.set(&manifest).await, Err(waits("Deployment/web has 0 of 2 pods ready".to_owned())));
+    f.edit("web", "status", json!({"replicas": 3, "updatedReplicas": 1, "readyReplicas": 2}));
+    assert!(f.set(&manifest).await.is_err(), "only the old pods are ready");
+    f.edit("web", "status", json!({"replicas": 2, "updatedReplicas": 2, "readyReplicas": 1}));
+    f.set(&manifest).await.unwrap();
+}
+
+#[test]
+fn messages_have_no_objects_or_patches() {
+    let output = r#"{
+    "data": {"key": "invented"}
+}
+Error from server (Invalid): error when applying patch:
+{"spec":{"selector":{"matchLabels":{"a":"c"}}}}
+to:
+Resource: "apps/v1, Resource=deployments", GroupVersionKind: "apps/v1, Kind=Deployment"
+Name: "d", Namespace: "a"
+for: "STDIN": error when patching "STDIN": Deployment.apps "d" is invalid: spec.selector: Invalid value: v1.LabelSelector{}: field is immutable"#;
+    assert_eq!(errors(output), r#"Deployment.apps "d" is invalid: spec.selector: field is immutable"#);
+    for output in ["", "The connection to the server 127.0.0.1:6444 was refused", "a deleted b\nForbidden"] {
+        assert!(!only_unknown_kinds(output), "{output}");
+    }
+}
