@@ -1,6 +1,7 @@
 //! Labels, taints and add-ons that the site applies to clusters, as the API shows them. Pure.
 
 use qb_drivers::addon_sets::Choice;
+use qb_drivers::addons::{manifest, planned_deletions};
 use qb_model::action::{Label, Taint};
 use qb_model::board::Board;
 use qb_model::plan::why::keeping;
@@ -8,7 +9,7 @@ use qb_model::state::{Cluster, NodeMarks, NodeRecord, SiteState};
 use qb_model::{HostName, Name};
 use qb_portal::view::{AddonState, AddonView};
 
-use crate::site::addons::choice;
+use crate::site::addons::{choice, signed_lines};
 
 fn marks<'a>(state: &'a SiteState, record: &NodeRecord) -> Option<&'a NodeMarks> {
     state.cluster(record.phase.cluster()?)?.marks.get(&record.node)
@@ -74,7 +75,25 @@ pub fn planned_addon(state: &SiteState, cluster: &Name, addon: &Name, lines: &[S
     let gone = before.iter().filter(|word| !after.contains(word)).map(|word| format!("  - {word}"));
     let new = after.iter().filter(|word| !before.contains(word)).map(|word| format!("  + {word}"));
     let first = format!("{mark} add-on {addon}  of cluster {cluster}, {what}, applied again every 10 min");
-    [first].into_iter().chain(gone).chain(new).collect()
+    let objects = |lines: &[String]| manifest::objects(&lines.join("\n"));
+    let earlier = known.and_then(|known| objects(&signed_lines(state, known)?));
+    let dropped = earlier.zip(objects(lines)).map(|(earlier, now)| planned_deletions(&earlier, &now));
+    [first].into_iter().chain(gone).chain(new).chain(dropped.unwrap_or_default()).collect()
+}
+
+/// The plan of removing an add-on. The site knows the objects of a manifest, but not those in a bundle, and does not ask
+/// the cluster: the control plane node decides about each object when it deletes.
+pub fn planned_removal(state: &SiteState, cluster: &Name, addon: &Name) -> Vec<String> {
+    let known = state.cluster(cluster).and_then(|c| c.addons.get(addon));
+    let objects = known.and_then(|known| manifest::objects(&signed_lines(state, known)?.join("\n")));
+    let details = match objects {
+        Some(objects) => planned_deletions(&objects, &[]),
+        None => vec![
+            "  Objects that existed before the add-on stay, and so do bound claims and volumes.".to_owned(),
+            "  Namespaces and CustomResourceDefinitions stay if they hold objects of others.".to_owned(),
+        ],
+    };
+    [format!("- add-on {addon}  of cluster {cluster}")].into_iter().chain(details).collect()
 }
 
 /// The add-ons of a cluster. A removed one is listed until the responsible node reports that it is gone.

@@ -100,8 +100,7 @@ impl Planner<'_> {
                 view.changes = addons::planned_addon(self.state, cluster, addon, manifest);
             }
             Action::ClusterAddonRemove { cluster, addon } => {
-                view.changes
-                    .push(format!("- add-on {addon}  of cluster {cluster}, with everything that it made"));
+                view.changes = addons::planned_removal(self.state, cluster, addon);
             }
             Action::NodeAuthorize { nodes } | Action::SiteFound { nodes } => {
                 let lines = nodes.iter().map(|n| format!("+ node {}  waiting > pool", n.host));

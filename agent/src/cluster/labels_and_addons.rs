@@ -155,7 +155,8 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
                 Err(error) if error.remedy.is_empty() => {
                     let since = *waiting.entry(due.cites.clone()).or_insert(now);
                     if now - since < PATIENCE {
-                        schedule.waits(due.clone(), now);
+                        // Each attempt applies a manifest, so the pause grows with the time that has passed.
+                        schedule.waits(due.clone(), now + (now - since) / 20);
                     } else {
                         error.remedy =
                             format!("`qb cluster workloads {}` and `qb events` say why", due.cluster);

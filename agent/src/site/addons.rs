@@ -8,16 +8,21 @@ use qb_model::outcome::Reason;
 use qb_model::state::{Addon, Cluster, SiteState};
 use qb_model::{Name, Version};
 
+/// The signed lines of an add-on; none if it is removed.
+pub fn signed_lines(state: &SiteState, addon: &Addon) -> Option<Vec<String>> {
+    let envelope = Envelope::parse(&state.intents().get(&addon.cites.digest)?.envelope).ok()?;
+    match Intent::parse(envelope.payload()).ok()?.action {
+        Action::ClusterAddonSet { manifest, .. } => Some(manifest),
+        _ => None,
+    }
+}
+
 /// The choice of an add-on; none if it is a manifest, or removed.
 pub fn choice(state: &SiteState, addon: &Addon) -> Option<Choice> {
     if addon.removed || addon.lines > Choice::LINES {
         return None;
     }
-    let envelope = Envelope::parse(&state.intents().get(&addon.cites.digest)?.envelope).ok()?;
-    match Intent::parse(envelope.payload()).ok()?.action {
-        Action::ClusterAddonSet { manifest, .. } => Choice::read(&manifest).ok()?,
-        _ => None,
-    }
+    Choice::read(&signed_lines(state, addon)?).ok()?
 }
 
 /// The add-ons of the catalogue that a cluster has.

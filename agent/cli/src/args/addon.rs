@@ -41,7 +41,7 @@ pub enum AddonCommand {
         #[command(flatten)]
         mirror: MirrorArgs,
     },
-    /// Remove an add-on and everything that its manifest created
+    /// Remove an add-on and the objects that it created, except those that hold data or objects of others
     Remove {
         /// The cluster
         cluster: Name,

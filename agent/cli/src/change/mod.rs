@@ -89,6 +89,12 @@ impl Session<'_> {
         if self.ctx.globals.expect.is_some() || change.shows_plan() {
             let plan = self.plan(&intent).await?;
             self.check_plan(&plan, change)?;
+        } else if matches!(change.action, Action::ClusterAddonRemove { .. }) {
+            // The plan says what stays. A site that is out of reach has none, and still takes the order through its relay.
+            match self.plan(&intent).await {
+                Ok(plan) => plan.changes.iter().for_each(|line| self.ctx.out.hint(&crate::text::clean(line))),
+                Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
+            }
         }
         let what = sentence::of(&change.action, &change.hosts);
         attestation::check_before_signing(self).await?;

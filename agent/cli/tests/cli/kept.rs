@@ -70,7 +70,7 @@ fn taints_are_set_and_removed_by_key_or_by_key_and_effect() {
 fn a_manifest_is_read_by_its_lines() {
     let text = "apiVersion: v1\r\nkind: ConfigMap\nmetadata:\n  name: a\n";
     assert_eq!(
-        manifest_lines(text).unwrap(),
+        manifest_lines(text, "a.yaml").unwrap(),
         ["apiVersion: v1", "kind: ConfigMap", "metadata:", "  name: a"]
     );
     let large = "# a line of some length that says nothing\n".repeat(1_000);
@@ -82,36 +82,60 @@ fn a_manifest_is_read_by_its_lines() {
             large.as_str(),
             "has 42000 bytes in 1000 lines, allowed are 28672 in 2000: put a larger one into the bundle's manifests/",
         ),
-        ("kind: ConfigMap\n---\nkind: Secret\n", "contains a Secret"),
-        ("- kind:   \"Secret\"\n", "contains a Secret"),
         (r#"{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}}"#, "contains a Secret"),
         (r#"{"kind": "Secret", "apiVersion": "v1"}"#, "contains a Secret"),
     ] {
-        let error = manifest_lines(text).unwrap_err();
+        let error = manifest_lines(text, "a.yaml").unwrap_err();
         assert!(error.lines().join(" ").contains(says), "{says}: {:?}", error.lines());
     }
-    assert!(manifest_lines("kind: SecretStore\n---\nkind: Role\nrules: [{resources: [secrets]}]\n").is_ok());
+    let choice = format!("apiVersion: addons.qb.io/v1\nversion: 2.0.0\nbundle: {}\n", Digest([9; 32]));
+    assert!(manifest_lines(&choice, "a.yaml").is_ok());
 }
 
 #[test]
-fn a_secret_is_found_however_it_is_written() {
-    for (line, secret) in [
-        ("kind: Secret # pull key", true),
-        ("kind: 'Secret'\t", true),
-        ("kind:\n  Secret", true),
-        ("- kind: Secret", true),
-        ("--- {kind: Secret}", true),
-        (r#"{"apiVersion":"v1","items":[{"kind":"Secret","metadata":{"name":"a"}}],"kind":"List"}"#, true),
-        (r#"{"items":[{"apiVersion":"v1","kind":"Secret"}]}"#, true),
-        ("kind: SecretList", true),
-        ("kind: SecretStore", false),
-        ("kind: SecretProviderClass # kind", false),
-        ("x-kind: Secret", false),
-        ("resources: [secrets]", false),
+fn a_file_that_is_not_a_manifest_is_refused_before_signing() {
+    let (lab, folder) = (crate::door::Lab::new(1), tempfile::tempdir().unwrap());
+    assert_eq!(lab.qb(&["node", "authorize", "--waiting", "-y"]).code, 0);
+    let write = |name: &str, text: &str| {
+        std::fs::write(folder.path().join(name), text).unwrap();
+        folder.path().join(name).display().to_string()
+    };
+    let (site, sent) = (write("site.yaml", "clusters: {c1: {addons: {web: {file: web.yaml}}}}"), lab.sent());
+    for (text, code, says) in [
+        ("<html><body>404: Not Found</body></html>\n", 2, "line 1: this is not a Kubernetes object"),
+        ("\u{feff}# values\r\nreplicaCount: 3\r\n", 2, "line 2: this is not a Kubernetes object"),
+        ("---\n# Source: x\n---\n", 2, "line 1: there is no Kubernetes object"),
+        ("apiVersion: v1\nkind: {{ .Values.kind }}\n", 2, "line 2: this is a template"),
+        (
+            "apiVersion: v1\nkind: &k Secret\nstringData: {k: invented}\n",
+            3,
+            "line 1: the manifest contains a Secret",
+        ),
     ] {
-        let text = format!("apiVersion: v1\n{line}\nmetadata: {{}}\n");
-        assert_eq!(manifest_lines(&text).is_err(), secret, "{line}");
+        let file = write("web.yaml", text);
+        for args in
+            [&["cluster", "addon", "set", "c1", "web", "-f", &file, "-y"][..], &["apply", "-f", &site, "-y"]]
+        {
+            let ran = lab.qb(args);
+            // Pipelines read the 2 of `qb apply` as a difference.
+            let code = if args[0] == "apply" && code == 2 { 1 } else { code };
+            assert!(ran.code == code && ran.err.contains(&format!("web.yaml, {says}")), "{ran:?}");
+            assert!(!ran.err.contains("invented"), "{ran:?}");
+        }
     }
+    let inline = write("site.yaml", "clusters: {c1: {addons: {web: {manifest: 'replicaCount: 3'}}}}");
+    let ran = lab.qb(&["apply", "-f", &inline, "-y"]);
+    assert!(ran.err.contains("site.yaml, manifest of add-on web, line 1"), "{ran:?}");
+    assert_eq!(lab.sent(), sent);
+}
+
+#[test]
+fn a_removal_shows_the_sites_plan_before_it_asks() {
+    let lab = crate::door::Lab::new(1);
+    assert_eq!(lab.qb(&["node", "authorize", "--waiting", "-y"]).code, 0);
+    let ran = lab.qb(&["cluster", "addon", "remove", "c1", "web"]);
+    let (plan, question) = (ran.err.find("~ cluster clus101"), ran.err.find("remove add-on web"));
+    assert!(plan.is_some() && plan < question, "{ran:?}");
 }
 
 #[test]

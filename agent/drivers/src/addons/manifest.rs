@@ -21,7 +21,7 @@ pub enum Problem {
     #[error("this is not a Kubernetes object, but plain text or an array")]
     NotAnObject,
     /// A document lacks this field, or it is not a string.
-    #[error("this is not a Kubernetes object that qb can apply: it has no {0}")]
+    #[error("this is not a Kubernetes object that can be applied: it has no {0}")]
     Missing(&'static str),
     /// It has placeholders of a template.
     #[error("this is a template whose {{{{ }}}} are not filled in")]

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::file::{AddonSpec, ClusterSpec, PolicySpec, SiteFile};
 use crate::args::values;
 use crate::cmd::bundle::addon::{catalogue, unknown};
-use crate::cmd::cluster::addon::manifest_lines;
 use crate::error::CliError;
 use crate::text::{clean, quoted};
 
@@ -77,7 +76,8 @@ pub(super) fn steps(mut is: SiteFile, wanted: &SiteFile) -> Result<Vec<Step>, Cl
                 )?);
                 continue;
             }
-            let manifest = manifest_lines(&spec.manifest)?;
+            // It was checked when its file was read.
+            let manifest: Vec<String> = spec.manifest.lines().map(str::to_owned).collect();
             if now.and_then(|now| now.addons.get(addon)).is_none_or(|now| !now.manifest.lines().eq(&manifest))
             {
                 steps.push(Step {

@@ -147,11 +147,15 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<SiteFile, CliError> {
                 let is_of_catalogue = addon.version.is_some() || !addon.options.is_empty();
                 match (addon.file.take(), addon.manifest.is_empty(), is_of_catalogue) {
                     (Some(file), true, false) => {
-                        addon.manifest =
-                            files::read_text(&path.with_file_name(file.replace('\\', "/")), MAX)?;
-                        manifest_lines(&addon.manifest)?;
+                        let file = path.with_file_name(file.replace('\\', "/"));
+                        addon.manifest = files::read_text(&file, MAX)?;
+                        manifest_lines(&addon.manifest, &file.display().to_string())?;
                     }
-                    (None, false, false) | (None, true, _) => {}
+                    (None, false, false) => {
+                        let source = format!("{}, manifest of add-on {}", path.display(), clean(name));
+                        manifest_lines(&addon.manifest, &source)?;
+                    }
+                    (None, true, _) => {}
                     _ => {
                         return Err(wrong(format!(
                             "add-on {name} takes `file`, or `manifest`, or `version` and `options`"

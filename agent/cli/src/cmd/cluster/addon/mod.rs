@@ -4,8 +4,10 @@ pub mod catalogue;
 pub(in crate::cmd) mod set;
 pub mod upgrade;
 
+use qb_drivers::addon_sets::Choice;
+use qb_drivers::addons::manifest::{self, Problem};
 use qb_model::action::Action;
-use qb_model::limits::ADDON_BYTES;
+use qb_model::limits::{ADDON_BYTES, ADDON_LINES};
 use qb_model::{Name, validate};
 use qb_portal::view::{AddonState, AddonView};
 
@@ -25,41 +27,28 @@ use crate::text::{Clock, clean};
 /// The largest manifest file that is read, in bytes. A valid one is smaller, however its lines end.
 const FILE_BYTES: u64 = 4 * ADDON_BYTES as u64;
 
-/// Whether a manifest contains a Secret or a list of them. This searches the text of YAML or JSON, since unusual
-/// formatting must not hide a Secret.
-fn holds_secret(text: &str) -> bool {
-    const KIND: &str = "kind:Secret";
-    let blank = |c: char| (c.is_whitespace() && c != '\n') || matches!(c, '"' | '\'');
-    let bare: String = text.chars().filter(|c| !blank(*c)).collect();
-    // The value may be in the line after its key.
-    let bare = bare.replace("kind:\n", "kind:");
-    let is_secret = |line: &str| {
-        line.match_indices(KIND).any(|(at, _)| {
-            let (before, after) = (&line[..at], &line[at + KIND.len()..]);
-            let after = after.strip_prefix("List").unwrap_or(after);
-            (before.ends_with(['{', ',']) || before.chars().all(|c| c == '-'))
-                && (after.is_empty() || after.starts_with([',', '}', '#']))
-        })
-    };
-    bare.lines().any(is_secret)
-}
-
-/// The lines of a manifest, as they are signed.
+/// The lines of a manifest, as they are signed. `source` names its file in errors.
 ///
 /// # Errors
-/// The manifest is empty or too large, or contains control characters or a Secret.
-pub fn manifest_lines(text: &str) -> Result<Vec<String>, CliError> {
+/// The manifest is empty or too large, is not a manifest of Kubernetes, or contains control characters or a Secret.
+pub fn manifest_lines(text: &str, source: &str) -> Result<Vec<String>, CliError> {
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     validate::manifest(&lines).map_err(|e| {
-        CliError::usage(format!("The {e}."))
-            .remedy("a larger one becomes an add-on of your own catalogue, or goes into the bundle: qb bundle build --help")
+        CliError::usage(format!("{source}: the {e}.")).remedy(match text.len() >= ADDON_BYTES || lines.len() > ADDON_LINES {
+            true => "a larger one becomes an add-on of your own catalogue, or goes into the bundle: qb bundle build --help",
+            false => "correct the file",
+        })
     })?;
-    if holds_secret(text) {
-        return Err(CliError::refused(
-            "The manifest contains a Secret. That is refused, since the site's log stores every manifest for good.",
-        )
-        .remedy("remove it from the manifest, and create it with qb kubectl CLUSTER -- apply -f FILE"));
+    // The site checks the lines that choose an add-on of the catalogue.
+    if Choice::read(&lines).is_ok_and(|choice| choice.is_some()) {
+        return Ok(lines);
     }
+    manifest::check(&(lines.join("\n") + "\n")).map_err(|error| {
+        let text = format!("{source}, {}.", clean(&error.to_string()));
+        let refusal =
+            if error.problem == Problem::Secret { CliError::refused(text) } else { CliError::usage(text) };
+        refusal.remedy(error.problem.remedy())
+    })?;
     Ok(lines)
 }
 
@@ -71,7 +60,8 @@ pub async fn run(session: &mut Session<'_>, verb: &AddonCommand) -> Result<(), C
     match verb {
         AddonCommand::Set(args) => match &args.file {
             Some(file) => {
-                set_manifest(session, args, manifest_lines(&files::read_text(file, FILE_BYTES)?)?).await
+                let text = files::read_text(file, FILE_BYTES)?;
+                set_manifest(session, args, manifest_lines(&text, &file.display().to_string())?).await
             }
             None => set::run(session, args).await,
         },
