@@ -103,6 +103,8 @@ pub mod kind {
     pub const BLOB: u8 = 100;
     /// Keep a copy of a sealed backup: the digest of its bundle, answered by whether this node has all of it.
     pub const KEEP_COPY: u8 = 101;
+    /// Get the digests of all bundles that a node has, of which its report names only some.
+    pub const BUNDLES: u8 = 102;
     /// Open a tunnel to a cluster, on the bulk lane: the cluster's name, answered by the tunnel's number.
     pub const TUNNEL_OPEN: u8 = 110;
     /// Send bytes into a tunnel, on the bulk lane: [`crate::cluster::tunnel::forward::TunnelBytes`].

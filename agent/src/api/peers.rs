@@ -128,7 +128,8 @@ impl PeerRequests {
                 let request: SecretRequest = read(body)?;
                 answer(body, &join_secrets::provide(&self.secrets, from, request).await?)
             }
-            kind::KEEP_COPY => answer(body, &bundles::backups::keep(&self.with.bundles, &read(body)?)?),
+            kind::KEEP_COPY => answer(body, &bundles::backups::keep(&self.with.bundles, from, &read(body)?)?),
+            kind::BUNDLES => answer(body, &self.with.bundles.store.list()),
             kind::RELEASE => {
                 let request: Release = read(body)?;
                 answer(body, &drain::start(&self.drainer, request).await?)

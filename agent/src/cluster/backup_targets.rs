@@ -196,7 +196,7 @@ impl BackupTargets {
 
     async fn due(&self, state: &SiteState, now: Millis) -> Due {
         let schedule = state.backup_schedule();
-        let mut stored = backups::list(&self.bundles).await;
+        let mut stored = backups::list_verified(&self.bundles).await;
         stored.retain(|backup| {
             backup.taken <= now
                 && state.cluster(&backup.cluster).is_some_and(|cluster| cluster.first.is_some())

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use qb_drivers::bundle::{BundleError, VerifiedHead};
+use qb_drivers::bundle::VerifiedHead;
 use qb_model::assignment::KUBEADM;
 use qb_model::state::{NodePhase, SiteState};
 use qb_model::{Digest, PublicKey};
@@ -177,25 +177,17 @@ pub(crate) fn publishers(node: &Node) -> Vec<PublicKey> {
     node.site().trust().publishers().keys().copied().collect()
 }
 
-/// The keys whose bundles this node stores: those of publishers, and those of the site's machines, which sign backups.
-/// Executors install what publishers signed, and nothing else.
-fn signers(node: &Node) -> Vec<PublicKey> {
-    let mut all = publishers(node);
-    all.extend(node.site().nodes().keys().map(|node| PublicKey(node.0)));
-    all
-}
-
-/// Verifies the beginning of a bundle that another node has.
+/// Verifies the beginning of a bundle that another node has. Machines sign copies of backups, and publishers all else.
 ///
 /// # Errors
-/// It is damaged, not signed by anybody whom this node knows, or a machine signed something else than a backup.
-fn verify_head(bytes: &[u8], signers: &[PublicKey], node: &Node) -> Result<VerifiedHead, BundleError> {
-    let head = VerifiedHead::verify(bytes, signers)?;
-    let backup = head.manifest().driver.as_str() == qb_backup::DRIVER;
-    if backup || node.site().trust().publishers().contains_key(&head.publisher()) {
-        return Ok(head);
+/// It is damaged, or not signed by anybody who may sign it.
+fn verify_head(bytes: &[u8], node: &Node) -> Result<VerifiedHead, String> {
+    let (_, manifest) = qb_drivers::bundle::peek(bytes).map_err(|e| e.to_string())?;
+    if manifest.driver.as_str() != qb_backup::DRIVER {
+        return VerifiedHead::verify(bytes, &publishers(node)).map_err(|e| e.to_string());
     }
-    Err(BundleError::Unsigned { tried: signers.len() })
+    backups::verify_head(bytes, &node.site())
+        .ok_or_else(|| format!("no control plane node of {} signed this backup", manifest.name))
 }
 
 /// Publishes that a complete bundle has arrived.
@@ -317,6 +309,7 @@ fn answer(bundles: &Bundles, request: &BlobRequest) -> Result<BlobAnswer, String
 pub async fn maintain(bundles: Arc<Bundles>) {
     let mut state = bundles.node.state.clone();
     let (mut inbox, mut last_deletion, mut deleted) = (Inbox::default(), Instant::now(), false);
+    let mut reviewed = bundles.store.changes();
     loop {
         let site = bundles.node.site();
         let votes = bundles.node.raft().raft_id.is_some();
@@ -339,6 +332,12 @@ pub async fn maintain(bundles: Arc<Bundles>) {
             if last_deletion.elapsed() >= DELETE_INTERVAL || !deleted {
                 (last_deletion, deleted) = (Instant::now(), true);
                 delete_unused(&bundles);
+            } else if reviewed != bundles.store.changes() {
+                // A new copy of a backup is recorded while its signer still has its role.
+                reviewed = bundles.store.changes();
+                if let Err(error) = backups::review(&bundles) {
+                    tracing::warn!("{error}");
+                }
             }
         }
         let pause = if missing { RETRY_PAUSE } else { CHECK_INTERVAL };
@@ -386,11 +385,18 @@ fn delete_unused(bundles: &Bundles) {
     }
     let keep_ms = u64::from(bundles.node.config.bundle_hours) * 3_600_000;
     releases::delete_abandoned(bundles, Duration::from_millis(keep_ms));
-    let (mut busy, (kept, replaced)) = (bundles.fetches.digests(), backups::kept_and_replaced(bundles));
+    // In this order, a copy of a backup that arrives meanwhile is either not listed, or busy, or reviewed.
+    let (mut ages, mut busy) = (bundles.store.ages(), bundles.fetches.digests());
+    let (kept, surplus) = match backups::review(bundles) {
+        Ok(reviewed) => reviewed,
+        Err(error) => {
+            tracing::warn!("{error}");
+            return;
+        }
+    };
     busy.extend(kept);
-    let mut ages = bundles.store.ages();
     for (digest, age) in &mut ages {
-        if replaced.contains(digest) {
+        if surplus.contains(digest) {
             *age = u64::MAX;
         }
     }

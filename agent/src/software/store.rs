@@ -7,6 +7,7 @@
 //! DIGEST.part       the head, and the chunks that have arrived
 //! DIGEST.map        which chunks have arrived; they are verified again after a restart
 //! uses.json         the current and the previous bundle of each cluster
+//! backups.json      what was observed about the signer and the cluster of each copy of a backup
 //! ```
 //!
 //! | file | what it does |
@@ -98,6 +99,11 @@ impl Blobs {
     /// The path of a complete bundle's file.
     pub fn path(&self, digest: &Digest) -> PathBuf {
         self.file(digest, "qbb")
+    }
+
+    /// The path of the file with the records about copies of backups.
+    pub fn backups_file(&self) -> PathBuf {
+        self.0.dir.join("backups.json")
     }
 
     /// The file of a complete bundle; none if it is missing.

@@ -1,5 +1,13 @@
 //! Sealed backups of clusters in this node's store. Each is a bundle that the machine signed which took it.
 //! `cluster/backup_copies.rs` makes them, and has other machines fetch them as they fetch any other bundle.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `backups/signer.rs` | decides whether a control plane node of the cluster signed a copy |
+//! | `backups/retention.rs` | decides which copies stay |
+
+mod retention;
+mod signer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -7,89 +15,125 @@ use std::io::{self, Read as _, Seek as _};
 use std::sync::Arc;
 
 use qb_backup::{DRIVER, Description};
-use qb_drivers::bundle::{ANY_ARCH, ArtifactKind, Label, Place, Tally, VerifiedHead, peek};
+use qb_drivers::bundle::{ANY_ARCH, ArtifactKind, Label, Place, Tally, VerifiedHead};
 use qb_model::dsse::Signer as _;
-use qb_model::{Digest, Millis, Name, PublicKey};
+use qb_model::state::SiteState;
+use qb_model::{Digest, Millis, Name, NodeId};
 use qb_portal::view::StoredBackupView;
 
+use super::fetch::CHUNK_DEADLINE;
 use super::push::Receiver;
-use super::remote::{self, holders};
-use super::{publish_arrival, signers, start_fetch};
-use crate::context::events;
+use super::remote;
+use super::{publish_arrival, start_fetch};
+use crate::context::files::{self, FileError};
 use crate::software::bundles::Bundles;
+use retention::{Record, Stored};
+use signer::Trust;
 
-/// How many backups of a cluster a machine keeps, of each control plane node that sealed them.
-const KEPT: usize = 2;
-/// How long copies of a deleted cluster are kept, in milliseconds: 30 days.
-const KEPT_AFTER_DELETE_MS: u64 = 30 * 86_400_000;
 /// Bytes that are copied into the store at a time.
 const PIECE: usize = 1 << 20;
+/// Most bytes of `backups.json`: enough for 20,000 copies.
+const RECORDS_BYTES: u64 = 4 << 20;
 
-/// A sealed backup in this node's store.
-struct Stored {
-    digest: Digest,
-    cluster: Name,
-    taken: Millis,
-    signer: PublicKey,
-    bytes: u64,
+/// The beginning of a copy, unless it is damaged or its signer cannot have been a control plane node of its cluster.
+pub(super) fn verify_head(bytes: &[u8], state: &SiteState) -> Option<VerifiedHead> {
+    signer::verify(bytes, state).filter(|(_, trust)| *trust != Trust::Rejected).map(|(head, _)| head)
+}
+
+/// A copy in this node's store, with what the site's state says about its signer now. None for any other bundle.
+fn read(bundles: &Bundles, digest: &Digest) -> Result<Option<(VerifiedHead, Trust)>, FileError> {
+    Ok(bundles.store.head(digest)?.and_then(|(bytes, _)| signer::verify(&bytes, &bundles.node.site())))
+}
+
+/// What was recorded about the copies in this node's store. Without the file, as after an upgrade from 0.2.0, each copy
+/// is judged by the site's state, and its 30 days begin anew.
+fn records(bundles: &Bundles) -> BTreeMap<Digest, Record> {
+    let bytes = files::read_bounded(&bundles.store.backups_file(), RECORDS_BYTES).ok().flatten();
+    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
 /// This machine's own sealed backup of a cluster that was taken at that time: its digest and size. None if it has none.
 pub(crate) fn own(bundles: &Bundles, cluster: &Name, taken: Millis) -> Option<(Digest, u64)> {
     let key = bundles.node.identity.key.public_key();
-    let is = |s: &Stored| s.cluster == *cluster && s.signer == key && s.taken == taken;
-    stored(bundles).into_iter().find(is).map(|stored| (stored.digest, stored.bytes))
+    bundles.store.list().into_iter().find_map(|digest| {
+        let (head, _) = read(bundles, &digest).ok()??;
+        let manifest = head.manifest();
+        let is_own = manifest.name == *cluster && manifest.created_ms == taken && head.publisher() == key;
+        is_own.then(|| (digest, head.file_size()))
+    })
 }
 
-fn stored(bundles: &Bundles) -> Vec<Stored> {
-    let keys = signers(&bundles.node);
-    let read = |digest: Digest| {
-        let (head, bytes) = bundles.store.head(&digest).ok()??;
-        // Most bundles are something else, which shows without a signature.
-        peek(&head).ok().filter(|(_, manifest)| manifest.driver.as_str() == DRIVER)?;
-        let head = VerifiedHead::verify(&head, &keys).ok()?;
-        let (cluster, taken) = (head.manifest().name.clone(), head.manifest().created_ms);
-        Some(Stored { digest, cluster, taken, signer: head.publisher(), bytes })
-    };
-    bundles.store.list().into_iter().filter_map(read).collect()
-}
-
-/// The copies that stay on this machine: the newest of each cluster and signer, so that no machine can push out those of
-/// another. Those of deleted clusters stay for a while.
-fn newest(all: &[Stored], exists: impl Fn(&Name) -> bool, now: Millis) -> BTreeSet<Digest> {
-    let mut groups: BTreeMap<(&Name, PublicKey), Vec<&Stored>> = BTreeMap::new();
-    for stored in all {
-        if exists(&stored.cluster) || now.since(stored.taken) < KEPT_AFTER_DELETE_MS {
-            groups.entry((&stored.cluster, stored.signer)).or_default().push(stored);
-        }
-    }
-    let mut kept = BTreeSet::new();
-    for group in groups.values_mut() {
-        // One of a clock that was ahead pushes no real one out.
-        group.sort_by_key(|stored| std::cmp::Reverse((stored.taken <= now, stored.taken, stored.digest)));
-        kept.extend(group.iter().take(KEPT).map(|stored| stored.digest));
-    }
-    kept
-}
-
-/// The backups that stay in this node's store, and those that newer ones have replaced.
-pub(super) fn kept_and_replaced(bundles: &Bundles) -> (BTreeSet<Digest>, BTreeSet<Digest>) {
-    let (state, all) = (bundles.node.site(), stored(bundles));
-    let kept = newest(&all, |cluster| state.cluster(cluster).is_some(), events::now());
-    let replaced = all.iter().map(|stored| stored.digest).filter(|digest| !kept.contains(digest)).collect();
-    (kept, replaced)
-}
-
-/// Fetches a copy because another node asks for it. Returns whether this node has all of it.
+/// Records what the site's state says about each copy in this node's store. Returns the copies that stay, and those that
+/// can be deleted. A bundle that cannot be read stays, since it may be a copy.
 ///
 /// # Errors
-/// The disk cannot be read.
-pub(crate) fn keep(bundles: &Arc<Bundles>, digest: &Digest) -> Result<bool, String> {
+/// The records cannot be written.
+pub(super) fn review(bundles: &Bundles) -> Result<(BTreeSet<Digest>, BTreeSet<Digest>), FileError> {
+    let (state, now, before) = (bundles.node.site(), bundles.node.site_now(), records(bundles));
+    let (mut all, mut kept, mut after) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    for digest in bundles.store.list() {
+        let recorded = before.get(&digest).copied();
+        match read(bundles, &digest) {
+            Ok(Some((head, trust))) => {
+                let (cluster, taken) = (head.manifest().name.clone(), head.manifest().created_ms);
+                let record = Record::update(recorded, trust, created_by(&state, &cluster, taken), now);
+                after.insert(digest, record);
+                all.push(Stored { digest, cluster, taken, signer: head.publisher(), record });
+            }
+            Ok(None) => {}
+            Err(_) => {
+                kept.insert(digest);
+                after.extend(recorded.map(|record| (digest, record)));
+            }
+        }
+    }
+    if after != before {
+        // Maps of digests and plain records always serialize.
+        let bytes = serde_json::to_vec(&after).unwrap_or_default();
+        files::write_atomic(&bundles.store.backups_file(), &bytes, 0o600)?;
+    }
+    kept.extend(retention::kept(&all, now));
+    let surplus = all.iter().map(|stored| stored.digest).filter(|digest| !kept.contains(digest)).collect();
+    Ok((kept, surplus))
+}
+
+/// The intent that created the cluster of this name. None if there is none, or if it was created after `taken`.
+fn created_by(state: &SiteState, cluster: &Name, taken: Millis) -> Option<Digest> {
+    let intent = state.cluster(cluster)?.created.digest;
+    state.intents().get(&intent).is_none_or(|live| live.at <= taken).then_some(intent)
+}
+
+/// Fetches a copy because the node `from` asks for it, if a control plane node of the copy's cluster signed it. Returns
+/// whether this node has all of it.
+///
+/// # Errors
+/// `from` is not a control plane node, or the disk cannot be read.
+pub(crate) fn keep(bundles: &Arc<Bundles>, from: NodeId, digest: &Digest) -> Result<bool, String> {
+    let state = bundles.node.site();
+    let is_control_plane = state.node(&from).is_some_and(|record| {
+        record.phase.cluster().is_some_and(|own| signer::is_control_plane(record, own))
+    });
+    if !is_control_plane {
+        return Err("only control plane nodes may have copies of backups stored".to_owned());
+    }
     let has = bundles.store.open_file(digest).map_err(|e| e.to_string())?.is_some();
-    if !has {
-        start_fetch(bundles, digest);
+    if !has && bundles.fetches.get(digest).is_none() {
+        // On a slow line, the head takes longer than the sender waits for this answer. It asks again.
+        let fetch = fetch_if_verified(Arc::clone(bundles), from, *digest);
+        bundles.node.tasks.spawn(bundles.node.cancel.clone().run_until_cancelled_owned(fetch));
     }
     Ok(has)
+}
+
+async fn fetch_if_verified(bundles: Arc<Bundles>, from: NodeId, digest: Digest) {
+    let head = remote::head_from(&bundles.node, &digest, from, CHUNK_DEADLINE).await;
+    match head.map(|head| signer::verify(&head.bytes, &bundles.node.site())) {
+        Ok(Some((_, Trust::Verified))) => drop(start_fetch(&bundles, &digest)),
+        Ok(_) => {
+            tracing::warn!(%from, %digest, "refused a copy that no control plane node of its cluster signed");
+        }
+        Err(why) => tracing::warn!(%from, %digest, "cannot fetch a copy of a backup: {why}"),
+    }
 }
 
 /// Stores a sealed backup as a bundle that this machine signs. Returns its digest and size.
@@ -127,44 +171,58 @@ pub(crate) fn store(bundles: &Bundles, backup: &Description, mut file: File) -> 
     Ok((digest, size))
 }
 
-/// All copies of backups in the site, newest first, with the machines that keep them.
+/// All copies of backups in the site that count, newest first, with the machines that keep them.
 pub(crate) async fn list(bundles: &Arc<Bundles>) -> Vec<StoredBackupView> {
-    let (node, own) = (&bundles.node, bundles.store.list());
-    let mut heads: Vec<(Vec<u8>, u64)> =
-        own.iter().filter_map(|digest| bundles.store.head(digest).ok().flatten()).collect();
-    heads.extend(remote::heads(bundles, &own).await.into_iter().map(|head| (head.bytes.to_vec(), head.size)));
-    let board = crate::monitor::board::latest(node).await;
-    let (holders, state) = (holders(node).await, node.site());
-    let mut all: Vec<StoredBackupView> = heads
-        .into_iter()
-        .filter_map(|(head, size)| {
-            let (digest, manifest) = peek(&head).ok()?;
-            let others = holders.get(&digest).into_iter().flatten().copied();
-            let machines = others.chain(own.contains(&digest).then(|| node.id()));
-            let mut machines: Vec<_> =
-                machines.filter_map(|node| Some(state.node(&node)?.host.clone())).collect();
-            machines.sort();
-            let upkeeps = board
-                .iter()
-                .filter_map(|heard| heard.report.upkeep.as_ref())
-                .filter(|upkeep| upkeep.cluster == manifest.name);
-            let read_back =
-                upkeeps.flat_map(|upkeep| &upkeep.backups).find(|backup| backup.taken == manifest.created_ms);
-            let keys = read_back.and_then(|backup| backup.keys);
-            (manifest.driver.as_str() == DRIVER).then_some(StoredBackupView {
-                digest,
-                cluster: manifest.name,
-                taken: manifest.created_ms,
-                version: manifest.version,
-                size,
-                machines,
-                keys,
-                revision: read_back.map(|backup| backup.revision),
-                targets: Vec::new(),
-            })
-        })
-        .collect();
-    all.sort_by(|a, b| (&a.cluster, b.taken, a.digest).cmp(&(&b.cluster, a.taken, b.digest)));
+    list_with_trust(bundles).await.into_iter().map(|(view, _)| view).collect()
+}
+
+/// Those of [`list`] whose signer is a control plane node of their cluster now. Only these go to targets.
+pub(crate) async fn list_verified(bundles: &Arc<Bundles>) -> Vec<StoredBackupView> {
+    let all = list_with_trust(bundles).await.into_iter();
+    all.filter(|(_, trust)| *trust == Trust::Verified).map(|(view, _)| view).collect()
+}
+
+async fn list_with_trust(bundles: &Arc<Bundles>) -> Vec<(StoredBackupView, Trust)> {
+    let (node, own, recorded) = (&bundles.node, bundles.store.list(), records(bundles));
+    let holders = remote::holders(node).await;
+    let remote = remote::heads_at(bundles, &holders, &own).await;
+    let (board, state) = (crate::monitor::board::latest(node).await, node.site());
+    let others = |digest: Digest| holders.get(&digest).into_iter().flatten().copied();
+    let here =
+        own.iter().filter_map(|digest| read(bundles, digest).ok().flatten()).filter(|(head, trust)| {
+            recorded.get(&head.digest()).map_or(*trust, |record| record.trust.max(*trust)) != Trust::Rejected
+        });
+    let elsewhere =
+        remote.iter().filter_map(|head| signer::verify(&head.bytes, &state)).filter(|(head, trust)| {
+            signer::counts_remotely(*trust, NodeId(head.publisher().0), others(head.digest()))
+        });
+    let mut all = Vec::new();
+    for (head, trust) in here.chain(elsewhere) {
+        let (digest, manifest) = (head.digest(), head.manifest());
+        let machines = others(digest).chain(own.contains(&digest).then(|| node.id()));
+        let mut machines: Vec<_> =
+            machines.filter_map(|node| Some(state.node(&node)?.host.clone())).collect();
+        machines.sort();
+        let upkeeps = board
+            .iter()
+            .filter_map(|heard| heard.report.upkeep.as_ref())
+            .filter(|upkeep| upkeep.cluster == manifest.name);
+        let read_back =
+            upkeeps.flat_map(|upkeep| &upkeep.backups).find(|backup| backup.taken == manifest.created_ms);
+        let view = StoredBackupView {
+            digest,
+            cluster: manifest.name.clone(),
+            taken: manifest.created_ms,
+            version: manifest.version.clone(),
+            size: head.file_size(),
+            machines,
+            keys: read_back.and_then(|backup| backup.keys),
+            revision: read_back.map(|backup| backup.revision),
+            targets: Vec::new(),
+        };
+        all.push((view, trust));
+    }
+    all.sort_by(|(a, _), (b, _)| (&a.cluster, b.taken, a.digest).cmp(&(&b.cluster, a.taken, b.digest)));
     all
 }
 
@@ -174,47 +232,14 @@ pub(crate) async fn list(bundles: &Arc<Bundles>) -> Vec<StoredBackupView> {
 /// The bundle is missing or damaged, or no control plane node of its cluster signed it.
 pub(crate) fn unwrap(bundles: &Bundles, digest: &Digest, to: &mut dyn io::Write) -> io::Result<()> {
     let file = bundles.store.open_file(digest).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
-    let bundle = qb_exec::Bundle::open(file, &signers(&bundles.node), digest).map_err(io::Error::other)?;
-    // Any machine can sign a bundle, and could push true backups out of a target with such.
-    let state = bundles.node.site();
-    let mut control = state
-        .members(&bundle.head().manifest().name)
-        .filter(|n| n.phase.role() == Some(qb_model::action::NodeRole::ControlPlane));
-    if !control.any(|member| member.node.public_key() == bundle.head().publisher()) {
+    let Some((head, Trust::Verified)) = read(bundles, digest).map_err(io::Error::other)? else {
         return Err(io::Error::other(
             "its newest backup is not from a node of its control plane; take one with qb cluster backup",
         ));
-    }
+    };
+    let bundle = qb_exec::Bundle::open(file, &[head.publisher()], digest).map_err(io::Error::other)?;
     let mut contents = bundle.contents();
     let mut backup = contents.artifact(0).ok_or(io::ErrorKind::UnexpectedEof)?;
     io::copy(&mut backup, to)?;
     backup.finish()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_machines_newest_copies_stay() {
-        let stored = |n: u8, cluster: &str, day: u64, signer: u8| Stored {
-            digest: Digest([n; 32]),
-            cluster: cluster.parse().unwrap(),
-            taken: Millis(day * 86_400_000),
-            signer: PublicKey([signer; 32]),
-            bytes: 1,
-        };
-        let all = [
-            stored(1, "prod", 1, 1),
-            stored(2, "prod", 2, 1),
-            stored(3, "prod", 3, 1),
-            stored(4, "prod", 1, 2),
-            stored(7, "prod", 99, 1),
-            stored(5, "gone", 40, 1),
-            stored(6, "gone", 5, 1),
-        ];
-        let kept = newest(&all, |cluster| cluster.as_str() == "prod", Millis(50 * 86_400_000));
-        let kept: Vec<u8> = kept.iter().map(|digest| digest.0[0]).collect();
-        assert_eq!(kept, [2, 3, 4, 5], "a deleted cluster's stay for 30 days");
-    }
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::origin::Origin;
 use super::remote::holders;
-use super::{Fetching, RETRY_PAUSE, SharedStatus, references, signers, verify_head};
+use super::{Fetching, RETRY_PAUSE, SharedStatus, publishers, references, verify_head};
 use crate::context::node::Node;
 use crate::messages::{BlobAnswer, BlobPart, BlobRequest, kind};
 use crate::software::bundles::Bundles;
@@ -22,7 +22,7 @@ use crate::software::store::bitmap::Bitmap;
 use crate::software::store::chunk_sources::{self, Peer, SETTLE_FROM, SETTLE_MS, SILENCE_MS, Source, View};
 
 /// Deadline of a request for a chunk or a head: 1 MiB at 1 Mbit/s, and the wait behind other requests.
-const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
+pub(super) const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest deadline, for slower lines: the most that the mesh allows.
 const SLOW_CHUNK_DEADLINE: Duration = Duration::from_secs(120);
 /// Deadline of a request for the status of a node.
@@ -124,8 +124,9 @@ async fn partial(
     origin: &Option<Origin>,
     fetching: &Fetching,
 ) -> Result<Arc<Partial>, String> {
-    let (blobs, requested, keys) = (bundles.store.clone(), *digest, signers(&bundles.node));
-    // The chunks that are here already are verified again, which takes its time.
+    let (blobs, requested, keys) = (bundles.store.clone(), *digest, publishers(&bundles.node));
+    // The chunks that are here already are verified again, which takes its time. No publisher signs a copy of a backup:
+    // that is resumed below, once its head was fetched and verified again.
     fetching.active.store(true, Ordering::Relaxed);
     let resumed = tokio::task::spawn_blocking(move || blobs.resume(&requested, &keys)).await;
     fetching.active.store(false, Ordering::Relaxed);
@@ -166,7 +167,7 @@ async fn start_partial(
 ) -> Result<Arc<Partial>, String> {
     let (blobs, requested, node) = (bundles.store.clone(), *digest, bundles.node.clone());
     let started = tokio::task::spawn_blocking(move || {
-        let head = verify_head(&bytes, &signers(&node), &node).map_err(|e| e.to_string())?;
+        let head = verify_head(&bytes, &node)?;
         head.is(&requested).map_err(|e| e.to_string())?;
         blobs.create(Arc::new(head), &bytes).map_err(|e| e.to_string())
     });

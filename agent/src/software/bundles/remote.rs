@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use futures::future::{join_all, select_ok};
 use qb_mesh::Lane;
+use qb_model::board::MAX_BUNDLES;
 use qb_model::{Digest, NodeId};
 
-use super::{fetch, signers, verify_head};
+use super::{fetch, verify_head};
 use crate::context::node::Node;
-use crate::messages::BlobPart;
+use crate::messages::{BlobPart, kind};
 use crate::monitor::board;
 use crate::software::bundles::Bundles;
 
 /// How long a list of bundles waits for the head of one that this node has not read before.
 const HEAD_DEADLINE: Duration = Duration::from_secs(2);
-/// Most bundles of other members in a list.
-const MAX_LISTED: usize = 128;
+/// Most heads that are requested for one list. The next list continues with the rest.
+const MAX_REQUESTED: usize = 128;
+/// Most bundles of one member in a list.
+const MAX_OF_MEMBER: usize = 256;
 /// Most members that are asked for the head of one bundle.
 const MAX_ASKED: usize = 3;
 
@@ -41,28 +44,63 @@ impl RemoteHeads {
     }
 }
 
+/// The members that have each bundle.
+pub(super) type Holders = BTreeMap<Digest, BTreeSet<NodeId>>;
+
 /// The members that have each bundle, according to recent reports, without this node.
-pub(super) async fn holders(node: &Arc<Node>) -> BTreeMap<Digest, BTreeSet<NodeId>> {
+pub(super) async fn holders(node: &Arc<Node>) -> Holders {
     let (board, now) = (board::latest(node).await, node.site_now());
-    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for entry in board.iter().filter(|entry| entry.report.node != node.id()) {
-        if board.answers(&entry.report.node, now) {
-            for digest in &entry.report.bundles {
-                all.entry(*digest).or_default().insert(entry.report.node);
-            }
+    let reports = board.iter().map(|entry| &entry.report);
+    let lists: Vec<_> = reports
+        .filter(|report| report.node != node.id() && board.answers(&report.node, now))
+        .map(|report| all_of(node, report.node, report.bundles.clone()))
+        .collect();
+    let mut all = Holders::new();
+    for (member, digests) in join_all(lists).await {
+        for digest in digests {
+            all.entry(digest).or_default().insert(member);
         }
     }
     all
 }
 
+/// The bundles of a member. A report has room for [`MAX_BUNDLES`] only, so a member whose report is full is asked for
+/// all of them. Agents before 0.3.0 do not know that request: of them, only the reported ones are known.
+async fn all_of(node: &Node, member: NodeId, mut digests: Vec<Digest>) -> (NodeId, Vec<Digest>) {
+    if digests.len() >= MAX_BUNDLES {
+        match node.request::<_, Vec<Digest>>(member, kind::BUNDLES, &(), HEAD_DEADLINE).await {
+            Ok(all) => digests = all.into_iter().take(MAX_OF_MEMBER).collect(),
+            Err(error) => tracing::debug!(%member, "cannot list all bundles of a member: {error}"),
+        }
+    }
+    (member, digests)
+}
+
 /// The heads of the bundles that other members have and that are not in `own`. A bundle is left out if no
 /// member answers in time.
 pub(crate) async fn heads(bundles: &Arc<Bundles>, own: &[Digest]) -> Vec<Head> {
-    let holders = holders(&bundles.node).await;
-    bundles.remote_heads.known().retain(|digest, _| holders.contains_key(digest));
-    let missing = holders.iter().filter(|(digest, _)| !own.contains(digest)).take(MAX_LISTED);
-    let all = join_all(missing.map(|(digest, of)| head(bundles, digest, of))).await;
-    all.into_iter().flatten().collect()
+    heads_at(bundles, &holders(&bundles.node).await, own).await
+}
+
+/// As [`heads`], for holders that are known already.
+pub(super) async fn heads_at(bundles: &Arc<Bundles>, holders: &Holders, own: &[Digest]) -> Vec<Head> {
+    let (mut all, mut missing) = (Vec::new(), Vec::new());
+    {
+        let mut known = bundles.remote_heads.known();
+        known.retain(|digest, _| holders.contains_key(digest));
+        for (digest, of) in holders.iter().filter(|(digest, _)| !own.contains(digest)) {
+            match known.get(digest) {
+                Some(head) => all.push(head.clone()),
+                None => missing.push((digest, of)),
+            }
+        }
+    }
+    // What one member alone claims to have does not crowd out what several have.
+    missing.sort_by_key(|(_, of)| std::cmp::Reverse(of.len()));
+    let requests: Vec<_> =
+        missing.into_iter().take(MAX_REQUESTED).map(|(digest, of)| head(bundles, digest, of)).collect();
+    all.extend(join_all(requests).await.into_iter().flatten());
+    all
 }
 
 async fn head(bundles: &Arc<Bundles>, digest: &Digest, holders: &BTreeSet<NodeId>) -> Option<Head> {
@@ -71,16 +109,24 @@ async fn head(bundles: &Arc<Bundles>, digest: &Digest, holders: &BTreeSet<NodeId
     }
     // All members are asked at the same time, so that a silent one does not delay the answer. `select_ok`
     // panics without a future, but every bundle in the list has a holder.
-    let requests =
-        holders.iter().take(MAX_ASKED).map(|holder| Box::pin(head_from(&bundles.node, digest, *holder)));
+    let requests = holders
+        .iter()
+        .take(MAX_ASKED)
+        .map(|holder| Box::pin(head_from(&bundles.node, digest, *holder, HEAD_DEADLINE)));
     let (head, _) = select_ok(requests).await.ok()?;
     bundles.remote_heads.known().insert(*digest, head.clone());
     Some(head)
 }
 
-async fn head_from(node: &Node, digest: &Digest, holder: NodeId) -> Result<Head, String> {
-    let bytes = fetch::ask(node, Lane::Blob, holder, digest, BlobPart::Head, HEAD_DEADLINE).await?.bytes;
-    let head = verify_head(&bytes, &signers(node), node).map_err(|e| e.to_string())?;
+/// Requests and verifies the head of a member's bundle.
+pub(super) async fn head_from(
+    node: &Node,
+    digest: &Digest,
+    holder: NodeId,
+    deadline: Duration,
+) -> Result<Head, String> {
+    let bytes = fetch::ask(node, Lane::Blob, holder, digest, BlobPart::Head, deadline).await?.bytes;
+    let head = verify_head(&bytes, node)?;
     head.is(digest).map_err(|e| e.to_string())?;
     Ok(Head { size: head.file_size(), bytes: Arc::new(bytes) })
 }
