@@ -124,6 +124,11 @@ impl Paths {
         self.folder().join(format!("known/{site}.names.json"))
     }
 
+    /// The record that `qb down` has begun to delete a site.
+    pub fn deletion(&self, site: &Name) -> PathBuf {
+        self.folder().join(format!("known/{site}.deletion.json"))
+    }
+
     /// The files that `qb` keeps under a site's name, keys apart.
     pub fn of_site(&self, site: &Name) -> [PathBuf; 4] {
         [self.charter(site), self.memory(site), self.names(site), self.invitation_token(site)]
@@ -147,12 +152,29 @@ impl Paths {
         self.folder().join(format!("portal-{}.html", std::process::id()))
     }
 
-    /// Deletes the configuration and all that can be made again. Keys and intents that are left stay, with their folders.
+    /// Deletes the cached certificates for the clusters of a site.
+    ///
+    /// # Errors
+    /// One cannot be deleted.
+    pub fn remove_credentials(&self, site: SiteId) -> Result<(), CliError> {
+        let prefix = format!("credential-{site}-");
+        let cached = std::fs::read_dir(self.runtime()).into_iter().flatten().flatten();
+        cached
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+            .try_for_each(|entry| files::remove(&entry.path()))
+    }
+
+    /// Deletes the configuration and the caches of `qb`. Keys and intents that are left stay, with their folders. With
+    /// `--config`, other programs may use the same `cache` and `run`, so only what `qb` puts there is deleted.
     ///
     /// # Errors
     /// A file cannot be deleted.
     pub fn remove_empty(&self) -> Result<(), CliError> {
-        for path in [self.cache(), self.runtime()] {
+        let folder = self.folder();
+        // Unlocked keys in XDG_RUNTIME_DIR may be those of another configuration. They expire by themselves.
+        for path in
+            [self.cache().join("bundles"), self.runtime().join("kubectl"), folder.join("run/unlocked")]
+        {
             match std::fs::remove_dir_all(&path) {
                 Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
                     return Err(CliError::file("delete", &path, &e));
@@ -161,9 +183,13 @@ impl Paths {
             }
         }
         std::fs::remove_file(&self.config).map_err(|e| CliError::file("delete", &self.config, &e))?;
-        let folder = self.folder();
-        let own = ["charters", "intents", "keys", "known"].map(|name| folder.join(name));
-        for path in own.iter().map(PathBuf::as_path).chain([folder]).chain(folder.parent()) {
+        let mut empty = vec![self.cache(), self.runtime()];
+        empty.extend(["charters", "intents", "keys", "known"].map(|name| folder.join(name)));
+        if folder.ends_with("qb") {
+            empty.push(folder.to_owned());
+            empty.extend(folder.parent().filter(|parent| parent.ends_with(".config")).map(Path::to_owned));
+        }
+        for path in empty {
             // Fails if something is in it, which then stays.
             let _ = std::fs::remove_dir(path);
         }

@@ -2,19 +2,17 @@
 
 use std::path::Path;
 
-use qb_model::Name;
 use qb_portal::view::{NodeState, NodeView};
 
 use crate::access::kubectl::program;
 use crate::args::cluster::ClusterCommand;
 use crate::cmd::cluster;
-use crate::context::{Ctx, CurrentSite};
+use crate::context::Ctx;
 use crate::error::CliError;
-use crate::local::config::{self, Config};
-use crate::local::files;
 use crate::prompt::read_line;
 use crate::text::names;
 
+use super::local_files::{self, Deletion};
 use super::{again, for_site, machine, site};
 
 /// Runs `qb down`.
@@ -29,9 +27,17 @@ pub async fn down(ctx: &Ctx) -> Result<(), CliError> {
         return Ok(());
     }
     let inner = for_site(ctx, &own.name)?;
+    let current = inner.current_site()?;
     if !own.enrolled {
-        // An earlier run was interrupted when only the keys were left.
-        return forget(ctx, &inner);
+        // An earlier run may have been interrupted when only the keys were left.
+        let Some(deletion) = Deletion::read(&inner.paths, &current) else {
+            ctx.out.hint(&format!(
+                "This machine belongs to no site, so nothing was deleted. To remove {0} from this computer: qb site forget {0}",
+                own.name
+            ));
+            return Ok(());
+        };
+        return forget(ctx, &inner, &deletion);
     }
     let node = site::enter(ctx, &inner).await?;
     let session = inner.session().await?;
@@ -48,7 +54,11 @@ pub async fn down(ctx: &Ctx) -> Result<(), CliError> {
     } else {
         format!("cluster {} with all data, and ", names(&named))
     };
-    confirm(ctx, own.name.as_str(), &format!("Delete {what}site {} with its keys", own.name))?;
+    // If the agent cannot list its targets, there may be some.
+    let keep_admin_key = !session.api.backup_targets().await.is_ok_and(|view| view.targets.is_empty());
+    let keys = if keep_admin_key { "its publisher key" } else { "its keys" };
+    let question = format!("Delete {what}site {} with {keys} and all backups on this machine", own.name);
+    confirm(ctx, own.name.as_str(), &question)?;
     for cluster in &clusters {
         remove_context(&format!("{}@{}", cluster.name, own.name)).await;
         let mut inner = inner.clone();
@@ -56,9 +66,11 @@ pub async fn down(ctx: &Ctx) -> Result<(), CliError> {
         inner.out.quiet = ctx.out.quiet;
         cluster::run(&inner, ClusterCommand::Delete { cluster: cluster.name.clone() }).await?;
     }
+    let deletion = Deletion { site: current.config.id, keep_admin_key };
+    deletion.write(&inner.paths, &own.name)?;
     machine::stop().await?;
     machine::reset().await?;
-    forget(ctx, &inner)
+    forget(ctx, &inner, &deletion)
 }
 
 /// The names of other machines that were let into the site.
@@ -97,33 +109,53 @@ async fn remove_context(name: &str) {
     let is_empty =
         left.is_object() && ["clusters", "users", "contexts"].iter().all(|part| left[part].is_null());
     if let (true, None, Some(home)) = (is_empty, std::env::var_os("KUBECONFIG"), std::env::var_os("HOME")) {
-        let folder = Path::new(&home).join(".kube");
-        let _ = std::fs::remove_file(folder.join("config"));
-        let _ = std::fs::remove_dir_all(folder.join("cache"));
-        // Fails if the user has other files there.
-        let _ = std::fs::remove_dir(folder);
+        remove_kube_folder(&Path::new(&home).join(".kube"));
     }
 }
 
-/// Deletes the site's keys, unless another site uses them, then its entry in the configuration. That comes last, so that
-/// an interrupted run can continue.
-fn forget(ctx: &Ctx, inner: &Ctx) -> Result<(), CliError> {
-    let CurrentSite { name, config: site } = &inner.current_site()?;
-    let paths = &inner.paths;
-    let mut others = inner.config.site.iter().filter(|(other, _)| *other != name).map(|(_, site)| site);
-    let is_used = |key: &&Name| others.any(|o| [&o.key, &o.publisher_key].contains(&&Some((*key).clone())));
-    let keys: Vec<&Name> = site.key.iter().chain(&site.publisher_key).collect();
-    let (_, own): (Vec<&Name>, Vec<&Name>) = keys.into_iter().partition(is_used);
-    for key in own {
-        files::remove(&paths.key(key.as_str()))?;
+/// Removes an empty kubeconfig, and the folder if nothing but kubectl's cache is left in it. Failures leave harmless
+/// files behind, and are ignored.
+fn remove_kube_folder(folder: &Path) {
+    let config = folder.join("config");
+    // Links are the user's own.
+    if folder.is_symlink() || config.is_symlink() {
+        return;
     }
-    for path in [site.charter.clone(), paths.memory(name), paths.names(name), paths.invitation_token(name)] {
-        files::remove(&path)?;
+    let _ = std::fs::remove_file(config);
+    let is_cache =
+        |entry: std::io::Result<std::fs::DirEntry>| entry.is_ok_and(|entry| entry.file_name() == "cache");
+    // Other files there may be kubeconfigs, which use the cache as well.
+    if std::fs::read_dir(folder).is_ok_and(|mut entries| entries.all(is_cache)) {
+        let _ = std::fs::remove_dir_all(folder);
     }
-    let left = config::edit(&paths.config, |text| Ok(config::without_site(text, name)))?;
-    if left == Config::default() {
-        paths.remove_empty()?;
+}
+
+/// Deletes what this computer has of the site, and says which keys stay.
+fn forget(ctx: &Ctx, inner: &Ctx, deletion: &Deletion) -> Result<(), CliError> {
+    let site = inner.current_site()?;
+    for kept in local_files::delete(&inner.paths, &inner.config, &site, deletion)? {
+        ctx.out.hint(&kept);
     }
-    super::done(ctx, &format!("site {name} is deleted; the packages stay"));
+    super::done(ctx, &format!("site {} is deleted; the packages stay", site.name));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_of_kubectl_stays_while_other_kubeconfigs_may_use_it() {
+        let home = tempfile::tempdir().unwrap();
+        let folder = home.path().join(".kube");
+        std::fs::create_dir_all(folder.join("cache/http")).unwrap();
+        for file in ["config", "work.yaml"] {
+            std::fs::write(folder.join(file), "").unwrap();
+        }
+        remove_kube_folder(&folder);
+        assert!(folder.join("cache/http").exists() && !folder.join("config").exists());
+        std::fs::remove_file(folder.join("work.yaml")).unwrap();
+        remove_kube_folder(&folder);
+        assert!(!folder.exists());
+    }
 }

@@ -11,12 +11,14 @@
 //! | `workloads` | whether the pods of a new cluster run |
 //! | `invitation` | the line that lets further machines in |
 //! | `down` | `qb down` |
+//! | `local_files` | which keys and files of this computer `qb down` deletes |
 
 mod again;
 mod check;
 mod cluster;
 pub mod down;
 mod invitation;
+mod local_files;
 mod machine;
 mod site;
 pub mod steps;
