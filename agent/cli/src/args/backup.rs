@@ -16,9 +16,11 @@ pub enum BackupCommand {
     },
     /// Download a copy to a file, which you can store anywhere
     Save {
-        /// The digest of the copy, or its beginning
-        #[arg(value_name = "DIGEST")]
+        /// The backup's id or digest; `latest`; or a time, for the newest copy until then
         backup: String,
+        /// Choose among the backups of this cluster only
+        #[arg(long, value_name = "CLUSTER")]
+        cluster: Option<Name>,
     },
     /// Show what is in a file and who can open it
     Show {
@@ -38,8 +40,12 @@ pub enum BackupCommand {
         /// The target.
         #[command(flatten)]
         place: PlaceArgs,
-        /// The name of a file there; or a cluster's or site's name, for its newest backup
+        /// The name of a file there; a cluster's or site's name, for its newest backup; or a cluster's backup by id,
+        /// `latest` or a time
         backup: Option<String>,
+        /// Choose among the backups of this cluster only
+        #[arg(long, value_name = "CLUSTER")]
+        cluster: Option<Name>,
     },
     /// Restore a backup's file into a scratch folder, to see that it works and how long it takes
     Drill {

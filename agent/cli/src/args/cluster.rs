@@ -220,7 +220,7 @@ pub struct UpgradeArgs {
 pub struct RestoreArgs {
     /// The cluster
     pub cluster: Name,
-    /// The beginning of the backup's digest; `qb cluster show CLUSTER -o json` lists the backups
+    /// The backup's id or digest; `latest`; or a time, for the newest backup until then
     #[arg(value_name = "BACKUP")]
     pub backup: String,
     /// The control plane node that restores the backup, if several have it

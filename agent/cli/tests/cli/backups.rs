@@ -34,13 +34,14 @@ fn a_file_says_what_it_holds_and_another_what_it_is() {
     let shown = qb(folder.path(), &["backup", "show", "prod.backup", "--utc"]);
     assert_eq!(shown.code, 0, "{}", shown.err);
     let key = fingerprint(&key.0);
-    for part in ["Cluster prod, Kubernetes 1.35.2, taken 28 May 2026", "50 MiB with 1,234 keys", &key] {
+    let id = qb_cli::cmd::backup::id::of(&"prod".parse().unwrap(), Millis(1_780_000_000_000));
+    for part in ["Cluster prod, Kubernetes 1.35.2, taken 28 May 2026", "50 MiB with 1,234 keys", &key, &id] {
         assert!(shown.out.contains(part), "{part}: {}", shown.out);
     }
     for (name, remedy) in [
         ("lyon.backup", "qb site restore lyon.backup"),
         ("sealed.backup", "qb site restore sealed.backup"),
-        ("notes.txt", "qb backup save DIGEST"),
+        ("notes.txt", "qb backup save BACKUP"),
         ("absent", "No such file"),
     ] {
         let refused = qb(folder.path(), &["backup", "show", name]);

@@ -254,7 +254,7 @@ fn an_upgrade_ends_with_all_nodes_or_with_the_one_that_returned() {
 
 fn backup(n: u8, asked: Option<Digest>) -> BackupView {
     BackupView {
-        taken: ago(3_600_000),
+        taken: ago(3_600_000 + u64::from(n)),
         digest: Digest([n; 32]),
         bytes: 20_480,
         revision: 41,
@@ -301,8 +301,9 @@ fn a_backup_is_found_by_its_digest_and_its_node() {
     c.members[0].upkeep = Some(upkeep(vec![backup(7, None), backup(8, None)]));
     c.members[1].upkeep = Some(upkeep(vec![backup(7, None)]));
     let of = |n: u8| Digest([n; 32]).to_string();
-    let found =
-        |text: &str, on: Option<&str>| find_backup(&c, text, on).map(|(m, b)| (m.host.to_string(), b.digest));
+    let found = |text: &str, on: Option<&str>| {
+        find_backup(&c, &[], text, on, &clock()).map(|(m, b)| (m.host.to_string(), b.digest))
+    };
     assert_eq!(found(&of(8), None).unwrap(), ("lyon-r1-01".to_owned(), Digest([8; 32])));
     assert_eq!(found(&of(7), Some("lyon-r1-02")).unwrap().0, "lyon-r1-02");
     for (text, on, word) in [
@@ -323,6 +324,37 @@ fn a_backup_is_found_by_its_digest_and_its_node() {
     }
     assert!(reached(&goal, Some(&c), IntentState::Done));
     assert!(!reached(&goal, Some(&attached()), IntentState::Done), "nobody has said anything");
+}
+
+#[test]
+fn a_restore_takes_the_id_that_is_shown_and_the_digest_of_the_copy() {
+    let mut c = attached();
+    c.members[0].upkeep = Some(upkeep(vec![backup(7, None), backup(8, None)]));
+    c.members[1].upkeep = Some(upkeep(vec![backup(6, None)]));
+    let id = |n: u8| qb_cli::cmd::backup::id::of(&c.name, backup(n, None).taken);
+    let copies = [7, 9].map(|n| StoredBackupView {
+        digest: Digest([0x10 + n; 32]),
+        cluster: c.name.clone(),
+        taken: backup(n, None).taken,
+        version: c.version.clone(),
+        size: 1,
+        machines: Vec::new(),
+        targets: Vec::new(),
+        keys: None,
+        revision: None,
+    });
+    let found = |text: &str, on| find_backup(&c, &copies, text, on, &clock()).map(|(_, b)| b.digest.0[0]);
+    assert!(cluster::show::page(&c, &clock(), &Paint::PLAIN).contains(&id(7)));
+    for text in [id(7).as_str(), "17171717", "0707 0707", &copies[0].digest.to_string()] {
+        assert_eq!(found(text, None).unwrap(), 7, "{text}");
+    }
+    assert_eq!(found("latest", None).unwrap(), 6);
+    assert_eq!(found("latest", Some("lyon-r1-01")).unwrap(), 7);
+    let only_copied = found(&id(9), None).unwrap_err().lines().join("\n");
+    assert!(only_copied.contains(&format!("qb backup save {}", id(9))), "{only_copied}");
+    // The digests of 6 and 7 both begin so.
+    let several = found("B", None).unwrap_err().text;
+    assert!(several.contains(&id(6)) && several.contains(&id(7)), "{several}");
 }
 
 #[test]

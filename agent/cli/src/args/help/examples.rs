@@ -17,7 +17,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("qb backup list", "  qb backup list\n  qb backup list prod\n  qb backup list -o json"),
     (
         "qb backup save",
-        "  qb backup save 3f9a51c2\n  qb backup save 3f9a51c2 -o /mnt/safe/prod.backup\n  qb --door https://10.20.1.11:8443 backup save 3f9a51c2",
+        "  qb backup save 3f9a51c2\n  qb backup save latest --cluster prod -o /mnt/safe/prod.backup\n  qb --door https://10.20.1.11:8443 backup save 3f9a51c2",
     ),
     (
         "qb backup show",

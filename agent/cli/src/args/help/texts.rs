@@ -21,7 +21,8 @@ pub const DOWN: &str = "Examples:
   sudo qb down --confirm oslo-1 --quiet
 
 Deletes the clusters on this machine with all their data, the site with its keys, and what the agent
-stored. The packages stay. Refuses while other machines belong to the site.";
+stored, backups too. The packages stay, and so do keys that you brought or that another site uses.
+Refuses while other machines belong to the site.";
 /// Of `qb site`.
 pub const SITE: &str = "Examples:
   qb site create lyon --admin mira --name \"Mira Okafor\" --seed 10.20.1.11:7444
@@ -115,8 +116,8 @@ the cluster. `qb cluster show CLUSTER` lists the backups.";
 /// Of `qb cluster restore`.
 pub const CLUSTER_RESTORE: &str = "Examples:
   qb cluster restore clus100 3f9a51c2
-  qb cluster restore clus100 3f9a51c2 --on lyon-r1-02 --plan
-  qb cluster restore clus100 3f9a51c2 --on lyon-r1-02
+  qb cluster restore clus100 latest --plan
+  qb cluster restore clus100 2026-03-03T17:20 --on lyon-r1-02
 
 The other control plane nodes are reset and join again. If only one of them is left, it returns to
 the pool instead, since two control plane nodes are less reliable than one. Workers and their pods

@@ -14,7 +14,9 @@ use crate::error::{CliError, sentence};
 use crate::follow::watch::{Listing, print_once};
 use crate::local::files;
 use crate::out::table::{Column, Table};
-use crate::text::{bytes, clean, names};
+use crate::text::{Clock, bytes, clean, names};
+
+use super::id;
 
 /// Most bytes of a file with a secret, certificates or host keys.
 const FILE_BYTES: u64 = 12 * 1024;
@@ -46,12 +48,23 @@ pub(super) fn open(target: &Target, secret: &str) -> Result<Store, CliError> {
     Store::open(target, secret).map_err(|e| CliError::usage(sentence(&e.to_string())))
 }
 
-/// The copy of this name, or the newest one of this cluster or site.
-fn choose<'a>(all: &'a [StoredCopy], which: &str) -> Result<&'a StoredCopy, CliError> {
+/// The copy of this name, the newest one of this cluster or site, or the backup of a cluster that an id, `latest` or a time
+/// names. `all` is sorted newest first.
+fn choose<'a>(all: &'a [StoredCopy], which: &str, clock: &Clock) -> Result<&'a StoredCopy, CliError> {
     let of = |copy: &'a StoredCopy| {
         copy.cluster.as_ref().map(Name::as_str).or(copy.site.rsplit_once('-').map(|(name, _)| name))
     };
-    let mut fitting = all.iter().filter(|copy| copy.name() == which || of(copy) == Some(which));
+    let mut fitting: Vec<_> =
+        all.iter().filter(|copy| copy.name() == which || of(copy) == Some(which)).collect();
+    if fitting.is_empty() {
+        let until = id::until(which, clock);
+        fitting.extend(all.iter().filter(|copy| match (&copy.cluster, until) {
+            (None, _) => false,
+            (Some(_), Some(until)) => copy.taken <= until,
+            (Some(cluster), None) => id::is_in_second(which, cluster, copy.taken),
+        }));
+    }
+    let mut fitting = fitting.into_iter();
     let newest = fitting.next().ok_or_else(|| {
         CliError::failed(format!("There is no backup {} there.", clean(which)))
             .remedy("leave out the name to list all")
@@ -66,14 +79,20 @@ fn choose<'a>(all: &'a [StoredCopy], which: &str) -> Result<&'a StoredCopy, CliE
     }
 }
 
-pub(super) async fn run(ctx: &Ctx, place: &PlaceArgs, which: Option<&str>) -> Result<(), CliError> {
+pub(super) async fn run(
+    ctx: &Ctx,
+    place: &PlaceArgs,
+    which: Option<&str>,
+    cluster: Option<&Name>,
+) -> Result<(), CliError> {
     let (target, secret) = describe("target".parse()?, place)?;
     let store = open(&target, &secret)?;
     let failed =
         |e: std::io::Error| CliError::failed(sentence(&clean(&format!("cannot read {}: {e}", target.url))));
-    let all = store.list().await.map_err(failed)?;
+    let mut all = store.list().await.map_err(failed)?;
+    all.retain(|copy| cluster.is_none() || copy.cluster.as_ref() == cluster);
     let Some(which) = which else { return list(ctx, &all) };
-    let copy = choose(&all, which)?;
+    let copy = choose(&all, which, &ctx.out.clock())?;
     let to = ctx.file().map_or_else(|| copy.name().into(), Path::to_path_buf);
     let unwritable = |e: std::io::Error| CliError::file("write", &to, &e);
     let part = tempfile::NamedTempFile::new_in(to.parent().unwrap_or(&to)).map_err(unwritable)?;

@@ -1,12 +1,16 @@
 //! `qb backup list`.
 
 use qb_model::Name;
+use qb_model::board::SILENT_MS;
+use qb_portal::view::{NodeState, NodeView};
 
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_once};
 use crate::out::table::{Column, Table};
-use crate::text::{bytes, count, short_hash_arg};
+use crate::text::{bytes, count, names};
+
+use super::id;
 
 pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result<(), CliError> {
     let (mut backups, targets) = (session.api.backups().await?, session.api.backup_targets().await?.targets);
@@ -18,7 +22,7 @@ pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result
         Column::number("SIZE", 3),
         Column::cut("PLACES", 4),
         Column::cut("READ BACK", 2),
-        Column::new("DIGEST"),
+        Column::new("ID"),
     ]);
     for backup in &backups {
         let places: Vec<&str> = backup
@@ -39,7 +43,7 @@ pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result
                 bytes(backup.size),
                 places.join(", "),
                 proof.unwrap_or_default(),
-                short_hash_arg(&backup.digest.0),
+                id::of(&backup.cluster, backup.taken),
             ]
             .map(Into::into),
         );
@@ -52,6 +56,7 @@ pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result
             );
         }
     }
+    let silent = if backups.is_empty() { silent(&session.api.nodes().await?) } else { None };
     let footer = match (table.is_empty(), targets.is_empty()) {
         (true, _) => {
             "No machine keeps a copy of a backup: control plane nodes take one a day.  Next: qb cluster backup NAME"
@@ -67,7 +72,25 @@ pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result
     let items = backups.into_iter().map(|b| (b.digest.to_string(), b)).collect();
     print_once(
         session.ctx,
-        &Listing { items, text, footer: Some(footer.to_owned()), lines: Vec::new() },
+        &Listing {
+            items,
+            text,
+            footer: Some(silent.unwrap_or_else(|| footer.to_owned())),
+            lines: Vec::new(),
+        },
         true,
     )
+}
+
+/// What to say in place of "no machine keeps a copy" while some do not answer; none if all do.
+fn silent(nodes: &[NodeView]) -> Option<String> {
+    let silent: Vec<&str> = nodes
+        .iter()
+        .filter(|node| !matches!(node.state, NodeState::Waiting | NodeState::Revoked))
+        .filter(|node| node.report_age_ms.is_none_or(|age| age >= SILENT_MS))
+        .map(|node| node.name.as_str())
+        .collect();
+    (!silent.is_empty()).then(|| {
+        format!("No copy of a cluster's backup was found, but some machines do not answer: {}.  Next: qb node list", names(&silent))
+    })
 }

@@ -3,6 +3,7 @@
 mod adopt;
 mod drill;
 mod fetch;
+pub mod id;
 mod list;
 mod save;
 pub(super) mod show;
@@ -19,7 +20,9 @@ use crate::error::CliError;
 pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
     match verb {
         BackupCommand::List { cluster } => list::run(&ctx.session().await?, cluster.as_ref()).await,
-        BackupCommand::Save { backup } => save::save(&ctx.session().await?, &backup).await,
+        BackupCommand::Save { backup, cluster } => {
+            save::save(&ctx.session().await?, &backup, cluster.as_ref()).await
+        }
         BackupCommand::Show { file } => show::show(ctx, &file),
         BackupCommand::Adopt(args) => adopt::adopt(ctx, &args),
         BackupCommand::Schedule(args) => target::schedule(&mut ctx.session().await?, &args).await,
@@ -30,7 +33,9 @@ pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
         BackupCommand::Target(TargetCommand::Remove { name }) => {
             target::remove(&mut ctx.session().await?, name).await
         }
-        BackupCommand::Fetch { place, backup } => fetch::run(ctx, &place, backup.as_deref()).await,
+        BackupCommand::Fetch { place, backup, cluster } => {
+            fetch::run(ctx, &place, backup.as_deref(), cluster.as_ref()).await
+        }
         BackupCommand::Drill { backup, etcdutl } => drill::run(ctx, &backup, etcdutl),
     }
 }

@@ -5,30 +5,50 @@ use std::io::{self, BufWriter, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use qb_drivers::bundle::{Contents, HEAD_BYTES, VerifiedHead, claimed_keys};
-use qb_model::Digest;
+use qb_model::{Digest, Name};
 use qb_portal::view::StoredBackupView;
 
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::byte_bar::ByteBar;
-use crate::text::begins;
+use crate::text::{Clock, clean};
 
-/// Downloads the backup whose digest begins so.
-pub(super) async fn save(session: &Session<'_>, which: &str) -> Result<(), CliError> {
-    let backups = session.api.backups().await?;
-    let mut fits = backups.iter().filter(|backup| begins(&backup.digest, which));
-    let backup = match (fits.next(), fits.next()) {
-        (Some(backup), None) => backup,
-        (None, _) => {
-            return Err(CliError::failed(format!("The site has no copy of a backup {which}."))
-                .remedy("qb backup list"));
-        }
-        _ => {
-            let text = format!("Several digests begin with {which}.");
-            return Err(CliError::usage(text).remedy("qb backup list"));
-        }
-    };
+use super::id::{self, Backup};
+
+/// The copy that a text names.
+fn choose<'a>(
+    copies: &'a [StoredBackupView],
+    all: &[Backup],
+    which: &str,
+    clock: &Clock,
+) -> Result<&'a StoredBackupView, CliError> {
+    let named = id::matching(all, which, clock, |backup| backup.copy.is_some());
+    let found: Vec<&Backup> = named.iter().copied().filter(|backup| backup.copy.is_some()).collect();
+    // A backup that was sealed twice has two copies, and either one serves.
+    if found.iter().any(|backup| backup.id() != found[0].id()) {
+        return Err(id::ambiguous(which, &found, clock));
+    }
+    let copy = found.first().and_then(|backup| copies.iter().find(|copy| Some(copy.digest) == backup.copy));
+    copy.ok_or_else(|| {
+        let text = if named.is_empty() {
+            format!("No machine that answers keeps a copy of a backup that matches \"{}\".", clean(which))
+        } else {
+            format!(
+                "Only the newest backups are copied, and there is no copy of {}.",
+                id::describe(&named, clock)
+            )
+        };
+        CliError::failed(text).remedy("qb backup list")
+    })
+}
+
+/// Downloads the copy of the backup that `which` names.
+pub(super) async fn save(session: &Session<'_>, which: &str, cluster: Option<&Name>) -> Result<(), CliError> {
     let ctx = session.ctx;
+    let copies = session.api.backups().await?;
+    let mut all = id::all(&session.api.clusters().await?, &copies);
+    all.retain(|backup| cluster.is_none_or(|cluster| backup.cluster == *cluster));
+    let backup = choose(&copies, &all, which, &ctx.out.clock())?;
     let to =
         ctx.file().map_or_else(|| PathBuf::from(format!("{}.backup", backup.cluster)), Path::to_path_buf);
     let beside = |end: &str| {
@@ -82,7 +102,8 @@ fn report(session: &Session<'_>, backup: &StoredBackupView, to: &Path) -> Result
     }
     ctx.out.print(&to.display().to_string())?;
     ctx.out.hint(&format!(
-        "The backup of {} from {} is in that file, sealed.  Next: qb backup show {}",
+        "Backup {} of {} from {} is in that file, sealed.  Next: qb backup show {}",
+        id::of(&backup.cluster, backup.taken),
         backup.cluster,
         ctx.out.clock().moment(backup.taken),
         to.display()

@@ -36,7 +36,7 @@ pub(super) fn wrong(path: &Path, error: &OpenError) -> CliError {
     let text = format!("{}: {}", path.display(), sentence(&error.to_string()));
     match error {
         OpenError::Io(_) => CliError::failed(text),
-        OpenError::Other => CliError::usage(text).remedy("qb backup save DIGEST"),
+        OpenError::Other => CliError::usage(text).remedy("qb backup save BACKUP"),
         OpenError::Key => CliError::refused(text)
             .remedy(format!("see whose key opens it: qb backup show {}", path.display())),
         OpenError::Damaged => CliError::refused(text).remedy("use another copy of the file"),
@@ -55,10 +55,11 @@ pub(super) fn show(ctx: &Ctx, path: &Path) -> Result<(), CliError> {
     }
     let keys: Vec<String> = recipients.iter().map(|to| fingerprint(&to.key.0)).collect();
     ctx.out.print(&format!(
-        "Cluster {}, Kubernetes {}, taken {}\n  store        {} with {} keys\n  opened by    {}\n",
+        "Cluster {}, Kubernetes {}, taken {}\n  id           {}\n  store        {} with {} keys\n  opened by    {}\n",
         backup.cluster,
         backup.version,
         ctx.out.clock().moment(backup.taken),
+        super::id::of(&backup.cluster, backup.taken),
         bytes(backup.bytes),
         count(backup.keys),
         names(&keys),

@@ -2,14 +2,15 @@
 
 use qb_model::action::{Action, NodeRole};
 use qb_model::{Name, NodeId};
-use qb_portal::view::{BackupView, ClusterView, MemberView};
+use qb_portal::view::{BackupView, ClusterView, MemberView, StoredBackupView};
 
 use crate::args::cluster::RestoreArgs;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
+use crate::cmd::backup::id::{self, Backup};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{begins, clean, plural};
+use crate::text::{Clock, clean, quoted};
 
 use super::expectation;
 use super::follow::{Goal, follow};
@@ -28,42 +29,58 @@ pub async fn run(session: &mut Session<'_>, name: &Name) -> Result<(), CliError>
     follow(session, &view, name, Goal::BackedUp(view.digest)).await
 }
 
-/// Finds a backup by the beginning of its digest, and the control plane node that has it.
+/// Finds the backup that a text names, and the control plane node that has it. With the site's `copies`, their digests
+/// name backups, too.
 ///
 /// # Errors
-/// No backup matches, several do, or several nodes have it.
+/// No backup matches, only a copy of it is left, several match, or several nodes have it.
 pub fn find_backup<'a>(
     cluster: &'a ClusterView,
+    copies: &[StoredBackupView],
     text: &str,
     on: Option<&str>,
+    clock: &Clock,
 ) -> Result<(&'a MemberView, &'a BackupView), CliError> {
     let name = &cluster.name;
-    let member = |m: &&MemberView| on.is_none_or(|on| m.host.as_str() == on);
-    let of = |m: &'a MemberView| m.upkeep.iter().flat_map(|u| &u.backups).map(move |b| (m, b));
-    let begins = |(_, b): &(&MemberView, &BackupView)| begins(&b.digest, text);
-    let found: Vec<_> = cluster.members.iter().filter(member).flat_map(of).filter(begins).collect();
-    match found.as_slice() {
-        [] => {
-            let where_ = on.map(|on| format!(" on {}", clean(on))).unwrap_or_default();
-            Err(CliError::usage(format!(
-                "There is no backup of {name}{where_} whose digest begins with {}.",
-                clean(text)
+    let mut all = id::all(std::slice::from_ref(cluster), copies);
+    all.retain(|backup| backup.cluster == *name);
+    let locate = |backup: &Backup| {
+        let (host, digest) = backup.snapshot.as_ref()?;
+        let member =
+            cluster.members.iter().find(|m| m.host == *host && on.is_none_or(|on| host.as_str() == on))?;
+        let mut backups = member.upkeep.as_ref()?.backups.iter();
+        Some((member, backups.find(|b| b.digest == *digest && b.taken == backup.taken)?))
+    };
+    let named = id::matching(&all, text, clock, |backup| locate(backup).is_some());
+    let (found, places): (Vec<&Backup>, Vec<_>) =
+        named.iter().filter_map(|backup| Some((*backup, locate(backup)?))).unzip();
+    let Some(first) = places.first().copied() else {
+        if let Some(copy) = named.iter().find(|backup| backup.snapshot.is_none()) {
+            let id = copy.id();
+            return Err(CliError::usage(format!(
+                "No control plane node of {name} has backup {id} any more. Its copy can start the cluster again on another machine."
             ))
-            .remedy(format!("qb cluster show {name} -o json")))
+            .remedy(format!("qb backup save {id}, then: qb backup adopt --help")));
         }
-        [one] => Ok(*one),
-        [first, rest @ ..] if rest.iter().all(|(_, b)| b.digest == first.1.digest) => {
-            let hosts: Vec<&str> = found.iter().map(|(m, _)| m.host.as_str()).collect();
-            Err(CliError::usage(format!("{} all have this backup: choose one.", hosts.join(", ")))
-                .remedy(format!("qb cluster restore {name} {} --on {}", clean(text), hosts[0])))
-        }
-        several => Err(CliError::usage(format!(
-            "The digests of {} begin with {}.",
-            plural(several.len(), "backup"),
-            clean(text)
-        ))
-        .remedy("type more of the digest")),
+        let where_ = on.map(|on| format!(" on {}", clean(on))).unwrap_or_default();
+        let usable: Vec<&Backup> = all.iter().filter(|backup| locate(backup).is_some()).collect();
+        let remedy = if usable.is_empty() {
+            format!("qb cluster show {name}")
+        } else {
+            format!("choose one of: {}", id::describe(&usable, clock))
+        };
+        let text = format!("There is no backup of {name}{where_} that matches \"{}\".", clean(text));
+        return Err(CliError::usage(text).remedy(remedy));
+    };
+    if places.iter().any(|(_, backup)| backup.digest != first.1.digest) {
+        return Err(id::ambiguous(text, &found, clock));
     }
+    if places.iter().any(|(member, _)| member.node != first.0.node) {
+        let hosts: Vec<&str> = places.iter().map(|(member, _)| member.host.as_str()).collect();
+        return Err(CliError::usage(format!("{} all have this backup: choose one.", hosts.join(", ")))
+            .remedy(format!("qb cluster restore {name} {} --on {}", quoted(text), hosts[0])));
+    }
+    Ok(first)
 }
 
 /// `qb cluster restore`.
@@ -72,13 +89,28 @@ pub fn find_backup<'a>(
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn restore(session: &mut Session<'_>, args: &RestoreArgs) -> Result<(), CliError> {
     let cluster = session.api.cluster(&args.cluster).await?;
-    let (member, backup) = find_backup(&cluster, &args.backup, args.on.as_deref())?;
+    let clock = session.ctx.out.clock();
+    let find =
+        |copies: &[StoredBackupView]| find_backup(&cluster, copies, &args.backup, args.on.as_deref(), &clock);
+    let (member, backup) = match find(&[]) {
+        Ok(found) => found,
+        // Relays do not list copies, so these are read only when needed, and the first error stands without them.
+        Err(error) => find(&session.api.backups().await.map_err(|_| error)?)?,
+    };
     if let Some(version) = &backup.version {
         qb_drivers::kubeadm::upkeep::check_restorable(version, &cluster.version)
             .map_err(|(text, remedy)| CliError::refused(crate::error::sentence(&text)).remedy(remedy))?;
     }
     let name = &args.cluster;
-    let command = format!("qb cluster restore {name} {} --on {}", backup.digest, member.host);
+    let id = id::of(name, backup.taken);
+    // What is signed names the backup by its digest.
+    session.ctx.out.hint(&format!(
+        "Backup {id} was taken {} on {}. Its digest is {}.",
+        clock.moment(backup.taken),
+        member.host,
+        backup.digest
+    ));
+    let command = format!("qb cluster restore {name} {id} --on {}", member.host);
     let change = restore_change(&cluster, member, backup, command);
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("the data of {name} is being restored on {}", member.host));

@@ -4,6 +4,7 @@ use qb_model::Name;
 use qb_model::settings::Cni;
 use qb_portal::view::ClusterView;
 
+use crate::cmd::backup::id;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};
@@ -11,7 +12,7 @@ use crate::out::paint::{Paint, Tone};
 use crate::out::plan::role;
 use crate::out::table::{Column, Table};
 use crate::out::{findings, marks, waiting};
-use crate::text::{Clock, clean, plural, short_hash, span};
+use crate::text::{Clock, clean, plural, span};
 
 use super::addon::table;
 use super::list::{driver, line};
@@ -152,7 +153,7 @@ fn maintenance(cluster: &ClusterView, clock: &Clock, paint: &Paint) -> String {
             (false, left) => format!("expire in {}", span(left)),
         };
         let last = upkeep.backups.first();
-        let last = last.map(|b| format!("{} {}", clock.ago(b.taken), short_hash(&b.digest.0)));
+        let last = last.map(|b| format!("{} {}", clock.ago(b.taken), id::of(&cluster.name, b.taken)));
         table.row([
             member.host.as_str().into(),
             certificates.into(),
