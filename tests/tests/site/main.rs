@@ -8,6 +8,7 @@ mod t20_faults;
 mod t25_executor;
 mod t27_bundles;
 mod t28_releases;
+mod t29_backups;
 mod t30_bad_input;
 mod t35_service;
 mod t40_relay;
