@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `stage/` | runs the steps of an order, such as joining a cluster |
 //! | `join/` | makes and opens join secrets |
-//! | `drain/` | takes another node out of a cluster |
+//! | `drain/` | drains a node; takes another node out of a cluster |
 //! | `network/` | the pod network of this host |
 //! | `policies/` | enforces the cluster's network policies there |
 //! | `options/` | applies the cluster's options to this node |

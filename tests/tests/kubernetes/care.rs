@@ -153,7 +153,7 @@ fn full_store(first: &Host) -> Result<()> {
 }
 
 /// Starts a host again that has shut itself down to restart.
-fn comes_back(lab: &Lab, host: &Host) -> Result<()> {
+pub(super) fn comes_back(lab: &Lab, host: &Host) -> Result<()> {
     host.eventually(ENTER, "the host restarts", |host| {
         ensure!(host.state()? == State::Off, "it runs");
         Ok(())
@@ -165,18 +165,20 @@ fn maintenance(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
     // Switching the saved cluster off and on may have raised such alerts, and resolved ones stay listed.
     first
         .shell("qb alert list -o json >/tmp/alerts; grep -c node-silent /tmp/alerts >/root/silent || true")?;
+    // The budget would allow an eviction if its second pod were ready, so the drain waits for it.
     run(
         first,
         "a budget holds a drain",
         r#"qb node cordon h1 -y; test $(k get node h1 -o jsonpath={.spec.unschedulable}) = true
         k create deployment web --image=$(image) -- sh -c 'trap exit TERM; busybox sleep 86400 & wait'
-        k rollout status deployment/web; k create pdb web --selector=app=web --min-available=1
+        k run pending --image=none --labels=app=pending --overrides='{"spec":{"nodeSelector":{"no":"where"}}}'
+        k rollout status deployment/web; k create pdb web --selector='app in (web, pending)' --min-available=1
         qb node uncordon h1 -y; qb node drain h2 -y --no-wait"#,
     )?;
     until(
         first,
         "the budget is named",
-        "qb node maintenance -o json | grep 'may not go: The disruption budget web'",
+        "qb node maintenance -o json | grep 'eviction is refused: default/web-.*The disruption budget web'",
     )?;
     first.shell("qb node halt m3 -y")?;
     until(
@@ -191,7 +193,7 @@ fn maintenance(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
     run(
         first,
         "an update that fails",
-        r#"k delete pdb web
+        r#"k delete pdb/web pod/pending
         fails 1 'update failed on h2: .*Failed to fetch' qb node update h2 -y
         test -z "$(k get node h2 -o jsonpath={.spec.unschedulable})"; test $(k get pod -l app=web -o jsonpath={..nodeName}) = h1"#,
     )?;

@@ -1,12 +1,32 @@
-//! Release: a control plane node takes another node out of the cluster. It drains the node, removes its etcd member and
-//! deletes its node object.
+//! The one drain of a node, which detaches, healing, maintenance and upgrades use; and the release, in which a control
+//! plane node drains another node, removes its etcd member and deletes its node object.
 //!
 //! | file | what |
 //! |---|---|
-//! | `mod.rs` | in the executor: verifies that signed intents make the node leave, and reports progress |
-//! | `on_host.rs` | in the helper: cordon, drain, etcd member, node object |
+//! | `objects.rs` | what is read of nodes, pods, budgets and workloads. Pure |
+//! | `blockers.rs` | the options of a drain; which pods must leave, and which never could. Pure |
+//! | `state.rs` | what a drain does next, when it is taken back, and whether evicted pods are replaced. Pure |
+//! | `report.rs` | words what it waits for. Pure |
+//! | `api.rs` | carries that out at the API server |
+//! | `stored.rs` | keeps a drain in a file |
+//! | `rights.rs` | lets kubelets read budgets and workloads |
+//! | `mod.rs` | release: verifies that signed intents make the node leave, and reports progress |
+//! | `leaving.rs` | release: drains the node |
+//! | `on_host.rs` | release, in the helper: etcd member, node object |
 
+pub(crate) mod api;
+#[cfg(test)]
+mod api_tests;
+pub(crate) mod blockers;
+mod leaving;
+mod objects;
 pub(crate) mod on_host;
+mod report;
+pub(crate) mod rights;
+pub(crate) mod state;
+#[cfg(test)]
+mod state_tests;
+pub(crate) mod stored;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +40,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::cluster_dir::cluster_dir;
-use crate::drain::on_host::DRAIN_LIMIT;
 use crate::exec::Exec;
 use crate::exec::{NodeError, OrderError};
 use crate::jobs::order::{HostJob, Lane, LeavingNode, Work};
 use crate::jobs::runner::Task;
 use crate::progress::{StageError, StepError, StepProgress, StepState};
+use crate::watch::connect_balanced;
+use api::NodeApi;
+use stored::DrainFile;
 
-/// How long the release may take besides the drain.
-const MARGIN: Duration = Duration::from_secs(180);
+/// For how long the helper may make no progress.
+const HELPER_LIMIT: Duration = Duration::from_secs(180);
 
 /// A request to take a node out of a cluster. Everything in it is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,7 +103,7 @@ impl Exec {
             });
         };
         report(StepState::Applying, "");
-        let done = self.release_by_helper(&release, stop, |line| report(StepState::Applying, line)).await;
+        let done = self.drain_and_remove(&release, stop, |line| report(StepState::Applying, line)).await;
         match done {
             Ok(()) => {
                 report(StepState::Done, "");
@@ -95,7 +117,7 @@ impl Exec {
         }
     }
 
-    async fn release_by_helper(
+    async fn drain_and_remove(
         &self,
         release: &VerifiedRelease,
         stop: &CancellationToken,
@@ -109,13 +131,24 @@ impl Exec {
             ));
         }
         self.0.check_not_held()?;
-        let here = cluster_dir(&order.cluster).is_ok_and(|at| self.0.root.has_dir(&at));
-        if !here {
+        let Some(dir) = cluster_dir(&order.cluster).ok().filter(|at| self.0.root.has_dir(at)) else {
             return Err(StepError::new(
                 format!("this machine has no part of cluster {}", order.cluster),
                 "only a control plane node of the cluster can release others: see `qb cluster list`",
             ));
-        }
+        };
+        let helpers = self.0.helpers()?;
+        let path = format!("{dir}/drain-{}.json", member.host);
+        let file = DrainFile { root: &self.0.root, path: &path };
+        let drain = async {
+            // A dead member weakens etcd, so its removal does not queue behind workers.
+            let _turn = if member.role == NodeRole::Worker { Some(leaving::TURN.lock().await) } else { None };
+            let mut node =
+                NodeApi::new(connect_balanced(&self.0, &order.cluster).await?, member.host.as_str());
+            leaving::drain(&mut node, (&order.cluster, order.digest()), &file, &on_status).await
+        };
+        stop.run_until_cancelled(drain).await.ok_or_else(StepError::cancelled)??;
+        self.0.check_not_held()?;
         let lane = match member.role {
             NodeRole::ControlPlane => Lane::Member,
             NodeRole::Worker => Lane::Release,
@@ -130,8 +163,9 @@ impl Exec {
             lane,
             title: "take a node out",
             job: HostJob::new(order.cluster.clone(), Work::Release(leaver)),
-            limit: DRAIN_LIMIT + MARGIN,
+            limit: HELPER_LIMIT,
         };
-        self.0.runner.run(self.0.helpers()?, task, stop, on_status).await.map(drop)
+        self.0.runner.run(helpers, task, stop, on_status).await?;
+        file.remove()
     }
 }

@@ -148,10 +148,6 @@ fn ok(stdout: &str) -> Output {
     Output { status: Some(0), stdout: stdout.as_bytes().to_vec(), tail: stdout.to_owned() }
 }
 
-fn failed(output: &str) -> Output {
-    Output { status: Some(1), stdout: Vec::new(), tail: output.to_owned() }
-}
-
 fn kubeadm(verb: KubeadmVerb) -> HostAction {
     HostAction::Kubeadm(run_of(verb))
 }
@@ -402,59 +398,29 @@ fn words(asked: &[String]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_node_is_drained_a_dead_one_is_not() {
-    for (ready, drained) in [("True", true), ("Unknown", false)] {
-        let machine = Machine::new(move |call| match (call.name(), call.args.join(" ")) {
-            ("kubectl", args) if args.contains("get node") => {
-                ok(&format!(r#"{{"status":{{"conditions":[{{"type":"Ready","status":"{ready}"}}]}}}}"#))
-            }
-            ("kubectl", args) if args.contains("get configmap") => ok(
-                r#"{"metadata":{"resourceVersion":"7"},"data":{"ClusterStatus":"apiEndpoints:\n  h1:\n    bindPort: 6443\n  h2:\n    bindPort: 6443\nkind: ClusterStatus\n"}}"#,
-            ),
-            ("etcdctl", args) if args.contains("member list") => {
-                ok(r#"{"members":[{"ID":255,"name":"h2","peerURLs":["https://10.77.0.2:2380"]}]}"#)
-            }
-            _ => ok(""),
-        });
-        machine.write("root/etc/kubernetes/admin.conf", "x");
-        remove_node(&machine.host, &leaver(NodeRole::ControlPlane)).await.unwrap();
-        let asked = machine.asked();
-        let mut wanted = vec!["kubectl get node h2", "kubectl cordon h2"];
-        wanted.extend(drained.then_some("kubectl drain h2"));
-        wanted.extend([
-            "etcdctl member list",
-            "etcdctl member remove ff",
-            "kubectl get configmap kubeadm-config",
-            "kubectl patch configmap kubeadm-config",
-            "kubectl delete node h2",
-        ]);
-        assert_eq!(words(&asked), wanted, "{asked:?}");
-        let patch = asked.iter().find(|line| line.contains("patch")).unwrap();
-        assert!(patch.contains(r#""resourceVersion":"7""#) && !patch.contains("h2"), "{patch}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_holds_a_drain_is_told_and_nothing_is_taken_out() {
-    let machine = Machine::new(|call| match call.args.join(" ") {
-        args if args.contains("get node") => {
-            ok(r#"{"status":{"conditions":[{"type":"Ready","status":"True"}]}}"#)
-        }
-        args if args.contains("drain") => failed(
-            "evicting pod default/web-1\nerror when evicting pods/\"web-1\" (will retry after 5s): Cannot evict pod as it would violate the pod's disruption budget.\nerror: drain did not complete within 20s\n",
+async fn a_drained_node_loses_its_etcd_member_before_its_object() {
+    let machine = Machine::new(|call| match (call.name(), call.args.join(" ")) {
+        ("kubectl", args) if args.contains("get configmap") => ok(
+            r#"{"metadata":{"resourceVersion":"7"},"data":{"ClusterStatus":"apiEndpoints:\n  h1:\n    bindPort: 6443\n  h2:\n    bindPort: 6443\nkind: ClusterStatus\n"}}"#,
         ),
+        ("etcdctl", args) if args.contains("member list") => {
+            ok(r#"{"members":[{"ID":255,"name":"h2","peerURLs":["https://10.77.0.2:2380"]}]}"#)
+        }
         _ => ok(""),
     });
-    let began = tokio::time::Instant::now();
-    let error = remove_node(&machine.host, &leaver(NodeRole::Worker)).await.unwrap_err();
-    assert!(began.elapsed().as_secs() < 120, "others wait to be taken out");
-    assert!(
-        error.text.contains("h2 is not drained") && error.text.contains("disruption budget"),
-        "{error:?}"
-    );
+    machine.write("root/etc/kubernetes/admin.conf", "x");
+    remove_node(&machine.host, &leaver(NodeRole::ControlPlane)).await.unwrap();
     let asked = machine.asked();
-    assert!(asked.len() > 10 && asked.iter().all(|line| !line.contains("delete node")), "{}", asked.len());
-    assert!(asked.iter().all(|line| !line.contains("--force") && !line.contains("--delete-emptydir-data")));
+    let wanted = [
+        "etcdctl member list",
+        "etcdctl member remove ff",
+        "kubectl get configmap kubeadm-config",
+        "kubectl patch configmap kubeadm-config",
+        "kubectl delete node h2",
+    ];
+    assert_eq!(words(&asked), wanted, "{asked:?}");
+    let patch = asked.iter().find(|line| line.contains("patch")).unwrap();
+    assert!(patch.contains(r#""resourceVersion":"7""#) && !patch.contains("h2"), "{patch}");
 }
 
 /// The steps by which a node leaves, carried out as the helper does.

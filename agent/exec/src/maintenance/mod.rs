@@ -2,14 +2,14 @@
 //! the executor goes on by itself, also after a restart.
 //!
 //! ```text
-//!   cordon, evict ──> update ──> reboot ──> ready in Kubernetes, uncordon ──> done
+//!   cordon, evict ──> update ──> reboot ──> ready in Kubernetes, uncordon ──> evicted pods replaced ──> done
 //! ```
 //!
 //! | file | what |
 //! |---|---|
 //! | `mod.rs` | verifies an order, and takes its steps |
 //! | `record.rs` | the orders that this machine has begun, on its disk; which step comes next |
-//! | `pods.rs` | cordons this node and evicts its pods, with its kubelet's certificate |
+//! | `pods.rs` | the steps in Kubernetes: the [drain](crate::drain) of this node, and its return |
 //! | `upgrade.rs` | drains this node for an upgrade of its cluster |
 //! | `cordons.rs` | on a control plane node: cordons the nodes that healing names |
 //! | `on_host.rs` | in the helper: apt, dnf, zypper, and the restart |
@@ -194,16 +194,16 @@ impl Exec {
                 run.go_to(step, clock::now());
             }
         }
-        self.save_run(&run, before.progress.step).map(|()| true)
+        self.save_run(&run, before.progress.step).map(|_| true)
     }
 
-    /// Stores a run, unless it was stopped since it was at `step`.
-    fn save_run(&self, run: &Run, step: Step) -> Result<(), StepError> {
+    /// Stores a run, unless it was stopped since it was at `step`. Returns whether it was stored.
+    fn save_run(&self, run: &Run, step: Step) -> Result<bool, StepError> {
         self.with_runs(|runs| {
             let same = runs
                 .iter_mut()
                 .find(|one| one.progress.cites == run.progress.cites && one.progress.step == step);
-            same.into_iter().for_each(|one| one.clone_from(run));
+            same.map(|one| one.clone_from(run)).is_some()
         })
     }
 
@@ -220,21 +220,7 @@ impl Exec {
             }
             Step::Draining => {
                 self.0.check_not_held()?;
-                if has_pods {
-                    let mut node = pods::OwnNode::open().await?;
-                    if run.was_cordoned.is_none() {
-                        run.kubelet_boot = node.boot().to_owned();
-                        run.was_cordoned = Some(node.is_cordoned());
-                        self.save_run(run, Step::Draining)?;
-                    }
-                    node.set_cordoned(run.task != Task::Uncordon).await?;
-                    if run.task.disrupts()
-                        && let Some(left) = node.evict(true).await?
-                    {
-                        return Ok(Look::Waits(left));
-                    }
-                }
-                Ok(Look::Next(run.after_drain()))
+                if has_pods { self.drain_own_node(run).await } else { Ok(Look::Next(run.after_drain())) }
             }
             Step::Updating => {
                 self.0.check_not_held()?;
@@ -250,16 +236,7 @@ impl Exec {
                 ))
             }
             Step::Rebooting | Step::Off => self.reboot(run).await,
-            Step::Returning if has_pods => {
-                let mut node = pods::OwnNode::open().await?;
-                if run.boot.is_some() && !node.is_ready_after(&run.kubelet_boot) {
-                    return Ok(Look::Waits("Kubernetes does not call the node ready yet".to_owned()));
-                }
-                if let Some(was_cordoned) = run.was_cordoned {
-                    node.set_cordoned(was_cordoned).await?;
-                }
-                Ok(Look::Next(run.end()))
-            }
+            Step::Returning if has_pods => pods::return_to_service(run).await,
             Step::Returning | Step::Done | Step::Failed => Ok(Look::Next(run.end())),
         }
     }

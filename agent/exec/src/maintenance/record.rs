@@ -6,6 +6,7 @@ use qb_model::ids::{Digest, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::dir::Dir;
+use crate::drain::state::Drain;
 use crate::host::files::rel_path;
 use crate::progress::StepError;
 
@@ -29,6 +30,9 @@ pub(super) struct Run {
     /// Whether the order was stopped during the drain, or after it had failed.
     pub(super) is_stopped: bool,
     failure: Option<String>,
+    /// The drain, from its beginning until the run ends. Release 0.2.0 wrote none.
+    #[serde(default)]
+    pub(super) drain: Option<Drain>,
 }
 
 impl Run {
@@ -44,6 +48,7 @@ impl Run {
             boot: None,
             is_stopped: false,
             failure: None,
+            drain: None,
         }
     }
 
@@ -63,6 +68,12 @@ impl Run {
         Step::Returning
     }
 
+    /// Whether the next machine has to wait for the replacements of this one's pods. After a failure or a halt, no next
+    /// one begins.
+    pub(super) fn awaits_replacements(&self) -> bool {
+        self.failure.is_none() && !self.is_stopped
+    }
+
     /// The last step.
     pub(super) fn end(&self) -> Step {
         if self.failure.is_some() { Step::Failed } else { Step::Done }
@@ -77,8 +88,14 @@ impl Run {
             (Step::Done, _) if self.task.may_restart() => "needed no restart",
             _ => "",
         };
-        self.progress =
-            MaintenanceProgress { cites: self.progress.cites, step, since: now, text: text.to_owned() };
+        let mut text = text.to_owned();
+        let drain = self.drain.take_if(|_| step.is_final());
+        if step == Step::Done && self.task.may_restart() && drain.is_some_and(|drain| drain.lacks_rights) {
+            text.push_str(
+                ", without waiting for evicted pods: upgrade the agents of the control plane nodes",
+            );
+        }
+        self.progress = MaintenanceProgress { cites: self.progress.cites, step, since: now, text };
     }
 }
 
@@ -90,4 +107,27 @@ pub(super) fn read(root: &Dir) -> Result<Vec<Run>, StepError> {
 pub(super) fn write(root: &Dir, runs: &[Run]) -> Result<(), StepError> {
     let bytes = serde_json::to_vec(runs).map_err(|_| StepError::damaged(FILE))?;
     root.write(&rel_path(FILE)?, &bytes, 0o600).map_err(|e| StepError::disk(FILE, &e))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_run_of_0_2_0_opens_and_a_drain_without_rights_is_reported() {
+        let stored = json!({
+            "progress": {"cites": Digest([1; 32]), "step": "returning", "since": 1, "text": ""},
+            "task": "reboot", "until": 9, "was_cordoned": false, "kubelet_boot": "a", "boot": 5,
+            "is_stopped": false, "failure": null,
+        });
+        let mut run: Run = serde_json::from_value(stored).expect("a run");
+        assert_eq!((run.was_cordoned, &run.drain), (Some(false), &None));
+
+        run.drain.get_or_insert_default().lacks_rights = true;
+        run.go_to(Step::Done, Millis(2));
+        assert!(run.progress.text.starts_with("restarted, without waiting for evicted pods"), "{run:?}");
+        assert_eq!(run.drain, None, "finished runs are kept for up to 90 days");
+    }
 }

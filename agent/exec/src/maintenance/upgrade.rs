@@ -5,14 +5,20 @@ use qb_model::assignment::signed_intent;
 use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::pods::OwnNode;
 use crate::access::{CitedIntent, TrustGrounds};
+use crate::clock;
+use crate::drain::api::NodeApi;
+use crate::drain::blockers::Options;
+use crate::drain::state::{Drain, Replacements, Status};
+use crate::drain::stored::DrainFile;
 use crate::exec::Exec;
 use crate::host::files::rel_path;
 use crate::progress::StepError;
 
 /// The file, in the executor's directory. It exists from the cordon until its end.
 const FILE: &str = "upgrade-drain.json";
+/// The state of the drain. It has a file of its own, since release 0.2.0 reads at most 4 KiB of the other one.
+const DRAIN_FILE: &str = "upgrade-drain-pods.json";
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -37,7 +43,8 @@ impl Exec {
     /// without a controller stay, since an upgrade leaves containers running.
     ///
     /// # Errors
-    /// The intent is no upgrade of this node's cluster, the machine is held, or the API does not answer.
+    /// The intent is no upgrade of this node's cluster, the machine is held, the API does not answer, or the drain
+    /// was taken back. It begins again by a later call, once its cause is gone.
     pub(crate) async fn drain_for_upgrade(
         &self,
         intent: &CitedIntent,
@@ -54,26 +61,54 @@ impl Exec {
             return Ok(None);
         }
         self.0.check_not_held()?;
-        let mut node = OwnNode::open().await?;
-        let was_cordoned = before.as_ref().map_or(node.is_cordoned(), |record| record.was_cordoned);
-        if before.is_none() {
-            self.save_upgrade_drain(&Record { was_cordoned, drained_for: None })?;
+        let (mut api, order) = (NodeApi::own().await?, intent.cites.digest);
+        let file = DrainFile { root: &self.0.root, path: DRAIN_FILE };
+        let was_cordoned = match before {
+            Some(record) => record.was_cordoned,
+            None => {
+                let was_cordoned = api.node().await?.is_cordoned();
+                file.remove()?;
+                self.save_upgrade_drain(&Record { was_cordoned, drained_for: None })?;
+                was_cordoned
+            }
+        };
+        let drain = match file.read()? {
+            Some((of, drain)) if of == order => drain,
+            Some((_, earlier)) => Drain::new(earlier.owns_cordon),
+            None => Drain::new(!was_cordoned),
+        };
+        match api.drain(drain, &Options::UPGRADE, clock::now(), |drain| file.write(order, drain)).await? {
+            Status::Drained => {
+                self.save_upgrade_drain(&Record { was_cordoned, drained_for: Some(order) }).map(|()| None)
+            }
+            Status::Waiting(text) => Ok(Some(text)),
+            Status::Blocked(report) => Ok(Some(report.text())),
+            Status::TakenBack(report) => Err(StepError::new(report.text(), "")),
         }
-        node.set_cordoned(true).await?;
-        let left = node.evict(false).await?;
-        if left.is_none() {
-            self.save_upgrade_drain(&Record { was_cordoned, drained_for: Some(intent.cites.digest) })?;
-        }
-        Ok(left)
     }
 
-    /// Takes back the cordon of an upgrade, if there is one.
+    /// Takes back the cordon of an upgrade, if there is one, and checks that the evicted pods are replaced.
     ///
     /// # Errors
-    /// The API does not answer.
+    /// The API does not answer, or the replacements are not ready yet; the agent calls this until it succeeds. After the
+    /// time limit it succeeds in any case, since a node can halt an upgrade only by rolling back.
     pub(crate) async fn end_upgrade_drain(&self) -> Result<(), StepError> {
         let Some(record) = self.upgrade_drain()? else { return Ok(()) };
-        OwnNode::open().await?.set_cordoned(record.was_cordoned).await?;
-        self.0.root.remove(&rel_path(FILE)?).map(drop).map_err(|e| StepError::disk(FILE, &e))
+        let (mut api, file) = (NodeApi::own().await?, DrainFile { root: &self.0.root, path: DRAIN_FILE });
+        if let Some((order, mut drain)) = file.read()? {
+            api.uncordon(&mut drain).await?;
+            let replacements = api.replacements(&mut drain, clock::now()).await;
+            file.write(order, &drain)?;
+            match replacements? {
+                Replacements::Ready => {}
+                Replacements::Waiting(text) => return Err(StepError::new(text, "")),
+                Replacements::TimedOut(text) => tracing::warn!("the upgrade goes on, although {text}"),
+            }
+        } else if !record.was_cordoned {
+            // Release 0.2.0 has drained this node.
+            api.set_cordoned(false).await?;
+        }
+        self.0.root.remove(&rel_path(FILE)?).map_err(|e| StepError::disk(FILE, &e))?;
+        file.remove()
     }
 }

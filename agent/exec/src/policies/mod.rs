@@ -18,7 +18,7 @@
 
 mod chains;
 mod mirror;
-mod objects;
+pub(crate) mod objects;
 pub(crate) mod on_host;
 pub(crate) mod rules;
 

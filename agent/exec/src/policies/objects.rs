@@ -15,7 +15,7 @@ macro_rules! parts {
     ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
         #[derive(Debug, Default, PartialEq, Deserialize)]
         #[serde(default, rename_all = "camelCase")]
-        pub(super) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
+        pub(crate) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
     )*};
 }
 
@@ -86,7 +86,7 @@ impl Pod {
 }
 
 impl Selector {
-    pub(super) fn matches(&self, labels: &Labels) -> bool {
+    pub(crate) fn matches(&self, labels: &Labels) -> bool {
         let holds = |Expression { key, operator, values }: &Expression| {
             let is_listed = labels.get(key).is_some_and(|value| values.contains(value));
             match operator.as_str() {

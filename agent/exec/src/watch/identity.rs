@@ -12,13 +12,15 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use qb_drivers::grants::API as RBAC;
-use qb_drivers::kubeadm::API_SERVER_PORT;
+use qb_drivers::kubeadm::{API_SERVER_PORT, BALANCER};
+use qb_model::ids::Name;
 use qb_model::limits::DAY_MS;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::WatchError;
 use crate::clock;
+use crate::exec::Inner;
 use crate::kubernetes::authority::{Authority, Subject};
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::tls::client::{ClientError, Connection};
@@ -50,6 +52,10 @@ const RULES: &[(&str, &str, &str, &str)] = &[
     // Cordons and taints; pods that a shutdown ended.
     ("", "nodes", "patch", ""),
     ("", "pods", "delete", ""),
+    // Drains. The rights to read are passed on to kubelets.
+    ("", "pods/eviction", "create", ""),
+    ("policy", "poddisruptionbudgets", "list", ""),
+    ("apps", "replicasets", "get", ""),
     // Options, among them encrypted Secrets and serving certificates of kubelets.
     ("", "configmaps", "create", ""),
     ("", "configmaps", "get patch", "qb-options"),
@@ -156,6 +162,17 @@ async fn has_rights(api: &mut Connection) -> Result<bool, ClientError> {
 /// The authority's files cannot be used, or the server does not answer or refuses.
 pub(crate) async fn connect(node: &ControlPlane) -> Result<Connection, WatchError> {
     Identity::of(node)?.connect().await
+}
+
+/// The same as [`connect`], but through the balancer: for work that must go on while this node's API server is down.
+///
+/// # Errors
+/// This machine runs no control plane of the cluster, or as for [`connect`].
+pub(crate) async fn connect_balanced(inner: &Inner, cluster: &Name) -> Result<Connection, WatchError> {
+    let node = ControlPlane::find(inner, cluster)
+        .ok_or_else(|| WatchError::Files("this machine runs no control plane".to_owned()))?;
+    let server = BALANCER.parse().map_err(|_| WatchError::Form)?;
+    Identity { server, ..Identity::of(&node)? }.connect().await
 }
 
 /// Connects without checking the rights, which needs etcd: for the pages that every user may read, such as `/readyz`.

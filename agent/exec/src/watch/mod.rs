@@ -49,7 +49,7 @@ use crate::network;
 use crate::progress::StepError;
 use crate::reachability::answers::OtherPod;
 use crate::tls::client::{ClientError, Connection};
-pub(crate) use identity::connect;
+pub(crate) use identity::{connect, connect_balanced};
 use judge::{Lists, Waiting};
 use table::Table;
 use workloads::Kind;

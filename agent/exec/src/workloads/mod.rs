@@ -23,7 +23,7 @@ use crate::watch::{WatchError, connect};
 
 /// Interval of the attempts.
 const EVERY: Duration = Duration::from_secs(20);
-/// Every so many times ended pods are deleted, too.
+/// Every so many times ended pods are deleted, too, and the nodes' rights for drains are checked.
 const DELETE_EVERY: u32 = 3;
 /// Time limit of a request.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -55,6 +55,11 @@ impl Exec {
                     {
                         tracing::debug!(%cluster, "cannot delete pods that a shutdown ended: {error}");
                     }
+                    if (turn % DELETE_EVERY == 0 || !settled.contains_key(&cluster))
+                        && let Err(error) = grant_drain_rights(&node).await
+                    {
+                        tracing::debug!(%cluster, "cannot let nodes read what their drains need: {error}");
+                    }
                     let Ok(Some(tree)) = node.selected_tree() else { continue };
                     if settled.get(&cluster) == Some(&tree) {
                         continue;
@@ -70,6 +75,10 @@ impl Exec {
             }
         });
     }
+}
+
+async fn grant_drain_rights(node: &ControlPlane) -> Result<(), WatchError> {
+    Ok(crate::drain::rights::grant(&mut connect(node).await?).await?)
 }
 
 /// Returns whether nothing is left to do.

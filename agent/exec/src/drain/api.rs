@@ -1,0 +1,198 @@
+//! Carries out the decisions of a [`Drain`] at the API server.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use qb_model::ids::Millis;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::blockers::Options;
+use super::objects::{Budget, Node, Pod, Workload};
+use super::state::{Action, Drain, Replacements, Snapshot, Status};
+use crate::progress::StepError;
+use crate::tls::client::{ClientError, Connection};
+use crate::watch::WatchError;
+use crate::watch::kubelet::{LIMIT, connect_as_kubelet, node_name};
+
+/// Most decisions in one call: a change of the cordon is followed by another one at once.
+const DECISIONS: usize = 3;
+/// Most characters of the reason for which an eviction is refused. An admission webhook can send any text.
+const REASON_CHARS: usize = 240;
+
+/// One node of a cluster, at its API server.
+pub(crate) struct NodeApi {
+    api: Connection,
+    name: String,
+}
+
+fn parse<T: DeserializeOwned>(object: Value) -> Result<T, WatchError> {
+    serde_json::from_value(object).map_err(|_| WatchError::Form)
+}
+
+impl NodeApi {
+    pub(super) fn new(api: Connection, name: &str) -> Self {
+        Self { api, name: name.to_owned() }
+    }
+
+    /// This machine's node. Kubernetes lets every kubelet cordon its own node and evict its pods.
+    pub(crate) async fn own() -> Result<Self, WatchError> {
+        Ok(Self::new(connect_as_kubelet().await?, &node_name().await?))
+    }
+
+    /// None if the cluster has no such node.
+    pub(super) async fn find(&mut self) -> Result<Option<Node>, WatchError> {
+        parse(self.api.get_json(&format!("/api/v1/nodes/{}", self.name), LIMIT).await?)
+    }
+
+    /// # Errors
+    /// The API does not answer, or the cluster has no such node.
+    pub(crate) async fn node(&mut self) -> Result<Node, StepError> {
+        self.find().await?.ok_or_else(|| {
+            let text =
+                format!("the cluster has no node {}: restart its kubelet to register it again", self.name);
+            StepError::new(text, "")
+        })
+    }
+
+    pub(crate) async fn set_cordoned(&mut self, cordoned: bool) -> Result<(), WatchError> {
+        let patch = json!({"spec": {"unschedulable": cordoned}}).to_string();
+        Ok(self.api.merge_patch(&format!("/api/v1/nodes/{}", self.name), patch, LIMIT).await?)
+    }
+
+    /// Lifts the cordon if this drain has set it.
+    pub(crate) async fn uncordon(&mut self, drain: &mut Drain) -> Result<(), WatchError> {
+        if drain.owns_cordon {
+            self.set_cordoned(false).await?;
+            drain.owns_cordon = false;
+        }
+        Ok(())
+    }
+
+    /// Takes a drain as far as it gets without waiting. `store` is called with its state before anything is changed in
+    /// the cluster, and at the end; the next call needs the last state.
+    ///
+    /// # Errors
+    /// The API does not answer, or `store` fails. The call can be repeated.
+    pub(crate) async fn drain(
+        &mut self,
+        mut drain: Drain,
+        options: &Options,
+        now: Millis,
+        mut store: impl FnMut(&Drain) -> Result<(), StepError>,
+    ) -> Result<Status, StepError> {
+        for _ in 0..DECISIONS {
+            let seen = self.observe(&mut drain).await?;
+            let before = drain.clone();
+            match drain.decide(&seen, options, now) {
+                Action::SetCordoned(cordoned) => {
+                    store(&drain)?;
+                    self.set_cordoned(cordoned).await?;
+                }
+                Action::Report(status) => {
+                    if let Status::Blocked(report) | Status::TakenBack(report) = &status
+                        && drain != before
+                    {
+                        tracing::warn!(node = %self.name, "{}", report.full_cause());
+                    }
+                    return store(&drain).map(|()| status);
+                }
+                Action::Evict(pods) => {
+                    self.record_workloads(&mut drain, &pods).await?;
+                    store(&drain)?;
+                    let mut refusals = BTreeMap::new();
+                    for pod in &pods {
+                        if !pod.is_terminating()
+                            && let Some(why) = self.evict(pod, seen.node.policy_version()).await?
+                        {
+                            refusals.insert(pod.metadata.uid.clone(), why);
+                        }
+                    }
+                    let text = drain.record_evictions(&pods, &refusals, options, now);
+                    return store(&drain).map(|()| Status::Waiting(text));
+                }
+            }
+        }
+        Ok(Status::Waiting(format!("something else keeps changing the cordon of {}", self.name)))
+    }
+
+    /// Checks once whether the evicted pods have been replaced. The first call starts the time limit.
+    pub(crate) async fn replacements(
+        &mut self,
+        drain: &mut Drain,
+        now: Millis,
+    ) -> Result<Replacements, WatchError> {
+        let mut workloads = BTreeMap::new();
+        for name in Vec::from_iter(drain.ready_before.keys().cloned()) {
+            if let Some(workload) = self.workload(drain, &name).await? {
+                workloads.insert(name, workload);
+            }
+        }
+        Ok(drain.judge_replacements(&workloads, now))
+    }
+
+    async fn observe(&mut self, drain: &mut Drain) -> Result<Snapshot, StepError> {
+        let node = self.node().await?;
+        let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name);
+        let list = self.api.get_json(&path, LIMIT).await.map_err(WatchError::from)?;
+        let pods = parse(list["items"].clone())?;
+        let mut budgets: Option<Vec<Budget>> = None;
+        if drain.needs_budgets() || !node.is_cordoned() {
+            let path = format!("/apis/{}/poddisruptionbudgets", node.policy_version());
+            budgets = parse(self.get_if_allowed(drain, &path).await?["items"].clone())?;
+        }
+        Ok(Snapshot { node, pods, budgets: budgets.unwrap_or_default() })
+    }
+
+    /// Reads what needs the rights of [`super::rights`]. Null if it does not exist, or if they are missing: the drain
+    /// then goes on, since the API server enforces budgets in any case.
+    async fn get_if_allowed(&mut self, drain: &mut Drain, path: &str) -> Result<Value, WatchError> {
+        match self.api.get_json(path, LIMIT).await {
+            Err(ClientError::Refused(_, StatusCode::FORBIDDEN)) => {
+                if !std::mem::replace(&mut drain.lacks_rights, true) {
+                    tracing::warn!(
+                        "this node may not read {path}, so its drain checks neither budgets in advance nor replacements; \
+                         upgrade the agents of the control plane nodes"
+                    );
+                }
+                Ok(Value::Null)
+            }
+            answer => Ok(answer?),
+        }
+    }
+
+    async fn workload(&mut self, drain: &mut Drain, name: &str) -> Result<Option<Workload>, WatchError> {
+        parse(self.get_if_allowed(drain, &format!("/apis/apps/v1/namespaces/{name}")).await?)
+    }
+
+    async fn record_workloads(&mut self, drain: &mut Drain, pods: &[&Pod]) -> Result<(), WatchError> {
+        for name in Vec::from_iter(pods.iter().filter_map(|pod| pod.workload())) {
+            if !drain.ready_before.contains_key(&name) {
+                let ready = self.workload(drain, &name).await?.map_or(0, |found| found.status.ready_replicas);
+                drain.ready_before.insert(name, ready);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for the eviction of one pod. Returns the reason if that is refused.
+    async fn evict(&mut self, pod: &Pod, version: &str) -> Result<Option<String>, WatchError> {
+        let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);
+        // A StatefulSet gives the next pod the same name.
+        let eviction = json!({
+            "apiVersion": version,
+            "kind": "Eviction",
+            "metadata": {"namespace": namespace, "name": name},
+            "deleteOptions": {"preconditions": {"uid": pod.metadata.uid}},
+        });
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
+        let (status, body) = self.api.post(&path, eviction.to_string(), LIMIT).await?;
+        if status.is_success() || status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+        // The cause names the budget.
+        let why = answer["details"]["causes"][0]["message"].as_str().or(answer["message"].as_str());
+        Ok(Some(why.unwrap_or(status.as_str()).chars().take(REASON_CHARS).collect()))
+    }
+}

@@ -1,0 +1,238 @@
+//! Drains against a mock of the API server on loopback.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::http::{Method, StatusCode, Uri};
+use qb_model::ids::{Digest, Millis};
+use serde_json::{Value, json};
+
+use super::api::NodeApi;
+use super::blockers::Options;
+use super::leaving;
+use super::state::{BLOCKED_MS, Drain, Replacements, Status};
+use super::state_tests::{budget, empty_dir, node, patched, pod, tolerant, unmanaged};
+use super::stored::DrainFile;
+use crate::dir::Dir;
+use crate::progress::StepError;
+use crate::tls::client::Connection;
+use crate::watch::kubelet::LIMIT;
+
+/// The node `h2`, its pods, and the ReplicaSet `web` with two replicas.
+#[derive(Default)]
+struct Cluster {
+    node: Value,
+    pods: Vec<Value>,
+    budgets: Vec<Value>,
+    ready: u32,
+    lacks_rights: bool,
+    /// The requests that changed something.
+    changes: Vec<String>,
+}
+
+impl Cluster {
+    fn answer(&mut self, method: &str, path: &str, body: &Value) -> (StatusCode, Value) {
+        let found = match (method, Vec::from_iter(path.split('/').skip(1)).as_slice()) {
+            ("GET", ["api", "v1", "nodes", "h2"]) => self.node.clone(),
+            ("PATCH", ["api", "v1", "nodes", "h2"]) => {
+                self.changes.push(format!("unschedulable={}", body["spec"]["unschedulable"]));
+                self.node = patched(self.node.take(), body);
+                self.node.clone()
+            }
+            ("GET", ["api", "v1", "pods?fieldSelector=spec.nodeName%3Dh2"]) => json!({"items": self.pods}),
+            ("POST", ["api", "v1", "namespaces", "shop", "pods", name, "eviction"]) => {
+                return self.evict(name, body);
+            }
+            ("GET", ["apis", ..]) if self.lacks_rights => return (StatusCode::FORBIDDEN, json!({})),
+            ("GET", ["apis", "policy", "v1", "poddisruptionbudgets"]) => json!({"items": self.budgets}),
+            ("GET", ["apis", "apps", "v1", "namespaces", "shop", "replicasets", "web"]) => {
+                json!({"spec": {"replicas": 2}, "status": {"readyReplicas": self.ready}})
+            }
+            _ => Value::Null,
+        };
+        (if found.is_null() { StatusCode::NOT_FOUND } else { StatusCode::OK }, found)
+    }
+
+    fn evict(&mut self, name: &str, eviction: &Value) -> (StatusCode, Value) {
+        let at = self.pods.iter().position(|pod| pod["metadata"]["name"] == name).unwrap();
+        assert_eq!(eviction["deleteOptions"]["preconditions"]["uid"], self.pods[at]["metadata"]["uid"]);
+        let app = self.pods[at]["metadata"]["labels"]["app"].as_str().unwrap().to_owned();
+        if self
+            .budgets
+            .iter()
+            .any(|one| one["metadata"]["name"] == *app && one["status"]["disruptionsAllowed"] == 0)
+        {
+            let cause = json!({"message": format!("The disruption budget {app} needs more pods")});
+            return (StatusCode::TOO_MANY_REQUESTS, json!({"details": {"causes": [cause]}}));
+        }
+        self.changes.push(format!("evict {name} by {}", eviction["apiVersion"].as_str().unwrap()));
+        self.ready -= u32::from(app == "web");
+        if !self.pods.remove(at)["spec"]["tolerations"].is_null() {
+            self.pods.push(patched(pod(&app, 100 + self.changes.len() as u32), &tolerant()));
+        }
+        (StatusCode::CREATED, json!({}))
+    }
+}
+
+struct Fixture {
+    cluster: Arc<Mutex<Cluster>>,
+    api: NodeApi,
+    root: Dir,
+    _temp: tempfile::TempDir,
+}
+
+impl Fixture {
+    async fn new(pods: Vec<Value>, budgets: Vec<Value>) -> Self {
+        let cluster = Arc::new(Mutex::new(Cluster {
+            node: node(false),
+            pods,
+            budgets,
+            ready: 2,
+            ..Cluster::default()
+        }));
+        let shared = Arc::clone(&cluster);
+        let router = axum::Router::new().fallback(move |method: Method, uri: Uri, body: Bytes| {
+            let body = serde_json::from_slice(&body).unwrap_or_default();
+            let (status, body) = shared.lock().unwrap().answer(method.as_str(), &uri.to_string(), &body);
+            std::future::ready((status, Json(body)))
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let api = NodeApi::new(Connection::open_plain(address, LIMIT).await.unwrap(), "h2");
+        let temp = tempfile::tempdir().unwrap();
+        let root = Dir::open(&temp.path().canonicalize().unwrap()).unwrap();
+        Self { cluster, api, root, _temp: temp }
+    }
+
+    fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().unwrap()
+    }
+
+    fn stored(&self) -> Drain {
+        DrainFile { root: &self.root, path: "drain.json" }
+            .read()
+            .unwrap()
+            .map(|(_, drain)| drain)
+            .unwrap_or_default()
+    }
+
+    /// One round for maintenance. Only the file remembers the earlier ones.
+    async fn drain(&mut self, now: u64) -> Status {
+        let (drain, file) = (self.stored(), DrainFile { root: &self.root, path: "drain.json" });
+        let store = |drain: &Drain| file.write(Digest([1; 32]), drain);
+        self.api.drain(drain, &Options::MAINTENANCE, Millis(now), store).await.unwrap()
+    }
+
+    async fn detach(&mut self, order: u8) -> Result<(), StepError> {
+        let file = DrainFile { root: &self.root, path: "drain.json" };
+        leaving::drain(&mut self.api, (&"main".parse().unwrap(), Digest([order; 32])), &file, |_| ()).await
+    }
+}
+
+#[tokio::test]
+async fn a_pod_that_tolerates_every_taint_is_evicted_once_and_its_replacement_is_awaited() {
+    let mut site = Fixture::new(vec![patched(pod("web", 1), &tolerant())], vec![]).await;
+    assert_eq!(
+        site.drain(0).await,
+        Status::Waiting("the drain waits for terminating pods: shop/web-1".into())
+    );
+    assert_eq!(site.drain(1).await, Status::Drained);
+    assert_eq!(site.cluster().pods.len(), 1, "its replacement runs on this node");
+
+    let mut drain = site.stored();
+    for _ in 0..2 {
+        site.api.uncordon(&mut drain).await.unwrap();
+    }
+    assert_eq!(
+        site.cluster().changes,
+        ["unschedulable=true", "evict web-1 by policy/v1", "unschedulable=false"]
+    );
+    let waiting = "waiting for replacements of evicted pods: shop/replicasets/web (1 of 2 ready)";
+    assert_eq!(
+        site.api.replacements(&mut drain, Millis(2)).await.unwrap(),
+        Replacements::Waiting(waiting.into())
+    );
+    site.cluster().ready = 2;
+    assert_eq!(site.api.replacements(&mut drain, Millis(3)).await.unwrap(), Replacements::Ready);
+}
+
+#[tokio::test]
+async fn a_drain_that_cannot_end_evicts_nothing_and_leaves_the_cordon_as_it_was() {
+    for (was_cordoned, changes) in
+        [(false, vec!["unschedulable=true", "unschedulable=false"]), (true, vec![])]
+    {
+        let pods = vec![pod("web", 1), pod("db", 0), patched(pod("shell", 1), &unmanaged())];
+        let mut site = Fixture::new(pods, vec![budget("db", 1, 1)]).await;
+        site.cluster().node = node(was_cordoned);
+        assert!(matches!(site.drain(0).await, Status::Blocked(_)));
+        let Status::TakenBack(report) = site.drain(BLOCKED_MS).await else { panic!("it goes on") };
+        assert_eq!(
+            report.text(),
+            "the drain is blocked by pods without a controller: shop/shell-1; pods whose disruption budget never allows \
+             an eviction: shop/db-0 (budget db); delete the pods that have no controller, and add replicas or relax the budget"
+        );
+        assert_eq!(site.cluster().changes, changes);
+    }
+}
+
+#[tokio::test]
+async fn without_rights_a_drain_goes_on_names_the_budget_and_times_out() {
+    let mut site = Fixture::new(vec![pod("db", 0)], vec![budget("db", 1, 1)]).await;
+    site.cluster().lacks_rights = true;
+    let cause = "pods whose eviction is refused: shop/db-0 (The disruption budget db needs more pods)";
+    for now in [0, Options::MAINTENANCE.timeout_ms] {
+        assert_eq!(site.drain(now).await, Status::Waiting(format!("the drain waits for {cause}")));
+    }
+    let Status::TakenBack(report) = site.drain(Options::MAINTENANCE.timeout_ms).await else {
+        panic!("it goes on")
+    };
+    assert_eq!(report.cause(), format!("the drain was held for 30 minutes by {cause}"));
+    assert!(site.stored().lacks_rights);
+    assert_eq!(site.cluster().changes, ["unschedulable=true", "unschedulable=false"]);
+}
+
+#[tokio::test]
+async fn nothing_is_changed_unless_the_state_is_stored() {
+    let mut site = Fixture::new(vec![pod("web", 1)], vec![]).await;
+    for cordoned in [false, true] {
+        site.cluster().node = node(cordoned);
+        let full = |_: &Drain| Err(StepError::new("the disk is full", ""));
+        site.api.drain(Drain::default(), &Options::MAINTENANCE, Millis(0), full).await.unwrap_err();
+    }
+    assert_eq!(site.cluster().changes, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_detach_keeps_empty_dir_data_and_says_how_to_discard_it() {
+    let mut site = Fixture::new(vec![pod("web", 1), patched(pod("cache", 1), &empty_dir())], vec![]).await;
+    site.cluster().node["status"]["nodeInfo"]["kubeletVersion"] = "v1.20.2".into();
+    let StepError { text, remedy } = site.detach(1).await.unwrap_err();
+    assert_eq!(text, "the drain is blocked by pods with emptyDir data: shop/cache-1");
+    assert!(
+        remedy.contains("`qb kubectl main -- drain h2 --ignore-daemonsets --delete-emptydir-data`"),
+        "{remedy}"
+    );
+    assert_eq!(site.cluster().changes, ["unschedulable=true"]);
+
+    site.cluster().pods.pop();
+    site.detach(1).await.unwrap();
+    assert_eq!(site.cluster().changes[1..], ["evict web-1 by policy/v1beta1"]);
+
+    // The list of an earlier order does not count for a later one.
+    site.cluster().pods.push(patched(pod("cache", 2), &empty_dir()));
+    assert!(site.detach(2).await.unwrap_err().text.contains("shop/cache-2"));
+}
+
+#[tokio::test]
+async fn a_dead_or_deleted_node_leaves_without_evictions() {
+    let mut site = Fixture::new(vec![patched(pod("cache", 1), &empty_dir())], vec![]).await;
+    site.cluster().node["status"]["conditions"][0]["status"] = "Unknown".into();
+    site.detach(1).await.unwrap();
+    site.cluster().node = Value::Null;
+    site.detach(2).await.unwrap();
+    assert_eq!(site.cluster().changes, ["unschedulable=true"]);
+}

@@ -1,0 +1,228 @@
+//! The state of one drain, and what it does next. Pure.
+//!
+//! ```text
+//!   cordon ──> list the pods ──> check ──> evict, until the listed pods have gone ──> drained
+//!     ^                            │ blocked for 30 s    │ no progress
+//!     └── when the cause is gone ──┴───── taken back <───┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use qb_model::ids::Millis;
+use serde::{Deserialize, Serialize};
+
+use super::blockers::{self, Options};
+use super::objects::{Budget, Node, Pod, Workload};
+use super::report::Report;
+
+/// Milliseconds for which a drain may be blocked before it is taken back. A workload may be scaling just now, and some
+/// operators move their pods when they see the cordon.
+pub(super) const BLOCKED_MS: u64 = 30_000;
+/// Milliseconds after which a drain that timed out begins again, if its caller still asks for it.
+pub(super) const RETRY_MS: u64 = 60 * 60_000;
+/// Milliseconds that replacements of evicted pods get to become ready, once the node takes pods again.
+pub(super) const REPLACEMENTS_MS: u64 = 10 * 60_000;
+
+/// What the API shows. The pods were read after the node.
+pub(super) struct Snapshot {
+    pub(super) node: Node,
+    pub(super) pods: Vec<Pod>,
+    /// Empty unless [`Drain::needs_budgets`].
+    pub(super) budgets: Vec<Budget>,
+}
+
+/// How far a drain is.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    Drained,
+    /// Pods are being evicted.
+    Waiting(String),
+    /// It could not end, so it evicts nothing. The node is still cordoned.
+    Blocked(Report),
+    /// It has given up, and has lifted its cordon.
+    TakenBack(Report),
+}
+
+/// What to do next. The drain must be stored first.
+#[derive(Debug)]
+pub(super) enum Action<'a> {
+    /// Cordon or uncordon the node, and decide again.
+    SetCordoned(bool),
+    /// Evict those of these pods that are not terminating, then call [`Drain::record_evictions`].
+    Evict(Vec<&'a Pod>),
+    Report(Status),
+}
+
+/// Whether the pods that replace the evicted ones are ready.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Replacements {
+    Ready,
+    Waiting(String),
+    /// They were not ready within [`REPLACEMENTS_MS`].
+    TimedOut(String),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Phase {
+    /// The pods are not listed yet.
+    #[default]
+    New,
+    /// Nothing of the list was evicted yet.
+    Checking { since: Millis },
+    /// `steps_left` counts evictions and terminations, and `since` is when it last fell.
+    Evicting { since: Millis, steps_left: usize },
+    /// Taken back before the first eviction.
+    Refused,
+    /// Taken back because the pods with the UIDs `held` did not leave.
+    TimedOut { since: Millis, held: BTreeSet<String>, report: Report },
+}
+
+/// One drain of one node. Its caller stores it, so that it continues after a restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Drain {
+    phase: Phase,
+    /// Whether this drain cordoned the node. No other cordon is ever lifted.
+    pub(crate) owns_cordon: bool,
+    /// The UIDs of the pods that have to go. Pods that come later tolerate the cordon, and would come again.
+    pods: BTreeSet<String>,
+    /// By [workload](Pod::workload), how many pods were ready before its first eviction.
+    pub(super) ready_before: BTreeMap<String, u32>,
+    /// Whether the API refused to show budgets or workloads, as it does until a control plane node grants that.
+    pub(crate) lacks_rights: bool,
+    /// When the wait for replacements began.
+    waiting_since: Option<Millis>,
+}
+
+impl Drain {
+    /// `owns_cordon` says that a cordon which the node has now was set for this drain.
+    pub(crate) fn new(owns_cordon: bool) -> Self {
+        Self { owns_cordon, ..Self::default() }
+    }
+
+    /// Budgets are judged before the first eviction only. Later, this drain's own evictions change their numbers.
+    pub(super) fn needs_budgets(&self) -> bool {
+        !matches!(self.phase, Phase::Evicting { .. })
+    }
+
+    pub(super) fn decide<'a>(&mut self, seen: &'a Snapshot, options: &Options, now: Millis) -> Action<'a> {
+        let is_cordoned = seen.node.is_cordoned();
+        let is_skipped = options.skip_unready_node && !seen.node.is_ready();
+        self.owns_cordon &= is_cordoned;
+        let mut pods = Vec::from_iter(seen.pods.iter().filter(|pod| options.must_leave(pod)));
+        let uids = |pods: &[&Pod]| pods.iter().map(|pod| pod.metadata.uid.clone()).collect();
+        let blockers = |pods: &[&Pod]| blockers::find(&seen.node.metadata.name, pods, &seen.budgets, options);
+
+        if matches!(self.phase, Phase::Refused | Phase::TimedOut { .. }) && !is_skipped {
+            // The node has taken pods again, so the list follows. After a drain by hand, pods that came back stay out.
+            pods.retain(|pod| {
+                !is_cordoned || !pod.tolerates_cordon() || self.pods.contains(&pod.metadata.uid)
+            });
+            self.pods = uids(&pods);
+            let cause = match &self.phase {
+                Phase::TimedOut { since, held, report } => {
+                    (now.since(*since) < RETRY_MS && !held.is_disjoint(&self.pods)).then(|| report.clone())
+                }
+                _ => blockers(&pods),
+            };
+            match cause {
+                Some(_) if self.owns_cordon => return Action::SetCordoned(false),
+                Some(report) => return Action::Report(Status::TakenBack(report)),
+                None => self.phase = Phase::Checking { since: now },
+            }
+        }
+        if !is_cordoned {
+            (self.phase, self.owns_cordon) = (Phase::New, true);
+            return Action::SetCordoned(true);
+        }
+        if is_skipped {
+            return Action::Report(Status::Drained);
+        }
+        if self.phase == Phase::New {
+            (self.phase, self.pods) = (Phase::Checking { since: now }, uids(&pods));
+        }
+        pods.retain(|pod| self.pods.contains(&pod.metadata.uid));
+        if let Phase::Checking { since } = self.phase {
+            match blockers(&pods) {
+                Some(report) if now.since(since) < BLOCKED_MS => {
+                    return Action::Report(Status::Blocked(report));
+                }
+                Some(_) => {
+                    self.phase = Phase::Refused;
+                    return self.decide(seen, options, now);
+                }
+                None => self.phase = Phase::Evicting { since: now, steps_left: 2 * pods.len() },
+            }
+        }
+        if pods.is_empty() { Action::Report(Status::Drained) } else { Action::Evict(pods) }
+    }
+
+    /// Takes note of a round of evictions, and returns what the drain waits for. `refusals` has the API's reason by UID.
+    /// Only this times a drain out, so one that was paused for long gets another try first.
+    pub(super) fn record_evictions(
+        &mut self,
+        pods: &[&Pod],
+        refusals: &BTreeMap<String, String>,
+        options: &Options,
+        now: Millis,
+    ) -> String {
+        let (mut refused, mut terminating) = (Vec::new(), Vec::new());
+        for pod in pods {
+            match refusals.get(&pod.metadata.uid) {
+                Some(why) => refused.push(format!("{} ({why})", pod.full_name())),
+                None => terminating.push(pod.full_name()),
+            }
+        }
+        let report =
+            |opening: &str, [for_refused, for_terminating]: [&str; 2]| {
+                Report::new(opening)
+                    .with("pods whose eviction is refused", refused.clone(), for_refused)
+                    .with("terminating pods", terminating.clone(), for_terminating)
+            };
+        if let Phase::Evicting { since, steps_left } = &mut self.phase {
+            if pods.len() + refusals.len() < *steps_left {
+                (*since, *steps_left) = (now, pods.len() + refusals.len());
+            }
+            let latest = pods.iter().filter_map(|pod| pod.grace_period_end()).fold(*since, Millis::max);
+            if now.since(latest) >= options.timeout_ms {
+                let opening = format!("the drain was held for {} minutes by", options.timeout_ms / 60_000);
+                let remedies = [
+                    "make room for their replacements or relax their budgets",
+                    "check the finalizers and volumes of the terminating pods",
+                ];
+                let held = pods.iter().map(|pod| pod.metadata.uid.clone()).collect();
+                self.phase = Phase::TimedOut { since: now, held, report: report(&opening, remedies) };
+            }
+        }
+        report("the drain waits for", ["", ""]).text()
+    }
+
+    /// Compares workloads with their state before the drain. One that `workloads` lacks was deleted. A workload that was
+    /// unwell before, or was scaled down since, is not expected to have more ready pods than it can.
+    pub(super) fn judge_replacements(
+        &mut self,
+        workloads: &BTreeMap<String, Workload>,
+        now: Millis,
+    ) -> Replacements {
+        let mut late = Vec::new();
+        self.ready_before.retain(|name, before| {
+            let Some(workload) = workloads.get(name) else { return false };
+            let (ready, wanted) = (workload.status.ready_replicas, workload.spec.replicas.min(*before));
+            late.extend((ready < wanted).then(|| format!("{name} ({ready} of {wanted} ready)")));
+            ready < wanted
+        });
+        if late.is_empty() {
+            Replacements::Ready
+        } else if now.since(*self.waiting_since.get_or_insert(now)) < REPLACEMENTS_MS {
+            Replacements::Waiting(
+                Report::new("waiting for").with("replacements of evicted pods", late, "").text(),
+            )
+        } else {
+            let report =
+                Report::new(format!("{} minutes after the node returned,", REPLACEMENTS_MS / 60_000));
+            let remedy = "`kubectl describe pod` shows why their pods do not start";
+            Replacements::TimedOut(report.with("evicted pods are not replaced", late, remedy).text())
+        }
+    }
+}
