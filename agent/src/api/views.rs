@@ -5,6 +5,7 @@
 //! | `site` | `qb site status` |
 //! | `node` | `qb node list`, `qb node show` |
 //! | `cluster` | `qb cluster list`, `qb cluster show` |
+//! | `leaving` | why a node cannot leave its cluster, in both |
 //! | `admins` | `qb admin list`, `qb token list` |
 
 pub(super) use cluster::trouble;
@@ -12,6 +13,7 @@ pub(super) use cluster::trouble;
 mod admins;
 mod care;
 mod cluster;
+mod leaving;
 mod node;
 mod site;
 

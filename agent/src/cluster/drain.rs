@@ -137,7 +137,7 @@ async fn drain(drainer: &Arc<Drainer>, cluster: &Name, order: Assignment) {
     tokio::select! {
         result = carry_out(drainer, order) => {
             if let Err((title, text, remedy)) = result
-                // It is retried every minute: the same failure is logged only once.
+                // It is retried again and again: the same failure is logged only once.
                 && drainer.drains.fail(&leaving, &title, &text, &remedy)
                 // A failure without a remedy passes by itself.
                 && !remedy.is_empty()
@@ -194,9 +194,11 @@ async fn publish_progress(
 ) {
     while shown.changed().await.is_ok() {
         let steps = shown.borrow_and_update().clone();
-        // A new attempt has no details while it waits: the reason of the previous one stays visible.
+        // A new attempt has no details while it waits: the reason of the previous one stays visible. A failure is
+        // shown when the attempt ends, together with its remedy.
         let open = |s: &&StepProgress| {
-            !matches!(s.state, StepState::Done | StepState::Waiting) && !s.detail.is_empty()
+            !matches!(s.state, StepState::Done | StepState::Waiting | StepState::Failed)
+                && !s.detail.is_empty()
         };
         if let Some(step) = steps.iter().find(open) {
             drainer.drains.show(&leaving, &step.title, &step.detail, "");

@@ -10,6 +10,7 @@ mod care;
 mod conformance;
 mod demo;
 mod disaster;
+mod drains;
 mod etcd;
 mod events;
 mod exports;

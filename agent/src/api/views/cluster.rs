@@ -79,7 +79,8 @@ impl SiteData<'_> {
             upgrade: upgrades::of_cluster(self.state, cluster),
             addons: addons::addons(self.state, self.board, cluster),
             stages: self.stages(cluster),
-            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now),
+            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now)
+                .map(|wait| self.with_cause_of_cluster(wait, cluster)),
             kubernetes: why::kubernetes(self.state, self.board, cluster, self.now)
                 .map(|health| kubernetes(&cluster.name, health)),
             options: self.options(cluster),
@@ -106,7 +107,8 @@ impl SiteData<'_> {
             unwell,
             labels: addons::labels(self.state, record),
             taints: addons::taints(self.state, record),
-            waiting_on: why::of_node(self.state, self.board, record, self.now),
+            waiting_on: why::of_node(self.state, self.board, record, self.now)
+                .map(|wait| self.with_cause_of_node(wait, &record.node)),
             upkeep: self.upkeep(record),
         }
     }

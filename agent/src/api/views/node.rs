@@ -123,7 +123,8 @@ impl SiteData<'_> {
             agent_upgrade: upgrades::of_node(self.state, &record.node),
             waiting_on: self
                 .under_maintenance(record)
-                .or_else(|| why::of_node(self.state, self.board, record, self.now)),
+                .or_else(|| why::of_node(self.state, self.board, record, self.now))
+                .map(|wait| self.with_cause_of_node(wait, &record.node)),
             maintenance: self.maintenance(record),
             ..self.blank(record.node, record.host.clone(), state, record.since)
         }
