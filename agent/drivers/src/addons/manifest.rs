@@ -1,6 +1,7 @@
 //! Parses a manifest as kubectl does, so that a file that is no manifest, or holds a Secret, is never signed.
 
 use serde_json::Value;
+use serde_saphyr::options::DuplicateKeyPolicy;
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::Object;
@@ -23,6 +24,9 @@ pub enum Problem {
     /// A document lacks this field, or it is not a string.
     #[error("this is not a Kubernetes object that can be applied: it has no {0}")]
     Missing(&'static str),
+    /// A document says twice, and differently, which object it is. kubectl would drop the first one.
+    #[error("this object has two different kinds, names or namespaces")]
+    Merged,
     /// It has placeholders of a template.
     #[error("this is a template whose {{{{ }}}} are not filled in")]
     Template,
@@ -35,7 +39,8 @@ impl Problem {
     /// What to do about it.
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Syntax(_) => "correct that line; objects are separated by a line with ---",
+            Self::Syntax(_) => "correct that line",
+            Self::Merged => "separate objects by a line with ---",
             Self::Empty => "check what wrote the file; to remove an add-on: qb cluster addon remove --help",
             Self::NotAnObject => {
                 "check that the file is the manifest itself, and not a web page or an error message"
@@ -75,9 +80,9 @@ fn json_documents(text: &str) -> Option<Vec<(usize, Value)>> {
 }
 
 /// The documents of a text, each with its first line.
-fn documents(text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
+fn documents(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Vec<(usize, Value)>, ManifestError> {
     let number = |line: u64| usize::try_from(line).unwrap_or(usize::MAX).max(1);
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let options = serde_saphyr::options! { legacy_octal_numbers: true, duplicate_keys: duplicate_keys };
     let parsed: Result<Vec<Spanned<Value>>, _> = serde_saphyr::from_multiple_with_options(text, options);
     let error = match parsed {
         Ok(all) => {
@@ -101,8 +106,16 @@ fn documents(text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
     })
 }
 
-/// The objects of a text, with lists replaced by their items.
+/// The objects of a text, with lists replaced by their items. Of a repeated key the last value counts, as for kubectl:
+/// charts often repeat a label.
 fn flattened(text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
+    flattened_with(text, DuplicateKeyPolicy::LastWins)
+}
+
+fn flattened_with(
+    text: &str,
+    duplicate_keys: DuplicateKeyPolicy,
+) -> Result<Vec<(usize, Value)>, ManifestError> {
     fn add(line: usize, mut value: Value, all: &mut Vec<(usize, Value)>) {
         let kind = value["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
         let api_version = value["apiVersion"].clone();
@@ -120,7 +133,7 @@ fn flattened(text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
         }
     }
     let mut all = Vec::new();
-    for (line, value) in documents(text)? {
+    for (line, value) in documents(text, duplicate_keys)? {
         add(line, value, &mut all);
     }
     Ok(all)
@@ -186,7 +199,8 @@ pub fn check(text: &str) -> Result<(), ManifestError> {
     if all.is_empty() {
         return Err(ManifestError { line: 1, problem: Problem::Empty });
     }
-    for (line, value) in &all {
+    let by_first_keys = flattened_with(text, DuplicateKeyPolicy::FirstWins)?;
+    for (at, (line, value)) in all.iter().enumerate() {
         let fail = |problem| ManifestError { line: *line, problem };
         if is_secret(value) || embeds_secret(value) {
             return Err(fail(Problem::Secret));
@@ -195,6 +209,9 @@ pub fn check(text: &str) -> Result<(), ManifestError> {
             return Err(fail(Problem::NotAnObject));
         }
         let object = Object::of(value).map_err(|field| fail(Problem::Missing(field)))?;
+        if by_first_keys.get(at).is_none_or(|(_, first)| Object::of(first).as_ref() != Ok(&object)) {
+            return Err(fail(Problem::Merged));
+        }
         if let Some(inside) = placeholder(&object, value) {
             let wanted = ["{{", inside].concat();
             let below = text.lines().skip(line - 1).position(|text| text.contains(&wanted));
@@ -228,11 +245,8 @@ mod tests {
         refused(&MAP.replace("name", "generateName"), 1, Problem::Missing("metadata.name"));
         refused(&format!("{JSON}\n\n{{}}"), 3, Problem::Missing("apiVersion"));
         // Without --- between them, kubectl would silently drop the first object.
-        let error = check(&format!("{MAP}{POD}")).unwrap_err();
-        assert!(
-            error.line == 5 && error.to_string().contains("duplicate mapping key `apiVersion`"),
-            "{error}"
-        );
+        refused(&format!("{POD}---\n{MAP}{POD}"), 9, Problem::Merged);
+        refused(&format!("{}{MAP}", MAP.replace("ConfigMap", "Secret")), 1, Problem::Merged);
     }
 
     #[test]
@@ -273,6 +287,8 @@ mod tests {
         for (text, count) in [
             (format!("---\n# a comment\n---\n{MAP}---\n{POD}---\n"), 2),
             (format!("{JSON}\n{JSON}\n"), 2),
+            (format!("{MAP}  labels:\n    app: a\n    app: b\n  name: a\n"), 1),
+            (format!("{POD}    args: [\n      a,\n    ]\n"), 1),
             (format!(r#"{{"apiVersion": "v1", "kind": "List", "items": [{JSON}]}}"#), 1),
             (
                 format!(
