@@ -98,6 +98,8 @@ pub mod kind {
     pub const LEDGER: u8 = 49;
     /// Tell another machine of a channel what was just sent on it: the intent that set it, and the ledger.
     pub const SENT: u8 = 50;
+    /// Get the plan of removing an add-on from a control plane node: the names of cluster and add-on, answered by lines.
+    pub const ADDON_REMOVAL: u8 = 60;
     /// Get the list of a bundle's chunks that a node has (control lane), or the bytes of a chunk (lane
     /// `/qb/blob/1`): [`super::BlobRequest`], answered by [`super::BlobAnswer`].
     pub const BLOB: u8 = 100;

@@ -81,8 +81,8 @@ pub fn planned_addon(state: &SiteState, cluster: &Name, addon: &Name, lines: &[S
     [first].into_iter().chain(gone).chain(new).chain(dropped.unwrap_or_default()).collect()
 }
 
-/// The plan of removing an add-on. The site knows the objects of a manifest, but not those in a bundle, and does not ask
-/// the cluster: the control plane node decides about each object when it deletes.
+/// The plan of removing an add-on, as far as the site knows it: the objects of a manifest, but not those in a bundle. The
+/// first line names the add-on. `addon_removal` replaces the others by what the cluster says.
 pub fn planned_removal(state: &SiteState, cluster: &Name, addon: &Name) -> Vec<String> {
     let known = state.cluster(cluster).and_then(|c| c.addons.get(addon));
     let objects = known.and_then(|known| manifest::objects(&signed_lines(state, known)?.join("\n")));

@@ -21,7 +21,7 @@ use crate::monitor::board;
 /// Deadline of a request to the node that knows.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-fn executor(node: &Node) -> Result<&RemoteExec, String> {
+pub(super) fn executor(node: &Node) -> Result<&RemoteExec, String> {
     node.exec
         .get()
         .and_then(|exec| exec.remote())

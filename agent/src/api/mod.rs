@@ -6,6 +6,7 @@
 //! |---|---|
 //! | site, nodes (`qb node list`), clusters, admins, join tokens, alerts, history | `views` |
 //! | labels, taints and add-ons of clusters | `addons` |
+//! | what removing an add-on would delete | `addon_removal` |
 //! | upgrades of agents and clusters | `upgrades` |
 //! | intents, plans, audit, preflight, metrics | the file of that name |
 //!
@@ -21,6 +22,7 @@
 //! | `peers` | answers the requests of other members |
 //! | `member_knocks` | asks other members for the machines that knock there |
 
+mod addon_removal;
 pub mod addons;
 pub mod audit;
 mod export;

@@ -13,8 +13,8 @@ use qb_model::liveness::Observation;
 use qb_model::{NodeId, wire};
 use tokio_util::task::TaskTracker;
 
-use crate::api::inspection;
 use crate::api::services::Services;
+use crate::api::{addon_removal, inspection};
 use crate::cluster::drain::{self, Drainer};
 use crate::cluster::join_secrets::{self, JoinSecrets};
 use crate::cluster::tunnel;
@@ -154,6 +154,7 @@ impl PeerRequests {
             kind::TIME => answer(body, &crate::context::events::now()),
             kind::WORKLOADS => answer(body, &inspection::own_workloads(node, from, read(body)?).await?),
             kind::LOGS => answer(body, &inspection::own_logs(node, from).await?),
+            kind::ADDON_REMOVAL => answer(body, &addon_removal::ask_executor(node, read(body)?).await?),
             kind::TARGET => answer(body, &self.with.targets.status(&read(body)?)),
             kind::LEDGER => answer(body, &self.with.channels.ledger(&read(body)?)),
             kind::SENT => answer(body, &self.with.channels.adopt(from, read(body)?).await),

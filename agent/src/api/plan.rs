@@ -365,7 +365,7 @@ pub fn problem(reason: &Reason) -> Problem {
 }
 
 /// The digest of a plan: of everything that it shows except the position of the log and this digest.
-fn digest(view: &PlanView) -> qb_model::Digest {
+pub(super) fn digest(view: &PlanView) -> qb_model::Digest {
     let mut hash = Sha256::new();
     hash.update(b"qb/plan/1\0");
     let shown = (&view.sentence, &view.changes, &view.nodes, &view.rejected);

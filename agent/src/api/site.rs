@@ -232,12 +232,14 @@ impl Site for AgentSite {
     async fn plan(&self, request: PlanRequest) -> Answer<PlanView> {
         let intent = Intent::parse(request.payload.as_bytes())
             .map_err(|e| Problem::malformed("payload", e, "send the payload that `qb` would sign"))?;
-        Ok(self
+        let mut view = self
             .with_data(false, |data| {
                 let (state, board, raft, now) = (data.state, data.board, data.raft, data.now);
                 Planner { state, board, raft, head: data.head(), now }.plan(&intent)
             })
-            .await)
+            .await;
+        super::addon_removal::complete(&self.with.node, &intent.action, &mut view).await;
+        Ok(view)
     }
 
     async fn preflight(&self, request: PreflightRequest) -> Answer<PreflightView> {

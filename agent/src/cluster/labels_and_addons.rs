@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use qb_drivers::addons::JobProblem;
 use qb_exec::limits::LABEL_INTENTS;
 use qb_exec::{LabelsRequest, StageError};
 use qb_model::assignment::Citation;
@@ -25,6 +26,25 @@ use crate::site::addons::choice;
 
 /// How long an add-on may wait for its images and pods before it counts as failed.
 const PATIENCE: Duration = Duration::from_secs(600);
+
+/// The time for which an add-on has been waited for.
+struct Wait {
+    since: Instant,
+    /// When one of its Jobs was last seen running; at first the same as `since`.
+    advanced: Instant,
+}
+
+impl Wait {
+    /// The time to add to the usual pause after an attempt that waits for `text`; none if the add-on counts as failed. A
+    /// Job may run for any time.
+    fn pause(&mut self, text: &str, now: Instant) -> Option<Duration> {
+        if JobProblem::is_running(text) {
+            self.advanced = now;
+        }
+        // Each attempt applies a manifest, so the pause grows with the time that has passed.
+        (now - self.advanced < PATIENCE).then(|| (now - self.since).min(PATIENCE) / 20)
+    }
+}
 
 /// Something that is applied on a schedule of its own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,8 +151,8 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
     let Some(exec) = node.exec.get() else { return };
     let (mut state, mut link) = (node.state.clone(), exec.link());
     let mut schedules: BTreeMap<Item, Schedule<Desired>> = BTreeMap::new();
-    // Since when intents have been waited for.
-    let mut waiting: BTreeMap<Vec<Digest>, Instant> = BTreeMap::new();
+    // By the intents that are waited for.
+    let mut waiting: BTreeMap<Vec<Digest>, Wait> = BTreeMap::new();
     loop {
         let connected = node.connected();
         let able = link.borrow_and_update().waits.is_empty() && !*node.revoked.borrow();
@@ -146,6 +166,8 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
             // A member that becomes responsible again starts over: another one applied them in the meantime.
             schedules.retain(|item, _| all.contains_key(item));
             maintained.retain(|item| all.contains_key(item));
+            waiting
+                .retain(|digests, _| all.values().any(|cites| cites.iter().map(|c| &c.digest).eq(digests)));
             earliest(&mut schedules, name, all, now)
         };
         if let Some((item, due, cites)) = due {
@@ -153,10 +175,9 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
             let (schedule, now) = (schedules.entry(item.clone()).or_default(), Instant::now());
             match &mut done {
                 Err(error) if error.remedy.is_empty() => {
-                    let since = *waiting.entry(due.cites.clone()).or_insert(now);
-                    if now - since < PATIENCE {
-                        // Each attempt applies a manifest, so the pause grows with the time that has passed.
-                        schedule.waits(due.clone(), now + (now - since) / 20);
+                    let wait = waiting.entry(due.cites.clone()).or_insert(Wait { since: now, advanced: now });
+                    if let Some(pause) = wait.pause(&error.text, now) {
+                        schedule.waits(due.clone(), now + pause);
                     } else {
                         error.remedy =
                             format!("`qb cluster workloads {}` and `qb events` say why", due.cluster);
@@ -281,6 +302,22 @@ mod tests {
     fn failed(text: &str) -> Result<(), StageError> {
         let remedy = "again".to_owned();
         Err(StageError { step: 1, title: "t".into(), text: text.into(), remedy, returned: false })
+    }
+
+    #[test]
+    fn an_add_on_does_not_fail_while_its_job_runs() {
+        let (start, minutes) = (Instant::now(), |n: u64| Duration::from_secs(60 * n));
+        let job =
+            qb_drivers::addons::manifest::objects("{apiVersion: batch/v1, kind: Job, metadata: {name: a}}");
+        let job = job.expect("a manifest").remove(0);
+        let [running, stuck] =
+            [JobProblem::Running, JobProblem::Unfinished].map(|of| of(job.clone()).to_string());
+        let mut wait = Wait { since: start, advanced: start };
+        assert_eq!(wait.pause(&stuck, start), Some(Duration::ZERO));
+        assert_eq!(wait.pause(&stuck, start + minutes(10)), None);
+        assert_eq!(wait.pause(&running, start + minutes(90)), Some(Duration::from_secs(30)));
+        assert!(wait.pause(&stuck, start + minutes(99)).is_some());
+        assert_eq!(wait.pause(&stuck, start + minutes(100)), None);
     }
 
     #[test]

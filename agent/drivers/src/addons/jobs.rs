@@ -1,6 +1,8 @@
 //! Runs each Job of an add-on once for each version. Applying a Job again would not do: Kubernetes deletes one that has
 //! `ttlSecondsAfterFinished`, and refuses to change one. So the record says for which version a Job has run.
 
+use std::fmt;
+
 use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -49,10 +51,32 @@ pub enum JobStep {
 /// Why the Jobs of an add-on are not done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JobProblem {
-    /// This one is still running.
+    /// This one has a running pod.
+    Running(Object),
+    /// This one has not ended, and has no running pod.
     Unfinished(Object),
     /// This one failed, and does not run again for this version.
     Failed(Object),
+}
+
+/// How the text of [`JobProblem::Running`] ends.
+const RUNNING: &str = " is still running";
+
+impl JobProblem {
+    /// Whether a text is that of [`Self::Running`]. An executor tells its agent what an add-on waits for as a text only.
+    pub fn is_running(text: &str) -> bool {
+        text.starts_with("Job ") && text.ends_with(RUNNING)
+    }
+}
+
+impl fmt::Display for JobProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Running(job) => write!(f, "{job}{RUNNING}"),
+            Self::Unfinished(job) => write!(f, "{job} has not finished and has no running pod"),
+            Self::Failed(job) => write!(f, "{job} has failed"),
+        }
+    }
 }
 
 impl Object {
@@ -67,6 +91,12 @@ fn has_condition(job: &Value, kind: &str) -> bool {
 
 fn is_finished(job: &Value) -> bool {
     has_condition(job, "Complete") || has_condition(job, "Failed")
+}
+
+/// Before Kubernetes 1.24 a Job counts only its active pods, which include those that cannot start.
+fn has_running_pod(job: &Value) -> bool {
+    let status = &job["status"];
+    status["ready"].as_u64().or(status["active"].as_u64()).is_some_and(|pods| pods > 0)
 }
 
 /// Whether a Job was applied with the `spec` of this manifest. Its own `spec` has defaults, so it cannot be compared.
@@ -127,9 +157,10 @@ impl Update {
         entries.filter_map(|entry| entry.run.as_mut()).for_each(|run| run.state = State::Started);
     }
 
-    /// Notes which Jobs of this version have failed. Returns one of them, or else one that is still running.
+    /// Notes which Jobs of this version have failed. Returns one of them, or else one that has not ended, a running one
+    /// first: the others may be waiting for it.
     pub fn job_problem(&mut self, live: &[Value]) -> Option<JobProblem> {
-        let (mut failed, mut unfinished) = (None, None);
+        let (mut failed, mut running, mut unfinished) = (None, None, None);
         for entry in &mut self.entries {
             let is_desired = self.desired.iter().any(|(own, _)| own.is_same(&entry.object));
             let has_begun =
@@ -138,13 +169,17 @@ impl Update {
             if let Some(job) = entry.object.find(live) {
                 run.state = if has_condition(job, "Failed") { State::Failed } else { State::Started };
                 if !is_finished(job) && job["spec"]["suspend"] != true {
-                    unfinished.get_or_insert_with(|| entry.object.clone());
+                    let first = if has_running_pod(job) { &mut running } else { &mut unfinished };
+                    first.get_or_insert_with(|| entry.object.clone());
                 }
             }
             if run.state == State::Failed {
                 failed.get_or_insert_with(|| entry.object.clone());
             }
         }
-        failed.map(JobProblem::Failed).or(unfinished.map(JobProblem::Unfinished))
+        failed
+            .map(JobProblem::Failed)
+            .or(running.map(JobProblem::Running))
+            .or(unfinished.map(JobProblem::Unfinished))
     }
 }

@@ -211,6 +211,15 @@ impl Removal {
         list(self.deleted.iter().map(Object::reference).collect())
     }
 
+    /// The lines of a plan: each object that is deleted, then each that stays.
+    pub fn plan(&self) -> Vec<String> {
+        if self.deleted.is_empty() && self.kept.is_empty() {
+            return vec!["  The cluster has no object of this add-on.".to_owned()];
+        }
+        let deleted = self.deleted.iter().map(|object| format!("  - {object}"));
+        deleted.chain(self.kept.iter().map(|line| format!("  = {line}"))).collect()
+    }
+
     /// A sentence for each object that stays, with the reason.
     pub fn kept(&self) -> &[String] {
         &self.kept

@@ -180,6 +180,9 @@ pub(super) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
     if *work == Work::Logs {
         return guard::logs::of_services(host).await.map(Outcome::Logs);
     }
+    if let Work::PlanAddonRemoval(addon) = work {
+        return labels::on_host::plan_removal(host, addon).await.map(Outcome::Plan);
+    }
     if let Work::Answer(question, after_us) = work {
         return crate::questions::on_host::answer(host, question, *after_us).await.map(Outcome::Answered);
     }
@@ -233,6 +236,7 @@ async fn is_done(host: &Host, work: &Work) -> Result<bool, StepError> {
         | Work::PowerOff
         | Work::Defragment
         | Work::Answer(..)
+        | Work::PlanAddonRemoval(_)
         | Work::Logs => Ok(false),
         Work::Release(leaver) => drain::on_host::is_removed(host, leaver).await,
         Work::Bindings(admins) => access::on_host::are_current(host, admins).await,
@@ -246,7 +250,7 @@ async fn do_work(host: &Host, work: &Work) -> Result<(), StepError> {
         Work::Restore => policies::on_host::restore_with_network(host).await.map(drop),
         Work::Guard { images, .. } => guard::on_host::repair(host, *images).await,
         // These change nothing.
-        Work::Logs | Work::Answer(..) => Ok(()),
+        Work::Logs | Work::Answer(..) | Work::PlanAddonRemoval(_) => Ok(()),
         Work::Defragment => crate::upkeep::defragment::run(host).await,
         Work::Options { published, server } => {
             options::on_host::apply(host, published, server.as_deref()).await

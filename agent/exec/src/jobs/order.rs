@@ -201,6 +201,8 @@ pub(crate) enum Outcome {
     },
     /// The last lines of services.
     Logs(Vec<ServiceLog>),
+    /// The lines of a plan.
+    Plan(Vec<String>),
     /// The answer to a question.
     Answered(qb_model::question::Reply),
     /// The system's packages are current.
@@ -295,6 +297,8 @@ pub(crate) enum Work {
         /// Its bundle, which is unpacked; none if it is removed.
         bundle: Option<Digest>,
     },
+    /// List what removing this add-on would delete, and what would stay.
+    PlanAddonRemoval(Name),
     /// Update labels, taints and add-ons.
     #[serde(rename = "keep")]
     Maintain(Vec<Maintained>),

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use qb_drivers::access::BINDING_LABEL;
 use qb_drivers::addon_sets::rollout;
-use qb_drivers::addons::{self, Addon, CONTENT_FORMAT, Container, JobProblem, JobStep, Update};
+use qb_drivers::addons::{self, Addon, CONTENT_FORMAT, Container, JobProblem, JobStep, Removal, Update};
 use qb_drivers::kept::{self, ANSWER_BYTES, NAMESPACE, RecordError};
+use qb_model::ids::Name;
 use serde_json::Value;
 
 use super::on_host::{REMEDY, cannot_read, write_record};
@@ -60,13 +61,21 @@ pub(super) async fn update(host: &Host, addon: &Addon, is_whole: bool) -> Result
         run(host, &args, String::new()).await?.success("kubectl delete configmap", REMEDY)?;
     }
     match jobs {
-        Some(JobProblem::Failed(job)) => Err(StepError::new(
-            format!("{job} has failed"),
+        Some(failed @ JobProblem::Failed(_)) => Err(StepError::new(
+            failed.to_string(),
             "the logs of its pods say why; it runs again when the add-on is set with a changed manifest",
         )),
-        Some(JobProblem::Unfinished(job)) => Err(waits(format!("{job} has not finished"))),
+        Some(unfinished) => Err(waits(unfinished.to_string())),
         None => applied.iter().find_map(rollout::without_ready_pod).map_or(Ok(()), |text| Err(waits(text))),
     }
+}
+
+/// The lines of the plan of removing an add-on, from the cluster as it is. Changes nothing.
+pub(super) async fn plan_removal(host: &Host, name: &Name) -> Result<Vec<String>, StepError> {
+    let mut update = begin(host, &Addon { name: name.clone(), manifest: None, version: None }).await?;
+    let live = read(host, &update).await?;
+    update.observe(&live);
+    Ok(judge(host, &update, &live).await?.plan())
 }
 
 fn waits(text: String) -> StepError {
@@ -187,8 +196,8 @@ async fn run_jobs(host: &Host, update: &mut Update, steps: Vec<JobStep>) -> Resu
     Ok(())
 }
 
-/// Deletes the left over objects that may go.
-async fn prune(host: &Host, update: &Update, live: &[Value]) -> Result<(), StepError> {
+/// Decides which of the left over objects may go.
+async fn judge(host: &Host, update: &Update, live: &[Value]) -> Result<Removal, StepError> {
     let selector = format!("{}={}", BINDING_LABEL.0, BINDING_LABEL.1);
     let args = ["get", "configmaps", "-n", NAMESPACE, "-l", &selector, "-o", "json"];
     let records = run(host, &args, String::new()).await?.success("kubectl get configmaps", REMEDY)?;
@@ -198,6 +207,12 @@ async fn prune(host: &Host, update: &Update, live: &[Value]) -> Result<(), StepE
         let content = content(host, &container).await.inspect_err(|error| eprintln!("{}", error.text));
         removal.judge(&container, content.ok().as_deref());
     }
+    Ok(removal)
+}
+
+/// Deletes the left over objects that may go.
+async fn prune(host: &Host, update: &Update, live: &[Value]) -> Result<(), StepError> {
+    let removal = judge(host, update, live).await?;
     if let Some(list) = removal.to_delete() {
         let output = run(host, &["delete", "--ignore-not-found", "--wait=false", "-f", "-"], list).await?;
         if output.is_ok() || !only_unknown_kinds(&output.tail) {

@@ -240,6 +240,24 @@ async fn what_an_add_on_created_is_deleted_when_no_manifest_has_it() {
 }
 
 #[tokio::test]
+async fn the_plan_of_a_removal_is_what_the_removal_does() {
+    let (f, web) = (Fixture::new(), "web".parse().unwrap());
+    assert_eq!(plan_removal(&f.host, &web).await.unwrap(), ["  The cluster has no object of this add-on."]);
+    f.create(&shop()[1]);
+    f.set(&shop()).await.unwrap();
+    let before = f.cluster().objects.clone();
+    let lines = [
+        "  - Service shop/front",
+        "  = ConfigMap shop/settings stays: it existed before, or nothing shows that the add-on created it",
+        "  = Namespace shop stays: it holds ConfigMap settings",
+    ];
+    assert_eq!(plan_removal(&f.host, &web).await.unwrap(), lines);
+    assert_eq!(f.cluster().objects, before);
+    f.set(&[]).await.unwrap();
+    assert_eq!(f.names(), "settings shop");
+}
+
+#[tokio::test]
 async fn what_existed_before_stays_wherever_the_executor_is_killed() {
     for calls in 0..12 {
         let f = Fixture::new();
@@ -377,7 +395,15 @@ async fn a_job_runs_once_for_each_version() {
         assert_eq!(error.remedy, "", "{error:?}");
         error.text
     };
-    assert_eq!(waits_for(&[job("1")]).await, "Job shop/migrate has not finished");
+    assert_eq!(waits_for(&[job("1")]).await, "Job shop/migrate has not finished and has no running pod");
+    for (status, is_running) in [
+        (json!({"active": 1, "ready": 0}), false),
+        (json!({"active": 1, "ready": 1}), true),
+        (json!({"active": 1}), true),
+    ] {
+        f.edit("migrate", "status", status);
+        assert_eq!(JobProblem::is_running(&waits_for(&[job("1")]).await), is_running);
+    }
     f.cluster().objects.remove("migrate");
     f.set(&[job("1")]).await.unwrap();
     assert_eq!(f.cluster().jobs_created, 1, "its time to live is over");

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::{AccessError, CitedIntent, TrustGrounds};
 use crate::exec::Exec;
-use crate::jobs::order::{HostJob, Lane, Maintained, Work};
+use crate::jobs::order::{HostJob, Lane, Maintained, Outcome, Work};
 use crate::jobs::runner::Task;
 use crate::limits::LABEL_INTENTS;
 use crate::progress::{StageError, StepError};
@@ -99,6 +99,27 @@ impl Exec {
             }
         }
         self.run_maintained(&cluster, items, stop).await
+    }
+
+    /// The lines of the plan of removing an add-on: what would be deleted now, and what would stay. It changes nothing,
+    /// and so needs no intent.
+    pub(crate) async fn plan_addon_removal(
+        &self,
+        cluster: Name,
+        addon: Name,
+    ) -> Result<Vec<String>, StepError> {
+        self.0.check_has_cluster(&cluster)?;
+        let task = Task {
+            // Somebody waits for the answer, and jobs of the add-ons' own lane may take minutes.
+            lane: Lane::Bindings,
+            title: "plan the removal of an add-on",
+            limit: MARGIN,
+            job: HostJob::new(cluster, Work::PlanAddonRemoval(addon)),
+        };
+        match self.0.runner.run(self.0.helpers()?, task, &CancellationToken::new(), |_| ()).await? {
+            Outcome::Plan(lines) => Ok(lines),
+            _ => Err(StepError::damaged("the helper's result")),
+        }
     }
 
     /// Has the helper update these items.

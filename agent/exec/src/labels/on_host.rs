@@ -3,6 +3,7 @@
 
 use qb_drivers::kept::{ANSWER_BYTES, NAMESPACE, RecordError};
 use qb_drivers::marks::{self, NodeMarks};
+use qb_model::ids::Name;
 
 use crate::host::Host;
 use crate::jobs::order::Maintained;
@@ -12,15 +13,26 @@ use crate::progress::StepError;
 
 pub(super) const REMEDY: &str = "it is tried again; `qb cluster list` shows the control plane nodes";
 
-/// Updates all items. A failure does not stop the others; the first one is returned.
-pub(crate) async fn update(host: &Host, items: &[Maintained]) -> Result<(), StepError> {
-    // Only the administrator's credential may do this. The kubelet's, which every node has, may not.
+/// Only the administrator's credential may do these things. The kubelet's, which every node has, may not.
+fn check_is_admin(host: &Host) -> Result<(), StepError> {
     if !api::has(host, ADMIN)? {
         return Err(StepError::new(
             format!("/{ADMIN} is not on this machine"),
             "a control plane node must do this: `qb cluster list` shows them",
         ));
     }
+    Ok(())
+}
+
+/// The lines of the plan of removing an add-on. Changes nothing.
+pub(crate) async fn plan_removal(host: &Host, addon: &Name) -> Result<Vec<String>, StepError> {
+    check_is_admin(host)?;
+    super::addon::plan_removal(host, addon).await
+}
+
+/// Updates all items. A failure does not stop the others; the first one is returned.
+pub(crate) async fn update(host: &Host, items: &[Maintained]) -> Result<(), StepError> {
+    check_is_admin(host)?;
     let mut failed = Ok(());
     for item in items {
         let done = match item {

@@ -34,6 +34,7 @@ pub(crate) enum Request {
     DrainForUpgrade(Box<(CitedIntent, TrustGrounds)>),
     EndUpgradeDrain,
     AuditLog(Name, BTreeMap<String, u64>),
+    PlanAddonRemoval(Name, Name),
 }
 
 /// The executor's answer, or why it refuses.
@@ -44,6 +45,9 @@ pub(super) async fn answer(exec: &Exec, request: Request) -> Result<Answer, Stri
             return exec.workloads(&cluster, logs).await.map(Box::new).map(Answer::Workloads);
         }
         Request::Logs(cluster) => return exec.service_logs(&cluster).await.map(Answer::Logs),
+        Request::PlanAddonRemoval(cluster, addon) => {
+            return exec.plan_addon_removal(cluster, addon).await.map(Answer::Plan).map_err(|e| e.text);
+        }
         Request::Changed(cluster, changed) => exec.cluster_changed(&cluster, changed),
         Request::Renew(sealed) => exec.accept_renewal(&sealed).map_err(|e| e.text)?,
         Request::BackUpEvery(cluster, ms) => exec.back_up_every(&cluster, ms),
@@ -169,6 +173,14 @@ impl RemoteExec {
     ) -> Result<Option<(String, AuditLogHead)>, RemoteError> {
         match self.request(wire::Request::Care(Request::AuditLog(cluster, recorded))).await? {
             Answer::AuditLog(next) => Ok(next),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// The lines of the plan of removing an add-on from a cluster whose control plane node this is.
+    pub async fn plan_addon_removal(&self, cluster: Name, addon: Name) -> Result<Vec<String>, RemoteError> {
+        match self.request(wire::Request::Care(Request::PlanAddonRemoval(cluster, addon))).await? {
+            Answer::Plan(lines) => Ok(lines),
             other => Err(unexpected(other)),
         }
     }

@@ -200,6 +200,8 @@ pub(crate) enum Answer {
     Drain(Option<String>),
     /// The name of a file of the API's audit log and its head; none if all are recorded.
     AuditLog(Option<(String, qb_model::audit_log::AuditLogHead)>),
+    /// The lines of a plan.
+    Plan(Vec<String>),
 }
 
 /// What an executor reports about itself.

@@ -1,0 +1,94 @@
+//! Completes the plan of removing an add-on with the objects that its cluster has. A control plane node judges them by
+//! the same code with which it deletes them later.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use qb_model::Name;
+use qb_model::action::{Action, NodeRole};
+use qb_model::assignment::KUBEADM;
+use qb_portal::view::PlanView;
+
+use super::{inspection, plan};
+use crate::context::node::Node;
+use crate::context::text::clean_line;
+use crate::messages::kind;
+use crate::monitor::board;
+
+/// How long a plan waits for the cluster. Listing a namespace takes a request for each kind.
+const DEADLINE: Duration = Duration::from_secs(25);
+
+/// The lines of the plan, from this control plane node's executor.
+pub(super) async fn ask_executor(node: &Node, (cluster, addon): (Name, Name)) -> Result<Vec<String>, String> {
+    inspection::executor(node)?.plan_addon_removal(cluster, addon).await.map_err(|e| e.to_string())
+}
+
+/// The lines of the plan, from the first control plane node that can tell. Agents before 0.3.0 cannot.
+async fn ask_cluster(node: &Arc<Node>, cluster: &Name, addon: &Name) -> Result<Vec<String>, String> {
+    let (state, board, now) = (node.site(), board::latest(node).await, node.site_now());
+    let control = state.members(cluster).filter(|n| n.phase.role() == Some(NodeRole::ControlPlane));
+    let mut control: Vec<_> = control.filter(|n| n.phase.serves() && board.answers(&n.node, now)).collect();
+    control.sort_by_key(|n| n.node != node.id());
+    let mut why = "none of its control plane nodes answers".to_owned();
+    for member in control {
+        let names = (cluster.clone(), addon.clone());
+        let answer = if member.node == node.id() {
+            ask_executor(node, names).await
+        } else {
+            node.request(member.node, kind::ADDON_REMOVAL, &names, DEADLINE).await.map_err(|e| e.to_string())
+        };
+        match answer {
+            Ok(lines) => return Ok(lines),
+            Err(error) => why = format!("{}: {error}", member.host),
+        }
+    }
+    Err(why)
+}
+
+/// Puts the cluster's answer in place of the lines that the site made from the manifest. Without an answer these stay, and
+/// the plan says so.
+fn merge(changes: &mut Vec<String>, answer: Result<Vec<String>, String>) {
+    match answer {
+        Ok(lines) => {
+            changes.truncate(1);
+            changes.extend(lines.iter().map(|line| clean_line(line)));
+        }
+        Err(why) => changes.push(format!(
+            "! The cluster cannot be asked, so this plan does not show which objects stay: {}",
+            clean_line(&why)
+        )),
+    }
+}
+
+/// Completes the plan of an action that removes an add-on from a cluster of Kubernetes. Any other plan stays as it is.
+pub(super) async fn complete(node: &Arc<Node>, action: &Action, view: &mut PlanView) {
+    let Action::ClusterAddonRemove { cluster, addon } = action else { return };
+    let is_kubernetes = node.site().cluster(cluster).is_some_and(|known| known.driver.as_str() == KUBEADM);
+    if view.rejected.is_some() || !is_kubernetes {
+        return;
+    }
+    let answer = tokio::time::timeout(DEADLINE, ask_cluster(node, cluster, addon)).await;
+    let late = |_| Err(format!("it did not answer within {} s", DEADLINE.as_secs()));
+    merge(&mut view.changes, answer.unwrap_or_else(late));
+    view.digest = plan::digest(view);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_has_the_clusters_objects_or_says_why_not() {
+        let merged = |answer| {
+            let mut changes = vec!["- add-on web".to_owned(), "  - Service a  unless".to_owned()];
+            merge(&mut changes, answer);
+            changes
+        };
+        assert_eq!(merged(Ok(vec!["  - Service b\u{1b}".to_owned()])), ["- add-on web", "  - Service b"]);
+        let without = merged(Err("h1: upgrade it".to_owned()));
+        assert!(
+            without.len() == 3 && without[2].ends_with("which objects stay: h1: upgrade it"),
+            "{without:?}"
+        );
+    }
+}
