@@ -76,7 +76,46 @@ pub(super) fn of_ones_own(lab: &Lab, first: &Host, second: &Host) -> Result<()> 
         "{PINNED}! pinned shop.example/till:v1.1.0 && ! test -e /var/lib/qb/exec/clusters/main/addons/till"
     );
     until(second, "its images are released", &released)?;
+    of_a_manifest(first)?;
     first.shell("rm /tmp/said").map(drop)
+}
+
+/// Sets a manifest that names a namespace that exists, with a Job that Kubernetes deletes as soon as it has ended.
+const MANIFEST: &str = r#"k create namespace theirs; k -n theirs create configmap orders
+    cat >/tmp/shop.yaml <<END
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: theirs}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: theirs}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: migrate, namespace: theirs}, spec: {ttlSecondsAfterFinished: 0, completions: 0,
+  template: {spec: {restartPolicy: Never, containers: [{name: c, image: "$(image)"}]}}}}
+END
+    qb cluster addon set main shop -f /tmp/shop.yaml -y"#;
+
+/// A Job does not run again, and a removal deletes only what the add-on created, as its plan says.
+fn of_a_manifest(host: &Host) -> Result<()> {
+    let (applied, no_job) = (
+        "qb cluster addon list main | grep 'shop .*applied'",
+        "fails 1 NotFound k -n theirs get job migrate",
+    );
+    run(host, "a manifest of one's own", MANIFEST)?;
+    until(host, "its Job has run", &format!("set -e; {applied}; {no_job}"))?;
+    let again = "k -n theirs delete configmap settings; qb cluster addon set main shop -f /tmp/shop.yaml -y; rm /tmp/shop.yaml";
+    run(host, "the same manifest again", again)?;
+    until(host, "it is applied again", &format!("set -e; k -n theirs get configmap settings; {applied}"))?;
+    let once = "test $(k -n theirs get events --field-selector involvedObject.name=migrate \
+        -o jsonpath='{.items[*].involvedObject.uid}' | xargs -rn1 | sort -u | wc -l) = 1";
+    let remove = "fails 0 '- ConfigMap theirs/settings$' qb cluster addon remove main shop -y
+        grep -q 'Namespace theirs stays: it existed before' /tmp/said";
+    run(host, "its Job ran once, and the plan is the cluster's", &format!("{no_job}; {once}; {remove}"))?;
+    until(host, "it is removed", "fails 1 NotFound k -n kube-system get configmap qb-addon-shop")?;
+    run(
+        host,
+        "what existed before is left",
+        "fails 1 NotFound k -n theirs get configmap settings; k -n theirs get configmap orders
+        test $(k get namespace theirs -o jsonpath={.status.phase}) = Active; k delete namespace theirs --wait=false",
+    )
 }
 
 /// Add-ons with files of a publisher, what else is typed, and what shows in the cluster that its values count.
