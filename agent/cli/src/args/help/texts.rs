@@ -156,10 +156,11 @@ pub const ADDON_SET: &str = "Examples:
 An add-on of the catalogue is downloaded with its images, signed with your publisher key and sent
 to the site, unless the site has it. The command ends when its pods are ready.
 
-A control plane node applies the objects, every ten minutes again, and deletes those that a new
-version no longer contains. All get the label qb.addon=NAME. In a manifest of your own each needs
-a name, and Secrets are refused, since it is stored in the site's log for good. Nodes must be able
-to pull its images.";
+A control plane node applies the objects, every ten minutes again; a Job runs once for each version.
+All get the label qb.addon=NAME. An object that a new version lacks is deleted if the add-on created
+it, unless it holds data or objects of others. In a manifest of your own each object needs a name,
+and Secrets are refused, since it is stored in the site's log for good. Nodes must be able to pull
+its images.";
 /// Of `qb cluster attach`.
 pub const ATTACH: &str = "Examples:
   qb cluster attach clus100 -n 3 --plan
