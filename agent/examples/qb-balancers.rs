@@ -78,6 +78,7 @@ async fn measure(nodes: u16) -> Result<()> {
             connections: limits::CONNECTIONS,
             view: watch::Sender::new(View::default()),
             publish: Box::new(drop),
+            handover: std::sync::Arc::default(),
             cancel: cancel.clone(),
         }));
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
+use qb_agent::cluster::balancer::Service;
 use qb_agent::context::config::CliOptions;
 use qb_agent::context::enrolment;
 use qb_agent::daemon;
@@ -16,6 +17,8 @@ use qb_agent::membership::reset::{self, Reset};
 use qb_agent::membership::show;
 use qb_agent::monitor::preflight::local::{self, Planned};
 use qb_agent::process::start;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 /// What is logged if the variable `QB_LOG` is not set.
 const FILTER: &str = "info,openraft=error,libp2p=warn,multistream_select=warn";
@@ -75,6 +78,9 @@ enum Command {
         #[command(flatten)]
         given: Box<CliOptions>,
     },
+    /// Balance this node's connections to the API servers; qb-balancer.service runs it
+    #[command(hide = true)]
+    Balancer(Service),
     /// Run a process of the rehearsal driver; the agent starts it
     #[command(hide = true, disable_help_flag = true)]
     StandIn {
@@ -131,6 +137,7 @@ fn main() -> ExitCode {
             .read()
             .map_err(Into::into)
             .and_then(|o| print(&serde_json::to_string(&local::findings(&planned, o)?)?)),
+        Command::Balancer(service) => run_balancer(service),
         Command::Man { dir } => man(&dir).map_err(Into::into),
         Command::StandIn { args } => qb_exec::standin::main(&args).map_err(anyhow::Error::from),
     };
@@ -212,7 +219,7 @@ fn run(given: CliOptions) -> Result<()> {
     qb_service::release_memory_at_rest();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ended = runtime.block_on(async {
-        let mut term = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+        let mut term = signal(SignalKind::terminate())?;
         let stop = async move {
             tokio::select! {
                 _ = term.recv() => {}
@@ -225,4 +232,17 @@ fn run(given: CliOptions) -> Result<()> {
     // for it.
     runtime.shutdown_background();
     ended
+}
+
+fn run_balancer(service: Service) -> Result<()> {
+    qb_service::log("qb-balancer", "info", &[]);
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let (mut term, cancel) = (signal(SignalKind::terminate())?, CancellationToken::new());
+        let stop = cancel.clone();
+        tokio::spawn(async move {
+            term.recv().await;
+            stop.cancel();
+        });
+        service.run(cancel).await
+    })
 }

@@ -12,6 +12,7 @@ use qb_model::ids::{Digest, Generation, HostName, Version};
 use qb_model::settings::Subnet;
 use serde::{Deserialize, Serialize};
 
+use crate::kubeadm::own_services::OwnService;
 use crate::path::RelPath;
 
 pub use kubeadm::{Kubeadm, KubeadmVerb};
@@ -25,6 +26,10 @@ pub enum HostUnit {
     Containerd,
     /// The kubelet.
     Kubelet,
+    /// The balancer of API servers.
+    Balancer,
+    /// The standby for the pod network.
+    Network,
 }
 
 impl HostUnit {
@@ -33,6 +38,8 @@ impl HostUnit {
         match self {
             Self::Containerd => "qb-containerd.service",
             Self::Kubelet => "kubelet.service",
+            Self::Balancer => "qb-balancer.service",
+            Self::Network => "qb-network.service",
         }
     }
 }
@@ -153,6 +160,11 @@ pub enum HostAction {
     Start {
         /// The unit.
         unit: HostUnit,
+    },
+    /// Installs and starts a service. Check: it runs, with a copy of the present program.
+    Install {
+        /// The service.
+        service: OwnService,
     },
     /// Stops and disables a unit. Check: it is neither active nor enabled.
     Stop {
@@ -328,7 +340,7 @@ impl HostAction {
             Self::Select { .. } | Self::Plugins => "bundle",
             Self::Files { .. } => "files",
             Self::Settings { .. } => "kernel",
-            Self::Enable { .. } | Self::Start { .. } => "unit",
+            Self::Enable { .. } | Self::Start { .. } | Self::Install { .. } => "unit",
             Self::Stop { .. } => "stop",
             Self::Images { .. } => "images",
             Self::Network(_) => "network",

@@ -138,6 +138,7 @@ pub use join::{JOIN_LIFE_MS, MintError, MintRequest, PURPOSE as JOIN_PURPOSE};
 pub use labels::{LabelsRequest, VerifiedLabels};
 pub use maintenance::{CordonRequest, MaintenanceRequest};
 pub use network::Peers;
+pub use policies::standby::run_network_standby;
 pub use progress::{StageDone, StageError, StepProgress, StepState};
 pub use questions::QuestionRequest;
 pub use seal::{SealContext, SealError, SealSecret, SealedSecret};

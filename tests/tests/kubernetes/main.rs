@@ -25,6 +25,7 @@ mod restart;
 mod rolling;
 mod slow;
 mod unfit;
+mod unmanaged;
 mod up;
 mod versions;
 

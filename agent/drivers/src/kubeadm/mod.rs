@@ -20,6 +20,7 @@ pub mod etcd_member;
 mod files;
 pub mod images;
 mod join;
+pub mod own_services;
 mod prepare;
 mod release;
 mod restore;
@@ -45,7 +46,7 @@ use release::Release;
 
 /// TCP port of an API server.
 pub const API_SERVER_PORT: u16 = 6443;
-/// Where each node reaches an API server: the balancer of its agent.
+/// Where each node reaches an API server: its own balancer.
 pub const BALANCER: &str = "127.0.0.1:6444";
 /// The executor's directory of clusters on a host where qb was installed from a package.
 pub const CLUSTERS: &str = "/var/lib/qb/exec/clusters";
@@ -281,6 +282,8 @@ impl<'a> Compiler<'a> {
         Ok(vec![
             // Not `kubeadm reset`: it unmounts before processes have ended, and waits for servers that are gone.
             host("stop the kubelet", HostAction::Stop { unit: HostUnit::Kubelet }),
+            host("stop the balancer of API servers", HostAction::Stop { unit: HostUnit::Balancer }),
+            host("stop the standby for the pod network", HostAction::Stop { unit: HostUnit::Network }),
             host(
                 "remove the cluster's files and settings from the host",
                 HostAction::Clean { external_network },

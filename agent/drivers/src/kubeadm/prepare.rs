@@ -2,6 +2,7 @@
 
 use qb_model::assignment::Member;
 
+use super::own_services::OwnService;
 use super::{Action, Compiler, NAME, files, host};
 use crate::host_step::{HostAction, HostUnit, NetworkMember, PodNetwork, Sysctl};
 use crate::path::RelPath;
@@ -59,6 +60,11 @@ impl Compiler<'_> {
             host("configure the kernel", HostAction::Settings { modules, sysctls }),
             host("install the CNI plugins", HostAction::Plugins),
             host(format!("write {} files", files.len()), HostAction::Files { files }),
+            host("start the balancer of API servers", HostAction::Install { service: OwnService::Balancer }),
+            host(
+                "start the standby for the pod network",
+                HostAction::Install { service: OwnService::Network },
+            ),
             host("start the container runtime", HostAction::Start { unit: HostUnit::Containerd }),
         ])
     }

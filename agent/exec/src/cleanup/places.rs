@@ -13,13 +13,15 @@ const POD_NETNS: &str = "cni-";
 pub(crate) const SLICE: &str = "kubepods.slice";
 
 /// Directories whose whole content belongs to clusters.
-pub(crate) const WHOLE: [&str; 14] = [
+pub(crate) const WHOLE: [&str; 16] = [
     "etc/kubernetes",
     "var/lib/kubelet",
     "var/lib/etcd",
     "var/lib/cni",
     "var/lib/qb/containerd",
     "run/qb/containerd",
+    "var/lib/qb/exec/services",
+    "var/lib/qb/balancer",
     "var/log/pods",
     "var/log/containers",
     "var/run/kubernetes",
@@ -133,8 +135,9 @@ pub(crate) fn is_our_table(name: &str) -> bool {
 pub(crate) fn is_our_unit(name: &str) -> bool {
     name.split('/').any(|part| {
         matches!(part, "kubelet.service" | "kubelet.service.d")
-            || part == "qb-containerd.service"
-            || part == "qb-containerd.service.d"
+            || matches!(part, "qb-containerd.service" | "qb-containerd.service.d")
+            || matches!(part, "qb-balancer.service" | "qb-balancer.service.d")
+            || matches!(part, "qb-network.service" | "qb-network.service.d")
     })
 }
 

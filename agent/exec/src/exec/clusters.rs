@@ -18,6 +18,7 @@ use crate::cluster_dir::{NETWORK_FILE, cluster_dir, clusters_below};
 use crate::dir::Dir;
 use crate::exec::inner::RecordedUnit;
 use crate::exec::{Exec, Inner};
+use crate::kubernetes::services;
 use crate::progress::StepError;
 use crate::standin::wire::{NodeLine, NodeList};
 use crate::supervisor::{UnitHealth, UnitKey, read_record};
@@ -57,7 +58,13 @@ impl Exec {
         if self.is_kubernetes(cluster)
             && let Some(systemd) = self.0.supervisor.systemd()
         {
-            let units = [HostUnit::Containerd, HostUnit::Kubelet].map(HostUnit::name);
+            let mut units = [HostUnit::Containerd, HostUnit::Kubelet].map(HostUnit::name).to_vec();
+            // A node that an older release attached gets these a little later.
+            let dir = cluster_dir(cluster).ok().and_then(|at| self.0.root.sub(&at).ok());
+            let has = |unit: &HostUnit| {
+                dir.as_ref().is_some_and(|dir| services::was_started(dir, *unit).unwrap_or(true))
+            };
+            units.extend([HostUnit::Balancer, HostUnit::Network].into_iter().filter(has).map(HostUnit::name));
             let mut all = match systemd.health(&units).await {
                 Ok(all) => all,
                 Err(error) => {
@@ -67,8 +74,8 @@ impl Exec {
             };
             // Before kubeadm has written it, nothing has to run yet.
             if Path::new(JOINED).exists() {
-                let labels = units.map(|name| name.trim_end_matches(".service"));
-                let stopped = labels.into_iter().filter(|label| all.iter().all(|unit| unit.name != *label));
+                let labels = units.iter().map(|name| name.trim_end_matches(".service"));
+                let stopped = labels.filter(|label| all.iter().all(|unit| unit.name != *label));
                 let stopped: Vec<_> = stopped.map(|label| UnitHealth::unwell(label, "stopped")).collect();
                 all.extend(stopped);
             }

@@ -113,14 +113,7 @@ impl Inner {
 
     /// Fails while somebody holds this machine with the hold file.
     pub(crate) fn check_not_held(&self) -> Result<(), StepError> {
-        if !floor::is_held(&self.config.hold) {
-            return Ok(());
-        }
-        let hold = self.config.hold.display();
-        Err(StepError::new(
-            format!("held on this machine: {hold} exists"),
-            format!("to continue, remove the file: rm {hold}"),
-        ))
+        check_not_held(&self.config.hold)
     }
 
     /// Who starts helpers.
@@ -145,4 +138,16 @@ impl Inner {
     pub(crate) fn record_opened(&self, sealed: &SealedSecret) {
         *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(sealed.digest());
     }
+}
+
+/// Fails while the file `hold` exists, with which an administrator keeps qb from changing the machine.
+pub(crate) fn check_not_held(hold: &std::path::Path) -> Result<(), StepError> {
+    if !floor::is_held(hold) {
+        return Ok(());
+    }
+    let hold = hold.display();
+    Err(StepError::new(
+        format!("held on this machine: {hold} exists"),
+        format!("to continue, remove the file: rm {hold}"),
+    ))
 }

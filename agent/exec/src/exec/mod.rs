@@ -15,7 +15,7 @@
 mod clusters;
 mod errors;
 pub(crate) mod floor;
-mod inner;
+pub(crate) mod inner;
 pub(crate) mod problems;
 pub(crate) mod site;
 

@@ -9,7 +9,7 @@ use super::record::{self, Repair};
 use super::{admin_credential, culprit, kubelet_certificate};
 use crate::clock;
 use crate::host::Host;
-use crate::kubernetes::{images, kernel_settings as kernel, kubelet};
+use crate::kubernetes::{images, kernel_settings as kernel, kubelet, own_services};
 use crate::network;
 use crate::progress::StepError;
 
@@ -39,6 +39,7 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
             if what == network::on_host::RULES { culprit::of_firewall(host).await } else { String::new() };
         add(what.to_owned(), by);
     }
+    own_services::install_missing(host).await?;
     if kubelet_certificate::renew_ended(host).await? {
         add("certificate of the kubelet".to_owned(), String::new());
     }

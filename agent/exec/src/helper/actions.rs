@@ -6,7 +6,7 @@
 use qb_drivers::host_step::{HostAction, HostUnit, KubeadmVerb};
 
 use crate::host::{Host, files};
-use crate::kubernetes::{api, image_check, images, kernel_settings, kubeadm, services};
+use crate::kubernetes::{api, image_check, images, kernel_settings, kubeadm, own_services, services};
 use crate::progress::StepError;
 use crate::{certificates, cleanup, join, network, preflight, restore, rollback};
 
@@ -20,6 +20,7 @@ pub(crate) async fn check(host: &Host, action: &HostAction) -> Result<bool, Step
         HostAction::Remove { places } => files::are_removed(host, places),
         HostAction::Enable { unit } => services::is_enabled(host, *unit).await,
         HostAction::Start { unit } => services::is_running(host, *unit).await,
+        HostAction::Install { service } => own_services::is_current(host, *service).await,
         HostAction::Stop { unit } => services::is_stopped(host, *unit).await,
         HostAction::Images { tree, without, pause } => {
             image_check::verify(host, tree.as_ref()).await?;
@@ -72,6 +73,7 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
         HostAction::Remove { places } => files::remove(host, places),
         HostAction::Enable { unit } => services::enable(host, *unit).await,
         HostAction::Start { unit } => services::start(host, *unit).await,
+        HostAction::Install { service } => own_services::install(host, *service).await,
         HostAction::Stop { unit } => services::stop(host, *unit).await,
         HostAction::Images { tree, without, pause } => {
             images::import(host, &images::RequiredImages { tree: tree.as_ref(), without, pause }).await

@@ -125,7 +125,7 @@ fn read(dir: &Dir, lane: Lane) -> io::Result<Vec<u8>> {
     dir.read(&at, ORDER_BYTES)?.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-pub(super) fn open(root: &Path, folder: &Path, lane: Lane, job: &HostJob) -> Result<Host, StepError> {
+pub(crate) fn open(root: &Path, folder: &Path, lane: Lane, job: &HostJob) -> Result<Host, StepError> {
     let error = |e: io::Error| StepError::disk("the cluster's directory", &e);
     if job.v != 1 {
         return Err(StepError::new(

@@ -46,8 +46,12 @@ struct NetworkFile {
 impl ControlPlane {
     /// The control plane node that this machine is for a cluster; none if it is not one.
     pub(crate) fn find(inner: &Inner, cluster: &Name) -> Option<Self> {
-        let at = cluster_dir(cluster).ok()?;
-        let (root, dir) = (Dir::open(Path::new("/")).ok()?, inner.root.sub(&at).ok()?);
+        Self::at(inner.root.sub(&cluster_dir(cluster).ok()?).ok()?, cluster)
+    }
+
+    /// The same, given the cluster's directory.
+    pub(crate) fn at(dir: Dir, cluster: &Name) -> Option<Self> {
+        let root = Dir::open(Path::new("/")).ok()?;
         is_control_plane(&root, &dir).then(|| Self { cluster: cluster.clone(), root, dir })
     }
 

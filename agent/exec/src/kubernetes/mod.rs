@@ -10,7 +10,8 @@
 //! | `runtime_socket.rs` | lets `kubeadm upgrade` find the container runtime after a rollback |
 //! | `images.rs`, `containers.rs` | images into qb's container runtime; running containers, with ctr |
 //! | `image_check.rs` | whether a bundle has the images that its kubeadm names |
-//! | `services.rs` | the systemd units of kubelet and containerd |
+//! | `services.rs` | the systemd units of a node |
+//! | `own_services.rs` | installs the services that keep a node working without qb |
 //! | `kubelet.rs` | version and configuration of the kubelet |
 //! | `kernel_settings.rs` | kernel modules and settings that Kubernetes needs |
 //! | `control_plane.rs` | a control plane node, as its own executor finds it on the disk |
@@ -28,5 +29,6 @@ pub(crate) mod images;
 pub(crate) mod kernel_settings;
 pub(crate) mod kubeadm;
 pub(crate) mod kubelet;
+pub(crate) mod own_services;
 mod runtime_socket;
 pub(crate) mod services;

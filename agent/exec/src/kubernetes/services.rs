@@ -1,5 +1,5 @@
-//! The two systemd services of a Kubernetes node, kubelet and containerd. They are restarted when their programs or
-//! configuration files have changed.
+//! The systemd services of a Kubernetes node: kubelet, containerd and qb's own two. They are restarted when their programs
+//! or configuration files have changed.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use qb_drivers::host_step::HostUnit;
 use qb_model::ids::Digest;
 use sha2::{Digest as _, Sha256};
 
+use crate::dir::Dir;
 use crate::host::Host;
 use crate::host::files::{CURRENT, rel_path};
 use crate::host::owned_files::OwnedFiles;
@@ -24,13 +25,13 @@ const UNITS: &str = "etc/systemd/system";
 fn config_files(unit: HostUnit) -> &'static [&'static str] {
     match unit {
         HostUnit::Containerd => &["config/containerd.toml"],
-        HostUnit::Kubelet => &[],
+        HostUnit::Kubelet | HostUnit::Balancer | HostUnit::Network => &[],
     }
 }
 
 pub(crate) async fn is_running(host: &Host, unit: HostUnit) -> Result<bool, StepError> {
     let status = host.units.status(unit.name()).await?;
-    let by_these = read_started(host)?.get(unit.name()) == Some(&inputs(host, unit)?);
+    let by_these = read_started(&host.dir)?.get(unit.name()) == Some(&inputs(host, unit)?);
     // The kubelet restarts until kubeadm has written its configuration.
     let runs = matches!(status.active.as_str(), "active" | "activating");
     Ok(runs && status.enabled == "enabled" && !status.stale && by_these)
@@ -67,28 +68,28 @@ pub(crate) async fn start(host: &Host, unit: HostUnit) -> Result<(), StepError> 
     }
     let inputs = inputs(host, unit)?;
     host.units.restart(name).await?;
-    let mut all = read_started(host)?;
+    let mut all = read_started(&host.dir)?;
     all.insert(name.to_owned(), inputs);
     store_started(host, &all)
 }
 
 pub(crate) async fn is_stopped(host: &Host, unit: HostUnit) -> Result<bool, StepError> {
     let status = host.units.status(unit.name()).await?;
-    let known = read_started(host)?.contains_key(unit.name());
+    let known = read_started(&host.dir)?.contains_key(unit.name());
     let runs = !matches!(status.active.as_str(), "inactive" | "failed" | "");
     // A service of somebody else counts as stopped: the attach is refused if there is one.
     let foreign = !status.file.is_empty() && !is_ours(host, unit, &status.file)?;
     Ok(!known && (foreign || (!runs && status.enabled != "enabled")))
 }
 
-/// Whether a unit file belongs to this cluster. Nobody else uses the name of qb's container runtime.
+/// Whether a unit file belongs to this cluster. Nobody else uses the names that begin with `qb-`.
 fn is_ours(host: &Host, unit: HostUnit, file: &str) -> Result<bool, StepError> {
     let wanted = format!("{UNITS}/{}", unit.name());
     if file.trim_start_matches('/') != wanted {
         return Ok(false);
     }
     let ours = OwnedFiles::open(&host.dir, &host.root)?;
-    Ok(unit == HostUnit::Containerd || ours.paths().any(|path| path.as_str() == wanted))
+    Ok(unit != HostUnit::Kubelet || ours.paths().any(|path| path.as_str() == wanted))
 }
 
 pub(crate) async fn stop(host: &Host, unit: HostUnit) -> Result<(), StepError> {
@@ -97,8 +98,18 @@ pub(crate) async fn stop(host: &Host, unit: HostUnit) -> Result<(), StepError> {
     if host.units.status(name).await?.enabled == "enabled" {
         host.units.enable(name, false).await?;
     }
-    let mut all = read_started(host)?;
-    all.remove(name);
+    forget_start(host, unit)
+}
+
+/// Whether qb has started a service for the cluster with this directory, and has not stopped it since.
+pub(crate) fn was_started(dir: &Dir, unit: HostUnit) -> Result<bool, StepError> {
+    Ok(read_started(dir)?.contains_key(unit.name()))
+}
+
+/// Records that a service has to be started again.
+pub(crate) fn forget_start(host: &Host, unit: HostUnit) -> Result<(), StepError> {
+    let mut all = read_started(&host.dir)?;
+    all.remove(unit.name());
     store_started(host, &all)
 }
 
@@ -112,7 +123,10 @@ fn inputs(host: &Host, unit: HostUnit) -> Result<Digest, StepError> {
     };
     let current = rel_path(CURRENT)?;
     let tree = host.dir.link(&current).map_err(|e| StepError::disk(&current, &e))?.unwrap_or_default();
-    add(CURRENT, tree.as_bytes());
+    // The programs of the others are not from the bundle.
+    if matches!(unit, HostUnit::Containerd | HostUnit::Kubelet) {
+        add(CURRENT, tree.as_bytes());
+    }
     for name in config_files(unit) {
         let at = rel_path(name)?;
         let bytes = host.dir.read(&at, FILE_BYTES).map_err(|e| StepError::disk(&at, &e))?;
@@ -128,9 +142,9 @@ fn inputs(host: &Host, unit: HostUnit) -> Result<Digest, StepError> {
     Ok(Digest(hash.finalize().into()))
 }
 
-fn read_started(host: &Host) -> Result<BTreeMap<String, Digest>, StepError> {
+fn read_started(dir: &Dir) -> Result<BTreeMap<String, Digest>, StepError> {
     let at = rel_path(STARTED)?;
-    match host.dir.read(&at, FILE_BYTES).map_err(|e| StepError::disk(&at, &e))? {
+    match dir.read(&at, FILE_BYTES).map_err(|e| StepError::disk(&at, &e))? {
         None => Ok(BTreeMap::new()),
         Some(bytes) => serde_json::from_slice(&bytes).map_err(|_| StepError::damaged(&at)),
     }

@@ -106,7 +106,7 @@ impl<S: DeserializeOwned + Default + PartialEq> Mirror<S> {
             })
             .await?;
             // A server that shuts down ends every watch at once.
-            tokio::time::sleep(super::GATHER).await;
+            tokio::time::sleep(super::follow::GATHER).await;
         }
     }
 

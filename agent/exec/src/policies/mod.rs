@@ -9,7 +9,9 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `mod.rs` | in the executor: follows the API, and hands changed rules to the helper |
+//! | `mod.rs` | in the executor: hands changed rules to the helper |
+//! | `standby.rs` | does the same as a service of its own while the executor does not run |
+//! | `follow.rs` | follows the API |
 //! | `mirror.rs` | keeps a copy of one list of the API |
 //! | `objects.rs` | what is read of policies, pods and namespaces. Pure |
 //! | `rules.rs` | what these allow each pod of this node. Pure |
@@ -17,12 +19,13 @@
 //! | `on_host.rs` | in the helper: stores the rules and sets them |
 
 mod chains;
+mod follow;
 mod mirror;
 pub(crate) mod objects;
 pub(crate) mod on_host;
 pub(crate) mod rules;
+pub(crate) mod standby;
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -30,8 +33,6 @@ use hyper::StatusCode;
 use qb_model::alerts::Metric;
 use qb_model::ids::Name;
 use qb_model::settings::Subnet;
-use serde_json::json;
-use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -42,16 +43,17 @@ use crate::jobs::runner::Task;
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::network;
 use crate::tls::client::ClientError;
-use crate::watch::{WatchError, connect};
-use mirror::Mirror;
+use crate::watch::WatchError;
+use follow::{Node, follow};
 use rules::{Cluster, Rules};
 
 /// Pause before the API is asked again. It doubles while that fails, up to the second value.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
-/// How long changes gather before rules are made of them.
-const GATHER: Duration = Duration::from_millis(200);
 /// Time limit of a request, and of setting the rules.
 const LIMIT: Duration = Duration::from_secs(60);
+/// The executor rewrites this file while it runs. `standby.rs` of older releases depends on the path and the interval.
+const HEARTBEAT: &str = "/run/qb/exec/heartbeat";
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 
 impl Exec {
     /// Starts following the policies of this machine's cluster. It ends with this executor.
@@ -62,11 +64,21 @@ impl Exec {
         }
         let inner = Arc::downgrade(&self.0);
         tokio::spawn(async move {
+            while inner.strong_count() > 0 {
+                // First the pause: an executor that crashes right after each start does not count as running.
+                sleep(HEARTBEAT_EVERY).await;
+                if let Err(error) = std::fs::write(HEARTBEAT, b"\n") {
+                    tracing::debug!("cannot write {HEARTBEAT}: {error}");
+                }
+            }
+        });
+        let inner = Arc::downgrade(&self.0);
+        tokio::spawn(async move {
             let mut pause = RETRY.0;
             while inner.strong_count() > 0 {
                 let begun = tokio::time::Instant::now();
                 if let Some(node) = Enforcer::find(&inner) {
-                    let Err(error) = node.follow().await;
+                    let Err(error) = follow(&node).await;
                     node.report(&error);
                 }
                 pause = if begun.elapsed() > RETRY.1 { RETRY.0 } else { RETRY.1.min(pause * 2) };
@@ -99,48 +111,27 @@ impl Enforcer {
         self.inner.upgrade().ok_or_else(|| WatchError::Files("the executor ends".to_owned()))
     }
 
-    /// Keeps the rules current until something fails.
-    async fn follow(&self) -> Result<Infallible, WatchError> {
-        self.let_nodes_read("networking.k8s.io", "networkpolicies").await?;
-        let changed = Notify::new();
-        let policies = Mirror::list("/apis/networking.k8s.io/v1/networkpolicies").await?;
-        let enforce = async {
-            loop {
-                while policies.objects().is_empty() {
-                    self.enforce(None).await?;
-                    changed.notified().await;
-                }
-                self.let_nodes_read("", "namespaces").await?;
-                self.let_nodes_read("", "pods").await?;
-                let (namespaces, pods) =
-                    (Mirror::list("/api/v1/namespaces").await?, Mirror::list("/api/v1/pods").await?);
-                let decide = async {
-                    while !policies.objects().is_empty() {
-                        let cluster = Cluster {
-                            policies: policies.objects(),
-                            namespaces: namespaces.objects(),
-                            pods: pods.objects(),
-                        };
-                        self.enforce(Some(cluster)).await?;
-                        changed.notified().await;
-                        sleep(GATHER).await;
-                    }
-                    Ok::<_, WatchError>(())
-                };
-                tokio::select! {
-                    failed = namespaces.watch(&changed) => return failed,
-                    failed = pods.watch(&changed) => return failed,
-                    ended = decide => ended?,
-                }
-            }
-        };
-        tokio::select! {
-            failed = policies.watch(&changed) => failed,
-            failed = enforce => failed,
+    /// Records a failure for the alert. An API that does not answer has alerts of its own.
+    fn report(&self, error: &WatchError) {
+        tracing::debug!(cluster = %self.cluster, "cannot follow network policies: {error}");
+        let is_own = matches!(
+            error,
+            WatchError::Files(_)
+                | WatchError::Form
+                | WatchError::Client(ClientError::Refused(_, StatusCode::FORBIDDEN))
+        );
+        if let Ok(inner) = self.inner() {
+            inner.watched().entry(self.cluster.clone()).or_default().of_policies =
+                is_own.then(|| Metric::PoliciesStale.at(1, error.to_string()));
         }
     }
+}
 
-    /// Sets the rules that follow from a cluster's objects, unless they are set. None stands for one without policies.
+impl Node for Enforcer {
+    fn control_plane(&self) -> Option<ControlPlane> {
+        ControlPlane::find(&*self.inner.upgrade()?, &self.cluster)
+    }
+
     async fn enforce(&self, objects: Option<Cluster>) -> Result<(), WatchError> {
         let (inner, own) = (self.inner()?, self.own);
         // Thousands of pods take a while, and the executor has to answer meanwhile.
@@ -159,46 +150,5 @@ impl Enforcer {
         let observed = all.entry(self.cluster.clone()).or_default();
         (observed.isolated, observed.of_policies) = (isolated, None);
         Ok(())
-    }
-
-    /// On a control plane node: gives all kubelets the right to read a list.
-    async fn let_nodes_read(&self, group: &str, resource: &str) -> Result<(), WatchError> {
-        const RBAC: &str = "rbac.authorization.k8s.io";
-        let Some(node) = ControlPlane::find(&*self.inner()?, &self.cluster) else { return Ok(()) };
-        let name = format!("qb-nodes-read-{resource}");
-        let role = json!({"metadata": {"name": name}, "rules": [{"apiGroups": [group], "resources": [resource], "verbs": ["list", "watch"]}]});
-        let binding = json!({
-            "metadata": {"name": name},
-            "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": name},
-            "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": "system:nodes"}],
-        });
-        let create = async {
-            let mut api = connect(&node).await?;
-            api.create(&format!("/apis/{RBAC}/v1/clusterroles"), role.to_string(), LIMIT).await?;
-            Ok::<_, WatchError>(
-                api.create(&format!("/apis/{RBAC}/v1/clusterrolebindings"), binding.to_string(), LIMIT)
-                    .await?,
-            )
-        };
-        // This node's own API server may be away while others serve. If the right is missing, reading says so.
-        if let Err(error) = create.await {
-            tracing::debug!("cannot let nodes read {resource}: {error}");
-        }
-        Ok(())
-    }
-
-    /// Records a failure for the alert. An API that does not answer has alerts of its own.
-    fn report(&self, error: &WatchError) {
-        tracing::debug!(cluster = %self.cluster, "cannot follow network policies: {error}");
-        let is_own = matches!(
-            error,
-            WatchError::Files(_)
-                | WatchError::Form
-                | WatchError::Client(ClientError::Refused(_, StatusCode::FORBIDDEN))
-        );
-        if let Ok(inner) = self.inner() {
-            inner.watched().entry(self.cluster.clone()).or_default().of_policies =
-                is_own.then(|| Metric::PoliciesStale.at(1, error.to_string()));
-        }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn remove_cluster(root: &Path, cluster: &Name) -> Result<(), StepErro
 /// Everything that it removes is removed here, too.
 pub(crate) async fn clean_host(host: &Host) -> Result<(), StepError> {
     // The runtime ends before its containers, or systemd would restart it. Services of others are left alone.
-    for unit in [HostUnit::Kubelet, HostUnit::Containerd] {
+    for unit in [HostUnit::Kubelet, HostUnit::Balancer, HostUnit::Network, HostUnit::Containerd] {
         run_work(host, &Work::Step(HostAction::Stop { unit })).await?;
     }
     // The cleanup deletes this information.

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::health::Verdict;
-use super::limits::{BUFFER, DRAIN_LIMIT, QUIET, TICK};
+use super::limits::{BUFFER, DRAIN_LIMIT, HANDOVER_LIMIT, HANDOVER_QUIET, QUIET, TICK};
 
 /// The time of the last traffic, in milliseconds since a start. Tasks share it without a lock.
 #[derive(Debug)]
@@ -23,11 +23,13 @@ pub(super) struct LastTraffic {
     last: AtomicU64,
     /// When the first byte was sent that has no answer yet; 0 if there is none.
     asked: AtomicU64,
+    /// When a client last sent a byte.
+    sent: AtomicU64,
 }
 
 impl LastTraffic {
     pub(super) fn new(began: Instant) -> Self {
-        Self { began, last: AtomicU64::new(0), asked: AtomicU64::new(0) }
+        Self { began, last: AtomicU64::new(0), asked: AtomicU64::new(0), sent: AtomicU64::new(0) }
     }
 
     fn now(&self) -> u64 {
@@ -44,6 +46,7 @@ impl LastTraffic {
     fn record_sent(&self) {
         // 0 means that nobody waits.
         let now = self.now().max(1);
+        self.sent.store(now, Ordering::Relaxed);
         let _ = self.asked.compare_exchange(0, now, Ordering::Relaxed, Ordering::Relaxed);
     }
 
@@ -61,6 +64,16 @@ impl LastTraffic {
     fn is_quiet(&self, since: Instant, quiet: Duration) -> bool {
         let last = self.began + Duration::from_millis(self.last.load(Ordering::Relaxed));
         last.max(since).elapsed() >= quiet
+    }
+
+    /// Whether a connection that is drained since this time ends now.
+    fn is_drained(&self, since: Instant, handover: bool) -> bool {
+        if handover {
+            let sent = self.began + Duration::from_millis(self.sent.load(Ordering::Relaxed));
+            return self.is_quiet(since.max(sent), HANDOVER_QUIET) || since.elapsed() >= HANDOVER_LIMIT;
+        }
+        // Only the server's bytes count: a client may repeat requests that the server never answers.
+        self.is_quiet(since, QUIET) || since.elapsed() >= DRAIN_LIMIT
     }
 }
 
@@ -127,6 +140,8 @@ pub(super) struct Link {
     pub(super) last_traffic: Arc<LastTraffic>,
     /// Wakes whoever decides.
     pub(super) alarm: Arc<Alarm>,
+    /// See [`super::Balancer::handover`].
+    pub(super) handover: Arc<AtomicBool>,
 }
 
 /// Wakes the task that decides, which sleeps while there is no traffic.
@@ -165,7 +180,7 @@ pub(super) async fn forward(mut client: TcpStream, mut server: TcpStream, link: 
         let copied = copy_bidirectional_with_sizes(&mut client, &mut from_server, BUFFER, BUFFER);
         tokio::select! {
             copied = copied => copied.map(|_| End::Own).map_err(drop),
-            end = until_ended(link.verdict, &traffic) => Ok(end),
+            end = until_ended(link.verdict, &traffic, &link.handover) => Ok(end),
         }
     };
     match end {
@@ -180,7 +195,11 @@ pub(super) async fn forward(mut client: TcpStream, mut server: TcpStream, link: 
 }
 
 /// Returns when the verdict ends a connection.
-async fn until_ended(mut verdict: watch::Receiver<Verdict>, traffic: &LastTraffic) -> End {
+async fn until_ended(
+    mut verdict: watch::Receiver<Verdict>,
+    traffic: &LastTraffic,
+    handover: &AtomicBool,
+) -> End {
     let mut drained_since: Option<Instant> = None;
     loop {
         let now = *verdict.borrow_and_update();
@@ -195,8 +214,7 @@ async fn until_ended(mut verdict: watch::Receiver<Verdict>, traffic: &LastTraffi
             }
             Verdict::Drain => {
                 let since = *drained_since.get_or_insert_with(Instant::now);
-                // Only the server's bytes count: a client may repeat requests that the server never answers.
-                if traffic.is_quiet(since, QUIET) || since.elapsed() >= DRAIN_LIMIT {
+                if traffic.is_drained(since, handover.load(Ordering::Relaxed)) {
                     return End::Drained;
                 }
                 tokio::select! {
@@ -215,7 +233,8 @@ mod tests {
 
     /// After how many virtual milliseconds a drained connection ends if its server sends a byte every 20 ms
     /// for the time `speaks`.
-    async fn drained_after(speaks: Duration) -> u128 {
+    async fn drained_after(speaks: Duration, handover: bool) -> u128 {
+        let handover = AtomicBool::new(handover);
         let began = Instant::now();
         let traffic = LastTraffic::new(began);
         let (_verdict, verdicts) = watch::channel(Verdict::Drain);
@@ -227,7 +246,7 @@ mod tests {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            end = until_ended(verdicts, &traffic) => assert_eq!(end, End::Drained),
+            end = until_ended(verdicts, &traffic, &handover) => assert_eq!(end, End::Drained),
             () = speaking => {}
         }
         began.elapsed().as_millis()
@@ -241,8 +260,19 @@ mod tests {
             (Duration::from_millis(300), 300 + quiet, 320 + quiet + tick),
             (2 * DRAIN_LIMIT, limit, limit + tick),
         ] {
-            let after = drained_after(speaks).await;
+            let after = drained_after(speaks, false).await;
             assert!((least..=most).contains(&after), "{speaks:?}: {after} ms");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_handover_slow_answers_still_arrive() {
+        for (speaks, least) in [(Duration::ZERO, HANDOVER_QUIET), (2 * HANDOVER_LIMIT, HANDOVER_LIMIT)] {
+            let after = drained_after(speaks, true).await;
+            assert!(
+                (least.as_millis()..=(least + TICK).as_millis()).contains(&after),
+                "{speaks:?}: {after} ms"
+            );
         }
     }
 
@@ -253,7 +283,7 @@ mod tests {
             [(Verdict::Keep, End::Drained), (Verdict::Drain, End::Drained), (Verdict::Cut, End::Cut)]
         {
             let verdicts = watch::channel(last).1;
-            assert_eq!(until_ended(verdicts, &traffic).await, want, "{last:?}");
+            assert_eq!(until_ended(verdicts, &traffic, &AtomicBool::new(false)).await, want, "{last:?}");
         }
     }
 }

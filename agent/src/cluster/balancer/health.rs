@@ -76,7 +76,8 @@ impl Pace {
 }
 
 /// How suitable a server is for new connections, best first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Rank {
     /// It accepts connections and is ready.
     Ready,

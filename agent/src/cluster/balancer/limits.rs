@@ -65,3 +65,18 @@ pub const TICK: Duration = Duration::from_millis(50);
 pub const AWAKE: Duration = Duration::from_secs(1);
 /// Pause before the next attempt to open the port while another program uses it.
 pub const PORT_AGAIN: Duration = Duration::from_secs(1);
+/// Pause before the agent looks again for the balancer's service, while it serves the port itself.
+pub const SERVICE_AGAIN: Duration = Duration::from_secs(1);
+/// After a handover to the service, a connection through the agent ends once it has had no traffic for this long. Its server
+/// is healthy, so slow requests get their answer.
+pub const HANDOVER_QUIET: Duration = Duration::from_secs(3);
+/// It ends after this time even if there is traffic: the API server's own timeout for requests.
+pub const HANDOVER_LIMIT: Duration = Duration::from_secs(60);
+/// Pause before the next attempt to store the list of servers.
+pub const STORE_AGAIN: Duration = Duration::from_secs(30);
+/// Most bytes of the stored list. It has about 5 KiB, most of them the authority.
+pub const LIST_BYTES: u64 = 1 << 20;
+/// Events that wait for an agent that does not read. Older ones are only in the journal.
+pub const EVENTS: usize = 64;
+/// Connections that wait to be accepted.
+pub const BACKLOG: u32 = 1_024;

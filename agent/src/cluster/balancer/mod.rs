@@ -15,6 +15,7 @@
 //! | `health` `pool` | decide by the health of the servers; pure |
 //! | `simulation` | tests these decisions in virtual time, with faults and clients |
 //! | `port` `shared` `probe` `connection` | the port, the tasks with their shared state, the sockets |
+//! | `service` `client` `control` | `qb-balancer.service`, the agent's side, and the protocol between them |
 //! | `view` | the state for the API, and its metrics |
 //! | `limits` | every limit with its reason |
 //!
@@ -27,12 +28,15 @@
 //! else changes, since nodes still connect to 127.0.0.1. The servers' certificates must contain the address
 //! (`certSANs`), or no server ever counts as ready.
 
+mod client;
 mod connection;
+mod control;
 pub mod health;
 pub mod limits;
 pub mod pool;
 mod port;
 mod probe;
+mod service;
 mod shared;
 #[cfg(test)]
 mod simulation;
@@ -45,9 +49,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::Name;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 pub use port::{Balancer, balance};
+pub use service::Service;
 pub use view::{ServerView, View, metrics};
 
 use crate::context::events;
@@ -58,7 +64,7 @@ pub const PORT: u16 = 6444;
 
 /// The API servers of the cluster that this node belongs to. Sent again when the state changes; none while
 /// the node belongs to no cluster, and the port is closed then.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backends {
     /// The cluster. Servers of another cluster are different ones, even at the same addresses.
     pub cluster: Name,
@@ -109,20 +115,18 @@ pub async fn is_open(servers: &ApiServers) -> Result<(), String> {
     Err(why.unwrap_or_else(|| format!("port {PORT} on 127.0.0.1 is not open yet")))
 }
 
-/// Runs the balancer for as long as the agent runs.
+/// Keeps the node's balancer up to date for as long as the agent runs.
 pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
     // Nodes start with different servers. The bytes of a key are evenly distributed.
     let seed = usize::from(u16::from_le_bytes([node.id().0[0], node.id().0[1]]));
     let host = node.facts().host;
-    let publisher = node.clone();
-    let balancer = Balancer {
+    let client = client::Client {
         listen: SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)),
+        socket: qb_drivers::kubeadm::own_services::BALANCER_SOCKET.into(),
         seed,
-        backends: servers.backends.subscribe(),
-        connections: limits::CONNECTIONS,
-        view: servers.view.clone(),
-        publish: Box::new(move |text| publisher.events.publish(events::now(), "api", host.as_str(), text)),
+        servers,
         cancel: node.cancel.clone(),
+        publish: Arc::new(move |text| node.events.publish(events::now(), "api", host.as_str(), text)),
     };
-    balance(balancer).await;
+    client.run().await;
 }

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::Backends;
 use super::connection::reset;
-use super::limits::{DRAIN_LIMIT, PORT_AGAIN, TICK};
+use super::limits::{BACKLOG, CONNECT_LIMIT, DRAIN_LIMIT, PORT_AGAIN, TICK};
 use super::shared::{Counts, Shared, count};
 use super::view::View;
 use crate::host;
@@ -35,6 +35,8 @@ pub struct Balancer {
     pub view: watch::Sender<View>,
     /// Publishes an event.
     pub publish: Box<dyn Fn(String) + Send + Sync>,
+    /// Set while another process serves the port. Connections then get more time to end.
+    pub handover: Arc<AtomicBool>,
     /// Stops the balancer.
     pub cancel: CancellationToken,
 }
@@ -52,7 +54,7 @@ pub async fn balance(mut balancer: Balancer) {
             }
             continue;
         };
-        match TcpListener::bind(balancer.listen).await {
+        match listen(balancer.listen) {
             Ok(listener) => {
                 last_error = None;
                 Session::new(&balancer, &backends, counts.clone())
@@ -81,6 +83,16 @@ pub async fn balance(mut balancer: Balancer) {
     }
 }
 
+/// Opens the port. Processes of the same user can share it, which the agent and the service do in a handover.
+fn listen(at: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    // Port 0 asks for a free port, and the kernel could choose a shared one.
+    socket.set_reuseport(at.port() != 0)?;
+    socket.bind(at)?;
+    socket.listen(BACKLOG)
+}
+
 /// Waits until the servers change, or for the given time. False if the balancer must stop.
 async fn changed(balancer: &mut Balancer, at_most: Option<Duration>) -> bool {
     let slept = async {
@@ -103,7 +115,7 @@ async fn refused(at: SocketAddr, error: std::io::Error) -> String {
         Ok(Some(holder)) => format!(
             "port {at} is taken by {holder}: stop that program, this node needs the port to reach its cluster"
         ),
-        _ => format!("cannot open port {at}: {error}; the agent tries again"),
+        _ => format!("cannot open port {at}: {error}; the balancer tries again"),
     }
 }
 
@@ -118,7 +130,7 @@ struct Session {
 
 impl Session {
     fn new(balancer: &Balancer, backends: &Backends, counts: Arc<Counts>) -> Self {
-        let shared = Shared::new(balancer.seed, counts);
+        let shared = Shared::new(balancer.seed, counts, balancer.handover.clone());
         shared.set_authority(&backends.authority_pem);
         shared.set_servers(backends, balancer.listen);
         Self {
@@ -172,10 +184,37 @@ impl Session {
                 () = balancer.cancel.cancelled() => break false,
             }
         };
-        drop(listener);
+        let hands_over = continues && balancer.handover.load(Ordering::Relaxed);
+        if hands_over {
+            self.accept_waiting(listener);
+        } else {
+            drop(listener);
+        }
         balancer.view.send_replace(View { ended: self.shared.counts.read(), ..View::default() });
-        self.end().await;
+        if hands_over {
+            // In the background: the port may be needed again before the last connection has ended.
+            tokio::spawn(async move {
+                // Until then, clients that were just accepted can still be connected.
+                sleep(CONNECT_LIMIT).await;
+                self.shared.end();
+            });
+        } else {
+            self.end().await;
+        }
         continues
+    }
+
+    /// Closes the port after accepting the connections that wait there. The kernel would reset them.
+    fn accept_waiting(&mut self, listener: TcpListener) {
+        let Ok(listener) = listener.into_std() else { return };
+        let waiting: Vec<_> = listener.incoming().map_while(Result::ok).collect();
+        drop(listener);
+        for client in waiting {
+            match client.set_nonblocking(true).and_then(|()| TcpStream::from_std(client)) {
+                Ok(client) => self.accept(client),
+                Err(e) => tracing::warn!("cannot accept a connection to {}: {e}", self.listen),
+            }
+        }
     }
 
     /// Drains the remaining connections.

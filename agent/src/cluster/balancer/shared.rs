@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use super::probe::{ReadinessClient, accepts_connections, trust_only};
 use super::view::{Ended, ServerView, View};
 use crate::context::events;
 
-/// Counts connections by how they ended, since the agent started.
+/// Counts connections by how they ended, since the balancer started.
 #[derive(Default)]
 pub(super) struct Counts {
     pub(super) cut: AtomicU64,
@@ -86,11 +86,12 @@ pub(super) struct Shared {
     /// Wakes the task that judges the servers.
     pub(super) alarm: Arc<Alarm>,
     pub(super) counts: Arc<Counts>,
+    handover: Arc<AtomicBool>,
     over: CancellationToken,
 }
 
 impl Shared {
-    pub(super) fn new(seed: usize, counts: Arc<Counts>) -> Arc<Self> {
+    pub(super) fn new(seed: usize, counts: Arc<Counts>, handover: Arc<AtomicBool>) -> Arc<Self> {
         let state =
             State { pool: Pool::new(seed), servers: BTreeMap::new(), tls: None, authority_error: None };
         Arc::new(Self {
@@ -99,6 +100,7 @@ impl Shared {
             state: Mutex::new(state),
             alarm: Arc::default(),
             counts,
+            handover,
             over: CancellationToken::new(),
         })
     }
@@ -143,7 +145,13 @@ impl Shared {
         server.verdict.send_replace(state.pool.verdict(at, self.now()));
         let verdict = server.verdict.subscribe();
         self.alarm.updated.notify_one();
-        Some(Link { at: *at, verdict, last_traffic: server.last_traffic.clone(), alarm: self.alarm.clone() })
+        Some(Link {
+            at: *at,
+            verdict,
+            last_traffic: server.last_traffic.clone(),
+            alarm: self.alarm.clone(),
+            handover: self.handover.clone(),
+        })
     }
 
     /// Connects to the first server that accepts.

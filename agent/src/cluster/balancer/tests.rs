@@ -1,6 +1,7 @@
 //! Tests the balancer with real sockets on loopback.
 
 mod readiness;
+mod service;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -123,6 +124,7 @@ impl Running {
             connections: 500,
             view,
             publish: say,
+            handover: Arc::default(),
             cancel: cancelled,
         };
         let task = tokio::spawn(balance(balancer));

@@ -4,11 +4,12 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 
 use qb_model::{Millis, Name};
+use serde::{Deserialize, Serialize};
 
 use super::health::Rank;
 
 /// The state of the balancer.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// The address on which it listens; none while the port is closed.
     pub listens: Option<SocketAddr>,
@@ -18,12 +19,12 @@ pub struct View {
     pub cluster: Option<Name>,
     /// The servers.
     pub servers: Vec<ServerView>,
-    /// How many connections ended in which way since the agent started.
+    /// How many connections ended in which way since the balancer started.
     pub ended: Ended,
 }
 
 /// Numbers of ended connections by reason.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
     /// Cut, since their server accepted no connections.
     pub cut: u64,
@@ -36,7 +37,7 @@ pub struct Ended {
 }
 
 /// The state of one server.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerView {
     /// Its address.
     pub at: SocketAddr,

@@ -44,6 +44,9 @@ enum Command {
         /// The file with the job
         file: PathBuf,
     },
+    /// Keep the pod network while the executor does not run; run by qb-network.service
+    #[command(hide = true)]
+    Network,
     /// Run a process of the rehearsal driver; started by the executor
     #[command(hide = true, disable_help_flag = true)]
     StandIn {
@@ -77,6 +80,11 @@ fn main() -> ExitCode {
             qb_exec::removal::give_up(&root, &allowed).map_err(anyhow::Error::from)
         }
         Command::Host { file } => qb_exec::host(&file).map_err(anyhow::Error::from),
+        Command::Network => {
+            qb_exec::run_network_standby("/var/lib/qb/exec".as_ref(), "/etc/qb/hold".as_ref())
+                .map(drop)
+                .map_err(anyhow::Error::from)
+        }
         Command::StandIn { args } => qb_exec::standin::main(&args).map_err(anyhow::Error::from),
     };
     match ended {

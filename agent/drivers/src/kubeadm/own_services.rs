@@ -1,0 +1,127 @@
+//! The two services that keep a node working without agent and executor: their units and their programs.
+
+use serde::{Deserialize, Serialize};
+
+use super::BALANCER;
+use crate::DriverError;
+use crate::host_step::{HostFile, HostPlace, HostUnit};
+
+/// The directory of their programs, below `/`.
+pub const PROGRAMS: &str = "var/lib/qb/exec/services";
+/// The socket on which the agent sends the list of API servers to the balancer.
+pub const BALANCER_SOCKET: &str = "/run/qb/balancer/control.sock";
+
+/// A service that runs a copy of one of qb's programs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OwnService {
+    /// Forwards the node's connections to the API servers.
+    Balancer,
+    /// Restores the pod network and enforces network policies while the executor does not run.
+    Network,
+}
+
+/// The balancer has no privilege, and shares the agent's user so that both can listen on its port.
+const BALANCER_SETTINGS: &str = "\
+WatchdogSec=20s
+User=qb
+Group=qb
+StateDirectory=qb/balancer
+StateDirectoryMode=0700
+RuntimeDirectory=qb/balancer
+LimitNOFILE=4096
+MemoryMax=256M
+OOMScoreAdjust=-999
+CapabilityBoundingSet=
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+";
+
+/// Root owns the kubelet's certificate and the cluster's files. `/run` has the lock of iptables.
+const NETWORK_SETTINGS: &str = "\
+RuntimeDirectory=qb/network
+MemoryMax=1G
+OOMScoreAdjust=-500
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
+ReadWritePaths=/run /var/lib/qb/exec/clusters -/etc/cni
+";
+
+impl OwnService {
+    /// Both.
+    pub const ALL: [Self; 2] = [Self::Balancer, Self::Network];
+
+    /// Its unit.
+    pub fn unit(self) -> HostUnit {
+        match self {
+            Self::Balancer => HostUnit::Balancer,
+            Self::Network => HostUnit::Network,
+        }
+    }
+
+    /// The program that it runs a copy of.
+    pub fn original(self) -> &'static str {
+        match self {
+            Self::Balancer => "qb-agent",
+            Self::Network => "qb-exec",
+        }
+    }
+
+    /// The copy, below `/`. It is named as the service, which keeps it out of `pkill qb-agent`.
+    pub fn program(self) -> String {
+        format!("{PROGRAMS}/{}", self.unit().name().trim_end_matches(".service"))
+    }
+
+    /// The file of its unit.
+    ///
+    /// # Errors
+    /// None with the units' present names.
+    pub fn unit_file(self) -> Result<HostFile, DriverError> {
+        let (description, arguments, settings) = match self {
+            Self::Balancer => (
+                "Balancer of Kubernetes API servers",
+                format!(
+                    "balancer --listen {BALANCER} --socket {BALANCER_SOCKET} --list /var/lib/qb/balancer/servers.json"
+                ),
+                BALANCER_SETTINGS,
+            ),
+            Self::Network => ("Standby for the pod network", "network".to_owned(), NETWORK_SETTINGS),
+        };
+        let program = self.program();
+        let content = format!(
+            "\
+[Unit]
+Description={description} (qb)
+# Stopped after the kubelet, which ends its pods at a shutdown.
+Before=kubelet.service
+After=network.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart=/{program} {arguments}
+Restart=always
+RestartSec=1
+TimeoutStartSec=5min
+{settings}RuntimeDirectoryMode=0700
+UMask=0077
+LimitCORE=0
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=yes
+PrivateDevices=yes
+ProtectControlGroups=yes
+LockPersonality=yes
+MemoryDenyWriteExecute=yes
+RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK
+RestrictNamespaces=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+"
+        );
+        Ok(HostFile { place: HostPlace::SystemdUnit(self.unit().name().parse()?), content, mode: 0o644 })
+    }
+}

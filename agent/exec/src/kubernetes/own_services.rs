@@ -1,0 +1,62 @@
+//! Installs the services that keep a node working without agent and executor.
+//!
+//! Each runs a copy of one of qb's programs. An upgrade of the agents therefore neither restarts nor changes it: the copy
+//! is renewed when Kubernetes is upgraded on the node, which happens one node at a time.
+
+use qb_drivers::kubeadm::own_services::{OwnService, PROGRAMS};
+
+use super::services;
+use crate::host::Host;
+use crate::host::files::{self, rel_path};
+use crate::progress::StepError;
+
+/// The links to qb's programs that run. Only root writes the links and their targets.
+const RUNNING: &str = "run/qb/bin";
+/// Mode of the copies and their directory: the user `qb` runs one.
+const MODE: u32 = 0o755;
+
+/// Whether the service runs, with a copy of the present program.
+pub(crate) async fn is_current(host: &Host, service: OwnService) -> Result<bool, StepError> {
+    if !files::are_written(host, &[service.unit_file().map_err(StepError::damaged)?])?
+        || !services::is_running(host, service.unit()).await?
+    {
+        return Ok(false);
+    }
+    let program = original(host, service)?;
+    let copy = host.root.read_beginning(&rel_path(&service.program())?, program.len() + 1);
+    // A copy that cannot be read is written again.
+    Ok(copy.is_ok_and(|copy| copy == program))
+}
+
+/// Copies the present program, and starts or restarts the service.
+pub(crate) async fn install(host: &Host, service: OwnService) -> Result<(), StepError> {
+    let (at, program) = (rel_path(&service.program())?, original(host, service)?);
+    let error = |e| StepError::disk(format!("/{at}"), &e);
+    // First, so that a step that is interrupted after the copy is repeated.
+    services::forget_start(host, service.unit())?;
+    host.root.make_dirs_for(&rel_path(PROGRAMS)?, MODE).map_err(error)?;
+    host.root.write(&at, &program, MODE).map_err(error)?;
+    files::write(host, &[service.unit_file().map_err(StepError::damaged)?])?;
+    services::start(host, service.unit()).await
+}
+
+/// Installs the services on a node that an older release attached.
+pub(crate) async fn install_missing(host: &Host) -> Result<(), StepError> {
+    for service in OwnService::ALL {
+        if !services::was_started(&host.dir, service.unit())? {
+            install(host, service).await?;
+            eprintln!("installed {}, which keeps this node working without qb", service.unit().name());
+        }
+    }
+    Ok(())
+}
+
+fn original(host: &Host, service: OwnService) -> Result<Vec<u8>, StepError> {
+    let name = service.original();
+    std::fs::read(host.root.path().join(RUNNING).join(name)).map_err(|error| {
+        StepError::new(
+            format!("cannot copy /{RUNNING}/{name} for {}: {error}", service.unit().name()),
+            format!("run `systemctl restart {name}` on this host; the step is tried again"),
+        )
+    })
+}
