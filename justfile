@@ -199,10 +199,11 @@ test-decoders N="100000":
     QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-consensus --lib -- fuzzing
     QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-mesh --lib -- frame
 
-# Whole sites in one thread, one process for each seed; a seed that fails tells how it is run alone
+# Whole sites in one thread, one process for each seed; then schedules of a hostile relay. A seed that fails says how to repeat it
 [group('test')]
-simulate SEEDS="1000":
+simulate SEEDS="1000" SCHEDULES="10000":
     QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test --locked -p qb-consensus --lib -- simulation
+    QB_RELAY_SCHEDULES={{ SCHEDULES }} .ci/cargo-test {{ all }} --test relay -- whatever_a_relay_does
 
 # Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`
 [group('test')]

@@ -41,8 +41,8 @@ use world::World;
 
 use crate::RaftView;
 
-/// Seeds of a run that is not told otherwise.
-const SEEDS: u64 = 400;
+/// The default number of seeds; `just simulate` runs more.
+const SEEDS: u64 = 100;
 /// How long things go wrong.
 const RAGE: Duration = Duration::from_secs(4);
 /// After this nothing that was proposed before is open.

@@ -30,8 +30,8 @@ use tokio::task::JoinHandle;
 use crate::agent::FakeAgent;
 use crate::site::{FakeSite, OLGA, key};
 
-/// Schedules of a run that is not told otherwise.
-const SCHEDULES: u64 = 10_000;
+/// The default number of schedules; `just simulate` runs more.
+const SCHEDULES: u64 = 1_500;
 /// Schedules that one site goes through.
 const EACH: u64 = 50;
 /// Receipts of one site: no schedule delivers more.
