@@ -9,13 +9,7 @@ use super::events::well;
 
 /// Ways in which qb can be gone. Each follows the one before.
 const ABSENCES: [(&str, &str); 2] = [
-    (
-        "frozen",
-        r"for unit in qb-agent qb-exec; do
-            mkdir -p /run/systemd/system/$unit.service.d; printf '[Service]\nWatchdogSec=0\n' >/run/systemd/system/$unit.service.d/test.conf
-        done
-        systemctl daemon-reload; systemctl restart qb-exec qb-agent; pkill -STOP -x 'qb-agent|qb-exec'",
-    ),
+    ("frozen", "systemctl service-watchdogs no; pkill -STOP -x 'qb-agent|qb-exec'"),
     (
         "stopped",
         "systemctl disable qb-agent qb-exec; pkill -KILL -x 'qb-agent|qb-exec' || true; systemctl stop qb-agent qb-exec",
@@ -43,8 +37,9 @@ fn new_pods_follow_the_policy(control: &Host, round: &str) -> Result<()> {
                 --command -- busybox sleep 86400"#
             ),
         )?;
-        let get =
-            |path: &str| format!("k exec {pod} -- busybox timeout 3 wget -q -O /dev/null http://{path}");
+        let get = |path: &str| {
+            format!("k exec {pod} -- busybox timeout 3 busybox wget -q -O /dev/null http://{path}")
+        };
         let server = get("server.default.svc.cluster.local/hostname");
         control.eventually(ENTER, &format!("{pod} reaches the server"), |control| k(control, &server))?;
         k(control, &format!("k label pod {pod} allowed-"))?;
@@ -67,6 +62,10 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
             k(control, SERVER)?;
         }
         new_pods_follow_the_policy(control, round)?;
+        for host in hosts {
+            let running = host.shell("pgrep -a -r R,S,D -x 'qb-agent|qb-exec' || true")?.stdout;
+            ensure!(running.is_empty(), "these run although they should be {round}: {running}");
+        }
     }
     ensure!(worker.property("qb-balancer", "MainPID")? == balancer, "the balancer was restarted");
 
