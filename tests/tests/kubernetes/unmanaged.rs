@@ -74,13 +74,15 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     control.eventually(ENTER, "the API answers", |control| k(control, "k get nodes"))?;
     new_pods_follow_the_policy(control, "rebooted")?;
     for host in hosts {
-        host.shell("! pgrep -x 'qb-agent|qb-exec'")?;
-        // As a node that an older release attached.
-        host.shell(
-            r#"systemctl disable --now qb-balancer qb-network; rm -r /var/lib/qb/exec/services /var/lib/qb/balancer
-            sed -i -E 's/"qb-(balancer|network).service":"[^"]*",?//g; s/,}/}/' /var/lib/qb/exec/clusters/main/started.json
-            systemctl enable --now qb-exec qb-agent"#,
-        )?;
+        host.shell("! pgrep -x 'qb-agent|qb-exec' && systemctl disable --now qb-balancer qb-network")?;
+    }
+    // The worker is now like a node after a return to an older release; this one, like a node that such a release attached.
+    control.shell(
+        r#"rm -r /var/lib/qb/exec/services /var/lib/qb/balancer
+        sed -i -E 's/"qb-(balancer|network).service":"[^"]*",?//g; s/,}/}/' /var/lib/qb/exec/clusters/main/started.json"#,
+    )?;
+    for host in hosts {
+        host.shell("systemctl enable --now qb-exec qb-agent")?;
     }
     for host in hosts {
         host.eventually(ENTER, "the services are installed, and the agent has left the port", |host| {

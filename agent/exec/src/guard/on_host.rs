@@ -39,7 +39,8 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
             if what == network::on_host::RULES { culprit::of_firewall(host).await } else { String::new() };
         add(what.to_owned(), by);
     }
-    own_services::install_missing(host).await?;
+    // Its failure is returned last, so that it does not hold up the repairs below.
+    let installed = own_services::install_missing(host).await;
     if kubelet_certificate::renew_ended(host).await? {
         add("certificate of the kubelet".to_owned(), String::new());
     }
@@ -58,7 +59,7 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
         add("images".to_owned(), "a full disk".to_owned());
     }
     if repairs.is_empty() {
-        return Ok(());
+        return installed;
     }
     for Repair { what, by, .. } in &repairs {
         let by = if by.is_empty() { String::new() } else { format!(", probably by {by}") };
@@ -67,7 +68,7 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
     }
     let mut all = record::read(&host.dir)?;
     all.add(repairs);
-    record::write(&host.dir, &all)
+    record::write(&host.dir, &all).and(installed)
 }
 
 /// Measures what only root can read.

@@ -40,10 +40,11 @@ pub(crate) async fn install(host: &Host, service: OwnService) -> Result<(), Step
     services::start(host, service.unit()).await
 }
 
-/// Installs the services on a node that an older release attached.
+/// Installs the services on a node that an older release attached, or where they were disabled for a return to one.
 pub(crate) async fn install_missing(host: &Host) -> Result<(), StepError> {
     for service in OwnService::ALL {
-        if !services::was_started(&host.dir, service.unit())? {
+        let is_disabled = host.units.status(service.unit().name()).await?.enabled == "disabled";
+        if is_disabled || !services::was_started(&host.dir, service.unit())? {
             install(host, service).await?;
             eprintln!("installed {}, which keeps this node working without qb", service.unit().name());
         }
