@@ -348,7 +348,7 @@ fn snapshots_and_audits_demand_the_entry() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     /// S50: nodes race for the uses of a token at several voters; entries come in any order, twice, and
     /// after a change of leader again. As many come in as there are uses, each once.
