@@ -305,7 +305,7 @@ test-up: (test-kubernetes "one_command")
 
 # A cluster's life from install to upgrade and leave, under kills, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_cared_for --skip add_ons --skip are_told --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out")
+test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_cared_for --skip a_drain_evicts --skip add_ons --skip are_told --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out")
 
 # Machines as people have them: preflight names each condition, and nodes of a cluster survive each event
 [group('test real Kubernetes, as root')]
@@ -320,7 +320,7 @@ test-health: (test-kubernetes "are_told")
 [group('test real Kubernetes, as root')]
 test-care:
     @.ci/setup relay
-    just test-kubernetes is_cared_for
+    just test-kubernetes "is_cared_for a_drain_evicts"
 
 # Add-ons on real clusters, and options that change under load. QB_ADDONS: see tests/lab/README.md
 [group('test real Kubernetes, as root')]
@@ -342,7 +342,7 @@ test-versions:
 [group('test real Kubernetes, as root')]
 test-default-release:
     @.ci/setup relay
-    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command locked_out lives_on_real_hosts is_cared_for all_events are_told"
+    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command locked_out lives_on_real_hosts is_cared_for a_drain_evicts all_events are_told"
 
 # A store goes from etcd 3.5 to 3.6, with joiners and a restore between. Needs QB_PROGRAMS
 [group('test real Kubernetes, as root')]

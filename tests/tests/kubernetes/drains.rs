@@ -68,7 +68,7 @@ fn detach(first: &Host) -> Result<()> {
 }
 
 #[test]
-fn a_drained_node_is_cared_for() -> Result<()> {
+fn a_drain_evicts_each_pod_once_or_none() -> Result<()> {
     let lab = Lab::create("t-drain")?;
     let hosts = super::ready::two_machines(&lab)?;
     let [first, second] = hosts.as_slice() else { unreachable!("two hosts") };

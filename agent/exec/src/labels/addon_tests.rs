@@ -384,7 +384,7 @@ async fn failures_are_reported_and_leave_the_record() {
     assert_eq!(f.names(), "front qb-addon-web");
     f.cluster().fails = None;
     f.set(&[]).await.unwrap();
-    assert_eq!(f.names(), "", "a kind that the API does not have is no failure of a removal");
+    assert_eq!(f.names(), "", "a removal succeeds although the API lacks one of the kinds");
 }
 
 #[tokio::test]

@@ -24,6 +24,8 @@ use crate::{helper, network};
 
 /// Heartbeats in a row that the executor may miss, as it does when it restarts.
 const MISSED: u32 = 2;
+/// How often the heartbeat is read while this service does the work.
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How often the pod network is compared with what it should be.
 const RESTORE_EVERY: Duration = Duration::from_secs(30);
 /// Pause after a failure.
@@ -71,7 +73,7 @@ async fn until_silent() -> Option<SystemTime> {
 
 async fn until_changed(last: Option<SystemTime>) {
     while !has_beaten(last) {
-        sleep(Duration::from_secs(1)).await;
+        sleep(POLL_EVERY).await;
     }
 }
 
