@@ -3,8 +3,8 @@
 mod seating;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -79,7 +79,7 @@ enum Mode {
 
 struct Inner {
     /// Another one with each epoch.
-    context: std::sync::RwLock<Arc<Context>>,
+    context: parking_lot::RwLock<Arc<Context>>,
     mode: RwLock<Mode>,
     view: watch::Sender<Arc<RaftView>>,
     tasks: TaskTracker,
@@ -117,7 +117,7 @@ impl Consensus {
             mode: RwLock::new(Mode::Stopped),
             view: watch::Sender::default(),
             tasks: TaskTracker::new(),
-            context: std::sync::RwLock::new(context),
+            context: parking_lot::RwLock::new(context),
         };
         let consensus = Self { inner: Arc::new(inner) };
         let mode = consensus.start_stored_mode(others).await?;
@@ -126,7 +126,7 @@ impl Consensus {
     }
 
     fn context(&self) -> Arc<Context> {
-        self.inner.context.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.context.read().clone()
     }
 
     /// Starts in the mode that the directory records: with a seat, or following. A lost seat is given up if `others` have
@@ -204,7 +204,7 @@ impl Consensus {
             gather_ms: AtomicU64::default(),
             fatal: old.fatal.clone(),
         });
-        *self.inner.context.write().unwrap_or_else(PoisonError::into_inner) = context;
+        *self.inner.context.write() = context;
         *mode = self.start_stored_mode(others).await?;
         Ok(())
     }

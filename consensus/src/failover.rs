@@ -19,7 +19,7 @@
 mod judge;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -86,24 +86,20 @@ struct RaftStatus {
 }
 
 impl Seat {
-    fn suspicion(&self) -> MutexGuard<'_, Suspicion> {
-        self.suspicion.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether a request may override this voter's lease in `current`.
     pub(crate) fn allows_transfer(&self, current: &WireVote) -> bool {
-        let suspicion = self.suspicion();
+        let suspicion = self.suspicion.lock();
         suspicion.lost.as_ref() == Some(current) || suspicion.transfer.as_ref() == Some(current)
     }
 
     /// Records that the leader of `vote` announced a transfer. The gate has checked that it was the leader itself.
     pub(crate) fn record_transfer(&self, vote: WireVote) {
-        self.suspicion().transfer = Some(vote);
+        self.suspicion.lock().transfer = Some(vote);
     }
 
     /// Records that a leader sent something.
     pub(crate) fn record_heartbeat(&self) {
-        self.suspicion().heard = Some(Instant::now());
+        self.suspicion.lock().heard = Some(Instant::now());
     }
 
     fn now(&self) -> RaftStatus {
@@ -133,7 +129,7 @@ impl Seat {
     /// Answers the request "Did you lose the leader of this vote, too?"
     pub(crate) fn handle_suspect(&self, body: &[u8]) -> Result<Bytes, String> {
         let vote = self.question(body)?;
-        let (now, suspicion) = (self.now(), self.suspicion());
+        let (now, suspicion) = (self.now(), self.suspicion.lock());
         let has_lost = suspicion.lost == Some(vote) && leaderless(&now.vote, &vote);
         // A voter that has just started holds no lease, and has no leader that it could lose.
         let has_none = suspicion.heard.is_none() && !now.leads && now.vote.term <= vote.term;
@@ -147,7 +143,7 @@ impl Seat {
         let silence = self.context.timing.silence;
         let mut accepted = self.accepted.subscribe();
         loop {
-            let heard = self.suspicion().heard;
+            let heard = self.suspicion.lock().heard;
             let left = heard.map_or(silence, |at| silence.saturating_sub(at.elapsed()));
             tokio::select! {
                 () = self.cancel.cancelled() => return,
@@ -155,7 +151,7 @@ impl Seat {
                 // The wait begins anew while the process is awake anyway.
                 Ok(()) = accepted.changed() => continue,
             }
-            if heard.is_none() || self.suspicion().heard != heard {
+            if heard.is_none() || self.suspicion.lock().heard != heard {
                 continue;
             }
             let now = self.now();
@@ -167,7 +163,7 @@ impl Seat {
                 }
             }
             // Wait for the next silence: this one would be checked again and again.
-            if self.suspicion().heard == heard {
+            if self.suspicion.lock().heard == heard {
                 self.record_heartbeat();
             }
         }
@@ -190,14 +186,14 @@ impl Seat {
             return;
         }
         {
-            let mut suspicion = self.suspicion();
+            let mut suspicion = self.suspicion.lock();
             if suspicion.pursuing == Some(vote) {
                 return;
             }
             suspicion.pursuing = Some(vote);
         }
         let found = timeout(GIVE_UP, self.pursue(peer, vote, patience)).await;
-        let mut suspicion = self.suspicion();
+        let mut suspicion = self.suspicion.lock();
         if suspicion.pursuing == Some(vote) {
             suspicion.pursuing = None;
         }
@@ -212,7 +208,7 @@ impl Seat {
             return Outcome::Alive;
         };
         tracing::warn!(leader = %peer, term = vote.term, ?evidence, "the leader is gone");
-        self.suspicion().lost = Some(vote);
+        self.suspicion.lock().lost = Some(vote);
         let (mut deferred, mut round, mut pause) = (false, ROUND, SOON);
         // The election of another node that was given time to end.
         let mut awaited = None;
@@ -242,14 +238,14 @@ impl Seat {
                     self.replaced(&vote, round).await;
                 }
                 Verdict::Elect | Verdict::Defer(_) => {
-                    let pause = self.suspicion().breaker.pause(evidence, Instant::now());
+                    let pause = self.suspicion.lock().breaker.pause(evidence, Instant::now());
                     let Some(pause) = pause else { return Outcome::LeftToTimers };
                     if !pause.is_zero() {
                         self.replaced(&vote, pause).await;
                         continue;
                     }
                     if self.elect(now.vote).await {
-                        self.suspicion().breaker.record(evidence, Instant::now());
+                        self.suspicion.lock().breaker.record(evidence, Instant::now());
                         self.replaced(&vote, round).await;
                         (deferred, round) = (false, round * 2);
                     }

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use openraft::{Config, SnapshotPolicy};
+use parking_lot::Mutex;
 use qb_model::RaftId;
 use qb_model::limits::FOUNDING_NODES;
 use qb_model::state::FOUNDER_SEAT;

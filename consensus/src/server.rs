@@ -1,6 +1,5 @@
 //! Checks requests of other voters and passes them to the consensus library.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -185,7 +184,7 @@ impl Seat {
     /// Records an objection. Returns whether this node has objected for as long as allowed.
     fn has_objected_enough(&self, why: &str) -> bool {
         let limit = self.context.timing.hold_back;
-        let mut held = self.objecting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.objecting.lock();
         let before = *held;
         let objecting = Objecting::again(before, Instant::now());
         *held = Some(objecting);
@@ -231,7 +230,7 @@ impl Seat {
         chunk: SnapshotChunk,
     ) -> Result<RaftAnswer, String> {
         let piece = {
-            let mut assembly = self.assembly.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut assembly = self.assembly.lock();
             take_piece(&mut assembly, from, &meta, chunk)?
         };
         let data = match piece {

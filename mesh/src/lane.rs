@@ -7,11 +7,12 @@
 //! ```
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::swarm::ConnectionId;
+use parking_lot::Mutex;
 use qb_model::wire::Form;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
@@ -61,7 +62,7 @@ impl LaneClient {
 
     /// Whether the stream still lives.
     pub(crate) fn is_open(&self) -> bool {
-        self.pending.lock().is_some()
+        self.pending.0.lock().is_some()
     }
 
     /// Sends a request and waits for the answer.
@@ -124,12 +125,8 @@ impl Default for Pending {
 }
 
 impl Pending {
-    fn lock(&self) -> MutexGuard<'_, Option<Table>> {
-        self.0.lock().expect("no code that holds the lock can panic")
-    }
-
     fn insert(&self, reply: Reply) -> Option<u64> {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let table = table.as_mut()?;
         table.next += 1;
         table.waiting.insert(table.next, reply);
@@ -137,12 +134,12 @@ impl Pending {
     }
 
     fn take(&self, id: u64) -> Option<Reply> {
-        self.lock().as_mut()?.waiting.remove(&id)
+        self.0.lock().as_mut()?.waiting.remove(&id)
     }
 
     /// Closes the table unless a request waits. Later requests open a new stream.
     fn close_if_idle(&self) -> bool {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let idle = table.as_ref().is_none_or(|t| t.waiting.is_empty());
         if idle {
             *table = None;
@@ -156,7 +153,7 @@ struct CloseOnDrop(Arc<Pending>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        *self.0.lock() = None; // Dropping the replies tells every caller.
+        *self.0.0.lock() = None; // Dropping the replies tells every caller.
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use libp2p::Swarm;
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
+use parking_lot::Mutex;
 use qb_model::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -133,7 +134,7 @@ impl Mesh {
     /// Replaces the set of nodes that may speak on the mesh port. Connections of a node that is
     /// no longer in it close at once.
     pub fn set_roster(&self, members: BTreeSet<NodeId>) {
-        self.slots().retain(|(node, _), _| members.contains(node));
+        self.inner.slots.lock().retain(|(node, _), _| members.contains(node));
         self.inner.shared.roster.send_replace(Arc::new(members));
     }
 
@@ -259,7 +260,7 @@ impl Mesh {
         if !self.inner.shared.roster.borrow().contains(&node) {
             return Err(absent("it is not in the roster"));
         }
-        let slot = self.slots().entry((node, lane)).or_default().clone();
+        let slot = self.inner.slots.lock().entry((node, lane)).or_default().clone();
         let mut slot = slot.lock().await;
         if let Some(client) =
             slot.as_ref().filter(|client| client.is_open() && self.rides(node, lane, client))
@@ -283,10 +284,6 @@ impl Mesh {
     fn rides(&self, node: NodeId, lane: Lane, client: &LaneClient) -> bool {
         let peers = self.inner.peers.borrow();
         lane.is_bulk() || peers.get(&node).is_none_or(|peer| peer.main == client.connection())
-    }
-
-    fn slots(&self) -> std::sync::MutexGuard<'_, HashMap<(NodeId, Lane), Slot>> {
-        self.inner.slots.lock().expect("no code that holds the lock can panic")
     }
 }
 

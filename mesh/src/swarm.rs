@@ -7,7 +7,7 @@ mod open;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use libp2p::gossipsub::PublishError;
 use libp2p::ping::Failure;
 use libp2p::swarm::{ConnectionId, SwarmEvent};
 use libp2p::{PeerId, Swarm};
+use parking_lot::{Mutex, MutexGuard};
 use qb_model::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -72,12 +73,12 @@ impl Shared {
 
     /// The known agent of each member. Never held across an await.
     pub(crate) fn instances(&self) -> MutexGuard<'_, Instances> {
-        self.instances.lock().expect("no code that holds the lock can panic")
+        self.instances.lock()
     }
 
     /// The address book. Never held across an await.
     pub(crate) fn book(&self) -> MutexGuard<'_, AddressBook> {
-        self.book.lock().expect("no code that holds the lock can panic")
+        self.book.lock()
     }
 
     /// Whether a member was seen at an address.

@@ -2,10 +2,10 @@
 //! bounded and they reveal nothing about a customer.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::Method;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Upper bounds of the buckets of response times, in seconds. The last ones are for requests that wait for an outcome.
 pub(crate) const BUCKETS: [f64; 9] = [0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 15.0, 60.0, f64::INFINITY];
@@ -81,8 +81,7 @@ pub(crate) struct Counters(Mutex<Counts>);
 impl Counters {
     /// The counts, to read or change them. Do not hold them while waiting.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Counts> {
-        // Each count is valid by itself, after a panic elsewhere, too.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts a refusal.

@@ -1,9 +1,10 @@
 //! [`Relay`]: what all parts of the relay share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use anyhow::Result;
+use parking_lot::RwLock;
 use qb_link::noise::StaticKey;
 use qb_model::dsse::SecretKey;
 use qb_model::{Name, PublicKey, SiteId};
@@ -87,7 +88,7 @@ impl Relay {
 
     /// The configuration that is in effect now.
     pub fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.settings.read())
     }
 
     /// Checks that the database answers, and returns the number of sites.
@@ -168,7 +169,7 @@ impl Relay {
     /// Updates the index with the keys that a site's administrators have now.
     pub(crate) fn index(&self, site: &LiveSite) {
         let id = site.id();
-        let mut sites = self.sites.write().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = self.sites.write();
         // A link may still be at work for a site that was removed, and perhaps registered again.
         let Some(verified) = sites.by_id.get(&id).map(|site| site.verified()) else { return };
         sites.forget_keys(&id);
@@ -181,17 +182,17 @@ impl Relay {
     }
 
     pub(crate) fn site(&self, id: &SiteId) -> Option<Arc<LiveSite>> {
-        self.sites.read().unwrap_or_else(PoisonError::into_inner).by_id.get(id).cloned()
+        self.sites.read().by_id.get(id).cloned()
     }
 
     /// All sites in the order of their ids.
     pub(crate) fn all_sites(&self) -> Vec<Arc<LiveSite>> {
-        self.sites.read().unwrap_or_else(PoisonError::into_inner).by_id.values().cloned().collect()
+        self.sites.read().by_id.values().cloned().collect()
     }
 
     /// The sites where this key belongs to an administrator now.
     pub(crate) fn sites_of(&self, key: &PublicKey) -> Vec<Arc<LiveSite>> {
-        let sites = self.sites.read().unwrap_or_else(PoisonError::into_inner);
+        let sites = self.sites.read();
         let ids = sites.by_key.get(key).into_iter().flatten();
         ids.filter_map(|id| sites.by_id.get(id))
             .filter(|site| site.signatory(key).is_some())
@@ -201,7 +202,7 @@ impl Relay {
 
     /// The number of sites, of one org or in all.
     pub(crate) fn count(&self, org: Option<&Name>) -> usize {
-        let sites = self.sites.read().unwrap_or_else(PoisonError::into_inner);
+        let sites = self.sites.read();
         match org {
             Some(org) => sites.by_id.values().filter(|site| site.scope().org() == org).count(),
             None => sites.by_id.len(),

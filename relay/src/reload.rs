@@ -1,6 +1,6 @@
 //! Applies a changed configuration file to a running relay.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Result;
 
@@ -34,7 +34,7 @@ impl Relay {
         let new = tokio::task::spawn_blocking(move || Settings::read(&flags)).await??;
         let (next, restart) = self.settings().reloaded(new);
         self.store.put_orgs(next.config.orgs.clone()).await?;
-        *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.settings.write() = Arc::new(next);
         Ok(restart)
     }
 }

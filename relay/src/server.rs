@@ -1,10 +1,11 @@
 //! Opens a relay and serves it.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use parking_lot::RwLock;
 use qb_link::noise::StaticKey;
 use qb_model::dsse::{SecretKey, Signer as _};
 use qb_portal::{Access, DoorConfig, Listener};

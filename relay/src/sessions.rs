@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use qb_model::{Nonce, PublicKey};
 use qb_portal::limits::{NONCE_LIFE, SESSION_IDLE};
 use qb_portal::session::{SessionStore, TokenHash, expired};
@@ -74,7 +75,7 @@ impl Sessions {
     /// What is cancelled when the session of this task's request is ended. Without a session, that never happens.
     pub(crate) fn current_end(&self) -> CancellationToken {
         let Ok(Some(hash)) = CURRENT.try_with(|hash| *hash) else { return CancellationToken::new() };
-        self.lock().get(&hash).map(|seen| seen.ended.clone()).unwrap_or_default()
+        self.seen.lock().get(&hash).map(|seen| seen.ended.clone()).unwrap_or_default()
     }
 
     /// The valid sessions, all or those of a key, oldest first.
@@ -123,19 +124,19 @@ impl Sessions {
     /// Drops the copy of a session, and has other instances look at theirs.
     fn forget(&self, hash: &TokenHash) -> Option<CancellationToken> {
         self.instance.iter().for_each(|instance| instance.tell(Note::Sessions));
-        self.lock().remove(hash).map(|seen| seen.ended)
+        self.seen.lock().remove(hash).map(|seen| seen.ended)
     }
 
     /// Brings the copies up to date with what other instances did.
     pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
         // Those that come meanwhile are newer than the answer.
-        let asked: Vec<TokenHash> = self.lock().keys().copied().collect();
+        let asked: Vec<TokenHash> = self.seen.lock().keys().copied().collect();
         if asked.is_empty() {
             return Ok(());
         }
         let stored: HashMap<_, _> =
             self.store.sessions(None).await?.into_iter().map(|row| (row.hash, row)).collect();
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         for hash in asked {
             match stored.get(&hash) {
                 Some(row) if !row.is_ended => {
@@ -151,13 +152,8 @@ impl Sessions {
     /// Deletes what has expired.
     pub(crate) async fn sweep(&self) -> Result<(), StoreError> {
         let before = now().saturating_sub(millis(SESSION_IDLE));
-        self.lock().retain(|_, seen| seen.row.used >= before);
+        self.seen.lock().retain(|_, seen| seen.row.used >= before);
         self.store.forget_logins(before).await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<TokenHash, Seen>> {
-        // No change can stop halfway, so the table is valid after a panic elsewhere.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -184,7 +180,7 @@ impl SessionStore for Sessions {
             seen.row.used = seen.used;
             (seen.row.hash, seen.used)
         };
-        let unnoted: Vec<_> = self.lock().values_mut().filter(own).map(note).collect();
+        let unnoted: Vec<_> = self.seen.lock().values_mut().filter(own).map(note).collect();
         for (hash, used) in unnoted {
             self.store.touch_session(hash, used).await?;
         }
@@ -198,6 +194,7 @@ impl SessionStore for Sessions {
         let now = now();
         let is_fresh = |row: &SessionRow| now.saturating_sub(row.used) < millis(SESSION_TOUCH);
         if let Some(seen) = self
+            .seen
             .lock()
             .get_mut(&hash)
             .filter(|seen| is_fresh(&seen.row) && why_expired(&seen.row, now).is_none())
@@ -215,14 +212,15 @@ impl SessionStore for Sessions {
             self.store.touch_session(hash, now).await?;
             row.used = now;
         }
-        let mut all = self.lock();
+        let mut all = self.seen.lock();
         let ended = all.remove(&hash).map(|seen| seen.ended).unwrap_or_default();
         all.insert(hash, Seen { row: row.clone(), used: now, ended });
         Ok(Some(row.login))
     }
 
     fn login(&self, hash: &TokenHash) -> Option<LoginOk> {
-        self.lock()
+        self.seen
+            .lock()
             .get(hash)
             .filter(|seen| why_expired(&seen.row, now()).is_none())
             .map(|seen| seen.row.login.clone())

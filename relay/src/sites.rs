@@ -1,6 +1,6 @@
 //! Loads, starts and removes sites.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -33,7 +33,7 @@ impl Relay {
             views,
             self.cancel.child_token(),
         );
-        self.sites.write().unwrap_or_else(PoisonError::into_inner).by_id.insert(id, Arc::clone(&site));
+        self.sites.write().by_id.insert(id, Arc::clone(&site));
         self.index(&site);
         self.tasks.spawn(outbox::run(Arc::clone(self), Arc::clone(&site)));
         self.tasks.spawn(refresh::refresh_views(Arc::clone(self), Arc::clone(&site)));
@@ -92,7 +92,7 @@ impl Relay {
     /// Stops serving a site that is no longer in the database.
     fn end_site(&self, site: &LiveSite) {
         let id = site.id();
-        let mut sites = self.sites.write().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = self.sites.write();
         sites.by_id.remove(&id);
         sites.forget_keys(&id);
         drop(sites);

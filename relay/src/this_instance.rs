@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use qb_link::AgentEnd;
 use qb_link::handshake::connect;
 use qb_link::limits::SPOKEN;
@@ -108,7 +109,7 @@ impl Instance {
 
     /// Has what this instance holds of a site published, if that is new.
     pub(crate) fn publish(&self, site: SiteId) {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner).insert(site);
+        self.changed.lock().insert(site);
         self.wake.notify_one();
     }
 

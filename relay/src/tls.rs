@@ -1,8 +1,9 @@
 //! The relay's certificate, from files, and the one that answers an ACME challenge.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use qb_link::certificate::CertificateFiles;
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -27,7 +28,7 @@ pub(crate) struct Certificate {
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         if hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ACME_PROTOCOL)) {
-            return self.challenge.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            return self.challenge.lock().clone();
         }
         self.files.get().map(CertificateFiles::current)
     }
@@ -52,7 +53,7 @@ impl Certificate {
 
     /// Sets what an authority gets that checks a challenge.
     pub(crate) fn set_challenge(&self, answer: Option<CertifiedKey>) {
-        *self.challenge.lock().unwrap_or_else(PoisonError::into_inner) = answer.map(Arc::new);
+        *self.challenge.lock() = answer.map(Arc::new);
     }
 
     /// Whether the certificate in use names this host.

@@ -2,9 +2,10 @@
 //! wrong: a member that does not answer must not hold that up. What it said last counts until it answers again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_model::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -29,21 +30,17 @@ struct Member {
 pub struct MemberKnocks(Mutex<BTreeMap<NodeId, Member>>);
 
 impl MemberKnocks {
-    fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, Member>> {
-        self.0.lock().expect("no code that holds the lock can panic")
-    }
-
     /// The machines that knock at these members. `ask` requests them from one member; `None` if it does not answer.
     pub async fn gather<F>(self: &Arc<Self>, members: &[NodeId], ask: impl Fn(NodeId) -> F) -> Vec<Waiting>
     where
         F: Future<Output = Option<Vec<Waiting>>> + Send + 'static,
     {
-        self.members().retain(|node, _| members.contains(node));
+        self.0.lock().retain(|node, _| members.contains(node));
         let asked: Vec<JoinHandle<()>> =
             members.iter().filter_map(|node| self.ask(*node, ask(*node))).collect();
         // The requests go on, and the next list has their answers.
         let in_time = timeout(MAX_WAIT, futures::future::join_all(asked)).await.is_ok();
-        let mut known = self.members();
+        let mut known = self.0.lock();
         if !in_time {
             known.values_mut().filter(|member| member.asked).for_each(|member| member.late = true);
         }
@@ -57,7 +54,7 @@ impl MemberKnocks {
         answer: impl Future<Output = Option<Vec<Waiting>>> + Send + 'static,
     ) -> Option<JoinHandle<()>> {
         let late = {
-            let mut known = self.members();
+            let mut known = self.0.lock();
             let member = known.entry(node).or_default();
             if std::mem::replace(&mut member.asked, true) {
                 return None;
@@ -67,7 +64,7 @@ impl MemberKnocks {
         let this = self.clone();
         let asked = tokio::spawn(async move {
             let answer = answer.await;
-            if let Some(member) = this.members().get_mut(&node) {
+            if let Some(member) = this.0.lock().get_mut(&node) {
                 member.asked = false;
                 if let Some(waiting) = answer {
                     (member.waiting, member.late) = (waiting, false);

@@ -2,10 +2,11 @@
 //! that answers does that. What is due follows from what the target lists, so nothing is stored here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
+use parking_lot::Mutex;
 use qb_backup::SiteDescription;
 use qb_model::alerts::Metric;
 use qb_model::board::Measure;
@@ -94,14 +95,10 @@ impl BackupTargets {
         Self { bundles, epochs, statuses: Mutex::default() }
     }
 
-    fn statuses(&self) -> MutexGuard<'_, BTreeMap<Name, (Target, TargetStatus)>> {
-        // Entries are replaced as a whole, so the map is valid after a panic, too.
-        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// How a target stands; none unless this node has tried it with these very settings.
     pub fn status(&self, target: &Target) -> Option<TargetStatus> {
-        self.statuses()
+        self.statuses
+            .lock()
             .get(&target.name)
             .filter(|(tried, _)| tried == target)
             .map(|(_, status)| status.clone())
@@ -110,7 +107,8 @@ impl BackupTargets {
     /// The targets that fail, for the alert.
     pub fn measure(&self) -> Measure {
         let failed: Vec<String> = self
-            .statuses()
+            .statuses
+            .lock()
             .iter()
             .filter_map(|(name, (_, status))| Some(format!("{name}: {}", status.error.as_ref()?)))
             .collect();
@@ -130,7 +128,7 @@ impl BackupTargets {
                 site.backup_targets().filter(|t| t.writers.iter().any(|w| w.node == node.id())).collect();
             for (target, task) in tasks.extract_if(.., |(target, _)| !own.contains(&&*target)) {
                 task.abort();
-                self.statuses().remove(&target.name);
+                self.statuses.lock().remove(&target.name);
             }
             for target in own {
                 if tasks.iter().all(|(running, _)| running != target) {
@@ -152,7 +150,7 @@ impl BackupTargets {
             let now = node.site_now();
             // A site that was restored a moment ago must not push out the backups that it may still need.
             if self.is_left_to_another(&target).await || node.site().observing().is_some() {
-                self.statuses().remove(&target.name);
+                self.statuses.lock().remove(&target.name);
                 (done, pause) = (None, CHECK_EVERY);
             } else if let due = self.due(&node.site(), now).await
                 && done.as_ref().is_none_or(|(done, at)| *done != due || at.elapsed() >= LIST_EVERY)
@@ -172,7 +170,7 @@ impl BackupTargets {
                 written.copies.sort_by_key(|copy| std::cmp::Reverse(copy.taken));
                 let copies =
                     written.copies.iter().take(MAX_REPORTED).map(|copy| (copy.name(), copy.bytes)).collect();
-                self.statuses().insert(
+                self.statuses.lock().insert(
                     target.name.clone(),
                     (target.clone(), TargetStatus { checked: now, error, copies }),
                 );

@@ -3,9 +3,10 @@
 //! leader requests it again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_exec::{ReleaseRequest, StepProgress, StepState};
 use qb_model::assignment::{Assignment, NodeResult};
 use qb_model::board::{MAX_RELEASING, Releasing};
@@ -43,19 +44,15 @@ struct Entry {
 }
 
 impl Drains {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
-        self.0.lock().expect("no code that holds the lock can panic")
-    }
-
     /// The progress of every removal, for the node's report.
     pub fn shown(&self) -> Vec<Releasing> {
-        self.lock().values().map(|at| at.shown.clone()).collect()
+        self.0.lock().values().map(|at| at.shown.clone()).collect()
     }
 
     /// Registers a removal. False if one of the same node runs already. When the limit is reached, an entry
     /// without a running attempt makes room, since the leader requests that removal again.
     fn register(&self, node: NodeId) -> Result<bool, String> {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if all.len() >= MAX_RELEASING && !all.contains_key(&node) {
             let idle = all.iter().find(|(_, at)| !at.runs).map(|(idle, _)| *idle);
             let idle = idle.ok_or_else(|| {
@@ -80,7 +77,7 @@ impl Drains {
     }
 
     fn show(&self, node: &NodeId, title: &str, text: &str, remedy: &str) {
-        if let Some(at) = self.lock().get_mut(node) {
+        if let Some(at) = self.0.lock().get_mut(node) {
             let (title, text, remedy) = (title.to_owned(), text.to_owned(), remedy.to_owned());
             at.shown = Releasing { title, text, remedy, ..at.shown.clone() };
         }
@@ -89,20 +86,20 @@ impl Drains {
     /// Shows why an attempt failed. True if the previous attempt did not fail for the same reason.
     fn fail(&self, node: &NodeId, title: &str, text: &str, remedy: &str) -> bool {
         self.show(node, title, text, remedy);
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.get_mut(node).is_some_and(|at| std::mem::replace(&mut at.failed, text.to_owned()) != text)
     }
 
     /// Marks an attempt as ended. Its error stays visible until the next attempt.
     fn end_attempt(&self, node: &NodeId) {
-        if let Some(at) = self.lock().get_mut(node) {
+        if let Some(at) = self.0.lock().get_mut(node) {
             at.runs = false;
         }
     }
 
     /// Removes the entries that `keep` rejects, except those with a running attempt.
     fn retain(&self, keep: impl Fn(&NodeId) -> bool) {
-        self.lock().retain(|node, at| at.runs || keep(node));
+        self.0.lock().retain(|node, at| at.runs || keep(node));
     }
 }
 

@@ -3,9 +3,10 @@
 //! and is kept in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_exec::{MintRequest, SealedSecret};
 use qb_model::action::NodeRole;
 use qb_model::assignment::{Assignment, NodeResult, Stage};
@@ -49,10 +50,6 @@ impl JoinSecrets {
     pub fn new(node: Arc<Node>, commands: Arc<NodeCommands>) -> Self {
         Self { node, commands, minted: Mutex::default(), minting: tokio::sync::Mutex::default() }
     }
-
-    fn minted(&self) -> MutexGuard<'_, Minted> {
-        self.minted.lock().expect("no code that holds the lock can panic")
-    }
 }
 
 /// Returns the join secret for another node, on a control plane node: creates it and writes its hash to the
@@ -75,7 +72,7 @@ pub async fn provide(
     }
     // One at a time: of two secrets for one recipient, the log would name only the second.
     let _one = secrets.minting.lock().await;
-    let existing = secrets.minted().get(&(to, request.assignment)).cloned();
+    let existing = secrets.minted.lock().get(&(to, request.assignment)).cloned();
     if let Some(existing) = existing
         && is_usable(&secrets.node, to, &existing)
     {
@@ -89,7 +86,7 @@ pub async fn provide(
         expires_ms: sealed.context.expires_ms,
     };
     secrets.commands.submit(None, &offer).await?;
-    let mut minted = secrets.minted();
+    let mut minted = secrets.minted.lock();
     minted.retain(|(who, _), _| *who != to);
     minted.insert((to, request.assignment), sealed.clone());
     Ok(sealed)

@@ -4,9 +4,10 @@
 //! add-on does not delay others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_drivers::addons::JobProblem;
 use qb_exec::limits::LABEL_INTENTS;
 use qb_exec::{LabelsRequest, StageError};
@@ -69,13 +70,9 @@ struct Desired {
 pub struct Maintained(Mutex<BTreeMap<Item, ApplyResult>>);
 
 impl Maintained {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Item, ApplyResult>> {
-        self.0.lock().expect("no code that holds the lock can panic")
-    }
-
     /// The results for the node's report. If there are too many, failures are listed before successes.
     pub fn shown(&self) -> Vec<ApplyResult> {
-        let mut all: Vec<ApplyResult> = self.lock().values().cloned().collect();
+        let mut all: Vec<ApplyResult> = self.0.lock().values().cloned().collect();
         all.sort_by_key(|item| item.text.is_empty());
         all.truncate(MAX_KEEPING);
         all
@@ -91,7 +88,7 @@ impl Maintained {
             Item::Addon(name) => Some(name.clone()),
             Item::Marks(_) | Item::Options => None,
         };
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let before = all.get(item);
         let same = before.is_some_and(|b| b.cites == cites && b.text == text && b.remedy == remedy);
         if !same {
@@ -102,7 +99,7 @@ impl Maintained {
 
     /// Removes the items that `keep` rejects.
     fn retain(&self, keep: impl Fn(&Item) -> bool) {
-        self.lock().retain(|item, _| keep(item));
+        self.0.lock().retain(|item, _| keep(item));
     }
 }
 

@@ -3,8 +3,9 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::files::FileError;
@@ -36,10 +37,6 @@ impl Admission {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Arc<Membership>> {
-        self.record.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Whether this node is a member of the site.
     pub fn is_admitted(&self) -> bool {
         *self.admitted.borrow()
@@ -47,7 +44,7 @@ impl Admission {
 
     /// The stored record as it is now.
     pub fn record(&self) -> Arc<Membership> {
-        self.lock().clone()
+        self.record.lock().clone()
     }
 
     /// Changes the record, and writes the file if the record is different afterwards.
@@ -55,7 +52,7 @@ impl Admission {
     /// # Errors
     /// The file cannot be written.
     pub fn update(&self, change: impl FnOnce(&mut Membership)) -> Result<(), FileError> {
-        let mut held = self.lock();
+        let mut held = self.record.lock();
         let record = Arc::make_mut(&mut held);
         let before = postcard::to_stdvec(&*record).unwrap_or_default();
         change(record);
@@ -68,7 +65,7 @@ impl Admission {
     /// Records that a member answered at this knock port: the site is founded, but this node is not a member
     /// yet.
     pub fn record_founded(&self, at: SocketAddr) {
-        self.founded_at.lock().expect("no code that holds the lock can panic").get_or_insert(at);
+        self.founded_at.lock().get_or_insert(at);
     }
 
     /// The knock port of a member of the founded site, as long as this node itself is not a member. A node
@@ -77,6 +74,6 @@ impl Admission {
         if self.is_admitted() {
             return None;
         }
-        *self.founded_at.lock().expect("no code that holds the lock can panic")
+        *self.founded_at.lock()
     }
 }

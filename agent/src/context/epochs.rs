@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use qb_model::charter::{Charter, CharterError};
 use qb_model::state::SiteState;
 use qb_model::trust::{TrustEntry, TrustState, replay_log};
@@ -134,44 +134,40 @@ impl Epochs {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code that holds the lock can panic")
-    }
-
     /// The trust state with which this epoch began.
     pub fn trust(&self) -> TrustState {
-        self.lock().trust.clone()
+        self.inner.lock().trust.clone()
     }
 
     /// The node that began the current epoch, if a recovery or restore did.
     pub fn founder(&self) -> Option<qb_model::NodeId> {
-        self.lock().trust.root().map(|root| root.node)
+        self.inner.lock().trust.root().map(|root| root.node)
     }
 
     /// Identifies the epoch that this node is in.
     pub fn current(&self) -> EpochId {
-        EpochId::of(&self.lock().trust)
+        EpochId::of(&self.inner.lock().trust)
     }
 
     /// The trust log up to the intent that began this epoch.
     pub fn log(&self) -> Vec<TrustEntry> {
-        self.lock().file.log.clone()
+        self.inner.lock().file.log.clone()
     }
 
     /// The highest epoch number that this node knows of, including that of a recovery that it has agreed to.
     pub fn highest(&self) -> u64 {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.file.accepted.as_ref().map_or(0, |a| a.epoch).max(inner.trust.epoch())
     }
 
     /// Identifies site and epoch for consensus.
     pub fn tag(&self) -> [u8; 32] {
-        self.lock().trust.epoch_tag()
+        self.inner.lock().trust.epoch_tag()
     }
 
     /// The directory in which consensus stores the current epoch.
     pub fn dir(&self) -> PathBuf {
-        folder(&self.state, self.lock().trust.epoch())
+        folder(&self.state, self.inner.lock().trust.epoch())
     }
 
     /// The directory in which consensus stores the epoch with this number.
@@ -189,7 +185,7 @@ impl Epochs {
 
     /// The recovery that this node has agreed to, until the node enters its epoch.
     pub fn accepted(&self) -> Option<AcceptedRecovery> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.file.accepted.clone().filter(|a| a.epoch > inner.trust.epoch())
     }
 
@@ -199,7 +195,7 @@ impl Epochs {
     /// # Errors
     /// The node has already agreed to another one, or the file cannot be written.
     pub fn accept(&self, new: AcceptedRecovery) -> Result<(), AcceptError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(earlier) = &inner.file.accepted
             && earlier.digest != new.digest
             && earlier.epoch >= new.epoch
@@ -222,7 +218,7 @@ impl Epochs {
     /// # Errors
     /// The file cannot be written.
     pub fn forget(&self, digest: &Digest) -> Result<bool, FileError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.file.accepted.as_ref().is_none_or(|earlier| earlier.digest != *digest) {
             return Ok(false);
         }
@@ -237,7 +233,7 @@ impl Epochs {
     /// # Errors
     /// The file cannot be written. The node then stays in its current epoch.
     pub fn begin(&self, trust: TrustState) -> Result<(), FileError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let file = EpochFile { v: 1, log: trust.log().to_vec(), accepted: None };
         self.write(&file)?;
         *inner = Inner { file, trust, conflict: None };
@@ -263,13 +259,13 @@ impl Epochs {
     /// Records that a member is in a different epoch with the same number. Returns true if this was not known
     /// yet.
     pub fn record_conflict(&self, who: String) -> bool {
-        self.lock().conflict.replace(who.clone()).as_ref() != Some(&who)
+        self.inner.lock().conflict.replace(who.clone()).as_ref() != Some(&who)
     }
 
     /// The member that is in a different epoch with the same number, which happens if two owners recovered
     /// the site at the same time.
     pub fn conflict(&self) -> Option<String> {
-        self.lock().conflict.clone()
+        self.inner.lock().conflict.clone()
     }
 }
 

@@ -3,9 +3,9 @@
 //! continues with the oldest that is left.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use qb_model::Millis;
 use qb_portal::view::Event;
 use tokio::sync::broadcast;
@@ -41,13 +41,9 @@ impl Default for Events {
 }
 
 impl Events {
-    fn lock(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Stores an event and sends it to all subscribers.
     pub fn publish(&self, at: Millis, kind: &str, subject: &str, text: impl Into<String>) {
-        let mut ring = self.lock();
+        let mut ring = self.ring.lock();
         ring.next += 1;
         let event = Event {
             seq: ring.next,
@@ -67,7 +63,7 @@ impl Events {
     /// Subscribes to new events. Also returns the stored events with a number above `after`; without `after`,
     /// none.
     pub fn listen(&self, after: Option<u64>) -> (Vec<Event>, broadcast::Receiver<Event>) {
-        let ring = self.lock();
+        let ring = self.ring.lock();
         let stored = match after {
             Some(after) => ring.events.iter().filter(|e| e.seq > after).cloned().collect(),
             None => Vec::new(),

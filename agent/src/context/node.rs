@@ -6,9 +6,10 @@ mod request;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use qb_consensus::{Consensus, RaftView};
 use qb_mesh::Mesh;
 use qb_model::board::Board;
@@ -99,10 +100,6 @@ pub struct Node {
     facts: Mutex<Facts>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds the lock can panic")
-}
-
 impl Node {
     /// Builds the node. Mesh, consensus and executor are started later.
     pub fn new(parts: NodeParts) -> Arc<Self> {
@@ -162,7 +159,7 @@ impl Node {
     /// certainly passed, or far ahead of them.
     pub fn site_now(&self) -> Millis {
         let known = self.known_time();
-        lock(&self.clock).read(events::now(), Instant::now(), known)
+        self.clock.lock().read(events::now(), Instant::now(), known)
     }
 
     /// How long this process has run. Changes of the machine's clock have no influence.
@@ -225,17 +222,17 @@ impl Node {
 
     /// Locks and returns the latest reports of other nodes.
     pub fn board(&self) -> MutexGuard<'_, Board> {
-        lock(&self.board)
+        self.board.lock()
     }
 
     /// Facts about this machine, such as its cores and addresses.
     pub fn facts(&self) -> Facts {
-        lock(&self.facts).clone()
+        self.facts.lock().clone()
     }
 
     /// Replaces the facts about this machine.
     pub fn set_facts(&self, facts: Facts) {
-        *lock(&self.facts) = facts;
+        *self.facts.lock() = facts;
     }
 
     /// All members that this node knows of: those in the replicated state or, while it has none, those that

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_mesh::Mesh;
 use qb_model::{NodeId, PublicKey};
 
@@ -40,7 +40,7 @@ impl Directory {
         uplinks: &Uplinks,
         seen: Option<DirectoryVersion>,
     ) -> Option<Members> {
-        let mut list = self.0.lock().expect("no code that holds the lock can panic");
+        let mut list = self.0.lock();
         let now = Instant::now();
         let age = LIST_AGE.0.max(LIST_AGE.1 * list.1.addresses.len().min(200) as u32);
         if list.0.is_none_or(|at| now.duration_since(at) >= age) {

@@ -5,9 +5,10 @@
 
 use crate::site::proposals::Proposer;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_mesh::{DuplicateAgent, Speaker};
 use qb_model::NodeId;
 use qb_model::assignment::Citation;
@@ -50,10 +51,6 @@ pub struct Duplicates {
 }
 
 impl Duplicates {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Detection>> {
-        self.detected.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Wakes the receiver when a duplicate was detected or is no longer refused.
     pub fn watch(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
@@ -78,7 +75,7 @@ pub fn record(node: &Node, duplicates: &Duplicates, double: &DuplicateAgent) {
     let Some(record) = state.node(&double.node) else { return };
     let detection =
         Detection { quarantine: quarantine.clone(), at: Instant::now(), authorized: record.authorized };
-    let before = duplicates.lock().insert(double.node, detection);
+    let before = duplicates.detected.lock().insert(double.node, detection);
     if before.is_some_and(|known| known.quarantine == quarantine && known.is_open(Some(record))) {
         return;
     }
@@ -109,7 +106,7 @@ pub fn without_duplicates(
         let others = raft.voters.values().filter(|v| *v != n);
         others.filter(|v| **v == node.id() || connected.contains(v)).count() * 2 > raft.voters.len()
     };
-    let detected = duplicates.lock();
+    let detected = duplicates.detected.lock();
     members.retain(|n| {
         let quarantined = state.node(n).is_some_and(|record| record.quarantine.is_some());
         let blocked_here =
@@ -125,7 +122,7 @@ pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>, proposer: Arc<Pro
     loop {
         let open: Vec<Quarantined> = {
             let state = node.site();
-            let mut detected = duplicates.lock();
+            let mut detected = duplicates.detected.lock();
             let before = detected.len();
             detected.retain(|n, detection| detection.is_open(state.node(n)));
             if detected.len() < before {

@@ -10,9 +10,10 @@
 //! `reports/contents.rs`.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_consensus::RaftView;
 use qb_model::alerts::{self, Alert, AlertChange, AlertInput, AlertList, AlertListVersion};
 use qb_model::{Millis, NodeId};
@@ -94,24 +95,20 @@ impl AlertState {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code that holds the lock can panic")
-    }
-
     /// The version of the list that this node made as the leader; none if it does not lead.
     pub fn mark(&self) -> Option<AlertListVersion> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.lead.and(inner.mark)
     }
 
     /// Since when this node has known no leader, by the site's time; none while it knows one.
     pub fn leaderless(&self) -> Option<Millis> {
-        self.lock().leaderless
+        self.inner.lock().leaderless
     }
 
     /// Records a version that a voter announced. Wakes the task that copies the list if it is newer.
     pub fn record_newer(&self, mark: AlertListVersion) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.announced = inner.announced.max(Some(mark));
         if inner.announced != inner.mark {
             self.newer.notify_one();
@@ -158,12 +155,12 @@ pub async fn run(alerts: Arc<Alerts>) {
 /// Writes a voter's alerts whenever they change. A slow disk delays no evaluation that way.
 pub async fn save(alerts: Arc<Alerts>) {
     let node = &alerts.node;
-    let mut written = alerts.state.lock().kept.list();
+    let mut written = alerts.state.inner.lock().kept.list();
     let mut is_running = true;
     while is_running {
         // The last change before the agent ends is written, too.
         is_running = node.cancel.run_until_cancelled(alerts.state.changed.notified()).await.is_some();
-        let mut kept = alerts.state.lock().kept.clone();
+        let mut kept = alerts.state.inner.lock().kept.clone();
         // The node may return to that release. Newer alerts are raised again after a start.
         kept.for_second_release();
         if node.raft().raft_id.is_some() && kept.list() != written {
@@ -181,7 +178,7 @@ async fn update(alerts: &Arc<Alerts>) {
     alerts.history.retain(|n| state.nodes().contains_key(n) || *n == alerts.node.id());
     let (raft, now) = (alerts.node.raft(), alerts.node.site_now());
     {
-        let mut inner = alerts.state.lock();
+        let mut inner = alerts.state.inner.lock();
         inner.leaderless = match raft.leader {
             Some(_) => None,
             None => inner.leaderless.or(Some(now)),
@@ -192,7 +189,7 @@ async fn update(alerts: &Arc<Alerts>) {
         return;
     }
     let behind = {
-        let mut inner = alerts.state.lock();
+        let mut inner = alerts.state.inner.lock();
         inner.lead = None;
         inner.announced.is_some() && inner.announced != inner.mark
     };
@@ -216,7 +213,7 @@ fn leads_with_majority(node: &Node, raft: &RaftView) -> bool {
 /// Evaluates all rules once.
 fn evaluate_all(alerts: &Alerts, term: u64, voters: &BTreeSet<NodeId>) {
     let (state, now) = (alerts.node.site(), alerts.node.site_now());
-    let mut inner = alerts.state.lock();
+    let mut inner = alerts.state.inner.lock();
     let lead = inner.lead(term, now);
     let checked = &alerts.preflight.runs.latest_checks();
     let verdict = {
@@ -249,7 +246,7 @@ async fn copy(alerts: &Arc<Alerts>) {
     match alerts.node.request(to, kind::ALERTS, &(), REQUEST_DEADLINE).await {
         Ok(AlertsAnswer::List(mark, list)) => {
             let (now, list) = (alerts.node.site_now(), bounded(list));
-            let news = alerts.state.lock().copy(mark, list, now);
+            let news = alerts.state.inner.lock().copy(mark, list, now);
             alerts.state.changed.notify_one();
             publish(&alerts.node, now, &news);
         }
@@ -273,7 +270,7 @@ fn publish(node: &Node, now: Millis, news: &[AlertChange]) {
 
 /// The answer to a member that requests the list.
 pub fn list_for_member(alerts: &Alerts) -> AlertsAnswer {
-    let inner = alerts.state.lock();
+    let inner = alerts.state.inner.lock();
     match (inner.lead, inner.mark) {
         (Some(_), Some(mark)) if leads_with_majority(&alerts.node, &alerts.node.raft()) => {
             AlertsAnswer::List(mark, inner.kept.for_sending())
@@ -287,7 +284,7 @@ pub async fn list(alerts: &Arc<Alerts>) -> Vec<Alert> {
     if !alerts.node.site().founded() {
         return Vec::new();
     }
-    let since = alerts.state.lock().leaderless;
+    let since = alerts.state.inner.lock().leaderless;
     // If there has been no leader for long, one attempt is enough.
     let known =
         since.is_some_and(|at| u128::from(alerts.node.site_now().since(at)) > CHECK_INTERVAL.as_millis());
@@ -319,7 +316,7 @@ pub(super) fn copy_while_led(alerts: &Alerts) -> Option<Vec<Alert>> {
         own if own == alerts.node.id() => leads_with_majority(&alerts.node, &raft),
         other => alerts.node.connected().contains(&other),
     };
-    let inner = alerts.state.lock();
+    let inner = alerts.state.inner.lock();
     (is_led && inner.mark.is_some()).then(|| inner.kept.list())
 }
 
@@ -362,10 +359,10 @@ mod tests {
         assert_eq!(state.mark(), None);
         state.record_newer(mark(2, 5));
         state.record_newer(mark(1, 9));
-        assert_eq!(state.lock().announced, Some(mark(2, 5)), "an old leader's word is older");
-        assert_eq!(state.lock().copy(mark(2, 6), AlertList::default(), Millis(1)), []);
+        assert_eq!(state.inner.lock().announced, Some(mark(2, 5)), "an old leader's word is older");
+        assert_eq!(state.inner.lock().copy(mark(2, 6), AlertList::default(), Millis(1)), []);
         let (announced, copied) = {
-            let inner = state.lock();
+            let inner = state.inner.lock();
             (inner.announced, inner.mark)
         };
         assert_eq!(announced, copied);

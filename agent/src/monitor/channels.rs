@@ -4,11 +4,12 @@
 //! before they know, the message is sent twice.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use qb_model::alerts::{About, Alert, Metric, Rule};
 use qb_model::board::Measure;
 use qb_model::standing::Channel;
@@ -74,14 +75,9 @@ impl Channels {
         }
     }
 
-    fn ledgers(&self) -> MutexGuard<'_, BTreeMap<Digest, Ledger>> {
-        // Entries are replaced as a whole, so the map is valid after a panic, too.
-        self.ledgers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// This node's ledger of the channel that an intent set.
     pub fn ledger(&self, set: &Digest) -> Ledger {
-        self.ledgers().get(set).cloned().unwrap_or_default()
+        self.ledgers.lock().get(set).cloned().unwrap_or_default()
     }
 
     /// The newest ledger that a channel's machines have, and those that answered.
@@ -228,15 +224,15 @@ impl Channels {
 
     /// Stores a ledger that is newer than this node's, and forgets those of channels that are gone.
     async fn keep(&self, set: Digest, ledger: &Ledger) {
-        match self.ledgers().entry(set).or_default() {
+        match self.ledgers.lock().entry(set).or_default() {
             own if own.progress() > ledger.progress() || own == ledger => return,
             own => own.clone_from(ledger),
         }
         let (_writing, state) = (self.writing.lock().await, self.alerts.node.site());
         let current: Vec<Digest> =
             state.alert_channels().filter_map(|c| Some(state.channel_intents(&c.name)?.0)).collect();
-        self.ledgers().retain(|set, _| current.contains(set));
-        let all = self.ledgers().clone();
+        self.ledgers.lock().retain(|set, _| current.contains(set));
+        let all = self.ledgers.lock().clone();
         saved::save(self.alerts.node.config.state.join(FILE), all).await;
     }
 }

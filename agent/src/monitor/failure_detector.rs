@@ -4,9 +4,10 @@
 //! answer to a report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_mesh::{Mesh, PeerInfo};
 use qb_model::liveness::{ECHO, Echo, LivenessChange, Observation, REPORT, Verdicts, Watch};
 use qb_model::wire::{self, Form};
@@ -48,10 +49,6 @@ impl Default for FailureDetector {
 }
 
 impl FailureDetector {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code that holds the lock can panic")
-    }
-
     fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -59,7 +56,7 @@ impl FailureDetector {
     /// Records that a report of a member came, and in which time the `next` one follows.
     pub fn record_report(&self, node: &NodeId, next: Duration) {
         let now = self.now();
-        if self.lock().watch.as_mut().is_some_and(|watch| watch.heard(node, next, now)) {
+        if self.inner.lock().watch.as_mut().is_some_and(|watch| watch.heard(node, next, now)) {
             self.changed.notify_one();
         }
     }
@@ -67,7 +64,7 @@ impl FailureDetector {
     /// Another voter misses the reports of these nodes.
     pub fn record_suspects(&self, nodes: &[NodeId]) {
         let now = self.now();
-        if let Some(watch) = &mut self.lock().watch {
+        if let Some(watch) = &mut self.inner.lock().watch {
             watch.suspect(nodes, now);
         }
         self.changed.notify_one();
@@ -75,7 +72,7 @@ impl FailureDetector {
 
     /// The latest statement of this node; none if it does not vote.
     pub fn statement(&self) -> Option<Observation> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.watch.as_ref().map(|_| inner.word.clone())
     }
 
@@ -83,7 +80,7 @@ impl FailureDetector {
     pub fn record_statement(&self, from: NodeId, word: Observation) {
         let now = self.now();
         let gone = word.gone.clone();
-        if self.lock().verdicts.hear(from, word, now) {
+        if self.inner.lock().verdicts.hear(from, word, now) {
             // The leader's request to check them may have been lost.
             self.record_suspects(&gone);
         }
@@ -92,7 +89,7 @@ impl FailureDetector {
     /// Records that another node leads than `before`.
     fn record_election(&self, before: NodeId) {
         let now = self.now();
-        if let Some(watch) = &mut self.lock().watch {
+        if let Some(watch) = &mut self.inner.lock().watch {
             watch.expect_soon(now);
         }
         // Voters replace a silent leader long before they miss its next report.
@@ -198,7 +195,7 @@ fn confirm_rare_reports(node: &Node, detector: &FailureDetector) {
     let Some(leader) = node.raft().leader else { return };
     let now = detector.now();
     let present: Vec<NodeId> =
-        detector.lock().watch.iter().flat_map(|watch| watch.presumed(&leader, now)).copied().collect();
+        detector.inner.lock().watch.iter().flat_map(|watch| watch.presumed(&leader, now)).copied().collect();
     let at = Millis(node.site_now().0.saturating_sub(REPORT.as_millis() as u64));
     let mut board = node.board();
     for id in &present {
@@ -229,7 +226,7 @@ fn run_round(
     let members = (voters.contains(&me) && raft.raft_id.is_some())
         .then(|| crate::membership::duplicates::without_duplicates(node, duplicates, node.members()));
     let now = detector.now();
-    let mut inner = detector.lock();
+    let mut inner = detector.inner.lock();
     let inner = &mut *inner;
     let (mut peers_to_probe, mut silent) = (Vec::new(), Vec::new());
     let (mut statement, mut next) = (None, CHECK_INTERVAL);
@@ -287,7 +284,7 @@ async fn probe(node: &Node, detector: &FailureDetector, peer: NodeId) {
         Err(_) => Echo::Missed,
     };
     let now = detector.now();
-    if let Some(watch) = &mut detector.lock().watch {
+    if let Some(watch) = &mut detector.inner.lock().watch {
         watch.echoed(&peer, echo, now);
     }
     detector.changed.notify_one();
@@ -314,7 +311,7 @@ fn publish(node: &Node, detector: &FailureDetector, news: &LivenessChange) {
     let (state, now, voters) = (node.site(), node.site_now(), node.raft().voters.len());
     let host = |id: &NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.host.to_string());
     let gone = {
-        let mut inner = detector.lock();
+        let mut inner = detector.inner.lock();
         inner.gone.extend(news.gone.iter().map(|(id, _)| (*id, now)));
         inner.gone.retain(|id, _| !news.back.contains(id));
         inner.gone.clone()

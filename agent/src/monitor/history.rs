@@ -2,9 +2,10 @@
 //! other nodes ask a voter. Voters write theirs to a file now and then, and when they end.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_model::history::{History, Period, Sample};
 use qb_model::{Millis, NodeId};
 
@@ -43,23 +44,19 @@ impl Recorder {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Records a report that arrived at `at`.
     pub fn record(&self, report: &qb_model::board::NodeReport, at: Millis) {
-        self.lock().hear(report, at);
+        self.history.lock().hear(report, at);
     }
 
     /// Removes the nodes that `keep` rejects.
     pub fn retain(&self, keep: impl Fn(&NodeId) -> bool) {
-        self.lock().retain(keep);
+        self.history.lock().retain(keep);
     }
 
     /// The samples of a node, or of the whole site, in the period before `now`.
     pub fn samples(&self, of: Option<&NodeId>, period: Period, now: Millis) -> Vec<Sample> {
-        let history = self.lock();
+        let history = self.history.lock();
         match of {
             Some(node) => history.of_node(node, period, now),
             None => history.of_site(period, now),
@@ -68,7 +65,7 @@ impl Recorder {
 
     /// Gives read access to the history.
     pub fn read<T>(&self, read: impl FnOnce(&History) -> T) -> T {
-        read(&self.lock())
+        read(&self.history.lock())
     }
 }
 

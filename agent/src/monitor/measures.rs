@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_exec::facts::vitals::{self, Vitals};
 use qb_model::alerts::{Metric, noteworthy};
 use qb_model::board::Measure;
@@ -64,7 +65,7 @@ fn sources(node: Arc<Node>) -> Vec<Source> {
     let mut all = vec![Source::file_system(node.config.state.clone(), false)];
     all.extend(vitals::FOLDERS.map(|folder| Source::file_system(folder.into(), true)));
     let counters = Arc::new(Mutex::new(Vitals::default()));
-    let kernel = move || Some((None, counters.lock().ok()?.measure(Path::new("/"), Instant::now())));
+    let kernel = move || Some((None, counters.lock().measure(Path::new("/"), Instant::now())));
     all.push(Source::blocking("/proc", kernel));
     all.push(Source::new("qb-exec", move || tokio::spawn(of_executor(node.clone()))));
     all

@@ -6,10 +6,11 @@ mod contents;
 mod voters;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use qb_mesh::Lane;
 use qb_model::board::{NodeReport, Still};
 use qb_model::{NodeId, liveness};
@@ -69,7 +70,7 @@ pub async fn run(reports: Arc<Reports>, sources: Sources) {
         let sent = Instant::now();
         tokio::select! {
             () = reports.node.next_round(liveness::REPORT) => {}
-            () = reports.node.report_now.notified() => lock(&voters).expect_all(),
+            () = reports.node.report_now.notified() => voters.lock().expect_all(),
             // A node goes on reporting whatever becomes of the task that carries out its orders.
             Ok(()) = work.changed() => {}
             () = reports.node.cancel.cancelled() => return,
@@ -101,10 +102,6 @@ impl Reports {
         board.renew(report, still.whole, now);
         true
     }
-}
-
-fn lock(voters: &Mutex<Voters>) -> MutexGuard<'_, Voters> {
-    voters.lock().expect("no code that holds the lock can panic")
 }
 
 /// The recipients of a report: the voters. If none of the known voters is connected, for instance because
@@ -151,11 +148,11 @@ fn send(reports: &Arc<Reports>, report: NodeReport, voters: &Arc<Mutex<Voters>>)
     }
     let (report, clock) = (Arc::new(report), clocks::own_stamp(&reports.node, &reports.clocks));
     let recipients = recipients(&reports.node, report.sequence);
-    lock(voters).retain(&recipients);
+    voters.lock().retain(&recipients);
     let leads = reports.node.raft().leader == Some(me);
     for voter in recipients.iter().copied() {
         let at = Instant::now();
-        let message = lock(voters).next_message(voter, &recipients, leads, &report, clock.clone(), at);
+        let message = voters.lock().next_message(voter, &recipients, leads, &report, clock.clone(), at);
         let Some(message) = message else { continue };
         let (reports, report, voters) = (reports.clone(), report.clone(), voters.clone());
         reports.node.clone().tasks.spawn(async move {
@@ -167,7 +164,7 @@ fn send(reports: &Arc<Reports>, report: NodeReport, voters: &Arc<Mutex<Voters>>)
             };
             let whole = matches!(message.said, ReportContent::Whole(_));
             let sent = Sent { at, report, whole, next_ms: message.next_ms };
-            let uplinks = lock(&voters).record_answer(voter, sent, answer.as_ref());
+            let uplinks = voters.lock().record_answer(voter, sent, answer.as_ref());
             let Some(mut answer) = answer else { return };
             if !answer.held {
                 reports.node.report_now.notify_one();

@@ -3,9 +3,9 @@
 //! on into the log: a tick.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use qb_model::chain::Head;
 use qb_model::command::Command;
 use qb_model::state::SiteState;
@@ -88,7 +88,7 @@ impl ClockTable {
 
 impl Clocks {
     fn lock(&self) -> MutexGuard<'_, ClockTable> {
-        let mut received = self.0.lock().expect("no code that holds the lock can panic");
+        let mut received = self.0.lock();
         received.forget_silent(Instant::now());
         received
     }

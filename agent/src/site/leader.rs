@@ -6,9 +6,10 @@ use crate::monitor::preflight::Preflight;
 use crate::site::proposals::Proposer;
 use crate::site::seats::Seats;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_consensus::Consensus;
 use qb_model::action::PlacedNode;
 use qb_model::command::{Command, PreflightDone};
@@ -130,15 +131,13 @@ fn spawn_once(
     job: Job,
     work: impl Future<Output = ()> + Send + 'static,
 ) {
-    if !running.lock().is_ok_and(|mut r| r.insert(job.clone())) {
+    if !running.lock().insert(job.clone()) {
         return;
     }
     let running = running.clone();
     jobs.spawn(async move {
         work.await;
-        if let Ok(mut running) = running.lock() {
-            running.remove(&job);
-        }
+        running.lock().remove(&job);
     });
 }
 

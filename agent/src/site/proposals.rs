@@ -2,10 +2,11 @@
 //! until there is an outcome or the deadline has passed. Repeating is safe, because the state recognizes an
 //! intent by the digest of its signed bytes, and a node's command by its number.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
+use parking_lot::{Mutex, MutexGuard};
 use qb_consensus::ProposeError;
 use qb_model::NodeId;
 use qb_model::command::Command;
@@ -42,7 +43,7 @@ impl Proposer {
     }
 
     pub(super) fn rejections(&self) -> MutexGuard<'_, Rejections> {
-        self.rejections.lock().expect("no code that holds the lock can panic")
+        self.rejections.lock()
     }
 
     /// Finds the leader and submits a document to it, until there is an outcome or `deadline` has passed.

@@ -21,10 +21,11 @@ pub(crate) mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_drivers::bundle::VerifiedHead;
 use qb_model::basics::driver::capabilities;
 use qb_model::state::{NodePhase, SiteState};
@@ -149,26 +150,20 @@ impl Fetching {
         }
     }
 
-    fn shared(&self) -> std::sync::MutexGuard<'_, SharedStatus> {
-        // The value is replaced as a whole, so it is valid after a panic, too.
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    fn shared(&self) -> parking_lot::MutexGuard<'_, SharedStatus> {
+        self.shared.lock()
     }
 }
 
 impl Fetches {
-    fn all(&self) -> std::sync::MutexGuard<'_, BTreeMap<Digest, Arc<Fetching>>> {
-        // Entries are added and removed as a whole, so the map is valid after a panic, too.
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The bundle, if it is being fetched.
     fn get(&self, digest: &Digest) -> Option<Arc<Fetching>> {
-        self.all().get(digest).cloned()
+        self.running.lock().get(digest).cloned()
     }
 
     /// The bundles that are being fetched.
     fn digests(&self) -> BTreeSet<Digest> {
-        self.all().keys().copied().collect()
+        self.running.lock().keys().copied().collect()
     }
 }
 
@@ -237,7 +232,7 @@ pub async fn get_while(
 
 /// Starts to fetch a bundle in the background, unless that is under way.
 fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
-    let mut all = bundles.fetches.all();
+    let mut all = bundles.fetches.running.lock();
     if let Some(fetching) = all.get(digest) {
         return Arc::clone(fetching);
     }
@@ -251,7 +246,7 @@ fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
             () = fetch::run(&task_bundles, &digest, &fetched) => {}
             () = task_bundles.node.cancel.cancelled() => {}
         }
-        task_bundles.fetches.all().remove(&digest);
+        task_bundles.fetches.running.lock().remove(&digest);
         fetched.progress.send_replace(None);
     });
     fetching

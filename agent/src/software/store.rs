@@ -25,10 +25,11 @@ pub mod retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use qb_drivers::bundle::{BundleError, HEAD_BYTES, VerifiedHead};
 use qb_model::{Digest, PublicKey};
 
@@ -87,11 +88,6 @@ impl Blobs {
         Ok(Self(Arc::new(Inner { dir, open: Mutex::default(), changes: AtomicU64::new(0) })))
     }
 
-    fn state(&self) -> MutexGuard<'_, Open> {
-        // Entries are added and removed as a whole, so the maps are valid after a panic, too.
-        self.0.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn file(&self, digest: &Digest, kind: &str) -> PathBuf {
         self.0.dir.join(format!("{digest}.{kind}"))
     }
@@ -119,7 +115,7 @@ impl Blobs {
 
     /// A bundle, complete or partial; none if it is missing.
     pub fn get(&self, digest: &Digest) -> Option<Arc<StoredBundle>> {
-        let mut open = self.state();
+        let mut open = self.0.open.lock();
         if let Some(partial) = open.partial.get(digest) {
             return Some(partial.stored());
         }
@@ -134,7 +130,7 @@ impl Blobs {
 
     /// A bundle that is being fetched.
     pub fn partial(&self, digest: &Digest) -> Option<Arc<Partial>> {
-        self.state().partial.get(digest).cloned()
+        self.0.open.lock().partial.get(digest).cloned()
     }
 
     /// Creates a partial bundle, or continues the one that exists.
@@ -167,7 +163,7 @@ impl Blobs {
     }
 
     fn insert_partial(&self, digest: Digest, partial: Partial) -> Arc<Partial> {
-        Arc::clone(self.state().partial.entry(digest).or_insert_with(|| Arc::new(partial)))
+        Arc::clone(self.0.open.lock().partial.entry(digest).or_insert_with(|| Arc::new(partial)))
     }
 
     fn has_room(&self, size: u64) -> Result<(), BlobError> {
@@ -185,13 +181,13 @@ impl Blobs {
     pub fn finish(&self, partial: &Partial) -> Result<(), BlobError> {
         let digest = partial.head().digest();
         if self.path(&digest).exists() {
-            self.state().partial.remove(&digest);
+            self.0.open.lock().partial.remove(&digest);
             return Ok(());
         }
         partial.verify()?;
         files::rename(&self.file(&digest, "part"), &self.path(&digest))?;
         self.0.changes.fetch_add(1, Ordering::Relaxed);
-        self.state().partial.remove(&digest);
+        self.0.open.lock().partial.remove(&digest);
         files::remove(&self.file(&digest, "map"))?;
         Ok(())
     }
@@ -230,7 +226,7 @@ impl Blobs {
 
     /// Deletes a bundle.
     pub fn remove(&self, digest: &Digest) -> Result<(), FileError> {
-        let mut open = self.state();
+        let mut open = self.0.open.lock();
         open.whole.remove(digest);
         open.partial.remove(digest);
         for kind in ["qbb", "map", "part"] {

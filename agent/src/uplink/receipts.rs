@@ -1,8 +1,8 @@
 //! Receipts: signed statements of this node about the outcome of intents that came over a link.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use qb_model::dsse::SecretKey;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
@@ -43,7 +43,7 @@ impl Receipts {
     pub fn expect(&self, envelope: &[u8]) {
         let Ok(parsed) = Envelope::parse(envelope) else { return };
         let Ok(intent) = Intent::parse(parsed.payload()) else { return };
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         if pending.len() < MAX_PENDING {
             // When the table is full, the relay sends the intent again later.
             pending.insert(parsed.digest(), PendingReceipt { expires: intent.expires_ms, signed: None });
@@ -61,7 +61,7 @@ impl Receipts {
         (node, key): (NodeId, &SecretKey),
         mut send: impl FnMut(SignedBytes) -> bool,
     ) {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         pending.retain(|digest, pending| {
             let Some(receipt) = receipt(state, node, digest) else {
                 return state.log_time() <= pending.expires;
@@ -73,10 +73,6 @@ impl Receipts {
             }
             !sent || !receipt.outcome.is_final()
         });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Digest, PendingReceipt>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -135,6 +131,6 @@ mod tests {
     fn what_is_no_intent_is_owed_nothing() {
         let receipts = Receipts::default();
         receipts.expect(b"{}");
-        assert!(receipts.lock().is_empty());
+        assert!(receipts.pending.lock().is_empty());
     }
 }

@@ -2,9 +2,9 @@
 //! the decision who holds a link, and for the API.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_link::LinkState;
 use qb_model::waiting::WaitingOn;
 use qb_model::{Millis, NodeId, PublicKey};
@@ -83,14 +83,14 @@ pub struct Uplinks {
 impl Uplinks {
     /// The relays to which this node holds a link as a member.
     pub fn up(&self) -> Vec<PublicKey> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let up = |relay: &RelayState| relay.member && matches!(relay.own, Some(LinkState::Up { .. }));
         inner.relays.iter().filter(|(_, relay)| up(relay)).map(|(key, _)| *key).collect()
     }
 
     /// Records the list of link holders from a voter.
     pub fn record_holders(&self, voter: NodeId, holders: Holders, now: Instant) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.statements.insert(voter, (now, holders));
         inner.statements.retain(|_, (at, _)| now.duration_since(*at) <= FRESH);
         let mut all: BTreeMap<NodeId, BTreeSet<PublicKey>> = BTreeMap::new();
@@ -102,7 +102,7 @@ impl Uplinks {
 
     /// Removes outdated lists. If no voter reports any more, only connected nodes still count as holders.
     pub fn expire(&self, connected: &BTreeSet<NodeId>, now: Instant) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.statements.retain(|_, (at, _)| now.duration_since(*at) <= FRESH);
         if !inner.statements.is_empty() {
             return;
@@ -116,26 +116,26 @@ impl Uplinks {
 
     /// Whether the holders of links are known since the start.
     pub(super) fn knows_holders(&self) -> bool {
-        self.lock().known
+        self.inner.lock().known
     }
 
     /// A number for a new link.
     pub(super) fn next_number(&self) -> u64 {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.numbers += 1;
         inner.numbers
     }
 
     /// The other nodes that hold a link to a relay.
     pub(super) fn others(&self, relay: &PublicKey, me: &NodeId) -> BTreeSet<NodeId> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let holds = inner.holders.iter().filter(|(node, relays)| *node != me && relays.contains(relay));
         holds.map(|(node, _)| *node).collect()
     }
 
     /// Replaces the list of relays.
     pub(super) fn set_relays(&self, relays: &BTreeMap<PublicKey, String>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.relays.retain(|key, relay| relays.get(key) == Some(&relay.url));
         for (key, url) in relays {
             let fresh =
@@ -146,7 +146,7 @@ impl Uplinks {
 
     /// Records the state of this node's link with that number; none if the link ended.
     pub(super) fn record_link(&self, relay: &PublicKey, number: u64, own: Option<LinkState>, member: bool) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(relay) = inner.relays.get_mut(relay).filter(|relay| relay.number <= number) {
             let up = |state: &Option<LinkState>| matches!(state, Some(LinkState::Up { .. }));
             if up(&relay.own) != up(&own) {
@@ -158,7 +158,7 @@ impl Uplinks {
 
     /// The relays to which no node of the site has a link, with reason and remedy.
     pub fn waiting_on(&self) -> Vec<WaitingOn> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let now = events::now();
         let has_link = |key: &PublicKey| inner.holders.values().any(|relays| relays.contains(key));
         let without = inner.relays.iter().filter(|(key, _)| !has_link(key));
@@ -175,10 +175,6 @@ impl Uplinks {
                 Some(WaitingOn::itself("relay.link", &relay.url, text, relay.since))
             })
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Runs the writer: in a thread of its own, or in a task if the disk is simulated.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use qb_queue::Queue;
 
 use super::disk::Disk;
@@ -69,7 +70,7 @@ impl Drive {
         if let Some(pace) = &self.simulated {
             pace.end();
         }
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // The writer may be in an fsync: wait where blocking is allowed.
             let joined = blocking(move || thread.join()).await;
@@ -101,7 +102,7 @@ mod simulated {
 
         /// Writes one batch, if anything waits.
         fn turn(&self) -> bool {
-            let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut writer = self.writer.lock();
             self.queue.run_waiting(WRITER_BATCH, |batch| writer.write(batch))
         }
 
@@ -112,7 +113,7 @@ mod simulated {
             let pace = self.clone();
             tokio::spawn(async move {
                 loop {
-                    let latency = pace.writer.lock().unwrap_or_else(PoisonError::into_inner).latency();
+                    let latency = pace.writer.lock().latency();
                     tokio::time::sleep(latency).await;
                     if !pace.turn() {
                         break;
@@ -124,7 +125,7 @@ mod simulated {
 
         pub(super) fn end(&self) {
             while self.turn() {}
-            close(&self.queue, &mut self.writer.lock().unwrap_or_else(PoisonError::into_inner));
+            close(&self.queue, &mut self.writer.lock());
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Opening a log whose only segment is any bytes.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::disk::{Disk, LogFile};
 use super::record::{RECORD_HEADER, SEGMENT_HEADER, SegmentHeader, record_size, segment_name, u32_at};
@@ -17,14 +19,14 @@ struct MemoryFile(Mutex<Vec<u8>>);
 
 impl LogFile for MemoryFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.0.lock();
         let rest = bytes.get(offset as usize..).unwrap_or_default();
         let n = buf.len().min(rest.len());
         buf[..n].copy_from_slice(&rest[..n]);
         Ok(n)
     }
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = self.0.lock();
         bytes[offset as usize..][..buf.len()].copy_from_slice(buf);
         Ok(buf.len())
     }

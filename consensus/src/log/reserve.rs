@@ -10,7 +10,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::disk::{sync_dir, write_all_at};
 use crate::limits::{RESERVE_PIECE, RESERVE_PIECES, SPACE_MARGIN};
@@ -79,7 +80,7 @@ impl Reserve {
         }
         let disk = rustix::fs::statvfs(&self.dir)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let held = *self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = *self.held.lock();
         let judged = judge(disk.f_blocks.saturating_mul(disk.f_frsize), free, held, self.is_full());
         match (self.full.swap(judged.full, Ordering::Relaxed), judged.full) {
             (false, true) => {
@@ -93,7 +94,7 @@ impl Reserve {
 
     /// Sets pieces aside.
     pub(crate) fn set_aside(&self, pieces: u64) -> io::Result<()> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         for _ in 0..pieces.min(RESERVE_PIECES - *held) {
             let piece = Self::piece(&self.dir, *held);
             if let Err(error) = File::create(&piece).and_then(|file| allocate(&file)) {
@@ -108,7 +109,7 @@ impl Reserve {
 
     /// Releases all pieces, when this directory is not written to any more.
     pub(crate) fn release(&self) {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         while *held > 0 {
             *held -= 1;
             if let Err(error) = fs::remove_file(Self::piece(&self.dir, *held)) {
@@ -119,7 +120,7 @@ impl Reserve {
 
     /// Releases at least `bytes` of the reserved space. `false` if less is reserved.
     pub(crate) fn release_bytes(&self, bytes: u64) -> io::Result<bool> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         let pieces = bytes.div_ceil(RESERVE_PIECE);
         if pieces > *held {
             return Ok(false);

@@ -1,8 +1,9 @@
 //! How long syncs of the log take on the real disk. A process has one such log, whichever seat writes it.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Syncs that are remembered.
 const MOST: usize = 9;
@@ -18,7 +19,7 @@ static LAST: Mutex<VecDeque<(Instant, Duration)>> = Mutex::new(VecDeque::new());
 pub(super) fn timed<T>(sync: impl FnOnce() -> T) -> T {
     let began = Instant::now();
     let result = sync();
-    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = LAST.lock();
     last.push_front((began, began.elapsed()));
     last.truncate(MOST);
     result
@@ -26,7 +27,7 @@ pub(super) fn timed<T>(sync: impl FnOnce() -> T) -> T {
 
 /// The median time of the log's last syncs; none if it was hardly written lately.
 pub fn sync_time() -> Option<Duration> {
-    let last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = LAST.lock();
     let mut times: Vec<Duration> =
         last.iter().filter(|(at, _)| at.elapsed() < WINDOW).map(|(_, took)| *took).collect();
     times.sort_unstable();

@@ -11,10 +11,11 @@ mod raft;
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use qb_model::RaftId;
 use tokio::sync::watch;
 
@@ -113,7 +114,7 @@ impl State {
 
     fn core(&self) -> MutexGuard<'_, Core> {
         // A panic of the machine is caught inside and reported as poison, never swallowed.
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 
     /// How far the state has applied.

@@ -3,10 +3,10 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -133,7 +133,7 @@ impl SessionStore for MemorySessions {
     fn challenge(&self) -> Answer<Nonce> {
         let nonce = Nonce(random()?);
         let now = Instant::now();
-        let mut tables = self.lock();
+        let mut tables = self.tables.lock();
         tables.nonces.retain(|(_, given)| now.duration_since(*given) < NONCE_LIFE);
         while tables.nonces.len() >= NONCES {
             tables.nonces.pop_front();
@@ -144,7 +144,7 @@ impl SessionStore for MemorySessions {
 
     async fn use_nonce(&self, nonce: Nonce) -> Answer<bool> {
         let now = Instant::now();
-        let mut tables = self.lock();
+        let mut tables = self.tables.lock();
         let mut found = None;
         // Each is compared, in constant time.
         for (at, (known, given)) in tables.nonces.iter().enumerate() {
@@ -161,7 +161,7 @@ impl SessionStore for MemorySessions {
 
     async fn open(&self, hash: TokenHash, login: LoginOk, address: Option<IpAddr>) -> Answer<()> {
         let now = Instant::now();
-        let mut tables = self.lock();
+        let mut tables = self.tables.lock();
         tables.sessions.retain(|_, session| session.expired(now).is_none());
         tables.make_room(|session| session.login.key == login.key, SESSIONS_KEY);
         tables.make_room(|_| true, SESSIONS);
@@ -171,7 +171,7 @@ impl SessionStore for MemorySessions {
 
     async fn authenticate(&self, hash: TokenHash) -> Answer<Option<LoginOk>> {
         let now = Instant::now();
-        let mut tables = self.lock();
+        let mut tables = self.tables.lock();
         let Some(session) = tables.sessions.get_mut(&hash) else { return Ok(None) };
         if let Some(why) = session.expired(now) {
             tables.sessions.remove(&hash);
@@ -182,7 +182,8 @@ impl SessionStore for MemorySessions {
     }
 
     fn login(&self, hash: &TokenHash) -> Option<LoginOk> {
-        self.lock()
+        self.tables
+            .lock()
             .sessions
             .get(hash)
             .filter(|s| s.expired(Instant::now()).is_none())
@@ -190,12 +191,12 @@ impl SessionStore for MemorySessions {
     }
 
     async fn close(&self, hash: TokenHash) -> Answer<()> {
-        self.lock().sessions.remove(&hash);
+        self.tables.lock().sessions.remove(&hash);
         Ok(())
     }
 
     async fn list(&self, key: PublicKey) -> Answer<Vec<SessionView>> {
-        let (now, tables) = (Instant::now(), self.lock());
+        let (now, tables) = (Instant::now(), self.tables.lock());
         let own = tables.sessions.iter().filter(|(_, s)| s.login.key == key && s.expired(now).is_none());
         let mut own: Vec<_> = own.collect();
         own.sort_by_key(|(_, session)| session.made);
@@ -206,14 +207,7 @@ impl SessionStore for MemorySessions {
         let is_meant = |hash: &TokenHash, session: &mut Session| {
             session.login.key == key && hash.id().eq_ignore_ascii_case(id)
         };
-        Ok(self.lock().sessions.extract_if(is_meant).count() > 0)
-    }
-}
-
-impl MemorySessions {
-    /// No change can stop halfway, so the tables are valid after a panic elsewhere.
-    fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        Ok(self.tables.lock().sessions.extract_if(is_meant).count() > 0)
     }
 }
 

@@ -1,8 +1,8 @@
 //! What this instance tells the others.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use qb_model::SiteId;
 use sha2::{Digest as _, Sha256};
@@ -60,7 +60,7 @@ pub(super) async fn presence(relay: Arc<Relay>, instance: Arc<Instance>) {
     let mut unsure = BTreeSet::new();
     loop {
         instance.wake.notified().await;
-        let mut sites = std::mem::take(&mut *instance.changed.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut sites = std::mem::take(&mut *instance.changed.lock());
         if instance.was_forgotten.swap(false, Ordering::SeqCst) {
             sites.extend(published.drain().map(|(site, _)| site));
         }

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::limits::{BURST_SECONDS, RATE_KEYS};
 
@@ -44,8 +45,7 @@ impl<K: Hash + Eq + Clone> RateLimiter<K> {
     /// # Errors
     /// The rate is exceeded: the time until the next use is allowed. Refused uses are not counted.
     pub(crate) fn admit(&self, key: &K, rate: Rate, now: Instant) -> Result<(), Duration> {
-        // The table is valid after every statement, so a panic elsewhere does not spoil it.
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let next = all.get(key).copied().unwrap_or(now).max(now) + rate.every;
         let (used, most) = (next.duration_since(now), rate.every.saturating_mul(rate.burst));
         if used > most {
@@ -93,7 +93,7 @@ mod tests {
         (0..RATE.burst).for_each(|_| assert!(limiter.admit(&0, RATE, now).is_ok()));
         for key in 1..=2 * RATE_KEYS {
             assert!(limiter.admit(&key, RATE, now).is_ok());
-            assert!(limiter.0.lock().unwrap().len() <= RATE_KEYS);
+            assert!(limiter.0.lock().len() <= RATE_KEYS);
         }
         assert!(limiter.admit(&0, RATE, now).is_err());
     }

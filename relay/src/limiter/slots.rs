@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Counts what each key has open.
 pub(crate) struct Slots<K>(Arc<Mutex<Counts<K>>>);
@@ -39,7 +41,7 @@ impl<K: Hash + Eq> Slots<K> {
     where
         K: Clone,
     {
-        let mut counts = self.lock();
+        let mut counts = self.0.lock();
         if counts.total >= total {
             return Err(Full::Total);
         }
@@ -53,23 +55,18 @@ impl<K: Hash + Eq> Slots<K> {
 
     /// The places that all keys have taken.
     pub(crate) fn total(&self) -> usize {
-        self.lock().total
+        self.0.lock().total
     }
 
     /// The places that one key has taken.
     pub(crate) fn of(&self, key: &K) -> usize {
-        self.lock().by_key.get(key).copied().unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counts<K>> {
-        // No change can stop halfway, so the counts are valid after a panic elsewhere.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().by_key.get(key).copied().unwrap_or_default()
     }
 }
 
 impl<K: Hash + Eq> Drop for Slot<K> {
     fn drop(&mut self) {
-        let mut counts = self.slots.lock();
+        let mut counts = self.slots.0.lock();
         counts.total -= 1;
         if let Some(own) = counts.by_key.get_mut(&self.key) {
             *own -= 1;
@@ -94,6 +91,6 @@ mod tests {
         assert_eq!(reserve('c').err(), Some(Full::Total));
         assert_eq!((slots.total(), slots.of(&'a')), (3, 2));
         drop((held, other));
-        assert_eq!((slots.total(), slots.lock().by_key.len()), (0, 0));
+        assert_eq!((slots.total(), slots.0.lock().by_key.len()), (0, 0));
     }
 }

@@ -11,8 +11,9 @@
 mod vendor;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use qb_model::SiteId;
 use qb_model::words::words;
 use qb_package::{SitePackage, digest};
@@ -45,7 +46,7 @@ impl Packages {
 
     /// Forgets the digests of a site that was removed.
     pub(crate) fn forget(&self, site: SiteId) {
-        self.digests().retain(|(of, _), _| *of != site);
+        self.digests.lock().retain(|(of, _), _| *of != site);
     }
 
     /// The packages of a site as the API shows them.
@@ -94,7 +95,7 @@ impl Packages {
         let package = kept.vendor.with_site(file.as_bytes()).map_err(|_| failed())?;
         let key = (site.id(), at);
         let made_with = digest(file.as_bytes());
-        if let Some((with, sha256)) = self.digests().get(&key)
+        if let Some((with, sha256)) = self.digests.lock().get(&key)
             && *with == made_with
         {
             return Ok((package, Arc::clone(sha256)));
@@ -105,13 +106,8 @@ impl Packages {
         let sha256 = tokio::task::spawn_blocking(move || hashed.digest()).await.map_err(|_| failed())?;
         drop(turn);
         let sha256: Arc<str> = sha256.into();
-        self.digests().insert(key, (made_with, Arc::clone(&sha256)));
+        self.digests.lock().insert(key, (made_with, Arc::clone(&sha256)));
         Ok((package, sha256))
-    }
-
-    fn digests(&self) -> MutexGuard<'_, Digests> {
-        // Whole after every statement, so a panic elsewhere does not spoil it.
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

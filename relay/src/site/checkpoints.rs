@@ -1,7 +1,6 @@
 //! Compares the signed checkpoints that gateways send. Two that contradict each other raise an alert.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use qb_model::attest::{Attestation, Memory, Verdict, judge, verify};
 use qb_model::{Millis, SiteId};
 
@@ -19,7 +18,7 @@ impl Checkpoints {
     /// costs a signature for each entry of the trust log. Incidents two states that cannot both be.
     pub(crate) fn compare(&self, site: SiteId, document: &Attestation, now: u64, incidents: &Incidents) {
         {
-            let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut inner = self.inner.lock();
             let every = u64::try_from(REFRESH.as_millis()).unwrap_or(u64::MAX);
             if inner.1.is_some_and(|last| now.saturating_sub(last) < every) {
                 return;
@@ -28,7 +27,7 @@ impl Checkpoints {
         }
         // An invalid checkpoint is still shown: readers verify it themselves and see why it is invalid.
         let Ok(seen) = document.decode().and_then(|proof| verify(site, &proof)) else { return };
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         if let Verdict::Split { index, .. } = judge(inner.0.as_ref(), &seen, Millis(now)) {
             incidents.add(Incident::Heads(index), now);
         }

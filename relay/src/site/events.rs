@@ -1,9 +1,10 @@
 //! The latest events of a site, as its gateway sends them, with numbers of the relay.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt as _};
+use parking_lot::Mutex;
 use qb_model::Millis;
 use qb_portal::view::Event;
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -37,7 +38,7 @@ impl EventLog {
         if event.kind.len() + event.subject.len() + event.text.len() > EVENT_BYTES {
             return None;
         }
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         let event = Arc::new(Event { seq: recent.next.max(event.seq), ..event });
         recent.next = event.seq.saturating_add(1);
         if recent.events.len() == EVENTS {
@@ -51,7 +52,7 @@ impl EventLog {
 
     /// Events after a number, or new events only.
     pub(crate) fn after(&self, after: Option<u64>) -> BoxStream<'static, Event> {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         let live = recent.out.get_or_insert_with(|| broadcast::Sender::new(EVENTS)).subscribe();
         let mut old: Vec<Event> = Vec::new();
         if let Some(after) = after {

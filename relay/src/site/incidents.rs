@@ -1,8 +1,8 @@
 //! Signs of an attack or a cloned machine that the relay noticed. They are shown as alerts until the relay restarts.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use qb_model::{Digest, Millis, NodeId};
 use qb_portal::view::AlertView;
 
@@ -31,7 +31,7 @@ pub(crate) struct Incidents {
 
 impl Incidents {
     pub(crate) fn add(&self, incident: Incident, now: u64) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         if seen.len() < MARKS || seen.contains_key(&incident) {
             seen.entry(incident).or_insert(now);
         }
@@ -39,7 +39,7 @@ impl Incidents {
 
     pub(crate) fn alerts(&self) -> Vec<AlertView> {
         let mut all = self.own();
-        for other in self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for other in self.elsewhere.lock().iter() {
             if all.iter().all(|known| (&known.rule, &known.subject) != (&other.rule, &other.subject)) {
                 all.push(other.clone());
             }
@@ -48,16 +48,12 @@ impl Incidents {
     }
 
     pub(crate) fn set_elsewhere(&self, alerts: Vec<AlertView>) {
-        *self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = alerts;
+        *self.elsewhere.lock() = alerts;
     }
 
     /// Those that this instance noticed.
     pub(crate) fn own(&self) -> Vec<AlertView> {
-        self.lock().iter().map(|(incident, since)| incident.alert(*since)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Incident, u64>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock().iter().map(|(incident, since)| incident.alert(*since)).collect()
     }
 }
 

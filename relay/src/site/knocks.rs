@@ -2,8 +2,8 @@
 //! words on the machine's console.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use qb_model::facts::Facts;
 use qb_model::statement::{Knock, Signed};
 use qb_model::waiting::WaitingOn;
@@ -33,7 +33,7 @@ pub(crate) struct Knocks {
 impl Knocks {
     /// Adds a verified join request. False if too many nodes wait.
     pub(crate) fn add(&self, knock: &Signed<Knock>, link: u64, now: u64) -> bool {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let value = knock.value();
         if table.len() >= KNOCKS_SITE && !table.contains_key(&value.node) {
             return false;
@@ -45,16 +45,16 @@ impl Knocks {
     }
 
     pub(crate) fn remove(&self, node: &NodeId) {
-        self.lock().remove(node);
+        self.table.lock().remove(node);
     }
 
     /// Removes a node when its link ended, unless it has connected again.
     pub(crate) fn link_ended(&self, node: &NodeId, link: u64) {
-        self.lock().retain(|other, waiting| other != node || waiting.link != link);
+        self.table.lock().retain(|other, waiting| other != node || waiting.link != link);
     }
 
     pub(crate) fn retain(&self, keep: impl Fn(&NodeId) -> bool) {
-        self.lock().retain(|node, _| keep(node));
+        self.table.lock().retain(|node, _| keep(node));
     }
 
     /// Whether no node waits.
@@ -64,23 +64,19 @@ impl Knocks {
 
     /// The nodes as the API shows them.
     pub(crate) fn views(&self) -> Vec<NodeView> {
-        let elsewhere = self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let elsewhere = self.elsewhere.lock().clone();
         let all: BTreeMap<NodeId, NodeView> =
             elsewhere.into_iter().chain(self.own()).map(|view| (view.id, view)).collect();
         all.into_values().collect()
     }
 
     pub(crate) fn set_elsewhere(&self, nodes: Vec<NodeView>) {
-        *self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *self.elsewhere.lock() = nodes;
     }
 
     /// Those whose links this instance holds.
     pub(crate) fn own(&self) -> Vec<NodeView> {
-        self.lock().iter().map(|(node, waiting)| waiting.view(*node)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Waiting>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().iter().map(|(node, waiting)| waiting.view(*node)).collect()
     }
 }
 

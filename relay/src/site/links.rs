@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use qb_link::hello::NoiseKey;
 use qb_link::{AgentPeer, Mux};
 use qb_model::{NodeId, SiteId, Version};
@@ -131,7 +132,14 @@ impl Links {
 
     /// The gateway first, then the standby.
     pub(crate) fn live(&self) -> Vec<Arc<Link>> {
-        self.lock().proven.iter().map(|(_, link)| link).filter(|link| !link.is_gone()).cloned().collect()
+        self.table
+            .lock()
+            .proven
+            .iter()
+            .map(|(_, link)| link)
+            .filter(|link| !link.is_gone())
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn gateway(&self) -> Option<Arc<Link>> {
@@ -145,7 +153,12 @@ impl Links {
 
     /// A link that this instance holds, by its number.
     pub(crate) fn own(&self, serial: u64) -> Option<Arc<Link>> {
-        self.lock().all().map(|(_, link)| link).find(|link| link.serial == serial && link.is_here()).cloned()
+        self.table
+            .lock()
+            .all()
+            .map(|(_, link)| link)
+            .find(|link| link.serial == serial && link.is_here())
+            .cloned()
     }
 
     /// The links that this instance holds.
@@ -157,7 +170,7 @@ impl Links {
             agent: link.agent(),
             rank,
         };
-        self.lock().all().filter(|(_, link)| link.is_here()).map(record).collect()
+        self.table.lock().all().filter(|(_, link)| link.is_here()).map(record).collect()
     }
 
     /// Replaces the links that other instances hold. Of two proven links of one node the later counts, and the other ends.
@@ -167,7 +180,7 @@ impl Links {
         site: SiteId,
         records: Vec<(SocketAddr, LinkRecord)>,
     ) {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let had_any = !table.proven.is_empty();
         table.proven.retain(|(_, link)| link.is_here());
         table.waiting.retain(|_, link| link.is_here());
@@ -199,13 +212,13 @@ impl Links {
 
     /// Since when there is no link; none while there is one.
     pub(crate) fn down_since(&self) -> Option<u64> {
-        let table = self.lock();
+        let table = self.table.lock();
         table.proven.is_empty().then_some(table.last_seen)
     }
 
     /// Adds the link of a node of the roster as gateway or standby.
     pub(crate) fn add_proven(&self, link: &Arc<Link>) -> Place {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         if let Some((_, other)) = table.proven.iter().find(|(_, other)| other.node == link.node) {
             return Place::Duplicate(Arc::clone(other));
         }
@@ -220,7 +233,7 @@ impl Links {
 
     /// Adds the link of a waiting node and ends its earlier one. False if too many nodes wait.
     pub(crate) fn add_waiting(&self, link: &Arc<Link>) -> bool {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let room = table.waiting.len() < WAITING_SITE || table.waiting.contains_key(&link.node);
         if room
             && let Some(before) = table.waiting.insert(link.node, Arc::clone(link))
@@ -233,12 +246,12 @@ impl Links {
 
     /// The link of a waiting node.
     pub(crate) fn waiting(&self, node: &NodeId) -> Option<Arc<Link>> {
-        self.lock().waiting.get(node).filter(|link| !link.is_gone()).cloned()
+        self.table.lock().waiting.get(node).filter(|link| !link.is_gone()).cloned()
     }
 
     /// Removes a link.
     pub(crate) fn remove(&self, link: &Link) {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let before = table.proven.len();
         table.proven.retain(|(_, other)| other.serial != link.serial);
         table.waiting.retain(|_, other| other.serial != link.serial);
@@ -249,7 +262,7 @@ impl Links {
 
     /// Reserves a place for an unproven link. Dropping it frees the place.
     pub(crate) fn unproven(&self) -> Option<Unproven<'_>> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         if table.unproven >= UNPROVEN_SITE {
             return None;
         }
@@ -258,7 +271,8 @@ impl Links {
     }
 
     pub(crate) fn close_revoked(&self, roster: &Roster) {
-        self.lock()
+        self.table
+            .lock()
             .proven
             .iter()
             .filter(|(_, link)| roster.is_revoked(&link.node))
@@ -266,11 +280,7 @@ impl Links {
     }
 
     pub(crate) fn close_all(&self) {
-        self.lock().proven.iter().for_each(|(_, link)| link.close.cancel());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().proven.iter().for_each(|(_, link)| link.close.cancel());
     }
 }
 
@@ -281,6 +291,6 @@ pub(crate) struct Unproven<'a> {
 
 impl Drop for Unproven<'_> {
     fn drop(&mut self) {
-        self.links.lock().unproven -= 1;
+        self.links.table.lock().unproven -= 1;
     }
 }

@@ -22,10 +22,11 @@ mod presence;
 pub(crate) mod trust;
 pub(crate) mod views;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use qb_link::{Hints, RosterEntry};
 use qb_model::action::Role;
 use qb_model::trust::{Signatory, TrustEntry};
@@ -139,7 +140,7 @@ impl LiveSite {
     }
 
     pub(crate) fn scope(&self) -> Scope {
-        self.scope.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.scope.read().clone()
     }
 
     pub(crate) fn id(&self) -> SiteId {
@@ -147,7 +148,7 @@ impl LiveSite {
     }
 
     pub(crate) fn verified(&self) -> Arc<VerifiedSite> {
-        Arc::clone(&self.verified.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.verified.read())
     }
 
     /// Whether its owners still trust this relay, and it was not removed.
@@ -169,12 +170,12 @@ impl LiveSite {
 
     /// Addresses of members, as a gateway reported them last. A node verifies them with a handshake.
     pub(crate) fn hints(&self) -> Hints {
-        self.hints.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.hints.read().clone()
     }
 
     /// Stores the addresses of members that a gateway reports.
     pub(crate) fn set_hints(&self, hints: Hints) {
-        *self.hints.write().unwrap_or_else(PoisonError::into_inner) = hints;
+        *self.hints.write() = hints;
         // An authorized node may wait for an address.
         self.notify_changed();
     }
@@ -217,11 +218,11 @@ impl LiveSite {
     }
 
     pub(crate) fn revision(&self) -> Option<Revision> {
-        *self.revision.read().unwrap_or_else(PoisonError::into_inner)
+        *self.revision.read()
     }
 
     pub(crate) fn set_revision(&self, revision: Revision) {
-        *self.revision.write().unwrap_or_else(PoisonError::into_inner) = Some(revision);
+        *self.revision.write() = Some(revision);
     }
 
     /// Verifies and takes over what another instance has stored.
@@ -275,7 +276,7 @@ impl LiveSite {
 
     /// Moves the site to another org.
     pub(crate) fn set_scope(&self, scope: Scope) {
-        *self.scope.write().unwrap_or_else(PoisonError::into_inner) = scope;
+        *self.scope.write() = scope;
     }
 
     /// Verifies and stores entries of the trust log.
@@ -322,7 +323,7 @@ impl LiveSite {
     fn set_verified(&self, next: VerifiedSite) {
         self.links.close_revoked(&next.roster);
         self.knocks.retain(|node| next.roster.host(node).is_none() && !next.roster.is_revoked(node));
-        *self.verified.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.verified.write() = Arc::new(next);
         if !self.is_served() {
             self.links.close_all();
         }

@@ -1,7 +1,6 @@
 //! What an instance holds of a site in its memory, as the other instances learn it.
 
 use std::net::SocketAddr;
-use std::sync::PoisonError;
 
 use qb_link::Hints;
 use qb_portal::view::{AlertView, NodeView};
@@ -47,7 +46,7 @@ impl LiveSite {
             knocks.extend(other.knocks);
             incidents.extend(other.incidents);
             if !other.hints.members.is_empty() {
-                *self.hints.write().unwrap_or_else(PoisonError::into_inner) = other.hints;
+                *self.hints.write() = other.hints;
             }
         }
         let was_gateway = self.links.own_gateway().is_some();

@@ -1,9 +1,9 @@
 //! The last views that were read of a site. The relay shows them while the site is not connected.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use qb_model::SiteId;
 use qb_model::attest::Attestation;
 use qb_portal::paths;
@@ -99,7 +99,7 @@ impl StoredViews {
     /// Takes those views of the database that are newer. Those that this version cannot read are left out.
     pub(crate) fn store_rows(&self, rows: Vec<(String, Vec<u8>, u64)>) {
         for (word, json, at) in rows {
-            let is_newer = |part: &ViewKind| self.lock().get(part).is_none_or(|(_, held)| *held < at);
+            let is_newer = |part: &ViewKind| self.views.lock().get(part).is_none_or(|(_, held)| *held < at);
             if let Some(part) = ViewKind::ALL.into_iter().find(|part| part.name() == word).filter(is_newer) {
                 self.store(part, json.into(), at);
             }
@@ -108,13 +108,13 @@ impl StoredViews {
 
     /// When the view was read that is oldest; 0 if one is missing.
     pub(crate) fn oldest(&self) -> u64 {
-        let views = self.lock();
+        let views = self.views.lock();
         ViewKind::ALL.iter().map(|part| views.get(part).map_or(0, |(_, at)| *at)).min().unwrap_or_default()
     }
 
     /// Stores a view. False if the bytes are not a valid view.
     pub(crate) fn store(&self, part: ViewKind, json: Bytes, at: u64) -> bool {
-        let mut views = self.lock();
+        let mut views = self.views.lock();
         if views.get(&part).is_some_and(|(held, _)| *held == json) {
             views.insert(part, (json, at));
             return true;
@@ -128,13 +128,13 @@ impl StoredViews {
 
     /// A view and when it was read.
     pub(crate) fn get<T: DeserializeOwned>(&self, part: ViewKind) -> Option<(T, u64)> {
-        let (json, at) = self.lock().get(&part).cloned()?;
+        let (json, at) = self.views.lock().get(&part).cloned()?;
         Some((serde_json::from_slice(&json).ok()?, at))
     }
 
     /// When a view was last read; 0 if none was.
     pub(crate) fn newest(&self) -> u64 {
-        self.lock().values().map(|(_, at)| *at).max().unwrap_or_default()
+        self.views.lock().values().map(|(_, at)| *at).max().unwrap_or_default()
     }
 
     /// Reads the views again soon, because the site changed.
@@ -145,9 +145,5 @@ impl StoredViews {
     /// Returns when the views should be read again.
     pub(crate) async fn refresh_requested(&self) {
         self.refresh.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ViewKind, (Bytes, u64)>> {
-        self.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

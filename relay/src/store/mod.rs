@@ -20,10 +20,11 @@ pub(crate) mod sqlite;
 pub(crate) mod transfer;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use qb_portal::view::Problem;
 use tokio::sync::{mpsc, oneshot};
 

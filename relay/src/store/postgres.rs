@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::runtime::Runtime;
@@ -117,7 +118,7 @@ impl Server {
     /// written so that doing it twice does no harm.
     pub(super) fn serve(&self, jobs: &Mutex<Receiver<Box<dyn Job>>>) {
         let mut connection = None;
-        let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).blocking_recv();
+        let next = || jobs.lock().blocking_recv();
         while let Some(mut job) = next() {
             let was_connected = connection.is_some();
             let mut result = self.attempt(&mut connection, &mut *job);

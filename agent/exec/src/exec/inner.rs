@@ -1,8 +1,9 @@
 //! The state of an open executor, shared by everything that works for it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use qb_drivers::host_step::NetworkMember;
 use qb_model::grant::UsedGrants;
 use qb_model::ids::{Digest, Name, NodeId};
@@ -63,13 +64,11 @@ pub(crate) struct Inner {
 
 impl Inner {
     pub(crate) fn floor(&self) -> MutexGuard<'_, Floor> {
-        // A panic cannot leave half a change: a floor is replaced as a whole, after it is on disk.
-        self.floor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.floor.lock()
     }
 
     pub(crate) fn used_grants(&self) -> MutexGuard<'_, UsedGrants> {
-        // A panic cannot leave half a change: each one is a single insertion.
-        self.used_grants.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used_grants.lock()
     }
 
     /// This node, once it is known.
@@ -91,7 +90,7 @@ impl Inner {
     }
 
     fn set_waits(&self, why: String) {
-        let mut waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waits = self.waits.lock();
         if *waits != why && !why.is_empty() {
             tracing::warn!("units from before this start cannot be started yet: {why}");
         }
@@ -99,18 +98,15 @@ impl Inner {
     }
 
     pub(crate) fn reported_peers(&self) -> MutexGuard<'_, BTreeMap<Name, Vec<NetworkMember>>> {
-        // A panic cannot leave half a change: each one is a single insertion or removal.
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     pub(crate) fn watched(&self) -> MutexGuard<'_, BTreeMap<Name, Observed>> {
-        // A panic cannot leave half a change: each one is a single insertion or removal.
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watched.lock()
     }
 
     pub(crate) fn pod_networks(&self) -> MutexGuard<'_, BTreeMap<Name, PodNetwork>> {
-        // A panic cannot leave half a change that matters: the next probe replaces everything.
-        self.pod_networks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pod_networks.lock()
     }
 
     /// Fails while somebody holds this machine with the hold file.
@@ -144,11 +140,11 @@ impl Inner {
 
     /// Whether this join secret is the one that was opened last.
     pub(crate) fn was_opened(&self, sealed: &SealedSecret) -> bool {
-        *self.opened.lock().unwrap_or_else(PoisonError::into_inner) == Some(sealed.digest())
+        *self.opened.lock() == Some(sealed.digest())
     }
 
     pub(crate) fn record_opened(&self, sealed: &SealedSecret) {
-        *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(sealed.digest());
+        *self.opened.lock() = Some(sealed.digest());
     }
 }
 

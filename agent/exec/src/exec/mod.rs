@@ -23,9 +23,10 @@ pub(crate) mod site;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_drivers::{PathError, RelPath};
 use qb_model::agent_order::{self, AgentFloor, AgentGrounds, AgentOrder, VerifiedAgentOrder};
 use qb_model::assignment::{self, Assignment, Grounds, VerifiedAssignment};
@@ -159,7 +160,7 @@ impl Exec {
 
     /// What this executor waits for before it can carry out anything; empty if nothing.
     pub fn waits(&self) -> String {
-        self.0.waits.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.waits.lock().clone()
     }
 
     /// Accepts a caller as this machine's node. The proof is a record, signed with the node's key, which says that

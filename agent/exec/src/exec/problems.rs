@@ -2,8 +2,8 @@
 //! succeeds.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use qb_model::ids::Name;
 use tokio::time::Instant;
 
@@ -59,8 +59,7 @@ impl Problems {
 
 impl Inner {
     pub(crate) fn problems(&self) -> MutexGuard<'_, Problems> {
-        // A panic cannot leave half a change: each one is a single insertion or removal.
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner)
+        self.problems.lock()
     }
 
     /// Records how a task ended, and logs it if that differs from the last time.

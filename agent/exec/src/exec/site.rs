@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use qb_drivers::RelPath;
 use qb_model::enrolment::{Enrolment, EnrolmentError};
 use qb_model::ids::SiteId;
@@ -113,11 +113,11 @@ impl Binding {
             SiteSource::Agent(site) => return Ok(*site),
             SiteSource::Enrolled(files) => files,
         };
-        let mut stored_site = self.stored_site.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stored_site = self.stored_site.lock();
         if stored_site.is_none() {
             *stored_site = stored(root)?;
         }
-        let read = enrolled(files, &mut self.verified.lock().unwrap_or_else(PoisonError::into_inner));
+        let read = enrolled(files, &mut self.verified.lock());
         match (*stored_site, read) {
             (Some(stored_site), Ok((path, got))) if got != stored_site => {
                 Err(SiteError::Foreign { path, sites: Box::new((stored_site, got)) })

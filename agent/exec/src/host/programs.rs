@@ -5,10 +5,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
@@ -298,7 +299,7 @@ impl Programs for HostPrograms {
 /// Waits until the program of this timer has stopped advancing.
 async fn until_stalled(timer: &Mutex<StallTimer>) -> Stalled {
     // Nothing panics while the lock is held.
-    let lock = || timer.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = || timer.lock();
     let interval = lock().interval();
     loop {
         sleep(interval).await;
@@ -380,12 +381,12 @@ impl HostPrograms {
         let tail = Mutex::new(Tail::default());
         let receive = |bytes: &[u8]| {
             // Nothing panics while the lock is held.
-            let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tail = tail.lock();
             tail.push(bytes);
             if call.shows_output {
                 let line = tail.last_line(&self.redactor);
                 self.status.set(&line);
-                timer.lock().unwrap_or_else(PoisonError::into_inner).observe(&line);
+                timer.lock().observe(&line);
             }
         };
         let (_, stdout, _) = tokio::try_join!(feed, read_all(stdout, call.max_output, &receive), async {
@@ -393,7 +394,7 @@ impl HostPrograms {
             read_to_end(stderr, &receive).await
         })?;
         let status = child.wait().await?.code();
-        let tail = tail.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let tail = tail.into_inner();
         Ok(Output { status, stdout, tail: self.redactor.clean(&tail.bytes) })
     }
 }

@@ -22,8 +22,6 @@ mod record;
 pub(crate) mod steps;
 mod upgrade;
 
-use std::sync::PoisonError;
-
 use qb_model::action::Action;
 use qb_model::action::Task;
 use qb_model::alerts::Metric;
@@ -60,7 +58,7 @@ pub struct MaintenanceRequest {
 impl Exec {
     /// Changes the record, and writes it if that changed something.
     fn with_runs<T>(&self, change: impl FnOnce(&mut Vec<Run>) -> T) -> Result<T, StepError> {
-        let _alone = self.0.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.0.maintenance.lock();
         let before = record::read(&self.0.root)?;
         let mut runs = before.clone();
         let result = change(&mut runs);

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -39,14 +40,9 @@ impl<S: DeserializeOwned + Default + PartialEq> Mirror<S> {
         Ok(Self { resource, listed, objects: Mutex::new(objects) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Objects<S>> {
-        // Entries are replaced as a whole, so the map is valid after a panic, too.
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The objects as they are now.
     pub(super) fn objects(&self) -> Vec<Arc<Object<S>>> {
-        self.lock().values().cloned().collect()
+        self.objects.lock().values().cloned().collect()
     }
 
     /// Follows changes until the connection is lost. The list must then be read anew: a restored etcd counts its versions
@@ -76,8 +72,8 @@ impl<S: DeserializeOwned + Default + PartialEq> Mirror<S> {
         let object: Arc<Object<S>> =
             serde_json::from_value(event.object).map_err(|_| ApiError::InvalidResponse)?;
         Ok(match event.kind.as_str() {
-            "DELETED" => self.lock().remove(&object.key()).is_some(),
-            _ => self.lock().insert(object.key(), object.clone()) != Some(object),
+            "DELETED" => self.objects.lock().remove(&object.key()).is_some(),
+            _ => self.objects.lock().insert(object.key(), object.clone()) != Some(object),
         })
     }
 }

@@ -4,7 +4,7 @@
 //! authority. Only the first API server holds the registry; the others forward requests to it. The list of nodes needs
 //! no credential.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -13,6 +13,7 @@ use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
+use parking_lot::Mutex;
 use qb_drivers::config::ApiServerConfig;
 use qb_model::ids::Name;
 
@@ -86,7 +87,7 @@ async fn unknown(State(app): State<Arc<App>>) -> Response {
 async fn nodes(State(app): State<Arc<App>>) -> Response {
     match &app.store {
         Store::Here(registry) => {
-            let nodes = lock(registry).nodes();
+            let nodes = registry.lock().nodes();
             Json(NodeList { rehearsal: true, cluster: app.cluster.clone(), nodes }).into_response()
         }
         Store::There(first) => app.forward(first, Method::GET, "/nodes", Bytes::new()).await,
@@ -103,11 +104,6 @@ async fn heartbeat(State(app): State<Arc<App>>, body: Bytes) -> Response {
 
 async fn leave(State(app): State<Arc<App>>, body: Bytes) -> Response {
     app.change("/leave", body, |registry, request| registry.leave(&request)).await
-}
-
-/// A panic cannot leave half a change: each one is a single insertion or removal.
-fn lock(registry: &Mutex<Registry>) -> MutexGuard<'_, Registry> {
-    registry.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl App {
@@ -135,7 +131,7 @@ impl App {
         let Ok(request) = serde_json::from_slice(&body) else {
             return self.answer(StatusCode::BAD_REQUEST, "the request cannot be read");
         };
-        let result = change(&mut lock(registry), request);
+        let result = change(&mut registry.lock(), request);
         match result {
             Ok(()) => self.answer(StatusCode::OK, ""),
             Err(error) => self.answer(status(error), &error.to_string()),

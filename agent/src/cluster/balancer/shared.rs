@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_model::Millis;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -109,16 +110,12 @@ impl Shared {
     /// disconnected.
     pub(super) fn end(&self) {
         self.over.cancel();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.pool.set(&[], None);
         let servers = std::mem::take(&mut state.servers);
         // Unlock first: dropping the servers may need the lock.
         drop(state);
         drop(servers);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds the lock can panic")
     }
 
     fn now(&self) -> At {
@@ -130,7 +127,7 @@ impl Shared {
     }
 
     fn update(&self, change: impl FnOnce(&mut Pool)) {
-        change(&mut self.state().pool);
+        change(&mut self.state.lock().pool);
         self.alarm.updated.notify_one();
     }
 
@@ -138,7 +135,7 @@ impl Shared {
     /// The success counts as a probe, so that a server that was dead until now does not have the connection
     /// cut.
     fn link(&self, at: &SocketAddr, began: At) -> Option<Link> {
-        let mut guard = self.state();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         let server = state.servers.get(at)?;
         state.pool.record_probe(at, ConnectProbe { began, answered: true });
@@ -158,7 +155,7 @@ impl Shared {
     async fn connect(&self) -> Option<(TcpStream, Link)> {
         let until = Instant::now() + CONNECT_LIMIT;
         while Instant::now() < until {
-            let order = self.state().pool.order();
+            let order = self.state.lock().pool.order();
             for at in order {
                 let began = self.now();
                 match timeout(PROBE_LIMIT, TcpStream::connect(at)).await {
@@ -214,7 +211,7 @@ impl Shared {
         if let Some(authority_error) = &authority_error {
             tracing::error!("{authority_error}");
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.tls = tls;
         state.authority_error = authority_error;
         state.pool.forget_readiness();
@@ -230,7 +227,7 @@ impl Shared {
     /// Replaces the list of servers, without `listen`: the balancer must not connect to itself.
     pub(super) fn set_servers(self: &Arc<Self>, backends: &Backends, listen: SocketAddr) {
         let list: Vec<SocketAddr> = backends.backends.iter().copied().filter(|at| *at != listen).collect();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (new, gone) = state.pool.set(&list, backends.own);
         for at in gone {
             state.servers.remove(&at);
@@ -293,7 +290,7 @@ impl Shared {
     pub(super) fn judge(&self, backends: &Backends, listen: SocketAddr) -> (Vec<String>, View) {
         let now = self.now();
         let (mut events, mut awake) = (Vec::new(), false);
-        let mut guard = self.state();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         for (at, server) in &state.servers {
             let last = server.last_traffic.last().map(At::from_millis);

@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
-use super::{TUNNELS_ADMIN, lock, target};
+use super::{TUNNELS_ADMIN, target};
 use crate::cluster::tunnel::Tunnels;
 use crate::context::node::Node;
 
@@ -152,7 +152,7 @@ fn judge(tunnels: &Tunnels, cluster: &Name, handshake: &Asked) -> Result<Granted
         let text = "the grant is not for this client's key: request a grant of your own".to_owned();
         return Err(Refusal { code: "client_key", text });
     }
-    lock(&tunnels.used).take(&granted, now)?;
+    tunnels.used.lock().take(&granted, now)?;
     Ok(granted)
 }
 

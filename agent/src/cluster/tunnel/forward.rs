@@ -24,7 +24,7 @@ use tokio::io::{
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::{end, lock};
+use super::end;
 use crate::cluster::tunnel::Tunnels;
 use crate::context::node::Node;
 use crate::messages::kind;
@@ -70,7 +70,7 @@ pub struct Pipe {
     door: NodeId,
     read: tokio::sync::Mutex<ReadHalf<DuplexStream>>,
     write: tokio::sync::Mutex<WriteHalf<DuplexStream>>,
-    last_poll: std::sync::Mutex<Instant>,
+    last_poll: parking_lot::Mutex<Instant>,
     /// Signals that the door has closed the tunnel and does not poll any more.
     closed: Notify,
 }
@@ -148,7 +148,7 @@ pub fn accept(tunnels: &Arc<Tunnels>, door: NodeId, cluster: Name) -> Result<u64
     if super::ends(&tunnels.node.site(), &cluster, tunnels.node.id()).first() != Some(&tunnels.node.id()) {
         return Err(format!("this node does not serve the API of cluster {cluster}"));
     }
-    let mut table = lock(&tunnels.carried);
+    let mut table = tunnels.carried.lock();
     if table.values().filter(|pipe| pipe.door == door).count() >= FROM_ONE {
         return Err(format!("{FROM_ONE} tunnels come from this door, which is the limit: use another door"));
     }
@@ -179,7 +179,7 @@ pub fn accept(tunnels: &Arc<Tunnels>, door: NodeId, cluster: Name) -> Result<u64
             () = pipe.closed.notified() => {}
             () = here.node.cancel.cancelled() => {}
         }
-        lock(&here.carried).remove(&id);
+        here.carried.lock().remove(&id);
     });
     Ok(id)
 }
@@ -187,7 +187,7 @@ pub fn accept(tunnels: &Arc<Tunnels>, door: NodeId, cluster: Name) -> Result<u64
 /// Returns when the door has stopped polling.
 async fn until_polls_stop(pipe: &Pipe) {
     loop {
-        let until = *lock(&pipe.last_poll) + LOST;
+        let until = *pipe.last_poll.lock() + LOST;
         if until <= Instant::now() {
             return;
         }
@@ -196,7 +196,7 @@ async fn until_polls_stop(pipe: &Pipe) {
 }
 
 fn pipe(tunnels: &Tunnels, door: NodeId, id: u64) -> Result<Arc<Pipe>, String> {
-    let table = lock(&tunnels.carried);
+    let table = tunnels.carried.lock();
     table
         .get(&id)
         .filter(|pipe| pipe.door == door)
@@ -225,7 +225,7 @@ pub async fn write(tunnels: &Tunnels, door: NodeId, sent: TunnelBytes) -> Result
 pub async fn poll(tunnels: &Tunnels, door: NodeId, id: u64) -> Result<PollAnswer, String> {
     let pipe = pipe(tunnels, door, id)?;
     let mut read = pipe.read.lock().await;
-    *lock(&pipe.last_poll) = Instant::now();
+    *pipe.last_poll.lock() = Instant::now();
     let mut piece = vec![0; PIECE];
     // Ending the wait loses nothing: a read from a pipe is atomic.
     let taken = match timeout(POLL, read.read(&mut piece)).await {
@@ -233,6 +233,6 @@ pub async fn poll(tunnels: &Tunnels, door: NodeId, id: u64) -> Result<PollAnswer
         Ok(Ok(count @ 1..)) => PollAnswer::Bytes(piece[..count].to_vec()),
         Ok(Ok(0) | Err(_)) => PollAnswer::End,
     };
-    *lock(&pipe.last_poll) = Instant::now();
+    *pipe.last_poll.lock() = Instant::now();
     Ok(taken)
 }

@@ -17,9 +17,10 @@ pub mod records;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_link::noise::StaticKey;
 use qb_model::action::NodeRole;
 use qb_model::basics::driver::capabilities;
@@ -76,11 +77,6 @@ impl Tunnels {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No change under these locks can stop halfway, so the value is valid after a panic, too.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Tunnels {
     /// The Noise key of this process, created at the first use.
     fn noise(&self) -> std::io::Result<StaticKey> {
@@ -97,7 +93,7 @@ impl Tunnels {
 
     /// Counts one more tunnel of an admin, until the result is dropped. None if the admin has too many.
     fn count_tunnel(&self, admin: &Name) -> Option<AdminTunnel<'_>> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let count = open.entry(admin.clone()).or_default();
         if *count >= TUNNELS_ADMIN {
             return None;
@@ -115,7 +111,7 @@ struct AdminTunnel<'a> {
 
 impl Drop for AdminTunnel<'_> {
     fn drop(&mut self) {
-        let mut open = lock(&self.tunnels.open);
+        let mut open = self.tunnels.open.lock();
         if let Some(count) = open.get_mut(&self.admin) {
             *count -= 1;
             if *count == 0 {

@@ -8,7 +8,6 @@ use qb_model::assignment::NodeResult;
 use qb_model::grant::AccessRecord;
 use qb_model::limits::ACCESS_RECORDS;
 
-use super::lock;
 use crate::cluster::tunnel::Tunnels;
 
 /// Least time between two batches.
@@ -28,7 +27,7 @@ pub fn record(tunnels: &Tunnels, record: AccessRecord) {
         record.to_string(),
     );
     tracing::info!(grant = %record.grant, key = %record.key, "{record}");
-    let mut records = lock(&tunnels.records);
+    let mut records = tunnels.records.lock();
     if records.len() < WAITING {
         records.push(record);
     } else {
@@ -51,7 +50,7 @@ pub async fn run(tunnels: Arc<Tunnels>) {
             let pause = match tunnels.commands.submit(None, &NodeResult::Access(batch)).await {
                 Ok(()) => {
                     // Only this task removes records; others append.
-                    lock(&tunnels.records).drain(..count);
+                    tunnels.records.lock().drain(..count);
                     BATCH
                 }
                 Err(why) => {
@@ -68,7 +67,7 @@ pub async fn run(tunnels: Arc<Tunnels>) {
 }
 
 fn next(tunnels: &Tunnels) -> Option<Vec<AccessRecord>> {
-    let records = lock(&tunnels.records);
+    let records = tunnels.records.lock();
     let batch: Vec<AccessRecord> = records.iter().take(ACCESS_RECORDS).cloned().collect();
     (!batch.is_empty()).then_some(batch)
 }

@@ -4,10 +4,9 @@ use crate::membership::knock::table::KnockTable;
 use crate::site::proposals::Proposer;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use qb_mesh::KnockStream;
 use qb_model::dsse::Purpose;
 use qb_model::facts::Facts;
@@ -35,7 +34,7 @@ impl KnockListener {
 
     /// Locks and returns the table of machines that knock here.
     pub fn knocks(&self) -> MutexGuard<'_, KnockTable> {
-        self.knocks.lock().expect("no code that holds the lock can panic")
+        self.knocks.lock()
     }
 }
 

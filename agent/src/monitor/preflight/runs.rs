@@ -2,9 +2,9 @@
 //! upgrades and the schedule, so voters have them; to list all runs, a node requests all voters.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_model::alerts::Checked;
 use qb_model::preflight::{Change, Finding, HostCheck, Matrix, Row, Severity};
 use qb_model::{Millis, Name, NodeId};
@@ -127,10 +127,6 @@ struct Stored {
 pub struct Runs(Mutex<Stored>);
 
 impl Runs {
-    fn lock(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Stores a run that begins, and returns its new id.
     pub(super) fn start(&self, mut run: Run) -> String {
         let mut id = [0; 8];
@@ -140,12 +136,12 @@ impl Runs {
         }
         run.brief.id = format!("{:016x}", u64::from_be_bytes(id));
         let id = run.brief.id.clone();
-        self.lock().running.push(run);
+        self.0.lock().running.push(run);
         id
     }
 
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Run) -> T) -> Option<T> {
-        let mut stored = self.lock();
+        let mut stored = self.0.lock();
         stored.running.iter_mut().find(|run| run.brief.id == id).map(change)
     }
 
@@ -180,7 +176,7 @@ impl Runs {
         (hosts, findings, since_clean): (Vec<HostCheck>, Vec<Finding>, Option<Diff>),
         ms: u64,
     ) -> Run {
-        let mut stored = self.lock();
+        let mut stored = self.0.lock();
         // Every run is added by `start` and ended once.
         let at = stored.running.iter().position(|run| run.brief.id == id).expect("a run ends once");
         let mut run = stored.running.remove(at);
@@ -214,14 +210,14 @@ impl Runs {
 
     /// The summaries of all runs, newest first.
     pub fn briefs(&self) -> Vec<RunSummary> {
-        let stored = self.lock();
+        let stored = self.0.lock();
         let running = stored.running.iter().rev().map(|run| &run.brief);
         running.chain(stored.finished.iter().map(|finished| &finished.brief)).cloned().collect()
     }
 
     /// The result of the latest check of each serving cluster.
     pub fn latest_checks(&self) -> BTreeMap<Name, Checked> {
-        let stored = self.lock();
+        let stored = self.0.lock();
         let mut all = BTreeMap::new();
         for brief in stored.finished.iter().map(|finished| &finished.brief) {
             let is_check = matches!(brief.cause, Cause::Asked | Cause::Schedule);
@@ -235,7 +231,7 @@ impl Runs {
 
     /// A run with all its results.
     pub fn find(&self, id: &str) -> Option<Run> {
-        let stored = self.lock();
+        let stored = self.0.lock();
         let running = stored.running.iter().find(|run| run.brief.id == id).cloned();
         running.or_else(|| {
             let finished = stored.finished.iter().find(|finished| finished.brief.id == id)?;

@@ -2,9 +2,10 @@
 //! different sizes, so without these copies the voters would seldom have the state at the same index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use qb_model::state::SiteState;
 use tokio::sync::Notify;
 
@@ -26,13 +27,9 @@ struct Inner {
 }
 
 impl Captures {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Called after each applied entry. Stores a copy of the state if its index was requested.
     pub fn applied(&self, state: &SiteState) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.requested.remove(&state.applied()) {
             inner.captured.insert(state.applied(), Arc::new(state.clone()));
             while inner.captured.len() > MAX_REQUESTED {
@@ -44,12 +41,12 @@ impl Captures {
 
     /// Removes all requests and copies. Another epoch has different states at the same indices.
     pub fn clear(&self) {
-        *self.lock() = Inner::default();
+        *self.inner.lock() = Inner::default();
         self.captured_one.notify_waiters();
     }
 
     fn request(&self, index: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.requested.insert(index);
         while inner.requested.len() > MAX_REQUESTED {
             inner.requested.pop_first();
@@ -57,7 +54,7 @@ impl Captures {
     }
 
     fn get(&self, index: u64) -> Option<Arc<SiteState>> {
-        self.lock().captured.get(&index).cloned()
+        self.inner.lock().captured.get(&index).cloned()
     }
 
     /// The state at an index. If the index is not applied yet, this waits for it, at most for `deadline`.
@@ -88,7 +85,7 @@ impl Captures {
             }
         };
         let result = tokio::time::timeout(deadline, wait).await;
-        self.lock().requested.remove(&index);
+        self.inner.lock().requested.remove(&index);
         result.unwrap_or_else(|_| {
             let state = now();
             if state.applied() == index { Ok(state) } else { Err(state.applied()) }

@@ -3,8 +3,9 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use qb_model::Digest;
 use qb_model::attest::{Ballot, Link, SignedBody, VoterSet, reach};
 use qb_model::dsse::Purpose;
@@ -116,7 +117,7 @@ impl AttestationStore {
             let chain: Option<VoterChain> = postcard::from_bytes(&bytes).ok();
             let reached = chain.filter(|c| c.v == 1).map(|c| attest.reach(c)).transpose();
             match reached {
-                Ok(Some(reached)) => attest.lock().reached = Some(reached),
+                Ok(Some(reached)) => attest.inner.lock().reached = Some(reached),
                 _ => {
                     let path = attest.path.display();
                     tracing::warn!(%path, "the stored chain of voter sets is damaged: fetching it from other members");
@@ -126,19 +127,15 @@ impl AttestationStore {
         Ok(attest)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code that holds the lock can panic")
-    }
-
     /// Removes chain and checkpoints, because another epoch has begun.
     pub fn enter(&self, trust: TrustState) {
-        *self.lock() = Inner::new(trust);
+        *self.inner.lock() = Inner::new(trust);
     }
 
     /// Records that somebody waits until voters have signed this index. If this node leads, it requests the
     /// signatures at once.
     pub fn request_signatures(&self, index: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if index > inner.awaited_index {
             inner.awaited_index = index;
             self.hurried.notify_one();
@@ -147,24 +144,24 @@ impl AttestationStore {
 
     /// The highest index for which somebody waits.
     pub fn awaited_index(&self) -> u64 {
-        self.lock().awaited_index
+        self.inner.lock().awaited_index
     }
 
     /// Records that this node's state is not the one that voters signed. Returns true if that was not known
     /// yet.
     pub fn record_difference(&self, text: String) -> bool {
-        self.lock().differs.replace(text).is_none()
+        self.inner.lock().differs.replace(text).is_none()
     }
 
     /// How this node's state differs from the one that voters signed; `None` if it does not. While it
     /// differs, the node carries out no orders.
     pub fn differs(&self) -> Option<String> {
-        self.lock().differs.clone()
+        self.inner.lock().differs.clone()
     }
 
     /// Stores a state that this node has signed, until enough others have signed it.
     pub fn signed(&self, hash: Digest, state: Arc<SiteState>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.signed.push_back((hash, state));
         while inner.signed.len() > SIGNED {
             inner.signed.pop_front();
@@ -173,24 +170,24 @@ impl AttestationStore {
 
     /// The newest state that this node has exactly as a majority of the voters signed it.
     pub fn proved(&self) -> Option<ProvedState> {
-        self.lock().proved.clone()
+        self.inner.lock().proved.clone()
     }
 
     /// Verifies a chain.
     fn reach(&self, chain: VoterChain) -> Result<VerifiedChain, ChainError> {
-        let trust = self.lock().trust.clone();
+        let trust = self.inner.lock().trust.clone();
         let set = reach(&trust, &chain.founding, &chain.links)?;
         Ok(VerifiedChain { chain, set })
     }
 
     /// The stored chain and its last voter set.
     pub fn chain(&self) -> Option<VerifiedChain> {
-        self.lock().reached.clone()
+        self.inner.lock().reached.clone()
     }
 
     /// The last voter set of the stored chain.
     pub fn set(&self) -> Option<VoterSet> {
-        self.lock().reached.as_ref().map(|r| r.set.clone())
+        self.inner.lock().reached.as_ref().map(|r| r.set.clone())
     }
 
     /// Verifies a chain and stores it if it is longer than the stored one. With `preferred` it also replaces
@@ -201,7 +198,7 @@ impl AttestationStore {
     /// The chain is not valid or cannot be written. The stored one stays.
     pub fn adopt(&self, chain: VoterChain, preferred: bool) -> Result<bool, ChainError> {
         let new = self.reach(chain)?;
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let better = inner.reached.as_ref().is_none_or(|stored| {
             new.set.seq > stored.set.seq
                 || (preferred && new.set.seq == stored.set.seq && new.set.digest != stored.set.digest)
@@ -241,13 +238,13 @@ impl AttestationStore {
             return false;
         }
         // Members fetch the same one again and again, and its signatures were verified when it was stored.
-        if self.lock().checkpoint.as_ref() == Some(&signed) {
+        if self.inner.lock().checkpoint.as_ref() == Some(&signed) {
             return false;
         }
         if !Ballot::count(Purpose::Checkpoint, &signed, &set.nodes).is_majority() {
             return false;
         }
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let place = (body.epoch, body.index, body.log_time.0);
         let newer = inner.checkpoint.is_none() || place > inner.place;
         if newer {
@@ -265,17 +262,17 @@ impl AttestationStore {
 
     /// The newest checkpoint that a majority signed.
     pub fn checkpoint(&self) -> Option<SignedBody> {
-        self.lock().checkpoint.clone()
+        self.inner.lock().checkpoint.clone()
     }
 
     /// Why there is no newer checkpoint; `None` if all is well.
     pub fn why(&self) -> Option<String> {
-        self.lock().why.clone()
+        self.inner.lock().why.clone()
     }
 
     /// Records why there is no newer checkpoint, and logs the reason when it changes.
     pub fn record_reason(&self, why: Option<String>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.why != why {
             match &why {
                 Some(why) => tracing::warn!("the voters have signed no new checkpoint: {why}"),
@@ -288,7 +285,7 @@ impl AttestationStore {
     /// Answers another member that requests what voters have signed.
     pub fn proof(&self, asked: &ProofRequest) -> ProofAnswer {
         self.request_signatures(asked.awaited_index);
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let reached = inner.reached.as_ref().filter(|r| asked.voters != Some(r.set.digest));
         ProofAnswer {
             chain: reached.map(|r| r.chain.clone()),

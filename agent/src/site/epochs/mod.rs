@@ -34,9 +34,10 @@ mod restore;
 mod standing;
 mod transfer;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::attestation::Attestor;

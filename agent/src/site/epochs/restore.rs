@@ -3,7 +3,7 @@
 //! begins the new epoch alone.
 
 use crate::site::epochs::EpochManager;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use qb_consensus::LogEnd;
 use qb_model::action::Action;
@@ -80,7 +80,7 @@ pub async fn stage_backup(manager: &Arc<EpochManager>, bytes: Vec<u8>) -> Result
         held_by: held_by.clone(),
     };
     let staged = StagedBackup { digest, state: Arc::new(merged), term, held_by };
-    *manager.staged.lock().unwrap_or_else(PoisonError::into_inner) = Some(staged);
+    *manager.staged.lock() = Some(staged);
     Ok(view)
 }
 
@@ -121,7 +121,7 @@ pub async fn restore(manager: &Arc<EpochManager>, envelope: &[u8]) -> Result<(),
     if manager.node.epochs.current().began == Some(parsed.digest()) {
         return Ok(());
     }
-    let staged = manager.staged.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let staged = manager.staged.lock().clone();
     let staged = staged.filter(|s| s.digest == *backup && *named == manager.node.id());
     // A new machine knows the site's owners only from the backup.
     let known = staged.as_ref().map_or_else(|| manager.node.site(), |s| Arc::clone(&s.state));
@@ -158,6 +158,6 @@ pub async fn restore(manager: &Arc<EpochManager>, envelope: &[u8]) -> Result<(),
     let last = LogEnd { term: staged.term + 1, leader: seat, index: next.applied() };
     begin_alone(manager, &next, last).await.map_err(|e| problem("disk", e, RETRY))?;
     manager.node.admission.admitted.send_replace(true);
-    *manager.staged.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    *manager.staged.lock() = None;
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! voters has signed, for a backup, or the newest that a member has, for a restore.
 
 use crate::site::epochs::EpochManager;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,12 +64,7 @@ pub struct StatePiece {
 pub async fn serve(manager: &Arc<EpochManager>, request: StateRequest) -> Result<StatePiece, String> {
     let (whole, offset) = match request {
         StateRequest::More { of, offset } => {
-            let current = manager
-                .handed_out
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone()
-                .filter(|whole| digest(whole) == of);
+            let current = manager.handed_out.lock().clone().filter(|whole| digest(whole) == of);
             (current.ok_or("the state changed during the transfer: start again")?, offset)
         }
         StateRequest::Proved => (proved(manager).await?, 0),
@@ -85,7 +80,7 @@ pub async fn serve(manager: &Arc<EpochManager>, request: StateRequest) -> Result
     let at = usize::try_from(offset).unwrap_or(usize::MAX).min(whole.len());
     let piece = whole.slice(at..whole.len().min(at.saturating_add(PIECE)));
     let last = at + piece.len() >= whole.len();
-    *manager.handed_out.lock().unwrap_or_else(PoisonError::into_inner) = (!last).then(|| whole.clone());
+    *manager.handed_out.lock() = (!last).then(|| whole.clone());
     Ok(StatePiece { of: digest(&whole), total: whole.len() as u64, bytes: piece.to_vec() })
 }
 

@@ -2,8 +2,8 @@
 //! use.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use qb_model::RaftId;
 
 use super::observed::Observations;
@@ -21,7 +21,7 @@ pub struct SeatStatus {
 impl SeatStatus {
     /// Locks and returns what this node has observed of nodes and seats while it leads.
     pub fn observed(&self) -> MutexGuard<'_, Observations> {
-        self.observed.lock().expect("no code that holds the lock can panic")
+        self.observed.lock()
     }
 
     /// Records whether a voter knows this node's seat.
@@ -41,12 +41,12 @@ impl SeatStatus {
     /// Records that the state grants this node a seat which it cannot take, because it has lost that seat's
     /// log. Returns true if this was not known yet.
     pub fn record_lost(&self, seat: RaftId) -> bool {
-        self.lost.lock().expect("no code that holds the lock can panic").replace(seat) != Some(seat)
+        self.lost.lock().replace(seat) != Some(seat)
     }
 
     /// The seat that this node cannot take, because it has lost that seat's log.
     pub fn lost(&self) -> Option<RaftId> {
-        *self.lost.lock().expect("no code that holds the lock can panic")
+        *self.lost.lock()
     }
 
     /// Records up to which log index a voter has applied entries.

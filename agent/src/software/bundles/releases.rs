@@ -8,9 +8,10 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use qb_drivers::bundle::{Unsigned, parse_manifest};
 use qb_drivers::catalogue::{Catalogue, FILES};
 use qb_drivers::kubeadm::images::Required;
@@ -77,11 +78,6 @@ enum Stage {
     Failed(BuildError),
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each value is replaced as a whole, so it is valid after a panic, too.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Starts a download, tells how far it is, or takes the signed manifest of its bundle.
 ///
 /// # Errors
@@ -114,7 +110,7 @@ pub(crate) fn request(bundles: &Arc<Bundles>, asked: &DownloadRequest) -> Answer
 }
 
 fn forget(downloads: &Downloads, job: &Arc<Job>) {
-    let mut current = lock(&downloads.current);
+    let mut current = downloads.current.lock();
     if current.as_ref().is_some_and(|other| Arc::ptr_eq(other, job)) {
         *current = None;
     }
@@ -152,16 +148,16 @@ fn has_unverified_images(bundle: &Unsigned) -> bool {
 
 /// The download of the wanted release. Starts it if there is none.
 fn job(bundles: &Arc<Bundles>, wanted: &Download) -> Answer<Arc<Job>> {
-    let mut current = lock(&bundles.downloads.current);
+    let mut current = bundles.downloads.current.lock();
     if let Some(job) = &*current {
-        let stage = lock(&job.stage).clone();
+        let stage = job.stage.lock().clone();
         let same = (&job.version, &job.arch) == (&wanted.version, &wanted.arch);
         let deleted = matches!(stage, Stage::Stored(digest) if !bundles.store.path(&digest).exists());
         // Read before this request counts: else no download would ever be abandoned.
-        let idle = lock(&bundles.downloads.last_request).elapsed();
+        let idle = bundles.downloads.last_request.lock().elapsed();
         match next(&stage, same && !deleted, idle) {
             Next::Continue => {
-                *lock(&bundles.downloads.last_request) = Instant::now();
+                *bundles.downloads.last_request.lock() = Instant::now();
                 return Ok(Arc::clone(job));
             }
             Next::Refuse => {
@@ -184,7 +180,7 @@ fn job(bundles: &Arc<Bundles>, wanted: &Download) -> Answer<Arc<Job>> {
         cancel: bundles.node.cancel.child_token(),
     });
     *current = Some(Arc::clone(&job));
-    *lock(&bundles.downloads.last_request) = Instant::now();
+    *bundles.downloads.last_request.lock() = Instant::now();
     let (bundles, started) = (Arc::clone(bundles), Arc::clone(&job));
     bundles.node.tasks.clone().spawn(async move {
         let relays = relays(&bundles.node.site());
@@ -202,7 +198,7 @@ fn job(bundles: &Arc<Bundles>, wanted: &Download) -> Answer<Arc<Job>> {
                 Stage::Failed(error)
             }
         };
-        *lock(&started.stage) = stage;
+        *started.stage.lock() = stage;
     });
     Ok(job)
 }
@@ -214,7 +210,7 @@ impl Job {
     }
 
     fn view(&self, node: qb_model::HostName) -> DownloadView {
-        let stage = lock(&self.stage).clone();
+        let stage = self.stage.lock().clone();
         let mut view = DownloadView {
             v: 1,
             node,
@@ -315,9 +311,9 @@ async fn fetch(
     }
     let totals = Mutex::new(Totals::default());
     let progress = |event: qb_fetch::Event<'_>| {
-        let mut totals = lock(&totals);
+        let mut totals = totals.lock();
         totals.update(&event);
-        *lock(&job.stage) = Stage::Downloading { done: totals.done(), total: totals.total() };
+        *job.stage.lock() = Stage::Downloading { done: totals.done(), total: totals.total() };
     };
     Fetcher::new(options)?.fetch(parts.artifacts(), &progress).await
 }
@@ -346,7 +342,7 @@ fn catalogue(config: &Config) -> Result<Catalogue, BuildError> {
 /// Takes the publisher's signature, and begins to store the bundle.
 fn store(bundles: &Arc<Bundles>, job: &Arc<Job>, envelope: &str) -> Answer<()> {
     let unsigned = {
-        let mut stage = lock(&job.stage);
+        let mut stage = job.stage.lock();
         // Whoever sends the signature again, because the answer was lost, learns how far it is.
         let Stage::Built(unsigned) = &*stage else { return Ok(()) };
         let no = |why: String| {
@@ -375,7 +371,7 @@ fn store(bundles: &Arc<Bundles>, job: &Arc<Job>, envelope: &str) -> Answer<()> {
             }
             Err(error) => Stage::Failed(error),
         };
-        *lock(&job.stage) = stage;
+        *job.stage.lock() = stage;
     });
     Ok(())
 }
@@ -416,10 +412,10 @@ fn remove(folder: &Path) {
 pub(super) fn delete_abandoned(bundles: &Bundles, keep: Duration) {
     let downloads = &bundles.downloads;
     // Nothing is kept for no time at all, while a publisher waits for it.
-    if lock(&downloads.last_request).elapsed() < keep.max(ABANDONED) {
+    if downloads.last_request.lock().elapsed() < keep.max(ABANDONED) {
         return;
     }
-    if let Some(job) = lock(&downloads.current).take() {
+    if let Some(job) = downloads.current.lock().take() {
         job.cancel.cancel();
     }
     remove(&bundles.node.config.state.join(FOLDER));

@@ -1,10 +1,11 @@
 //! Lists the bundles of other members: a new bundle is on one node only, and the API of every node lists it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_ok};
+use parking_lot::Mutex;
 use qb_mesh::Lane;
 use qb_model::board::MAX_BUNDLES;
 use qb_model::{Digest, NodeId};
@@ -36,13 +37,6 @@ pub(crate) struct Head {
 /// The heads of other members' bundles, cached.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteHeads(Mutex<BTreeMap<Digest, Head>>);
-
-impl RemoteHeads {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Digest, Head>> {
-        // Entries are added and removed as a whole, so the map is valid after a panic, too.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The members that have each bundle.
 pub(super) type Holders = BTreeMap<Digest, BTreeSet<NodeId>>;
@@ -86,7 +80,7 @@ pub(crate) async fn heads(bundles: &Arc<Bundles>, own: &[Digest]) -> Vec<Head> {
 pub(super) async fn heads_at(bundles: &Arc<Bundles>, holders: &Holders, own: &[Digest]) -> Vec<Head> {
     let (mut all, mut missing) = (Vec::new(), Vec::new());
     {
-        let mut known = bundles.remote_heads.known();
+        let mut known = bundles.remote_heads.0.lock();
         known.retain(|digest, _| holders.contains_key(digest));
         for (digest, of) in holders.iter().filter(|(digest, _)| !own.contains(digest)) {
             match known.get(digest) {
@@ -104,7 +98,7 @@ pub(super) async fn heads_at(bundles: &Arc<Bundles>, holders: &Holders, own: &[D
 }
 
 async fn head(bundles: &Arc<Bundles>, digest: &Digest, holders: &BTreeSet<NodeId>) -> Option<Head> {
-    if let Some(head) = bundles.remote_heads.known().get(digest) {
+    if let Some(head) = bundles.remote_heads.0.lock().get(digest) {
         return Some(head.clone());
     }
     // All members are asked at the same time, so that a silent one does not delay the answer. `select_ok`
@@ -114,7 +108,7 @@ async fn head(bundles: &Arc<Bundles>, digest: &Digest, holders: &BTreeSet<NodeId
         .take(MAX_ASKED)
         .map(|holder| Box::pin(head_from(&bundles.node, digest, *holder, HEAD_DEADLINE)));
     let (head, _) = select_ok(requests).await.ok()?;
-    bundles.remote_heads.known().insert(*digest, head.clone());
+    bundles.remote_heads.0.lock().insert(*digest, head.clone());
     Some(head)
 }
 

@@ -4,9 +4,10 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, peek};
 
 use super::BlobError;
@@ -50,14 +51,9 @@ impl StoredBundle {
         Ok(Self { file, start, size: start + manifest.size(), have })
     }
 
-    fn bits(&self) -> MutexGuard<'_, Bitmap> {
-        // A single bit is changed at a time, so the bitmap is valid after a panic, too.
-        self.have.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The chunks that are present.
     pub fn have(&self) -> Bitmap {
-        self.bits().clone()
+        self.have.lock().clone()
     }
 
     /// The bytes of the head: at most 160 KiB.
@@ -67,7 +63,7 @@ impl StoredBundle {
 
     /// The bytes of a chunk; none if it is missing.
     pub fn chunk(&self, chunk: u32) -> io::Result<Option<Vec<u8>>> {
-        if !self.bits().has(chunk) {
+        if !self.have.lock().has(chunk) {
             return Ok(None);
         }
         let from = self.start + u64::from(chunk) * CHUNK_BYTES as u64;
@@ -129,7 +125,7 @@ impl Partial {
                 good.set(chunk);
             }
         }
-        *partial.stored.bits() = good;
+        *partial.stored.have.lock() = good;
         Ok(partial)
     }
 
@@ -156,7 +152,7 @@ impl Partial {
 
     /// Whether all chunks are present.
     pub fn is_complete(&self) -> bool {
-        self.stored.bits().count() == self.head.chunks()
+        self.stored.have.lock().count() == self.head.chunks()
     }
 
     /// How far the last verification of the whole bundle has come, in chunks.
@@ -174,7 +170,7 @@ impl Partial {
         let at = self.head.chunk(chunk).ok_or(BundleError::Chunk { chunk })?.start;
         self.stored.file.write_all_at(bytes, at).map_err(files::io("write", &self.path))?;
         let (count, bits) = {
-            let mut bits = self.stored.bits();
+            let mut bits = self.stored.have.lock();
             bits.set(chunk);
             (bits.count(), bits.clone())
         };
@@ -195,7 +191,7 @@ impl Partial {
         let verified = Contents::new(&self.head, Box::new(read)).verify();
         let synced = verified.and_then(|()| self.stored.file.sync_all());
         if synced.is_err() {
-            *self.stored.bits() = Bitmap::empty(self.head.chunks());
+            *self.stored.have.lock() = Bitmap::empty(self.head.chunks());
         }
         Ok(synced.map_err(files::io("verify", &self.path))?)
     }

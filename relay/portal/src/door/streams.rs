@@ -1,8 +1,9 @@
 //! Limits on open event streams: one for the door, and one for each key, so that one user cannot take all places.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use qb_model::PublicKey;
 
 use crate::limits::EVENT_STREAMS_KEY;
@@ -34,7 +35,7 @@ impl EventStreams {
     /// # Errors
     /// The door or the key has as many streams as it may have.
     pub(crate) fn reserve(self: &Arc<Self>, key: Option<PublicKey>) -> Answer<EventStreamSlot> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         if open.values().sum::<usize>() >= self.limit {
             return Err(Problem::busy("event streams", self.limit));
         }
@@ -45,16 +46,11 @@ impl EventStreams {
         *own += 1;
         Ok(EventStreamSlot { streams: Arc::clone(self), key })
     }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Option<PublicKey>, usize>> {
-        // No change can stop halfway, so the counts are valid after a panic elsewhere.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for EventStreamSlot {
     fn drop(&mut self) {
-        let mut open = self.streams.lock();
+        let mut open = self.streams.open.lock();
         if let Some(own) = open.get_mut(&self.key) {
             *own -= 1;
             if *own == 0 {

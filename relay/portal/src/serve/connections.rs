@@ -3,8 +3,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Counts the connections of a door.
@@ -25,11 +26,6 @@ pub struct ConnectionSlot {
 struct AddressSlot {
     address: IpAddr,
     open: Arc<Mutex<HashMap<IpAddr, usize>>>,
-}
-
-fn lock(open: &Mutex<HashMap<IpAddr, usize>>) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-    // No change can stop halfway, so the counts are valid after a panic elsewhere.
-    open.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The address under which connections are counted. A client with one IPv6 address has its whole /64 network.
@@ -57,7 +53,7 @@ impl ConnectionLimits {
     /// Counts an accepted connection for its address. None if that address has as many as it may have.
     pub fn admit(&self, mut slot: ConnectionSlot, from: Option<IpAddr>) -> Option<ConnectionSlot> {
         let Some(address) = from.map(counted_address) else { return Some(slot) };
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let count = open.entry(address).or_default();
         if *count >= self.per_address {
             return None;
@@ -71,7 +67,7 @@ impl ConnectionLimits {
 
 impl Drop for AddressSlot {
     fn drop(&mut self) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         if let Some(count) = open.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
