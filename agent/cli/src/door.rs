@@ -5,21 +5,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-
 /// The unix socket of an agent on this computer.
 pub const LOCAL: &str = "/run/qb/agent/agent.sock";
 
 /// `unix:/path`, `https://ip:port` or `relay:https://host`. An agent proves its key, so it is reached by address; a
 /// relay is reached by name, and its certificate must be valid for that name. The prefix `relay:` tells the two
 /// apart.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
 pub enum Door {
     /// The socket of an agent on this computer.
+    #[display("unix:{}", _0.display())]
     Unix(PathBuf),
     /// An agent's address.
+    #[display("https://{_0}")]
     Https(SocketAddr),
     /// A relay's address.
+    #[display("relay:{_0}")]
     Relay(RelayUrl),
 }
 
@@ -131,27 +132,7 @@ impl FromStr for RelayUrl {
     }
 }
 
-impl Serialize for RelayUrl {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for RelayUrl {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl fmt::Display for Door {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unix(path) => write!(f, "unix:{}", path.display()),
-            Self::Https(address) => write!(f, "https://{address}"),
-            Self::Relay(url) => write!(f, "relay:{url}"),
-        }
-    }
-}
+qb_model::serde_as_text!(RelayUrl);
 
 /// The text is not the address of a door.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -190,14 +171,4 @@ impl FromStr for Door {
     }
 }
 
-impl Serialize for Door {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Door {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
+qb_model::serde_as_text!(Door);

@@ -1,6 +1,5 @@
 //! A path inside the cluster's directory.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, de};
@@ -18,7 +17,7 @@ const PATH_DEPTH: usize = 10;
 pub struct PathError(pub String);
 
 /// A relative path without `.`, `..`, empty parts or any character that needs quoting.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, derive_more::Display)]
 #[serde(transparent)]
 pub struct RelPath(String);
 
@@ -50,12 +49,6 @@ impl FromStr for RelPath {
         let ok =
             text.len() <= PATH_BYTES && text.split('/').count() <= PATH_DEPTH && text.split('/').all(clean);
         if ok { Ok(Self(text.to_owned())) } else { Err(PathError(text.chars().take(80).collect())) }
-    }
-}
-
-impl fmt::Display for RelPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,8 +1,6 @@
 //! Steps: the closed set of actions on a host. Each can be checked, applied and verified. Each can be applied again
 //! after a crash at any point.
 
-use std::fmt;
-
 use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +8,8 @@ use crate::host_step::HostAction;
 use crate::path::RelPath;
 
 /// One idempotent action on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{:>3}  {:<9}  {}", self.id, self.action.word(), self.title)]
 pub struct Step {
     /// Its number in the stage, from 1.
     pub id: u16,
@@ -18,12 +17,6 @@ pub struct Step {
     pub title: String,
     /// What it does, for the executor.
     pub action: StepAction,
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>3}  {:<9}  {}", self.id, self.action.word(), self.title)
-    }
 }
 
 /// A program of the rehearsal that replaces a part of Kubernetes.

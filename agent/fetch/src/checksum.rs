@@ -7,7 +7,8 @@ use sha2::{Digest as _, Sha256};
 
 /// A SHA-256 digest. It is read from 64 hexadecimal digits, with or without `sha256:` before them, and written
 /// with it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("sha256:{}", self.hex())]
 pub struct Checksum([u8; 32]);
 
 /// A text that is no SHA-256 digest.
@@ -54,12 +55,6 @@ impl FromStr for Checksum {
             *byte = high << 4 | low;
         }
         Ok(Self(bytes))
-    }
-}
-
-impl fmt::Display for Checksum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sha256:{}", self.hex())
     }
 }
 

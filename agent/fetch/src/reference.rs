@@ -1,6 +1,5 @@
 //! Names of images: `registry.k8s.io/pause:3.10`, with or without a digest. Pure.
 
-use std::fmt;
 use std::str::FromStr;
 
 use crate::checksum::Checksum;
@@ -14,7 +13,8 @@ const DEFAULT_HOST: &str = "registry-1.docker.io";
 const CHARS: usize = 255;
 
 /// The name of an image. Written as containerd has it: `docker.io/library/busybox:1`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{registry}/{repository}:{tag}")]
 pub struct ImageName {
     /// Host and port of the registry.
     pub(crate) registry: String,
@@ -87,12 +87,6 @@ impl FromStr for ImageName {
             return Err(error("a tag may contain only letters, digits and . _ -"));
         }
         Ok(Self { registry: registry.to_owned(), repository: path, tag: tag.to_owned(), digest })
-    }
-}
-
-impl fmt::Display for ImageName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}:{}", self.registry, self.repository, self.tag)
     }
 }
 

@@ -10,24 +10,16 @@ use qb_model::preflight::Severity;
 pub struct Oldest(pub Option<Version>);
 
 /// A version of Kubernetes on the command line.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum ReleaseVersion {
     /// This one.
     Exact(Version),
     /// The newest patch of this minor version: 35 for 1.35.
+    #[display("1.{minor}")]
     Newest {
         /// The minor version.
         minor: u32,
     },
-}
-
-impl std::fmt::Display for ReleaseVersion {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Exact(version) => version.fmt(f),
-            Self::Newest { minor } => write!(f, "1.{minor}"),
-        }
-    }
 }
 
 /// Reads the code of a finding that may be ignored.

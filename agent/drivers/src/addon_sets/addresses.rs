@@ -1,7 +1,6 @@
 //! Addresses that an add-on takes in the network of the nodes.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::Ipv4Addr;
 
 use qb_model::settings::{Settings, Subnet};
@@ -11,7 +10,8 @@ use serde_json::Value;
 pub const MOST: u32 = 1_024;
 
 /// Addresses from one to another, both included. As text `FIRST-LAST`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{_0}-{_1}")]
 pub struct Range(Ipv4Addr, Ipv4Addr);
 
 impl Range {
@@ -32,12 +32,6 @@ impl Range {
     /// All its addresses.
     pub fn all(self) -> impl Iterator<Item = Ipv4Addr> {
         (self.0.to_bits()..=self.1.to_bits()).map(Ipv4Addr::from_bits)
-    }
-}
-
-impl fmt::Display for Range {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.0, self.1)
     }
 }
 

@@ -1,8 +1,6 @@
 //! Runs each Job of an add-on once for each version. Applying a Job again would not do: Kubernetes deletes one that has
 //! `ttlSecondsAfterFinished`, and refuses to change one. So the record says for which version a Job has run.
 
-use std::fmt;
-
 use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -49,13 +47,16 @@ pub enum JobStep {
 }
 
 /// Why the Jobs of an add-on are not done.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum JobProblem {
     /// This one has a running pod.
+    #[display("{_0}{}", RUNNING)]
     Running(Object),
     /// This one has not ended, and has no running pod.
+    #[display("{_0} has not finished and has no running pod")]
     Unfinished(Object),
     /// This one failed, and does not run again for this version.
+    #[display("{_0} has failed")]
     Failed(Object),
 }
 
@@ -66,16 +67,6 @@ impl JobProblem {
     /// Whether a text is that of [`Self::Running`]. An executor tells its agent what an add-on waits for as a text only.
     pub fn is_running(text: &str) -> bool {
         text.starts_with("Job ") && text.ends_with(RUNNING)
-    }
-}
-
-impl fmt::Display for JobProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Running(job) => write!(f, "{job}{RUNNING}"),
-            Self::Unfinished(job) => write!(f, "{job} has not finished and has no running pod"),
-            Self::Failed(job) => write!(f, "{job} has failed"),
-        }
     }
 }
 

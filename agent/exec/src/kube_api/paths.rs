@@ -102,7 +102,8 @@ impl Resource {
 }
 
 /// Objects of one resource: what is listed, watched, or added to. It displays as its URL.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
+#[display("{path}{query}")]
 pub(crate) struct Collection {
     path: String,
     query: String,
@@ -138,12 +139,6 @@ impl Collection {
         let separator = if self.query.is_empty() { '?' } else { '&' };
         self.query += &format!("{separator}{key}={}", escape(&value.to_string(), "/,!"));
         self
-    }
-}
-
-impl fmt::Display for Collection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.path, self.query)
     }
 }
 

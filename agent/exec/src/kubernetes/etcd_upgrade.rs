@@ -32,7 +32,8 @@ const START_LIMIT: Duration = Duration::from_secs(180);
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A version of etcd 3.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("3.{minor}.{patch}")]
 pub(super) struct Version {
     pub(super) minor: u32,
     patch: u32,
@@ -53,12 +54,6 @@ impl Version {
     /// Whether a store with a member of this version may get one of `next`.
     pub(super) fn may_meet(self, next: Self) -> bool {
         self.minor == next.minor || (self.minor + 1 == next.minor && (next.minor != 6 || self >= BEFORE_3_6))
-    }
-}
-
-impl std::fmt::Display for Version {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "3.{}.{}", self.minor, self.patch)
     }
 }
 

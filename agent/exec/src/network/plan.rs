@@ -1,7 +1,6 @@
 //! Decides what the pod network of this host should be, and which changes lead there. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::Ipv4Addr;
 
 pub(crate) use qb_model::settings::Subnet;
@@ -34,7 +33,8 @@ pub(crate) const LINK_LOCAL: Subnet = Subnet { address: Ipv4Addr::new(169, 254, 
 pub(crate) struct Mac(pub(crate) [u8; 6]);
 
 /// The networks of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{pods} of pods and {overlay} between hosts")]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Networks {
     /// All pods.
@@ -64,12 +64,6 @@ impl Networks {
     /// Whether a network is inside one of these.
     pub(crate) fn contain(self, subnet: Subnet) -> bool {
         self.pods.holds(subnet) || self.overlay.holds(subnet)
-    }
-}
-
-impl fmt::Display for Networks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of pods and {} between hosts", self.pods, self.overlay)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Deployments, daemon sets, stateful sets and claims of volumes, from the tables that the API server prints. Pure.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use super::table::{Condition, Table};
 use crate::kube_api::Resource;
@@ -35,7 +34,8 @@ impl Kind {
 }
 
 /// A workload that has fewer pods ready than wanted, or none.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{} {}/{}", self.kind.word(), self.namespace, self.name)]
 pub(super) struct Workload {
     pub(super) kind: Kind,
     pub(super) namespace: String,
@@ -46,12 +46,6 @@ pub(super) struct Workload {
     pub(super) timed_out: bool,
     /// Why no pods can be made, if Kubernetes says so: `exceeded quota`.
     pub(super) cause: String,
-}
-
-impl fmt::Display for Workload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}", self.kind.word(), self.namespace, self.name)
-    }
 }
 
 impl Workload {
@@ -120,7 +114,8 @@ pub(super) fn classes(page: &Table) -> impl Iterator<Item = (String, Binding)> {
 }
 
 /// A claim of a volume that has none.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("pvc {namespace}/{name}")]
 pub(super) struct Claim {
     pub(super) namespace: String,
     pub(super) name: String,
@@ -129,12 +124,6 @@ pub(super) struct Claim {
     class: String,
     /// How that class makes volumes; none if it does not exist.
     binding: Option<Binding>,
-}
-
-impl fmt::Display for Claim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "pvc {}/{}", self.namespace, self.name)
-    }
 }
 
 impl Claim {

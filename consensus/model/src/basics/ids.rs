@@ -8,7 +8,8 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use data_encoding::BASE32_NOPAD;
+use serde::{Deserialize, Serialize, de};
 use sha2::{Digest as _, Sha256};
 
 pub use text::{Cidr, Endpoint, HostGlob, HostName, IntentId, Name, Version};
@@ -39,21 +40,43 @@ fn decode_32(kind: &'static str, text: &str) -> Result<[u8; 32], IdError> {
     <[u8; 32]>::try_from(bytes).map_err(|_| IdError::new(kind, text, RULE))
 }
 
+/// Serializes a type by its `Display` and `FromStr`. With `or_bytes`, binary formats carry its only field instead.
+#[macro_export]
+macro_rules! serde_as_text {
+    ($name:ty, or_bytes) => {
+        $crate::serde_as_text!($name, 0);
+    };
+    ($name:ty $(, $field:tt)?) => {
+        impl serde::Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                $(if !serializer.is_human_readable() {
+                    return serde::Serialize::serialize(&self.$field, serializer);
+                })?
+                serializer.collect_str(self)
+            }
+        }
+        impl<'de> serde::Deserialize<'de> for $name {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                $(if !deserializer.is_human_readable() {
+                    return Ok(Self { $field: serde::Deserialize::deserialize(deserializer)? });
+                })?
+                <String as serde::Deserialize>::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+            }
+        }
+    };
+}
+
 macro_rules! bytes_32 {
     ($(#[$doc:meta])* $name:ident, $kind:literal) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+        #[display("{}", URL_SAFE_NO_PAD.encode(_0))]
         pub struct $name(pub [u8; 32]);
 
         impl $name {
             /// The raw bytes.
             pub fn as_bytes(&self) -> &[u8; 32] {
                 &self.0
-            }
-        }
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&URL_SAFE_NO_PAD.encode(self.0))
             }
         }
         impl fmt::Debug for $name {
@@ -67,26 +90,7 @@ macro_rules! bytes_32 {
                 decode_32($kind, text).map(Self)
             }
         }
-        // JSON and TOML carry the text, postcard the 32 bytes.
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                if serializer.is_human_readable() {
-                    serializer.collect_str(self)
-                } else {
-                    self.0.serialize(serializer)
-                }
-            }
-        }
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                if deserializer.is_human_readable() {
-                    let text = String::deserialize(deserializer)?;
-                    text.parse().map_err(de::Error::custom)
-                } else {
-                    <[u8; 32]>::deserialize(deserializer).map(Self)
-                }
-            }
-        }
+        serde_as_text!($name, or_bytes);
     };
 }
 
@@ -113,14 +117,10 @@ bytes_32!(
 );
 
 /// 16 bytes that are used once. Text: base64url without padding, 22 characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", URL_SAFE_NO_PAD.encode(_0))]
 pub struct Nonce16(pub [u8; 16]);
 
-impl fmt::Display for Nonce16 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&URL_SAFE_NO_PAD.encode(self.0))
-    }
-}
 impl fmt::Debug for Nonce16 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Nonce16({self})")
@@ -133,24 +133,7 @@ impl FromStr for Nonce16 {
         bytes.map(Self).ok_or_else(|| IdError::new("nonce", text, "16 bytes as base64url without padding"))
     }
 }
-impl Serialize for Nonce16 {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
-            serializer.collect_str(self)
-        } else {
-            self.0.serialize(serializer)
-        }
-    }
-}
-impl<'de> Deserialize<'de> for Nonce16 {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() {
-            String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-        } else {
-            <[u8; 16]>::deserialize(deserializer).map(Self)
-        }
-    }
-}
+serde_as_text!(Nonce16, or_bytes);
 
 impl Digest {
     /// The short id that people see: the first 8 hex digits. It is too short to compare for security.
@@ -173,7 +156,8 @@ impl NodeId {
 }
 
 /// A site: the digest of its charter. Text: `qb1` and 52 lower-case base32 characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("qb1{}", BASE32_NOPAD.encode(&_0.0).to_ascii_lowercase())]
 pub struct SiteId(pub Digest);
 
 impl SiteId {
@@ -183,26 +167,6 @@ impl SiteId {
     }
 }
 
-const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-
-impl fmt::Display for SiteId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("qb1")?;
-        let (mut acc, mut bits) = (0u32, 0u32);
-        for byte in self.0.0 {
-            acc = (acc << 8) | u32::from(byte);
-            bits += 8;
-            while bits >= 5 {
-                bits -= 5;
-                let index = (acc >> bits) & 31;
-                write!(f, "{}", BASE32[index as usize] as char)?;
-            }
-            acc &= (1 << bits) - 1;
-        }
-        // 256 bits are 51 characters and one bit; the last character carries it, left aligned.
-        write!(f, "{}", BASE32[((acc << (5 - bits)) & 31) as usize] as char)
-    }
-}
 impl fmt::Debug for SiteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SiteId({self})")
@@ -212,57 +176,21 @@ impl FromStr for SiteId {
     type Err = IdError;
     fn from_str(text: &str) -> Result<Self, IdError> {
         const RULE: &str = "qb1 and 52 characters of a-z and 2-7";
-        let fail = || IdError::new("site id", text, RULE);
-        let body = text.strip_prefix("qb1").filter(|b| b.len() == 52).ok_or_else(fail)?;
-        let (mut out, mut at, mut acc, mut bits) = ([0u8; 32], 0, 0u32, 0u32);
-        for c in body.bytes() {
-            let value = BASE32.iter().position(|b| *b == c).ok_or_else(fail)?;
-            acc = (acc << 5) | value as u32;
-            bits += 5;
-            if bits >= 8 {
-                bits -= 8;
-                let slot = out.get_mut(at).ok_or_else(fail)?;
-                *slot = (acc >> bits) as u8;
-                at += 1;
-                acc &= (1 << bits) - 1;
-            }
-        }
-        if at != 32 || acc != 0 {
-            return Err(fail());
-        }
-        Ok(Self(Digest(out)))
+        let body = text.strip_prefix("qb1").filter(|body| !body.contains(char::is_uppercase));
+        let bytes = body.and_then(|body| BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok());
+        let digest = bytes.and_then(|bytes| bytes.try_into().ok()).map(Digest);
+        digest.map(Self).ok_or_else(|| IdError::new("site id", text, RULE))
     }
 }
-impl Serialize for SiteId {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
-            serializer.collect_str(self)
-        } else {
-            self.0.serialize(serializer)
-        }
-    }
-}
-impl<'de> Deserialize<'de> for SiteId {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() {
-            String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-        } else {
-            Digest::deserialize(deserializer).map(Self)
-        }
-    }
-}
+serde_as_text!(SiteId, or_bytes);
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+        #[derive(derive_more::Display)]
         #[serde(transparent)]
         pub struct $name(pub u64);
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
     };
 }
 

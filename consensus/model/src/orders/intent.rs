@@ -4,10 +4,9 @@
 //! Rules for changing this file: these are signed bytes. A new member or meaning is a new payload
 //! type; old verifiers refuse it.
 
-use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{Digest, Generation, IdError, IntentId, Millis, Name, NodeId, SiteId};
 use crate::basics::limits::{AFTER, EXPECT, NOTE_BYTES, PAYLOAD_BYTES};
@@ -31,27 +30,20 @@ pub enum IntentError {
 
 /// An object that has a generation, or the trust log. Text: `cluster/NAME`, `node/NODEID`,
 /// `admin/NAME`, `trust`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum ObjectRef {
     /// An admin.
+    #[display("admin/{_0}")]
     Admin(Name),
     /// A cluster.
+    #[display("cluster/{_0}")]
     Cluster(Name),
     /// A node.
+    #[display("node/{_0}")]
     Node(NodeId),
     /// The trust log.
+    #[display("trust")]
     Trust,
-}
-
-impl fmt::Display for ObjectRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Admin(name) => write!(f, "admin/{name}"),
-            Self::Cluster(name) => write!(f, "cluster/{name}"),
-            Self::Node(node) => write!(f, "node/{node}"),
-            Self::Trust => f.write_str("trust"),
-        }
-    }
 }
 
 impl FromStr for ObjectRef {
@@ -67,17 +59,7 @@ impl FromStr for ObjectRef {
     }
 }
 
-impl Serialize for ObjectRef {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for ObjectRef {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
+crate::serde_as_text!(ObjectRef);
 
 /// A head of the audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

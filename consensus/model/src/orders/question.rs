@@ -3,8 +3,6 @@
 //! A grant signs the digest of a question's JSON. Question and replies travel inside a tunnel, which doors address by
 //! [`tunnel_name`] in place of a cluster's name.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{IdError, Millis, Name, NodeId};
@@ -73,12 +71,14 @@ pub struct Logs {
 }
 
 /// One question.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum Question {
     /// Lines of the journal.
+    #[display("the log of {}", _0.unit.as_deref().unwrap_or("its services"))]
     Logs(Logs),
     /// A check.
+    #[display("the check {}", _0.word())]
     Check(Check),
 }
 
@@ -112,17 +112,6 @@ impl Question {
                 Err(format!("lines is {}: give 1 to {MAX_LINES}", logs.lines))
             }
             _ => Ok(()),
-        }
-    }
-}
-
-impl fmt::Display for Question {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Check(check) => write!(f, "the check {}", check.word()),
-            Self::Logs(logs) => {
-                write!(f, "the log of {}", logs.unit.as_deref().unwrap_or("its services"))
-            }
         }
     }
 }

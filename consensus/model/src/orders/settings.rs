@@ -10,8 +10,6 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-use serde::{Deserializer, Serializer, de};
-
 pub use crate::basics::driver::KUBEADM;
 use crate::basics::driver::capabilities;
 use crate::orders::registry::prelude::*;
@@ -41,7 +39,8 @@ const NOT_UNICAST: [(Subnet, &str); 5] = [
 ];
 
 /// A network of IPv4 addresses. As text and on the wire `10.244.0.0/16`, with no bit set behind the prefix.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{address}/{bits}")]
 pub struct Subnet {
     /// Its first address.
     pub address: Ipv4Addr,
@@ -67,12 +66,6 @@ impl Subnet {
     /// Whether the two have an address in common.
     pub fn overlaps(self, other: Self) -> bool {
         self.holds(other) || other.holds(self)
-    }
-}
-
-impl fmt::Display for Subnet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
     }
 }
 
@@ -120,17 +113,7 @@ impl FromStr for Subnet {
     }
 }
 
-impl Serialize for Subnet {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Subnet {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
+crate::serde_as_text!(Subnet);
 
 payload! {
     /// Who brings up the pod network. As text `qb` or `none`.

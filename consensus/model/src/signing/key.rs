@@ -75,18 +75,13 @@ impl KeyKind {
 }
 
 /// The id of a key in an envelope: a hint that only narrows the candidates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}{}", self.kind.prefix(), self.key)]
 pub struct KeyId {
     /// How it signs.
     pub kind: KeyKind,
     /// The key.
     pub key: PublicKey,
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.kind.prefix(), self.key)
-    }
 }
 
 impl FromStr for KeyId {

@@ -40,10 +40,7 @@ impl fmt::Display for AuditLogHead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cluster, first_event, bytes, sha256 } = self;
         // As `sha256sum` prints it.
-        let digest = sha256
-            .0
-            .iter()
-            .try_fold(String::new(), |mut text, byte| write!(text, "{byte:02x}").map(|()| text))?;
+        let digest = data_encoding::HEXLOWER.encode(&sha256.0);
         write!(f, "API audit log of {cluster} from event {first_event}: {bytes} bytes, SHA-256 {digest}")
     }
 }

@@ -3,7 +3,6 @@
 use crate::orders::registry::prelude::*;
 use crate::orders::sentence::role_word;
 use crate::signing::key::KeyKind;
-use std::fmt;
 use std::slice::from_ref;
 
 orders! {
@@ -142,7 +141,10 @@ impl KeyKind {
 }
 
 /// What a public key is used for. A key that is or was used for one thing is refused for another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
+#[display("{}", json_text(self))]
 #[serde(rename_all = "snake_case")]
 pub enum KeyUse {
     /// An admin's.
@@ -157,12 +159,6 @@ pub enum KeyUse {
     Token,
     /// A recovery key.
     Recovery,
-}
-
-impl fmt::Display for KeyUse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&json_text(self))
-    }
 }
 
 fn automation_level(keys: &[NewKey]) -> Option<(u32, &'static str)> {
