@@ -62,8 +62,6 @@ pub const TUNNELS_KEY: usize = 16;
 pub const TUNNEL_OPEN: Duration = Duration::from_secs(10);
 /// How often the session of a tunnel is checked. A tunnel ends within 5 s after its key is revoked.
 pub const TUNNEL_CHECK: Duration = Duration::from_secs(3);
-/// Bytes of a tunnel that are copied at once, in each direction.
-pub const TUNNEL_PIECE: usize = 16 * 1024;
 /// Bytes of trust or roster entries that wait for the end of their batch: a whole trust log, 4 MiB and what
 /// its 4,096 entries count besides. A roster may be longer, and is taken in parts of this size.
 pub const BATCH_BYTES: usize = 6 * 1024 * 1024;

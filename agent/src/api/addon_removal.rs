@@ -2,21 +2,17 @@
 //! the same code with which it deletes them later.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use qb_model::Name;
-use qb_model::action::{Action, NodeRole};
+use qb_model::action::Action;
 use qb_model::basics::driver::capabilities;
 use qb_portal::view::PlanView;
 
+use super::drain_plan::{DEADLINE, ask_cluster};
 use super::{inspection, plan};
 use crate::context::node::Node;
 use crate::context::text::clean_line;
 use crate::messages::kind;
-use crate::monitor::board;
-
-/// How long a plan waits for the cluster. Listing a namespace takes a request for each kind.
-const DEADLINE: Duration = Duration::from_secs(25);
 
 /// The lines of the plan, from this control plane node's executor.
 pub(super) async fn ask_executor(
@@ -24,33 +20,6 @@ pub(super) async fn ask_executor(
     (cluster, addon, delete): (Name, Name, Vec<String>),
 ) -> Result<Vec<String>, String> {
     inspection::executor(node)?.plan_addon_removal(cluster, addon, delete).await.map_err(|e| e.to_string())
-}
-
-/// The lines of the plan, from the first control plane node that can tell. Agents before 0.3.0 cannot.
-async fn ask_cluster(
-    node: &Arc<Node>,
-    cluster: &Name,
-    addon: &Name,
-    delete: &[String],
-) -> Result<Vec<String>, String> {
-    let (state, board, now) = (node.site(), board::latest(node).await, node.site_now());
-    let control = state.members(cluster).filter(|n| n.phase.role() == Some(NodeRole::ControlPlane));
-    let mut control: Vec<_> = control.filter(|n| n.phase.serves() && board.answers(&n.node, now)).collect();
-    control.sort_by_key(|n| n.node != node.id());
-    let mut why = "no control plane node is reachable".to_owned();
-    for member in control {
-        let names = (cluster.clone(), addon.clone(), delete.to_vec());
-        let answer = if member.node == node.id() {
-            ask_executor(node, names).await
-        } else {
-            node.request(member.node, kind::ADDON_REMOVAL, &names, DEADLINE).await.map_err(|e| e.to_string())
-        };
-        match answer {
-            Ok(lines) => return Ok(lines),
-            Err(error) => why = format!("{}: {error}", member.host),
-        }
-    }
-    Err(why)
 }
 
 /// Puts the cluster's answer in place of the lines that the site made from the manifest. Without an answer these stay, and
@@ -80,7 +49,10 @@ pub(super) async fn complete(node: &Arc<Node>, action: &Action, view: &mut PlanV
     let named = action.named_objects();
     view.changes
         .extend(named.iter().map(|name| format!("  - {name}  with all contents, if the add-on created it")));
-    let answer = tokio::time::timeout(DEADLINE, ask_cluster(node, cluster, addon, named)).await;
+    let request = (cluster.clone(), addon.clone(), named.to_vec());
+    let local = ask_executor(node, request.clone());
+    let asked = ask_cluster(node, cluster, kind::ADDON_REMOVAL, &request, local);
+    let answer = tokio::time::timeout(DEADLINE, asked).await;
     let late = |_| Err(format!("it did not answer within {} s", DEADLINE.as_secs()));
     merge(&mut view.changes, answer.unwrap_or_else(late));
     view.digest = plan::digest(view);

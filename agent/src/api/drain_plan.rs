@@ -24,7 +24,7 @@ use crate::messages::kind;
 use crate::monitor::board;
 
 /// How long a plan waits for a cluster.
-const DEADLINE: Duration = Duration::from_secs(25);
+pub(super) const DEADLINE: Duration = Duration::from_secs(25);
 
 /// Plans take turns: each reads all pods, and occupies one of the executor's few connections.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -83,17 +83,24 @@ pub(super) async fn ask_executor(node: &Node, request: DrainPreview) -> Result<V
 }
 
 /// The lines of the plan, from the first control plane node that can tell. Agents before 0.3.0 cannot.
-async fn ask_cluster(node: &Arc<Node>, request: &DrainPreview) -> Result<Vec<String>, String> {
+pub(super) async fn ask_cluster(
+    node: &Arc<Node>,
+    cluster: &qb_model::Name,
+    kind: u8,
+    request: &(impl serde::Serialize + Sync),
+    local: impl Future<Output = Result<Vec<String>, String>>,
+) -> Result<Vec<String>, String> {
     let (state, board, now) = (node.site(), board::latest(node).await, node.site_now());
-    let control = state.members(&request.cluster).filter(|n| n.phase.role() == Some(NodeRole::ControlPlane));
+    let control = state.members(cluster).filter(|n| n.phase.role() == Some(NodeRole::ControlPlane));
     let mut control: Vec<_> = control.filter(|n| n.phase.serves() && board.answers(&n.node, now)).collect();
     control.sort_by_key(|n| n.node != node.id());
     let mut why = "no control plane node is reachable".to_owned();
+    let mut local = std::pin::pin!(local);
     for member in control {
         let answer = if member.node == node.id() {
-            ask_executor(node, request.clone()).await
+            local.as_mut().await
         } else {
-            node.request(member.node, kind::DRAIN_PLAN, request, DEADLINE).await.map_err(|e| e.to_string())
+            node.request(member.node, kind, request, DEADLINE).await.map_err(|e| e.to_string())
         };
         match answer {
             Ok(lines) => return Ok(lines),
@@ -105,7 +112,9 @@ async fn ask_cluster(node: &Arc<Node>, request: &DrainPreview) -> Result<Vec<Str
 
 /// The cluster's answer, or a line that says why there is none.
 async fn lines(node: &Arc<Node>, request: DrainPreview) -> Vec<String> {
-    let why = match timeout(DEADLINE, ask_cluster(node, &request)).await {
+    let local = ask_executor(node, request.clone());
+    let asked = ask_cluster(node, &request.cluster, kind::DRAIN_PLAN, &request, local);
+    let why = match timeout(DEADLINE, asked).await {
         Ok(Ok(lines)) => return lines,
         Ok(Err(why)) => why,
         Err(_) => format!("it did not answer within {} s", DEADLINE.as_secs()),

@@ -14,7 +14,7 @@ use qb_model::outcome::Outcome;
 use qb_model::plan::why;
 use qb_model::state::{Applied, Pending, SiteState};
 use qb_model::{Digest, Millis, sentence};
-use qb_portal::view::{ApprovalsView, IntentState, IntentView, Problem, Says};
+use qb_portal::view::{ApprovalsView, IntentState, IntentView, Problem};
 use tokio::time::Instant;
 
 use crate::api::services::Services;
@@ -133,35 +133,11 @@ async fn applied(node: &Node, digest: &Digest, answer: &[u8]) -> Result<IntentVi
 /// The view of an intent without an outcome.
 fn open(envelope: &Envelope, digest: Digest, state: IntentState, detail: Option<String>) -> IntentView {
     let remedy = Some(format!("qb intent show {digest}"));
-    let mut view = IntentView { detail, remedy, ..blank(digest, state) };
+    let mut view = IntentView { detail, remedy, ..IntentView::new(digest, state) };
     if let Ok(intent) = Intent::parse(envelope.payload()) {
         (view.id, view.by, view.action) = (intent.id, intent.by, intent.action.name().to_owned());
     }
     view
-}
-
-/// A view with a digest and a state only. An order by recovery keys has neither id nor author.
-fn blank(digest: Digest, state: IntentState) -> IntentView {
-    IntentView {
-        v: 1,
-        digest,
-        id: "00000000000000000000000000".parse().expect("26 zeros are an intent id"),
-        by: "recovery".parse().expect("it is a name"),
-        action: String::new(),
-        sentence: String::new(),
-        state,
-        index: None,
-        generation: None,
-        reason: None,
-        detail: None,
-        remedy: None,
-        duplicate: false,
-        at: None,
-        waiting_on: None,
-        says: Some(Says::Site),
-        receipt: None,
-        approvals: None,
-    }
 }
 
 /// The state of an intent according to this node's copy.
@@ -248,7 +224,7 @@ pub fn of_record(state: &SiteState, board: &Board, record: &AuditRecord, now: Mi
         at: Some(record.log_time),
         waiting_on: why::of_intent(state, board, &record.digest, now),
         approvals: open.map(|open| approvals(state, open)),
-        ..blank(record.digest, place)
+        ..IntentView::new(record.digest, place)
     };
     if let Some(sentence) = recovery_of(record) {
         (view.action, view.sentence) = ("trust.recover".to_owned(), sentence);

@@ -128,7 +128,7 @@ fn lowercase(state: impl std::fmt::Debug) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qb_model::{Generation, Millis, NodeId};
+    use qb_model::{Millis, NodeId};
 
     #[test]
     fn an_alert_that_fires_is_a_line_and_a_resolved_one_is_not() {
@@ -158,38 +158,8 @@ mod tests {
     }
 
     fn node(state: NodeState, report_age_ms: u64) -> NodeView {
-        NodeView {
-            v: 1,
-            maintenance: Vec::new(),
-            id: NodeId([1; 32]),
-            name: "lyon-1".parse().expect("a host name"),
-            words: String::new(),
-            fingerprint: String::new(),
-            state,
-            since: Millis(1),
-            generation: Generation(0),
-            knock: None,
-            cluster: None,
-            role: None,
-            rehearsal: false,
-            roles: Vec::new(),
-            probation: false,
-            no_vote: false,
-            let_in_as: None,
-            executor: None,
-            quarantine: Vec::new(),
-            labels: Vec::new(),
-            facts: None,
-            report_age_ms: Some(report_age_ms),
-            load_milli: Some(1_500),
-            memory_used_bytes: None,
-            disk_bytes: None,
-            disk_free_bytes: None,
-            uptime_s: None,
-            work: None,
-            agent_upgrade: None,
-            waiting_on: None,
-        }
+        let node = NodeView::new(NodeId([1; 32]), "lyon-1".parse().expect("a host name"), state, Millis(1));
+        NodeView { report_age_ms: Some(report_age_ms), load_milli: Some(1_500), ..node }
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl Site for AgentSite {
     }
 
     async fn node(&self, name: &str) -> Answer<NodeView> {
-        find_node(self.nodes().await?, name)
+        NodeView::find(&self.nodes().await?, name)
     }
 
     async fn clusters(&self) -> Answer<Vec<ClusterView>> {
@@ -294,7 +294,7 @@ impl Site for AgentSite {
 
     async fn node_history(&self, name: &str, period: Period) -> Answer<HistoryView> {
         // Only members have a history, so nodes that wait for admission are not needed.
-        let node = find_node(self.with_data(false, |data| data.nodes()).await, name)?;
+        let node = NodeView::find(&self.with_data(false, |data| data.nodes()).await, name)?;
         self.history_of(Some((node.id, node.name)), period).await
     }
 
@@ -344,34 +344,6 @@ impl Site for AgentSite {
 
     fn session_alive(&self, login: &LoginOk) -> bool {
         self.reader(&login.key).is_some_and(|(_, admin, role)| admin == login.admin && role == login.role)
-    }
-}
-
-fn find_node(nodes: Vec<NodeView>, name: &str) -> Answer<NodeView> {
-    let live = |n: &&NodeView| n.state != qb_portal::view::NodeState::Revoked;
-    let exact = nodes.iter().find(|n| n.name.as_str() == name && live(n));
-    if let Some(node) = exact {
-        return Ok(node.clone());
-    }
-    let id = name.to_owned();
-    let matches: Vec<&NodeView> = nodes
-        .iter()
-        .filter(|n| {
-            n.name.as_str().starts_with(name)
-                || n.fingerprint.starts_with(name)
-                || n.id.to_string().starts_with(&id)
-        })
-        .collect();
-    match matches.as_slice() {
-        [one] => Ok((*one).clone()),
-        [] => {
-            let known: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
-            Err(Problem::not_found("node", name, &known, "qb node list"))
-        }
-        many => {
-            let known: Vec<&str> = many.iter().map(|n| n.name.as_str()).collect();
-            Err(Problem::ambiguous("node", name, &known))
-        }
     }
 }
 

@@ -80,6 +80,7 @@ pub(super) struct Segment {
 }
 
 /// What recovery found.
+#[derive(Default)]
 pub(super) struct Recovered {
     pub(super) index: Index,
     pub(super) segments: Vec<Segment>,
@@ -132,23 +133,9 @@ pub(super) fn recover(disk: &dyn Disk, store: &StoreUuid) -> Result<Recovered, L
     Ok(fold.out)
 }
 
+#[derive(Default)]
 struct Fold {
     out: Recovered,
-}
-
-impl Default for Fold {
-    fn default() -> Self {
-        let out = Recovered {
-            index: Index::default(),
-            segments: Vec::new(),
-            offset: 0,
-            size: 0,
-            seq: 0,
-            chain: 0,
-            torn: 0,
-        };
-        Self { out }
-    }
 }
 
 impl Fold {

@@ -13,13 +13,14 @@
 //! The prologue holds site and cluster. There is no host and no port on this wire.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use qb_model::dsse::{Purpose, Signer};
 use qb_model::statement::{SignedBytes, Statement};
 use qb_model::{Name, NodeId, PublicKey, SiteId};
 use serde::{Deserialize, Serialize};
 use snow::HandshakeState;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::handshake::{LinkError, decode, encode, read, visible, write};
 use crate::hello::NoiseKey;
@@ -245,4 +246,25 @@ where
     let length = noise.read_message(&message, &mut payload)?;
     payload.truncate(length);
     Ok(payload)
+}
+
+/// Copies bytes until the end of the stream, closes the other side then, and counts the bytes.
+///
+/// # Errors
+/// Either side fails.
+pub async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    count: &AtomicU64,
+) -> io::Result<()> {
+    let mut piece = vec![0; 16 * 1024];
+    loop {
+        let read = from.read(&mut piece).await?;
+        if read == 0 {
+            return to.shutdown().await;
+        }
+        to.write_all(&piece[..read]).await?;
+        to.flush().await?;
+        count.fetch_add(read as u64, Ordering::Relaxed);
+    }
 }

@@ -16,7 +16,7 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(name: &str, known: &'a [S]) -> Vec<&'a 
         .take(SUGGEST_FROM)
         .map(AsRef::as_ref)
         .filter(|k| k.len() <= SEGMENT_BYTES)
-        .map(|k| (if k.starts_with(name) { 0 } else { distance(name, k) }, k))
+        .map(|k| (if k.starts_with(name) { 0 } else { strsim::levenshtein(name, k) }, k))
         .filter(|(d, _)| *d <= most)
         .collect();
     found.sort_unstable();
@@ -29,24 +29,4 @@ pub(crate) fn list<S: AsRef<str>>(names: &[S]) -> String {
     let rest = names.len().saturating_sub(LISTED);
     let text = head.join(", ");
     if rest == 0 { text } else { format!("{text} and {rest} more") }
-}
-
-/// Levenshtein distance in bytes: names are ASCII.
-fn distance(a: &str, b: &str) -> usize {
-    let b = b.as_bytes();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.bytes().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        for (slot, cb) in row.iter_mut().skip(1).zip(b) {
-            let change = diagonal + usize::from(ca != *cb);
-            diagonal = *slot;
-            left = change.min(diagonal + 1).min(left + 1);
-            *slot = left;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
 }

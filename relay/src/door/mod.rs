@@ -165,7 +165,7 @@ impl Site for RelayDoor {
     }
 
     async fn node(&self, name: &str) -> Answer<NodeView> {
-        reads::find_node(reads::nodes(self.site()?).await?, name)
+        NodeView::find(&reads::nodes(self.site()?).await?, name)
     }
 
     async fn clusters(&self) -> Answer<Vec<ClusterView>> {

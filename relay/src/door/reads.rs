@@ -163,28 +163,6 @@ fn aged(site: &LiveSite, seen: Seen<Vec<NodeView>>) -> Vec<NodeView> {
     nodes
 }
 
-/// A node by name, key, or a prefix of either that names exactly one.
-pub(super) fn find_node(nodes: Vec<NodeView>, text: &str) -> Answer<NodeView> {
-    let exact = |node: &&NodeView| node.name.as_str() == text || node.id.to_string() == text;
-    if let [one] = nodes.iter().filter(exact).collect::<Vec<_>>().as_slice() {
-        return Ok((*one).clone());
-    }
-    let begins = |node: &&NodeView| {
-        node.name.as_str().starts_with(text)
-            || node.fingerprint.starts_with(text)
-            || node.id.to_string().starts_with(text)
-    };
-    let names = |some: &[&NodeView]| some.iter().map(|node| node.name.to_string()).collect::<Vec<_>>();
-    match nodes.iter().filter(begins).collect::<Vec<_>>().as_slice() {
-        [one] => Ok((*one).clone()),
-        [] => {
-            let known = names(&nodes.iter().collect::<Vec<_>>());
-            Err(Problem::not_found("node", text, &known, "qb node list"))
-        }
-        several => Err(Problem::ambiguous("node", text, &names(several))),
-    }
-}
-
 /// The administrators, from the verified trust log.
 pub(super) fn admins(site: &LiveSite) -> Vec<AdminView> {
     let verified = site.verified();

@@ -17,13 +17,13 @@ use qb_model::Name;
 use qb_portal::tunnel::{Duplex, UPGRADE as TUNNEL, Upgrading};
 use qb_portal::view::Problem;
 use qb_portal::{Answer, LoginOk, paths};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::quota::{self, TunnelSlot};
-use crate::limits::{ANSWER_BYTES, TUNNEL_CHECK, TUNNEL_OPEN, TUNNEL_PIECE};
+use crate::limits::{ANSWER_BYTES, TUNNEL_CHECK, TUNNEL_OPEN};
 use crate::relay::Relay;
 use crate::request_id;
 use crate::site::Link;
@@ -154,24 +154,7 @@ async fn copy_both_ways(
     let (mut from_site, mut to_site) = tokio::io::split(site);
     // The encrypted stream ends in both directions at once.
     tokio::select! {
-        copied = copy(&mut from_client, &mut to_site, up) => copied,
-        copied = copy(&mut from_site, &mut to_client, down) => copied,
-    }
-}
-
-async fn copy(
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    count: &AtomicU64,
-) -> io::Result<()> {
-    let mut piece = vec![0; TUNNEL_PIECE];
-    loop {
-        let read = from.read(&mut piece).await?;
-        if read == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&piece[..read]).await?;
-        to.flush().await?;
-        count.fetch_add(read as u64, Ordering::Relaxed);
+        copied = qb_link::tunnel::copy(&mut from_client, &mut to_site, up) => copied,
+        copied = qb_link::tunnel::copy(&mut from_site, &mut to_client, down) => copied,
     }
 }

@@ -69,26 +69,8 @@ fn blank(intent: &Intent, digest: Digest) -> IntentView {
     let action = intent.action.name().to_owned();
     // The relay does not know the state, so the sentence names nodes by their keys.
     let sentence = sentence::of(&intent.action, &BTreeMap::<NodeId, HostName>::new());
-    IntentView {
-        v: 1,
-        digest,
-        id: intent.id.clone(),
-        by: intent.by.clone(),
-        action,
-        sentence,
-        state: IntentState::Unknown,
-        index: None,
-        generation: None,
-        reason: None,
-        detail: None,
-        remedy: None,
-        duplicate: false,
-        at: None,
-        waiting_on: None,
-        says: Some(Says::Relay),
-        receipt: None,
-        approvals: None,
-    }
+    let (id, by, says) = (intent.id.clone(), intent.by.clone(), Some(Says::Relay));
+    IntentView { id, by, action, sentence, says, ..IntentView::new(digest, IntentState::Unknown) }
 }
 
 /// Sets the outcome that the site signed. `finished` is progress, which is not signed.

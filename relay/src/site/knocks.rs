@@ -7,8 +7,7 @@ use parking_lot::Mutex;
 use qb_model::facts::Facts;
 use qb_model::statement::{Knock, Signed};
 use qb_model::waiting::WaitingOn;
-use qb_model::words::{fingerprint, words};
-use qb_model::{Digest, Generation, HostName, Millis, NodeId};
+use qb_model::{Digest, HostName, Millis, NodeId};
 use qb_portal::view::{NodeState, NodeView};
 
 use crate::limits::KNOCKS_SITE;
@@ -86,36 +85,11 @@ impl Waiting {
         let way = ("operator", format!("qb node authorize {}", self.host));
         let since = Millis(self.since);
         NodeView {
-            v: 1,
-            maintenance: Vec::new(),
-            id,
-            name: self.host.clone(),
-            words: words(&id.0).join(" "),
-            fingerprint: fingerprint(&id.0),
-            state: NodeState::Waiting,
-            since,
-            generation: Generation(0),
             knock: Some(self.digest),
-            cluster: None,
-            role: None,
-            rehearsal: false,
             roles: vec!["came through the relay".to_owned()],
-            probation: false,
-            no_vote: false,
-            let_in_as: None,
-            executor: None,
-            quarantine: Vec::new(),
-            labels: Vec::new(),
             facts: self.facts.clone(),
-            report_age_ms: None,
-            load_milli: None,
-            memory_used_bytes: None,
-            disk_bytes: None,
-            disk_free_bytes: None,
-            uptime_s: None,
-            work: None,
-            agent_upgrade: None,
             waiting_on: Some(WaitingOn::person("node.authorize", self.host.as_str(), text, since, way)),
+            ..NodeView::new(id, self.host.clone(), NodeState::Waiting, since)
         }
     }
 }

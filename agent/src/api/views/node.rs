@@ -9,13 +9,10 @@ use qb_model::action::Eligible;
 use qb_model::board::Work;
 use qb_model::plan::why;
 use qb_model::state::{NodePhase, NodeRecord};
-use qb_model::words::fingerprint;
-use qb_model::{Generation, Millis, NodeId};
 use qb_portal::view::{NodeState, NodeView, WorkView};
 
 use super::{SiteData, rehearsal};
 use crate::api::upgrades;
-use crate::context::text::words_of;
 use crate::messages::Waiting;
 
 impl SiteData<'_> {
@@ -31,49 +28,13 @@ impl SiteData<'_> {
         all
     }
 
-    /// A view with a name and a state only.
-    fn blank(&self, id: NodeId, name: qb_model::HostName, state: NodeState, since: Millis) -> NodeView {
-        NodeView {
-            v: 1,
-            maintenance: Vec::new(),
-            id,
-            name,
-            words: words_of(&id.0),
-            fingerprint: fingerprint(&id.0),
-            state,
-            since,
-            generation: Generation(0),
-            knock: None,
-            cluster: None,
-            role: None,
-            rehearsal: false,
-            roles: Vec::new(),
-            probation: false,
-            no_vote: false,
-            let_in_as: None,
-            executor: None,
-            quarantine: Vec::new(),
-            labels: Vec::new(),
-            facts: None,
-            report_age_ms: None,
-            load_milli: None,
-            memory_used_bytes: None,
-            disk_bytes: None,
-            disk_free_bytes: None,
-            uptime_s: None,
-            work: None,
-            agent_upgrade: None,
-            waiting_on: None,
-        }
-    }
-
     fn waiting(&self, w: &Waiting) -> NodeView {
         NodeView {
             knock: Some(w.knock),
             facts: Some(w.facts.clone()),
             report_age_ms: Some(self.now.since(w.last)),
             waiting_on: Some(why::of_waiting_node(w.host.as_str(), w.since)),
-            ..self.blank(w.node, w.host.clone(), NodeState::Waiting, w.since)
+            ..NodeView::new(w.node, w.host.clone(), NodeState::Waiting, w.since)
         }
     }
 
@@ -81,7 +42,7 @@ impl SiteData<'_> {
         self.state
             .tombstones()
             .iter()
-            .map(|(id, tomb)| self.blank(*id, tomb.host.clone(), NodeState::Revoked, tomb.at))
+            .map(|(id, tomb)| NodeView::new(*id, tomb.host.clone(), NodeState::Revoked, tomb.at))
     }
 
     /// The view of a member.
@@ -126,7 +87,7 @@ impl SiteData<'_> {
                 .or_else(|| why::of_node(self.state, self.board, record, self.now))
                 .map(|wait| self.with_cause_of_node(wait, &record.node)),
             maintenance: self.maintenance(record),
-            ..self.blank(record.node, record.host.clone(), state, record.since)
+            ..NodeView::new(record.node, record.host.clone(), state, record.since)
         }
     }
 

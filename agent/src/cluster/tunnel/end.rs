@@ -16,7 +16,7 @@ use qb_link::{MuxEnd, Stream};
 use qb_model::document::GrantTarget;
 use qb_model::grant::{Access, AccessRecord, GrantContext, Granted, judge_grant};
 use qb_model::{Millis, Name};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
@@ -29,8 +29,6 @@ use crate::context::node::Node;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a connection to the API server may take to open.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Bytes that are copied at a time in each direction.
-const PIECE: usize = 16 * 1024;
 
 /// Serves one tunnel until it ends.
 pub async fn serve<S>(tunnels: &Arc<Tunnels>, cluster: &Name, io: S, _room: OwnedSemaphorePermit)
@@ -279,26 +277,8 @@ async fn connect(stream: Stream, target: SocketAddr, counts: &ByteCounts) -> io:
     let (mut from_client, mut to_client) = tokio::io::split(stream);
     let (mut from_server, mut to_server) = server.into_split();
     tokio::try_join!(
-        copy(&mut from_client, &mut to_server, &counts.up),
-        copy(&mut from_server, &mut to_client, &counts.down)
+        qb_link::tunnel::copy(&mut from_client, &mut to_server, &counts.up),
+        qb_link::tunnel::copy(&mut from_server, &mut to_client, &counts.down)
     )?;
     Ok(())
-}
-
-/// Copies bytes until the end of the stream, closes the other side then, and counts the bytes.
-async fn copy(
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    count: &AtomicU64,
-) -> io::Result<()> {
-    let mut piece = vec![0; PIECE];
-    loop {
-        let read = from.read(&mut piece).await?;
-        if read == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&piece[..read]).await?;
-        to.flush().await?;
-        count.fetch_add(read as u64, Ordering::Relaxed);
-    }
 }

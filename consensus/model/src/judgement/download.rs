@@ -2,13 +2,10 @@
 //! also come through relays, which must not be able to order anything.
 
 use crate::basics::ids::{Millis, PublicKey, SiteId};
-use crate::basics::limits::{GRANT_AHEAD_MS, PAYLOAD_BYTES};
+use crate::basics::limits::GRANT_AHEAD_MS;
 use crate::judgement::trust::TrustState;
-use crate::orders::document::{Document as _, DocumentError, Download, open};
-use crate::signing::dsse::Purpose;
-use crate::signing::envelope::Envelope;
+use crate::orders::document::{DocumentError, Download, open, peek};
 use crate::signing::key::KeyKind;
-use crate::signing::strict::{self, Rules};
 
 /// Why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +43,7 @@ pub fn judge_download(
     now: Millis,
     envelope: &[u8],
 ) -> Result<Download, DownloadError> {
-    let claimed = claimed_key(envelope)?;
+    let claimed = peek::<Download>(envelope, "the request")?.publisher;
     if !trust.publishers().contains_key(&claimed) {
         return Err(DownloadError::NotAccepted(claimed));
     }
@@ -62,16 +59,4 @@ pub fn judge_download(
         return Err(DownloadError::Expired { ago_ms: now.since(request.expires_ms) });
     }
     Ok(request)
-}
-
-/// Which key a request says that it is signed by. Nothing is verified yet.
-fn claimed_key(bytes: &[u8]) -> Result<PublicKey, DocumentError> {
-    let envelope = Envelope::parse(bytes)?;
-    if envelope.purpose() != Purpose::Download {
-        return Err(DocumentError::Purpose(envelope.purpose()));
-    }
-    let rules = Rules { max_bytes: PAYLOAD_BYTES, null: false };
-    let request: Download = strict::parse(envelope.payload(), rules, "the request")?;
-    request.check()?;
-    Ok(request.publisher)
 }

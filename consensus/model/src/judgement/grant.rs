@@ -13,12 +13,9 @@ use crate::basics::ids::{Digest, Millis, Name, Nonce16, PublicKey, SiteId};
 use crate::basics::limits::{GRANT_AHEAD_MS, GRANTS_USED, GRANTS_USED_ADMIN};
 use crate::judgement::trust::TrustState;
 use crate::orders::action::{KeyClass, Role};
-use crate::orders::document::{Document as _, DocumentError, Grant, GrantScope, GrantTarget, open};
+use crate::orders::document::{DocumentError, Grant, GrantScope, GrantTarget, open, peek};
 use crate::orders::question::{Question, tunnel_name};
-use crate::signing::dsse::Purpose;
-use crate::signing::envelope::Envelope;
 use crate::signing::key::KeyKind;
-use crate::signing::strict::{self, Rules};
 
 /// Why a grant is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -174,7 +171,7 @@ impl Granted {
 /// # Errors
 /// The first check that fails.
 pub fn judge_grant(ctx: &GrantContext<'_>, envelope: &[u8]) -> Result<Granted, GrantError> {
-    let claimed = claimed_key(envelope)?;
+    let claimed = peek::<Grant>(envelope, "the grant")?.admin_key;
     let who = ctx.trust.signatory(&claimed, ctx.now).ok_or(GrantError::Unsigned)?;
     let (grant, digest) = match open::<Grant>(envelope, KeyKind::of(who.class), &claimed) {
         Err(DocumentError::Unsigned(_)) => return Err(GrantError::Unsigned),
@@ -207,18 +204,6 @@ pub fn judge_grant(ctx: &GrantContext<'_>, envelope: &[u8]) -> Result<Granted, G
     }
     let (admin, role, class) = (who.admin, who.role, who.class);
     Ok(Granted { admin, role, class, cluster: ctx.cluster.clone(), grant, digest })
-}
-
-/// Which key a grant says that it is signed by. Nothing is verified yet.
-fn claimed_key(bytes: &[u8]) -> Result<PublicKey, GrantError> {
-    let envelope = Envelope::parse(bytes).map_err(DocumentError::from)?;
-    if envelope.purpose() != Purpose::Grant {
-        return Err(DocumentError::Purpose(envelope.purpose()).into());
-    }
-    let rules = Rules { max_bytes: crate::basics::limits::PAYLOAD_BYTES, null: false };
-    let grant: Grant = strict::parse(envelope.payload(), rules, "the grant").map_err(DocumentError::from)?;
-    grant.check().map_err(DocumentError::from)?;
-    Ok(grant.admin_key)
 }
 
 /// The grants that were used, each until it expires. The table is bounded: an admin who fills it has to wait.

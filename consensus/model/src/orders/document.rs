@@ -77,6 +77,16 @@ pub fn open<T: Document>(bytes: &[u8], kind: KeyKind, key: &PublicKey) -> Result
     Ok((value, envelope.digest()))
 }
 
+/// Reads a document to learn which key it names as its signer. Nothing is verified yet.
+pub(crate) fn peek<T: Document>(bytes: &[u8], what: &'static str) -> Result<T, DocumentError> {
+    let envelope = Envelope::parse(bytes)?;
+    if envelope.purpose() != T::PURPOSE {
+        return Err(DocumentError::Purpose(envelope.purpose()));
+    }
+    let value: T = strict::parse(envelope.payload(), Rules { max_bytes: PAYLOAD_BYTES, null: false }, what)?;
+    Ok(value.check().map(|()| value)?)
+}
+
 fn life(issued: Millis, expires: Millis, max: u64) -> Result<(), ValueError> {
     if expires > issued && expires.since(issued) <= max {
         return Ok(());

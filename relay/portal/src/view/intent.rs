@@ -179,6 +179,30 @@ pub struct PlanView {
 }
 
 impl IntentView {
+    /// A view with a digest and a state only. An order by recovery keys has neither id nor author.
+    pub fn new(digest: Digest, state: IntentState) -> Self {
+        Self {
+            v: 1,
+            digest,
+            id: "00000000000000000000000000".parse().expect("26 zeros are an intent id"),
+            by: "recovery".parse().expect("it is a name"),
+            action: String::new(),
+            sentence: String::new(),
+            state,
+            index: None,
+            generation: None,
+            reason: None,
+            detail: None,
+            remedy: None,
+            duplicate: false,
+            at: None,
+            waiting_on: None,
+            says: Some(Says::Site),
+            receipt: None,
+            approvals: None,
+        }
+    }
+
     /// Sets the fields from an outcome that the site signed. `finished` says whether what the intent orders is done. That is
     /// progress, which is reported and not signed.
     pub fn settle(&mut self, outcome: &Outcome, finished: bool) {

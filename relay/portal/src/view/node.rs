@@ -3,11 +3,12 @@
 use qb_model::action::NodeRole;
 use qb_model::facts::Facts;
 use qb_model::waiting::WaitingOn;
+use qb_model::words::{fingerprint, words};
 use qb_model::{Digest, Generation, HostName, Millis, Name, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::view::schemas;
+use crate::view::{Problem, schemas};
 
 /// State of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -168,4 +169,64 @@ pub struct NodeView {
     #[serde(default)]
     #[schema(required)]
     pub maintenance: Vec<super::MaintenanceView>,
+}
+
+impl NodeView {
+    /// The node with this name, or the only one whose name, fingerprint or key begins with the text.
+    ///
+    /// # Errors
+    /// No node matches, or several do.
+    pub fn find(nodes: &[Self], text: &str) -> Result<Self, Problem> {
+        let named = nodes.iter().filter(|n| n.name.as_str() == text && n.state != NodeState::Revoked);
+        let mut found: Vec<_> = named.collect();
+        if found.is_empty() {
+            let ids = |n: &Self| [n.name.to_string(), n.fingerprint.clone(), n.id.to_string()];
+            found.extend(nodes.iter().filter(|n| ids(n).iter().any(|id| id.starts_with(text))));
+        } else if let Some(&member) = found.iter().find(|n| n.state != NodeState::Waiting) {
+            // Anybody can knock under a member's name.
+            found = vec![member];
+        }
+        let names = |some: Vec<&Self>| some.iter().map(|n| n.name.to_string()).collect::<Vec<_>>();
+        match found[..] {
+            [one] => Ok(one.clone()),
+            [] => Err(Problem::not_found("node", text, &names(nodes.iter().collect()), "qb node list")),
+            _ => Err(Problem::ambiguous("node", text, &names(found))),
+        }
+    }
+
+    /// A view with a name and a state only.
+    pub fn new(id: NodeId, name: HostName, state: NodeState, since: Millis) -> Self {
+        Self {
+            v: 1,
+            maintenance: Vec::new(),
+            id,
+            name,
+            words: words(&id.0).join(" "),
+            fingerprint: fingerprint(&id.0),
+            state,
+            since,
+            generation: Generation(0),
+            knock: None,
+            cluster: None,
+            role: None,
+            rehearsal: false,
+            roles: Vec::new(),
+            probation: false,
+            no_vote: false,
+            let_in_as: None,
+            executor: None,
+            quarantine: Vec::new(),
+            labels: Vec::new(),
+            facts: None,
+            report_age_ms: None,
+            load_milli: None,
+            memory_used_bytes: None,
+            disk_bytes: None,
+            disk_free_bytes: None,
+            uptime_s: None,
+            work: None,
+            agent_upgrade: None,
+            waiting_on: None,
+        }
+    }
 }
