@@ -210,8 +210,10 @@ fn man(dir: &std::path::Path) -> std::io::Result<()> {
 
 fn run(given: CliOptions) -> Result<()> {
     let prepared = start::prepare(given.read()?)?;
-    let fields =
-        [("QB_NODE", prepared.identity.node.to_string()), ("QB_SITE", prepared.enrolment.site.to_string())];
+    let fields = [
+        ("QB_NODE", prepared.parts.identity.node.to_string()),
+        ("QB_SITE", prepared.parts.enrolment.site.to_string()),
+    ];
     qb_service::log("qb-agent", FILTER, &fields);
     prepared.log();
     qb_service::release_memory_at_rest();

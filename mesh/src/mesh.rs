@@ -141,7 +141,7 @@ impl Mesh {
     /// Adds addresses of a node, best first. They are hints: a failed dial removes none, and their number is bounded.
     /// Addresses where the node proved its key come first.
     pub fn learn_addresses(&self, node: NodeId, addresses: Vec<SocketAddr>) {
-        let new = self.inner.shared.book().learn(node, &addresses);
+        let new = self.inner.shared.book.lock().learn(node, &addresses);
         if new {
             // If the queue is full, the dialer comes to it within its backoff.
             let _ = self.inner.commands.try_send(Command::Learned(node));
@@ -150,7 +150,7 @@ impl Mesh {
 
     /// The address book, best address first.
     pub fn addresses(&self) -> BTreeMap<NodeId, Vec<SocketAddr>> {
-        self.inner.shared.book().all()
+        self.inner.shared.book.lock().all()
     }
 
     /// Replaces the set of peers to which connections are kept up. The node itself is left out.

@@ -17,7 +17,7 @@ use libp2p::gossipsub::PublishError;
 use libp2p::ping::Failure;
 use libp2p::swarm::{ConnectionId, SwarmEvent};
 use libp2p::{PeerId, Swarm};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use qb_model::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -55,8 +55,8 @@ pub(crate) struct Shared {
     pub(crate) site: [u8; 32],
     pub(crate) roster: watch::Sender<Nodes>,
     pub(crate) wanted: watch::Sender<Nodes>,
-    book: Mutex<AddressBook>,
-    instances: Mutex<Instances>,
+    pub(crate) book: Mutex<AddressBook>,
+    pub(crate) instances: Mutex<Instances>,
 }
 
 impl Shared {
@@ -71,20 +71,10 @@ impl Shared {
         }
     }
 
-    /// The known agent of each member. Never held across an await.
-    pub(crate) fn instances(&self) -> MutexGuard<'_, Instances> {
-        self.instances.lock()
-    }
-
-    /// The address book. Never held across an await.
-    pub(crate) fn book(&self) -> MutexGuard<'_, AddressBook> {
-        self.book.lock()
-    }
-
     /// Whether a member was seen at an address.
     fn is_members(&self, address: IpAddr) -> bool {
         let members = self.roster.borrow().clone();
-        self.book().is_at(&members, address)
+        self.book.lock().is_at(&members, address)
     }
 }
 
@@ -219,7 +209,7 @@ impl SwarmTask {
             tracing::info!(%node, "no longer a member: connections closed");
             self.swarm.behaviour_mut().allowed.disallow_peer(peer_of(node));
             self.bounds.remove(&node);
-            self.shared.instances().forget(&node);
+            self.shared.instances.lock().forget(&node);
             self.fail_waiters(node, "it is not in the roster");
         }
     }
@@ -302,7 +292,7 @@ impl SwarmTask {
         };
         let dialled = endpoint.is_dialer();
         if dialled {
-            self.shared.book().confirm(node, address);
+            self.shared.book.lock().confirm(node, address);
         }
         let bulk = self.second_dials.remove(&id).is_some_and(|(_, bulk)| bulk);
         let preferred = dialled == (self.shared.own < node);

@@ -63,24 +63,6 @@ impl Dir {
         Ok(())
     }
 
-    /// Makes a directory and its parents with mode 0755, for programs that other users run.
-    pub(crate) fn make_open_dirs(&self, at: &RelPath) -> io::Result<()> {
-        let mut here = self.fd.try_clone()?;
-        for part in at.parts() {
-            let made = match rustix::fs::mkdirat(&here, part, DIR_MODE) {
-                Ok(()) => true,
-                Err(Errno::EXIST) => false,
-                Err(errno) => return Err(errno.into()),
-            };
-            here = rustix::fs::openat(&here, part, DIR_FLAGS, Mode::empty())?;
-            if made {
-                // The umask may have removed rights.
-                rustix::fs::fchmod(&here, OPEN_DIR_MODE)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Lets everybody enter and list it.
     pub(crate) fn open_to_all(&self) -> io::Result<()> {
         Ok(rustix::fs::fchmod(&self.fd, OPEN_DIR_MODE)?)
@@ -115,18 +97,7 @@ impl Dir {
 
     /// Reads a regular file of at most `most` bytes; none if it does not exist.
     pub(crate) fn read(&self, at: &RelPath, most: u64) -> io::Result<Option<Vec<u8>>> {
-        let Some((parent, name)) = self.parent(at)? else {
-            return Ok(None);
-        };
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        let file = match rustix::fs::openat(&parent, name, flags, Mode::empty()) {
-            Ok(fd) => File::from(fd),
-            Err(Errno::NOENT) => return Ok(None),
-            Err(errno) => return Err(errno.into()),
-        };
-        if !file.metadata()?.is_file() {
-            return Err(io::Error::other("not a regular file"));
-        }
+        let Some(file) = self.file(at)? else { return Ok(None) };
         let mut bytes = Vec::new();
         file.take(most + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > most {

@@ -34,16 +34,8 @@ const UNRECORDED_PAUSE: Duration = Duration::from_secs(10);
 pub struct Prepared {
     /// The options that it was started with.
     pub options: Options,
-    /// The site that the node belongs to.
-    pub enrolment: Enrolment,
-    /// The node's key and incarnation.
-    pub identity: Identity,
-    /// The history of the agent's starts.
-    pub record: Record,
-    /// Messages for administrators that came up during the start.
-    pub notices: Vec<String>,
-    /// The lock on the state directory, held as long as the agent runs.
-    lock: Lock,
+    /// All that is not configuration.
+    pub parts: Parts,
 }
 
 /// Locks the state directory, records the start, and reads site and identity. If the agent crashed several
@@ -79,7 +71,7 @@ pub fn prepare(options: Options) -> Result<Prepared> {
     if let Err(e) = chosen.save(&state) {
         notices.push(format!("cannot update the stored copy of the enrolment file: {e}"));
     }
-    Ok(Prepared { options, enrolment: chosen.enrolment, identity, record, notices, lock })
+    Ok(Prepared { options, parts: Parts { enrolment: chosen.enrolment, identity, record, notices, lock } })
 }
 
 /// Delays the start of a systemd service. An agent that a person starts by hand does not wait, so that the
@@ -95,19 +87,19 @@ fn delay_start(pause: Duration, why: &str) {
 impl Prepared {
     /// Logs the site and the node that start, and all notices.
     pub fn log(&self) {
-        let node = &self.identity.node;
+        let node = &self.parts.identity.node;
         let version = qb_exec::version();
         tracing::info!(
-            site = %self.enrolment.site,
+            site = %self.parts.enrolment.site,
             %node,
             "qb-agent {version} starts: site {}, node {}",
-            enrolment::site_label(&self.enrolment),
+            enrolment::site_label(&self.parts.enrolment),
             words_of(&node.0)
         );
-        for notice in &self.notices {
+        for notice in &self.parts.notices {
             tracing::error!("{notice}");
         }
-        let charter = qb_model::charter::Charter::verify(&self.enrolment.charter);
+        let charter = qb_model::charter::Charter::verify(&self.parts.enrolment.charter);
         if let Ok(charter) = charter {
             let known = clock::Known { charter: charter.body().issued_ms, log: qb_model::Millis(0) };
             if let Some(wrong) = clock::wrong(events::now(), known) {
@@ -136,9 +128,7 @@ impl Prepared {
             qb_service::extend(EXTEND);
             tokio::time::sleep(CHECK_INTERVAL).await;
         };
-        let Self { options, enrolment, identity, record, notices, lock } = self;
-        let config = options.at(address, host::runtime_dir().as_deref());
-        Ok((config, Parts { enrolment, identity, record, notices, lock }))
+        Ok((self.options.at(address, host::runtime_dir().as_deref()), self.parts))
     }
 
     /// The address to listen on, or the reason why the agent has to wait for it.
@@ -150,7 +140,7 @@ impl Prepared {
                 Err(format!("waiting until this machine has the configured address {configured}"))
             });
         }
-        match address::choose(&address::see(&self.enrolment.seeds)) {
+        match address::choose(&address::see(&self.parts.enrolment.seeds)) {
             Choice::Take(address) => {
                 tracing::info!(%address, "listening on {address}: it has a route to the site, or is the machine's only address");
                 Ok(Ok(address))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use qb_consensus::ProposeError;
 use qb_model::NodeId;
 use qb_model::command::Command;
@@ -30,7 +30,7 @@ pub struct Proposer {
     pub(super) node: Arc<Node>,
     pub(super) clocks: Arc<Clocks>,
     /// Number of recently rejected intents of each key.
-    rejections: Mutex<Rejections>,
+    pub(super) rejections: Mutex<Rejections>,
 }
 
 /// Deadline for a command that this node itself proposes as the leader.
@@ -40,10 +40,6 @@ impl Proposer {
     /// Creates the part for this node.
     pub fn new(node: Arc<Node>, clocks: Arc<Clocks>) -> Self {
         Self { node, clocks, rejections: Mutex::default() }
-    }
-
-    pub(super) fn rejections(&self) -> MutexGuard<'_, Rejections> {
-        self.rejections.lock()
     }
 
     /// Finds the leader and submits a document to it, until there is an outcome or `deadline` has passed.

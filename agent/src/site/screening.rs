@@ -145,7 +145,7 @@ impl Proposer {
                     }
                     let answer = self.log_intent(envelope, deadline).await;
                     if was_rejected(&answer) {
-                        self.rejections().count(verified.record().key, Instant::now());
+                        self.rejections.lock().count(verified.record().key, Instant::now());
                     }
                     answer
                 }
@@ -154,7 +154,7 @@ impl Proposer {
             Verdict::Rejected { record, .. } => {
                 // Counted before it is logged, since otherwise many intents at the same time would all pass
                 // the limit.
-                self.rejections().count(record.key, Instant::now());
+                self.rejections.lock().count(record.key, Instant::now());
                 self.log_intent(envelope, deadline).await
             }
         }
@@ -206,7 +206,7 @@ impl Proposer {
 
     /// Whether another rejected intent of this key may enter the log.
     fn has_room(&self, record: &Record) -> bool {
-        self.rejections().room(&record.key, Instant::now())
+        self.rejections.lock().room(&record.key, Instant::now())
     }
 }
 

@@ -71,7 +71,7 @@ impl LogStore {
     /// index, so this waits until this very entry has its place on disk.
     pub(crate) async fn wait_durable(&self, index: u64) -> Result<(), LogFailure> {
         let mut durable = self.durable.clone();
-        let placed = || self.shared.index().get(index).is_none_or(|slot| slot.place.is_some());
+        let placed = || self.shared.index.lock().get(index).is_none_or(|slot| slot.place.is_some());
         let reached = durable.wait_for(|d| d.failed.is_some() || (d.next > index && placed())).await;
         match reached.map(|d| d.failed.clone()) {
             Ok(None) => Ok(()),
@@ -103,35 +103,35 @@ impl LogStore {
 
     /// The index up to which entries must be purged, if the log is larger than its bound.
     pub(crate) fn beyond_bound(&self) -> Option<u64> {
-        self.shared.index().beyond(KEEP_BYTES)
+        self.shared.index.lock().beyond(KEEP_BYTES)
     }
 
     /// Bytes of entries in memory.
     #[cfg(test)]
     pub(super) fn in_memory(&self) -> usize {
-        self.shared.index().in_memory()
+        self.shared.index.lock().in_memory()
     }
 
     /// The last purged position.
     pub(crate) fn purged(&self) -> Option<LogPos> {
-        self.shared.index().purged()
+        self.shared.index.lock().purged()
     }
 
     /// The last entry's position, or what was purged if there is none.
     pub(crate) fn last(&self) -> Option<LogPos> {
-        self.shared.index().last()
+        self.shared.index.lock().last()
     }
 
     /// The position of the entry at `index`, or of the purged one.
     pub(crate) fn position(&self, index: u64) -> Option<LogPos> {
-        let log = self.shared.index();
+        let log = self.shared.index.lock();
         log.get(index).map(|s| s.at).or(log.purged().filter(|p| p.index == index))
     }
 
     /// Stored entries of `start..end`, from the first that exists, within `max_bytes` but at least one.
     pub(crate) fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<WireEntry>> {
         let slots: Vec<Slot> = {
-            let log = self.shared.index();
+            let log = self.shared.index.lock();
             let start = start.max(log.first_index().unwrap_or(start));
             let (mut bytes, mut slots) = (0usize, Vec::new());
             for index in start..end.min(log.next_index()) {
@@ -157,7 +157,7 @@ impl LogStore {
     }
 
     fn load_payload(&self, at: LogPos, place: Place) -> io::Result<Bytes> {
-        let file = self.shared.files().get(&place.segment).cloned();
+        let file = self.shared.files.lock().get(&place.segment).cloned();
         let file = file.ok_or_else(|| io::Error::other("the entry was purged while it was read"))?;
         let mut bytes = vec![0; record_size(place.len as usize)];
         read_exact_at(&*file, &mut bytes, place.offset)?;
@@ -211,7 +211,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.index().vote().as_ref().map(vote_from_wire))
+        Ok(self.shared.index.lock().vote().as_ref().map(vote_from_wire))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
@@ -223,7 +223,7 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let log = self.shared.index();
+        let log = self.shared.index.lock();
         Ok(LogState {
             last_purged_log_id: log.purged().as_ref().map(log_id),
             last_log_id: log.last().as_ref().map(log_id),
@@ -238,13 +238,13 @@ impl RaftLogStorage<Types> for LogStore {
         let vote = vote_to_wire(vote);
         #[cfg(mutant)]
         if qb_model::mutant::planted("forget-vote") {
-            self.shared.index().set_vote(vote);
+            self.shared.index.lock().set_vote(vote);
             return Ok(());
         }
         let (sender, done) = oneshot::channel();
         self.push(Change::Vote(vote), Done::Sender(sender), None)?;
         done.await.map_err(|_| io::Error::other("the raft log is closed"))??;
-        self.shared.index().set_vote(vote);
+        self.shared.index.lock().set_vote(vote);
         Ok(())
     }
 
@@ -252,12 +252,12 @@ impl RaftLogStorage<Types> for LogStore {
         let Some(committed) = committed.as_ref().map(pos) else {
             return Ok(());
         };
-        self.shared.index().set_committed(Some(committed));
+        self.shared.index.lock().set_committed(Some(committed));
         self.push(Change::Committed(committed), Done::Nobody, None)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.shared.index().committed().as_ref().map(log_id))
+        Ok(self.shared.index.lock().committed().as_ref().map(log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
@@ -271,7 +271,7 @@ impl RaftLogStorage<Types> for LogStore {
         let share = bytes.min(IN_FLIGHT_BYTES) as u32;
         let permit = self.in_flight.clone().acquire_many_owned(share).await.map_err(io::Error::other)?;
         {
-            let mut log = self.shared.index();
+            let mut log = self.shared.index.lock();
             for entry in &entries {
                 let slot = Slot { at: entry.at, place: None, payload: Some(entry.payload.clone()) };
                 log.push(slot).map_err(io::Error::other)?;
@@ -284,13 +284,13 @@ impl RaftLogStorage<Types> for LogStore {
     // that follows becomes durable before them.
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        self.shared.index().truncate(from);
+        self.shared.index.lock().truncate(from);
         self.push(Change::Truncate { from }, Done::Nobody, None)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let upto = pos(&upto);
-        self.shared.index().purge(upto);
+        self.shared.index.lock().purge(upto);
         self.push(Change::Purge { upto }, Done::Nobody, None)
     }
 }

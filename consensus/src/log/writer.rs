@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::IOFlushed;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use qb_queue::Complete;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
@@ -80,8 +80,8 @@ pub(super) struct Durable {
 
 /// What the writer, the store and its readers share.
 pub(super) struct Shared {
-    index: Mutex<Index>,
-    files: Mutex<BTreeMap<u64, Arc<dyn LogFile>>>,
+    pub(super) index: Mutex<Index>,
+    pub(super) files: Mutex<BTreeMap<u64, Arc<dyn LogFile>>>,
     pub(super) durable: watch::Sender<Durable>,
     /// Bytes ever appended, for the snapshot policy.
     pub(super) appended: AtomicU64,
@@ -100,13 +100,6 @@ impl Shared {
     }
 
     // Nothing that can panic runs under these locks, so a poisoned one is whole.
-    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock()
-    }
-
-    pub(super) fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<dyn LogFile>>> {
-        self.files.lock()
-    }
 }
 
 /// State of the writing thread.
@@ -283,7 +276,7 @@ impl Writer {
             self.make_durable()?;
             self.durable = self.seq;
         }
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         for (at, place) in self.placed.drain(..) {
             index.placed(at, place);
         }
@@ -320,7 +313,7 @@ impl Writer {
         let size = self.next_size.max((used + need).next_multiple_of(1024));
         let head = SegmentHeader { size, store: self.store, number, first_seq, chain };
         self.file = install(&*self.disk, &segment_name(number), &[&head.encode(), &self.buffer], size)?;
-        self.shared.files().insert(number, self.file.clone());
+        self.shared.files.lock().insert(number, self.file.clone());
         (self.offset, self.size) = (used, size);
         self.buffer.clear();
         self.segments.push_back((number, None));
@@ -337,7 +330,7 @@ impl Writer {
             if max_index > purged {
                 break;
             }
-            self.shared.files().remove(&number);
+            self.shared.files.lock().remove(&number);
             self.disk.remove(&segment_name(number))?;
             // Remove them one at a time and in order: a gap between segments would count as damage.
             self.disk.sync_names()?;

@@ -100,7 +100,7 @@ impl SwarmTask {
             }
         };
         Box::new(move |instance| {
-            match shared.instances().on_hello(node, connection, Speaker { instance, address }) {
+            match shared.instances.lock().on_hello(node, connection, Speaker { instance, address }) {
                 HelloVerdict::Accepted => true,
                 HelloVerdict::Replaces(before) => {
                     close(before);

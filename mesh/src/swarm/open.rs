@@ -100,7 +100,7 @@ impl SwarmTask {
 
     /// Dials a node at every address in the book. `Ok(None)`: a dial is under way already.
     fn dial(&mut self, node: NodeId, condition: PeerCondition) -> Result<Option<ConnectionId>, String> {
-        let addresses = self.shared.book().of(node);
+        let addresses = self.shared.book.lock().of(node);
         if addresses.is_empty() {
             return Err("no address of it is known yet".to_owned());
         }

@@ -130,7 +130,7 @@ impl Exec {
         let authority = Authority::find(&self.0.root.sub(&at)?, Path::new(KUBERNETES_PKI))?;
         let authority = authority.ok_or_else(|| AccessError::NotHere(cluster.clone()))?;
         // The last check: a request that fails does not use up its grant.
-        self.0.used_grants().take(&granted, now)?;
+        self.0.used_grants.lock().take(&granted, now)?;
         authority.certify(&granted, &request.request, now)
     }
 

@@ -158,7 +158,7 @@ impl Tree<'_> {
                 return Err(refuse("has setuid, setgid or sticky set"));
             }
             if is_dir {
-                self.target.make_open_dirs(&clean).map_err(io)?;
+                self.target.make_dirs_for(&clean, 0o755).map_err(io)?;
                 continue;
             }
             let size = entry.size();
@@ -188,7 +188,7 @@ impl Tree<'_> {
     /// Writes a file of exactly this size, and makes its directories.
     fn write(&self, at: &RelPath, from: &mut dyn Read, size: u64, mode: u32) -> io::Result<()> {
         if let Some((above, _)) = at.as_str().rsplit_once('/') {
-            self.target.make_open_dirs(&above.parse().map_err(io::Error::other)?)?;
+            self.target.make_dirs_for(&above.parse().map_err(io::Error::other)?, 0o755)?;
         }
         let mut file = self.target.create_new(at, mode)?;
         let mut left = size;

@@ -45,15 +45,15 @@ pub(crate) struct Inner {
     /// Digest of the join secret that was opened last.
     pub(super) opened: Mutex<Option<Digest>>,
     /// Grants for which a certificate was signed.
-    pub(super) used_grants: Mutex<UsedGrants>,
+    pub(crate) used_grants: Mutex<UsedGrants>,
     /// What this node could not do by itself.
     pub(super) problems: Mutex<Problems>,
     /// What this node has seen of each cluster.
-    pub(super) watched: Mutex<BTreeMap<Name, Observed>>,
+    pub(crate) watched: Mutex<BTreeMap<Name, Observed>>,
     /// Has the API of clusters read at once.
     pub(crate) read_now: Arc<tokio::sync::Notify>,
     /// What pods of this node reach, in each cluster.
-    pub(super) pod_networks: Mutex<BTreeMap<Name, PodNetwork>>,
+    pub(crate) pod_networks: Mutex<BTreeMap<Name, PodNetwork>>,
     /// Has the cluster's options read often for a while.
     pub(crate) options_changed: Arc<std::sync::atomic::AtomicBool>,
     /// Locked while the record of maintenance is read and written.
@@ -65,10 +65,6 @@ pub(crate) struct Inner {
 impl Inner {
     pub(crate) fn floor(&self) -> MutexGuard<'_, Floor> {
         self.floor.lock()
-    }
-
-    pub(crate) fn used_grants(&self) -> MutexGuard<'_, UsedGrants> {
-        self.used_grants.lock()
     }
 
     /// This node, once it is known.
@@ -99,14 +95,6 @@ impl Inner {
 
     pub(crate) fn reported_peers(&self) -> MutexGuard<'_, BTreeMap<Name, Vec<NetworkMember>>> {
         self.peers.lock()
-    }
-
-    pub(crate) fn watched(&self) -> MutexGuard<'_, BTreeMap<Name, Observed>> {
-        self.watched.lock()
-    }
-
-    pub(crate) fn pod_networks(&self) -> MutexGuard<'_, BTreeMap<Name, PodNetwork>> {
-        self.pod_networks.lock()
     }
 
     /// Fails while somebody holds this machine with the hold file.

@@ -95,7 +95,7 @@ impl Reconciler for Guard {
         let cluster = &self.cluster;
         if let Ok(Outcome::Guarded { answers, measures }) = result {
             answers.iter().for_each(|answers| exec.record_pod_network_probe(cluster, answers));
-            exec.0.watched().entry(cluster.clone()).or_default().of_host.clone_from(measures);
+            exec.0.watched.lock().entry(cluster.clone()).or_default().of_host.clone_from(measures);
         }
         exec.0.record_result(cluster, GUARDING, &result.clone().map(drop));
     }

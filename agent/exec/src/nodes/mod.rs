@@ -106,7 +106,8 @@ impl Exec {
         let NodesRequest { cluster, members, is_responsible, register } = request;
         let own = ControlPlane::find(&self.0, &cluster)
             .ok_or_else(|| StepError::new("this machine is not a control plane node", ""))?;
-        let before = self.0.watched().entry(cluster.clone()).or_default().members.replace(members.clone());
+        let before =
+            self.0.watched.lock().entry(cluster.clone()).or_default().members.replace(members.clone());
         if before.as_ref() != Some(&members) {
             self.0.read_now.notify_one();
         }

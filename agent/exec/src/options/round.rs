@@ -93,7 +93,7 @@ impl Reconciler for Round<'_> {
         match plan {
             Plan::Confirm { is_marked } => {
                 // The alert ends even if the Node cannot be annotated.
-                exec.0.watched().entry(self.cluster.clone()).or_default().of_options = None;
+                exec.0.watched.lock().entry(self.cluster.clone()).or_default().of_options = None;
                 if is_marked {
                     return Ok(Outcome::Idle);
                 }
@@ -122,7 +122,7 @@ impl Reconciler for Round<'_> {
             let pause = if error.remedy == on_host::PUT_BACK { JOB_LIMIT * 6 } else { READ_EVERY.0 * 5 };
             *self.failed = Some((self.published.clone(), Instant::now() + pause));
         }
-        exec.0.watched().entry(self.cluster.clone()).or_default().of_options =
+        exec.0.watched.lock().entry(self.cluster.clone()).or_default().of_options =
             done.as_ref().err().map(|error| Metric::OptionsStale.at(1, &error.text));
     }
 }

@@ -100,7 +100,7 @@ impl<'a> Enforcer<'a> {
         tracing::debug!(cluster = %self.cluster, "cannot follow network policies: {error}");
         let is_own = error.is_forbidden() || matches!(error, ApiError::Other(_) | ApiError::InvalidResponse);
         if let Some(exec) = self.ticker.exec() {
-            exec.0.watched().entry(self.cluster.clone()).or_default().of_policies =
+            exec.0.watched.lock().entry(self.cluster.clone()).or_default().of_policies =
                 is_own.then(|| Metric::PoliciesStale.at(1, error.to_string()));
         }
     }
@@ -154,7 +154,7 @@ impl Reconciler for Update {
     fn report(&mut self, exec: &Exec, result: &Result<Self::Outcome, StepError>) {
         // A failure ends the watch, and is recorded with those of the API.
         let Ok(isolated) = result else { return };
-        let mut all = exec.0.watched();
+        let mut all = exec.0.watched.lock();
         let observed = all.entry(self.cluster.clone()).or_default();
         (observed.isolated, observed.of_policies) = (isolated.clone(), None);
     }

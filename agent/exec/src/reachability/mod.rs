@@ -31,8 +31,8 @@ impl Exec {
     /// The pods on other nodes that this one asks.
     pub(crate) fn asked_pods(&self, cluster: &Name) -> Vec<OtherPod> {
         let mut others =
-            self.0.pod_networks().get(cluster).map(|network| network.others.clone()).unwrap_or_default();
-        if let Some(observed) = self.0.watched().get(cluster) {
+            self.0.pod_networks.lock().get(cluster).map(|network| network.others.clone()).unwrap_or_default();
+        if let Some(observed) = self.0.watched.lock().get(cluster) {
             others.retain(|pod| !observed.isolated.contains(&pod.address));
         }
         others
@@ -40,23 +40,23 @@ impl Exec {
 
     /// Takes over which pods on other nodes are asked from now on.
     pub(crate) fn ask_pods(&self, cluster: &Name, others: Vec<OtherPod>) {
-        self.0.pod_networks().entry(cluster.clone()).or_default().others = others;
+        self.0.pod_networks.lock().entry(cluster.clone()).or_default().others = others;
     }
 
     /// Records the result of a probe.
     pub(crate) fn record_pod_network_probe(&self, cluster: &Name, answers: &Answers) {
-        self.0.pod_networks().entry(cluster.clone()).or_default().add(answers, Instant::now());
+        self.0.pod_networks.lock().entry(cluster.clone()).or_default().add(answers, Instant::now());
     }
 
     /// What pods of this node do not reach, as if the pod network were a service.
     pub(crate) fn pod_network_trouble(&self, cluster: &Name) -> Option<UnitHealth> {
-        let networks = self.0.pod_networks();
+        let networks = self.0.pod_networks.lock();
         let trouble = networks.get(cluster)?.trouble(Instant::now())?;
         Some(UnitHealth::unhealthy(POD_NETWORK, trouble))
     }
 
     /// The nodes whose pods do not answer those of this one.
     pub(crate) fn unreached_nodes(&self, cluster: &Name) -> Vec<String> {
-        self.0.pod_networks().get(cluster).map(|n| n.silent_nodes(Instant::now())).unwrap_or_default()
+        self.0.pod_networks.lock().get(cluster).map(|n| n.silent_nodes(Instant::now())).unwrap_or_default()
     }
 }

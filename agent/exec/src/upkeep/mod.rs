@@ -26,7 +26,7 @@ impl Exec {
     /// Certificates, backups and problems of this control plane node; none if it is not one of the cluster.
     pub fn upkeep(&self, cluster: &Name) -> Option<Upkeep> {
         let problem = self.0.problems().of(cluster);
-        let mut kubernetes = self.0.watched().get(cluster).and_then(|observed| {
+        let mut kubernetes = self.0.watched.lock().get(cluster).and_then(|observed| {
             let mut health = observed.health.clone()?;
             // An API server that fails its probes is reported as a service of this node.
             let is_reported = observed.trouble(API_SERVER).is_some();
@@ -37,7 +37,7 @@ impl Exec {
             health.unreached = self.unreached_nodes(cluster);
             // The last probe may be from before a node left.
             if let Some(members) =
-                self.0.watched().get(cluster).and_then(|observed| observed.members.as_ref())
+                self.0.watched.lock().get(cluster).and_then(|observed| observed.members.as_ref())
             {
                 health.unreached.retain(|node| members.joined.contains_key(node));
             }
@@ -68,7 +68,8 @@ impl Reconciler for Defragment<'_> {
     type Error = StepError;
 
     async fn observe(&mut self, exec: &Exec) -> Result<Self::Observed, StepError> {
-        let is_full = exec.0.watched().get(&self.0.cluster).is_some_and(|observed| observed.store_is_full());
+        let is_full =
+            exec.0.watched.lock().get(&self.0.cluster).is_some_and(|observed| observed.store_is_full());
         Ok((is_full, self.0.own_member().ok().map(|own| own.slot), crate::clock::now()))
     }
 

@@ -24,7 +24,7 @@ impl Exec {
     /// The last reading of a cluster at length. Logs are those of failing pods only: the agent cannot choose any.
     pub(crate) async fn workloads(&self, cluster: &Name, with_logs: bool) -> Result<Workloads, String> {
         let node = ControlPlane::find(&self.0, cluster).ok_or("this machine is not a control plane node")?;
-        let read = self.0.watched().get(cluster).map(|observed| observed.workloads.clone());
+        let read = self.0.watched.lock().get(cluster).map(|observed| observed.workloads.clone());
         let mut workloads =
             read.filter(|read| read.read.0 > 0).ok_or("the cluster's API was not read yet")?;
         let mut api = connect(&node).await.map_err(|e| e.to_string())?.with_timeout(PAGE_LIMIT);

@@ -109,8 +109,10 @@ impl Exec {
     /// Learns of the last change of a cluster. If it is news, the cluster's API is read at once.
     pub(crate) fn cluster_changed(&self, cluster: &Name, changed: Millis) {
         if self.is_kubernetes(cluster)
-            && std::mem::replace(&mut self.0.watched().entry(cluster.clone()).or_default().changed, changed)
-                != changed
+            && std::mem::replace(
+                &mut self.0.watched.lock().entry(cluster.clone()).or_default().changed,
+                changed,
+            ) != changed
         {
             self.0.read_now.notify_one();
         }
@@ -118,7 +120,7 @@ impl Exec {
 
     /// Has the cluster's API read at once, and then often until the cluster is healthy.
     pub(crate) fn read_until_healthy(&self, cluster: &Name) {
-        self.0.watched().entry(cluster.clone()).or_default().is_recovering = true;
+        self.0.watched.lock().entry(cluster.clone()).or_default().is_recovering = true;
         self.0.read_now.notify_one();
     }
 
@@ -126,11 +128,11 @@ impl Exec {
     async fn read_cluster(&self, node: &ControlPlane, reader: &mut Reader) -> Duration {
         let cluster = &node.cluster;
         let (changed, is_recovering) = {
-            let mut all = self.0.watched();
+            let mut all = self.0.watched.lock();
             let observed = all.entry(cluster.clone()).or_default();
             (observed.changed, std::mem::take(&mut observed.is_recovering))
         };
-        let members = || self.0.watched().get(cluster).and_then(|observed| observed.members.clone());
+        let members = || self.0.watched.lock().get(cluster).and_then(|observed| observed.members.clone());
         if reader.changed.0 != changed || is_recovering {
             (reader.changed, reader.requested) = ((changed, 0), None);
         }
@@ -146,7 +148,7 @@ impl Exec {
         };
         health.after = changed;
         let is_healthy = health.starting.is_none() && !health.troubles.iter().any(|trouble| trouble.core);
-        let mut all = self.0.watched();
+        let mut all = self.0.watched.lock();
         let observed = all.entry(cluster.clone()).or_default();
         judge::date(&mut health, observed.health.as_ref());
         (observed.health, observed.workloads) = (Some(health), workloads);

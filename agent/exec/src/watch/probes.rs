@@ -110,7 +110,7 @@ impl Exec {
                 api = api.filter(|_| turn % CONNECT_EVERY != 0);
                 let Some(exec) = inner.upgrade().map(Self) else { return };
                 let clusters = exec.clusters().unwrap_or_default();
-                exec.0.watched().retain(|cluster, _| clusters.contains(cluster));
+                exec.0.watched.lock().retain(|cluster, _| clusters.contains(cluster));
                 for cluster in clusters.iter().filter(|cluster| exec.is_kubernetes(cluster)) {
                     tokio::join!(
                         exec.probe_node(cluster),
@@ -126,7 +126,7 @@ impl Exec {
         let should_run = Path::new("/").join(KUBELET).exists() && self.0.running.try_lock().is_ok();
         let kubelet = async { checks(page(KUBELET_PORT, "/healthz").await.ok()) };
         let (kubelet, runtime) = if should_run { tokio::join!(kubelet, runtime()) } else { (Ok(()), Ok(())) };
-        let mut all = self.0.watched();
+        let mut all = self.0.watched.lock();
         let observed = all.entry(cluster.clone()).or_default();
         observed.probed("kubelet", kubelet);
         observed.probed("qb-containerd", runtime);
@@ -139,7 +139,7 @@ impl Exec {
         let (api, store) = tokio::join!(api, page(STORE_PORT, "/health?serializable=true"));
         let metrics =
             if with_metrics && store.is_ok() { page(STORE_PORT, "/metrics").await.ok() } else { None };
-        let mut all = self.0.watched();
+        let mut all = self.0.watched.lock();
         let observed = all.entry(cluster.clone()).or_default();
         observed.probed(API_SERVER, checks(api.ok().flatten()));
         observed.store = observed.store.with_probe(store.as_ref().ok().map(|(_, page)| &page[..]));
@@ -156,7 +156,7 @@ impl Exec {
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let expect_for = |ms: u64, failed: Option<bool>| {
-            let mut all = self.0.watched();
+            let mut all = self.0.watched.lock();
             let observed = all.entry(cluster.clone()).or_default();
             let was_recent =
                 observed.restart_failed.is_some_and(|at| at.elapsed() < Duration::from_millis(SETTLE_MS));
@@ -173,7 +173,7 @@ impl Exec {
 
     /// Marks the units that run and do not work, and adds etcd or the API server if one of them is unhealthy.
     pub(crate) fn add_probes(&self, cluster: &Name, units: &mut Vec<UnitHealth>) {
-        let all = self.0.watched();
+        let all = self.0.watched.lock();
         let Some(observed) = all.get(cluster) else { return };
         for unit in units.iter_mut().filter(|unit| unit.state == UnitState::Running) {
             if let Some(trouble) = observed.trouble(&unit.name) {
@@ -202,7 +202,7 @@ impl Exec {
                 Err(why) => tracing::warn!("cannot list failed units: {why}"),
             }
         }
-        for (cluster, observed) in self.0.watched().iter() {
+        for (cluster, observed) in self.0.watched.lock().iter() {
             all.extend(
                 observed
                     .of_host

@@ -53,13 +53,7 @@ pub enum RecoveryRequest {
 
 /// A refusal in the format of the API.
 fn problem(code: &str, text: impl Into<String>, remedy: &str) -> Problem {
-    Problem {
-        code: code.to_owned(),
-        status: 409,
-        title: "The site was not recovered".into(),
-        detail: text.into(),
-        remedy: Some(remedy.to_owned()),
-    }
+    Problem::new(code, axum::http::StatusCode::CONFLICT, "The site was not recovered", text, remedy)
 }
 
 const RETRY: &str = "qb site recover";

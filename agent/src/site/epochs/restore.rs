@@ -34,13 +34,7 @@ pub struct StagedBackup {
 }
 
 fn problem(code: &str, text: impl Into<String>, remedy: &str) -> Problem {
-    Problem {
-        code: code.to_owned(),
-        status: 409,
-        title: "The site was not restored".into(),
-        detail: text.into(),
-        remedy: Some(remedy.to_owned()),
-    }
+    Problem::new(code, axum::http::StatusCode::CONFLICT, "The site was not restored", text, remedy)
 }
 
 const RETRY: &str = "qb site restore FILE";

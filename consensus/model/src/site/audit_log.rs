@@ -2,7 +2,6 @@
 //! whoever changes or shortens it later is found out.
 
 use std::fmt;
-use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 

@@ -263,22 +263,10 @@ impl SiteState {
     }
 
     fn upgrade_order(&self, record: &NodeRecord, cluster: &Cluster, upgrade: &ClusterUpgrade) -> Assignment {
-        Assignment {
-            site: self.site,
-            node: record.node,
-            generation: record.assignments.next(),
-            cluster: cluster.name.clone(),
-            driver: cluster.driver.clone(),
-            version: upgrade.version.clone(),
-            bundle: upgrade.bundle,
-            settings: cluster.settings.clone(),
-            role: record.phase.role().unwrap_or(NodeRole::Worker),
-            stage: Stage::Upgrade,
-            members: self.cluster_members(&cluster.name),
-            first: cluster.first.unwrap_or(record.node),
-            cites: upgrade.cites,
-            created_by: upgrade.cites,
-        }
+        let role = record.phase.role().unwrap_or(NodeRole::Worker);
+        let order = self.assignment(cluster, &record.node, (role, Stage::Upgrade), upgrade.cites);
+        let (version, bundle) = (upgrade.version.clone(), upgrade.bundle);
+        Assignment { version, bundle, created_by: upgrade.cites, ..order }
     }
 
     /// Records that a member has its order to upgrade.

@@ -18,28 +18,12 @@ impl SiteState {
         if self.held(&release.cites) || !self.may_release(name, by) {
             return None;
         }
-        let mut members = self.cluster_members(name);
+        let mut order = self.assignment(cluster, node, (release.member.role, Stage::Leave), release.cites);
         if release.revoked {
-            members.push(release.member.clone());
-            members.sort_by_key(|m| m.node);
+            order.members.push(release.member.clone());
+            order.members.sort_by_key(|m| m.node);
         }
-        let (version, bundle, created_by) = self.software(cluster, node);
-        Some(Assignment {
-            site: self.site,
-            node: *node,
-            generation: release.generation,
-            cluster: name.clone(),
-            driver: cluster.driver.clone(),
-            version: version.clone(),
-            bundle,
-            settings: cluster.settings.clone(),
-            role: release.member.role,
-            stage: Stage::Leave,
-            members,
-            first: cluster.first.unwrap_or(*by),
-            cites: release.cites,
-            created_by,
-        })
+        Some(Assignment { generation: release.generation, first: cluster.first.unwrap_or(*by), ..order })
     }
 
     /// Whether a node is a control plane member that stays, so that it can remove others.

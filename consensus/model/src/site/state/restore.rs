@@ -141,23 +141,7 @@ impl SiteState {
         if restore.node != *node || restore.phase != RestorePhase::Emptying || self.held(&restore.cites) {
             return None;
         }
-        let (version, bundle, created_by) = self.software(cluster, node);
-        Some(Assignment {
-            site: self.site,
-            node: *node,
-            generation: record.assignments.next(),
-            cluster: name.clone(),
-            driver: cluster.driver.clone(),
-            version: version.clone(),
-            bundle,
-            settings: cluster.settings.clone(),
-            role: NodeRole::ControlPlane,
-            stage: Stage::Restore,
-            members: self.cluster_members(name),
-            first: cluster.first.unwrap_or(*node),
-            cites: restore.cites,
-            created_by,
-        })
+        Some(self.assignment(cluster, node, (NodeRole::ControlPlane, Stage::Restore), restore.cites))
     }
 
     /// Records that the node has its order to restore.

@@ -77,23 +77,34 @@ impl SiteState {
         if self.held(&cites) {
             return None;
         }
+        Some(self.assignment(cluster, node, (role, stage), cites))
+    }
+
+    /// The next order of a node in a cluster, with the software that the node has now.
+    pub(super) fn assignment(
+        &self,
+        cluster: &super::Cluster,
+        node: &NodeId,
+        (role, stage): (NodeRole, Stage),
+        cites: Citation,
+    ) -> Assignment {
         let (version, bundle, created_by) = self.software(cluster, node);
-        Some(Assignment {
+        Assignment {
             site: self.site,
             node: *node,
-            generation: record.assignments.next(),
-            cluster: name.clone(),
+            generation: self.nodes.get(node).map(|record| record.assignments).unwrap_or_default().next(),
+            cluster: cluster.name.clone(),
             driver: cluster.driver.clone(),
             version: version.clone(),
             bundle,
             settings: cluster.settings.clone(),
             role,
             stage,
-            members: self.cluster_members(name),
+            members: self.cluster_members(&cluster.name),
             first: cluster.first.unwrap_or(*node),
             cites,
             created_by,
-        })
+        }
     }
 
     /// Whether preflight has passed for the node's attach, and the other members have reached what the stage needs.
