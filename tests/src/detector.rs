@@ -86,7 +86,7 @@ const LEADER: u16 = 0;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     /// A voter looks at what it sees, if it still means to look then.
-    Look(u16),
+    Tick(u16),
     /// A node's report is due, which it has made so often before.
     Report(u16, u32),
     /// A voter hears it, and in which time the next one follows.
@@ -98,7 +98,7 @@ enum Event {
     /// The connections of a voter change.
     Links(u16),
     /// A word reaches a node, by its place among all words.
-    Told(u16, usize),
+    Notified(u16, usize),
 }
 
 struct Run {
@@ -247,9 +247,9 @@ impl Run {
                 self.watches[usize::from(voter)].0.see(&links, self.now);
                 self.look(voter);
             }
-            Event::Look(voter) if self.timers[usize::from(voter)] == self.now => self.look(voter),
-            Event::Look(_) => {}
-            Event::Told(node, word) => {
+            Event::Tick(voter) if self.timers[usize::from(voter)] == self.now => self.look(voter),
+            Event::Tick(_) => {}
+            Event::Notified(node, word) => {
                 let (voter, word) = self.words[word].clone();
                 self.judge(node, voter, word, voters);
             }
@@ -287,13 +287,13 @@ impl Run {
                     let costs = self.scene.costs;
                     let work = Duration::from_micros(costs.send * sent + costs.take);
                     let at = self.now + work + self.line();
-                    self.at(at, Event::Told(node, place));
+                    self.at(at, Event::Notified(node, place));
                 }
             }
         }
         if let Some(next) = self.watches[usize::from(voter)].0.next().filter(|next| *next > self.now) {
             self.timers[usize::from(voter)] = next;
-            self.at(next, Event::Look(voter));
+            self.at(next, Event::Tick(voter));
         }
     }
 

@@ -251,11 +251,11 @@ fn missing(run: &Run) -> Vec<PreflightMissing> {
     for (place, host) in run.hosts.iter().enumerate() {
         let mut add = |text: String| out.push(PreflightMissing { subject: host.host.to_string(), text });
         if host.facts.is_none() {
-            add("all facts: the node did not answer".to_owned());
+            add("the node did not answer".to_owned());
             continue;
         }
         if run.hosts.len() > 1 && !run.matrix.has(place) {
-            add("the probes of the other nodes: the node did not send them".to_owned());
+            add("the node sent no results of its network probes".to_owned());
         }
         match &host.survey {
             Some(survey) => {
@@ -265,7 +265,7 @@ fn missing(run: &Run) -> Vec<PreflightMissing> {
             }
             // The rehearsal driver has no requirements to the system.
             None if qb_model::basics::driver::capabilities(&run.brief.driver).kubernetes => {
-                add("the system: the node did not answer in time".to_owned());
+                add("the node did not report on its operating system in time".to_owned());
             }
             None => {}
         }

@@ -137,7 +137,7 @@ impl Clocks {
             off.filter_map(|clock| Some(state.node(&clock.node)?.host.to_string())).collect();
         let who = if hosts.is_empty() { "voters".to_owned() } else { hosts.join(", ") };
         let behind = now.since(state.log_time()) / 1_000;
-        let text = format!("has a time that is {behind} s behind: check the clocks of {who}");
+        let text = format!("is {behind} s behind this machine's clock: check the clocks of {who}");
         let command = "timedatectl set-ntp true on these machines, then qb site time assert".to_owned();
         Some(WaitingOn::person("site.time", state.name().as_str(), text, since, ("owner", command)))
     }

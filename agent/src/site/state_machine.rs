@@ -81,7 +81,7 @@ impl Machine for SiteMachine {
             // The journal shows only the sentence; the fields are for searching it by cluster or intent.
             let subject_of = |kind: &str| (event.kind == kind).then_some(event.subject.as_str());
             let (kind, cluster, intent) = (event.kind, subject_of("cluster"), subject_of("intent"));
-            tracing::info!(index, kind, cluster, intent, "{} {}", event.subject, event.text);
+            tracing::info!(index, kind, cluster, intent, "{}: {}", event.subject, event.text);
             self.with.events.publish(event.at, event.kind, &event.subject, event.text);
         }
         postcard::to_stdvec(&applied).map_err(|e| MachineError(format!("outcome: {e}")))

@@ -25,7 +25,7 @@ const LONG: Duration = Duration::from_secs(30);
 /// What the stand-in does with a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mood {
-    Well,
+    Healthy,
     Refuses,
     Hangs,
 }
@@ -87,7 +87,7 @@ impl StandIn {
         let (credentials, acceptor) = certificates();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
-        let mood = watch::channel(Mood::Well).0;
+        let mood = watch::channel(Mood::Healthy).0;
         let (writes, connections, made) = <(Arc<AtomicUsize>, Arc<AtomicUsize>, Arc<_>)>::default();
         let (told, wrote, connected, counts) =
             (mood.clone(), writes.clone(), connections.clone(), Arc::clone(&made));
@@ -161,7 +161,7 @@ async fn answer(
             if *mood.borrow_and_update() == Mood::Hangs {
                 std::future::pending::<()>().await;
             }
-            if *mood.borrow() == Mood::Well { 200 } else { 503 }
+            if *mood.borrow() == Mood::Healthy { 200 } else { 503 }
         }
         _ => 404,
     };
@@ -186,9 +186,12 @@ async fn faults_are_seen(connections: Connections) {
     };
     let running = tokio::spawn(run(settings));
     let mut lines = String::new();
-    for (mood, line) in
-        [(Mood::Well, "before"), (Mood::Refuses, "refuses"), (Mood::Hangs, "hangs"), (Mood::Well, "after")]
-    {
+    for (mood, line) in [
+        (Mood::Healthy, "before"),
+        (Mood::Refuses, "refuses"),
+        (Mood::Hangs, "hangs"),
+        (Mood::Healthy, "after"),
+    ] {
         server.turns(mood, &file, &mut lines, line).await;
     }
     std::fs::write(&file, format!("{lines}end\n")).unwrap();

@@ -97,8 +97,8 @@ impl SiteData<'_> {
             _ => "none",
         };
         let cluster = record.phase.cluster().and_then(|name| self.state.cluster(name));
-        let units =
-            cluster.map(|cluster| why::unwell_units(self.state, self.board, cluster, &record.node, self.now));
+        let units = cluster
+            .map(|cluster| why::unhealthy_units(self.state, self.board, cluster, &record.node, self.now));
         let unwell = units.into_iter().flatten().map(|u| format!("{}: {}", u.name, u.state)).collect();
         MemberView {
             node: record.node,

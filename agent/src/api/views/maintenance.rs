@@ -33,10 +33,7 @@ impl SiteData<'_> {
             HealingNodeView {
                 node: self.host(&case.node).to_string(),
                 state: word.to_owned(),
-                cause: case
-                    .sickness
-                    .or_else(|| record.map(|record| record.cause.clone()))
-                    .unwrap_or_default(),
+                cause: case.fault.or_else(|| record.map(|record| record.cause.clone())).unwrap_or_default(),
                 next: case.next.map_or_else(|why| why, |step| step.sentence(state)),
             }
         };
@@ -76,6 +73,14 @@ impl SiteData<'_> {
             .filter(|(order, _)| order.nodes.contains(&node.node));
         let views = own.map(|(order, cites)| {
             let (state, text) = match turns.progress(&node.node, &cites.digest) {
+                // Every task begins with this step, also those that evict no pod.
+                Some(progress)
+                    if progress.step == qb_model::board::MaintenanceStep::Draining
+                        && !order.task.disrupts()
+                        && progress.text.is_empty() =>
+                {
+                    ("waiting", "for the task to start".to_owned())
+                }
                 Some(progress) => (progress.step.word(), clean_line(&progress.text)),
                 None if order.task == Task::PowerOff && turns.started_after(&node.node, &cites.digest) => {
                     ("done", "the machine was started after the order, and stays on".to_owned())

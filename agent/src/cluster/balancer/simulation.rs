@@ -34,7 +34,7 @@ fn server(n: usize) -> SocketAddr {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    Well,
+    Healthy,
     /// The host answers with resets.
     Killed,
     /// The host answers nothing.
@@ -109,7 +109,7 @@ impl World {
         let (connect_probes, readiness_probes) = (phases(), phases());
         Self {
             now: 0,
-            states: [State::Well; SERVERS],
+            states: [State::Healthy; SERVERS],
             election: 0,
             pool,
             connect_probes,
@@ -131,7 +131,7 @@ impl World {
         match self.states[n] {
             State::Silent => (ms(PROBE_LIMIT), false),
             State::Killed => (ROUND_TRIP, false),
-            State::Well | State::NoEtcd => (ROUND_TRIP, true),
+            State::Healthy | State::NoEtcd => (ROUND_TRIP, true),
         }
     }
 
@@ -161,7 +161,7 @@ impl World {
         let last = self.readiness_probes[n].last;
         if self.readiness_probes[n].current.is_none() && (first || last + ms(pace.ready) <= now) {
             self.probes += 1;
-            let ready = self.states[n] == State::Well && self.election <= now;
+            let ready = self.states[n] == State::Healthy && self.election <= now;
             let takes = if ready { ANSWER } else { ms(READY_LIMIT) };
             self.readiness_probes[n].current = Some((now, now + takes, ready));
         }
@@ -185,7 +185,7 @@ impl World {
         // If a server was killed, its host's kernel closes the connection.
         let killed = self.states[n] == State::Killed;
         if drained || killed {
-            self.needless += usize::from(self.states[n] == State::Well);
+            self.needless += usize::from(self.states[n] == State::Healthy);
             self.clients[c].connection = None;
             self.clients[c].sent.clear();
             self.pool.record_end(&server(n), at);
@@ -232,7 +232,7 @@ impl World {
         client.waiting.retain(|began| now - began < CLIENT_LIMIT);
         client.sent.retain(|(began, _)| now - began < CLIENT_LIMIT);
         if let Some(connection) = &mut client.connection {
-            let answers = states[connection.server] == State::Well;
+            let answers = states[connection.server] == State::Healthy;
             let answered = |began: Ms| (began, (answers && well).then_some(now + ANSWER));
             if !client.waiting.is_empty() {
                 self.asked[connection.server].get_or_insert(now);
@@ -269,7 +269,7 @@ impl World {
             self.states[victim] = *fault;
             self.election = self.now + election;
             (0..FAULT_LASTS).for_each(|_| self.step());
-            self.states[victim] = State::Well;
+            self.states[victim] = State::Healthy;
         }
         (0..FAULT_EVERY).for_each(|_| self.step());
         self.clients.iter().map(|c| c.gap).max().unwrap_or(0)
@@ -281,7 +281,7 @@ fn a_lost_server_interrupts_new_requests_for_less_than_a_second() {
     // Clients of a server without etcd wait for `PATIENCE`, one interval of requests for readiness, and the
     // drain.
     for (what, fault, election, limit) in [
-        ("nothing", State::Well, 0, 40),
+        ("nothing", State::Healthy, 0, 40),
         ("killed, not the leader of etcd", State::Killed, 0, 60),
         ("silent, not the leader of etcd", State::Silent, 0, 650),
         ("killed, the leader of etcd", State::Killed, 700, 800),
@@ -316,7 +316,9 @@ fn faults_of_all_kinds_end_no_connection_to_a_well_server() {
     for seed in 100..110 {
         let mut world = World::new(seed);
         let faults: Vec<State> = (0..6)
-            .map(|_| [State::Killed, State::Silent, State::NoEtcd, State::Well][world.dice.below(4) as usize])
+            .map(|_| {
+                [State::Killed, State::Silent, State::NoEtcd, State::Healthy][world.dice.below(4) as usize]
+            })
             .collect();
         let election = world.dice.below(1_900);
         let gap = world.run(&faults, election);

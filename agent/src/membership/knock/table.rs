@@ -83,7 +83,7 @@ mod tests {
             node: NodeId(id),
             host: format!("n{node}").parse().unwrap(),
             knock: Digest([0; 32]),
-            facts: crate::messages::report::tests::report().facts,
+            facts: crate::messages::tests::report().facts,
             since: Millis(last),
             last: Millis(last),
             mesh: Vec::new(),

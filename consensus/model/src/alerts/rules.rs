@@ -330,7 +330,7 @@ impl Evaluator<'_> {
         if self.report(node).is_none() {
             return silence;
         }
-        let units = why::unwell_units(self.input.state, self.input.board, cluster, &node.node, self.now);
+        let units = why::unhealthy_units(self.input.state, self.input.board, cluster, &node.node, self.now);
         match units.iter().find(|unit| !planned.explains_unit(node, unit)) {
             Some(unit) => failing(Severity::Warning, &text::unhealthy(&unit.name, &unit.state), self.now),
             None if units.is_empty() => silence,

@@ -2,7 +2,7 @@
 //! size. The planner adds which nodes answer.
 
 use super::release::etcd_without;
-use super::why::unwell;
+use super::why::unhealthy;
 use super::{Effect, PREFLIGHT_AGAIN_MS};
 use crate::basics::ids::{HostName, Millis, NodeId};
 use crate::orders::action::NodeRole;
@@ -56,7 +56,7 @@ pub(super) fn next(
         }
         return;
     }
-    if unwell_done(state, board, cluster, upgrade, now).is_some() {
+    if unhealthy_done(state, board, cluster, upgrade, now).is_some() {
         return;
     }
     let turns = turns(state, cluster);
@@ -80,7 +80,7 @@ pub(super) fn next(
 /// Why the upgrade of a cluster does not go on; none if nothing is in its way.
 pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<Wait> {
     let upgrade = cluster.upgrade.as_ref().filter(|u| u.rolling())?;
-    if let Some(node) = unwell_done(state, board, cluster, upgrade, now) {
+    if let Some(node) = unhealthy_done(state, board, cluster, upgrade, now) {
         return Some(Wait::Unwell(node));
     }
     let turns = turns(state, cluster);
@@ -95,7 +95,7 @@ pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) ->
 }
 
 /// An upgraded node that is not healthy. The upgrade does not continue while there is one.
-fn unwell_done(
+fn unhealthy_done(
     state: &SiteState,
     board: &Board,
     cluster: &Cluster,
@@ -103,7 +103,7 @@ fn unwell_done(
     now: Millis,
 ) -> Option<NodeId> {
     let done = turns(state, cluster).into_iter().filter(|n| upgrade.is_done(&n.node));
-    done.filter(|n| !board.answers(&n.node, now) || unwell(state, board, n, now).is_some())
+    done.filter(|n| !board.answers(&n.node, now) || unhealthy(state, board, n, now).is_some())
         .map(|n| n.node)
         .next()
 }

@@ -21,7 +21,7 @@ pub struct Healing<'a> {
     pub state: &'a SiteState,
     /// The latest reports.
     pub board: &'a Board,
-    /// Since when the node that decides has received reports. No sickness counts as older, so that neither a new leader
+    /// Since when the node that decides has received reports. No fault counts as older, so that neither a new leader
     /// nor a wrong clock hastens anything.
     pub watching: Millis,
     /// The site's time.
@@ -34,7 +34,7 @@ pub struct Case {
     /// The node.
     pub node: NodeId,
     /// What is wrong, as words that follow "it"; none if nothing is any more.
-    pub sickness: Option<String>,
+    pub fault: Option<String>,
     /// The step that is due, or why none is.
     pub next: Result<HealingStep, String>,
 }
@@ -75,8 +75,10 @@ impl<'a> Healing<'a> {
             is_widespread(sick.len(), members).then(|| format!("{} of {members} nodes", sick.len()))
         });
         let policy = match (self.state.healing_policy(), much) {
-            (None, _) => Err("no policy allows it: qb heal set".to_owned()),
-            _ if self.state.is_healing_paused() => Err("it is paused: qb heal resume".to_owned()),
+            (None, _) => Err("no policy is set (run `qb heal set`)".to_owned()),
+            _ if self.state.is_healing_paused() => {
+                Err("an admin paused it (run `qb heal resume`)".to_owned())
+            }
             (Some((policy, _)), Some(much)) if policy.budget > 0 => {
                 Err(format!("{much} are unhealthy at once, so the cause is probably not in these machines"))
             }
@@ -94,7 +96,7 @@ impl<'a> Healing<'a> {
             let next = policy.clone().and_then(|policy| self.next(&policy, &node, own, &sick));
             Case {
                 node,
-                sickness: own.map(|one| one.text.clone()),
+                fault: own.map(|one| one.text.clone()),
                 next: next.map(|(remedy, cause)| HealingStep { node, remedy, cause }),
             }
         };
@@ -116,7 +118,7 @@ impl<'a> Healing<'a> {
         let sick = |node: &'a NodeRecord| {
             let (text, since) = if self.board.answers(&node.node, self.now) {
                 // Neither of these two is a reason to keep pods away, and both are mended in place.
-                let units = why::unwell_units(self.state, self.board, cluster, &node.node, self.now);
+                let units = why::unhealthy_units(self.state, self.board, cluster, &node.node, self.now);
                 let unit = units
                     .into_iter()
                     .find(|unit| ![STORE, KUBELET_CERTIFICATE].contains(&unit.name.as_str()));

@@ -218,7 +218,7 @@ impl Turns<'_> {
             if shares_etcd && is_joining(other) {
                 return Err(text::for_joining(&other.host));
             }
-            if shares_etcd && let Some(unwell) = why::unwell(self.state, self.board, other, self.now) {
+            if shares_etcd && let Some(unwell) = why::unhealthy(self.state, self.board, other, self.now) {
                 return Err(text::for_control_plane(&other.host, unwell.text));
             }
         }

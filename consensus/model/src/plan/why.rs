@@ -9,7 +9,7 @@ mod planned;
 pub mod signing;
 mod upgrading;
 
-pub use health::{STARTING, is_restoring, kubernetes, unwell_units};
+pub use health::{STARTING, is_restoring, kubernetes, unhealthy_units};
 pub use planned::Planned;
 
 use crate::basics::ids::{Digest, Millis, Name};
@@ -67,7 +67,7 @@ pub fn of_node(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis)
                 return if at_it {
                     Some(upgrading::at_work(board, node))
                 } else {
-                    unwell(state, board, node, now)
+                    unhealthy(state, board, node, now)
                 };
             }
             working(board, node).or_else(|| attaching::turn(state, board, cluster, node, now))
@@ -208,12 +208,12 @@ pub fn of_cluster(state: &SiteState, board: &Board, cluster: &Cluster, now: Mill
 }
 
 /// What is wrong with a member of a cluster that serves.
-pub fn unwell(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
+pub fn unhealthy(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
     let cluster = state.cluster(node.phase.cluster()?)?;
     if let Some(silent) = silence(board, node, now) {
         return Some(silent);
     }
-    match unwell_units(state, board, cluster, &node.node, now).first() {
+    match unhealthy_units(state, board, cluster, &node.node, now).first() {
         Some(unit) => Some(of_unit(board, node, unit)),
         None => health::unregistered(state, board, cluster, node, now),
     }

@@ -143,7 +143,7 @@ fn missed<'a>(pairs: &[(&'a str, &'a str)], node: &str) -> BTreeSet<&'a str> {
 
 /// The units of a node that are not well, without what follows from something else that is reported: where no pod of a
 /// cluster's DNS is ready, no node's pods reach it.
-pub fn unwell_units<'a>(
+pub fn unhealthy_units<'a>(
     state: &SiteState,
     board: &'a Board,
     cluster: &Cluster,
@@ -174,7 +174,7 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     if of_api.as_ref().is_some_and(|waits| waits.code != STARTING) {
         return of_api;
     }
-    let expected = state.members(&cluster.name).find_map(|node| super::unwell(state, board, node, now));
+    let expected = state.members(&cluster.name).find_map(|node| super::unhealthy(state, board, node, now));
     let restarts = expected.map(|waits| {
         let text = text::restarting(waits.subject, waits.text);
         WaitingOn::itself(STARTING, name, text, waits.since)

@@ -4,7 +4,7 @@
 //! from that is expected, and only for a limited time. This decides a cluster's state and its alert. Planners do not use
 //! it: for them, a node that is down on purpose is down.
 
-use super::{kubernetes, of_unit, silence, unwell_units};
+use super::{kubernetes, of_unit, silence, unhealthy_units};
 use crate::basics::ids::Millis;
 use crate::plan::maintenance::is_control_plane;
 use crate::plan::waiting::WaitingOn;
@@ -131,7 +131,7 @@ impl<'a> Planned<'a> {
             let is_planned = is_back || (is_away && now.since(heard.at) < REBOOT_MS);
             return (!is_planned).then_some(silent);
         }
-        let units = unwell_units(state, board, cluster, &node.node, now);
+        let units = unhealthy_units(state, board, cluster, &node.node, now);
         let unit = units.into_iter().find(|unit| !self.explains_unit(node, unit));
         unit.map(|unit| of_unit(board, node, unit))
     }

@@ -90,7 +90,7 @@ impl SiteState {
         let release = cluster.releases.remove(node).ok_or("that node is not to be taken out")?;
         self.bump(ObjectRef::Node(*node));
         self.finish_detach(&name);
-        Ok(format!("{} is out of {name}", release.member.host))
+        Ok(format!("{} was removed from cluster {name}", release.member.host))
     }
 }
 

@@ -264,7 +264,7 @@ impl SiteState {
         }
         node.seal = Some((record.key, record.seq));
         node.address = Some(ip.to_string());
-        Ok(format!("{} is at {ip}", node.host))
+        Ok(format!("{} has the address {ip}", node.host))
     }
 
     fn stage_done(&mut self, command: &NodeCommand, public: Vec<u8>) -> Result<String, String> {
