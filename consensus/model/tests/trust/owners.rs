@@ -300,6 +300,15 @@ fn generations_of_admins_only_grow() {
 }
 
 #[test]
+fn the_key_of_a_browser_or_a_pipeline_does_not_settle_a_site() {
+    let mut world = World::staffed();
+    for key in [new_key(61, KeyClass::Browser), new_key(62, KeyClass::Automation)] {
+        world.must("olga", Action::KeyAdd { admin: name("olga"), key }, &[OLGA]);
+        assert!(world.trust.is_provisional());
+    }
+}
+
+#[test]
 fn a_fido2_owner_signs() {
     let mut world = World::staffed();
     let token = super::signatures::RawKey::new(61);
