@@ -6,6 +6,7 @@ use qb_drivers::Observed;
 use qb_model::action::{Action, NodeRole, PlacedNode, Placement};
 use qb_model::assignment::{Assignment, Citation, Member, Stage};
 use qb_model::board::Board;
+use qb_model::fields;
 use qb_model::intent::Intent;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::turns;
@@ -53,9 +54,20 @@ impl Planner<'_> {
     }
 
     fn fill(&self, intent: &Intent, view: &mut PlanView) -> Result<(), Reason> {
+        // `qb` and the pages sign the whole set instead when they get this code.
+        if !intent.action.named_fields().is_empty()
+            && self.state.feature_level() < fields::LEVEL
+            && (self.state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
+                || !self.state.below_level(self.board, fields::LEVEL).is_empty())
+        {
+            let text = "not all agents of the site support changes of single fields yet";
+            return Err(refused("feature_level", text.to_owned()));
+        }
         let after = self.state.preview(intent);
         crate::site::addons::check(self.state, intent.action.base())?;
-        match intent.action.base() {
+        crate::site::settings::check_options(self.state, &intent.action)?;
+        let action = self.state.merged(&intent.action)?;
+        match &*action {
             Action::ClusterAttach { cluster, placement, .. } => {
                 self.attach(cluster, placement, view)?;
             }

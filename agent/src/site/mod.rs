@@ -5,6 +5,7 @@
 //! | `proposals` | submits intents and commands to the leader until there is an outcome |
 //! | `screening` `rejections` | the leader's check before anything enters the log, and its limit on refused intents |
 //! | `addons` | the versions of add-ons of the catalogue, and whether they fit their cluster |
+//! | `settings` | the leader's checks of concurrent changes to a setting |
 //! | `state_machine` | applies log entries to the state and publishes it |
 //! | `leader` | the leader's loop: runs the planner and carries out its decisions |
 //! | `seats` | who votes: the leader's autopilot, and each node's own seat |
@@ -26,4 +27,5 @@ pub mod records;
 pub mod rejections;
 mod screening;
 pub mod seats;
+pub mod settings;
 pub mod state_machine;

@@ -31,6 +31,8 @@ pub struct Proposer {
     pub(super) clocks: Arc<Clocks>,
     /// Number of recently rejected intents of each key.
     pub(super) rejections: Mutex<Rejections>,
+    /// Held while a change to a setting is checked and applied.
+    pub(super) settings: tokio::sync::Mutex<()>,
 }
 
 /// Deadline for a command that this node itself proposes as the leader.
@@ -39,7 +41,7 @@ const DEADLINE: Duration = Duration::from_secs(4);
 impl Proposer {
     /// Creates the part for this node.
     pub fn new(node: Arc<Node>, clocks: Arc<Clocks>) -> Self {
-        Self { node, clocks, rejections: Mutex::default() }
+        Self { node, clocks, rejections: Mutex::default(), settings: tokio::sync::Mutex::default() }
     }
 
     /// Finds the leader and submits a document to it, until there is an outcome or `deadline` has passed.

@@ -45,8 +45,8 @@ pub mod site;
 pub use basics::{ids, limits, wire, words};
 pub use judgement::{audit, chain, grant, judge, replay, token, trust};
 pub use orders::{
-    action, care, charter, document, drain, enrolment, intent, invitation, outcome, question, sentence,
-    settings, standing, statement, validate,
+    action, care, charter, document, drain, enrolment, fields, intent, invitation, outcome, question,
+    sentence, settings, standing, statement, validate,
 };
 pub use plan::waiting;
 pub use preflight::facts;

@@ -120,7 +120,7 @@ impl SiteData<'_> {
     }
 
     pub(super) fn options(&self, cluster: &Cluster) -> Vec<String> {
-        let all = self.state.options(&cluster.name).into_iter().flat_map(|(set, _)| &set.options);
+        let all = self.state.options_in_force(&cluster.name).into_iter().flat_map(|set| set.options);
         all.map(|option| format!("{}={}", option.key, option.value)).collect()
     }
 

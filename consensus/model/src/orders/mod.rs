@@ -8,6 +8,7 @@
 //! | `registry` | what a declaration consists of: fields, bounds, rights |
 //! | `settings` | networks and endpoints that are chosen for a cluster |
 //! | `standing` | how an order stores a setting |
+//! | `fields` | changes of single fields of a setting: merging, comparing and undoing them |
 //! | `charter` `enrolment` | the founding document, and the file that leads a machine to its site |
 //! | `invitation` | the enrolment file and a join token, in one line to paste on a machine |
 //! | `document` `statement` | other documents that admins sign, and what nodes sign |
@@ -22,6 +23,7 @@ pub mod action;
 pub mod charter;
 pub mod document;
 pub mod enrolment;
+pub mod fields;
 pub mod intent;
 pub mod invitation;
 pub mod outcome;

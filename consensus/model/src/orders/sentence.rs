@@ -47,7 +47,7 @@ pub(super) fn from_template(action: &Action, names: Names<'_>) -> String {
 
 /// Names nodes in sentences.
 #[derive(Clone, Copy)]
-pub(crate) struct Names<'a>(&'a dyn NodeNames);
+pub(crate) struct Names<'a>(pub(super) &'a dyn NodeNames);
 
 impl Names<'_> {
     pub(crate) fn host(self, node: &NodeId) -> String {

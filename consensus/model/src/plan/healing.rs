@@ -225,6 +225,7 @@ impl<'a> Healing<'a> {
         }
         let is_free = |node: &&NodeRecord| {
             node.phase == NodePhase::Pool
+                && !node.probation
                 && node.present()
                 && node.quarantine.is_none()
                 && self.board.answers(&node.node, self.now)
@@ -238,7 +239,8 @@ impl<'a> Healing<'a> {
             .values()
             .filter(is_free)
             .min_by_key(|node| (node.seat.is_some(), node.since, &node.host));
-        best.map(|node| node.node)
-            .ok_or_else(|| "waits for a machine in the pool: qb node authorize".to_owned())
+        best.map(|node| node.node).ok_or_else(|| {
+            "waits for a machine in the pool that is not on probation: qb node authorize".to_owned()
+        })
     }
 }

@@ -81,6 +81,7 @@ impl Turns<'_> {
         }
         match self.state.maintenance_policy().window.as_str() {
             "" => Err(text::no_window()),
+            _ if self.state.is_window_held() => Err(text::window_held()),
             window => (self.check_window)(window),
         }
     }

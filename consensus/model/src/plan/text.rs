@@ -70,6 +70,7 @@ crate::basics::words::messages! {
     agent_busy(host) "waits for {host}, which is busy with a change to its cluster";
     // Maintenance. Clients print "waits" before these.
     no_window() "for a maintenance window, but the site has none";
+    window_held() "for an owner to set the site's window again, because a stolen key set it: qb node policy";
     stays_on() "for a new order: it was started after this one, so it stays on";
     after_node(host) "for {host}";
     no_consent() "for consent on site: run `sudo touch /etc/qb/consent` on any machine";

@@ -85,7 +85,7 @@ pub(crate) fn releases(order: &Assignment, action: &Action, by: NodeId) -> Resul
             if nodes.contains(&order.node) { Ok(()) } else { fail("the detach does not name the node") }
         }
         Action::NodeRevoke { node, .. } if *node == order.node => Ok(()),
-        _ if super::assignment::replaces(action, Some(order.role)) => Ok(()),
+        _ if super::assignment::replaces(action, order.member().map(|member| member.role)) => Ok(()),
         _ => fail("the intent is neither a detach nor a revoke of the node"),
     }
 }

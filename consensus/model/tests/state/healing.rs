@@ -8,8 +8,8 @@ use qb_model::ids::Millis;
 use qb_model::plan::healing::{Assessment, Healing};
 use qb_model::state::{Applied, HealingStep, Remedy, SiteState};
 
-use crate::support::site::Site;
-use crate::support::{OLGA, OPAL, node};
+use crate::support::site::{Site, authorize, revoke};
+use crate::support::{OLGA, OPAL, OPAL_BROWSER, node};
 
 /// 101 votes, 102 is the control plane, `workers` more follow, and one is left in the pool.
 fn healed(workers: u8, budget: u16, replace_after_s: Option<u32>) -> Site {
@@ -105,4 +105,20 @@ fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
         !is_refused(&mut site, 101, 102, Remedy::Cordon)
             && is_refused(&mut site, 101, 102, Remedy::Replace(node(103)))
     );
+}
+
+#[test]
+fn a_machine_on_probation_replaces_no_worker() {
+    let mut site = healed(4, 1, Some(0));
+    site.propose(Command::Level(3));
+    site.must("olga", revoke(107), &[OLGA]);
+    site.must("opal", authorize(&[108]), &[OPAL_BROWSER]);
+    site.hello(108);
+    step(&mut site, 61, &[103, 107]).unwrap();
+    site.report(108, |_| {});
+    let seen = after(&mut site, 1, &[103, 107]);
+    assert!(seen.cases[0].next.as_ref().is_err_and(|why| why.contains("probation")), "{seen:?}");
+    assert!(is_refused(&mut site, 101, 103, Remedy::Replace(node(108))));
+    site.must("olga", authorize(&[108]), &[OLGA]);
+    assert!(step(&mut site, 1, &[103, 107]).unwrap().starts_with("healing replaces A with"));
 }

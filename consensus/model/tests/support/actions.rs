@@ -145,12 +145,20 @@ pub(crate) const EVERY_CHOICE: DrainChoices = DrainChoices {
 };
 
 /// Each wrapper, with a name for its vector. The upgrade has the deepest JSON of all actions.
-pub(crate) fn wrappers() -> [(&'static str, Action); 3] {
+pub(crate) fn wrappers() -> [(&'static str, Action); 7] {
+    let change = |order: &str, (field, value): (&str, &str), reset: &str| {
+        let changes = [(field.to_owned(), Some(value.to_owned())), (reset.to_owned(), None)];
+        qb_model::fields::set(&super::example(order), &changes.into()).unwrap()
+    };
     let some = DrainChoices { force: Some(true), on_timeout: Some(OnTimeout::Undo), ..Default::default() };
     let objects = vec!["namespace/shop".to_owned(), "pvc/default/data".to_owned()];
     [
         ("with.drain", detach("blue", &[101]).with_drain(EVERY_CHOICE)),
         ("with.drain_upgrade", upgrade_chosen("blue", "1.36.3", Some(chosen())).with_drain(some)),
         ("with.deletion", remove_addon("blue", "shop").with_deletion(objects)),
+        ("with.fields", change("cluster.configure", ("audit-log", "on"), "kubelet.maxPods")),
+        ("with.fields_labels", change("node.label", ("rack", "r7"), "room")),
+        ("with.fields_taints", change("cluster.label", ("gpu:NoSchedule", ""), "disk")),
+        ("with.fields_members", change("maintenance.set", ("consent", "true"), "window")),
     ]
 }

@@ -129,7 +129,7 @@ fn ceiling(class: KeyClass) -> u8 {
     u8::from(class != KeyClass::Browser)
 }
 
-/// A key adds only keys whose ceiling is not above its own. Browser keys sign no wrappers, which allow more than the
+/// A key adds only keys whose ceiling is not above its own. Browser keys sign no wrappers that allow more than the
 /// action that the policy lists.
 fn needed_ceiling(action: &Action) -> u8 {
     match action {

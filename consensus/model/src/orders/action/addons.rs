@@ -22,6 +22,7 @@ orders! {
     validate: check_manifest(manifest),
     requires: |site| check_room(cluster, addon, &site.addons()),
     stores: Change::Addon(cluster.clone(), addon.clone(), Some(manifest.len())),
+    undo: Action::ClusterAddonRemove { cluster: cluster.clone(), addon: addon.clone() },
 
     /// Removes an add-on with everything that its manifest made.
     "cluster.addon.remove" => ClusterAddonRemove {

@@ -16,6 +16,7 @@ orders! {
     validate: new.rule.iter().try_for_each(check_rule),
     requires: |site| check_end(new, site.now()),
     stores: Change::set(key(&new.rule, &new.subject), Standing::Silence(new.clone())),
+    undo: Action::AlertUnsilence { rule: new.rule.clone(), subject: new.subject.clone() },
 
     /// Ends a silence before its time.
     "alert.unsilence" => AlertUnsilence {
@@ -57,6 +58,7 @@ orders! {
         let new = thresholds.map(|new| Standing::Thresholds(rule.clone(), new));
         Change::new(format!("threshold of {rule}"), new, "qb alert rules")
     },
+    undo: Action::AlertThreshold { rule: rule.clone(), thresholds: None },
 }
 
 payload! {

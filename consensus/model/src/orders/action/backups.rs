@@ -4,6 +4,7 @@ use crate::orders::registry::prelude::*;
 
 /// Most machines that one secret is sealed to.
 pub const MAX_HOLDERS: usize = 8;
+pub(crate) const SCHEDULE_KEY: &str = "backup schedule";
 
 orders! {
     /// Has every control plane node of a cluster back up etcd now.
@@ -40,7 +41,10 @@ orders! {
     rights: OWNERS.since(2),
     example: {"daily": 14, "every_minutes": 1440, "hourly": 24, "monthly": 12},
     sentence: "back up every {every_minutes} min, and delete all but {hourly} hourly, {daily} daily and {monthly} monthly backups at targets",
-    stores: Change::set("backup schedule", Standing::Schedule(*new)),
+    stores: Change::set(SCHEDULE_KEY, Standing::Schedule(*new)),
+    to_fields: members(new),
+    from_fields: |all| from_members(all).map(Action::BackupSchedule),
+    weakens: keeps_fewer,
 
     /// Adds or replaces a target for backups.
     "backup.target.set" => BackupTargetSet(new: Target)
@@ -52,6 +56,7 @@ orders! {
     sentence: |names| target_sentence(new, names),
     requires: |site| check_holders(&new.writers, |node| site.member(node).is_some()),
     stores: Change::set(format!("backup target {}", new.name), Standing::Target(new.clone())),
+    undo: Action::BackupTargetRemove { name: new.name.clone() },
 
     /// Stops copying backups to a target. What is there stays.
     "backup.target.remove" => BackupTargetRemove {
@@ -131,6 +136,11 @@ impl Schedule {
     pub fn every_ms(self) -> u64 {
         u64::from(self.every_minutes) * 60_000
     }
+}
+
+fn keeps_fewer(change: &Difference) -> bool {
+    let count = |value: Option<&str>| value?.parse::<u16>().ok();
+    change.field != "every_minutes" && count(change.new.as_deref()) < count(change.old.as_deref())
 }
 
 pub(super) fn check_holders(holders: &[Holder], is_known: impl Fn(&NodeId) -> bool) -> Result<(), Reason> {

@@ -16,6 +16,7 @@ orders! {
     sentence: |names| sentence(new, names),
     requires: |site| check_holders(&new.senders, |node| site.member(node).is_some() || site.is_relay(node)),
     stores: Change::set(format!("channel {}", new.name), Standing::Channel(new.clone())),
+    undo: Action::AlertChannelRemove { name: new.name.clone() },
 
     /// Stops sending alerts to a channel.
     "alert.channel.remove" => AlertChannelRemove {

@@ -5,6 +5,7 @@ use crate::orders::registry::prelude::*;
 
 /// The longest timeout of a drain, in seconds: a week.
 pub const MAX_TIMEOUT_S: u32 = 7 * 86_400;
+pub(crate) const DRAIN_POLICY_KEY: &str = "policy for drains";
 
 orders! {
     /// Replaces the site's policy for drains.
@@ -12,7 +13,11 @@ orders! {
     rights: OWNERS.since(3),
     example: {"delete_emptydir_data": true, "force": false, "on_timeout": "delete", "timeout_s": 90},
     sentence: |_| sentence(*new),
-    stores: Change::set("policy for drains", Standing::DrainPolicy(*new)),
+    stores: Change::set(DRAIN_POLICY_KEY, Standing::DrainPolicy(*new)),
+    to_fields: members(new),
+    from_fields: |all| from_members(all).map(Action::DrainSet),
+    while_held: restrict,
+    weakens: weakens,
 }
 
 payload! {
@@ -42,6 +47,20 @@ payload! {
         #[serde(deserialize_with = "required_nullable")]
         on_timeout: Option<OnTimeout>,
     }
+}
+
+/// A choice that is on hold deletes nothing.
+fn restrict(policy: &mut Values, held: &str) {
+    for (field, safe) in [("delete_emptydir_data", "false"), ("force", "false"), ("on_timeout", "undo")] {
+        if held == field || held == WHOLE {
+            policy.insert(field.to_owned(), safe.to_owned());
+        }
+    }
+}
+
+fn weakens(change: &Difference) -> bool {
+    let keeps_data = change.field == "delete_emptydir_data" && change.old.as_deref() == Some("false");
+    keeps_data || matches!(change.new.as_deref(), Some("true" | "delete"))
 }
 
 fn sentence(policy: DrainChoices) -> String {

@@ -13,6 +13,11 @@ orders! {
     validate: new.validate(),
     requires: |site| ends_in_future(new, site.now()),
     stores: Change::set(key(&new.cluster, &new.admin, new.namespace.as_deref()), Standing::Grant(new.clone())),
+    undo: Action::ClusterUngrant {
+        cluster: new.cluster.clone(),
+        admin: new.admin.clone(),
+        namespace: new.namespace.clone(),
+    },
 
     /// Ends a grant.
     "cluster.ungrant" => ClusterUngrant {

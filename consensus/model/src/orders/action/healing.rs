@@ -9,6 +9,7 @@ orders! {
     example: {"budget": 2, "cordon_after_s": 300, "replace_after_s": 1800},
     sentence: |_| sentence(new),
     stores: Change::set("policy for healing", Standing::Healing(*new)),
+    undo: Action::HealSet(HealingPolicy { budget: 0, replace_after_s: None, ..*new }),
 
     /// Pauses or resumes healing.
     "heal.pause" => HealPause {
@@ -20,6 +21,7 @@ orders! {
     sentence: "pause healing",
     if_empty(paused): "resume healing",
     stores: Change::new("pause of healing", paused.then_some(Standing::HealingPaused), "qb heal status"),
+    undo: Action::HealPause { paused: false },
 }
 
 payload! {

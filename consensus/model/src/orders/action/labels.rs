@@ -16,6 +16,8 @@ orders! {
     sentence: |names| at_site(&names.host(node), labels),
     validate: labels.iter().try_for_each(check_label),
     apply: |site, _| site.label(node, labels),
+    to_fields: to_pairs(labels),
+    from_fields: |all| Ok(Action::NodeLabel { node: *node, labels: from_pairs(all) }),
 
     /// Replaces the labels and taints that qb keeps on a member's node in Kubernetes. Others stay.
     "cluster.label" => ClusterLabel {
@@ -41,6 +43,11 @@ orders! {
     level: restricted_level(labels),
     requires: |site| check_member(site, cluster, node, (host, labels.as_slice(), taints.as_slice())),
     stores: Change::Labels(cluster.clone(), *node, labels.clone(), taints.clone()),
+    to_fields: to_pairs(labels).into_iter().chain(taints.iter().map(|t| (t.field(), t.value.clone()))).collect(),
+    from_fields: |all| {
+        let (labels, taints) = labels_and_taints(all);
+        Ok(Action::ClusterLabel { cluster: cluster.clone(), node: *node, host: host.clone(), labels, taints })
+    },
 }
 
 payload! {
@@ -84,6 +91,34 @@ impl TaintEffect {
             Self::PreferNoSchedule => "PreferNoSchedule",
         }
     }
+}
+
+impl Taint {
+    /// Its name in `with.fields`: `KEY:EFFECT`. The key of a label has no colon.
+    pub fn field(&self) -> String {
+        format!("{}:{}", self.key, self.effect.word())
+    }
+}
+
+pub(super) fn to_pairs(labels: &[Label]) -> Values {
+    labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect()
+}
+
+pub(super) fn from_pairs(fields: &Values) -> Vec<Label> {
+    fields.iter().map(|(key, value)| Label { key: key.clone(), value: value.clone() }).collect()
+}
+
+fn labels_and_taints(fields: &Values) -> (Vec<Label>, Vec<Taint>) {
+    let as_taint = |field: &Label| {
+        let (key, effect) = field.key.split_once(':')?;
+        let effect = serde_json::from_value(effect.into()).ok()?;
+        Some(Taint { key: key.to_owned(), effect, value: field.value.clone() })
+    };
+    let mut labels = from_pairs(fields);
+    let mut taints: Vec<Taint> = labels.iter().filter_map(as_taint).collect();
+    taints.sort();
+    labels.retain(|field| as_taint(field).is_none());
+    (labels, taints)
 }
 
 /// A label, by the rules of Kubernetes.

@@ -12,6 +12,7 @@ pub const SITE_WINDOW: &str = "site";
 pub const POWER_OFF_LIFE_MS: u64 = 900_000;
 /// The longest life of an order that repeats, in milliseconds: ten years, and a round that began before it was signed.
 const REPEATING_MS: u64 = 4_100 * DAY_MS;
+pub(crate) const MAINTENANCE_POLICY_KEY: &str = "policy for maintenance";
 
 orders! {
     /// Orders maintenance of machines.
@@ -25,6 +26,7 @@ orders! {
     validate: check_power_off(new),
     requires: |site| check_against_site(new, site),
     stores: Change::set(key(&new.name), Standing::Maintenance(new.clone())),
+    undo: Action::NodeMaintainStop { name: new.name.clone() },
 
     /// Ends an order for maintenance: no further machine begins.
     "node.maintain.stop" => NodeMaintainStop {
@@ -41,7 +43,11 @@ orders! {
     rights: OWNERS.since(2),
     example: {"consent": true, "drain_upgrades": false, "window": "sun 2-5 UTC"},
     sentence: |_| policy_sentence(new),
-    stores: Change::set("policy for maintenance", Standing::MaintenancePolicy(new.clone())),
+    stores: Change::set(MAINTENANCE_POLICY_KEY, Standing::MaintenancePolicy(new.clone())),
+    to_fields: members(new),
+    from_fields: |all| from_members(all).map(Action::MaintenanceSet),
+    while_held: restrict,
+    weakens: |change| change.old.as_deref() == Some("true"),
 }
 
 payload! {
@@ -66,7 +72,7 @@ payload! {
 
     /// A task that each of some machines does in turn: once, or once in each round.
     pub struct Maintenance {
-        /// Its name. A later order of the same name replaces it.
+        /// Its name. An order of the same name replaces it, unless it was signed before this one was accepted.
         name: Name,
         /// What is done.
         task: Task,
@@ -145,6 +151,15 @@ impl Default for MaintenancePolicy {
 
 fn key(name: &Name) -> String {
     format!("maintenance {name}")
+}
+
+/// Consent and drains are required while they are on hold. A window that is on hold stays closed: the planner checks that.
+fn restrict(policy: &mut Values, held: &str) {
+    for field in ["consent", "drain_upgrades"] {
+        if held == field || held == WHOLE {
+            policy.insert(field.to_owned(), true.to_string());
+        }
+    }
 }
 
 fn check_power_off(order: &Maintenance) -> Result<(), ValueError> {

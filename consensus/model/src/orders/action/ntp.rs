@@ -13,6 +13,7 @@ orders! {
     if_empty(servers): "reset the time servers of {node}",
     validate: new.servers.iter().try_for_each(|server| check_server(server)),
     stores: Change::set(format!("time servers of {}", new.node), Standing::TimeServers(new.clone())),
+    undo: Action::NodeNtp(TimeServers { node: new.node, servers: Vec::new() }),
 }
 
 payload! {

@@ -1,10 +1,12 @@
 //! The order that sets the options of a cluster.
 
-use super::labels::Label;
+use super::labels::{Label, from_pairs, to_pairs};
 use crate::orders::registry::prelude::*;
 
 /// Most options of one cluster.
 pub const MAX_OPTIONS: usize = 64;
+/// The prefix of the options for OpenID.
+const OIDC: &str = "api-server.oidc-";
 
 orders! {
     /// Replaces the options of a cluster.
@@ -13,7 +15,13 @@ orders! {
     example: {"cluster": "clus100", "options": [{"key": "audit-log", "value": "on"}]},
     sentence: |_| sentence(new),
     validate: new.options.iter().try_for_each(check_option),
-    stores: Change::set(format!("options of {}", new.cluster), Standing::Options(new.clone())),
+    stores: Change::set(options_key(&new.cluster), Standing::Options(new.clone())),
+    to_fields: to_pairs(&new.options),
+    from_fields: |all| {
+        Ok(Action::ClusterConfigure(ClusterOptions { cluster: new.cluster.clone(), options: from_pairs(all) }))
+    },
+    while_held: restrict,
+    weakens: weakens,
 }
 
 payload! {
@@ -38,4 +46,31 @@ fn sentence(ClusterOptions { cluster, options }: &ClusterOptions) -> String {
     }
     let all: Vec<String> = options.iter().map(|o| format!("{}={}", o.key, o.value)).collect();
     format!("set the options of {cluster} to {}", all.join(", "))
+}
+
+pub(crate) fn options_key(cluster: &Name) -> String {
+    format!("options of {cluster}")
+}
+
+/// Turns encryption and the audit log on, and suspends the options that let somebody into the cluster.
+fn restrict(options: &mut Values, held: &str) {
+    match held {
+        "audit-log" | "encrypt-secrets" => drop(options.insert(held.to_owned(), "on".to_owned())),
+        "registry.mirror" | "registry.proxy" => drop(options.remove(held)),
+        // They only work together: without its prefix, a group of the provider could be `system:masters`.
+        _ if held.starts_with(OIDC) => options.retain(|name, _| !name.starts_with(OIDC)),
+        _ => {}
+    }
+}
+
+fn weakens(change: &Difference) -> bool {
+    let strength = |value: Option<&str>| match (change.field.as_str(), value.unwrap_or_default()) {
+        ("audit-log" | "cis" | "encrypt-secrets" | "kubelet-certificates", "on")
+        | ("profiling", "off")
+        | ("pod-security", "baseline") => 1_u32,
+        ("pod-security", "restricted") => 2,
+        ("secrets-key", number) => number.parse().unwrap_or(1),
+        _ => 0,
+    };
+    strength(change.new.as_deref()) < strength(change.old.as_deref())
 }

@@ -3,6 +3,7 @@
 //! asks for several signatures under that action covers the wrapper, too.
 
 use super::drain::{DrainChoices, DrainKind};
+use crate::orders::fields::{check_mask, sentence as fields_sentence};
 use crate::orders::registry::prelude::*;
 use crate::orders::registry::rights::WRAPPER;
 
@@ -39,6 +40,23 @@ orders! {
     sentence: |names| format!("{}; delete {} with all contents", order.text(names), objects.join(", ")),
     validate: check_deletion(order, objects),
     level: Some((3, "a removal that names objects to delete")),
+
+    /// Changes only the named fields of a setting. It is rejected if another intent changed one of them after its anchor.
+    "with.fields" => WithFields {
+        /// A `cluster.configure`, `backup.schedule`, `maintenance.set`, `drain.set`, `node.label` or `cluster.label` with
+        /// the new values. Fields that are not named must be absent or have their defaults.
+        order: Box<Action>,
+        /// Names of options or members, keys of labels, or `KEY:EFFECT` for taints. Those that the order lacks are reset.
+        fields: Vec<String> = set(1, 256).each(1, 340),
+    }
+    rights: WRAPPER.since(3),
+    example: {
+        "fields": ["audit-log", "kubelet.maxPods"],
+        "order": {"cluster.configure": {"cluster": "blue", "options": [{"key": "audit-log", "value": "on"}]}}
+    },
+    sentence: |names| fields_sentence(order, fields, names),
+    validate: check_mask(order, fields),
+    level: Some((3, "a change of single fields")),
 }
 
 impl Field for Box<Action> {
@@ -55,12 +73,25 @@ impl Field for Box<Action> {
 
 impl Action {
     /// The action inside a wrapper; any other action itself. Match on this to learn what an intent orders.
+    /// `with.fields` stays wrapped, since its order is only a part of a value: see [`crate::fields::merge`].
     #[must_use]
     pub fn base(&self) -> &Self {
         match self {
             Self::WithDrain { order, .. } | Self::WithDeletion { order, .. } => order,
             other => other,
         }
+    }
+
+    /// Like [`Self::base`], but also unwraps `with.fields`. Use it to learn the kind of order and its object, never
+    /// the object's value.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        if let Self::WithFields { order, .. } = self { order } else { self.base() }
+    }
+
+    /// The fields that `with.fields` names; empty for any other action.
+    pub fn named_fields(&self) -> &[String] {
+        if let Self::WithFields { fields, .. } = self { fields } else { &[] }
     }
 
     /// [`Self::base`] by value.

@@ -15,6 +15,10 @@ macro_rules! orders {
         $(requires: |$facts:ident| $requires:expr,)?
         $(stores: $stores:expr,)?
         $(apply: |$site:pat_param, $intent:pat_param| $apply:expr,)?
+        $(undo: $undo:expr,)?
+        $(to_fields: $to_fields:expr, from_fields: |$values:ident| $from_fields:expr,)?
+        $(while_held: $while_held:expr,)?
+        $(weakens: $weakens:expr,)?
     )+) => {
         $(
             #[allow(non_upper_case_globals, unused_variables)]
@@ -26,6 +30,11 @@ macro_rules! orders {
                 $(level: |action| with_fields!(action, $variant $body, $level),)?
                 $(requires: |action, $facts| with_fields!(action, $variant $body, $requires),)?
                 $(stores: |action| with_fields!(action, $variant $body, Some($stores)),)?
+                $(undo: |action| with_fields!(action, $variant $body, Some($undo)),)?
+                $(to_fields: |action| with_fields!(action, $variant $body, Some($to_fields)),)?
+                $(from_fields: |action, $values| with_fields!(action, $variant $body, $from_fields),)?
+                $(while_held: $while_held,)?
+                $(weakens: $weakens,)?
                 fields: |action| with_fields!(action, $variant $body, fields!(values $body)),
                 ..Order::new($name, $rights)
             };

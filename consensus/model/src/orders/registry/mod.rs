@@ -20,6 +20,7 @@ pub(super) mod prelude {
     pub(crate) use crate::basics::limits::*;
     pub(crate) use crate::basics::words::{count as counted, fingerprint, span};
     pub(crate) use crate::orders::action::Action;
+    pub(crate) use crate::orders::fields::{Difference, Values, WHOLE, from_members, members};
     pub(crate) use crate::orders::outcome::{Reason, refuse};
     pub(crate) use crate::orders::sentence::{Names, plural, shortened, utc};
     pub(crate) use crate::orders::settings::ChosenSettings;
@@ -39,6 +40,11 @@ pub(crate) struct Order {
     pub(crate) level: fn(&Action) -> Option<(u32, &'static str)>,
     pub(crate) requires: fn(&Action, &dyn SiteFacts) -> Result<(), Reason>,
     pub(crate) stores: fn(&Action) -> Option<Change>,
+    pub(crate) undo: fn(&Action) -> Option<Action>,
+    pub(crate) to_fields: fn(&Action) -> Option<Values>,
+    pub(crate) from_fields: fn(&Action, &Values) -> Result<Action, ValueError>,
+    pub(crate) while_held: fn(&mut Values, &str),
+    pub(crate) weakens: fn(&Difference) -> bool,
 }
 
 impl Order {
@@ -54,6 +60,11 @@ impl Order {
             level: |_| None,
             requires: |_, _| Ok(()),
             stores: |_| None,
+            undo: |_| None,
+            to_fields: |_| None,
+            from_fields: |_, _| Err(ValueError::new("order", "cannot be changed field by field")),
+            while_held: |_, _| (),
+            weakens: |_| false,
         }
     }
 

@@ -136,7 +136,7 @@ pub fn required_by_name(name: &str) -> Option<&'static ActionClass> {
 /// The rights of an action; for a wrapper, those of the action inside.
 pub fn required(action: &Action) -> &'static ActionClass {
     let class = &action.order().class;
-    if class.wrapper { required(action.base()) } else { class }
+    if class.wrapper { required(action.inner()) } else { class }
 }
 
 impl Action {

@@ -97,6 +97,7 @@ impl SiteState {
             self.replay.prune(self.log_time);
             self.prune_tokens();
             self.prune_standing();
+            self.prune_origins();
             self.prune_healing();
             self.review(trust, &mut events);
         }

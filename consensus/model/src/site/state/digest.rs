@@ -10,6 +10,14 @@ use crate::basics::wire::{Hashing, hash_plain};
 const DOMAIN: &[u8] = b"qb/state/1\0";
 
 impl SiteState {
+    /// A copy without audit records and anchors. It has the same [digest](Self::digest), but no replica installs it.
+    #[must_use]
+    pub fn without_history(&self) -> Self {
+        let mut copy = Self { audit: super::audit::Audit::default(), ..self.clone() };
+        copy.anchors.forget();
+        copy
+    }
+
     /// SHA-256 over a domain and the plain form of everything, as all replicas of the site's feature level
     /// have it, but the audit records and the ring of anchors: the head of the chain, which is in it, commits to both, and they are what grows. So the
     /// cost follows the number of nodes and clusters and of intents that may still be repeated.
@@ -45,10 +53,15 @@ impl SiteState {
             audit: _,
             standing,
             healing,
+            origins,
         } = self;
         let head = (format, site, name, charter, founded, feature_level, log_time, issued_floor, observing);
         let body = (nodes, tombstones, clusters, generations, intents, seats, agents, tokens);
         let all = (head, (ticks, applied, trust, replay, pending, chain, chained), body);
+        if !origins.is_empty() {
+            return hash_plain(*feature_level, &(all, standing, healing, origins), Hashing(hash))
+                .unwrap_or(Digest([0; 32]));
+        }
         if !healing.is_empty() {
             return hash_plain(*feature_level, &(all, standing, healing), Hashing(hash))
                 .unwrap_or(Digest([0; 32]));

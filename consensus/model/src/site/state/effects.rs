@@ -6,6 +6,7 @@ use super::pool::Author;
 use super::{AgentUpgrade, Cluster, ClusterPhase, ClusterUpgrade, SiteState, UpgradePhase};
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, Version};
 use crate::orders::action::{Action, AuthorizedNode, KeyUse, apply_order};
+use crate::orders::fields::ObjectId;
 use crate::orders::outcome::{Reason, refuse};
 use crate::orders::settings::{ChosenSettings, Settings};
 use crate::site::assignment::Citation;
@@ -27,7 +28,20 @@ pub(super) struct Accepted<'a> {
 impl SiteState {
     /// Applies an order that is not an entry of the trust log.
     pub(super) fn apply_order(&mut self, intent: &Accepted<'_>) -> Effect {
-        let action = intent.action.base();
+        let action = self.merged(intent.action)?;
+        let origins = self.origins_after(intent.action, intent.cites)?;
+        let generation = self.apply_whole(&action, intent)?;
+        if let Some((object, origins)) = origins {
+            self.origins.insert(object, origins);
+        }
+        if let Action::NodeRevoke { node, .. } = intent.action {
+            self.origins.remove(&ObjectId::NodeLabels(*node));
+        }
+        Ok(generation)
+    }
+
+    /// Applies an action that has no wrapper.
+    fn apply_whole(&mut self, action: &Action, intent: &Accepted<'_>) -> Effect {
         if let Some(change) = (action.order().stores)(action) {
             return self.set_standing(action, change, intent.cites);
         }

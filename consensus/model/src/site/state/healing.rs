@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::SiteState;
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::basics::words::fingerprint;
-use crate::orders::action::{NodeRole, PlacedNode, Placement};
+use crate::orders::action::{NodeRole, PlacedNode, Placement, Standing};
 use crate::signing::strict::is_plain_text;
 use crate::site::assignment::Citation;
 
@@ -74,7 +74,10 @@ impl SiteState {
     pub(super) fn heal(&mut self, by: &NodeId, step: &HealingStep) -> Result<String, String> {
         // Only sites of feature level 2 have a policy.
         let (policy, cites) = self.healing_policy().ok_or("no policy allows healing")?;
-        if self.is_healing_paused() || self.nodes.get(by).is_none_or(|node| node.seat.is_none()) {
+        let is_paused = self
+            .in_force()
+            .any(|s| s.what == Standing::HealingPaused && !self.is_ignored_at_level_2(&s.cites));
+        if is_paused || self.nodes.get(by).is_none_or(|node| node.seat.is_none()) {
             return Err("healing is paused, or the node is not a voter".into());
         }
         if step.cause.len() > CAUSE_BYTES || !is_plain_text(&step.cause) {
@@ -110,6 +113,10 @@ impl SiteState {
         spare: NodeId,
         cites: Citation,
     ) -> Result<(), String> {
+        // Replicas of level 2 accept this, so there only the leader's planner prevents it.
+        if self.feature_level >= 3 && self.nodes.get(&spare).is_some_and(|node| node.probation) {
+            return Err("the replacement is on probation".into());
+        }
         let mut next = self.clone();
         let placement =
             Placement::Explicit { nodes: vec![PlacedNode { node: spare, role: NodeRole::Worker }] };

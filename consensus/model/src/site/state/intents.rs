@@ -12,6 +12,7 @@ use crate::basics::limits::{ISSUED_AHEAD_MS, LEAVE_BYTES};
 use crate::judgement::judge::{Context, Record, Verdict, Verified, judge};
 use crate::judgement::trust::{KeyUse, required};
 use crate::orders::action::{Action, AuthorizedNode, KeyClass, RevokeReason, Role};
+use crate::orders::fields;
 use crate::orders::intent::{Intent, ObjectRef};
 use crate::orders::outcome::{Outcome, Reason, refuse};
 use crate::signing::envelope::Envelope;
@@ -141,6 +142,7 @@ impl SiteState {
                 }
             }
         }
+        self.check_conflict(intent)?;
         let cites = Citation { digest: intent.digest(), index: copy.chained + 1 };
         let live = LiveIntent {
             cites,
@@ -180,6 +182,9 @@ impl SiteState {
                 "a majority of the voters answers: there is nothing to recover",
                 "qb site status",
             );
+        }
+        if self.feature_level >= fields::LEVEL {
+            self.check_conflict(verified.intent())?;
         }
         if required(action).trust {
             return self.change_trust(verified);
@@ -251,7 +256,7 @@ impl SiteState {
         }
     }
 
-    /// Holds all unfinished intents that this admin signed with one of these keys. The keys are read from the
+    /// Holds all unfinished and standing intents that this admin signed with one of these keys. The keys are read from the
     /// envelopes, since the replay table stores only one key of each intent.
     pub(super) fn hold(&mut self, admin: &Name, keys: &[PublicKey]) {
         if keys.is_empty() {
@@ -263,8 +268,12 @@ impl SiteState {
         }
         // An intent that minted a token is unfinished as long as the token exists.
         let standing = self.standing.values().map(|ordered| ordered.cites.digest);
-        let lasting: BTreeSet<Digest> =
+        let mut lasting: BTreeSet<Digest> =
             self.tokens.values().map(|t| t.cites.digest).chain(standing).collect();
+        if self.feature_level >= fields::LEVEL {
+            let recorded = self.cited_origins().flat_map(|(_, origins)| origins.citations());
+            lasting.extend(recorded.chain(self.standing_citations()).map(|cites| cites.digest));
+        }
         let open = |live: &LiveIntent| live.finished.is_none() || lasting.contains(&live.cites.digest);
         for live in self.intents.values_mut().filter(|l| l.by == *admin && open(l)) {
             let Ok(envelope) = Envelope::parse(&live.envelope) else { continue };

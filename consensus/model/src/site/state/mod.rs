@@ -19,11 +19,13 @@ mod digest;
 mod effects;
 mod epoch;
 mod healing;
+mod held;
 mod intents;
 mod leave;
 mod level;
 mod names;
 mod nodes;
+mod origins;
 mod pending;
 mod pool;
 mod record;
@@ -51,6 +53,7 @@ pub use cluster::{Attach, Cluster, ClusterPhase, SecretOffer, StageTimes};
 pub use cluster_upgrade::{ClusterUpgrade, MemberUpgrade};
 pub use epoch::EpochError;
 pub use healing::{HealingNode, HealingStep, Remedy};
+pub use held::HeldSetting;
 pub use nodes::{NodePhase, NodeRecord, Quarantine, Tombstone};
 pub use pending::Pending;
 pub(crate) use release::is_control_plane;
@@ -69,6 +72,7 @@ use crate::judgement::chain::{AnchorRing, AuditRecord};
 use crate::judgement::replay::ReplayTable;
 use crate::judgement::trust::TrustState;
 use crate::orders::charter::{Charter, CharterError};
+use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
 use crate::site::assignment::Citation;
 
@@ -137,6 +141,9 @@ pub struct SiteState {
     /// The nodes that healing has cordoned or replaces. From feature level 2 on.
     #[serde(default, rename = "patients")]
     healing: BTreeMap<NodeId, HealingNode>,
+    /// Which intents changed the fields of standing objects. From feature level 3 on.
+    #[serde(default)]
+    origins: SharedMap<ObjectId, origins::Origins>,
 }
 
 /// Format of the serialized state at feature level 1.
@@ -223,6 +230,7 @@ impl SiteState {
             tokens: BTreeMap::new(),
             standing: BTreeMap::new(),
             healing: BTreeMap::new(),
+            origins: SharedMap::default(),
             audit: audit::Audit::default(),
         })
     }

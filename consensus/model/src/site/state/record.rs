@@ -7,6 +7,7 @@ use super::upgrade::AgentUpgrade;
 use super::{LiveIntent, SiteState};
 use crate::judgement::judge::{Record, Verified};
 use crate::orders::action::{Action, required};
+use crate::orders::fields::ObjectId;
 use crate::orders::outcome::{Outcome, Reason};
 use crate::orders::standing::Standing;
 use crate::site::assignment::Citation;
@@ -70,7 +71,10 @@ impl SiteState {
             _ => true,
         };
         let open = action.goes_on() && left;
-        if required(action).cited || matches!(Standing::of(action), Some((_, Some(_)))) {
+        let is_recorded = ObjectId::of(action).is_some_and(|object| {
+            matches!(object, ObjectId::Setting(_)) && self.origins.contains_key(&object)
+        });
+        if is_recorded || required(action).cited || matches!(Standing::of(action), Some((_, Some(_)))) {
             let live = LiveIntent {
                 cites: Citation { digest: record.digest, index },
                 at: self.log_time,

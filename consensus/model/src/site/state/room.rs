@@ -111,10 +111,11 @@ impl SiteState {
             + clusters
             + intents
             + rows * ROW_BYTES
+            + self.origins.iter().map(|(object, origins)| origins.bytes(object)).sum::<usize>()
             + standing.map(|live| live.envelope.len()).sum::<usize>()
     }
 
-    fn takes(&self, more: usize) -> Result<(), Reason> {
+    pub(super) fn takes(&self, more: usize) -> Result<(), Reason> {
         if self.ordered_bytes().saturating_add(more) <= ORDERED_BYTES {
             return Ok(());
         }

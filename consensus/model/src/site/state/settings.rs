@@ -1,4 +1,4 @@
-//! Reads the standing orders of each kind. Those that a compromised key signed are left out.
+//! Reads the standing orders of each kind. `held.rs` says what becomes of those that a compromised key signed.
 
 use super::SiteState;
 use crate::basics::ids::{Digest, Millis, Name};
@@ -6,6 +6,7 @@ use crate::orders::action::{
     Action, Channel, ClusterOptions, DrainChoices, DrainKind, DrainOptions, HealingPolicy, Maintenance,
     MaintenancePolicy, RoleGrant, Schedule, Silence, Standing, Target, Thresholds,
 };
+use crate::orders::fields::ObjectId;
 use crate::site::assignment::{Assignment, Citation};
 
 /// Iterates over the standing orders that match a pattern: `$value`, with the intent that set it.
@@ -24,20 +25,39 @@ impl SiteState {
         select!(self.in_force(), Standing::Grant(grant) if grant.cluster == *cluster && grant.lasts(now) => grant).collect()
     }
 
-    /// The options of a cluster; none if nobody ever set any.
+    /// The options of a cluster as they were signed, with the last intent; none if nobody ever set any.
     pub fn options(&self, cluster: &Name) -> Option<(&ClusterOptions, Citation)> {
         select!(self.in_force(), Standing::Options(options) if options.cluster == *cluster => options).next()
     }
 
+    /// The options that a cluster runs with: those that were signed, restricted where they are on hold. A restored site
+    /// has them before it is resumed, too.
+    pub fn options_in_force(&self, cluster: &Name) -> Option<ClusterOptions> {
+        let (signed, _) =
+            select!(self.trusted(), Standing::Options(set) if set.cluster == *cluster => set).next()?;
+        match self.restricted(&Action::ClusterConfigure(signed.clone())) {
+            Some(Action::ClusterConfigure(restricted)) => Some(restricted),
+            _ => Some(signed.clone()),
+        }
+    }
+
     /// The policy for maintenance; the default while no owner has signed one.
     pub fn maintenance_policy(&self) -> MaintenancePolicy {
-        let signed = select!(self.in_force(), Standing::MaintenancePolicy(policy) => policy).next();
-        signed.map(|(policy, _)| policy.clone()).unwrap_or_default()
+        let signed = select!(self.trusted(), Standing::MaintenancePolicy(policy) => policy).next();
+        let signed = signed.map(|(policy, _)| policy.clone()).unwrap_or_default();
+        match self.restricted(&Action::MaintenanceSet(signed.clone())) {
+            Some(Action::MaintenanceSet(restricted)) => restricted,
+            _ => signed,
+        }
     }
 
     /// The policy for drains; none while no owner has signed one.
     pub fn drain_policy(&self) -> Option<(DrainChoices, Citation)> {
-        select!(self.in_force(), Standing::DrainPolicy(choices) => *choices).next()
+        let (signed, cites) = select!(self.in_force(), Standing::DrainPolicy(choices) => *choices).next()?;
+        match self.restricted(&Action::DrainSet(signed)) {
+            Some(Action::DrainSet(restricted)) => Some((restricted, cites)),
+            _ => Some((signed, cites)),
+        }
     }
 
     /// The options with which an action would drain nodes now; none for an action that takes no choices.
@@ -110,6 +130,11 @@ impl SiteState {
     /// The schedule of backups; none while no owner has signed one.
     pub fn backup_schedule(&self) -> Option<Schedule> {
         Some(select!(self.trusted(), Standing::Schedule(schedule) => *schedule).next()?.0)
+    }
+
+    /// The schedule by which backups may be deleted; none while no owner has signed one, or a part of it is on hold.
+    pub fn backup_retention(&self) -> Option<Schedule> {
+        self.backup_schedule().filter(|_| self.held_fields(&ObjectId::backup_schedule()).is_empty())
     }
 
     /// Cluster and time of the backups whose copies owners have ordered to be deleted in the last 90 days.

@@ -10,6 +10,7 @@ use crate::judgement::chain::Head;
 use crate::judgement::judge::verify_author;
 use crate::judgement::token::Entry;
 use crate::orders::action::{Action, NodeRole, Placement};
+use crate::orders::fields::{ObjectId, merge};
 use crate::site::assignment::{Citation, implied, replaces, signed_intent};
 
 /// Actions of cited intents, each verified once.
@@ -26,6 +27,18 @@ impl Cited<'_> {
         let verify =
             || signed_intent(&live.envelope, &state.trust, cites, live.at).ok().map(|i| i.action.into_base());
         self.verified.entry(cites.digest).or_insert_with(verify).as_ref()
+    }
+
+    /// The whole set that an object's intents add up to, if admins signed all of them for it and `last` is the newest.
+    fn value(&mut self, object: &ObjectId, last: &Citation) -> Option<Action> {
+        let sources = self.state.sources(object);
+        let mut value = None;
+        for cites in &sources {
+            let action = self.action(cites).filter(|action| ObjectId::of(action).as_ref() == Some(object))?;
+            // The state also stores the removal of an add-on.
+            value = merge(value.as_ref(), action).or_else(|| Some(action.clone()));
+        }
+        value.filter(|_| sources.last() == Some(last))
     }
 
     fn rests(&mut self, cites: &Citation, fits: impl Fn(&Action) -> bool) -> bool {
@@ -83,7 +96,7 @@ impl SiteState {
             }
         }
         for (object, cites) in self.standing_objects() {
-            if !cited.rests(&cites, |action| object.is_set_by(action)) {
+            if !cited.value(&object.id(), &cites).is_some_and(|action| object.is_set_by(&action)) {
                 return unfounded(object.name());
             }
         }

@@ -4,9 +4,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Addon, Cluster, NodeMarks, NodePhase, SiteState};
+use super::held::survives_hold;
+use super::origins::in_order;
+use super::{Addon, Cluster, NodeMarks, NodePhase, SiteState, is_control_plane};
 use crate::basics::ids::{Generation, HostName, Millis, Name, NodeId};
 use crate::orders::action::{Action, Label, Taint};
+use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
 use crate::orders::outcome::{Reason, refuse};
 use crate::orders::standing::{Change, Scope, SiteFacts, Standing};
@@ -48,6 +51,14 @@ impl StandingObject<'_> {
         }
     }
 
+    pub(super) fn id(&self) -> ObjectId {
+        match *self {
+            Self::Setting(key, _) => ObjectId::Setting(key.to_owned()),
+            Self::Addon(cluster, name, _) => ObjectId::Addon(cluster.clone(), name.clone()),
+            Self::Labels(cluster, node, _) => ObjectId::ClusterLabels(cluster.clone(), *node),
+        }
+    }
+
     /// What an error calls it.
     pub(super) fn name(&self) -> String {
         match *self {
@@ -77,7 +88,11 @@ impl SiteState {
     ) -> Result<Generation, Reason> {
         let now = self.log_time;
         self.check_scope(change.scope(now))?;
-        (action.order().requires)(action, self)?;
+        match (action.order().requires)(action, self) {
+            // Setting the same labels again ends their hold.
+            Err(Reason::NoChange { .. }) if self.restricted(action).is_some() => {}
+            checked => checked?,
+        }
         match change {
             Change::Setting { key, value, list } => self.store_setting(key, value, list, cites),
             Change::Addon(of, name, lines) => self.store_in(of, |c| c.store_addon(name, lines, now, cites)),
@@ -137,9 +152,11 @@ impl SiteState {
         });
     }
 
-    /// The standing orders by key, without those that a compromised key signed.
+    /// The standing orders by key, without those that are suspended because a compromised key signed them.
     pub(super) fn trusted(&self) -> impl Iterator<Item = &Ordered> {
-        self.standing.values().filter(|s| self.intents.get(&s.cites.digest).is_some_and(|live| !live.held))
+        self.standing.values().filter(|s| {
+            self.intents.get(&s.cites.digest).is_some_and(|live| !live.held || survives_hold(&s.what))
+        })
     }
 
     /// The same for orders that change machines or clusters: none is in force until a restored site is resumed.
@@ -150,6 +167,21 @@ impl SiteState {
     /// The intents of a machine's own settings, in the order of their keys.
     pub fn node_settings(&self, node: &NodeId) -> Vec<Citation> {
         self.in_force().filter(|s| s.what.scope(s.at).node == Some(node)).map(|s| s.cites).collect()
+    }
+
+    /// The intents that a node's executor must know in order to refuse older ones, oldest first and even if they are on
+    /// hold: the policies for healing and drains, the node's own settings, and on a control plane node the grants, labels
+    /// and add-ons of its cluster.
+    pub fn executor_orders(&self, node: &NodeId) -> Vec<Citation> {
+        let own =
+            self.nodes.get(node).filter(|own| is_control_plane(own)).and_then(|own| own.phase.cluster());
+        let objects = self.standing_objects().map(|(object, _)| object).filter(|object| match *object {
+            StandingObject::Setting(_, Standing::Healing(_) | Standing::DrainPolicy(_)) => true,
+            StandingObject::Setting(_, Standing::Grant(grant)) => own == Some(&grant.cluster),
+            StandingObject::Setting(_, other) => other.scope(self.log_time).node == Some(node),
+            StandingObject::Addon(cluster, ..) | StandingObject::Labels(cluster, ..) => own == Some(cluster),
+        });
+        in_order(objects.flat_map(|object| self.sources(&object.id())))
     }
 }
 
@@ -173,7 +205,10 @@ impl SiteFacts for SiteState {
         self.trust.relays().contains_key(&node.public_key())
     }
     fn has_maintenance_window(&self) -> bool {
-        !self.maintenance_policy().window.is_empty()
+        self.in_force().any(|stored| {
+            matches!(&stored.what, Standing::MaintenancePolicy(policy) if !policy.window.is_empty())
+                && !self.is_ignored_at_level_2(&stored.cites)
+        })
     }
     fn is_set(&self, key: &str) -> bool {
         self.standing.contains_key(key)
