@@ -5,7 +5,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::held::survives_hold;
-use super::origins::in_order;
 use super::{Addon, Cluster, NodeMarks, NodePhase, SiteState, is_control_plane};
 use crate::basics::ids::{Generation, HostName, Millis, Name, NodeId};
 use crate::orders::action::{Action, Label, Taint};
@@ -169,10 +168,10 @@ impl SiteState {
         self.in_force().filter(|s| s.what.scope(s.at).node == Some(node)).map(|s| s.cites).collect()
     }
 
-    /// The intents that a node's executor must know in order to refuse older ones, oldest first and even if they are on
+    /// The objects whose intents a node's executor must know in order to refuse older ones, even if they are on
     /// hold: the policies for healing and drains, the node's own settings, and on a control plane node the grants, labels
     /// and add-ons of its cluster.
-    pub fn executor_orders(&self, node: &NodeId) -> Vec<Citation> {
+    pub fn executor_objects(&self, node: &NodeId) -> Vec<ObjectId> {
         let own =
             self.nodes.get(node).filter(|own| is_control_plane(own)).and_then(|own| own.phase.cluster());
         let objects = self.standing_objects().map(|(object, _)| object).filter(|object| match *object {
@@ -181,7 +180,7 @@ impl SiteState {
             StandingObject::Setting(_, other) => other.scope(self.log_time).node == Some(node),
             StandingObject::Addon(cluster, ..) | StandingObject::Labels(cluster, ..) => own == Some(cluster),
         });
-        in_order(objects.flat_map(|object| self.sources(&object.id())))
+        objects.map(|object| object.id()).collect()
     }
 }
 
