@@ -1,5 +1,6 @@
 //! The order to one node: what the leader plans, what the log holds, what the executor verifies.
 
+pub mod history;
 mod verified;
 
 use serde::{Deserialize, Serialize};

@@ -1,0 +1,315 @@
+//! What an executor remembers of the intents that it has verified, so that its agent cannot undo them with older ones.
+//!
+//! A signature proves that admins once ordered something, but not that it still applies. So the agent passes on every
+//! change at once, and the executor never goes back: an agent that is compromised later can only withhold newer intents.
+
+mod floor;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use floor::IntentFloor;
+pub use floor::Position;
+
+use super::{Citation, Stage};
+use crate::basics::ids::{Digest, Millis, Name, NodeId, SiteId};
+use crate::orders::action::{Action, Standing};
+use crate::orders::fields::{self, ObjectId, WHOLE};
+
+/// Why a validly signed intent is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HistoryError {
+    /// It would undo a newer intent for the named object.
+    #[error("this machine has already accepted a newer order for the {0}")]
+    Older(String),
+    /// The intents are not all about one standing object.
+    #[error("the intents do not set one object")]
+    NotOneObject,
+    /// The current policy for healing replaces no nodes.
+    #[error(
+        "the healing policy no longer allows replacing nodes; to finish this replacement, allow it again (see `qb heal status`)"
+    )]
+    NoReplacement,
+    /// A policy for healing was cited against a control plane node.
+    #[error("healing never replaces a control plane node")]
+    ControlPlane,
+}
+
+/// Which of an executor's histories has an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Owner<'a> {
+    /// That of the machine.
+    Machine,
+    /// That of a cluster. It is deleted when the machine leaves, so a new cluster of that name starts without one.
+    Cluster(&'a Name),
+}
+
+impl<'a> Owner<'a> {
+    /// None for an action that sets no object that executors act on.
+    pub fn of(action: &'a Action) -> Option<Self> {
+        match action.inner() {
+            Action::ClusterConfigure(options) => Some(Self::Cluster(&options.cluster)),
+            Action::ClusterGrant(grant) => Some(Self::Cluster(&grant.cluster)),
+            Action::ClusterLabel { cluster, .. }
+            | Action::ClusterAddonSet { cluster, .. }
+            | Action::ClusterAddonRemove { cluster, .. } => Some(Self::Cluster(cluster)),
+            Action::HealSet(_) | Action::DrainSet(_) => Some(Self::Machine),
+            other => Standing::of(other)?.1?.scope(Millis(0)).node.map(|_| Self::Machine),
+        }
+    }
+}
+
+/// A standing object as the executor has verified it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Object {
+    /// The newest of its intents.
+    last: Option<Digest>,
+    /// The fields that are on hold, because a compromised key changed them.
+    pub held: Vec<String>,
+    /// None for add-ons, whose manifests are large.
+    value: Option<Action>,
+    /// By field. That of [`WHOLE`] also counts for fields that have none of their own.
+    floors: BTreeMap<String, IntentFloor>,
+    /// Whether the site may have dropped it without an intent of its own: labels go when their node leaves.
+    may_be_dropped: bool,
+}
+
+impl Object {
+    /// The value to act on.
+    pub fn in_force(&self) -> Option<Action> {
+        self.value.as_ref().map(|value| fields::while_held(value, &self.held))
+    }
+
+    /// Whether this intent is the newest one for some field.
+    pub fn includes(&self, intent: &Position) -> bool {
+        self.floors.values().any(|floor| floor.is_current(intent))
+    }
+
+    /// Whether a verified intent has ever named this field.
+    pub fn was_named(&self, field: &str) -> bool {
+        self.floors.contains_key(field)
+    }
+
+    /// The object after these intents; none if a field would change without a newer intent for it.
+    fn after(&self, sources: &[(Position, Action)]) -> Option<Self> {
+        let (position, last) = sources.last()?;
+        let value = fields::fold(sources.iter().map(|(_, action)| action));
+        let changed: BTreeSet<String> = if fields::is_divisible(last) {
+            fields::difference(self.value.as_ref(), value.as_ref()).into_iter().map(|one| one.field).collect()
+        } else {
+            [WHOLE.to_owned()].into()
+        };
+        let named = sources.iter().flat_map(|(_, action)| action.named_fields());
+        let all: BTreeSet<&str> =
+            named.chain(&changed).chain(self.floors.keys()).map(String::as_str).chain([WHOLE]).collect();
+        let mut floors = BTreeMap::new();
+        for field in all {
+            let mut floor = self.floors.get(field).or(self.floors.get(WHOLE)).cloned().unwrap_or_default();
+            let source = sources.iter().rfind(|(_, action)| {
+                action.named_fields().is_empty() || action.named_fields().iter().any(|name| name == field)
+            });
+            let is_justified = match source {
+                // Erasing a node cannot be undone, so here a lower anchor is enough to refuse.
+                Some((new, Action::HealSet(policy))) if policy.replaces() && new.anchor < floor.highest.0 => {
+                    false
+                }
+                Some((new, _)) => floor.advance(*new),
+                None => self.may_be_dropped || floor.current.is_none(),
+            };
+            #[cfg(mutant)]
+            let is_justified =
+                is_justified || (source.is_none() && crate::mutant::planted("omitted-field-resets"));
+            if !is_justified && changed.contains(field) {
+                return None;
+            }
+            floors.insert(field.to_owned(), floor);
+        }
+        let value = value.filter(|value| !matches!(value, Action::ClusterAddonSet { .. }));
+        Some(Self {
+            last: Some(position.digest),
+            held: self.held.clone(),
+            value,
+            floors,
+            may_be_dropped: false,
+        })
+    }
+}
+
+/// The history of a machine, or of its cluster. Executors store it as JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct History {
+    site: Option<SiteId>,
+    epoch: u64,
+    objects: BTreeMap<String, Object>,
+    /// The newest order that attached, detached or restored: this node, or any member of the cluster.
+    membership: IntentFloor,
+    /// Nodes whose revocation was verified.
+    revoked: BTreeSet<NodeId>,
+    /// The index of the newest change of trust for which `accepted` was recorded.
+    closed_at: u64,
+    /// The intents up to that index that were still in use then.
+    accepted: Vec<Citation>,
+    /// The addresses of the members that have joined, by slot.
+    addresses: BTreeMap<u16, String>,
+    /// The policy for healing under which they were recorded.
+    addresses_under: Option<Digest>,
+}
+
+impl History {
+    /// Starts again in a newer epoch: by a recovery or restore, owners may return the site to older intents.
+    pub fn enter_epoch(&mut self, site: SiteId, epoch: u64) {
+        if self.site != Some(site) || self.epoch < epoch {
+            *self = Self { site: Some(site), epoch, ..Self::default() };
+        }
+    }
+
+    /// A standing object; none if no intent for it was verified.
+    pub fn object(&self, id: &ObjectId) -> Option<&Object> {
+        self.objects.get(&id.to_string())
+    }
+
+    /// Records all intents of one object, oldest first.
+    ///
+    /// # Errors
+    /// They are about several objects, or would undo a newer intent. Nothing has changed then.
+    pub fn accept(&mut self, sources: &[(Position, Action)]) -> Result<&mut Object, HistoryError> {
+        let mut ids = sources.iter().map(|(_, action)| ObjectId::of(action));
+        let id = ids.next().flatten().ok_or(HistoryError::NotOneObject)?;
+        if ids.any(|other| other.as_ref() != Some(&id)) {
+            return Err(HistoryError::NotOneObject);
+        }
+        let object = self.objects.entry(id.to_string()).or_default();
+        *object = object.after(sources).ok_or_else(|| HistoryError::Older(id.to_string()))?;
+        Ok(object)
+    }
+
+    /// Ends the grants that a state at index `head` no longer has among its intents. The site does not keep the intent
+    /// that ends a grant, and taking a right away needs no proof.
+    pub fn end_grants(&mut self, head: u64, in_use: &[Citation]) {
+        let grants =
+            self.objects.values_mut().filter(|one| matches!(one.value, Some(Action::ClusterGrant(_))));
+        for floor in grants.flat_map(|grant| grant.floors.values_mut()) {
+            if floor.current.is_some_and(|at| at.index < head && in_use.iter().all(|c| c.digest != at.digest))
+            {
+                floor.end();
+            }
+        }
+    }
+
+    /// Records which intents are in use up to the change of trust at `index`. None can be added there later.
+    pub fn close(&mut self, index: u64, in_use: &[Citation]) {
+        if index > self.closed_at {
+            self.accepted =
+                in_use.iter().filter(|c| c.index <= index && !self.is_backdated(c)).copied().collect();
+            self.closed_at = index;
+        }
+    }
+
+    /// Whether an intent is cited before a change of trust, although it was not in use when that change arrived. Its
+    /// key may have signed it after being revoked.
+    pub fn is_backdated(&self, cites: &Citation) -> bool {
+        #[cfg(mutant)]
+        if crate::mutant::planted("backdated-intent") {
+            return false;
+        }
+        self.closed_at > 0 && cites.index <= self.closed_at && !self.accepted.contains(cites)
+    }
+
+    /// Records a verified revocation.
+    pub fn revoke(&mut self, node: NodeId) {
+        self.revoked.insert(node);
+    }
+
+    /// Whether a revocation of this node was recorded.
+    pub fn is_revoked(&self, node: &NodeId) -> bool {
+        self.revoked.contains(node)
+    }
+
+    /// The intent of the newest policy for healing, and whether that policy replaces nodes.
+    pub fn healing(&self) -> Option<(Digest, bool)> {
+        self.objects.values().find_map(|object| match &object.value {
+            Some(Action::HealSet(policy)) => {
+                Some((object.last?, policy.replaces() && object.held.is_empty()))
+            }
+            _ => None,
+        })
+    }
+
+    /// Checks a step of a replacement that cites this policy. The cited one may be older than the newest, since a
+    /// machine can be off while the policy changes.
+    ///
+    /// # Errors
+    /// The newest policy replaces no nodes.
+    pub fn check_replacement(&mut self, cited: (Position, Action)) -> Result<(), HistoryError> {
+        #[cfg(mutant)]
+        if crate::mutant::planted("any-healing-policy") {
+            return Ok(());
+        }
+        match self.accept(&[cited]).map(drop) {
+            Ok(()) | Err(HistoryError::Older(_)) if matches!(self.healing(), Some((_, true))) => Ok(()),
+            _ => Err(HistoryError::NoReplacement),
+        }
+    }
+
+    /// Records the intent of an order for this node. `is_control_plane` must come from the machine: the role in an order
+    /// is not always signed.
+    ///
+    /// # Errors
+    /// The order would erase data by an intent that no longer applies, or heal a control plane node.
+    pub fn accept_order(
+        &mut self,
+        stage: Stage,
+        cited: (Position, Action),
+        is_control_plane: bool,
+    ) -> Result<(), HistoryError> {
+        #[cfg(mutant)]
+        let is_control_plane = is_control_plane && !crate::mutant::planted("heal-control-plane");
+        match (matches!(cited.1, Action::HealSet(_)), stage) {
+            (true, _) if is_control_plane => return Err(HistoryError::ControlPlane),
+            (true, Stage::Leave) => self.check_replacement(cited)?,
+            (true, _) => self.membership.end(),
+            (false, Stage::Upgrade) => {}
+            (false, _) => {
+                if !self.membership.advance(cited.0) && matches!(stage, Stage::Leave | Stage::Restore) {
+                    return Err(HistoryError::Older("membership of this node".to_owned()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the addresses of the members that have joined. A recorded one changes only together with a new signed
+    /// `order` about the cluster's members, or if `healing` may have replaced a member.
+    pub fn record_members(
+        &mut self,
+        addresses: &BTreeMap<u16, String>,
+        order: Option<Position>,
+        healing: Option<(Digest, bool)>,
+    ) {
+        let is_ordered =
+            order.is_some_and(|new| !self.membership.is_current(&new) && self.membership.advance(new));
+        #[cfg(mutant)]
+        let is_ordered = is_ordered || crate::mutant::planted("any-member-address");
+        let (policy, replaces) = healing.unzip();
+        if is_ordered || replaces == Some(true) || policy != self.addresses_under {
+            self.addresses.clear();
+            self.addresses_under = policy;
+            for object in self.objects.values_mut() {
+                object.may_be_dropped = matches!(object.value, Some(Action::ClusterLabel { .. }));
+            }
+        }
+        for (slot, address) in addresses {
+            self.addresses.entry(*slot).or_insert_with(|| address.clone());
+        }
+    }
+
+    /// The recorded address of the member in a slot.
+    pub fn address(&self, slot: u16) -> Option<&String> {
+        self.addresses.get(&slot)
+    }
+}
