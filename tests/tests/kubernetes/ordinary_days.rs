@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 
-use super::{addon_hosts, addon_manifests, by_hand, drain_choices, drain_plans, members};
+use super::{addon_hosts, addon_manifests, by_hand, drain_choices, drain_plans, members, signed_options};
 
 #[test]
 fn each_stage_leaves_the_cluster_as_it_was() -> Result<()> {
@@ -15,6 +15,7 @@ fn each_stage_leaves_the_cluster_as_it_was() -> Result<()> {
         drain_choices::STAGES,
         members::STAGES,
         addon_hosts::STAGES,
+        signed_options::STAGES,
         by_hand::STAGES,
     ]
     .concat();

@@ -1,12 +1,15 @@
-//! What a cluster tells its nodes about its options. It stands in the cluster's own store, so a node that joins, a store that
-//! is restored and a cluster that begins again on other machines all find what their data needs.
+//! How far a cluster has come with its options. It is kept in the cluster's own store, so a restored store says which keys
+//! its data needs. It is not signed: nodes apply only what [`Published::for_node`] makes of it.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::{ENCRYPT, KEY, Options};
+use super::{ENCRYPT, KEY, OPTIONS, Options};
+
+/// The highest number of a key for Secrets.
+const LAST_KEY: u32 = 999;
 
 /// The options of a cluster, as its nodes are to apply them now.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +26,52 @@ pub struct Published {
 }
 
 impl Published {
+    /// Reads the text of the ConfigMap; none if qb cannot have written it.
+    pub fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str::<Self>(text)
+            .ok()
+            .filter(|read| read.write_key <= read.read_keys && read.read_keys <= LAST_KEY)
+    }
+
+    /// What a node applies while this is published. Values come only from `signed`, which the node has verified, or stay
+    /// as it has `applied` them. `was_signed` says whether a verified intent ever named an option. `is_rewriting` says
+    /// that stored Secrets may have any of the keys.
+    #[must_use]
+    pub fn for_node(
+        &self,
+        signed: Option<&Options>,
+        was_signed: impl Fn(&str) -> bool,
+        applied: Option<&Self>,
+        is_rewriting: bool,
+    ) -> Self {
+        let mut own = applied.cloned().unwrap_or_default();
+        let is_signed = signed == Some(&self.options);
+        // A store from a backup may need keys that no order of this site names.
+        if is_signed || is_rewriting || self.write_key > own.read_keys {
+            own.read_keys = own.read_keys.max(self.read_keys);
+        }
+        if applied.is_none() || (is_signed && self.write_key == Self::wanted_key(&self.options)) {
+            own.write_key = self.write_key;
+        }
+        if is_signed {
+            own.options.clone_from(&self.options);
+            // An attempt that failed half way may have left the flag of an option that was reset since.
+            let known = OPTIONS.iter().map(|row| row.name);
+            let reset = known.filter(|name| self.managed.contains(*name) && was_signed(name));
+            own.managed.extend(reset.map(str::to_owned).chain(self.options.keys().cloned()));
+        }
+        own
+    }
+
+    /// Adds what a control plane node has `applied`, which a restored or overwritten ConfigMap lacks. If that node writes
+    /// with the key that `options` want, all API servers have learned to read it.
+    #[must_use]
+    pub fn with_keys_of(&self, applied: &Self, options: &Options) -> Self {
+        let is_reached = applied.write_key > 0 && applied.write_key == Self::wanted_key(options);
+        let write_key = if is_reached { applied.write_key } else { self.write_key };
+        Self { read_keys: self.read_keys.max(applied.read_keys), write_key, ..self.clone() }
+    }
+
     /// The key that these options want Secrets written with; 0 for none.
     pub fn wanted_key(options: &Options) -> u32 {
         match options.get(ENCRYPT).map(String::as_str) {
@@ -48,5 +97,82 @@ impl Published {
     pub fn mark(&self) -> String {
         let digest = Sha256::digest(serde_json::to_vec(self).unwrap_or_default());
         digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options(text: &str) -> Options {
+        text.split(' ')
+            .filter_map(|one| one.split_once('='))
+            .map(|(k, v)| (k.to_owned(), v.to_owned()))
+            .collect()
+    }
+
+    fn published(text: &str, read_keys: u32, write_key: u32) -> Published {
+        Published {
+            managed: options(text).into_keys().collect(),
+            options: options(text),
+            read_keys,
+            write_key,
+        }
+    }
+
+    #[test]
+    fn a_forged_config_map_changes_nothing() {
+        let text = "audit-log=on encrypt-secrets=on secrets-key=2";
+        let applied = published(text, 2, 2);
+        for forged in [
+            Published::default(),
+            published("audit-log=off registry.mirror=http://a.example", 3, 0),
+            published(text, 0, 0),
+            published(text, 2, 1),
+            Published {
+                managed: ["pod-security".to_owned(), "unknown".to_owned()].into(),
+                ..applied.clone()
+            },
+        ] {
+            // Without signed options, as after an upgrade of qb while the agent is stopped.
+            for signed in [Some(&applied.options), None] {
+                assert_eq!(forged.for_node(signed, |_| false, Some(&applied), false), applied, "{forged:?}");
+            }
+            let repaired = forged.with_keys_of(&applied, &applied.options).next(&applied.options, false);
+            assert_eq!((repaired.write_key, &repaired.options), (2, &applied.options));
+        }
+        assert_eq!(
+            [r#"{"read_keys":1000}"#, r#"{"write_key":1}"#, "{"].map(Published::parse),
+            [None, None, None]
+        );
+    }
+
+    #[test]
+    fn nodes_follow_each_step_of_a_signed_change() {
+        let (mut map, mut applied) = (Published::default(), Published::default());
+        for text in ["profiling=off", "encrypt-secrets=on", "encrypt-secrets=on secrets-key=2", ""] {
+            let signed = options(text);
+            assert_eq!(
+                map.for_node(Some(&signed), |_| true, Some(&applied), false),
+                applied,
+                "not published yet"
+            );
+            for _ in 0..2 {
+                map = map.with_keys_of(&applied, &signed).next(&signed, true);
+                assert!(map.write_key <= applied.read_keys, "{map:?}");
+                applied = map.for_node(Some(&signed), |_| true, Some(&applied), false);
+                assert_eq!(applied, map);
+                assert_eq!(map.for_node(Some(&signed), |_| true, None, false), map, "a node that joins");
+            }
+            assert_eq!(applied.write_key, Published::wanted_key(&signed));
+        }
+    }
+
+    #[test]
+    fn a_backup_in_another_site_brings_its_keys_and_no_options() {
+        for (write_key, is_rewriting) in [(2, false), (0, true)] {
+            let restored = published("registry.mirror=http://a.example", 2, write_key);
+            assert_eq!(restored.for_node(None, |_| false, None, is_rewriting), published("", 2, write_key));
+        }
     }
 }

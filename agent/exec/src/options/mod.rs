@@ -1,12 +1,13 @@
 //! Applies the options of a Kubernetes cluster.
 //!
 //! ```text
-//!   signed intent ──> one control plane node ──> ConfigMap qb-options ──> every node: flags, files, kubelet
-//!                              ^                                                     │
-//!                              └────────── annotation of its Node: applied ──────────┘
+//!   signed intents ──> each node's agent ──> its executor verifies them ──> flags, files, kubelet
+//!                                                                            ^          │
+//!   one control plane node ──> ConfigMap qb-options: when, and which keys ───┘          │
+//!              ^────────────────────── annotation of each Node: applied ────────────────┘
 //! ```
-//! Control plane nodes go one at a time, by name. Who can change that ConfigMap is root on the nodes anyway; still each
-//! node checks every value.
+//! Control plane nodes go one at a time, by name. The ConfigMap repeats the values, which executors of 0.2.0 read. While
+//! they differ from the signed ones, a node keeps what it has applied.
 //!
 //! | file | what |
 //! |---|---|
@@ -31,19 +32,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use qb_drivers::kubeadm::API_SERVER_PORT;
-use qb_drivers::options::Published;
+use qb_drivers::options::{Options, Published};
+use qb_model::assignment::history::{Object, Owner};
+use qb_model::fields::{self, ObjectId};
 use qb_model::ids::Name;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::cluster_dir::cluster_dir;
-use crate::exec::Exec;
 use crate::exec::control_loop::Ticker;
+use crate::exec::{Exec, Inner};
 use crate::jobs::order::{HostJob, Lane, Work};
 use crate::jobs::runner::Task;
 use crate::kube_api::Resource::{ConfigMaps, Nodes};
 use crate::kube_api::{Api, ApiError};
-use crate::kubernetes::control_plane::ControlPlane;
+use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS};
 use crate::progress::StepError;
 use crate::watch::connect;
 use crate::watch::kubelet::{connect_as_kubelet, node_name};
@@ -52,8 +55,10 @@ use crate::watch::kubelet::{connect_as_kubelet, node_name};
 const MAP: (&str, &str) = ("kube-system", "qb-options");
 /// The annotation with the mark of what a node has applied.
 const APPLIED: &str = "qb.io/options";
-/// The label that kubeadm gives control plane nodes. No kubelet can give it to itself.
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+/// The label that kubeadm gives control plane nodes.
+const CONTROL_PLANE: &str = ROLE_LABELS[0];
+/// The value of `secrets` in the ConfigMap until all Secrets are written with the current key.
+const MIXED: &str = "mixed";
 /// How often the API is read while something changes, and otherwise. Clusters without options are not read at rest.
 const READ_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(120));
 /// How long it is read often after a change.
@@ -61,17 +66,23 @@ const HURRY: Duration = Duration::from_secs(180);
 /// Time limit of applying them, with two starts of the API server.
 const JOB_LIMIT: Duration = Duration::from_secs(600);
 
-/// The ConfigMap, and what it publishes; none if there is none.
+/// The ConfigMap, and what it publishes; none if there is none. A damaged one publishes nothing, and is overwritten.
 async fn read_published(api: &mut Api) -> Result<Option<(Value, Published)>, ApiError> {
     let map = match api.get(&ConfigMaps.within(MAP.0).named(MAP.1)).await {
         // Kubelets get the right together with the first options.
         Err(error) if error.is_forbidden() => Value::Null,
         map => map?,
     };
-    let Some(text) = map["data"]["published"].as_str() else { return Ok(None) };
-    let published = serde_json::from_str(text)
-        .map_err(|e| ApiError::Other(format!("the ConfigMap {} is damaged: {e}", MAP.1)))?;
-    Ok(Some((map, published)))
+    let published = map["data"]["published"].as_str().and_then(Published::parse).unwrap_or_default();
+    Ok(map.is_object().then_some((map, published)))
+}
+
+/// The options that this executor has verified, and their record; none before the agent has passed any on.
+fn signed_options(inner: &Inner, cluster: &Name) -> Result<Option<(Options, Object)>, StepError> {
+    let history =
+        inner.history(Owner::Cluster(cluster)).map_err(|why| StepError::new(why, "it is tried again"))?;
+    let object = history.object(&ObjectId::options(cluster));
+    Ok(object.and_then(|object| Some((fields::values(&object.in_force()?), object.clone()))))
 }
 
 /// The nodes with this label, or all.
@@ -108,7 +119,10 @@ pub(crate) async fn run(ticker: Ticker) {
         let Some(cluster) = clusters.iter().find(|cluster| exec.is_kubernetes(cluster)) else {
             continue;
         };
-        if is_hurried || exec.stored_options(cluster).is_some() {
+        if is_hurried
+            || exec.stored_options(cluster).is_some()
+            || matches!(signed_options(&exec.0, cluster), Ok(Some(_)))
+        {
             match exec.follow_options(cluster, &mut failed).await {
                 Ok(true) => hurry_until = Instant::now() + HURRY,
                 Ok(false) => {}
@@ -124,7 +138,7 @@ impl Exec {
         stored::stored(&self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?).ok()?
     }
 
-    /// Applies what is published if it is this node's turn. Returns whether something is going on. `failed` is what could
+    /// Applies the signed options if it is this node's turn. Returns whether something is going on. `failed` is what could
     /// not be applied, and when it may be tried again: each try restarts the API server twice.
     async fn follow_options(
         &self,
@@ -141,13 +155,25 @@ impl Exec {
             None => connect_as_kubelet().await,
         };
         let mut api = open().await?;
-        let Some((_, published)) = read_published(&mut api).await? else { return Ok(false) };
+        let (map, published) = read_published(&mut api).await?.unwrap_or_default();
+        let (signed, record) = signed_options(&self.0, cluster)?.unzip();
+        let was_signed = |name: &str| record.as_ref().is_some_and(|record| record.was_named(name));
+        let applied = self.stored_options(cluster);
+        let wanted = published.for_node(
+            signed.as_ref(),
+            was_signed,
+            applied.as_ref(),
+            map["data"]["secrets"] == MIXED,
+        );
+        let is_signed = map.is_object() && signed.as_ref() == Some(&published.options);
+        if !is_signed && wanted == Published::default() {
+            return Ok(false);
+        }
         let name = node_name().await?;
         if let Some(node) = &control {
-            hardening::keep(&self.0, node, &name, &mut api, &published).await?;
+            hardening::keep(&self.0, node, &name, &mut api, &wanted).await?;
         }
-        let mark = published.mark();
-        let round = round::Round { cluster, name, control, api, published, mark, failed };
+        let round = round::Round { cluster, name, control, api, published, is_signed, wanted, failed };
         Ok(!matches!(self.reconcile(round).await?, round::Outcome::Idle))
     }
 

@@ -7,36 +7,43 @@ use qb_model::ids::Name;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{CONTROL_PLANE, MAP, READ_EVERY, has_applied, name_of, nodes, read_published};
+use super::stored::stored;
+use super::{
+    CONTROL_PLANE, MAP, MIXED, READ_EVERY, has_applied, name_of, nodes, read_published, signed_options,
+};
 use crate::exec::Inner;
 use crate::kube_api::Resource::{ConfigMaps, Nodes, Secrets};
 use crate::kube_api::{Api, ApiError, KUBELETS, List, Pages, role_and_binding};
 use crate::kubernetes::api::minor;
-use crate::kubernetes::control_plane::{ControlPlane, running_version};
+use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS, running_version};
 use crate::progress::StepError;
 use crate::watch::connect;
 
 /// How long one call waits for the nodes. Labels and add-ons wait meanwhile.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The taints that keep pods off control plane nodes: since 1.24, and before.
-const TAINTS: [&str; 2] = [CONTROL_PLANE, "node-role.kubernetes.io/master"];
+const TAINTS: [&str; 2] = ROLE_LABELS;
 const NO_LOAD_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// Returns once all nodes have applied the options.
 ///
 /// # Errors
 /// An option is wrong, or what is still waited for after [`PATIENCE`].
-pub(crate) async fn publish(inner: &Inner, cluster: &Name, wanted: &Options) -> Result<(), StepError> {
+pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepError> {
     let node = ControlPlane::find(inner, cluster);
     let node =
         node.ok_or_else(|| StepError::new("this machine is not a control plane node", "it is tried again"))?;
     let minor = minor(&running_version(&node.root)?);
-    options::check(wanted, minor)
-        .map_err(|text| StepError::new(text, format!("qb cluster set {cluster}")))?;
     let until = Instant::now() + PATIENCE;
     loop {
+        // Read in each round, since nodes no longer confirm options that newer ones have replaced.
+        let (wanted, _) = signed_options(inner, cluster)?.ok_or_else(|| {
+            StepError::new("this node has not received the signed options yet", "it is tried again")
+        })?;
+        options::check(&wanted, minor)
+            .map_err(|text| StepError::new(text, format!("qb cluster set {cluster}")))?;
         // This node's own API server restarts on the way.
-        let waits = match advance(&node, wanted, minor).await {
+        let waits = match advance(&node, &wanted, minor).await {
             Ok(None) => return Ok(()),
             Ok(Some(waits)) => waits,
             Err(error) => error.to_string(),
@@ -55,9 +62,11 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name, wanted: &Options) -> 
 async fn advance(node: &ControlPlane, wanted: &Options, minor: u32) -> Result<Option<String>, ApiError> {
     let api = &mut connect(node).await?;
     let path = ConfigMaps.within(MAP.0).named(MAP.1);
+    let applied = stored(&node.dir)?.unwrap_or_default();
     let Some((map, published)) = read_published(api).await? else {
         let_nodes_read(api).await?;
-        let first = json!(Published::default().next(wanted, false)).to_string();
+        let first =
+            json!(Published::default().with_keys_of(&applied, wanted).next(wanted, false)).to_string();
         let map = json!({"metadata": {"name": MAP.1}, "data": {"published": first, "secrets": "0"}});
         api.create(&ConfigMaps.within(MAP.0), &map).await?;
         return Ok(Some("the nodes have not read the new options yet".to_owned()));
@@ -70,11 +79,11 @@ async fn advance(node: &ControlPlane, wanted: &Options, minor: u32) -> Result<Op
             all.iter().filter(|node| !has_applied(node, &published)).map(name_of).take(5).collect();
         (!late.is_empty()).then(|| format!("not applied yet on {}", late.join(", ")))
     };
-    let next = published.next(wanted, late(&control).is_none());
+    let next = published.with_keys_of(&applied, wanted).next(wanted, late(&control).is_none());
     if next != published {
         let mut data = json!({"published": json!(next).to_string()});
         if next.write_key != published.write_key {
-            data["secrets"] = json!("mixed");
+            data["secrets"] = json!(MIXED);
         }
         api.patch(&path, &change(data)).await?;
         return Ok(Some("the nodes have not read the new options yet".to_owned()));

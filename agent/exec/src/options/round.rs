@@ -1,4 +1,4 @@
-//! One round of bringing this node to the published options.
+//! One round of bringing this node to the signed options.
 
 use std::path::Path;
 
@@ -24,9 +24,12 @@ pub(super) struct Round<'a> {
     pub(super) name: String,
     pub(super) control: Option<ControlPlane>,
     pub(super) api: Api,
+    /// The contents of the ConfigMap. Nodes take turns by its mark.
     pub(super) published: Published,
-    /// The mark of the options as they were published, before this node adds what it has stored.
-    pub(super) mark: String,
+    /// Whether it has the signed options. If not, this node only maintains what it has applied, and confirms nothing.
+    pub(super) is_signed: bool,
+    /// What this node applies.
+    pub(super) wanted: Published,
     pub(super) failed: &'a mut Option<(Published, Instant)>,
 }
 
@@ -59,23 +62,18 @@ impl Reconciler for Round<'_> {
     type Error = ApiError;
 
     async fn observe(&mut self, exec: &Exec) -> Result<Observed, ApiError> {
-        let Self { cluster, name, api, published, failed, control, .. } = self;
-        let is_marked = has_applied(&api.get(&Nodes.named(name)).await?, published);
-        let peers = if control.is_some() { nodes(api, CONTROL_PLANE).await? } else { Vec::new() };
+        let Self { cluster, name, api, published, is_signed, wanted, failed, control, .. } = self;
+        let is_marked = !*is_signed || has_applied(&api.get(&Nodes.named(name)).await?, published);
+        let peers =
+            if control.is_some() && *is_signed { nodes(api, CONTROL_PLANE).await? } else { Vec::new() };
         let is_turn = peers.iter().all(|peer| name_of(peer) >= name.as_str() || has_applied(peer, published));
-        // After a restore, etcd lacks what this node has applied since the backup.
-        let stored = exec.stored_options(cluster);
-        if let Some(stored) = &stored {
-            published.read_keys = published.read_keys.max(stored.read_keys);
-            published.managed.extend(stored.managed.iter().cloned());
-        }
-        let published = &*published;
+        let (stored, wanted) = (exec.stored_options(cluster), &*wanted);
         let root = Dir::open(Path::new("/")).map_err(|e| StepError::disk("/", &e))?;
         let home = exec.0.root.path().join(cluster_dir(cluster).map_err(StepError::damaged)?.as_str());
-        let is_applied = stored.as_ref() == Some(published)
-            && on_host::changes(&root, &home, published).is_ok_and(|changes| changes.is_empty());
+        let is_applied = stored.as_ref() == Some(wanted)
+            && on_host::changes(&root, &home, wanted).is_ok_and(|changes| changes.is_empty());
         let failed_recently =
-            failed.as_ref().is_some_and(|(what, until)| what == published && Instant::now() < *until);
+            failed.as_ref().is_some_and(|(what, until)| what == wanted && Instant::now() < *until);
         let is_locked_out = on_host::is_locked_out(&root, published);
         Ok(Observed { is_applied, is_marked, is_turn, failed_recently, is_locked_out })
     }
@@ -97,7 +95,7 @@ impl Reconciler for Round<'_> {
                 if is_marked {
                     return Ok(Outcome::Idle);
                 }
-                let patch = json!({"metadata": {"annotations": {APPLIED: self.mark}}});
+                let patch = json!({"metadata": {"annotations": {APPLIED: self.published.mark()}}});
                 self.api.patch(&Nodes.named(&self.name), &patch).await?;
                 Ok(Outcome::InProgress)
             }
@@ -109,7 +107,7 @@ impl Reconciler for Round<'_> {
                 if running.is_err() && !at_once {
                     return Ok(Outcome::InProgress);
                 }
-                let apply = exec.apply_options(self.cluster, self.control.take(), self.published.clone());
+                let apply = exec.apply_options(self.cluster, self.control.take(), self.wanted.clone());
                 Ok(Outcome::Applied(exec.planned_restart(self.cluster, apply).await))
             }
         }
@@ -120,7 +118,7 @@ impl Reconciler for Round<'_> {
         if let Err(error) = done {
             tracing::warn!(cluster = %self.cluster, "cannot apply the cluster's options: {}", error.text);
             let pause = if error.remedy == on_host::PUT_BACK { JOB_LIMIT * 6 } else { READ_EVERY.0 * 5 };
-            *self.failed = Some((self.published.clone(), Instant::now() + pause));
+            *self.failed = Some((self.wanted.clone(), Instant::now() + pause));
         }
         exec.0.watched.lock().entry(self.cluster.clone()).or_default().of_options =
             done.as_ref().err().map(|error| Metric::OptionsStale.at(1, &error.text));
