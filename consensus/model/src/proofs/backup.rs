@@ -88,7 +88,28 @@ pub fn state_of(bytes: &[u8]) -> Option<&[u8]> {
     rest.get(length..)
 }
 
-fn take(site: SiteId, held: Option<&SiteState>, bytes: &[u8]) -> Result<Backup, BackupError> {
+/// A backup without audit records and anchors. It proves the state to a reader, but nothing can be restored from it.
+///
+/// # Errors
+/// The bytes are not a backup.
+pub fn without_history(bytes: &[u8]) -> Result<Vec<u8>, BackupError> {
+    let (proof, state) = split(bytes)?;
+    Ok(write(&proof, &SiteState::from_own_snapshot(state)?.without_history()))
+}
+
+/// Verifies that a majority of the voters signed the state in a backup. Its history may be missing, and is dropped.
+///
+/// # Errors
+/// The bytes are not a backup, or the voters signed another state.
+pub fn read_state(site: SiteId, bytes: &[u8]) -> Result<(SiteState, Attested), BackupError> {
+    let (proof, state) = split(bytes)?;
+    let attested = verify(site, &proof.decode()?)?;
+    let state = SiteState::from_own_snapshot(state)?.without_history();
+    is_attested(&state, &attested).map_err(BackupError::Other)?;
+    Ok((state, attested))
+}
+
+fn split(bytes: &[u8]) -> Result<(Attestation, &[u8]), BackupError> {
     let form = |why: &str| BackupError::Form(why.to_owned());
     if bytes.len() > MAX_BYTES {
         return Err(form("it is too long"));
@@ -106,6 +127,11 @@ fn take(site: SiteId, held: Option<&SiteState>, bytes: &[u8]) -> Result<Backup, 
     }
     let (proof, state) = rest.split_at_checked(length).ok_or_else(|| form("it is cut off"))?;
     let proof: Attestation = serde_json::from_slice(proof).map_err(|e| BackupError::Form(e.to_string()))?;
+    Ok((proof, state))
+}
+
+fn take(site: SiteId, held: Option<&SiteState>, bytes: &[u8]) -> Result<Backup, BackupError> {
+    let (proof, state) = split(bytes)?;
     let proof = proof.decode()?;
     let attested = verify(site, &proof)?;
     let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;

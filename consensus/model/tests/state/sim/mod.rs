@@ -11,7 +11,10 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use qb_model::proofs::verified::VerifiedSite;
 use world::World;
+
+use super::verified::follow;
 
 /// Steps with faults, of each seed.
 const STEPS: usize = 130;
@@ -22,7 +25,7 @@ const SEEDS: u64 = 80;
 pub(super) struct Random(u64);
 
 impl Random {
-    fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         Self((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
@@ -45,10 +48,15 @@ impl Random {
 
 fn run(seed: u64) {
     let mut world = World::founded(Random::new(seed));
-    for _ in 0..STEPS {
+    let mut known = VerifiedSite::new(&world.charter);
+    for step in 0..STEPS {
         world.step();
+        if step % 16 == 0 && world.newest().chain_head().0 >= known.head.index {
+            follow(&mut known, world.newest());
+        }
     }
     world.heal();
+    follow(&mut known, world.newest());
     invariants::audit_verifies(&world);
     invariants::snapshot_installs(&world);
     invariants::open_work_waits_for_a_person(&world);

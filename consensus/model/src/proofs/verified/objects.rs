@@ -1,0 +1,150 @@
+//! Standing objects with the signed orders that led to their values.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::parts::as_json;
+use super::{Origin, SignedOrder, VerifiedNode, VerifiedSite};
+use crate::basics::ids::{Millis, Name, NodeId};
+use crate::orders::action::{Action, Label, Standing, Taint};
+use crate::orders::fields::{self, ObjectId};
+
+/// The length from which the history of an object is shortened.
+const HISTORY: usize = 16;
+
+/// A standing object.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifiedObject {
+    /// The plain action that would set all of it; none if it was removed.
+    #[serde(with = "as_json")]
+    pub value: Option<Action>,
+    /// The orders that changed it, oldest first. Of many whole values in a row by one key, only the last is kept. If it
+    /// was read from a signed state, it begins with the orders that were in effect then.
+    pub history: Vec<SignedOrder>,
+    /// When it expires, by log time.
+    until: Option<Millis>,
+}
+
+impl VerifiedObject {
+    /// The intent that changed it last.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.history.last().map(|order| &order.origin)
+    }
+
+    pub(super) fn push(&mut self, order: &SignedOrder) {
+        self.value = fields::merge(self.value.as_ref(), &order.action);
+        if let Some(stored) = self.stored() {
+            self.until = stored.scope(order.origin.at).until;
+        }
+        self.history.push(order.clone());
+        if self.history.len() > HISTORY
+            && !fields::is_divisible(&order.action)
+            && let Some(at) =
+                self.history.windows(2).position(|pair| pair[0].origin.keys == pair[1].origin.keys)
+        {
+            self.history.remove(at);
+        }
+    }
+
+    fn stored(&self) -> Option<Standing> {
+        Standing::of(self.value.as_ref()?)?.1
+    }
+}
+
+impl VerifiedSite {
+    /// The present value of the object that an action changes.
+    pub fn current(&self, action: &Action) -> Option<&Action> {
+        self.value(&ObjectId::of(action)?)
+    }
+
+    /// The value of an object, as the plain action that would set all of it.
+    pub fn value(&self, object: &ObjectId) -> Option<&Action> {
+        self.objects.get(object)?.value.as_ref()
+    }
+
+    /// All settings, with the intent that changed each one last.
+    pub fn standing(&self) -> impl Iterator<Item = (Standing, &Origin)> {
+        self.objects.values().filter_map(|object| Some((object.stored()?, object.origin()?)))
+    }
+
+    /// The setting with a key such as `backup schedule`.
+    pub fn setting(&self, key: &str) -> Option<Standing> {
+        self.objects.get(&ObjectId::Setting(key.to_owned()))?.stored()
+    }
+
+    /// The options of a cluster.
+    pub fn options(&self, cluster: &Name) -> &[Label] {
+        match self.value(&ObjectId::options(cluster)) {
+            Some(Action::ClusterConfigure(set)) => &set.options,
+            _ => &[],
+        }
+    }
+
+    /// The add-ons of a cluster with the lines of their manifests.
+    pub fn addons(&self, cluster: &Name) -> BTreeMap<&Name, (&[String], &Origin)> {
+        let all = self.objects.values().filter_map(|object| match object.value.as_ref()? {
+            Action::ClusterAddonSet { cluster: of, addon, manifest } if of == cluster => {
+                Some((addon, (manifest.as_slice(), object.origin()?)))
+            }
+            _ => None,
+        });
+        all.collect()
+    }
+
+    /// The labels and taints that qb manages on a member of a cluster.
+    pub fn marks(&self, cluster: &Name, node: &NodeId) -> (&[Label], &[Taint]) {
+        match self.value(&ObjectId::ClusterLabels(cluster.clone(), *node)) {
+            Some(Action::ClusterLabel { labels, taints, .. }) => (labels.as_slice(), taints.as_slice()),
+            _ => (&[], &[]),
+        }
+    }
+
+    /// Drops the objects and tokens that have expired at this log time.
+    pub fn expire(&mut self, now: Millis) {
+        self.objects.retain(|_, object| object.until.is_none_or(|end| now < end));
+        self.tokens.retain(|_, token| now <= token.expires);
+    }
+
+    pub(super) fn store(&mut self, order: &SignedOrder) {
+        let Some(id) = ObjectId::of(&order.action) else { return };
+        if fields::removes(&order.action) {
+            // A channel's test goes with the channel.
+            self.objects.remove(&ObjectId::Setting(format!("test of {id}")));
+        }
+        self.objects.entry(id).or_default().push(order);
+    }
+
+    /// Adds a node. Labels that it has already count as set by the intent that let it in.
+    pub(super) fn insert_node(&mut self, node: VerifiedNode) {
+        if !node.labels.is_empty() {
+            let action = Action::NodeLabel { node: node.id, labels: node.labels.clone() };
+            self.store(&SignedOrder { origin: node.authorized.clone(), action });
+        }
+        self.nodes.insert(node.id, node);
+    }
+
+    pub(super) fn drop_marks(&mut self, nodes: &[NodeId]) {
+        self.objects.retain(|id, _| !matches!(id, ObjectId::ClusterLabels(_, node) if nodes.contains(node)));
+    }
+
+    /// Drops the objects whose cluster, admin or node is gone, so that a successor of the same name inherits nothing.
+    pub(super) fn drop_orphans(&mut self) {
+        let Self { objects, clusters, nodes, trust, .. } = self;
+        objects.retain(|id, object| match id {
+            ObjectId::Addon(cluster, _) | ObjectId::ClusterLabels(cluster, _) => {
+                clusters.contains_key(cluster)
+            }
+            ObjectId::NodeLabels(node) => nodes.contains_key(node),
+            _ => {
+                let last =
+                    object.history.iter().rev().find_map(|order| Standing::of(order.action.inner())?.1);
+                last.as_ref().map(|stored| stored.scope(Millis(0))).is_none_or(|scope| {
+                    scope.cluster.is_none_or(|cluster| clusters.contains_key(cluster))
+                        && scope.admin.is_none_or(|admin| trust.admins().contains_key(admin))
+                        && scope.node.is_none_or(|node| nodes.contains_key(node))
+                })
+            }
+        });
+    }
+}
