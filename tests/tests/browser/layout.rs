@@ -12,6 +12,8 @@ const LONG: &str = "frlyondatacentertwohallfourrowtwelverackninebladeseventeensl
 const SPILLED: &str = "const clips = e => e && (getComputedStyle(e).overflowX !== 'visible' || (e.tagName !== 'TD' && clips(e.parentElement)));
     return [...document.querySelectorAll('td *')].filter(e => e.checkVisibility() && !clips(e.parentElement) && e.closest('td').offsetWidth > 0
         && e.getBoundingClientRect().right > e.closest('td').getBoundingClientRect().right + 1).map(e => e.textContent)";
+/// Filters whose choices do not all fit.
+const CLIPPED: &str = "return [...document.querySelectorAll('.filters > *')].filter(e => e.scrollWidth > e.clientWidth + 1).map(e => e.textContent)";
 
 #[test]
 fn nothing_covers_anything_and_nothing_typed_is_lost() {
@@ -44,7 +46,7 @@ fn long_names(f: &mut Fixture) -> Result<()> {
         for width in [1440, 1024, 800, 360] {
             f.browser.set_viewport(width, 900, "light")?;
             f.browser.picture(&pictures().join(format!("long-{number}-{width}.png")))?;
-            for script in [access::WIDE, SPILLED] {
+            for script in [access::WIDE, SPILLED, CLIPPED] {
                 let found = f.browser.js(script, &[])?;
                 wrong.extend((found != json!([])).then(|| format!("{page} at {width} px: {found}")));
             }

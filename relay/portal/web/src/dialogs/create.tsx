@@ -5,10 +5,11 @@ import type { BundleView, NodeView } from '../api/schema.ts';
 import { sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
 import { size } from '../state/format.ts';
+import { capabilities } from '../signed/drivers.ts';
 import { labelFault, isName } from '../signed/names.ts';
 import type { Label } from '../signed/intent.ts';
 import { byText, sorted } from '../signed/schema.ts';
-import { chosen, KUBEADM, PODS, readSettings, SERVICES, settingsFlags } from '../signed/settings.ts';
+import { chosen, PODS, readSettings, SERVICES, settingsFlags } from '../signed/settings.ts';
 import { Cmd, Rehearsal } from '../ui/parts.tsx';
 import { SignDialog } from './sign.tsx';
 import type { Change } from '../state/sign.ts';
@@ -17,11 +18,8 @@ import { isMember } from '../state/filter.ts';
 /** The bundle of a new cluster unless somebody picks one: the newest of Kubernetes where a machine can run it. */
 export function preferred(usable: BundleView[], nodes: Pick<NodeView, 'executor' | 'state'>[]): BundleView | undefined {
   const able = nodes.some((n) => n.executor && isMember(n));
-  const newest = (driver: string) =>
-    usable
-      .filter((b) => b.name === driver)
-      .sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }))[0];
-  return (able ? newest(KUBEADM) : newest('rehearsal')) ?? usable[0];
+  const fitting = usable.filter((b) => capabilities(b.name)[able ? 'kubernetes' : 'simulated']);
+  return fitting.sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }))[0] ?? usable[0];
 }
 
 export function Create() {
@@ -39,7 +37,7 @@ export function Create() {
   const name = typed ?? next;
   const bundle: BundleView | undefined = usable.find((b) => b.digest === picked) ?? preferred(usable, nodes);
   const taken = clusters.some((c) => c.name === name);
-  const asked = bundle?.name === KUBEADM ? readSettings(networks) : {};
+  const asked = capabilities(bundle?.name).networks ? readSettings(networks) : {};
   const settings = typeof asked === 'string' ? undefined : chosen(asked);
   const blocked = !bundle ? 'The site has no bundle from a trusted publisher.' : !isName(name) ? 'A name has 1 to 63 lower case letters, digits and -.' : taken ? `There is already a cluster ${name}.` : typeof asked === 'string' ? `${asked}.` : null;
   const change: Change | null = bundle && blocked === null ? { action: { 'cluster.create': { cluster: name, driver: bundle.name, version: bundle.version, bundle: bundle.digest, ...(settings && { settings }) } }, expect: [] } : null;
@@ -72,14 +70,14 @@ export function Create() {
                     <label class="row grow">
                       <input type="radio" name="bundle" checked={b.digest === bundle?.digest} onChange={() => setPicked(b.digest)} />
                       <span class="grow"><span class="nm">{b.name} {b.version}</span><span class="sub2 block">signed by {b.publisher}, {size(b.size)}</span></span>
-                      {b.name === 'rehearsal' ? <Rehearsal /> : null}
+                      {capabilities(b.name).simulated ? <Rehearsal /> : null}
                     </label>
                   </li>
                 ))}
               </ul>
             )}
           </fieldset>
-          {bundle?.name === KUBEADM ? (
+          {capabilities(bundle?.name).networks ? (
             <details class="fld">
               <summary>Networks and endpoint</summary>
               <p class="faint">They cannot be changed later. No node may have an address in these networks.</p>

@@ -3,7 +3,7 @@
 // up to a head that is remembered elsewhere. Who had to sign is judged for changes of trust; other thresholds
 // and preconditions are not: that is what `qb audit verify` does.
 
-import { base64url, equal, sha256, text, u64, unbase64, unbase64url, utf8, type Bytes } from './bytes.ts';
+import { base64url, equal, sha256, text, u64, utf8, type Bytes } from './bytes.ts';
 import { COMMAND, digestOf, INTENT, TICK } from './dsse.ts';
 import { digest as digestOfEnvelope, parseEnvelope, type Envelope } from './envelope.ts';
 import { actionName, parseIntent, type Actions, type Intent } from './intent.ts';
@@ -246,6 +246,4 @@ export class Chain {
   }
 }
 
-export const readBase64Record = (record: string): Promise<ChainRecord> => readRecord(unbase64(record));
 export const payloadText = (entry: Entry): string => (entry.envelope ? text(entry.envelope.payload) : '');
-export const digestBytes = (digest: string): Bytes => unbase64url(digest, 32);

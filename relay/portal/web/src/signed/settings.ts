@@ -1,6 +1,7 @@
 // What is chosen of a cluster when it is created: networks of pods and services, the names by which a
 // customer's own balancer serves its API, and who brings up the pod network. A member is written only where it differs from the default.
 
+import { capabilities } from './drivers.ts';
 import { isName } from './names.ts';
 import type { ChosenSettings } from './actions.ts';
 import { str } from './schema.ts';
@@ -11,8 +12,6 @@ export const PODS = '10.244.0.0/16';
 export const SERVICES = '10.96.0.0/16';
 export const PORT = 6443;
 export const ENDPOINTS = 4;
-/** The driver whose clusters have settings. */
-export const KUBEADM = 'kubeadm';
 const PODS_BITS = [8, 20] as const;
 const SERVICES_BITS = [12, 24] as const;
 const OVERLAYS = ['10.245.0.0/16', '100.127.0.0/16', '172.31.0.0/16'] as const;
@@ -148,7 +147,7 @@ export const endpoint = str(isEndpoint, 'a host name or an IPv4 address');
 /** Throws unless the signed settings are valid, fit the driver and contain no default. */
 export function checkSettings({ driver, settings: s }: { driver: string; settings?: ChosenSettings }): void {
   if (s === undefined) return;
-  if (driver !== KUBEADM) throw new Error(`settings need the driver ${KUBEADM}`);
+  if (!capabilities(driver).networks) throw new Error(`the driver ${driver} has no network settings: leave them out`);
   const fault = settingsFault(s);
   if (fault !== null) throw new Error(`settings ${fault}`);
   if (s.port !== undefined && s.endpoints === undefined) throw new Error('settings.port needs an endpoint');
