@@ -180,7 +180,7 @@ impl Agent {
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(settings));
         tasks.spawn(labels_and_addons::run(node.clone(), maintained.clone()));
         tasks.spawn(
-            node.cancel.clone().run_until_cancelled_owned(labels_and_addons::announce_options(node.clone())),
+            node.cancel.clone().run_until_cancelled_owned(crate::cluster::standing::run(node.clone())),
         );
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(maintenance::run(node.clone(), progress)));
         tasks.spawn(

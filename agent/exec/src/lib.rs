@@ -131,7 +131,8 @@ mod watch;
 mod workloads;
 
 pub use access::{
-    AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, TrustGrounds, VerifiedBindings,
+    AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,
+    VerifiedBindings,
 };
 pub use addons::AddonRequest;
 pub use backup::{BackupRequest, ExportError, ExportRequest};

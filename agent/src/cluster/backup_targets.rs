@@ -202,7 +202,11 @@ impl BackupTargets {
         // The newest of each cluster stands first in the list, so it is collected last.
         let clusters =
             stored.into_iter().rev().map(|backup| (backup.cluster, (backup.taken, backup.digest))).collect();
-        Due { site: (essentials(state), now.0 / schedule.unwrap_or_default().every_ms()), clusters, schedule }
+        Due {
+            site: (essentials(state), now.0 / schedule.unwrap_or_default().every_ms()),
+            clusters,
+            schedule: state.backup_retention(),
+        }
     }
 
     /// Gives a target what it lacks, and deletes what the signed schedule does not keep.

@@ -13,7 +13,8 @@ use qb_model::board::{MAX_RELEASING, Releasing};
 use qb_model::{Name, NodeId};
 use tokio::sync::watch;
 
-use super::grounds::{drain_policy, grounds};
+use super::grounds::grounds;
+use super::standing::drain_policy;
 use crate::context::events;
 use crate::context::node::Node;
 use crate::messages::Release;
@@ -166,7 +167,7 @@ async fn carry_out(drainer: &Arc<Drainer>, order: Assignment) -> Result<(), (Str
         .get()
         .ok_or_else(|| at("start", "the executor is not up".into(), "wait a moment"))?;
     let state = drainer.node.site();
-    let drain_policy = drain_policy(&state);
+    let drain_policy = drain_policy(exec.remote(), &state).await;
     let grounds =
         grounds(&state, &order).map_err(|why| at("verify the order", why.to_owned(), "qb audit verify"))?;
     let (leaving, generation) = (order.node, order.generation);

@@ -30,11 +30,6 @@ pub(super) fn cited(
     Some(qb_exec::CitedIntent { envelope: live.envelope.clone(), cites: *cites, at: live.at })
 }
 
-/// The intent that set the site's policy for drains; none if it has no policy.
-pub(super) fn drain_policy(state: &SiteState) -> Option<qb_exec::CitedIntent> {
-    cited(state, &state.drain_policy()?.1)
-}
-
 /// The proof of who the site's administrators are.
 pub(super) fn of_trust(state: &qb_model::state::SiteState) -> qb_exec::TrustGrounds {
     qb_exec::TrustGrounds { charter: state.charter().to_vec(), trust_log: state.trust().log().to_vec() }

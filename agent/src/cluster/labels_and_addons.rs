@@ -10,15 +10,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use qb_drivers::addons::JobProblem;
 use qb_exec::limits::LABEL_INTENTS;
-use qb_exec::{LabelsRequest, StageError};
+use qb_exec::{LabelsRequest, RemoteError, StageError};
+use qb_model::action::NodeRole;
 use qb_model::assignment::Citation;
 use qb_model::board::{ApplyResult, MAX_KEEPING};
-use qb_model::state::{Cluster, SiteState};
+use qb_model::fields::ObjectId;
+use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::{Digest, Name, NodeId};
 use tokio::time::Instant;
 
-use super::grounds;
 use super::role_bindings::{Schedule, TURN, responsible_for};
+use super::{grounds, standing};
 use crate::context::events;
 use crate::context::executor::Executor;
 use crate::context::node::Node;
@@ -131,6 +133,14 @@ async fn apply(
     (cluster, cites): (&Name, &[Citation]),
 ) -> Result<(), StageError> {
     let state = node.site();
+    let objects = objects_with_fields(&state, item, cluster, cites);
+    // Other errors show in the next request, unless the executor is of 0.2.0 and does not know this one.
+    if let Some(remote) = exec.remote().filter(|_| !objects.is_empty())
+        && let Err(RemoteError::Refused(text)) = standing::send_objects(remote, &state, objects).await
+    {
+        let (title, remedy) = ("verify the intents".to_owned(), "it is tried again".to_owned());
+        return Err(StageError { step: 0, title, text, remedy, returned: false });
+    }
     let of_catalogue = state.cluster(cluster).and_then(|cluster| {
         let Item::Addon(name) = item else { return None };
         let addon = cluster.addons.get(name).filter(|addon| choice(&state, addon).is_some())?;
@@ -150,6 +160,7 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
     let mut schedules: BTreeMap<Item, Schedule<Desired>> = BTreeMap::new();
     // By the intents that are waited for.
     let mut waiting: BTreeMap<Vec<Digest>, Wait> = BTreeMap::new();
+    let mut trigger: (Vec<String>, Option<u64>) = Default::default();
     loop {
         let connected = node.connected();
         let able = link.borrow_and_update().waits.is_empty() && !*node.revoked.borrow();
@@ -160,6 +171,12 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
             let all = cluster.map(|c| (c.name.clone(), desired_items(&state, c)));
             let (name, all) = all.unzip();
             let all = all.unwrap_or_default();
+            if let Some(new) = name.as_ref().map(|name| options_trigger(&state, name)) {
+                if new.0 != trigger.0 || new.1 > trigger.1 {
+                    schedules.remove(&Item::Options);
+                }
+                trigger = new;
+            }
             // A member that becomes responsible again starts over: another one applied them in the meantime.
             schedules.retain(|item, _| all.contains_key(item));
             maintained.retain(|item| all.contains_key(item));
@@ -198,26 +215,25 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>) {
     }
 }
 
-/// Tells this node's executor whenever its cluster gets other options, which it then reads from the cluster itself.
-pub async fn announce_options(node: Arc<Node>) {
-    let Some(exec) = node.exec.get().and_then(|exec| exec.remote()) else { return };
-    let (mut state, mut reported) = (node.state.clone(), None);
-    loop {
-        let set = {
-            let state = state.latest();
-            state
-                .node(&node.id())
-                .and_then(|own| state.options(own.phase.cluster()?))
-                .map(|(_, cites)| cites.digest)
-        };
-        if set.is_none() || set == reported || exec.options_changed().await.is_ok() {
-            reported = set;
-            if state.changed().await.is_err() {
-                return;
-            }
-        } else {
-            tokio::time::sleep(TURN).await;
-        }
+/// Options are published again when this changes: their held fields, and the newest attach of a control plane node. After a
+/// restore, that node must not find the keys of the backup in the ConfigMap.
+fn options_trigger(state: &SiteState, cluster: &Name) -> (Vec<String>, Option<u64>) {
+    let attaches = state.members(cluster).filter_map(|member| match member.phase {
+        NodePhase::Attached { role: NodeRole::ControlPlane, cites, .. } => Some(cites.index),
+        _ => None,
+    });
+    (state.held_fields(&ObjectId::options(cluster)), attaches.max())
+}
+
+/// The objects of an item whose values can come from several intents.
+fn objects_with_fields(state: &SiteState, item: &Item, name: &Name, cites: &[Citation]) -> Vec<ObjectId> {
+    match item {
+        Item::Options => vec![ObjectId::options(name)],
+        Item::Addon(_) => Vec::new(),
+        Item::Marks(_) => (state.cluster(name).into_iter().flat_map(|cluster| cluster.marks.iter()))
+            .filter(|(_, marks)| cites.contains(&marks.cites))
+            .map(|(node, _)| ObjectId::ClusterLabels(name.clone(), *node))
+            .collect(),
     }
 }
 

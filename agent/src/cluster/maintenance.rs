@@ -137,7 +137,7 @@ async fn advance(
                 exec.maintain(MaintenanceRequest {
                     standing,
                     begin,
-                    drain_policy: grounds::drain_policy(&state),
+                    drain_policy: super::standing::drain_policy(Some(exec), &state).await,
                 })
                 .await
             }

@@ -11,6 +11,7 @@
 //! | `join_secrets` | creates and fetches the secrets with which nodes join |
 //! | `drain` | takes other nodes out of the cluster |
 //! | `members` | sends the cluster's members to the executor and the balancer |
+//! | `standing` | passes standing orders, options and revocations on to the executor, which then refuses older ones |
 //! | `registration` | has the Node objects of members saved, and created again when they were deleted |
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
@@ -39,5 +40,6 @@ pub mod node_settings;
 pub mod reconcile;
 pub mod registration;
 pub mod role_bindings;
+pub mod standing;
 pub mod tunnel;
 pub mod upkeep;

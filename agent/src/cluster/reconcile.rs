@@ -248,7 +248,11 @@ async fn drain_for_upgrade(
         });
         let upgrade = upgrade.ok_or_else(|| failed("the order is no longer active".to_owned()))?;
         let Some(left) = exec
-            .drain_for_upgrade(upgrade, of_trust(&state), super::grounds::drain_policy(&state))
+            .drain_for_upgrade(
+                upgrade,
+                of_trust(&state),
+                super::standing::drain_policy(Some(exec), &state).await,
+            )
             .await
             .map_err(|e| failed(e.to_string()))?
         else {

@@ -16,7 +16,7 @@ pub const EXEC_STATE: &str = "/var/lib/qb/exec";
 const EXEC_SOCKET: &str = "/run/qb/exec/exec.sock";
 /// The executor's files about its site: its seal key, the site, and the newest site state that it has
 /// verified.
-const EXEC_FILES: [&str; 3] = ["seal.key", "site.json", "floor.json"];
+const EXEC_FILES: [&str; 4] = ["seal.key", "site.json", "floor.json", "history.json"];
 /// Deleted first: without these, the rest is useless, even if the reset is interrupted.
 const FIRST: [&str; 2] = ["identity", "membership"];
 

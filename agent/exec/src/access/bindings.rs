@@ -52,7 +52,7 @@ impl Exec {
         let (admins, mut grants) = (access::roles(trust.admins()), Vec::new());
         for intent in &request.grants {
             let purpose = format!("grant a role in {}", request.cluster);
-            let grant = intent.verify(&trust, &purpose, |action| match action {
+            let grant = intent.verify(self, &trust, &purpose, |action| match action {
                 Action::ClusterGrant(grant) if grant.cluster == request.cluster => Some(grant),
                 _ => None,
             });

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `credentials.rs` | in the executor: verifies trust logs; signs client certificates |
 //! | `cited.rs` | in the executor: verifies the intents that a request cites |
+//! | `standing.rs` | in the executor: records the standing orders, revocations and members that the agent passes on |
 //! | `bindings.rs` | in the executor: has a helper update the role bindings |
 //! | `grants.rs` | in the executor: the bindings of roles that owners granted |
 //! | `on_host.rs` | in the helper: compares the role bindings with the administrators, and changes them |
@@ -14,9 +15,11 @@ mod cited;
 mod credentials;
 mod grants;
 pub(crate) mod on_host;
+mod standing;
 
 pub use bindings::{BindingsRequest, VerifiedBindings};
 pub use cited::CitedIntent;
 #[cfg(test)]
 pub(crate) use credentials::tests;
 pub use credentials::{AccessError, Credential, CredentialRequest, TrustGrounds};
+pub use standing::StandingUpdate;

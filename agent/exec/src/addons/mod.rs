@@ -133,7 +133,7 @@ impl Exec {
     /// Verifies that administrators signed the intents.
     pub(crate) fn verify_addon(&self, request: &AddonRequest) -> Result<VerifiedAddon, AccessError> {
         let trust = self.admins(&request.grounds)?;
-        let addon = request.intent.verify(&trust, "set an add-on", |action| match action.into_base() {
+        let addon = request.intent.verify(self, &trust, "set an add-on", |action| match action.into_base() {
             Action::ClusterAddonSet { cluster, addon, manifest } => {
                 Some((cluster, addon, Choice::read(&manifest)))
             }
@@ -142,7 +142,7 @@ impl Exec {
         });
         let (cluster, name, choice) = addon.map_err(AccessError::Intent)?;
         let (choice, purpose) = (choice.map_err(AccessError::Intent)?, format!("install {cluster}"));
-        let settings = request.installed.verify(&trust, &purpose, |action| match action.into_base() {
+        let settings = request.installed.verify(self, &trust, &purpose, |action| match action.into_base() {
             Action::ClusterCreate { cluster: of, settings, .. }
             | Action::ClusterUpgrade { cluster: of, settings, .. } => (of == cluster).then_some(settings),
             _ => None,

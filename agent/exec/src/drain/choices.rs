@@ -5,17 +5,19 @@ use qb_model::drain::DrainChoices;
 use qb_model::trust::TrustState;
 
 use crate::access::CitedIntent;
+use crate::exec::Exec;
 
 /// The choices of the policy that the agent presents; none without one.
 ///
 /// # Errors
-/// Owners did not sign it, or it is another kind of intent.
+/// Owners did not sign it, it is outdated, or it is another kind of intent.
 pub(crate) fn verify_policy(
+    exec: &Exec,
     policy: Option<&CitedIntent>,
     trust: &TrustState,
 ) -> Result<DrainChoices, String> {
     let Some(policy) = policy else { return Ok(DrainChoices::default()) };
-    policy.verify(trust, "set the policy for drains", |action| match action {
+    policy.verify(exec, trust, "set the policy for drains", |action| match action {
         Action::DrainSet(choices) => Some(choices),
         _ => None,
     })

@@ -53,6 +53,8 @@ use crate::exec::Exec;
 use crate::exec::{NodeError, OrderError};
 use crate::jobs::order::{HostJob, Lane, LeavingNode, Work};
 use crate::jobs::runner::Task;
+use crate::kube_api::Resource;
+use crate::kubernetes::control_plane::ROLE_LABELS;
 use crate::progress::{StageError, StepError, StepProgress, StepState};
 use crate::watch::connect_balanced;
 use api::NodeApi;
@@ -99,6 +101,8 @@ impl Exec {
         let lowest = floor.for_other(site, me);
         let (release, head) = verify_release(request.order, &request.grounds, &lowest)?;
         floor.record_trust_log(&inner.root, site, head)?;
+        drop(floor);
+        self.check_order_of_other(release.order(), &request.grounds)?;
         let chosen = DrainOptions::new(DrainKind::Detach, release.action().drain_choices(), policy);
         let is_revoked = matches!(release.action(), Action::NodeRevoke { .. });
         Ok(VerifiedDrain { release, options: Options { is_revoked, ..chosen.into() } })
@@ -108,7 +112,7 @@ impl Exec {
         let Some(policy) = &request.drain_policy else { return Ok(DrainChoices::default()) };
         let (charter, trust_log) = (request.grounds.charter.clone(), request.grounds.trust_log.clone());
         let trust = self.admins(&TrustGrounds { charter, trust_log }).map_err(|e| e.to_string())?;
-        choices::verify_policy(Some(policy), &trust)
+        choices::verify_policy(self, Some(policy), &trust)
     }
 
     /// Takes a node out of the cluster. If it has to wait, for instance for a disruption budget, that is reported as
@@ -177,8 +181,18 @@ impl Exec {
         let drain = async {
             // A dead member weakens etcd, so its removal does not queue behind workers.
             let _turn = if member.role == NodeRole::Worker { Some(leaving::TURN.lock().await) } else { None };
-            let mut node =
-                NodeApi::new(connect_balanced(&self.0, &order.cluster).await?, member.host.as_str());
+            let mut api = connect_balanced(&self.0, &order.cluster).await?;
+            // A policy for healing names no node, so the role in the order is only the agent's word.
+            if matches!(release.action(), Action::HealSet(_)) {
+                let object = api.get(&Resource::Nodes.named(member.host.as_str())).await?;
+                if ROLE_LABELS.iter().any(|label| object["metadata"]["labels"][label].is_string()) {
+                    return Err(StepError::new(
+                        format!("{} is a control plane node, which healing never replaces", member.host),
+                        "use `qb cluster detach` to remove it",
+                    ));
+                }
+            }
+            let mut node = NodeApi::new(api, member.host.as_str());
             leaving::drain(&mut node, (&order.cluster, id), options, &file, &on_status).await
         };
         stop.run_until_cancelled(drain).await.ok_or_else(StepError::cancelled)??;

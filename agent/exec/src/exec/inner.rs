@@ -34,6 +34,8 @@ pub(crate) struct Inner {
     /// Locked while an order is carried out.
     pub(crate) running: Arc<tokio::sync::Mutex<()>>,
     pub(super) floor: Mutex<Floor>,
+    /// Locked while a history is read and written.
+    pub(super) history_lock: Mutex<()>,
     pub(super) site: Binding,
     pub(super) waits: Mutex<String>,
     /// The other members of Kubernetes clusters, as the agent reported them last.

@@ -5,6 +5,7 @@
 //! | `mod.rs` | [`Exec`]: opened once, shared by everything else; verification of orders |
 //! | `inner.rs` | the state behind the handle |
 //! | `floor.rs` | the newest order and trust log of this node: older ones are refused |
+//! | `history.rs` | the intents that were verified for each object: older ones are refused |
 //! | `site.rs` | the site that this machine is bound to |
 //! | `clusters.rs` | the clusters on this machine, their units and nodes |
 //! | `control_loop.rs` | the frame of background work: observe, decide, act, report |
@@ -17,6 +18,7 @@ mod clusters;
 pub(crate) mod control_loop;
 mod errors;
 pub(crate) mod floor;
+mod history;
 pub(crate) mod inner;
 pub(crate) mod problems;
 pub(crate) mod site;
@@ -29,10 +31,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use qb_drivers::{PathError, RelPath};
 use qb_model::agent_order::{self, AgentFloor, AgentGrounds, AgentOrder, VerifiedAgentOrder};
-use qb_model::assignment::{self, Assignment, Grounds, VerifiedAssignment};
+use qb_model::assignment::{self, Assignment, AssignmentError, Grounds, VerifiedAssignment};
 use qb_model::ids::{Generation, NodeId, SealKey, SiteId};
 use qb_model::statement::{SealKeyRecord, SignedBytes};
 
+use crate::access::{CitedIntent, TrustGrounds};
 use crate::cluster_dir::CLUSTERS;
 use crate::dir::Dir;
 use crate::jobs::runner::Runner;
@@ -83,6 +86,7 @@ impl Exec {
         let root = Dir::create(&config.root).map_err(error)?;
         root.make_dirs(&clusters).map_err(error)?;
         let floor = Mutex::new(Floor::open(&root)?);
+        history::create(&root).map_err(error)?;
         let supervisor =
             Supervisor::start(config.units, config.stand_in.clone()).map_err(ExecError::Thread)?;
         let units = recorded_units(&root, &clusters).map_err(error)?;
@@ -96,6 +100,7 @@ impl Exec {
             supervisor,
             running,
             floor,
+            history_lock: Mutex::default(),
             site,
             opened,
             waits,
@@ -211,6 +216,8 @@ impl Exec {
         let (verified, head) = assignment::verify(order, grounds, &floor.for_verification(site, node))?;
         floor.record_trust_log(&self.0.root, site, head)?;
         floor.record_node(&self.0.root, node)?;
+        drop(floor);
+        self.check_own_order(verified.assignment(), grounds)?;
         Ok(verified)
     }
 
@@ -227,9 +234,15 @@ impl Exec {
         let mut floor = self.0.floor();
         let trust_head = floor.for_verification(site, node).trust_head;
         let lowest = AgentFloor { site, node, generation, trust_head };
+        let cited =
+            CitedIntent { envelope: grounds.upgrade.0.clone(), cites: order.cites, at: grounds.upgrade.1 };
         let verified = agent_order::verify_agent_order(order, grounds, &lowest)?;
         floor.record_trust_log(&self.0.root, site, verified.trust_head())?;
         floor.record_node(&self.0.root, node)?;
+        drop(floor);
+        let proof = TrustGrounds { charter: grounds.charter.clone(), trust_log: grounds.trust_log.clone() };
+        let trust = self.admins(&proof).map_err(|e| AssignmentError::Trust(e.to_string()))?;
+        cited.open(self, &trust).map_err(|why| AssignmentError::Intent { what: "ordering", why })?;
         Ok(verified)
     }
 

@@ -173,6 +173,10 @@ impl Exec {
         let (order, head) = assignment::verify(request.order, &request.grounds, &lowest)
             .map_err(|e| MintError::Order(e.into()))?;
         floor.record_trust_log(&self.0.root, site, head).map_err(OrderError::from)?;
+        drop(floor);
+        if self.check_order_of_other(order.assignment(), &request.grounds).map_err(OrderError::from)? {
+            return Err(MintError::Refused("the node was revoked"));
+        }
         Recipient::of(order.assignment(), me, &request.seal)
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use qb_drivers::addons::Addon;
 use qb_drivers::marks::NodeMarks;
-use qb_drivers::options::Options;
 use qb_model::action::Action;
 use qb_model::ids::Name;
 use serde::{Deserialize, Serialize};
@@ -35,7 +34,7 @@ pub struct LabelsRequest {
     pub cluster: Name,
     /// Proof of who the administrators are.
     pub grounds: TrustGrounds,
-    /// The signed intents, at most [`LABEL_INTENTS`].
+    /// The newest intent of each object, at most [`LABEL_INTENTS`].
     pub intents: Vec<CitedIntent>,
 }
 
@@ -44,7 +43,8 @@ pub struct LabelsRequest {
 pub struct VerifiedLabels {
     cluster: Name,
     items: Vec<Maintained>,
-    options: Option<Options>,
+    /// Whether the recorded options are to be rolled out.
+    options: bool,
 }
 
 impl Exec {
@@ -60,12 +60,12 @@ impl Exec {
             )));
         }
         let trust = self.admins(&request.grounds)?;
-        let (mut items, mut options) = (Vec::new(), None);
+        let (mut items, mut options) = (Vec::new(), false);
         let purpose = format!("set labels or add-ons of {}", request.cluster);
         for intent in &request.intents {
-            let accepted = intent.verify(&trust, &purpose, |action| match action {
+            let accepted = intent.verify(self, &trust, &purpose, |action| match action {
                 Action::ClusterConfigure(new) if new.cluster == request.cluster => {
-                    options = Some(new.options.into_iter().map(|one| (one.key, one.value)).collect());
+                    options = true;
                     Some(())
                 }
                 other => wanted_by(&request.cluster, other).map(|item| items.push(item)),
@@ -96,8 +96,8 @@ impl Exec {
         let VerifiedLabels { cluster, items, options } = verified;
         self.0.check_not_held()?;
         self.0.check_has_cluster(&cluster)?;
-        if let Some(options) = options {
-            crate::options::publish::publish(&self.0, &cluster, &options).await?;
+        if options {
+            crate::options::publish::publish(&self.0, &cluster).await?;
             if items.is_empty() {
                 return Ok(());
             }

@@ -99,7 +99,7 @@ async fn nothing_is_kept_that_no_admin_signed() {
 async fn where_it_cannot_be_done_it_is_said_with_what_to_do() {
     let machine = Machine::new().await;
     let refused = async |name: Name| {
-        let verified = VerifiedLabels { cluster: name, items: Vec::new(), options: None };
+        let verified = VerifiedLabels { cluster: name, items: Vec::new(), options: false };
         machine.exec.apply_labels(verified, &CancellationToken::new()).await.unwrap_err()
     };
     let elsewhere = refused("clus200".parse().unwrap()).await;

@@ -43,7 +43,7 @@ impl Exec {
         let CordonRequest { cluster, nodes, policy, grounds } = request;
         let refused = |why: String| StepError::new(why, "qb heal status");
         let trust = self.admins(grounds).map_err(|e| refused(e.to_string()))?;
-        let allowed = policy.verify(&trust, "set the healing policy", |action| match action {
+        let allowed = policy.verify(self, &trust, "set the healing policy", |action| match action {
             Action::HealSet(allowed) => Some(allowed),
             _ => None,
         });

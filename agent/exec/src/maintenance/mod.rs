@@ -117,12 +117,14 @@ impl Exec {
     ) -> Result<Run, String> {
         let (node, trust) =
             (self.claim(own).map_err(|e| e.to_string())?, self.admins(grounds).map_err(|e| e.to_string())?);
-        let (order, choices) = intent.verify(&trust, "order maintenance of this machine", |action| {
-            let choices = action.drain_choices();
-            let Action::NodeMaintain(order) = action.into_base() else { return None };
-            order.nodes.contains(&node).then_some((order, choices))
-        })?;
-        let options = DrainOptions::new(DrainKind::Maintenance, choices, verify_policy(policy, &trust)?);
+        let (order, choices) =
+            intent.verify(self, &trust, "order maintenance of this machine", |action| {
+                let choices = action.drain_choices();
+                let Action::NodeMaintain(order) = action.into_base() else { return None };
+                order.nodes.contains(&node).then_some((order, choices))
+            })?;
+        let options =
+            DrainOptions::new(DrainKind::Maintenance, choices, verify_policy(self, policy, &trust)?);
         if order.until_ms <= clock::now() {
             return Err("the order has expired according to this machine's clock".to_owned());
         }

@@ -53,13 +53,13 @@ impl Exec {
     ) -> Result<Option<String>, StepError> {
         let refused = |why: String| StepError::new(why, "qb audit verify");
         let trust = self.admins(grounds).map_err(|e| refused(e.to_string()))?;
-        let upgrade = intent.verify(&trust, "order an upgrade", |action| {
+        let upgrade = intent.verify(self, &trust, "order an upgrade", |action| {
             let choices = action.drain_choices();
             let Action::ClusterUpgrade { cluster, .. } = action.into_base() else { return None };
             Some((cluster, choices))
         });
         let (cluster, choices) = upgrade.map_err(refused)?;
-        let policy = verify_policy(policy, &trust).map_err(refused)?;
+        let policy = verify_policy(self, policy, &trust).map_err(refused)?;
         let options = DrainOptions::new(DrainKind::Upgrade, choices, policy).into();
         self.0.check_has_cluster(&cluster)?;
         let before = self.upgrade_drain()?;

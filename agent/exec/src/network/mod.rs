@@ -53,7 +53,8 @@ impl Exec {
     /// clusters that have no pod network on this machine.
     ///
     /// # Errors
-    /// There are too many members, one has no IP address, or two have the same slot.
+    /// There are too many members, one has no IP address, or two have the same slot. Also if an address differs from
+    /// the recorded one: that member keeps its address then, and the others are updated.
     pub fn peers(&self, peers: &Peers) -> Result<(), String> {
         if peers.members.len() > MEMBERS {
             return Err(format!(
@@ -81,6 +82,7 @@ impl Exec {
         };
         let mut others: Vec<_> = peers.members.iter().filter(|m| m.node != me).map(part).collect();
         others.sort_by_key(|member| member.slot);
+        let differed = self.0.correct_addresses(&peers.cluster, &mut others)?;
         let before = self.0.reported_peers().insert(peers.cluster.clone(), others.clone());
         if before.as_ref() != Some(&others) {
             self.start_network_update(peers.cluster.clone());
@@ -88,6 +90,12 @@ impl Exec {
             if before.is_some() {
                 self.0.options_changed.store(true, std::sync::atomic::Ordering::Relaxed);
             }
+        }
+        if differed {
+            return Err(
+                "a member's address has changed: give it back, or detach the node and attach it again"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ pub(crate) struct VerifiedSetting(Action);
 impl Exec {
     pub(crate) fn verify_setting(&self, request: &SettingRequest) -> Result<VerifiedSetting, AccessError> {
         let (own, trust) = (self.claim(&request.own)?, self.admins(&request.grounds)?);
-        let setting = request.intent.verify(&trust, "configure this machine", |action| {
+        let setting = request.intent.verify(self, &trust, "configure this machine", |action| {
             action.configures(&own).then_some(VerifiedSetting(action))
         });
         setting.map_err(AccessError::Intent)

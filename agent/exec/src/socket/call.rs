@@ -58,7 +58,8 @@ impl<'a> Call<'a> {
         self.run(|progress, stop| run(verified, progress, stop)).await
     }
 
-    async fn verify<V: Send + 'static, E: Display + Send + 'static>(
+    /// Runs a verification, and meanwhile reports that the executor is alive.
+    pub(super) async fn verify<V: Send + 'static, E: Display + Send + 'static>(
         &mut self,
         verify: impl FnOnce(&Exec) -> Result<V, E> + Send + 'static,
     ) -> Result<V, RemoteError> {

@@ -26,7 +26,9 @@ use serde::{Deserialize, Serialize};
 use super::call::{Call, blocking, failed, in_step, refused};
 use super::remote::{Attached, RemoteError, RemoteExec};
 use super::wire::{About, Order, Response, WireError};
-use crate::access::{BindingsRequest, CitedIntent, Credential, CredentialRequest, TrustGrounds};
+use crate::access::{
+    BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,
+};
 use crate::addons::AddonRequest;
 use crate::backup::{BackupRequest, ExportRequest};
 use crate::drain::ReleaseRequest;
@@ -248,6 +250,9 @@ requests! {
             move |exec| exec.verify_setting(&request),
             |setting, _, stop| exec.apply_setting(setting, stop),
         ).await?;
+    /// Records standing orders, revocations and members, so that older ones are refused from now on.
+    Standing(grounds: TrustGrounds, updates: Vec<StandingUpdate>), pub fn record_standing, SILENCE
+        => call.verify(move |exec| exec.record_standing(&grounds, &updates)).await?;
 }
 
 #[cfg(test)]

@@ -20,12 +20,18 @@ const PUBLIC_BYTES: u64 = 16 * 1024;
 /// Runs the action in a helper, and reports its status line.
 pub(super) async fn apply(context: &Context, id: u16, action: &HostAction) -> Result<(), StepError> {
     let helpers = context.inner.helpers()?;
+    let mut step = action.clone();
+    if let HostAction::Network(network) = &mut step {
+        // The members in an order are not signed.
+        let corrected = context.inner.correct_addresses(&context.order.cluster, &mut network.peers);
+        corrected.map_err(|why| StepError::new(why, "it is tried again"))?;
+    }
     let task = Task {
         lane: Lane::Order,
         title: action.word(),
         job: HostJob {
             hidden: context.hidden.clone(),
-            ..HostJob::new(context.order.cluster.clone(), Work::Step(action.clone()))
+            ..HostJob::new(context.order.cluster.clone(), Work::Step(step))
         },
         limit: time_limit(action),
     };

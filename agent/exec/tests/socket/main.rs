@@ -4,6 +4,7 @@
 
 mod forged;
 mod frames;
+mod history;
 mod orders;
 mod program;
 mod releases;

@@ -1,7 +1,7 @@
 //! A site made by hand: charter, trust log, intents, orders, and nodes with keys.
 
 use qb_drivers::bundle::manifest_digest;
-use qb_exec::{MintRequest, Order};
+use qb_exec::{CitedIntent, MintRequest, Order};
 use qb_model::action::{Action, KeyClass, NewKey, NodeRole, Placement};
 use qb_model::assignment::{Assignment, Citation, Grounds, Member, Stage};
 use qb_model::charter::{Charter, CharterBody, Founder};
@@ -100,6 +100,10 @@ impl Signed {
     }
 
     fn envelope(&self, number: u64, action: Action) -> Envelope {
+        self.envelope_by(1, number, action)
+    }
+
+    fn envelope_by(&self, seed: u8, number: u64, action: Action) -> Envelope {
         let trust = replay_log(&self.charter, &self.trust).unwrap();
         let expect = match required(&action).names_trust {
             true => vec![Expect::Trust { hash: trust.head() }],
@@ -119,7 +123,7 @@ impl Signed {
             action,
             note: None,
         };
-        intent.sign(&[&key(1) as &dyn Signer]).unwrap()
+        intent.sign(&[&key(seed) as &dyn Signer]).unwrap()
     }
 
     pub(crate) fn intent(&self, index: u64, action: Action) -> (Vec<u8>, Citation) {
@@ -127,10 +131,20 @@ impl Signed {
         (envelope.to_bytes(), Citation { digest: envelope.digest(), index })
     }
 
+    /// An intent that the owner signed with the key of this seed.
+    pub(crate) fn cited(&self, seed: u8, index: u64, action: Action) -> CitedIntent {
+        let envelope = self.envelope_by(seed, index, action);
+        let cites = Citation { digest: envelope.digest(), index };
+        CitedIntent { envelope: envelope.to_bytes(), cites, at: Millis(NOW) }
+    }
+
     /// Adds an entry to the trust log.
     pub(crate) fn trusts(&mut self, action: Action) {
+        self.trusts_at(2 + self.trust.len() as u64, action);
+    }
+
+    pub(crate) fn trusts_at(&mut self, index: u64, action: Action) {
         let trust = replay_log(&self.charter, &self.trust).unwrap();
-        let index = 2 + self.trust.len() as u64;
         let envelope = self.envelope(index, action);
         verify_logged(&trust, &envelope.to_bytes(), Millis(NOW)).unwrap();
         self.trust.push(TrustEntry {
