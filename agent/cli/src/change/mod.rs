@@ -1,12 +1,13 @@
 //! The path of every change of a site:
 //!
 //! ```text
-//!  author > draft > plan (--plan ends here) > confirm > submit, or relay > outcome
+//!  verified site > author > form, draft > plan (--plan ends here) > confirm > submit, or relay > outcome
 //! ```
 
 pub mod author;
 pub mod confirm;
 pub mod draft;
+mod form;
 pub mod outcome;
 pub mod owners;
 pub mod plan;
@@ -14,7 +15,7 @@ pub mod relay;
 pub mod submit;
 
 use qb_model::Generation;
-use qb_model::action::{Action, Role};
+use qb_model::action::Action;
 use qb_model::care::Task;
 use qb_model::intent::ObjectRef;
 use qb_model::trust::required;
@@ -32,9 +33,9 @@ use confirm::Confirm;
 pub struct Change {
     /// The action.
     pub action: Action,
-    /// Objects that must not have changed since, with the generation that the command has seen.
+    /// Objects that must not have changed since. The generations that are signed are the verified ones.
     pub expect: Vec<(ObjectRef, Generation)>,
-    /// The names of the nodes in the action.
+    /// Names for keys in the action that are not the site's nodes.
     pub hosts: Hosts,
     /// How the user confirms the change.
     pub confirm: Confirm,
@@ -64,11 +65,20 @@ impl Change {
 
     /// Whether the change may evict pods, so that its plan can have warnings about them.
     fn drains(&self) -> bool {
-        match self.action.base() {
+        match self.action.inner() {
             Action::NodeMaintain(order) => order.task.disrupts() && order.task != Task::PowerOff,
             other => matches!(other, Action::ClusterUpgrade { .. } | Action::DrainSet(_)),
         }
     }
+}
+
+/// The code with which the site refused something; empty for other errors.
+fn code(error: &CliError) -> &str {
+    error
+        .reason
+        .as_deref()
+        .or(error.problem.as_ref().map(|problem| problem.code.as_str()))
+        .unwrap_or_default()
 }
 
 impl Session<'_> {
@@ -78,20 +88,12 @@ impl Session<'_> {
     /// The user declined, the site refused, or it cannot be reached.
     pub async fn change(&mut self, change: &Change) -> Result<Option<IntentView>, CliError> {
         let author = self.author().await?;
-        let head = self.api.head().await?;
-        let mut intent = self.draft(change, &author, &head)?;
-        if author.admin.role == Role::Owner && author.has_other_owners {
-            match crate::proof::audit::trust_state(self).await {
-                Ok(trust) => owners::prepare(&mut intent, &trust)?,
-                // A site that is out of reach still takes orders through its relay.
-                Err(error) => self.ctx.out.hint(&format!(
-                    "The site's policy cannot be read: {} If other owners must sign this, they must do so within minutes.",
-                    error.text
-                )),
-            }
-        }
+        let site = self.verified().await?;
+        site.check_complete_for(&change.action)?;
+        let intent = self.intent_for(change, &author, &site).await?;
         if let Some(mode) = self.ctx.globals.plan {
             let plan = self.plan(&intent).await?;
+            self.print_difference(&change.action).await?;
             self.show_plan(&plan, mode, &change.command)?;
             return Ok(None);
         }
@@ -110,18 +112,39 @@ impl Session<'_> {
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
             }
         }
-        let what = sentence::of(&change.action, &change.hosts);
+        let mut hosts = change.hosts.clone();
+        hosts.extend(site.hosts());
         attestation::check_before_signing(self).await?;
-        self.confirm(&author, &what, &change.confirm)?;
-        self.sign_and_send(&intent).await.map(Some).map_err(|error| {
+        self.source().confirm_holders(&site, &change.action).await?;
+        if change.confirm != Confirm::Done {
+            self.print_difference(&change.action).await?;
+        }
+        self.confirm(&author, &sentence::of(&change.action, &hosts), &change.confirm)?;
+        let mut sent = self.sign_and_send(&intent).await;
+        if sent.as_ref().is_err_and(|error| form::needs_whole(&site, &intent.action, code(error))) {
+            let whole = self.whole_intent(change, &author, &site)?;
+            sent = self.sign_and_send(&whole).await;
+        }
+        sent.map(Some).map_err(|error| {
             // Somebody else changed the object in the meantime: the user should see the new plan first.
-            let stale = error.reason.as_deref() == Some("stale_generation");
+            let stale = matches!(code(&error), "stale_generation" | "conflict");
             if stale { error.remedy(format!("{} --plan", change.command)) } else { error }
         })
     }
-}
 
-impl Session<'_> {
+    /// Prints on stderr what an action changes, old and new. Whoever is asked sees it even with `--quiet`.
+    ///
+    /// # Errors
+    /// See [`Self::verified`].
+    pub async fn print_difference(&self, action: &Action) -> Result<(), CliError> {
+        let (out, globals) = (&self.ctx.out, &self.ctx.globals);
+        let asks = self.ctx.can_prompt() && !globals.yes && globals.plan.is_none();
+        for line in self.verified().await?.difference_lines(action) {
+            if asks { out.print_err(&line) } else { out.hint(&line) }
+        }
+        Ok(())
+    }
+
     /// Signs a change that is done once it is accepted, and says `done`. Returns whether it was signed, not just planned.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
 use crate::local::files;
 use crate::local::memory::SeenHead;
+use crate::proof::verified::Need;
 use crate::text::clean;
 
 use super::outcome::verdict;
@@ -19,6 +20,9 @@ use super::outcome::verdict;
 const REQUEST_WAIT: Duration = Duration::from_secs(20);
 /// How long `qb` waits for the outcome in all.
 pub(crate) const OUTCOME_WAIT: Duration = Duration::from_secs(60);
+
+/// How long `qb` tries to read the record of an accepted intent.
+const READ_BACK: Duration = Duration::from_secs(10);
 
 /// After this long without an outcome, a hint names the likely cause.
 const SLOW: Duration = Duration::from_secs(3);
@@ -102,6 +106,7 @@ impl Session<'_> {
     /// # Errors
     /// The site refused the intent, needs more signatures, or cannot be reached.
     pub async fn deliver(&self, envelope: Vec<u8>, digest: &Digest) -> Result<IntentView, CliError> {
+        *self.pinned.lock().await = None;
         if self.at_relay() {
             return self.deliver_by_relay(envelope, digest).await;
         }
@@ -127,7 +132,12 @@ impl Session<'_> {
             view = self.wait_for_signatures(view, limit).await?;
         }
         verdict(&view)?;
-        if let (Some(_), Ok(head)) = (view.index, self.api.head().await) {
+        // The intent is accepted even if the door goes away now, as after an order to switch off.
+        let source = self.source();
+        if let Some(index) = view.index
+            && let Ok(Ok(site)) = tokio::time::timeout(READ_BACK, source.load(Need::Record(index))).await
+        {
+            let head = site.head;
             // A node that lags behind must not replace newer knowledge.
             self.remember(|m| {
                 if m.head.is_none_or(|known| known.index <= head.index) {

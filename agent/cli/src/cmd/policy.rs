@@ -71,7 +71,7 @@ pub async fn run(session: &mut Session<'_>, verb: PolicyCommand) -> Result<(), C
         PolicyCommand::Show if ctx.out.documents() => ctx.out.document(&policy),
         PolicyCommand::Show => ctx.out.print(&policy_page(&policy)),
         PolicyCommand::Set(args) => {
-            let nodes = session.api.nodes().await?;
+            let nodes = super::checked::nodes(session).await?;
             let changed = with_changes(policy, &args, |name| find(&nodes, name).map(|n| n.id))?;
             let change = Change::new(Action::PolicySet { policy: changed }, command_line(&args));
             if let Some(view) = session.change(&change).await? {

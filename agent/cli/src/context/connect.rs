@@ -72,7 +72,14 @@ impl Ctx {
     ) -> Result<Session<'_>, CliError> {
         let client = self.client(&current, doors, &mut key).await?;
         let id = current.config.id;
-        Ok(Session { ctx: self, site: current, api: Api::new(client, id), proven: Mutex::default(), key })
+        Ok(Session {
+            ctx: self,
+            site: current,
+            api: Api::new(client, id),
+            proven: Mutex::default(),
+            pinned: Mutex::default(),
+            key,
+        })
     }
 
     /// Connects to the first door that answers, and logs in where that is required. `key` is decrypted if needed and

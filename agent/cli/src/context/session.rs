@@ -1,6 +1,7 @@
 //! A connection to one site, with the key that signs for it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use qb_model::NodeId;
 use tokio::sync::Mutex;
@@ -12,6 +13,7 @@ use crate::door::Door;
 use crate::error::CliError;
 use crate::local::keyfile::Kind;
 use crate::local::memory::Memory;
+use crate::proof::verified::Snapshot;
 
 use super::{Ctx, CurrentSite, Key};
 
@@ -25,6 +27,8 @@ pub struct Session<'a> {
     pub api: Api,
     /// Members of the site according to the verified log; empty until it is needed.
     pub(crate) proven: Mutex<BTreeSet<NodeId>>,
+    /// What the next intent is built from; none until it is needed.
+    pub(crate) pinned: Mutex<Option<Arc<Snapshot>>>,
     pub(crate) key: Option<Key>,
 }
 
@@ -33,7 +37,7 @@ impl<'a> Session<'a> {
     pub fn offline(ctx: &'a Ctx, current: CurrentSite, door: Door) -> Self {
         let target = Target { door, site: current.config.id, memory: Memory::default() };
         let api = Api::new(Client::closed(target, ctx.out.clone()), current.config.id);
-        Self { ctx, site: current, api, proven: Mutex::default(), key: None }
+        Self { ctx, site: current, api, proven: Mutex::default(), pinned: Mutex::default(), key: None }
     }
 }
 
@@ -78,10 +82,6 @@ impl Session<'_> {
     /// # Errors
     /// It cannot be read or written.
     pub fn remember(&self, change: impl FnOnce(&mut Memory)) -> Result<(), CliError> {
-        let path = self.ctx.paths.memory(&self.site.name);
-        let mut memory = Memory::load(&path)?;
-        let before = memory.clone();
-        change(&mut memory);
-        if memory == before { Ok(()) } else { memory.save(&path) }
+        Memory::update(&self.ctx.paths.memory(&self.site.name), change)
     }
 }

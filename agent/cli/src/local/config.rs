@@ -114,6 +114,11 @@ impl Paths {
         self.folder().join(format!("known/{site}.json"))
     }
 
+    /// The cache of what `qb` has verified of a site.
+    pub fn verified(&self, site: &Name) -> PathBuf {
+        self.folder().join(format!("known/{site}.verified"))
+    }
+
     /// The join token of the invitation that `qb up` prints.
     pub fn invitation_token(&self, site: &Name) -> PathBuf {
         self.folder().join(format!("known/{site}.token"))
@@ -130,8 +135,14 @@ impl Paths {
     }
 
     /// The files that `qb` keeps under a site's name, keys apart.
-    pub fn of_site(&self, site: &Name) -> [PathBuf; 4] {
-        [self.charter(site), self.memory(site), self.names(site), self.invitation_token(site)]
+    pub fn of_site(&self, site: &Name) -> [PathBuf; 5] {
+        [
+            self.charter(site),
+            self.memory(site),
+            self.names(site),
+            self.invitation_token(site),
+            self.verified(site),
+        ]
     }
 
     /// Deletes them, so that another site can have the name.

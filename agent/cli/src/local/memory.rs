@@ -88,6 +88,17 @@ impl Memory {
         files::write(path, &bytes, 0o600, false)
     }
 
+    /// Changes the file.
+    ///
+    /// # Errors
+    /// It cannot be read or written.
+    pub fn update(path: &Path, change: impl FnOnce(&mut Self)) -> Result<(), CliError> {
+        let mut memory = Self::load(path)?;
+        let before = memory.clone();
+        change(&mut memory);
+        if memory == before { Ok(()) } else { memory.save(path) }
+    }
+
     /// Remembers the signed state that a door showed, unless it is older than the known one or contradicts it.
     pub fn record(&mut self, door: &str, state: &Attested) {
         attest::Memory::advance(&mut self.attested, state);

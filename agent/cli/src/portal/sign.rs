@@ -20,9 +20,12 @@ use qb_portal::view::Problem;
 use serde::Deserialize;
 
 use crate::change::author::Author;
+use crate::client::Client;
+use crate::error::{CliError, Exit};
 use crate::local::keyfile::Kind;
 use crate::out::intent::fields;
-use crate::sentence::{self, Hosts};
+use crate::proof::verified::{Need, Snapshot, Source};
+use crate::sentence;
 use crate::text::{Clock, clean};
 
 use super::Portal;
@@ -61,7 +64,7 @@ pub fn check(payload: &[u8], site: SiteId, by: &Name, approves: bool) -> Answer<
         return Err(no(format!("The intent is by {}, and this portal signs as {by}: {why}.", intent.by)));
     }
     // A site accepts any text as its window, and machines would then wait for ever.
-    if let Action::MaintenanceSet(policy) = &intent.action
+    if let Action::MaintenanceSet(policy) = intent.action.inner()
         && !policy.window.is_empty()
     {
         Window::parse(&policy.window).map_err(|e| no(format!("Invalid maintenance window: {e}.")))?;
@@ -69,10 +72,13 @@ pub fn check(payload: &[u8], site: SiteId, by: &Name, approves: bool) -> Answer<
     Ok(intent)
 }
 
-/// The question on the terminal, made from the signed bytes alone. Nodes are named by their keys, since their names
-/// come from the site's API. The intent of another administrator is printed in full, as `qb intent approve` does.
-pub fn question(intent: &Intent, author: &Author, site: &Name, clock: &Clock) -> String {
-    let what = sentence::of(&intent.action, &Hosts::new());
+/// The question on the terminal, made from the signed bytes and the verified site. The intent of another administrator
+/// is printed in full, as `qb intent approve` does.
+pub fn question(intent: &Intent, author: &Author, site: &Name, verified: &Snapshot, clock: &Clock) -> String {
+    let what = sentence::of(&intent.action, &verified.hosts());
+    let warnings = verified.warning.iter().chain(&verified.incomplete).cloned();
+    let lines = verified.difference_lines(&intent.action).into_iter().chain(warnings);
+    let changes: String = lines.map(|line| line + "\n").collect();
     let (asks, sign, whose) = if intent.by == author.admin.admin {
         ("The web portal requests a signature".to_owned(), "Sign", String::new())
     } else {
@@ -82,7 +88,7 @@ pub fn question(intent: &Intent, author: &Author, site: &Name, clock: &Clock) ->
     };
     let note = intent.note.as_ref().map(|n| format!("\n  note     {}", clean(n))).unwrap_or_default();
     format!(
-        "{asks}\n  order    {}\n  action   {}\n  id       {}\n  expires  {}{note}\n{sign} as {} ({}, {}) for site {site}: {}{whose}",
+        "{asks}\n  order    {}\n  action   {}\n  id       {}\n  expires  {}{note}\n{changes}{sign} as {} ({}, {}) for site {site}: {}{whose}",
         clean(&what),
         intent.action.name(),
         intent.id,
@@ -104,6 +110,28 @@ impl Portal {
         let opened = self.ctx.key_name(&self.site);
         let opened = opened.and_then(|name| self.ctx.open_key(&name, Kind::Admin, &self.site.name));
         Ok(key.insert(opened.map_err(problem)?).public)
+    }
+
+    /// Verifies the site as a command does before it signs, independently of what the page has verified.
+    async fn verified(&self, action: &Action) -> Result<Snapshot, CliError> {
+        let is_logged_out =
+            |error: &CliError| error.problem.as_ref().is_some_and(|problem| problem.status == 401);
+        let client = self.client().await;
+        match self.verified_at(&client, action).await {
+            Err(error) if error.exit == Exit::Unreachable || is_logged_out(&error) => {
+                let client = self.reconnect(&client).await?;
+                self.verified_at(&client, action).await
+            }
+            result => result,
+        }
+    }
+
+    async fn verified_at(&self, client: &Client, action: &Action) -> Result<Snapshot, CliError> {
+        let source = Source { ctx: &self.ctx, site: &self.site, client };
+        let site = source.load(Need::Latest).await?;
+        site.check_complete_for(action)?;
+        source.confirm_holders(&site, action).await?;
+        Ok(site)
     }
 
     async fn signed(&self, payload: Vec<u8>) -> Answer<Vec<u8>> {
@@ -131,7 +159,8 @@ pub(super) async fn sign(State(portal): State<Arc<Portal>>, request: Request) ->
     let payload = STANDARD.decode(&form.payload).map_err(|e| malformed(&e))?;
     let intent = check(&payload, current.config.id, &portal.author.admin.admin, form.approves)?;
     let turn = Arc::clone(&portal.turn).try_lock_owned().map_err(|_| Problem::busy("questions", 1))?;
-    let asked = question(&intent, &portal.author, &current.name, &portal.ctx.out.clock());
+    let verified = portal.verified(&intent.action).await.map_err(problem)?;
+    let asked = question(&intent, &portal.author, &current.name, &verified, &portal.ctx.out.clock());
     let asking = Arc::clone(&portal);
     // The question stays open until it is answered, even if the page disconnects.
     let answer = tokio::task::spawn_blocking(move || {

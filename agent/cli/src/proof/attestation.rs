@@ -9,6 +9,7 @@ use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::local::memory::Memory;
 use crate::out::paint::Tone;
+use crate::proof::verified::Source;
 use crate::text::{Clock, age, count};
 
 /// What a door returned.
@@ -127,16 +128,17 @@ pub(crate) fn remember(memory: &mut Memory, rows: &[DoorRow]) {
     }
 }
 
-/// Checks the door of a session, and remembers its state.
-async fn check_current_door(session: &Session<'_>) -> Result<DoorRow, CliError> {
-    let door = session.api.client.door().to_string();
-    let shown = match session.api.attestation().await {
-        Ok(document) => read(session.site.config.id, &document),
-        Err(error) => DoorState::Unavailable(error.text),
+/// Checks what a door returned, and remembers its state.
+fn check_door(source: &Source<'_>, answer: &Result<Attestation, CliError>) -> Result<DoorRow, CliError> {
+    let shown = match answer {
+        Ok(document) => read(source.site.config.id, document),
+        Err(error) => DoorState::Unavailable(error.text.clone()),
     };
-    let memory = Memory::load(&session.ctx.paths.memory(&session.site.name))?;
-    let rows = check_all(vec![(door, shown)], &memory, session.ctx.out.clock().now);
-    session.remember(|memory| remember(memory, &rows))?;
+    let mut rows = Vec::new();
+    Memory::update(&source.ctx.paths.memory(&source.site.name), |memory| {
+        rows = check_all(vec![(source.client.door().to_string(), shown)], memory, source.ctx.out.clock().now);
+        remember(memory, &rows);
+    })?;
     rows.into_iter().next().ok_or_else(|| CliError::failed("No door was checked."))
 }
 
@@ -148,46 +150,48 @@ pub async fn status_line(session: &Session<'_>, site: &SiteView) -> Result<(Tone
     if !site.founded {
         return Ok((Tone::Unknown, "the site is not founded yet".to_owned()));
     }
-    let row = check_current_door(session).await?;
+    let row = check_door(&session.source(), &session.api.attestation().await)?;
     Ok(match &row.verdict {
         Some(verdict) => (tone(verdict), words(verdict, &session.ctx.out.clock())),
         None => (Tone::Unknown, "unverified: this machine returns no signed state".to_owned()),
     })
 }
 
-/// Checks the state of the site before something is signed. An old or unsigned state causes a warning only, since the
+/// Returns the door's valid checkpoint and a warning. An old or unsigned state causes a warning only, since the
 /// site refuses intents that rest on a wrong history.
 ///
 /// # Errors
 /// The state was rolled back, or contradicts what this computer has seen.
-pub async fn check_before_signing(session: &Session<'_>) -> Result<(), CliError> {
-    let row = check_current_door(session).await?;
-    let clock = session.ctx.out.clock();
-    match &row.verdict {
+pub(crate) fn check_for_signing(
+    source: &Source<'_>,
+    answer: &Result<Attestation, CliError>,
+) -> Result<(Option<Attested>, Option<String>), CliError> {
+    let DoorRow { door, shown, verdict } = check_door(source, answer)?;
+    let clock = source.ctx.out.clock();
+    let warning = match &verdict {
         Some(verdict) if verdict.forbids_signing() => {
-            let text = format!("{}: {}. Nothing was signed.", row.door, words(verdict, &clock));
-            Err(CliError::refused(text).remedy("qb site verify"))
+            let text = format!("{door}: {}. Nothing was signed.", words(verdict, &clock));
+            return Err(CliError::refused(text).remedy("qb site verify"));
         }
         Some(Verdict::StaleSince(at)) => {
-            session.ctx.out.hint(&format!(
-                "The state of the site at {} is outdated since {}.",
-                row.door,
-                clock.moment(*at)
-            ));
-            Ok(())
+            Some(format!("The state of the site at {door} is outdated since {}.", clock.moment(*at)))
         }
-        Some(Verdict::Verified { .. }) => Ok(()),
+        Some(Verdict::Verified { .. }) => None,
         None | Some(Verdict::Unverified(Unverified::None)) => {
             // Suspicious if the site returned signed states before: somebody may have removed them.
-            let memory = Memory::load(&session.ctx.paths.memory(&session.site.name))?;
-            if memory.attested.is_some() {
-                session.ctx.out.hint(&format!("{} no longer returns a signed state of the site.", row.door));
-            }
-            Ok(())
+            let memory = Memory::load(&source.ctx.paths.memory(&source.site.name))?;
+            memory.attested.map(|_| format!("{door} no longer returns a signed state of the site."))
         }
-        Some(verdict) => {
-            session.ctx.out.hint(&sentence(&format!("{}: {}", row.door, words(verdict, &clock))));
-            Ok(())
-        }
-    }
+        Some(verdict) => Some(sentence(&format!("{door}: {}", words(verdict, &clock)))),
+    };
+    Ok((if let DoorState::Signed(state) = shown { Some(*state) } else { None }, warning))
+}
+
+/// Prints the warning about the door's checkpoint, if there is one.
+///
+/// # Errors
+/// See [`Session::verified`].
+pub async fn check_before_signing(session: &Session<'_>) -> Result<(), CliError> {
+    session.verified().await?.warning.iter().for_each(|warning| session.ctx.out.hint(warning));
+    Ok(())
 }

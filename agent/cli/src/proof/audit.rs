@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_model::action::Action;
-use qb_model::chain::{AuditKind, AuditRecord, ChainProof, verify_chain};
+use qb_model::chain::{AuditRecord, ChainProof, verify_chain};
 use qb_model::charter::Charter;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::outcome::Outcome;
-use qb_model::trust::{self, TrustEntry, TrustState, required};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::trust::TrustState;
 use qb_model::{NodeId, SiteId};
 use qb_portal::view::AuditExport;
 
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::local::memory::{Memory, SeenHead};
+use crate::proof::verified::Need;
 use crate::text::{count, short_hash};
 
 /// Decodes the records of an exported log.
@@ -74,45 +76,14 @@ pub fn verify(export: &AuditExport, site: Option<SiteId>) -> Result<ChainProof, 
 /// # Errors
 /// The log is not valid.
 pub fn roster(export: &AuditExport, site: SiteId) -> Result<BTreeSet<NodeId>, CliError> {
-    let mut nodes = BTreeSet::new();
-    if export.records.is_empty() {
-        return Ok(nodes);
-    }
-    verify(export, Some(site))?;
+    let mut verified = VerifiedSite::new(&charter(export, Some(site))?);
     for record in records(export)? {
-        if record.kind == AuditKind::TokenEntry
-            && let Ok(entry) = qb_model::token::Entry::open(&record.body)
-        {
-            // The verification has checked that the token was valid and had a use left.
-            nodes.insert(entry.node());
-            continue;
-        }
-        let ordered = matches!(record.kind, AuditKind::Intent | AuditKind::Approval);
-        if !ordered || !matches!(record.outcome, Some(Outcome::Accepted { .. })) {
-            continue;
-        }
-        let intent = Envelope::parse(&record.body).ok().and_then(|e| Intent::parse(e.payload()).ok());
-        match intent.map(|intent| intent.action) {
-            Some(Action::SiteFound { nodes: let_in } | Action::NodeAuthorize { nodes: let_in }) => {
-                nodes.extend(let_in.iter().map(|n| n.node));
-            }
-            Some(Action::SiteRestore { node, .. }) => {
-                nodes.insert(node);
-            }
-            Some(Action::NodeRevoke { node, .. }) => {
-                nodes.remove(&node);
-            }
-            _ => {}
-        }
+        verified.apply(&record).map_err(|e| CliError::failed(sentence(&e.to_string())))?;
     }
-    Ok(nodes)
-}
-
-/// Whether the intent of a record changes administrators, keys or policy.
-fn changes_trust(record: &AuditRecord) -> bool {
-    let envelope = Envelope::parse(&record.body);
-    let intent = envelope.ok().and_then(|e| Intent::parse(e.payload()).ok());
-    intent.is_some_and(|intent| required(&intent.action).trust)
+    if verified.head.hash != export.head {
+        return Err(CliError::failed("The log ends before its head."));
+    }
+    Ok(verified.nodes.into_keys().collect())
 }
 
 /// Checks that a log contains the head that this computer has seen before.
@@ -164,43 +135,23 @@ pub fn check_grown(export: &AuditExport, known: Option<SeenHead>) -> Result<Opti
 /// # Errors
 /// The site cannot be reached, or its log is not valid.
 pub async fn trust_state(session: &Session<'_>) -> Result<TrustState, CliError> {
-    let charter = session.ctx.charter(&session.site)?;
-    let export = session.api.audit().await?;
-    let mut trust = TrustState::from_charter(&charter);
-    if export.records.is_empty() {
-        return Ok(trust);
-    }
-    verify(&export, Some(session.site.config.id))?;
-    for record in records(&export)? {
-        if !matches!(record.outcome, Some(Outcome::Accepted { .. })) {
-            continue;
-        }
-        if record.kind != AuditKind::Recovery && !changes_trust(&record) {
-            continue;
-        }
-        let (parent, digest, index, log_time) = (trust.head(), record.digest, record.index, record.log_time);
-        let entry = TrustEntry { parent, digest, index, log_time, envelope: record.body };
-        trust::step(&mut trust, &entry)
-            .map_err(|e| CliError::failed(sentence(&format!("entry {index}: {e}"))))?;
-    }
-    Ok(trust)
+    Ok(session.verified().await?.trust.clone())
 }
 
 impl Session<'_> {
     /// The members of the site according to its verified log. If the log is not available: the nodes that this
     /// computer authorized.
     pub(crate) async fn roster(&self) -> Result<BTreeSet<NodeId>, CliError> {
-        let export = self.api.audit().await;
-        let proven = export.and_then(|e| roster(&e, self.site.config.id));
-        match proven {
-            Ok(roster) => Ok(roster),
+        let mut known = Memory::load(&self.ctx.paths.memory(&self.site.name))?.nodes;
+        match self.source().load(Need::Latest).await {
+            Ok(site) => {
+                known.retain(|node| site.incomplete.is_some() && !site.revoked.contains_key(node));
+                known.extend(site.nodes.keys());
+            }
             Err(error) => {
-                let known = Memory::load(&self.ctx.paths.memory(&self.site.name))?.nodes;
-                if known.is_empty() {
-                    self.ctx.out.trace(&format!("cannot read the members from the log: {}", error.text));
-                }
-                Ok(known)
+                self.ctx.out.trace(&format!("cannot read the members from the log: {}", error.text))
             }
         }
+        Ok(known)
     }
 }

@@ -3,3 +3,4 @@
 pub mod attestation;
 pub mod audit;
 pub mod receipt;
+pub mod verified;

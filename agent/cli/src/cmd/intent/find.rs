@@ -3,11 +3,16 @@
 use std::time::Duration;
 
 use qb_model::Digest;
+use qb_model::dsse::Purpose;
+use qb_model::envelope::Envelope;
+use qb_model::intent::Intent;
+use qb_portal::paths;
 use qb_portal::view::IntentView;
 
 use crate::context::session::Session;
-use crate::error::CliError;
+use crate::error::{CliError, sentence};
 use crate::local::files;
+use crate::proof::audit;
 use crate::text::{begins, clean, plural};
 
 /// Longest signed intent in bytes.
@@ -49,12 +54,72 @@ pub async fn resolve(session: &Session<'_>, text: &str) -> Result<IntentView, Cl
     session.verified_view(find(&intents, text)?.clone()).await
 }
 
-/// The digest of an intent. A whole digest is not looked up, since the intent may not have reached the site yet.
-pub(super) async fn digest_of(session: &Session<'_>, text: &str) -> Result<Digest, CliError> {
-    match text.parse::<Digest>() {
-        Ok(digest) => Ok(digest),
-        Err(_) => Ok(resolve(session, text).await?.digest),
+/// Parses a signed intent. Its signatures are not checked.
+pub(super) fn parse(bytes: &[u8]) -> Result<(Envelope, Intent), CliError> {
+    let wrong = |e: &dyn std::fmt::Display| CliError::usage(sentence(&e.to_string()));
+    let envelope = Envelope::parse(bytes).map_err(|e| wrong(&e))?;
+    if envelope.purpose() != Purpose::Intent {
+        return Err(CliError::usage(format!("The file contains {}, not an intent.", envelope.purpose())));
     }
+    let intent = Intent::parse(envelope.payload()).map_err(|e| wrong(&e))?;
+    Ok((envelope, intent))
+}
+
+/// The one intent among these whose own id or digest begins with the text.
+fn only_match<'a>(
+    envelopes: impl Iterator<Item = &'a Vec<u8>>,
+    text: &str,
+) -> Result<Option<(Envelope, Intent)>, CliError> {
+    let upper = text.to_ascii_uppercase();
+    let mut found: Vec<_> = envelopes.filter_map(|bytes| parse(bytes).ok()).collect();
+    found.retain(|(envelope, intent)| {
+        intent.id.as_str().starts_with(&upper) || begins(&envelope.digest(), text)
+    });
+    if found.len() > 1 {
+        let text = format!("{} matches {}.", clean(text), plural(found.len(), "intent"));
+        return Err(CliError::usage(text).remedy("type the whole id or digest"));
+    }
+    Ok(found.pop())
+}
+
+/// Finds an intent among those that wait for signatures according to the verified log.
+pub(super) async fn find_pending(
+    session: &Session<'_>,
+    text: &str,
+) -> Result<Option<(Envelope, Intent)>, CliError> {
+    let site = session.verified().await?;
+    only_match(site.pending.values(), text)
+}
+
+/// The digest of an intent, computed here from bytes that have the typed id. A whole digest is not looked up, since the
+/// intent may not have reached the site yet.
+pub(super) async fn digest_of(session: &Session<'_>, text: &str) -> Result<Digest, CliError> {
+    if let Ok(digest) = text.parse::<Digest>() {
+        return Ok(digest);
+    }
+    if let Some((envelope, _)) = find_pending(session, text).await? {
+        return Ok(envelope.digest());
+    }
+    if let Some(stored) = read_envelope(session, text)? {
+        return Ok(parse(&stored)?.0.digest());
+    }
+    // The door only says where to read. The site releases no intent that it does not hold.
+    let listed = session.api.intents().await?;
+    let view = find(&listed, text)?;
+    let records = match view.index {
+        Some(index) => {
+            audit::records(&session.api.client.get(&paths::audit(&session.api.site, index, 1)).await?)?
+        }
+        None => Vec::new(),
+    };
+    let found = only_match(records.iter().map(|record| &record.body), text)?;
+    found.map(|(envelope, _)| envelope.digest()).filter(|digest| *digest == view.digest).ok_or_else(|| {
+        CliError::refused(format!(
+            "Cannot verify which intent has the id {}. Nothing was signed.",
+            clean(text)
+        ))
+        .remedy("type its whole digest, which its author was shown")
+    })
 }
 
 /// Reads a signed intent from a file, or by the beginning of its id from those that are stored on this computer.

@@ -109,7 +109,7 @@ pub async fn run(ctx: &Ctx, verb: RecoveryCommand) -> Result<(), CliError> {
     match verb {
         RecoveryCommand::Show => {
             let trust = audit::trust_state(&session).await?;
-            let now = session.api.head().await?.log_time;
+            let now = session.verified().await?.time;
             show(ctx, &trust, now)
         }
         RecoveryCommand::Set(args) => {

@@ -99,7 +99,7 @@ pub fn document(
 
 pub(super) async fn replace(session: &Session<'_>, args: &UseArgs) -> Result<(), CliError> {
     let trust = audit::trust_state(session).await?;
-    let time = session.api.head().await?.log_time;
+    let time = session.verified().await?.time;
     let recovery = if args.recovery_keys.is_empty() {
         trust.recovery(time).cloned()
     } else {
@@ -122,7 +122,7 @@ pub(super) async fn sign(session: &Session<'_>, file: &Path, with: &Name) -> Res
     let mut envelope = Envelope::parse(&files::read(file, ENVELOPE)?).map_err(|e| wrong(&e))?;
     let document = TrustRecover::read(&envelope).map_err(|e| wrong(&e))?;
     let trust = audit::trust_state(session).await?;
-    let time = session.api.head().await?.log_time;
+    let time = session.verified().await?.time;
     confirm(session, &describe(&document))?;
     with_key(session, with, |secret| envelope.approve(secret))?;
     finish(session, &trust, time, &envelope, file).await

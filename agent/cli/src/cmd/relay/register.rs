@@ -105,7 +105,7 @@ pub(super) async fn register_site(
 ) -> Result<(), CliError> {
     let charter = session.ctx.charter(&session.site)?;
     let plans = session.ctx.globals.plan.is_some();
-    if session.api.head().await?.index == 0 {
+    if session.verified().await?.anchor().index == 0 {
         if plans {
             return print_plan(session.ctx, &session.site, url, org);
         }
@@ -121,7 +121,7 @@ pub(super) async fn register_site(
         trust = audit::trust_state(session).await?;
         while trust.log().iter().all(|entry| entry.digest != view.digest) && started.elapsed() < LOG_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(200)).await;
-            trust = audit::trust_state(session).await?;
+            trust = session.refresh_verified().await?.trust.clone();
         }
     }
     if plans {

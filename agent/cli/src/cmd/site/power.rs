@@ -3,7 +3,6 @@
 use qb_model::action::Action;
 use qb_model::care::{Maintenance, Task};
 use qb_model::plan::maintenance::POWER_OFF_LIFE_MS;
-use qb_portal::view::NodeState;
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
@@ -13,21 +12,18 @@ use crate::text::{now, plural, typed_command};
 
 /// Orders all machines to switch off. Nothing is waited for: the door goes, too.
 pub(super) async fn switch_off(session: &mut Session<'_>) -> Result<(), CliError> {
-    let mut nodes = session.api.nodes().await?;
-    nodes.retain(|node| !matches!(node.state, NodeState::Waiting | NodeState::Revoked));
-    nodes.sort_by_key(|node| node.id);
+    let site = session.verified().await?;
     let order = Maintenance {
         name: "power-off".parse().map_err(|e: qb_model::IdError| CliError::failed(e.to_string()))?,
         task: Task::PowerOff,
-        nodes: nodes.iter().map(|node| node.id).collect(),
+        nodes: site.nodes.keys().copied().collect(),
         batch: 1,
         window: String::new(),
         until_ms: now().plus(POWER_OFF_LIFE_MS),
         every_days: 0,
     };
     let mut change = Change::new(Action::NodeMaintain(order), typed_command());
-    change.hosts.extend(nodes.iter().map(|node| (node.id, node.name.clone())));
     change.confirm = Confirm::Type(session.site.name.to_string());
-    let done = format!("switching off {}: workers first, voters last", plural(nodes.len(), "machine"));
+    let done = format!("switching off {}: workers first, voters last", plural(site.nodes.len(), "machine"));
     session.set(&change, &done).await.map(drop)
 }

@@ -9,6 +9,7 @@ use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::paint::{Paint, Tone};
 use crate::out::table::{Cell, Column, Table};
+use crate::proof::verified::{Need, Snapshot};
 use crate::text::{clean, count, names};
 
 /// `qb site recover`.
@@ -33,7 +34,11 @@ pub struct RecoverArgs {
 /// There is nothing to recover, a voter may come back, the site refuses, or the user declines.
 pub async fn run(session: &mut Session<'_>, args: &RecoverArgs) -> Result<(), CliError> {
     let out = &session.ctx.out;
-    let view = session.api.recovery().await?;
+    let mut view = session.api.recovery().await?;
+    if view.refused.is_none() {
+        let site = session.pin(Need::Survivor).await?;
+        check(&mut view, &site)?;
+    }
     let plans = session.ctx.globals.plan.is_some();
     if plans && out.documents() {
         return out.document(&view);
@@ -67,6 +72,27 @@ pub async fn run(session: &mut Session<'_>, args: &RecoverArgs) -> Result<(), Cl
     let host = view.members.iter().find(|m| m.carries).map(|m| m.host.to_string()).unwrap_or_default();
     let what = format!("{host} continues the site in epoch {}", view.epoch);
     session.finish(&done, &what, Some("qb site status"))
+}
+
+/// Replaces the epoch and the names by verified ones. Which members answer, and how long their logs are, only the door
+/// can observe.
+fn check(view: &mut RecoveryView, site: &Snapshot) -> Result<(), CliError> {
+    view.epoch = site.trust.epoch() + 1;
+    let hosts = site.hosts();
+    let members = view.members.iter_mut().map(|member| (member.node, &mut member.host));
+    for (node, host) in members.chain(view.fenced.iter_mut().map(|voter| (voter.node, &mut voter.host))) {
+        *host = match hosts.get(&node) {
+            Some(name) => name.clone(),
+            None if site.incomplete.is_some() => qb_model::words::fingerprint(&node.0).parse()?,
+            None => {
+                let text = format!(
+                    "The log of this machine does not prove that {host} is a member. Nothing was signed."
+                );
+                return Err(CliError::refused(text).remedy("connect to another machine with --door"));
+            }
+        };
+    }
+    Ok(())
 }
 
 /// The change that the user has seen in the table.

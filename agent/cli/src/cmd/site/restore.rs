@@ -6,7 +6,7 @@ use qb_model::Name;
 use qb_model::action::Action;
 use qb_model::backup::{Backup, MAX_BYTES};
 use qb_model::state::SiteState;
-use qb_portal::view::{AdminKeyView, AdminView, RestoreView};
+use qb_portal::view::RestoreView;
 
 use crate::change::Change;
 use crate::change::author::Author;
@@ -14,7 +14,7 @@ use crate::change::confirm::Confirm;
 use crate::cmd::backup::show;
 use crate::context::Ctx;
 use crate::context::session::Session;
-use crate::error::{CliError, sentence};
+use crate::error::CliError;
 use crate::local::{files, sealed};
 use crate::sentence;
 use crate::text::{clean, names};
@@ -64,11 +64,20 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     };
     let backup = verify(current.config.id, &content)?;
     let mut session = ctx.session().await?;
-    let view = session.api.send_backup(content.into()).await?;
+    let mut view = session.api.send_backup(content.into()).await?;
     if view.backup != backup.digest {
         return Err(CliError::failed(
             "The backup that the machine received differs from the one that was sent.",
         ));
+    }
+    // The machine may be new, and others may know a later epoch: the backup can only rule answers out.
+    if view.epoch <= backup.state.epoch() || backup.state.tombstones().contains_key(&view.node) {
+        let text =
+            "The machine is revoked in the backup, or names an epoch that is over. Nothing was signed.";
+        return Err(CliError::refused(text).remedy("connect to another machine with --door"));
+    }
+    if let Some(known) = backup.state.node(&view.node) {
+        view.host = known.host.clone();
     }
     print_backup(ctx, &view, &backup);
     if ctx.globals.plan.is_some() {
@@ -93,7 +102,8 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     let author = author(&mut session, &backup.state)?;
     let mut intent = session.draft(&change, &author, &view.head)?;
     crate::change::owners::prepare(&mut intent, backup.state.trust())?;
-    let what = sentence::of(&change.action, &change.hosts);
+    let key = qb_model::words::fingerprint(&view.node.0);
+    let what = format!("{} (machine key {key})", sentence::of(&change.action, &change.hosts));
     session.confirm(&author, &what, &change.confirm)?;
     let done = session.sign_and_send(&intent).await?;
     session.finish(&done, &format!("{} continues the site in epoch {}", view.host, view.epoch), None)?;
@@ -113,27 +123,12 @@ fn print_backup(ctx: &Ctx, view: &RestoreView, backup: &Backup) {
 fn author(session: &mut Session<'_>, state: &SiteState) -> Result<Author, CliError> {
     let public = session.key()?.public;
     let key = sentence::short_key(&public);
-    let found = state.trust().admins().iter().find(|(_, admin)| admin.keys.contains_key(&public));
-    let (id, admin) = found.ok_or_else(|| {
+    Author::of(state.trust(), &public).ok_or_else(|| {
         CliError::refused(format!(
             "Your key {key} did not belong to any administrator when the backup was made."
         ))
         .remedy("choose an owner's key: --key NAME; qb key list shows your keys")
-    })?;
-    let keys = admin.keys.iter().map(|(key, entry)| AdminKeyView {
-        key: *key,
-        fingerprint: qb_model::words::fingerprint(&key.0),
-        class: entry.class,
-        expires: entry.expires,
-    });
-    let admin = AdminView {
-        admin: id.clone(),
-        name: admin.name.clone(),
-        role: admin.role,
-        generation: admin.generation,
-        keys: keys.collect(),
-    };
-    Ok(Author { admin, key, has_other_owners: false })
+    })
 }
 
 /// `qb site resume`.
@@ -141,12 +136,8 @@ fn author(session: &mut Session<'_>, state: &SiteState) -> Result<Author, CliErr
 /// # Errors
 /// The site was not restored, or it refuses.
 pub async fn resume(session: &mut Session<'_>) -> Result<(), CliError> {
-    let document = session.api.attestation().await?;
-    let proof = document.decode().map_err(|e| CliError::failed(sentence(&e.to_string())))?;
-    let signed_state = qb_model::attest::verify(session.site.config.id, &proof).map_err(|e| {
-        CliError::failed(sentence(&e.to_string())).remedy("wait a moment, then check with qb site verify")
-    })?;
-    let change = Change::new(Action::SiteResume { epoch: signed_state.epoch }, "qb site resume");
+    let epoch = session.verified().await?.trust.epoch();
+    let change = Change::new(Action::SiteResume { epoch }, "qb site resume");
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.finish(&view, "the site is resumed", Some("qb site status"))
 }

@@ -35,7 +35,7 @@ pub enum TimeCommand {
 
 pub(super) async fn time(ctx: &Ctx, verb: TimeCommand) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
-    let seen_ms = session.api.head().await?.log_time;
+    let seen_ms = session.verified().await?.head.log_time;
     let (action, command) = match verb {
         TimeCommand::Assert => (Action::TimeAssert { seen_ms }, "qb site time assert"),
         TimeCommand::Reset => (Action::TimeReset { seen_ms }, "qb site time reset"),

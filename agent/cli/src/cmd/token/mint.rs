@@ -67,7 +67,7 @@ pub(super) async fn mint(ctx: &Ctx, args: MintArgs) -> Result<(), CliError> {
         Some(Output::File(path)) => path.clone(),
         _ => PathBuf::from(format!("./{}-{print}.token", session.site.name)),
     };
-    let head = session.api.head().await?;
+    let head = session.verified().await?.head;
     // The site's time may lag behind while nothing happens there.
     let expires = head.log_time.max(now()).plus(lifetime_ms(&args));
     let change = Change::new(action(public, expires, &args)?, command_line(&args));

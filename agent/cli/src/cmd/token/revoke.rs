@@ -1,7 +1,8 @@
 //! `qb token revoke`.
 
+use qb_model::PublicKey;
 use qb_model::action::Action;
-use qb_portal::view::TokenView;
+use qb_model::words::fingerprint;
 
 use crate::change::Change;
 use crate::context::Ctx;
@@ -13,11 +14,12 @@ use crate::text::clean;
 ///
 /// # Errors
 /// No token or several tokens match.
-pub fn find<'a>(tokens: &'a [TokenView], text: &str) -> Result<&'a TokenView, CliError> {
-    let is =
-        |t: &&TokenView| t.token.to_string() == text || (text.len() >= 4 && t.fingerprint.starts_with(text));
-    match tokens.iter().filter(is).collect::<Vec<_>>().as_slice() {
-        [one] => Ok(one),
+pub fn find(tokens: impl Iterator<Item = PublicKey>, text: &str) -> Result<PublicKey, CliError> {
+    let is = |key: &PublicKey| {
+        key.to_string() == text || (text.len() >= 4 && fingerprint(&key.0).starts_with(text))
+    };
+    match tokens.filter(is).collect::<Vec<_>>().as_slice() {
+        [one] => Ok(*one),
         [] => {
             Err(CliError::usage(format!("There is no valid join token {}.", clean(text)))
                 .remedy("qb token list"))
@@ -29,8 +31,7 @@ pub fn find<'a>(tokens: &'a [TokenView], text: &str) -> Result<&'a TokenView, Cl
 
 pub(super) async fn revoke(ctx: &Ctx, text: &str) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
-    let tokens = session.api.tokens().await?;
-    let token = find(&tokens, text)?.token;
+    let token = find(session.verified().await?.tokens.keys().copied(), text)?;
     let change = Change::new(Action::TokenRevoke { token }, format!("qb token revoke {token}"));
     let what = sentence::of(&change.action, &change.hosts);
     if let Some(view) = session.change(&change).await? {

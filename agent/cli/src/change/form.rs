@@ -1,0 +1,88 @@
+//! The form in which a change is signed: its fields alone, or the whole object for a site with older agents.
+//!
+//! The audit chain does not show when the feature level rises, so the door chooses between the two. Both have the same
+//! effect, and the whole object is built from verified values.
+
+use qb_model::action::Action;
+use qb_model::fields;
+use qb_model::intent::{Intent, ObjectRef};
+
+use super::author::Author;
+use super::{Change, owners};
+use crate::context::session::Session;
+use crate::error::{CliError, Exit, sentence};
+use crate::proof::verified::Snapshot;
+
+/// Whether a refusal with this code means that the site needs the whole object in place of this action.
+pub(super) fn needs_whole(site: &Snapshot, action: &Action, code: &str) -> bool {
+    let is_too_old = site.level < fields::LEVEL && matches!(code, "feature_level" | "malformed");
+    !action.named_fields().is_empty() && (is_too_old || code == "too_many_fields")
+}
+
+impl Session<'_> {
+    /// The intent of a change in a form that the site can read.
+    pub(super) async fn intent_for(
+        &self,
+        change: &Change,
+        author: &Author,
+        site: &Snapshot,
+    ) -> Result<Intent, CliError> {
+        let intent = self.anchored(change.clone(), author, site)?;
+        if change.action.named_fields().is_empty() || site.level >= fields::LEVEL {
+            return Ok(intent);
+        }
+        // Ask before signing: a relay keeps an intent that the site cannot read until it expires.
+        let is_readable = match self.plan(&intent).await {
+            Ok(plan)
+                if plan.rejected.as_ref().is_some_and(|no| needs_whole(site, &intent.action, &no.code)) =>
+            {
+                false
+            }
+            Ok(plan) => {
+                if self.ctx.globals.plan.is_none() && !change.drains() {
+                    self.show_warnings(&plan);
+                }
+                true
+            }
+            Err(error) => !self.at_relay() && !matches!(error.exit, Exit::Usage | Exit::Refused),
+        };
+        if is_readable { Ok(intent) } else { self.whole_intent(change, author, site) }
+    }
+
+    /// The intent that sets the whole object: the verified values with the changed fields.
+    pub(super) fn whole_intent(
+        &self,
+        change: &Change,
+        author: &Author,
+        site: &Snapshot,
+    ) -> Result<Intent, CliError> {
+        let action = fields::whole(site.current(&change.action), &change.action)
+            .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
+        // Older agents notice a concurrent change of labels by the generation.
+        let object = match &action {
+            Action::NodeLabel { node, .. } => Some(ObjectRef::Node(*node)),
+            Action::ClusterLabel { cluster, .. } => Some(ObjectRef::Cluster(cluster.clone())),
+            _ => None,
+        };
+        let expect = Vec::from_iter(object.map(|object| (object, qb_model::Generation(0))));
+        self.anchored(Change { action, expect, ..change.clone() }, author, site)
+    }
+
+    /// The intent with the anchor, the generations and the lifetime that follow from the verified site.
+    fn anchored(&self, mut change: Change, author: &Author, site: &Snapshot) -> Result<Intent, CliError> {
+        let has_generations = site.incomplete.is_none() && change.action.named_fields().is_empty();
+        change.expect.retain_mut(|(object, expected)| {
+            let verified = match object {
+                ObjectRef::Admin(_) => Some(site.generation(object).unwrap_or_default()),
+                _ => site.generation(object).filter(|_| has_generations),
+            };
+            *expected = verified.unwrap_or_default();
+            verified.is_some()
+        });
+        let mut intent = self.draft(&change, author, &site.anchor())?;
+        if author.admin.role == qb_model::action::Role::Owner && author.has_other_owners {
+            owners::prepare(&mut intent, &site.trust)?;
+        }
+        Ok(intent)
+    }
+}

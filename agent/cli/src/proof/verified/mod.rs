@@ -1,0 +1,168 @@
+//! The site as this computer has verified it. Commands take from here whatever enters an intent.
+
+mod cache;
+mod load;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use qb_model::action::{Action, Standing};
+use qb_model::fields::{self, ObjectId};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::words::fingerprint;
+use qb_model::{Millis, NodeId};
+use qb_portal::view::Head;
+use tokio::time::Instant;
+
+use crate::context::session::Session;
+use crate::error::CliError;
+use crate::sentence::Hosts;
+use crate::text::clean;
+
+pub(crate) use load::{Need, Source};
+
+/// How long `qb` waits for a checkpoint where it needs one. It usually follows a change within a second.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(15);
+/// Pause between two requests while `qb` waits for a door.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The verified site at one moment.
+#[derive(Debug)]
+pub struct Snapshot {
+    site: VerifiedSite,
+    /// The voters of the door's checkpoint; empty if it has none.
+    pub voters: BTreeSet<NodeId>,
+    /// The time of the checkpoint, or of the last record if that is later.
+    pub time: Millis,
+    /// Why records are missing that the site is known to have, as a sentence.
+    pub incomplete: Option<String>,
+    /// What the signer should know about the door's checkpoint, as a sentence.
+    pub warning: Option<String>,
+    anchor: Head,
+    /// The members and relays that a checkpoint covers.
+    confirmed: BTreeSet<NodeId>,
+}
+
+impl std::ops::Deref for Snapshot {
+    type Target = VerifiedSite;
+    fn deref(&self) -> &VerifiedSite {
+        &self.site
+    }
+}
+
+impl Snapshot {
+    /// The names of members and of revoked nodes.
+    pub fn hosts(&self) -> Hosts {
+        self.nodes.values().map(|node| (node.id, node.name.clone())).chain(self.revoked.clone()).collect()
+    }
+
+    /// The head that an intent names if it was built from this snapshot.
+    pub fn anchor(&self) -> Head {
+        self.anchor.clone()
+    }
+
+    /// What an action changes, old and new, as indented lines that are safe to print.
+    pub fn difference_lines(&self, action: &Action) -> Vec<String> {
+        self.difference(action).iter().map(|line| format!("  {}", clean(line))).collect()
+    }
+
+    /// Checks that an action does not replace a value that this computer may not know.
+    ///
+    /// # Errors
+    /// Records are missing, and the action sets a standing object.
+    pub fn check_complete_for(&self, action: &Action) -> Result<(), CliError> {
+        match (&self.incomplete, ObjectId::of(action)) {
+            (Some(why), Some(object)) if !fields::removes(action) => {
+                let object = object.describe(&self.site);
+                Err(CliError::unreachable(format!(
+                    "Cannot verify the {object}, so nothing was signed. {why}"
+                ))
+                .remedy("try again when the site is online, or connect to one of its machines with --door"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Source<'_> {
+    /// Waits until a checkpoint covers everyone to whom an action seals a secret. The anchor is not enough here: a secret
+    /// is disclosed even if the site refuses the intent.
+    pub(crate) async fn confirm_holders(&self, known: &Snapshot, action: &Action) -> Result<(), CliError> {
+        let Some((_, Some(value))) = Standing::of(action) else { return Ok(()) };
+        let unconfirmed = |site: &Snapshot| {
+            let sealed = value.holders().iter().filter(|holder| !holder.sealed.is_empty());
+            sealed.map(|holder| holder.node).find(|node| !site.confirmed.contains(node))
+        };
+        let (mut open, started) = (unconfirmed(known), Instant::now());
+        while let Some(node) = open {
+            if started.elapsed() > CHECKPOINT_WAIT {
+                let name = known.hosts().get(&node).map_or_else(|| fingerprint(&node.0), ToString::to_string);
+                let text = format!(
+                    "The voters have not confirmed that {name} belongs to the site. Nothing was signed."
+                );
+                return Err(CliError::refused(text).remedy("qb site verify"));
+            }
+            tokio::time::sleep(PAUSE).await;
+            open = unconfirmed(&self.load(Need::Latest).await?);
+        }
+        Ok(())
+    }
+}
+
+impl Session<'_> {
+    pub(crate) fn source(&self) -> Source<'_> {
+        Source { ctx: self.ctx, site: &self.site, client: &self.api.client }
+    }
+
+    /// The verified site. It stays the same until this session sends an intent, so that the intent's anchor is what the
+    /// command has read.
+    ///
+    /// # Errors
+    /// The site cannot be reached, its log is not valid, or it contradicts what this computer has seen.
+    pub async fn verified(&self) -> Result<Arc<Snapshot>, CliError> {
+        let pinned = self.pinned.lock().await.clone();
+        match pinned {
+            Some(site) => Ok(site),
+            None => self.refresh_verified().await,
+        }
+    }
+
+    /// Reads the site again. Nothing from an earlier snapshot may enter the next intent.
+    ///
+    /// # Errors
+    /// See [`Self::verified`].
+    pub async fn refresh_verified(&self) -> Result<Arc<Snapshot>, CliError> {
+        self.pin(Need::Latest).await
+    }
+
+    /// The verified site with all members of clusters and their roles, also those that the leader chose.
+    ///
+    /// # Errors
+    /// See [`Self::verified`]; or the door returns no signed state that proves them.
+    pub async fn verified_exact(&self) -> Result<Arc<Snapshot>, CliError> {
+        let (mut site, started) = (self.verified().await?, Instant::now());
+        while !site.is_exact() {
+            if started.elapsed() > CHECKPOINT_WAIT {
+                let text =
+                    "The members of the clusters cannot be verified while the site still chooses them.";
+                return Err(CliError::failed(text)
+                    .remedy("wait until the attach or restore is done: qb cluster list"));
+            }
+            site = self.pin(Need::Members).await?;
+            if !site.is_exact() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+        Ok(site)
+    }
+
+    pub(crate) async fn pin(&self, need: Need) -> Result<Arc<Snapshot>, CliError> {
+        let site = Arc::new(self.source().load(need).await?);
+        if let Some(why) = &site.incomplete {
+            self.ctx.out.hint(&format!("{why} Names of nodes and clusters may be outdated."));
+        }
+        *self.pinned.lock().await = Some(Arc::clone(&site));
+        Ok(site)
+    }
+}
