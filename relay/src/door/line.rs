@@ -36,7 +36,7 @@ async fn lend(relay: &Arc<Relay>, request: Request) -> Answer<()> {
         let remedy = "ask the relay's operator to add the host to download_hosts in relay.toml";
         Problem::new("download_hosts", StatusCode::FORBIDDEN, "Download not allowed", detail, remedy)
     };
-    let site = site_of(request.headers()).and_then(|id| relay.site(&id));
+    let site = site_of(request.headers()).and_then(|id| relay.site(&id)).filter(|site| site.is_served());
     let site = site.ok_or_else(|| refused("The request names no site of this relay.".to_owned()))?;
     let target = request.uri().authority().cloned();
     let target = target.filter(|target| is_listed(&relay.settings().config.download_hosts, target));

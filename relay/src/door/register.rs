@@ -1,6 +1,6 @@
 //! How a site comes to an org: an owner of the site signs `relay.register{org, key}`. It is
 //! presented with the charter and the trust log, from which the relay derives who owns the site.
-//! Knowing a site's id registers nothing.
+//! If the relay has verified a newer trust log, that one decides. Knowing a site's id registers nothing.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,12 +9,14 @@ use std::time::Instant;
 use axum::extract::Request;
 use http_body_util::{BodyExt as _, Limited};
 use qb_model::action::{Action, Role};
+use qb_model::intent::Expect;
 use qb_model::judge::{Verified, verify_logged};
 use qb_model::{Millis, Name, PublicKey};
 use qb_portal::Answer;
 use qb_portal::view::{Problem, RegisteredView, Registration};
 
 use super::observe;
+use super::orgs::check_org_key;
 use crate::clock::now;
 use crate::counters::Limit;
 use crate::limiter::{Full, Rate, limited_address, over_quota, too_many};
@@ -67,7 +69,18 @@ fn check(form: Registration, relay: PublicKey, now: u64) -> Answer<Checked> {
     let not_believed =
         |e: VerifyError| refused(e.to_string(), "take charter and trust log from a node of the site");
     let known_site = VerifiedSite::verify(form.charter.as_bytes(), &form.trust).map_err(not_believed)?;
-    let verified = signed(&known_site, form.intent.as_bytes(), now)?;
+    let (org, owners) = authorize(&known_site, form.intent.as_bytes(), relay, now)?;
+    Ok(Checked { org, owners, intent: form.intent.into_bytes(), known_site })
+}
+
+/// Checks a registration under a trust log. Returns the org, and the keys of the owners who signed.
+fn authorize(
+    known_site: &VerifiedSite,
+    intent: &[u8],
+    relay: PublicKey,
+    now: u64,
+) -> Answer<(Name, Vec<PublicKey>)> {
+    let verified = signed(known_site, intent, now)?;
     let Action::RelayRegister { org, key } = &verified.intent().action else {
         return Err(refused("The intent is not relay.register.", "sign one: qb relay register"));
     };
@@ -75,13 +88,23 @@ fn check(form: Registration, relay: PublicKey, now: u64) -> Answer<Checked> {
         let detail = format!("The intent is for the relay {key}; this one is {relay}.");
         return Err(refused(detail, "sign one for this relay's key"));
     }
-    if !known_site.trust.relays().contains_key(&relay) {
+    let Some(trusted) = known_site.trust.relays().get(&relay) else {
         let detail =
             format!("The site does not trust this relay: {relay} is in neither charter nor trust log.");
         return Err(refused(detail, "an owner adds it first: qb relay add"));
+    };
+    // Every reader of the site can copy its earlier registrations from the trust log.
+    let is_newest = verified.intent().expect.contains(&Expect::Trust { hash: known_site.trust.head() });
+    #[cfg(mutant)]
+    let is_newest = is_newest || qb_model::mutant::planted("registrations-repeat");
+    if !is_newest && trusted.org.as_ref().is_some_and(|current| current != org) {
+        return Err(refused(
+            "A later registration has replaced this one.",
+            "sign a new one: qb relay register",
+        ));
     }
-    let owners = verified.signers().iter().filter(|s| s.role == Role::Owner).map(|s| s.key).collect();
-    Ok(Checked { org: org.clone(), owners, intent: form.intent.into_bytes(), known_site })
+    let owners = verified.signers().iter().filter(|s| s.role == Role::Owner && s.class.is_full());
+    Ok((org.clone(), owners.map(|s| s.key).collect()))
 }
 
 /// The intent as an owner signed it: one that the log already holds, or one that could enter it now.
@@ -102,9 +125,31 @@ fn signed(known_site: &VerifiedSite, intent: &[u8], now: u64) -> Answer<Verified
 
 /// Checks what only the tables know, and keeps the site. `from` is the address under which the client is limited.
 async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Answer<RegisteredView> {
-    let Checked { known_site, org, intent, owners } = checked;
+    let Checked { known_site, org, intent, mut owners } = checked;
+    let (site, trust) = (known_site.trust.site(), known_site.trust.log().to_vec());
+    // Another instance may have stored a newer trust log.
+    if relay.instance.is_some()
+        && let Err(error) = relay.load_site(site).await
+    {
+        tracing::error!(%site, "cannot load a site that registers: {error:#}");
+        return Err(Problem::unavailable(
+            "Cannot register the site",
+            "the relay cannot read its database",
+            "try again in a few seconds",
+        ));
+    }
     // One at a time, so that two sites cannot both found an org.
     let _turn = relay.registry.lock().await;
+    let held = relay.site(&site);
+    // A log that ends before an owner's removal still has valid signatures.
+    let newer =
+        held.as_ref().map(|live| live.verified()).filter(|own| !known_site.trust.contains(&own.trust.head()));
+    #[cfg(mutant)]
+    let newer = newer.filter(|_| !qb_model::mutant::planted("registration-brings-its-log"));
+    if let Some(newer) = newer {
+        owners = authorize(&newer, &intent, relay.public, now())?.1;
+    }
+    owners.retain(|key| check_org_key(relay, &org, key).is_ok());
     let known = relay.store.org(&org).await?;
     let may = match &known {
         Some(org) => owners.iter().any(|owner| org.role_of(owner).is_some()),
@@ -119,11 +164,9 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
         let detail = format!("No key that signed may register sites to the org {org} at this relay.");
         refused(detail, "ask an owner of the org or the relay's operator for an invitation")
     };
-    if !may {
+    if !may || owners.is_empty() {
         return Err(no_member());
     }
-    let (site, trust) = (known_site.trust.site(), known_site.trust.log().to_vec());
-    let held = relay.site(&site);
     check_room(relay, &org, held.as_deref())?;
     if known.is_none() {
         count_signup(relay, from)?;

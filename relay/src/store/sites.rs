@@ -93,7 +93,13 @@ impl Store {
                 Some(_) => OrgRole::Member,
                 None => OrgRole::Owner,
             };
-            put_org(db, &site.org, &site.signers, role, site.now)?;
+            // Otherwise a signer who was removed from the org could return by sending the registration again.
+            if db
+                .first("SELECT 1 FROM sites WHERE id = ?1 AND org = ?2", values![site.id, &site.org])?
+                .is_none()
+            {
+                put_org(db, &site.org, &site.signers, role, site.now)?;
+            }
             db.execute(
                 "INSERT INTO sites (id, org, charter, registration, made_ms) VALUES (?1, ?2, ?3, ?4, ?5)
                  ON CONFLICT (id) DO UPDATE SET org = excluded.org, registration = excluded.registration",
