@@ -18,6 +18,7 @@
 //! | `acme` `notify` | gets the certificate; sends the alerts that only a relay can raise |
 //! | `site` | one site: verified trust log and roster, links, views, events, alerts |
 //! | `link` | the connections of gateways: handshake, messages, requests, receipts |
+//! | `signed_copies` | audit records and manifests, kept for the time when a site is offline |
 //! | `outbox` | delivers intents until the site signs a receipt |
 //! | `door` | the API for a session; registration, tunnels, downloads |
 //! | `packages` | the agent packages, with the site's enrolment file in them |
@@ -62,6 +63,7 @@ mod request_id;
 mod scope;
 mod server;
 mod sessions;
+mod signed_copies;
 mod site;
 mod sites;
 mod store;

@@ -84,6 +84,10 @@ pub const PUSH_BYTES: usize = 48 * 1024 * 1024;
 pub const PUSH: Duration = Duration::from_secs(210);
 /// Bytes of a response over a link: views of 1,000 nodes with their facts.
 pub const ANSWER_BYTES: usize = 8 * 1024 * 1024;
+/// Bytes of the copy of one site's audit records, as JSON: about as much as a site keeps itself. The oldest are deleted.
+pub const AUDIT_COPY_BYTES: usize = 128 * 1024 * 1024;
+/// Pages of audit records that are copied between two reads of a site's views.
+pub const AUDIT_COPY_PAGES: usize = 4;
 /// Longest pause between two reads of a site's views.
 pub const REFRESH: Duration = Duration::from_secs(30);
 /// Shortest pause between two reads. Several events within this time count as one change.

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qb_model::action::{Action, Placement};
 use qb_model::assignment::{NodeResult, Stage};
 use qb_model::chain::{AuditKind, AuditRecord};
 use qb_model::dsse::Purpose;
@@ -18,6 +19,41 @@ use crate::site::records;
 /// A record in the form of the export: base64 of postcard.
 pub fn encode(record: &AuditRecord) -> String {
     STANDARD.encode(postcard::to_stdvec(record).unwrap_or_default())
+}
+
+/// Whether a client can derive settings and clusters from the audit alone: no record with an effect was deleted, the site was
+/// never restored, and the leader never chose members. Parses every intent, so call it on a thread for blocking work.
+pub(super) fn is_sufficient(state: &SiteState) -> bool {
+    state.audit().first().is_none_or(|first| first.index == 1)
+        && state.audit().iter().all(|record| shows_its_effect(record))
+}
+
+fn shows_its_effect(record: &AuditRecord) -> bool {
+    if record.body.is_empty() {
+        return record.is_refused() || record.kind == AuditKind::Tick;
+    }
+    let is_accepted = matches!(record.outcome, Some(Outcome::Accepted { .. }));
+    let intent = is_accepted.then(|| records::intent_in(&record.body)).flatten();
+    intent.is_none_or(|intent| match intent.action.base() {
+        Action::SiteRestore { .. } => false,
+        Action::ClusterAttach { placement, .. } => matches!(placement, Placement::Explicit { .. }),
+        Action::ClusterRestore { others, .. } => others.is_empty(),
+        _ => true,
+    })
+}
+
+/// Up to `limit` records from number `from` on. The page ends early with the record that reaches `max_bytes` of JSON.
+pub(super) fn page(state: &SiteState, from: u64, limit: u32, max_bytes: Option<usize>) -> Vec<AuditView> {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    for record in state.audit().iter().filter(|record| record.index >= from).take(limit as usize) {
+        let shown = view(state, record);
+        bytes += shown.record.len() + shown.sentence.len();
+        page.push(shown);
+        if max_bytes.is_some_and(|max| bytes >= max) {
+            break;
+        }
+    }
+    page
 }
 
 /// A record as the API shows it.

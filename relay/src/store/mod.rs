@@ -4,7 +4,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
-//! | `orgs` `sites` `outbox` `sessions` `channels` | the queries |
+//! | `orgs` `sites` `outbox` `sessions` `channels` `signed_copies` | the queries |
 //! | `instances` | the queries that only PostgreSQL gets |
 //! | `transfer` | export and import |
 
@@ -14,6 +14,7 @@ mod orgs;
 mod outbox;
 mod postgres;
 mod sessions;
+mod signed_copies;
 mod sites;
 mod sql;
 pub(crate) mod sqlite;

@@ -70,7 +70,7 @@ async fn an_instance_without_the_link_serves_the_site_in_every_way() {
     // It has never read the clusters itself.
     let olga = third.log_in(1, OLGA).await;
     eventually("views are stored", || async {
-        (service.database.sql("SELECT count(*) FROM views") == "9").then_some(())
+        (service.database.sql("SELECT count(*) FROM views WHERE at_ms > 0") == "9").then_some(())
     })
     .await;
     drop(agent);

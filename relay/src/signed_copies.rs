@@ -1,0 +1,116 @@
+//! Keeps copies of a site's audit records and bundle manifests. Clients build their intents from these signed documents, so
+//! they need them while the site is offline, too. The clients verify them; the relay only stores them.
+
+use qb_model::SiteId;
+use qb_portal::limits::AUDIT_RECORDS;
+use qb_portal::view::{AuditExport, BundleView, Head, ManifestView, Problem};
+use qb_portal::{Answer, paths};
+
+use crate::limits::{ANSWER_BYTES, ASK_LONG, AUDIT_COPY_BYTES, AUDIT_COPY_PAGES};
+use crate::link::request::{self, LinkRequest};
+use crate::site::LiveSite;
+use crate::site::views::ViewKind;
+use crate::store::Store;
+
+/// Updates the copies of one site.
+#[derive(Default)]
+pub(crate) struct Copier {
+    /// Bytes that may be added before the audit's size is checked again. The check reads all its rows.
+    unchecked_room: usize,
+    /// The bundles whose manifests are stored.
+    bundles: Option<Vec<BundleView>>,
+}
+
+impl Copier {
+    /// Fetches what is new. Call it after the views were read. What fails is tried again at the next call.
+    pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) {
+        let results = [self.copy_audit(store, site).await, self.copy_manifests(store, site).await];
+        for problem in results.into_iter().filter_map(Result::err) {
+            tracing::debug!(site = %site.name, "cannot copy the site's signed documents: {}", problem.detail);
+        }
+    }
+
+    async fn copy_audit(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
+        let Some((head, _)) = site.views.get::<Head>(ViewKind::Head) else { return Ok(()) };
+        // A restored site can have fewer records than the copy.
+        let mut last = store.last_audit_record(site.id(), head.index).await?;
+        for _ in 0..AUDIT_COPY_PAGES {
+            let from = last.as_ref().map_or(1, |record| record.number);
+            let AuditExport { mut records, head, .. } = fetch_audit(site, from, AUDIT_RECORDS).await?;
+            let Some(first) = records.first() else { return Ok(()) };
+            match &last {
+                Some(known) if known.head == first.head => drop(records.remove(0)),
+                // The site was restored to another history, or has deleted records that the copy lacks.
+                Some(_) => {
+                    last = None;
+                    continue;
+                }
+                None => store.trim_audit(site.id(), 0).await?,
+            }
+            let Some(newest) = records.last().cloned() else { return Ok(()) };
+            let added = store.put_audit(site.id(), records).await?;
+            self.limit_size(store, site.id(), added).await?;
+            if newest.head == head {
+                return Ok(());
+            }
+            last = Some(newest);
+        }
+        site.views.refresh_soon();
+        Ok(())
+    }
+
+    async fn limit_size(&mut self, store: &Store, site: SiteId, added: usize) -> Answer<()> {
+        self.unchecked_room = self.unchecked_room.saturating_sub(added);
+        if self.unchecked_room == 0 {
+            store.trim_audit(site, AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
+            self.unchecked_room = ANSWER_BYTES;
+        }
+        Ok(())
+    }
+
+    async fn copy_manifests(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
+        let bundles = site.views.get::<Vec<BundleView>>(ViewKind::Bundles).map(|(bundles, _)| bundles);
+        if bundles != self.bundles {
+            let all = fetch_manifests(site).await?;
+            store.put_manifests(site.id(), &all).await?;
+            // A member that holds one may have been too slow to answer.
+            self.bundles =
+                bundles.filter(|listed| listed.iter().all(|b| all.iter().any(|m| m.digest == b.digest)));
+        }
+        Ok(())
+    }
+}
+
+async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
+    request::fetch(site, LinkRequest::get(paths::audit(&site.id().to_string(), from, limit)), ASK_LONG).await
+}
+
+async fn fetch_manifests(site: &LiveSite) -> Answer<Vec<ManifestView>> {
+    request::fetch(site, LinkRequest::get(paths::manifests(&site.id().to_string())), ASK_LONG).await
+}
+
+fn is_unavailable(problem: &Problem) -> bool {
+    problem.code == qb_portal::error::code::UNAVAILABLE
+}
+
+/// Audit records from the site, or from the copy while the site cannot be reached. Readers see their age from the signed
+/// checkpoint.
+pub(crate) async fn audit(store: &Store, site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
+    match fetch_audit(site, from, limit).await {
+        Err(problem) if is_unavailable(&problem) => {
+            let last = store.last_audit_record(site.id(), u64::MAX).await?.ok_or(problem)?;
+            let records = store.audit_page(site.id(), from, limit).await?;
+            let charter = String::from_utf8_lossy(site.verified().charter.envelope()).into_owned();
+            Ok(AuditExport { v: 1, site: site.id(), charter, records, head: last.head })
+        }
+        answer => answer,
+    }
+}
+
+/// Manifests from the site, or from the copy while the site cannot be reached.
+pub(crate) async fn manifests(store: &Store, site: &LiveSite) -> Answer<Vec<ManifestView>> {
+    match fetch_manifests(site).await {
+        Err(problem) if is_unavailable(&problem) => store.manifests(site.id()).await?.ok_or(problem),
+        answer => answer,
+    }
+}
