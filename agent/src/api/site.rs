@@ -1,6 +1,7 @@
 //! Implements [`qb_portal::Site`], the API of a site, for an agent. It reads this node's copy of the state
 //! and asks other members for the rest.
 
+mod bundle_list;
 mod gather;
 
 use std::sync::Arc;
@@ -10,14 +11,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use qb_drivers::bundle;
+use qb_model::Name;
 use qb_model::attest::Attestation;
 use qb_model::document::{self, Login};
 use qb_model::envelope::Envelope;
 use qb_model::history::Period;
 use qb_model::intent::Intent;
 use qb_model::plan::why;
-use qb_model::{Name, PublicKey};
+use qb_portal::KeyRights;
+use qb_portal::limits::AUDIT_LINK_BYTES;
 use qb_portal::site::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Upload};
 use qb_portal::tunnel::Upgrading;
 use qb_portal::view::{
@@ -51,6 +53,10 @@ impl Site for AgentSite {
     fn names(&self) -> Option<SiteNames> {
         let state = self.with.node.site();
         Some(SiteNames { id: state.site(), name: state.name().clone() })
+    }
+
+    fn key_rights(&self, login: &LoginOk) -> Option<KeyRights> {
+        self.reader(&login.key).map(|(_, rights)| rights)
     }
 
     async fn catch_up(&self) -> Answer<()> {
@@ -108,20 +114,11 @@ impl Site for AgentSite {
     }
 
     async fn bundles(&self) -> Answer<Vec<BundleView>> {
-        let state = self.with.node.site();
-        let keys: Vec<PublicKey> = state.trust().publishers().keys().copied().collect();
-        let mut all = Vec::new();
-        let own = self.with.bundles.store.list();
-        for digest in &own {
-            if let Ok(Some((head, size))) = self.with.bundles.store.head(digest) {
-                all.extend(bundle_view(&head, size, &keys, &state));
-            }
-        }
-        for head in bundles::remote::heads(&self.with.bundles, &own).await {
-            all.extend(bundle_view(&head.bytes, head.size, &keys, &state));
-        }
-        all.sort_by(|a, b| (&a.name, &a.version, a.digest).cmp(&(&b.name, &b.version, b.digest)));
-        Ok(all)
+        Ok(bundle_list::views(&self.with).await)
+    }
+
+    async fn manifests(&self) -> Answer<Vec<qb_portal::view::ManifestView>> {
+        Ok(bundle_list::manifests(&self.with).await)
     }
 
     async fn backups(&self) -> Answer<Vec<StoredBackupView>> {
@@ -150,9 +147,6 @@ impl Site for AgentSite {
     }
 
     async fn node_logs(&self, name: &str) -> Answer<Vec<ServiceLogView>> {
-        if self.receipts.is_some() {
-            return Err(Problem::logs_stay_on_site());
-        }
         super::inspection::logs(&self.with.node, self.node(name).await?.id).await
     }
 
@@ -177,6 +171,27 @@ impl Site for AgentSite {
         let bytes = epochs::backup(&self.with.epochs).await?;
         let length = Some(bytes.len() as u64);
         Ok(Upload { length, body: futures::stream::iter([Ok(bytes)]).boxed() })
+    }
+
+    async fn state(&self) -> Answer<Upload> {
+        // The state is most of a backup, so readers get it only when they cannot do without it.
+        let state = self.with.node.site();
+        let is_sufficient = tokio::task::spawn_blocking(move || super::audit::is_sufficient(&state)).await;
+        if is_sufficient.map_err(|_| Problem::internal("Reading the audit"))? {
+            let detail = "The site serves its state only if its audit records are not enough to derive it.";
+            return Err(Problem::refused(
+                "audit_complete",
+                detail,
+                "read the records instead: qb audit export",
+            ));
+        }
+        let backup = epochs::backup(&self.with.epochs).await?;
+        let stripped = tokio::task::spawn_blocking(move || qb_model::backup::without_history(&backup)).await;
+        let bytes = stripped.map_err(|_| Problem::internal("Reading the signed state"))?.map_err(|why| {
+            Problem::unavailable("Cannot read the signed state", why, "use another door of the site")
+        })?;
+        let length = Some(bytes.len() as u64);
+        Ok(Upload { length, body: futures::stream::iter([Ok(Bytes::from(bytes))]).boxed() })
     }
 
     async fn recovery(&self) -> Answer<RecoveryView> {
@@ -260,7 +275,7 @@ impl Site for AgentSite {
         let state = self.with.node.site();
         let keys = bundles::publishers(&self.with.node);
         let head = self.with.bundles.store.head(&digest).ok().flatten();
-        head.and_then(|(head, size)| bundle_view(&head, size, &keys, &state))
+        head.and_then(|(head, size)| bundle_list::bundle_view(&head, size, &keys, &state))
             .ok_or_else(|| Problem::internal("the bundle cannot be read back"))
     }
 
@@ -278,12 +293,12 @@ impl Site for AgentSite {
 
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         let state = self.with.node.site();
-        let records = state.audit().iter().filter(|r| r.index >= from).take(limit as usize);
+        let max_bytes = self.receipts.as_ref().map(|_| AUDIT_LINK_BYTES);
         Ok(AuditExport {
             v: 1,
             site: state.site(),
             charter: self.charter().await?,
-            records: records.map(|r| super::audit::view(&state, r)).collect(),
+            records: super::audit::page(&state, from, limit, max_bytes),
             head: state.chain_head().1,
         })
     }
@@ -343,31 +358,7 @@ impl Site for AgentSite {
     }
 
     fn session_alive(&self, login: &LoginOk) -> bool {
-        self.reader(&login.key).is_some_and(|(_, admin, role)| admin == login.admin && role == login.role)
+        self.reader(&login.key)
+            .is_some_and(|(admin, rights)| admin == login.admin && rights.role == login.role)
     }
-}
-
-/// The view of a stored bundle, from the first bytes of its file. Names the publisher if the site still
-/// accepts it.
-fn bundle_view(
-    head: &[u8],
-    size: u64,
-    keys: &[PublicKey],
-    state: &qb_model::state::SiteState,
-) -> Option<BundleView> {
-    let (digest, manifest) = bundle::peek(head).ok()?;
-    // Copies of backups are stored in the same way, and have a list of their own.
-    if manifest.driver.as_str() == qb_backup::DRIVER {
-        return None;
-    }
-    let publisher = bundle::signed_by(head, keys)
-        .ok()
-        .and_then(|key| state.trust().publishers().get(&key).map(|p| p.name.clone()));
-    Some(BundleView {
-        digest,
-        name: manifest.name.clone(),
-        version: manifest.version.clone(),
-        size,
-        publisher,
-    })
 }

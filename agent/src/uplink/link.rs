@@ -55,7 +55,7 @@ impl Link {
         let stop = node.cancel.child_token();
         let (streams, requests) = mpsc::channel(REQUESTS);
         let site = Arc::new(AgentSite { with: uplink.services.clone(), receipts: Some(receipts.clone()) });
-        let door = DoorConfig { access: Access::Local, server_key: node.id().public_key() };
+        let door = DoorConfig { access: Access::Link, server_key: node.id().public_key() };
         let ended = stop.clone();
         node.tasks.spawn(qb_portal::serve(
             requests,

@@ -55,6 +55,10 @@ pub mod code {
         NO_LOGIN: &str = "no_login", 404;
         /// The administrator's role does not permit this.
         ROLE: &str = "role", 403;
+        /// The class of the session's key does not permit this.
+        KEY_CLASS: &str = "key_class", 403;
+        /// A relay requested something that a site does not send over a link.
+        RELAY_LINK: &str = "relay_link", 403;
         /// The request came from a web page of another origin.
         ORIGIN: &str = "origin", 403;
         /// The header `Host` names a host that this door does not serve.
@@ -250,16 +254,5 @@ impl IntoResponse for Problem {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("2"));
         }
         response
-    }
-}
-
-impl Problem {
-    /// Logs were asked for through a relay.
-    pub fn logs_stay_on_site() -> Self {
-        Self::unavailable(
-            "Node logs are not available here",
-            "they are never sent through a relay",
-            "use a door of the site: https://ADDRESS:8443",
-        )
     }
 }

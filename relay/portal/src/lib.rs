@@ -12,7 +12,8 @@
 //!
 //! | path | contents |
 //! |---|---|
-//! | [`router`] | all routes, and the layers around them |
+//! | [`router`] | all routes with their rules, and the layers around them |
+//! | [`access`] | the rules: roles, classes of keys, what a relay may request |
 //! | `handlers` | the handlers of the routes, and the checks of their input |
 //! | [`site`] | [`Site`]: the interface to the program that has the site's state |
 //! | `orgs` | [`Orgs`]: what only a relay has |
@@ -34,11 +35,12 @@
 //! - No route changes a site by itself. Changes are signed, and verified where they are applied. A session only permits
 //!   reading and submitting.
 //! - Signed bytes are passed on unchanged.
-//! - No handler that shows a site runs before the guard has identified the caller.
+//! - No handler that shows a site runs before its route's rule was checked.
 //! - Every error is `application/problem+json` and says what to do.
 //! - Every queue, table, body and wait has a limit in [`limits`].
 //! - There are no cookies and no CORS headers: pages of other origins get nothing.
 
+pub mod access;
 pub mod door;
 pub mod error;
 mod handlers;
@@ -56,6 +58,7 @@ mod suggest;
 pub mod tunnel;
 pub mod view;
 
+pub use access::KeyRights;
 pub use door::{Access, DoorConfig};
 pub use orgs::Orgs;
 pub use pages::{assets, has_pages, pages, stored_bytes};

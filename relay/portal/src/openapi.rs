@@ -61,6 +61,8 @@ use crate::{router, view};
         reads::workloads,
         reads::node_logs,
         reads::care,
+        reads::manifests,
+        reads::state,
         reads::recovery,
         reads::packages,
         reads::enrolment,
@@ -128,9 +130,8 @@ fn complete(path: &str, method: &str, operation: &mut Map<String, Value>) {
             list.insert(0, site);
         }
     }
-    let open = router::OPEN_ROUTES.iter().any(|(_, p)| *p == path);
-    let logout = operation.get("operationId").is_some_and(|id| id == "logout");
-    if !open || logout {
+    let route = router::ROUTES.iter().find(|route| (route.method, route.path) == (method, path));
+    if route.is_none_or(|route| route.who != crate::access::Who::Anybody) {
         operation.insert("security".to_owned(), json!([{ "bearer": [] }]));
     }
 }

@@ -2,20 +2,26 @@
 
 use async_trait::async_trait;
 use axum::extract::Request;
-use qb_model::{Name, PublicKey};
+use qb_model::{Name, PublicKey, SiteId};
 
 use crate::site::Answer;
 use crate::view::{InvitationView, JoinedView, OrgRole, OrgView, RegisteredView};
 
 /// Companies and their sites. `by` is the key of the request's session. An org that it does not belong to is answered like
-/// one that does not exist.
+/// one that does not exist. The router calls the `require_` method that a route's rule names before it calls any other.
 #[async_trait]
 pub trait Orgs: Send + Sync {
+    /// Refuses a key that has no role in an org, or a lower one than `need`.
+    async fn require_role(&self, by: PublicKey, org: &Name, need: OrgRole) -> Answer<()>;
+
+    /// Finds a site by name or id, and refuses a key that owns neither it nor its org.
+    async fn require_site_owner(&self, by: PublicKey, site: &str) -> Answer<SiteId>;
+
     /// Registers a site. The request is passed whole, because its limits depend on the client's address.
     async fn register(&self, request: Request) -> Answer<RegisteredView>;
 
     /// Deletes all that the relay has of a site that is not connected.
-    async fn remove_site(&self, by: PublicKey, site: &str) -> Answer<()>;
+    async fn remove_site(&self, site: SiteId) -> Answer<()>;
 
     /// The orgs of a key.
     async fn list(&self, by: PublicKey) -> Answer<Vec<OrgView>>;
@@ -24,7 +30,7 @@ pub trait Orgs: Send + Sync {
     async fn invite(&self, by: PublicKey, org: &Name, role: OrgRole) -> Answer<InvitationView>;
 
     /// Voids the open invitations of an org.
-    async fn uninvite(&self, by: PublicKey, org: &Name) -> Answer<()>;
+    async fn uninvite(&self, org: &Name) -> Answer<()>;
 
     /// Accepts an invitation. The request is passed whole, because no error may repeat a value of its body.
     async fn join(&self, request: Request) -> Answer<JoinedView>;

@@ -42,6 +42,10 @@ below_site! {
     tokens "tokens";
     /// All bundles; POST uploads one.
     bundles "bundles";
+    /// The signed manifests of bundles and backup copies.
+    manifests "manifests";
+    /// The signed state without its history.
+    state "state";
     /// Releases that nodes download for publishers: POST.
     downloads "downloads";
     /// The latest intents; POST submits one.

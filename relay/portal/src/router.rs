@@ -1,98 +1,117 @@
-//! All routes of the API, and the order of the layers around them.
+//! All routes of the API with who may use them, and the order of the layers around them.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Bytes;
 use axum::middleware::{from_fn, from_fn_with_state};
+use qb_model::action::Role::{Operator, Owner, Viewer};
 
-use crate::door::{Access, Door, DoorConfig, guard};
+use crate::access::Keys::{Any, Full, NotBrowser};
+use crate::access::Who::{Admin, Anybody, OrgOwner, OrgOwnerOrSelf, Session, SiteOrOrgOwner};
+use crate::access::{LOG_READERS, Reach, Route};
+use crate::door::{Access, Door, DoorConfig, authorize, guard};
 use crate::handlers::{events, login, meta, orgs, reads, tunnel, writes};
 use crate::openapi;
 use crate::site::Site;
 
-/// One table makes the router and the list of its routes, so that they cannot differ.
+/// One table makes the router and the rules, so that a route without a rule does not compile.
 macro_rules! table {
-    ($(#[$doc:meta])* $list:ident, $router:ident: $($method:ident $path:literal => $handler:path;)*) => {
-        $(#[$doc])*
-        pub const $list: &[(&str, &str)] = &[$((stringify!($method), $path)),*];
+    ($($method:ident $path:literal => $handler:path, $who:expr, $reach:ident;)*) => {
+        /// Every route of the API, and who may use it. `docs/security.md` has the answers that tests expect.
+        pub const ROUTES: &[Route] =
+            &[$(Route { method: stringify!($method), path: $path, who: $who, reach: Reach::$reach }),*];
 
-        fn $router() -> Router<Arc<Door>> {
+        fn routes() -> Router<Arc<Door>> {
             Router::new()$(.route($path, axum::routing::$method($handler)))*
         }
     };
 }
 
 table! {
-    /// Routes that need no session: method and path.
-    OPEN_ROUTES, open_routes:
-    get "/healthz" => meta::healthz;
-    get "/v1/openapi.json" => meta::document;
-    get "/v1/login" => login::challenge;
-    post "/v1/login" => login::login;
-    post "/v1/register" => orgs::register;
-    post "/v1/invitations" => orgs::join;
+    get "/healthz" => meta::healthz, Anybody, Door;
+    get "/v1/openapi.json" => meta::document, Anybody, Door;
+    get "/v1/login" => login::challenge, Anybody, Door;
+    post "/v1/login" => login::login, Anybody, Door;
+    post "/v1/register" => orgs::register, Anybody, Door;
+    post "/v1/invitations" => orgs::join, Anybody, Door;
+    delete "/v1/login" => login::logout, Session, Door;
+    get "/v1/sessions" => login::sessions, Session, Door;
+    delete "/v1/sessions/{id}" => login::end_session, Session, Door;
+    get "/v1/sites" => reads::sites, Session, Link;
+    get "/v1/sites/{site}" => reads::site, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/nodes" => reads::nodes, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/nodes/{node}" => reads::node, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/nodes/{node}/history" => reads::node_history, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/nodes/{node}/logs" => reads::node_logs, Admin(LOG_READERS.0, LOG_READERS.1), OnSite;
+    get "/v1/sites/{site}/history" => reads::history, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/preflight" => reads::preflights, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/preflight/{run}" => reads::preflight_run, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/clusters" => reads::clusters, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/clusters/{name}" => reads::cluster, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/clusters/{name}/workloads" => reads::workloads, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/clusters/{name}/tunnel" => tunnel::tunnel, Admin(Viewer, Full), Link;
+    get "/v1/sites/{site}/admins" => reads::admins, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/tokens" => reads::tokens, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/bundles" => reads::bundles, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/bundles/{digest}" => reads::bundle_file, Admin(Viewer, Any), Door;
+    get "/v1/sites/{site}/intents" => reads::intents, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/intents/{id}" => reads::intent, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/events" => events::events, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/audit" => reads::audit, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/state" => reads::state, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/manifests" => reads::manifests, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/alerts" => reads::alerts, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/alerts/rules" => reads::alert_rules, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/care" => reads::care, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/metrics" => reads::metrics, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/head" => reads::head, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/attestation" => reads::attestation, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/charter" => reads::charter, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/backup" => reads::backup, Admin(Operator, NotBrowser), OnSite;
+    get "/v1/sites/{site}/backups" => reads::backups, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/backups/targets" => reads::backup_targets, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/alerts/channels" => reads::alert_channels, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/recovery" => reads::recovery, Admin(Viewer, Any), OnSite;
+    get "/v1/sites/{site}/packages" => reads::packages, Admin(Viewer, Any), Link;
+    get "/enroll/{site}" => reads::enrolment, Admin(Viewer, Any), Link;
+    post "/v1/sites/{site}/intents" => writes::submit, Admin(Viewer, Any), Link;
+    post "/v1/sites/{site}/plan" => writes::plan, Admin(Viewer, Any), Link;
+    post "/v1/sites/{site}/preflight" => writes::preflight, Admin(Viewer, Any), Link;
+    post "/v1/sites/{site}/bundles" => writes::push_bundle, Admin(Operator, Any), Link;
+    post "/v1/sites/{site}/downloads" => writes::download, Admin(Operator, Any), Link;
+    post "/v1/sites/{site}/backup" => writes::take_backup, Admin(Owner, Full), OnSite;
+    get "/v1/orgs" => orgs::list_orgs, Session, Door;
+    post "/v1/orgs/{org}/invitations" => orgs::invite, OrgOwner, Door;
+    delete "/v1/orgs/{org}/invitations" => orgs::uninvite, OrgOwner, Door;
+    post "/v1/orgs/{org}/keys/{key}" => orgs::set_role, OrgOwner, Door;
+    delete "/v1/orgs/{org}/keys/{key}" => orgs::remove_key, OrgOwnerOrSelf, Door;
+    delete "/v1/register/{site}" => orgs::unregister, SiteOrOrgOwner, Door;
 }
 
-table! {
-    /// Routes that need a session on a network: method and path.
-    ROUTES, routes:
-    delete "/v1/login" => login::logout;
-    get "/v1/sessions" => login::sessions;
-    delete "/v1/sessions/{id}" => login::end_session;
-    get "/v1/sites" => reads::sites;
-    get "/v1/sites/{site}" => reads::site;
-    get "/v1/sites/{site}/nodes" => reads::nodes;
-    get "/v1/sites/{site}/nodes/{node}" => reads::node;
-    get "/v1/sites/{site}/nodes/{node}/history" => reads::node_history;
-    get "/v1/sites/{site}/nodes/{node}/logs" => reads::node_logs;
-    get "/v1/sites/{site}/history" => reads::history;
-    get "/v1/sites/{site}/preflight" => reads::preflights;
-    get "/v1/sites/{site}/preflight/{run}" => reads::preflight_run;
-    get "/v1/sites/{site}/clusters" => reads::clusters;
-    get "/v1/sites/{site}/clusters/{name}" => reads::cluster;
-    get "/v1/sites/{site}/clusters/{name}/workloads" => reads::workloads;
-    get "/v1/sites/{site}/clusters/{name}/tunnel" => tunnel::tunnel;
-    get "/v1/sites/{site}/admins" => reads::admins;
-    get "/v1/sites/{site}/tokens" => reads::tokens;
-    get "/v1/sites/{site}/bundles" => reads::bundles;
-    get "/v1/sites/{site}/bundles/{digest}" => reads::bundle_file;
-    get "/v1/sites/{site}/intents" => reads::intents;
-    get "/v1/sites/{site}/intents/{id}" => reads::intent;
-    get "/v1/sites/{site}/events" => events::events;
-    get "/v1/sites/{site}/audit" => reads::audit;
-    get "/v1/sites/{site}/alerts" => reads::alerts;
-    get "/v1/sites/{site}/alerts/rules" => reads::alert_rules;
-    get "/v1/sites/{site}/care" => reads::care;
-    get "/v1/sites/{site}/metrics" => reads::metrics;
-    get "/v1/sites/{site}/head" => reads::head;
-    get "/v1/sites/{site}/attestation" => reads::attestation;
-    get "/v1/sites/{site}/charter" => reads::charter;
-    get "/v1/sites/{site}/backup" => reads::backup;
-    get "/v1/sites/{site}/backups" => reads::backups;
-    get "/v1/sites/{site}/backups/targets" => reads::backup_targets;
-    get "/v1/sites/{site}/alerts/channels" => reads::alert_channels;
-    get "/v1/sites/{site}/recovery" => reads::recovery;
-    get "/v1/sites/{site}/packages" => reads::packages;
-    get "/enroll/{site}" => reads::enrolment;
-    post "/v1/sites/{site}/intents" => writes::submit;
-    post "/v1/sites/{site}/plan" => writes::plan;
-    post "/v1/sites/{site}/preflight" => writes::preflight;
-    post "/v1/sites/{site}/bundles" => writes::push_bundle;
-    post "/v1/sites/{site}/downloads" => writes::download;
-    post "/v1/sites/{site}/backup" => writes::take_backup;
-}
-
-table! {
-    /// Routes that need a session, and that only a relay has an answer to: method and path.
-    ORG_ROUTES, org_routes:
-    get "/v1/orgs" => orgs::list_orgs;
-    post "/v1/orgs/{org}/invitations" => orgs::invite;
-    delete "/v1/orgs/{org}/invitations" => orgs::uninvite;
-    post "/v1/orgs/{org}/keys/{key}" => orgs::set_role;
-    delete "/v1/orgs/{org}/keys/{key}" => orgs::remove_key;
-    delete "/v1/register/{site}" => orgs::unregister;
-}
+/// The paths that programs may serve to anybody beside the API: pages, and a relay's link, probes and packages. A link
+/// authenticates its node in its own handshake. [`api_with_pages`] answers 404 for any other added route.
+pub const PUBLIC_PATHS: &[&str] = &[
+    "/",
+    "/assets/{name}",
+    "/{site}",
+    "/{site}/{page}",
+    "/{site}/{page}/{object}",
+    "/{site}/{page}/{object}/{tab}",
+    "/v1/link",
+    "/readyz",
+    "/join",
+    "/packages/repository/{*path}",
+    "/packages/{site}/SHA256SUMS",
+    "/packages/qb-agent.deb",
+    "/packages/qb-agent.rpm",
+    "/packages/qb-agent.arm64.deb",
+    "/packages/qb-agent.aarch64.rpm",
+    "/packages/{site}/qb-agent.deb",
+    "/packages/{site}/qb-agent.rpm",
+    "/packages/{site}/qb-agent.arm64.deb",
+    "/packages/{site}/qb-agent.aarch64.rpm",
+];
 
 /// The API of a site at a door.
 pub fn api(site: Arc<dyn Site>, door: DoorConfig) -> Router {
@@ -103,13 +122,12 @@ pub fn api(site: Arc<dyn Site>, door: DoorConfig) -> Router {
 /// own content security policy. `pages` must have no fallback route: the API answers unknown paths.
 pub fn api_with_pages(site: Arc<dyn Site>, door: DoorConfig, pages: Router) -> Router {
     let door = Door::new(site, door, || Bytes::from(openapi::document().to_string()));
-    let session = from_fn_with_state(Arc::clone(&door), guard::session);
+    let rules = from_fn_with_state(Arc::clone(&door), authorize::api);
     let origin = from_fn_with_state(Arc::clone(&door), guard::origin);
     let outermost = from_fn_with_state(Arc::clone(&door), guard::door);
-    let with_session = routes().merge(org_routes()).route_layer(session);
-    let api = open_routes().merge(with_session).route_layer(origin);
+    let api = routes().route_layer(rules).route_layer(origin);
     api.with_state(door)
-        .merge(pages.layer(from_fn(guard::page)))
+        .merge(pages.layer(from_fn(guard::page)).layer(from_fn(authorize::public)))
         .fallback(guard::no_route)
         .method_not_allowed_fallback(guard::no_method)
         .layer(outermost)

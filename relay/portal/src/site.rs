@@ -11,6 +11,7 @@ use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use qb_model::{Digest, IntentId, Name, Nonce, PublicKey, SiteId};
 
+use crate::access::KeyRights;
 use crate::limits::EVENT_STREAMS;
 use crate::tunnel::Upgrading;
 use crate::view::{
@@ -18,7 +19,9 @@ use crate::view::{
     HistoryView, IntentView, NodeView, PackagesView, PlanRequest, PlanView, PreflightRequest, PreflightRun,
     PreflightView, Problem, RecoveryView, RestoreView, SiteView, StoredBackupView, TokenView,
 };
-use crate::view::{AlertRulesView, BackupTargetsView, CareView, ChannelView, ServiceLogView, WorkloadsView};
+use crate::view::{
+    AlertRulesView, BackupTargetsView, CareView, ChannelView, ManifestView, ServiceLogView, WorkloadsView,
+};
 
 /// The result of a request: a value, or the error that the client gets.
 pub type Answer<T> = Result<T, Problem>;
@@ -95,6 +98,12 @@ pub trait Site: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The rights that a session's key has in this site now; none if it has lost them. The default names no class, so routes
+    /// that are limited to certain classes refuse the key.
+    fn key_rights(&self, login: &LoginOk) -> Option<KeyRights> {
+        Some(KeyRights { role: login.role, class: None })
+    }
+
     /// Where this door keeps its sessions; none for its own memory.
     fn sessions(&self) -> Option<Arc<dyn crate::session::SessionStore>> {
         None
@@ -146,6 +155,14 @@ pub trait Site: Send + Sync + 'static {
     /// The copies of clusters' backups that machines of the site keep.
     async fn backups(&self) -> Answer<Vec<StoredBackupView>> {
         Err(unsupported("Cannot list backups"))
+    }
+    /// The signed manifests of bundles and of copies of backups.
+    async fn manifests(&self) -> Answer<Vec<ManifestView>> {
+        Err(unsupported("Cannot list manifests"))
+    }
+    /// The signed state without its history, for clients that cannot derive it from the audit records.
+    async fn state(&self) -> Answer<Upload> {
+        Err(unsupported("Cannot read the signed state"))
     }
     /// The file of a bundle that is stored at this door.
     async fn bundle_file(&self, digest: Digest) -> Answer<Upload> {
@@ -256,7 +273,7 @@ pub trait Site: Send + Sync + 'static {
     }
     /// The last lines of a node's services.
     async fn node_logs(&self, _name: &str) -> Answer<Vec<ServiceLogView>> {
-        Err(Problem::logs_stay_on_site())
+        Err(unsupported("Cannot read the logs of a node"))
     }
     /// Metrics in the text format of Prometheus.
     async fn metrics(&self) -> Answer<String>;

@@ -4,6 +4,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `observe` | the outermost layer: client address, request id, rate of an address, log, counts |
+//! | `login` | verifies logins |
 //! | `orgs` | keys and invitations of an org; removal of a site |
 //! | `invitations` | how a key joins an org |
 //! | `quota` | what an org may use |
@@ -19,6 +20,7 @@ pub(crate) mod downloads;
 mod intents;
 pub(crate) mod invitations;
 pub(crate) mod line;
+mod login;
 pub(crate) mod observe;
 mod orgs;
 mod quota;
@@ -34,12 +36,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use qb_model::action::Role;
 use qb_model::attest::Attestation;
-use qb_model::document::{self, Login};
-use qb_model::envelope::Envelope;
 use qb_model::history::Period;
-use qb_model::key::{KeyId, KeyKind};
 use qb_model::{Name, PublicKey};
 use qb_portal::paths;
 use qb_portal::tunnel::Upgrading;
@@ -49,11 +47,12 @@ use qb_portal::view::{
     PreflightView, Problem, SiteView, TokenView,
 };
 use qb_portal::view::{AlertRulesView, BackupTargetsView, ChannelView, StoredBackupView, WorkloadsView};
-use qb_portal::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Upload};
+use qb_portal::{Answer, IntentKey, KeyRights, LoginExpected, LoginOk, Site, SiteNames, Upload};
 
 use crate::limits::{ASK, ASK_LONG, EVENT_STREAMS, PUSH, PUSH_BYTES};
 use crate::link::request::{self, LinkRequest, SiteAnswer};
 use crate::relay::Relay;
+use crate::signed_copies;
 use crate::site::views::ViewKind;
 use crate::site::{LiveSite, enrolment};
 
@@ -102,20 +101,6 @@ fn find_site<'a>(sites: &'a [Arc<LiveSite>], text: &str) -> Answer<&'a Arc<LiveS
     }
 }
 
-/// A key, its kind, and the administrators that it belongs to at the relay's sites.
-type Signer = (KeyKind, PublicKey, Vec<(Name, Role)>);
-
-/// The first key among the signatures that belongs to an administrator of a site at this relay.
-fn signer_of(relay: &Relay, envelope: &Envelope) -> Option<Signer> {
-    envelope.signatures().iter().find_map(|line| {
-        let keyid: KeyId = line.keyid.parse().ok()?;
-        let whose: Vec<_> =
-            relay.sites_of(&keyid.key).iter().filter_map(|s| s.signatory(&keyid.key)).collect();
-        let kind = KeyKind::of(whose.first()?.class);
-        Some((kind, keyid.key, whose.into_iter().map(|who| (who.admin, who.role)).collect()))
-    })
-}
-
 #[async_trait]
 impl Site for RelayDoor {
     fn names(&self) -> Option<SiteNames> {
@@ -133,6 +118,15 @@ impl Site for RelayDoor {
         }
         let session = Some(DoorSession { login: login.clone(), site });
         Ok(Some(Arc::new(Self { relay: Arc::clone(&self.relay), session })))
+    }
+
+    fn key_rights(&self, login: &LoginOk) -> Option<KeyRights> {
+        let who = self.site().ok()?.signatory(&login.key)?;
+        #[cfg(mutant)]
+        if qb_model::mutant::planted("highest-role-anywhere") {
+            return Some(KeyRights { role: login.role, class: Some(who.class) });
+        }
+        Some(KeyRights { role: who.role, class: Some(who.class) })
     }
 
     fn sessions(&self) -> Option<Arc<dyn qb_portal::session::SessionStore>> {
@@ -249,9 +243,6 @@ impl Site for RelayDoor {
 
     async fn push_bundle(&self, mut upload: Upload) -> Answer<BundleView> {
         let site = self.site()?;
-        if !self.key().is_some_and(|key| site.has_role(key, Role::Operator)) {
-            return Err(Problem::role("Uploading a bundle", "a lower role", "operator"));
-        }
         let large = || {
             let remedy = "upload it at a door of the site: qb --door https://ADDRESS:8443 bundle push FILE";
             let mut problem = Problem::too_large("A bundle that goes through a relay", PUSH_BYTES as u64);
@@ -275,9 +266,6 @@ impl Site for RelayDoor {
 
     async fn download(&self, request: DownloadRequest) -> Answer<DownloadView> {
         let site = self.site()?;
-        if !self.key().is_some_and(|key| site.has_role(key, Role::Operator)) {
-            return Err(Problem::role("Downloading a release", "a lower role", "operator"));
-        }
         let question = LinkRequest::json(paths::downloads(&site.id().to_string()), &request);
         request::fetch(site, question, ASK_LONG).await
     }
@@ -304,9 +292,26 @@ impl Site for RelayDoor {
     }
 
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        signed_copies::audit(&self.relay.store, self.site()?, from, limit).await
+    }
+
+    async fn manifests(&self) -> Answer<Vec<qb_portal::view::ManifestView>> {
+        signed_copies::manifests(&self.relay.store, self.site()?).await
+    }
+
+    async fn state(&self) -> Answer<Upload> {
         let site = self.site()?;
-        let path = paths::audit(&site.id().to_string(), from, limit);
-        request::fetch(site, LinkRequest::get(path), ASK_LONG).await
+        let question = LinkRequest::get(paths::state(&site.id().to_string()));
+        match request::send_to_site(site, &question, ASK_LONG).await {
+            SiteAnswer::Response(response) if response.status.is_success() => {
+                let length = Some(response.body.len() as u64);
+                Ok(Upload { length, body: futures::stream::iter([Ok(response.body)]).boxed() })
+            }
+            SiteAnswer::Response(response) => {
+                Err(request::decode::<Problem>(&response).unwrap_or_else(|e| e))
+            }
+            SiteAnswer::Unreachable(why) => Err(not_available("Cannot read the signed state", &why)),
+        }
     }
 
     async fn tokens(&self) -> Answer<Vec<TokenView>> {
@@ -369,26 +374,16 @@ impl Site for RelayDoor {
     }
 
     async fn tunnel(&self, cluster: &Name, login: Option<LoginOk>, io: Upgrading) -> Answer<()> {
-        let login = login.ok_or_else(|| Problem::unauthorized("A tunnel needs a session."))?;
-        tunnel::open_tunnel(&self.relay, self.site()?, cluster, login, io).await
+        let site = self.site()?;
+        // The login's name and role may come from another site.
+        let who = login.and_then(|login| site.signatory(&login.key));
+        let who = who.ok_or_else(|| Problem::unauthorized("A tunnel needs a session."))?;
+        let login = LoginOk { admin: who.admin, role: who.role, key: who.key };
+        tunnel::open_tunnel(&self.relay, site, cluster, login, io).await
     }
 
     async fn verify_login(&self, envelope: Bytes, expected: LoginExpected) -> Answer<LoginOk> {
-        let no = |why: String| {
-            Problem::refused("login", why, "qb key list shows your keys, qb admin list the site's")
-        };
-        let parsed = Envelope::parse(&envelope).map_err(|e| no(e.to_string()))?;
-        // The answer does not reveal whether a site knows the key.
-        let unknown = || no("no signature belongs to an administrator of a site at this relay".into());
-        let (kind, key, whose) = signer_of(&self.relay, &parsed).ok_or_else(unknown)?;
-        let (login, _) = document::open::<Login>(&envelope, kind, &key).map_err(|_| unknown())?;
-        let LoginExpected { origin, server_key, nonce } = expected;
-        if (&login.origin, &login.server_key, &login.nonce) != (&origin, &server_key, &nonce) {
-            return Err(no("it was signed for another door or another challenge".into()));
-        }
-        let (admin, _) = whose.first().cloned().ok_or_else(unknown)?;
-        let role = whose.iter().map(|(_, role)| *role).max().ok_or_else(unknown)?;
-        Ok(LoginOk { admin, role, key })
+        login::verify(&self.relay, &envelope, &expected)
     }
 
     /// Valid as long as the key belongs to an administrator of any site. Each request checks the site that it names.

@@ -1,39 +1,50 @@
 //! What a key does at the relay itself: its orgs, their keys and invitations, and the removal of a site that is gone for good.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use axum::extract::Request;
+use axum::http::StatusCode;
 use qb_model::action::Role;
-use qb_model::{Name, PublicKey};
+use qb_model::trust::KeyUse;
+use qb_model::{Millis, Name, PublicKey, SiteId};
+use qb_portal::access::Keys;
+use qb_portal::error::code;
 use qb_portal::view::{InvitationView, JoinedView, OrgRole, OrgSiteView, OrgView, Problem, RegisteredView};
-use qb_portal::{Answer, Orgs};
+use qb_portal::{Answer, KeyRights, Orgs};
 
 use super::{RelayDoor, find_site, invitations, register};
 use crate::clock::{millis, now};
 use crate::limits::{INVITATION_LIFE, INVITATIONS_ORG};
+use crate::relay::Relay;
+use crate::site::LiveSite;
 use crate::store::{KeyChange, OrgRow};
 
-impl RelayDoor {
-    /// Refuses a key that has no role in an org, or a lower one than is needed.
-    async fn check_role(&self, key: &PublicKey, org: &Name, need: OrgRole) -> Answer<()> {
-        match self.relay.store.org(org).await?.and_then(|org| org.role_of(key)) {
-            None => Err(Problem::not_found::<&str>(
-                "accessible org named",
-                org.as_str(),
-                &[],
-                "qb relay org list",
-            )),
-            Some(OrgRole::Member) if need == OrgRole::Owner => {
-                Err(Problem::role("Changing an org", "member", "owner"))
-            }
-            Some(_) => Ok(()),
-        }
+/// Refuses a key of an org that the org's own sites know only as removed, expired, or a browser's or pipeline's. Sites of
+/// other orgs are ignored, because any site can list any key.
+pub(super) fn check_org_key(relay: &Relay, org: &Name, key: &PublicKey) -> Answer<()> {
+    let sites =
+        relay.all_sites().into_iter().filter(|site| site.scope().org() == org).map(|site| site.verified());
+    let known: Vec<_> = sites.filter(|site| site.trust.key_use(key) == Some(KeyUse::Admin)).collect();
+    let mut current =
+        known.iter().filter_map(|site| site.trust.signatory(key, Millis(now()).max(site.log_time())));
+    #[cfg(mutant)]
+    if qb_model::mutant::planted("org-keys-last") {
+        return Ok(());
     }
+    if known.is_empty() || current.any(|who| who.class.is_full()) {
+        return Ok(());
+    }
+    let detail = format!(
+        "This key cannot act for the org {org}: at the org's sites it is removed, expired, or of class browser or automation."
+    );
+    let remedy = "use another key of the org, or ask the relay's operator to add one";
+    Err(Problem::new(code::KEY_CLASS, StatusCode::FORBIDDEN, "Refused", detail, remedy))
+}
 
+impl RelayDoor {
     fn org_view(&self, by: &PublicKey, org: OrgRow) -> Option<OrgView> {
         let role = org.role_of(by)?;
-        let mut sites = if role == OrgRole::Owner { self.relay.all_sites() } else { self.relay.sites_of(by) };
+        let sees_all = role == OrgRole::Owner && check_org_key(&self.relay, &org.name, by).is_ok();
+        let mut sites = if sees_all { self.relay.all_sites() } else { self.relay.sites_of(by) };
         sites.retain(|site| *site.scope().org() == org.name);
         sites.sort_by(|a, b| a.name.cmp(&b.name));
         let sites = sites.iter().map(|site| OrgSiteView {
@@ -59,17 +70,39 @@ impl Orgs for RelayDoor {
         register::register(&self.relay, request).await
     }
 
-    async fn remove_site(&self, by: PublicKey, site: &str) -> Answer<()> {
+    async fn require_role(&self, by: PublicKey, org: &Name, need: OrgRole) -> Answer<()> {
+        let unknown =
+            || Problem::not_found::<&str>("accessible org named", org.as_str(), &[], "qb relay org list");
+        let role = self.relay.store.org(org).await?.and_then(|org| org.role_of(&by)).ok_or_else(unknown)?;
+        match (need, role) {
+            (OrgRole::Member, _) => Ok(()),
+            (OrgRole::Owner, OrgRole::Member) => Err(Problem::role("Changing an org", "member", "owner")),
+            (OrgRole::Owner, OrgRole::Owner) => check_org_key(&self.relay, org, &by),
+        }
+    }
+
+    async fn require_site_owner(&self, by: PublicKey, site: &str) -> Answer<SiteId> {
         let mut owned = self.relay.store.orgs(Some(by)).await?;
-        owned.retain(|org| org.role_of(&by) == Some(OrgRole::Owner));
-        let is_of_own_org =
-            |site: &crate::site::LiveSite| owned.iter().any(|org| org.name == *site.scope().org());
+        owned.retain(|org| {
+            org.role_of(&by) == Some(OrgRole::Owner) && check_org_key(&self.relay, &org.name, &by).is_ok()
+        });
+        let is_of_own_org = |site: &LiveSite| owned.iter().any(|org| org.name == *site.scope().org());
         let mut known = self.relay.all_sites();
         known.retain(|site| is_of_own_org(site) || site.signatory(&by).is_some());
-        let site = Arc::clone(find_site(&known, site)?);
-        if !is_of_own_org(&site) && !site.has_role(&by, Role::Owner) {
-            return Err(Problem::role("Removing a site", "a lower role", "owner"));
+        let site = find_site(&known, site)?;
+        if !is_of_own_org(site) {
+            let who = site.signatory(&by).ok_or_else(|| Problem::session_ended("The key was revoked."))?;
+            let keys = Keys::Full;
+            #[cfg(mutant)]
+            let keys = if qb_model::mutant::planted("any-key-removes-sites") { Keys::Any } else { keys };
+            KeyRights { role: who.role, class: Some(who.class) }.require(Role::Owner, keys)?;
         }
+        Ok(site.id())
+    }
+
+    async fn remove_site(&self, site: SiteId) -> Answer<()> {
+        // Another request may just have removed it.
+        let Some(site) = self.relay.site(&site) else { return Ok(()) };
         // A session is not enough to cut off a site that works: that takes a signed intent.
         if site.links.gateway().is_some() {
             let detail = format!("The site {} is connected to this relay.", site.name);
@@ -90,7 +123,6 @@ impl Orgs for RelayDoor {
     }
 
     async fn invite(&self, by: PublicKey, org: &Name, role: OrgRole) -> Answer<InvitationView> {
-        self.check_role(&by, org, OrgRole::Owner).await?;
         if self.relay.store.invitations(now()).await?.iter().filter(|(to, _)| to == org).count()
             >= INVITATIONS_ORG
         {
@@ -103,8 +135,7 @@ impl Orgs for RelayDoor {
         Ok(InvitationView { v: 1, link: invitations::link(&self.relay, &token), expires_ms })
     }
 
-    async fn uninvite(&self, by: PublicKey, org: &Name) -> Answer<()> {
-        self.check_role(&by, org, OrgRole::Owner).await?;
+    async fn uninvite(&self, org: &Name) -> Answer<()> {
         Ok(self.relay.store.uninvite(org, now()).await.map(drop)?)
     }
 
@@ -119,8 +150,6 @@ impl Orgs for RelayDoor {
         key: PublicKey,
         role: Option<OrgRole>,
     ) -> Answer<()> {
-        let leaves = key == by && role.is_none();
-        self.check_role(&by, org, if leaves { OrgRole::Member } else { OrgRole::Owner }).await?;
         if self
             .relay
             .settings()

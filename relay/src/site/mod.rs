@@ -28,7 +28,6 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use qb_link::{Hints, RosterEntry};
-use qb_model::action::Role;
 use qb_model::trust::{Signatory, TrustEntry};
 use qb_model::{Name, NodeId, PublicKey, SiteId};
 use tokio::sync::{Mutex, watch};
@@ -161,11 +160,6 @@ impl LiveSite {
         let verified = self.verified();
         let at = qb_model::Millis(now()).max(verified.log_time());
         verified.trust.signatory(key, at).filter(|_| self.is_served())
-    }
-
-    /// Whether this key has at least this role now.
-    pub(crate) fn has_role(&self, key: &PublicKey, need: Role) -> bool {
-        self.signatory(key).is_some_and(|who| who.role >= need)
     }
 
     /// Addresses of members, as a gateway reported them last. A node verifies them with a handshake.

@@ -40,6 +40,8 @@ pub(crate) struct Door {
     pub(crate) honest: AtomicBool,
     /// Intents that came over the link.
     pub(crate) took: AtomicUsize,
+    /// Requests for audit records.
+    pub(crate) audit_reads: AtomicUsize,
     /// What the relay brought when it said that the node was let in.
     pub(crate) let_in: Mutex<Option<(Admission, Vec<TrustEntry>)>>,
     /// What the relay brought when it said that the node was revoked.
@@ -79,6 +81,7 @@ impl FakeAgent {
             number,
             member,
             honest: AtomicBool::new(honest),
+            audit_reads: AtomicUsize::new(0),
             took: AtomicUsize::new(0),
             let_in: Mutex::default(),
             put_out: Mutex::default(),
@@ -97,7 +100,7 @@ impl FakeAgent {
         door.link.set(link.clone()).ok().unwrap();
         let stop = CancellationToken::new();
         let (streams, listener) = mpsc::channel(16);
-        let config = DoorConfig { access: Access::Local, server_key: key(site.base, number).public_key() };
+        let config = DoorConfig { access: Access::Link, server_key: key(site.base, number).public_key() };
         let noting = door.clone();
         let note = move |request: axum::extract::Request| {
             let id = request.headers().get("x-request-id").map(|id| id.to_str().unwrap().to_owned());
@@ -290,10 +293,26 @@ impl Site for Door {
     async fn events(&self, _: Option<u64>) -> Answer<BoxStream<'static, Event>> {
         Ok(stream::pending().boxed())
     }
-    async fn audit(&self, _: u64, _: u32) -> Answer<AuditExport> {
-        let (site, charter) = (self.site.id(), String::new());
-        let head = self.site.lock().chain_head().1;
-        Ok(AuditExport { v: 1, site, charter, records: vec![], head })
+    async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        self.audit_reads.fetch_add(1, Ordering::SeqCst);
+        let state = self.site.lock();
+        let records =
+            state.audit().iter().filter(|r| r.index >= from).take(limit as usize).map(|r| AuditView {
+                number: r.index,
+                index: r.index,
+                at: r.log_time,
+                by: String::new(),
+                sentence: String::new(),
+                outcome: String::new(),
+                digest: r.digest,
+                head: r.head,
+                record: String::new(),
+            });
+        let (records, head) = (records.collect(), state.chain_head().1);
+        Ok(AuditExport { v: 1, site: state.site(), charter: String::new(), records, head })
+    }
+    async fn manifests(&self) -> Answer<Vec<ManifestView>> {
+        Ok(vec![ManifestView { digest: Digest([5; 32]), head: String::new() }])
     }
     async fn alerts(&self) -> Answer<Vec<AlertView>> {
         Ok(vec![])

@@ -1,6 +1,8 @@
 //! Many companies at one relay: how they come, what the operator sees of them, and how they go.
 
 use http_body_util::BodyExt as _;
+use qb_portal::access::Route;
+use qb_portal::router::ROUTES;
 use serde_json::json;
 
 use crate::client::{Got, soon};
@@ -179,7 +181,7 @@ async fn owners_manage_their_org_members_register_and_others_see_nothing() {
     assert_eq!(seen(&member).await, r#"1 member 2 ["mill"]"#);
     assert_eq!(owner.get("/v1/sites/mill").await.status, 404, "an org gives no access to a site");
 
-    for (method, path) in qb_portal::router::ORG_ROUTES.iter().filter(|(_, path)| path.contains("{org}")) {
+    for Route { method, path, .. } in ROUTES.iter().filter(|route| route.path.contains("{org}")) {
         let ask = async |client: &crate::client::Client, org: &str| {
             let path = path.replace("{org}", org).replace("{key}", &public(1, OLGA).to_string());
             client.ask(method.to_uppercase().parse().unwrap(), &path, role("member").into()).await

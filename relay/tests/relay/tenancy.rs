@@ -3,6 +3,7 @@
 use axum::http::Method;
 use bytes::Bytes;
 use qb_model::{Digest, SiteId};
+use qb_portal::access::Route;
 use qb_portal::router::ROUTES;
 use qb_portal::view::{LoginChallenge, SiteView};
 
@@ -30,7 +31,7 @@ async fn t40_every_route_answers_for_anothers_site_as_for_none() {
     assert_eq!(names.iter().map(|s| s.name.as_str()).collect::<Vec<_>>(), ["plant"]);
     let random = SiteId(Digest([77; 32])).to_string();
     let mut walked = 0;
-    for (method, path) in ROUTES.iter().filter(|(_, path)| path.contains("{site}")) {
+    for Route { method, path, .. } in ROUTES.iter().filter(|route| route.path.contains("{site}")) {
         for (theirs, nobodys) in [(mill.id().to_string(), random.clone()), ("mill".into(), "milk".into())] {
             let method: Method = method.to_uppercase().parse().unwrap();
             let body = if path.ends_with("bundles") { "" } else { "{}" };

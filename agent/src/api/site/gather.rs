@@ -9,6 +9,7 @@ use qb_model::key::{KeyId, KeyKind};
 use qb_model::waiting::WaitingOn;
 use qb_model::{HostName, Name, NodeId, PublicKey};
 use qb_notify::Metrics;
+use qb_portal::KeyRights;
 use qb_portal::site::Answer;
 use qb_portal::view::{AlertView, DoorView, HistoryView, Problem};
 
@@ -149,18 +150,18 @@ impl AgentSite {
     pub(super) fn key_of(&self, envelope: &Envelope) -> Option<(KeyKind, PublicKey, Name, Role)> {
         envelope.signatures().iter().find_map(|line| {
             let keyid: KeyId = line.keyid.parse().ok()?;
-            let (kind, admin, role) = self.reader(&keyid.key)?;
-            Some((kind, keyid.key, admin, role))
+            let (admin, rights) = self.reader(&keyid.key)?;
+            Some((rights.class.map_or(KeyKind::Ed25519, KeyKind::of), keyid.key, admin, rights.role))
         })
     }
 
-    /// Whose a key is, if it may log in. A recovery key may look: whoever needs it has no other.
-    pub(super) fn reader(&self, key: &PublicKey) -> Option<(KeyKind, Name, Role)> {
+    /// The admin and the rights of a key that may log in. A recovery key may read, because whoever needs it has no other.
+    pub(super) fn reader(&self, key: &PublicKey) -> Option<(Name, KeyRights)> {
         let state = self.with.node.site();
         if let Some(who) = state.trust().signatory(key, state.log_time()) {
-            return Some((KeyKind::of(who.class), who.admin, who.role));
+            return Some((who.admin, KeyRights { role: who.role, class: Some(who.class) }));
         }
         state.trust().recovery(state.log_time()).filter(|recovery| recovery.keys.contains(key))?;
-        Some((KeyKind::Ed25519, "recovery".parse().ok()?, Role::Viewer))
+        Some(("recovery".parse().ok()?, KeyRights { role: Role::Viewer, class: None }))
     }
 }

@@ -10,7 +10,6 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use qb_model::PublicKey;
-use qb_model::action::Role;
 
 use crate::door::{Access, Door};
 use crate::error::{PROBLEM_TYPE, code, shown};
@@ -28,40 +27,24 @@ const API_CSP: &str = "default-src 'none'; base-uri 'none'; form-action 'none'; 
     frame-ancestors 'none'";
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Who sent a request. [`session`] adds it to the request, and no handler runs without it.
+/// Who sent a request.
 #[derive(Debug, Clone)]
 pub(crate) enum Caller {
     /// A client at the local socket.
     Local,
+    /// A relay, over its link.
+    Relay,
     /// An administrator with a session.
     Session(TokenHash, LoginOk),
 }
 
 impl Caller {
-    /// The key that logged in; none at a local door.
+    /// The key that logged in; none without a session.
     pub(crate) fn key(&self) -> Option<PublicKey> {
         match self {
-            Self::Local => None,
+            Self::Local | Self::Relay => None,
             Self::Session(_, login) => Some(login.key),
         }
-    }
-
-    /// Refuses a session whose role is lower than `need`. At a local door, the permissions of the socket decide.
-    pub(crate) fn needs(&self, need: Role, what: &str) -> Answer<()> {
-        match self {
-            Self::Session(_, login) if login.role < need => {
-                Err(Problem::role(what, role_word(login.role), role_word(need)))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-fn role_word(role: Role) -> &'static str {
-    match role {
-        Role::Viewer => "viewer",
-        Role::Operator => "operator",
-        Role::Owner => "owner",
     }
 }
 
@@ -76,7 +59,7 @@ pub(crate) async fn outside(State(access): State<Arc<Access>>, request: Request,
 }
 
 async fn within(access: &Access, request: Request, next: Next) -> Response {
-    // Uploads of bundles take longer. Their handler checks the role and limits size and speed.
+    // Uploads of bundles take longer. Their handler limits size and speed.
     let upload = request.method() == Method::POST && request.uri().path().ends_with("/bundles");
     let limit = if upload { UPLOAD_ANSWER } else { ANSWER_DEADLINE };
     let answer = async {
@@ -181,22 +164,9 @@ fn check_origin(origins: &[String], headers: &HeaderMap) -> Answer<()> {
     Err(Problem::new(code::ORIGIN, StatusCode::FORBIDDEN, "Wrong origin", detail, remedy))
 }
 
-/// The layer around all routes but the login: identifies the caller.
-pub(crate) async fn session(
-    State(door): State<Arc<Door>>,
-    mut request: Request,
-    next: Next,
-) -> Answer<Response> {
-    let caller = match &door.config.access {
-        Access::Local => Caller::Local,
-        Access::Network { .. } => door.caller(request.headers()).await?,
-    };
-    request.extensions_mut().insert(caller);
-    Ok(next.run(request).await)
-}
-
 impl Door {
-    async fn caller(&self, headers: &HeaderMap) -> Answer<Caller> {
+    /// Identifies the session of a request on a network.
+    pub(super) async fn caller(&self, headers: &HeaderMap) -> Answer<Caller> {
         let none = || Problem::unauthorized("The request has no session token.");
         let value = only(headers, &header::AUTHORIZATION).ok_or_else(none)?;
         let token = value.strip_prefix("Bearer ").ok_or_else(none)?;
@@ -213,7 +183,7 @@ impl Door {
     /// Whether a caller's session is still valid. Long responses check this repeatedly.
     pub(crate) fn is_valid(&self, caller: &Caller) -> bool {
         match caller {
-            Caller::Local => true,
+            Caller::Local | Caller::Relay => true,
             Caller::Session(key, _) => {
                 self.sessions.login(key).is_some_and(|login| self.site.session_alive(&login))
             }

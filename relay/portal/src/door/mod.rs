@@ -3,8 +3,10 @@
 //! | file | holds |
 //! |---|---|
 //! | `guard` | the checks that each request passes before its handler |
+//! | `authorize` | enforces the rule of each route |
 //! | `streams` | limits on open event streams |
 
+pub(crate) mod authorize;
 pub(crate) mod guard;
 mod streams;
 
@@ -25,6 +27,8 @@ use crate::session::{MemorySessions, SessionStore};
 pub enum Access {
     /// A unix socket: whoever may open it may read, without a session. Changes are signed intents here, too.
     Local,
+    /// A relay's link to the site. The relay has no session, and may use only routes with [`crate::access::Reach::Link`].
+    Link,
     /// A network: every route but the login needs a session.
     Network {
         /// The door's origins as browsers send them: `https://10.20.3.11:8443`, without a slash at the end.

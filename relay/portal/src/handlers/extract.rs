@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequest, FromRequestParts, Query, RawPathParams, Request};
+use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use futures::{Stream, StreamExt as _};
@@ -28,28 +28,21 @@ const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
 
 /// Who sent a request, the site that its path names, and the other parameters of the path.
+#[derive(Clone)]
 pub(crate) struct RequestContext {
     pub(crate) site: Arc<dyn Site>,
     pub(crate) caller: Caller,
-    params: Vec<(String, String)>,
+    /// Whether an answer may contain lines of services or containers.
+    pub(crate) may_read_logs: bool,
+    pub(crate) params: Vec<(String, String)>,
 }
 
 impl FromRequestParts<Arc<Door>> for RequestContext {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, door: &Arc<Door>) -> Answer<Self> {
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Door>) -> Answer<Self> {
         let none = || Problem::unauthorized("The request was not authenticated.");
-        let caller = parts.extensions.get::<Caller>().cloned().ok_or_else(none)?;
-        let unreadable = |_| Problem::malformed("The path", "it is not UTF-8", "escape it");
-        let raw = RawPathParams::from_request_parts(parts, door).await.map_err(unreadable)?;
-        let params: Vec<_> = raw.iter().map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-        let named = params.iter().find(|(k, _)| k == "site").map(|(_, v): &(String, String)| v.as_str());
-        let scoped = match &caller {
-            Caller::Session(_, login) => door.site.scoped(login, named)?,
-            Caller::Local => None,
-        };
-        let site = scoped.unwrap_or_else(|| Arc::clone(&door.site));
-        let context = Self { site, caller, params };
+        let context = parts.extensions.remove::<Self>().ok_or_else(none)?;
         context.check_site()?;
         if parts.method == Method::GET {
             context.wait_for_consistency(parts.uri.query().unwrap_or_default()).await?;
@@ -230,10 +223,6 @@ impl FromRequest<Arc<Door>> for BundleUpload {
     type Rejection = Problem;
 
     async fn from_request(request: Request, door: &Arc<Door>) -> Answer<Self> {
-        // The upload is written to disk before it is verified, so the role is checked first.
-        let none = || Problem::unauthorized("The request was not authenticated.");
-        let caller = request.extensions().get::<Caller>().ok_or_else(none)?;
-        caller.needs(qb_model::action::Role::Operator, "Uploading a bundle")?;
         let slot = Arc::clone(&door.uploads).try_acquire_owned();
         let slot = slot.map_err(|_| Problem::busy("uploads", UPLOADS))?;
         check_type(request.headers(), OCTETS)?;
@@ -257,9 +246,6 @@ impl FromRequest<Arc<Door>> for BackupUpload {
     type Rejection = Problem;
 
     async fn from_request(request: Request, door: &Arc<Door>) -> Answer<Self> {
-        let none = || Problem::unauthorized("The request was not authenticated.");
-        let caller = request.extensions().get::<Caller>().ok_or_else(none)?;
-        caller.needs(qb_model::action::Role::Owner, "Restoring a site")?;
         let slot = Arc::clone(&door.uploads).try_acquire_owned();
         let slot = slot.map_err(|_| Problem::busy("uploads", UPLOADS))?;
         let bytes = read(request, "The backup", OCTETS, (BACKUP_BYTES, BACKUP_DEADLINE)).await?;

@@ -91,7 +91,7 @@ pub(crate) async fn end_session(
 fn origins(door: &Door) -> Answer<&[String]> {
     match &door.config.access {
         Access::Network { origins, .. } => Ok(origins),
-        Access::Local => {
+        Access::Local | Access::Link => {
             let detail = "This door is a local socket and needs no login.";
             let status = StatusCode::NOT_FOUND;
             Err(Problem::new(

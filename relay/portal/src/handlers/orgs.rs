@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use qb_model::{Name, PublicKey};
 
 use crate::door::Door;
-use crate::door::guard::{Caller, JsonAnswer};
+use crate::door::guard::JsonAnswer;
 use crate::error::code;
-use crate::handlers::extract::{JsonBody, parse};
+use crate::handlers::extract::{JsonBody, RequestContext, parse};
 use crate::limits::LOGIN_BYTES;
 use crate::orgs::Orgs;
 use crate::site::Answer;
@@ -30,7 +30,8 @@ fn no_relay() -> Problem {
     )
 }
 
-fn orgs(door: &Door) -> Answer<&dyn Orgs> {
+/// The orgs of a relay; an error at any other door.
+pub(crate) fn orgs(door: &Door) -> Answer<&dyn Orgs> {
     door.site.orgs().ok_or_else(no_relay)
 }
 
@@ -43,11 +44,10 @@ pub(crate) struct Member {
 impl FromRequestParts<Arc<Door>> for Member {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, door: &Arc<Door>) -> Answer<Self> {
-        let key = parts.extensions.get::<Caller>().and_then(Caller::key).ok_or_else(no_relay)?;
-        let unreadable = |_| Problem::malformed("The path", "it is not UTF-8", "escape it");
-        let raw = RawPathParams::from_request_parts(parts, door).await.map_err(unreadable)?;
-        Ok(Self { key, path: raw.iter().map(|(_, value)| value.to_owned()).collect() })
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Door>) -> Answer<Self> {
+        let context = parts.extensions.remove::<RequestContext>().ok_or_else(no_relay)?;
+        let key = context.caller.key().ok_or_else(no_relay)?;
+        Ok(Self { key, path: context.params.into_iter().map(|(_, value)| value).collect() })
     }
 }
 
@@ -79,7 +79,10 @@ pub(crate) async fn register(
 #[utoipa::path(delete, path = "/v1/register/{site}", tag = "org",
     responses((status = 204, description = "The relay has deleted all its data about the site.")))]
 pub(crate) async fn unregister(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
-    orgs(&door)?.remove_site(by.key, by.part(0)).await.map(|()| StatusCode::NO_CONTENT)
+    orgs(&door)?
+        .remove_site(parse("site", by.part(0), "qb relay org list")?)
+        .await
+        .map(|()| StatusCode::NO_CONTENT)
 }
 
 /// List the orgs of this session's key. At a relay only.
@@ -105,7 +108,7 @@ pub(crate) async fn invite(
     params(("org" = String, Path, description = "The org's name.")),
     responses((status = 204, description = "No invitation is open.")))]
 pub(crate) async fn uninvite(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
-    orgs(&door)?.uninvite(by.key, &by.org()?).await.map(|()| StatusCode::NO_CONTENT)
+    orgs(&door)?.uninvite(&by.org()?).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// Accept an invitation. At a relay only.

@@ -4,7 +4,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
-use qb_model::action::Role;
 use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use serde::Deserialize;
@@ -17,7 +16,9 @@ use crate::view::{
     AdminView, AlertView, AuditExport, BundleView, ClusterView, Head, HistoryView, IntentView, NodeView,
     PackagesView, PreflightRun, PreflightView, Problem, RecoveryView, SiteView, StoredBackupView, TokenView,
 };
-use crate::view::{AlertRulesView, BackupTargetsView, CareView, ChannelView, ServiceLogView, WorkloadsView};
+use crate::view::{
+    AlertRulesView, BackupTargetsView, CareView, ChannelView, ManifestView, ServiceLogView, WorkloadsView,
+};
 
 /// List the sites that this door serves.
 ///
@@ -68,7 +69,8 @@ impl HistoryQuery {
 
 /// Show the last lines of the services of qb and Kubernetes on a member of a cluster.
 ///
-/// Only that node's door and those of voters show them, a relay never.
+/// Only that node's door and those of voters show them, a relay never. Needs the role operator and a key that is not a
+/// pipeline's.
 #[utoipa::path(get, path = "/v1/sites/{site}/nodes/{node}/logs", tag = "node",
     params(("node" = String, Path, description = "The node's name or key, or a unique prefix of either.")),
     responses((status = 200, body = Vec<ServiceLogView>)))]
@@ -81,7 +83,15 @@ pub(crate) async fn node_logs(context: RequestContext) -> JsonAnswer<Vec<Service
     params(("name" = String, Path, description = "The cluster's name.")),
     responses((status = 200, body = WorkloadsView)))]
 pub(crate) async fn workloads(context: RequestContext) -> JsonAnswer<WorkloadsView> {
-    context.site.workloads(&context.name("name")?).await.map(Json)
+    let mut view = context.site.workloads(&context.name("name")?).await?;
+    let may_read_logs = context.may_read_logs;
+    #[cfg(mutant)]
+    let may_read_logs = may_read_logs || qb_model::mutant::planted("lines-for-all");
+    if !may_read_logs {
+        view.logs = false;
+        view.failures.iter_mut().for_each(|failure| failure.lines.clear());
+    }
+    Ok(Json(view))
 }
 
 /// Show the maintenance, drain and healing policies, and the nodes being healed.
@@ -188,6 +198,23 @@ pub(crate) async fn bundles(context: RequestContext) -> JsonAnswer<Vec<BundleVie
     context.site.bundles().await.map(Json)
 }
 
+/// List the signed manifests of the bundles and backup copies that the site stores.
+#[utoipa::path(get, path = "/v1/sites/{site}/manifests", tag = "bundle",
+    responses((status = 200, body = Vec<ManifestView>)))]
+pub(crate) async fn manifests(context: RequestContext) -> JsonAnswer<Vec<ManifestView>> {
+    context.site.manifests().await.map(Json)
+}
+
+/// Download the state that the voters signed, without its history.
+///
+/// Clients start from it when audit records were deleted, after a restore, or when the leader chose a cluster's members.
+/// Otherwise the answer is the error `audit_complete`.
+#[utoipa::path(get, path = "/v1/sites/{site}/state", tag = "audit",
+    responses((status = 200, description = "The file.", content_type = "application/octet-stream")))]
+pub(crate) async fn state(context: RequestContext) -> Answer<Response> {
+    Ok(file(context.site.state().await?))
+}
+
 /// Download a bundle.
 ///
 /// With the file, the bundle can be carried to a site that has no connection. Verify it before you use it:
@@ -201,11 +228,10 @@ pub(crate) async fn bundle_file(context: RequestContext) -> Answer<Response> {
 
 /// Download a backup: the site's whole state and the signatures that prove it.
 ///
-/// Needs the role operator, because the file holds all that the site knows of its machines.
+/// Needs the role operator and a key that is not a browser's, because the file holds all that the site knows of its machines.
 #[utoipa::path(get, path = "/v1/sites/{site}/backup", tag = "site",
     responses((status = 200, description = "The file.", content_type = "application/octet-stream")))]
 pub(crate) async fn backup(context: RequestContext) -> Answer<Response> {
-    context.caller.needs(Role::Operator, "A backup")?;
     Ok(file(context.site.backup().await?))
 }
 
@@ -265,7 +291,8 @@ pub(crate) struct AuditQuery {
 
 /// Read the audit log from a record on.
 ///
-/// For the next part, set `from` to the last record's number plus one.
+/// For the next part, set `from` to the last record's number plus one. At a relay, a part ends early at 7 MiB, and
+/// comes from the relay's copy while the site is offline.
 #[utoipa::path(get, path = "/v1/sites/{site}/audit", tag = "audit",
     params(
         ("from" = Option<u64>, Query, description = "Number of the first record; the log begins with 1."),

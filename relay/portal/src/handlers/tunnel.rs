@@ -35,7 +35,7 @@ pub(crate) async fn tunnel(context: RequestContext, mut request: Request) -> Ans
         Ok(if is_websocket { Box::new(WsIo::server(io).await) } else { Box::new(io) as Box<dyn Duplex> })
     });
     let login = match &context.caller {
-        Caller::Local => None,
+        Caller::Local | Caller::Relay => None,
         Caller::Session(_, login) => Some(login.clone()),
     };
     context.site.tunnel(&cluster, login, carried).await?;

@@ -3,7 +3,6 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use qb_model::action::Role;
 
 use crate::door::guard::JsonAnswer;
 use crate::handlers::extract::{
@@ -104,6 +103,5 @@ pub(crate) async fn download(
     context: RequestContext,
     question: JsonBody<DownloadRequest, DOWNLOAD_BYTES>,
 ) -> JsonAnswer<DownloadView> {
-    context.caller.needs(Role::Operator, "Downloading a release")?;
     context.site.download(question.0).await.map(Json)
 }

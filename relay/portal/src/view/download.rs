@@ -1,6 +1,6 @@
-//! A release of Kubernetes that a node downloads for a publisher.
+//! A release of Kubernetes that a node downloads for a publisher, and the manifests of bundles.
 
-use qb_model::{HostName, Name, Version};
+use qb_model::{Digest, HostName, Name, Version};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -61,4 +61,14 @@ pub struct DownloadView {
     /// What to do about that.
     #[schema(required)]
     pub remedy: Option<String>,
+}
+
+/// The signed manifest of a bundle, or of the copy of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ManifestView {
+    /// Digest of the manifest.
+    #[schema(value_type = String)]
+    pub digest: Digest,
+    /// The first bytes of the file, which hold the manifest and its signature, as base64.
+    pub head: String,
 }

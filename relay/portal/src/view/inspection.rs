@@ -25,7 +25,8 @@ pub struct WorkloadsView {
     /// When a control plane node read them.
     #[schema(value_type = u64)]
     pub read: Millis,
-    /// Whether this door serves log lines. Voters and the cluster's control plane nodes do; relays do not.
+    /// Whether log lines are included: for operators and owners, at voters and the cluster's control plane nodes. Never
+    /// for a pipeline's key or through a relay.
     pub logs: bool,
     /// The namespaces that have pods.
     pub namespaces: Vec<NamespaceView>,

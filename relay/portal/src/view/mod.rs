@@ -32,7 +32,7 @@ pub use cluster::{
     AddonState, AddonView, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView, ClusterView,
     GrantView, KubernetesView, MemberView, StageView, TroubleView, UpkeepView,
 };
-pub use download::{DownloadRequest, DownloadState, DownloadView};
+pub use download::{DownloadRequest, DownloadState, DownloadView, ManifestView};
 pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
 pub use inspection::{CapacityView, FailureView, NamespaceView, ServiceLogView, WarningView, WorkloadsView};

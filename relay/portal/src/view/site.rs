@@ -83,6 +83,7 @@ pub struct SiteView {
     /// False until the first authorization founds the site.
     pub founded: bool,
     /// `provisional` until there are two owner keys of different classes or a recovery key; then `settled`.
+    /// Keys of browsers and pipelines do not count.
     pub trust: String,
     /// The node that answers.
     pub door: DoorView,

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing;
 use qb_model::action::Role;
+use qb_portal::access::{Route, Who};
 use qb_portal::api_with_pages;
-use qb_portal::router::{OPEN_ROUTES, ORG_ROUTES, ROUTES};
+use qb_portal::router::ROUTES;
 
 use crate::ask::{HOST, ORIGIN, SITE, ask, get, local, log_in, network, network_config, post};
 use crate::stub::{Stub, site_id};
@@ -22,14 +23,14 @@ pub fn filled(path: &str) -> String {
 #[tokio::test]
 async fn a_network_needs_a_session_for_everything_but_the_login() {
     let door = network(&Stub::new());
-    for (method, path) in ROUTES.iter().chain(ORG_ROUTES) {
+    for Route { method, path, .. } in ROUTES.iter().filter(|route| route.who != Who::Anybody) {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, filled(path)).host().send(&door).await;
         assert_eq!(got.headers["www-authenticate"], "Bearer", "{path}");
         let (status, code, _) = got.problem();
         assert_eq!((status, code.as_str()), (401, "unauthorized"), "{path}");
     }
-    for (method, path) in OPEN_ROUTES {
+    for Route { method, path, .. } in ROUTES.iter().filter(|route| route.who == Who::Anybody) {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, *path).host().send(&door).await;
         assert_ne!(got.status, 401, "{path}");
@@ -40,14 +41,16 @@ async fn a_network_needs_a_session_for_everything_but_the_login() {
 async fn a_session_opens_the_network_door() {
     let door = network(&Stub::new());
     let token = log_in(&door, 1).await;
-    for (method, path) in ROUTES.iter().filter(|(m, p)| *m == "get" && !p.ends_with("events")) {
+    let is_read =
+        |route: &&Route| route.method == "get" && !route.path.ends_with("events") && route.path != "/v1/orgs";
+    for Route { method, path, .. } in ROUTES.iter().filter(is_read) {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, filled(path)).bearer(&token).send(&door).await;
         // A tunnel is more than a session: it asks for an upgrade.
         let upgrade = path.ends_with("tunnel") && got.status == 426;
         // The stub holds no state of a site.
         let none =
-            ["alerts", "backup", "care", "recovery", "logs", "channels", "rules", "targets", "workloads"]
+            ["alerts", "backup", "care", "recovery", "manifests", "channels", "rules", "targets", "state"]
                 .iter()
                 .any(|end| path.ends_with(end));
         assert!(got.status == 200 || upgrade || none, "{path}: {}", got.text());
@@ -166,9 +169,9 @@ async fn a_viewer_pushes_no_bundles() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_never_comes_is_504() {
-    let never = Router::new().route("/never", routing::get(std::future::pending::<()>));
+    let never = Router::new().route("/readyz", routing::get(std::future::pending::<()>));
     let door = api_with_pages(Stub::new() as Arc<_>, network_config(), never);
-    let got = get("/never").host().send(&door).await;
+    let got = get("/readyz").host().send(&door).await;
     assert_eq!(got.headers["x-content-type-options"], "nosniff");
     assert_eq!(got.problem().1, "timed_out");
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod access;
 mod api_page;
 mod ask;
 mod connections;

@@ -6,8 +6,9 @@ use axum::http::Method;
 use qb_model::action::{KeyClass, NodeRole, Role};
 use qb_model::preflight::Severity;
 use qb_model::waiting::Clears;
+use qb_portal::access::{Route, Who};
 use qb_portal::openapi::document;
-use qb_portal::router::{OPEN_ROUTES, ORG_ROUTES, ROUTES};
+use qb_portal::router::ROUTES;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -35,10 +36,10 @@ fn operations(document: &Value) -> Vec<(String, String, &Value)> {
 fn every_route_is_in_the_document_and_the_other_way_round() {
     let document = document();
     let told: BTreeSet<_> = operations(&document).into_iter().map(|(m, p, _)| (m, p)).collect();
-    let own = |(m, p): &(&str, &str)| ((*m).to_owned(), (*p).to_owned());
-    let served: BTreeSet<_> = OPEN_ROUTES.iter().chain(ROUTES).chain(ORG_ROUTES).map(own).collect();
+    let own = |route: &Route| (route.method.to_owned(), route.path.to_owned());
+    let served: BTreeSet<_> = ROUTES.iter().map(own).collect();
     assert_eq!(told, served);
-    assert_eq!(served.len(), OPEN_ROUTES.len() + ROUTES.len() + ORG_ROUTES.len());
+    assert_eq!(served.len(), ROUTES.len());
 }
 
 #[tokio::test]
@@ -65,7 +66,9 @@ fn every_operation_says_site_session_and_errors() {
         let names: Vec<_> = operation["parameters"].as_array().into_iter().flatten().collect();
         let holes = path.matches('{').count();
         assert_eq!(names.iter().filter(|p| p["in"] == "path").count(), holes, "{path}");
-        let open = OPEN_ROUTES.contains(&(method.as_str(), path.as_str()));
+        let open = ROUTES
+            .iter()
+            .any(|r| (r.method, r.path, r.who) == (method.as_str(), path.as_str(), Who::Anybody));
         assert_eq!(operation["security"] == json!([{ "bearer": [] }]), !open, "{method} {path}");
         let problem = &operation["responses"]["default"]["content"]["application/problem+json"];
         assert_eq!(problem["schema"]["$ref"], "#/components/schemas/Problem");

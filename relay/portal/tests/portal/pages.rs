@@ -11,7 +11,8 @@ use qb_portal::{api_with_pages, assets, has_pages, pages, stored_bytes};
 use crate::ask::{ask, get, network_config};
 use crate::doors::filled;
 use crate::stub::Stub;
-use qb_portal::router::{OPEN_ROUTES, ROUTES};
+use qb_portal::access::Route;
+use qb_portal::router::ROUTES;
 
 /// What a first visit loads at most.
 const BUDGET: usize = 200_000;
@@ -55,7 +56,7 @@ async fn paths_of_the_api_are_never_a_page() {
     }
     assert_eq!(get("/lyon/nodes/a/b/c").host().send(&door).await.problem().1, "no_route");
     assert_eq!(ask(Method::POST, "/lyon").host().send(&door).await.problem().1, "method_not_allowed");
-    for (method, path) in OPEN_ROUTES.iter().chain(ROUTES) {
+    for Route { method, path, .. } in ROUTES {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, filled(path)).host().send(&door).await;
         assert_ne!(got.headers["content-type"], "text/html; charset=utf-8", "{path}");

@@ -16,8 +16,11 @@ use qb_model::preflight::{Finding, Proto, Severity};
 use qb_model::waiting::WaitingOn;
 use qb_model::{Digest, Generation, Millis, NodeId, PublicKey, SiteId};
 use qb_portal::view::*;
-use qb_portal::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Upload};
+use qb_portal::{Answer, IntentKey, KeyRights, LoginExpected, LoginOk, Site, SiteNames, Upload};
 use serde_json::Value;
+
+/// The line in the logs of its services and containers.
+pub const LOG_LINE: &str = "password=hunter2";
 
 /// What [`Stub`] was asked to do.
 #[derive(Debug, PartialEq)]
@@ -35,6 +38,8 @@ pub struct Stub {
     pub asked: Mutex<Vec<Asked>>,
     pub state: Mutex<IntentState>,
     pub role: Role,
+    /// The class of every key that logs in.
+    pub class: Option<KeyClass>,
     /// Whether sessions still hold.
     pub alive: AtomicBool,
 }
@@ -50,6 +55,7 @@ impl Stub {
             asked: Mutex::default(),
             state: Mutex::new(IntentState::Done),
             role,
+            class: Some(KeyClass::Cli),
             alive: AtomicBool::new(true),
         })
     }
@@ -539,6 +545,25 @@ impl Site for Stub {
         }
         let key = payload["key"].as_u64().unwrap_or_default() as u8;
         Ok(LoginOk { admin: "mira".parse().unwrap(), role: self.role, key: PublicKey([key; 32]) })
+    }
+    fn key_rights(&self, _: &LoginOk) -> Option<KeyRights> {
+        Some(KeyRights { role: self.role, class: self.class })
+    }
+    async fn node_logs(&self, _: &str) -> Answer<Vec<ServiceLogView>> {
+        Ok(vec![ServiceLogView { service: "kubelet".into(), lines: vec![LOG_LINE.into()] }])
+    }
+    async fn workloads(&self, _: &qb_model::Name) -> Answer<WorkloadsView> {
+        let trouble =
+            serde_json::from_str(r#"{"about":"pod shop/cart","reason":"Error","restarts":1}"#).unwrap();
+        let failures = vec![FailureView { trouble, lines: vec![LOG_LINE.into()] }];
+        Ok(WorkloadsView {
+            v: 1,
+            read: Millis(0),
+            logs: true,
+            namespaces: vec![],
+            failures,
+            warnings: vec![],
+        })
     }
     fn session_alive(&self, _login: &LoginOk) -> bool {
         self.alive.load(Ordering::SeqCst)
