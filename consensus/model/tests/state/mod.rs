@@ -32,4 +32,5 @@ mod standing;
 mod time;
 mod tokens;
 mod upgrade;
+mod verified;
 mod why;
