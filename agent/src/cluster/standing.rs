@@ -15,7 +15,9 @@ use qb_model::{Digest, Name, NodeId};
 
 use super::grounds::{cited, of_trust};
 use super::role_bindings::TURN;
+use crate::context::events;
 use crate::context::node::Node;
+use crate::context::text::clean_line;
 
 /// Names a [`StandingUpdate`] without its envelopes, so that it is cheap to compare after each entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,19 +165,28 @@ pub async fn run(node: Arc<Node>) {
         let current = wanted(&state, &node.id());
         sent.retain(|part| sent_in == current.0 && current.1.contains(part));
         let due = Vec::from_iter(current.1.iter().filter(|part| !sent.contains(*part)).cloned());
-        let mut failure = None;
+        let (mut failure, mut is_refused) = (None, false);
         for parts in due.chunks(LABEL_INTENTS) {
             match send(exec, &state, parts).await {
                 Ok(()) => sent.extend_from_slice(parts),
-                Err(error) => failure = Some(error.to_string()),
+                Err(error) => {
+                    (is_refused, failure) =
+                        (matches!(error, RemoteError::Refused(_)), Some(error.to_string()))
+                }
             }
         }
         drop(state);
         if let Some(why) = failure.as_ref().filter(|_| failure != reported) {
-            tracing::warn!("the executor has not recorded the site's standing orders: {why}");
+            let text =
+                clean_line(&format!("the executor has not recorded the site's standing orders: {why}"));
+            tracing::warn!("{text}");
+            if is_refused {
+                node.events.publish(events::now(), "node", node.facts().host.as_str(), text);
+            }
         }
         // An executor of 0.2.0 does not know the request. It reads the options from the cluster when it gets this one.
         if failure.is_some()
+            && !is_refused
             && let Err(error) = exec.options_changed().await
         {
             tracing::debug!("cannot announce the cluster's options: {error}");

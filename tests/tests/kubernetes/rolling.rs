@@ -213,6 +213,8 @@ fn healing(site: &Site<'_>) -> Result<()> {
     until(site.first, "it is released", "k get node h2 | grep ' Ready '")?;
 
     run(site.first, "a machine goes to the pool", "k delete deployment web; qb cluster detach main h3 -y")?;
+    // Healing attaches no machine that is on probation.
+    site.first.shell("qb node authorize h3 -y")?;
     let begun = Instant::now();
     site.first.shell("qb heal set --cordon-after 15s --replace-after 5s -y")?;
     site.workers[0].kill()?;

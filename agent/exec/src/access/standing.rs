@@ -8,8 +8,9 @@ use qb_model::action::Action;
 use qb_model::assignment::Citation;
 use qb_model::assignment::history::{HistoryError, Owner};
 use qb_model::envelope::Envelope;
+use qb_model::fields::ObjectId;
 use qb_model::ids::Name;
-use qb_model::key::KeyId;
+use qb_model::key::{KeyId, verify_kind};
 use qb_model::trust::TrustState;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +26,7 @@ pub enum StandingUpdate {
         sources: Vec<CitedIntent>,
         /// The fields that a compromised key changed.
         held: Vec<String>,
-        /// An intent of that key. Without one, nothing counts as held.
+        /// An intent of that key for this object. Without one, nothing counts as held.
         held_by: Option<CitedIntent>,
     },
     /// The intent that revoked a node.
@@ -69,8 +70,7 @@ impl Exec {
     fn record_update(&self, trust: &TrustState, update: &StandingUpdate) -> Result<(), String> {
         match update {
             StandingUpdate::Object { sources, held, held_by } => {
-                let is_held = held_by.as_ref().is_some_and(|intent| names_compromised_key(intent, trust));
-                self.record_object(trust, sources, if is_held { held.as_slice() } else { &[] })
+                self.record_object(trust, sources, held, held_by.as_ref())
             }
             StandingUpdate::Revocation(intent) => {
                 let node =
@@ -115,15 +115,21 @@ impl Exec {
         trust: &TrustState,
         intents: &[CitedIntent],
         held: &[String],
+        held_by: Option<&CitedIntent>,
     ) -> Result<(), String> {
         let sources = intents.iter().map(|intent| intent.open(self, trust)).collect::<Result<Vec<_>, _>>()?;
         let (_, last) = sources.last().ok_or_else(|| HistoryError::NotOneObject.to_string())?;
         let owner = Owner::of(last).ok_or_else(|| format!("{} sets nothing on a machine", last.name()))?;
-        self.0.with_history(owner, trust, |history| {
-            history.accept(&sources)?.held = held.to_vec();
-            Ok(())
+        let stolen = held_by.filter(|intent| is_signed_by_compromised_key(intent, trust));
+        let stolen = stolen.map(|intent| intent.open(self, trust)).transpose()?;
+        let is_held = stolen.is_some_and(|(_, action)| ObjectId::of(&action) == ObjectId::of(last));
+        let is_new = self.0.with_history(owner, trust, |history| {
+            let before = ObjectId::of(last).and_then(|id| history.object(&id).cloned());
+            let object = history.accept(&sources)?;
+            object.held = if is_held { held.to_vec() } else { Vec::new() };
+            Ok(before.as_ref() != Some(&*object))
         })?;
-        if matches!(last.inner(), Action::ClusterConfigure(_)) {
+        if is_new && matches!(last.inner(), Action::ClusterConfigure(_)) {
             self.0.options_changed.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -139,9 +145,13 @@ fn changes_members(action: &Action, of: &Name) -> bool {
     }
 }
 
-fn names_compromised_key(intent: &CitedIntent, trust: &TrustState) -> bool {
+fn is_signed_by_compromised_key(intent: &CitedIntent, trust: &TrustState) -> bool {
     Envelope::parse(&intent.envelope).is_ok_and(|envelope| {
-        let mut signers = envelope.signatures().iter().filter_map(|one| one.keyid.parse::<KeyId>().ok());
-        signers.any(|id| trust.is_compromised(&id.key))
+        envelope.signatures().iter().any(|line| {
+            line.keyid.parse::<KeyId>().is_ok_and(|id| {
+                trust.is_compromised(&id.key)
+                    && verify_kind(id.kind, envelope.purpose(), envelope.payload(), &id.key, &line.sig)
+            })
+        })
     })
 }
