@@ -6,6 +6,7 @@
 use qb_model::action::Action;
 use qb_model::fields;
 use qb_model::intent::{Intent, ObjectRef};
+use qb_model::trust::revocation;
 
 use super::author::Author;
 use super::{Change, owners};
@@ -15,7 +16,8 @@ use crate::proof::verified::Snapshot;
 
 /// Whether a refusal with this code means that the site needs the whole object in place of this action.
 pub(super) fn needs_whole(site: &Snapshot, action: &Action, code: &str) -> bool {
-    let is_too_old = site.level < fields::LEVEL && matches!(code, "feature_level" | "malformed");
+    // A relay of 0.2.0 cannot read the action, whatever the level of the site.
+    let is_too_old = code == "malformed" || (code == "feature_level" && site.level < fields::LEVEL);
     !action.named_fields().is_empty() && (is_too_old || code == "too_many_fields")
 }
 
@@ -83,6 +85,7 @@ impl Session<'_> {
         if author.admin.role == qb_model::action::Role::Owner && author.has_other_owners {
             owners::prepare(&mut intent, &site.trust)?;
         }
+        revocation::prepare(&mut intent, &site.trust);
         Ok(intent)
     }
 }

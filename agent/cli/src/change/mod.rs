@@ -115,6 +115,7 @@ impl Session<'_> {
         let mut hosts = change.hosts.clone();
         hosts.extend(site.hosts());
         attestation::check_before_signing(self).await?;
+        self.warn_of_undelivered(&intent, &site);
         self.source().confirm_holders(&site, &change.action).await?;
         if change.confirm != Confirm::Done {
             self.print_difference(&change.action).await?;

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use qb_model::envelope::Envelope;
+use qb_model::fields::ObjectId;
 use qb_model::intent::Intent;
+use qb_model::limits::ENVELOPE_BYTES;
 use qb_model::statement::Receipt;
+use qb_model::trust::revocation::UNTIL_DELIVERED;
 use qb_model::{Digest, Millis};
 use qb_portal::view::IntentView;
 use tokio::time::Instant;
@@ -12,8 +15,10 @@ use tokio::time::Instant;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::interrupt::{exit_if_missed, interrupted};
+use crate::local::files;
 use crate::local::memory::SeenHead;
 use crate::proof::receipt;
+use crate::proof::verified::Snapshot;
 use crate::text::clean;
 
 use super::outcome::verdict;
@@ -35,6 +40,7 @@ impl Session<'_> {
         let expires = Envelope::parse(&envelope)
             .ok()
             .and_then(|e| Intent::parse(e.payload()).ok())
+            .filter(|intent| intent.note.as_deref() != Some(UNTIL_DELIVERED))
             .map(|intent| intent.expires_ms);
         let result = tokio::select! {
             result = self.outcome(envelope, digest, expires) => result,
@@ -45,6 +51,27 @@ impl Session<'_> {
         };
         exit_if_missed();
         result
+    }
+
+    /// Warns if an earlier change of the same object from this computer may still wait at the relay.
+    pub(super) fn warn_of_undelivered(&self, new: &Intent, site: &Snapshot) {
+        let Some(object) = ObjectId::of(&new.action).filter(|_| self.at_relay()) else { return };
+        let history = site.objects.get(&object).map(|known| known.history.as_slice()).unwrap_or_default();
+        let stored = std::fs::read_dir(self.ctx.paths.intents()).into_iter().flatten().flatten();
+        let intents = stored.filter_map(|file| {
+            let bytes = files::read(&file.path(), ENVELOPE_BYTES as u64).ok()?;
+            Intent::parse(Envelope::parse(&bytes).ok()?.payload()).ok()
+        });
+        for old in intents.filter(|old| old.site == new.site && old.expires_ms > new.issued_ms) {
+            if ObjectId::of(&old.action).as_ref() == Some(&object)
+                && history.iter().all(|one| one.origin.id != old.id)
+            {
+                self.ctx.out.hint(&format!(
+                    "Intent {0} changes the same object and is not applied yet, so the site may refuse this one. To withdraw it: qb intent withdraw {0}",
+                    old.id
+                ));
+            }
+        }
     }
 
     async fn outcome(

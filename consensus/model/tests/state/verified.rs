@@ -257,6 +257,20 @@ fn a_thief_cannot_push_the_earlier_value_out_of_the_history() {
 }
 
 #[test]
+fn an_epoch_by_a_removed_owner_is_noticed() {
+    let mut site = Site::with_pool(1);
+    let before = site.clone();
+    site.must("olga", crate::support::remove("otto"), &[OLGA]);
+    let revives = [("olga", OLGA), ("otto", OTTO)].map(|(by, seed)| {
+        let mut fork = before.clone();
+        let envelope = sign(&fork.intent(by, super::epochs::recover(1, FIRST, &[])), &[seed]).to_bytes();
+        fork.state = fork.state.begin_epoch(&envelope, fork.now).unwrap();
+        folded(&fork).revives_key_of(site.state.trust())
+    });
+    assert_eq!(revives, [false, true]);
+}
+
+#[test]
 fn an_altered_record_is_refused() {
     let mut site = busy_site();
     enter_by_token(&mut site, 110);

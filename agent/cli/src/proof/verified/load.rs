@@ -128,6 +128,7 @@ impl Source<'_> {
         let cached = Cache::load(&file, &charter).filter(|_| need != Need::Survivor);
         let cached = cached.unwrap_or_else(|| Cache::empty(&charter));
         let (epoch, before) = (cached.site.trust.epoch(), (cached.site.head, cached.site.is_exact()));
+        let trusted = cached.site.trust.clone();
         let seen = Memory::load(&known)?.head.map_or(0, |head| head.index);
         let document = self.client.get_bounded(&paths::attestation(&self.id()), ATTESTATION_BYTES).await;
         let (checkpoint, warning) = attestation::check_for_signing(self, &document)?;
@@ -146,6 +147,15 @@ impl Source<'_> {
             }
         }
         read = self.add_state(&mut progress, read, need).await;
+        if progress.latest.revives_key_of(&trusted) {
+            let remedy = format!(
+                "ask an owner; only if they restored the site with that key, delete {}",
+                file.display()
+            );
+            return Err(
+                invalid("it was continued with a key that this computer knows as revoked").remedy(remedy)
+            );
+        }
 
         let is_new_epoch = progress.latest.trust.epoch() > epoch;
         let floor = match need {

@@ -34,11 +34,13 @@ pub use parts::{Origin, SignedOrder, VerifiedCluster, VerifiedNode, VerifiedToke
 
 use crate::basics::ids::{Digest, Generation, HostName, Name, NodeId, PublicKey};
 use crate::judgement::chain::Head;
-use crate::judgement::trust::TrustState;
+use crate::judgement::trust::{KeyUse, TrustState};
 use crate::orders::charter::Charter;
 use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
 use crate::orders::sentence::NodeNames;
+use crate::signing::envelope::Envelope;
+use crate::signing::key::KeyId;
 
 /// A site as its signed documents describe it, at one head of its audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +117,26 @@ impl VerifiedSite {
             ObjectRef::Node(_) if !self.is_exact() => None,
             _ => self.generations.get(object).copied(),
         }
+    }
+
+    /// Whether this history branches off from the trust log `seen` with a key that was revoked there. A restore may lose
+    /// changes of trust, but a removed owner must not get back in by starting an epoch before their removal.
+    pub fn revives_key_of(&self, seen: &TrustState) -> bool {
+        if self.trust.contains(&seen.head()) {
+            return false;
+        }
+        let common =
+            self.trust.log().iter().zip(seen.log()).take_while(|(a, b)| a.head() == b.head()).count();
+        let mut branch =
+            self.trust.log().iter().skip(common).filter_map(|entry| Envelope::parse(&entry.envelope).ok());
+        branch.any(|envelope| {
+            let mut signers =
+                envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            signers.any(|id| {
+                seen.key_use(&id.key) == Some(KeyUse::Admin)
+                    && !seen.admins().values().any(|admin| admin.keys.contains_key(&id.key))
+            })
+        })
     }
 
     /// Whether a compromised key signed an intent, and no owner has released it.

@@ -19,9 +19,10 @@ pub struct VerifiedObject {
     /// The plain action that would set all of it; none if it was removed.
     #[serde(with = "as_json")]
     pub value: Option<Action>,
-    /// The orders that changed it, oldest first. Of many whole values in a row by one key, only the last is kept. If it
-    /// was read from a signed state, it begins with the orders that were in effect then.
+    /// The orders that changed it, oldest first. A long history drops what a key has overwritten itself.
     pub history: Vec<SignedOrder>,
+    /// Whether the history was read from a signed state, so that values before its orders are unknown.
+    pub is_partial: bool,
     /// When it expires, by log time.
     until: Option<Millis>,
 }
@@ -39,12 +40,21 @@ impl VerifiedObject {
         }
         self.history.push(order.clone());
         if self.history.len() > HISTORY
-            && !fields::is_divisible(&order.action)
-            && let Some(at) =
-                self.history.windows(2).position(|pair| pair[0].origin.keys == pair[1].origin.keys)
+            && let Some(at) = self.superseded()
         {
             self.history.remove(at);
         }
+    }
+
+    /// An order that the last one overwrites, if only the same keys have signed since.
+    fn superseded(&self) -> Option<usize> {
+        let (last, earlier) = self.history.split_last()?;
+        let named = last.action.named_fields();
+        let is_covered =
+            |old: &[String]| named.is_empty() || (!old.is_empty() && old.iter().all(|f| named.contains(f)));
+        let mut own =
+            earlier.iter().enumerate().rev().take_while(|(_, order)| order.origin.keys == last.origin.keys);
+        own.find(|(_, order)| is_covered(order.action.named_fields())).map(|(at, _)| at)
     }
 
     fn stored(&self) -> Option<Standing> {

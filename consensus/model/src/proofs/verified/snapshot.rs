@@ -1,6 +1,6 @@
 //! A verified site from a state that voters signed, for what the audit chain does not hold or no longer holds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
     Origin, SignedOrder, VerifiedCluster, VerifiedNode, VerifiedSite, VerifiedToken, VerifiedUpgrade,
@@ -89,12 +89,12 @@ impl VerifiedSite {
             site.tokens.insert(*key, VerifiedToken { minted, left: token.left, expires: token.expires });
             lasting.push(token.cites);
         }
-        let objects: BTreeSet<ObjectId> =
-            orders.0.values().filter_map(|order| ObjectId::of(&order.action)).collect();
-        for object in objects {
-            for cites in state.sources(&object) {
-                site.objects.entry(object.clone()).or_default().push(orders.get(cites)?);
-                lasting.extend(matches!(object, ObjectId::Setting(_)).then_some(cites));
+        for cites in state.standing_citations() {
+            let order = orders.get(cites)?;
+            site.store(order);
+            // Older sites put no add-ons or labels on hold, so these do not show a release.
+            if matches!(ObjectId::of(&order.action), Some(ObjectId::Setting(_))) {
+                lasting.push(cites);
             }
         }
         for cites in lasting {
@@ -103,6 +103,7 @@ impl VerifiedSite {
                 site.released.insert(cites.digest);
             }
         }
+        site.objects.values_mut().for_each(|object| object.is_partial = true);
         site.drop_orphans();
         Ok(site)
     }
@@ -153,6 +154,8 @@ impl VerifiedSite {
             let present = self.objects.get(id).into_iter().flat_map(|object| &object.history);
             let later = present.filter(|order| order.origin.cites.index > folded.head.index);
             known.chain(later).for_each(|order| object.push(order));
+            let has_gap = object.origin().is_some_and(|last| last.cites.index > folded.head.index);
+            object.is_partial = old.is_partial || has_gap;
             // What the trust log holds is not among the objects of a state.
             let is_of_trust = object.value.as_ref().is_some_and(|value| trust::required(value).trust);
             let fits = if is_of_trust {
