@@ -24,6 +24,7 @@ mod policy;
 mod publishers;
 mod recovery;
 mod relays;
+mod review;
 mod time;
 mod tokens;
 mod upgrades;
@@ -35,7 +36,7 @@ pub use super::registry::rights::{ACTIONS, ActionClass, KeyRule, level, required
 // The documentation lists the orders in this sequence.
 register! {
     nodes, labels, ntp, tokens, clusters, upgrades, addons, options, grants, maintenance, drain, healing, alerts,
-    channels, backups, admins, policy, publishers, relays, intents, time, recovery, wrappers,
+    channels, backups, admins, review, policy, publishers, relays, intents, time, recovery, wrappers,
 }
 
 /// The stored value of a standing order. The order of the variants is a format: append new ones.
@@ -73,6 +74,8 @@ pub enum Standing {
     DeletedBackup(Name, Millis),
     /// The time servers of a machine.
     TimeServers(TimeServers),
+    /// Owners have reviewed the changes of this compromised key.
+    KeyReviewed(PublicKey),
 }
 
 impl Standing {
@@ -88,7 +91,7 @@ impl Standing {
             Self::Thresholds(..) | Self::Channel(_) | Self::ChannelTest(_) => Scope::SITE,
             Self::Schedule(_) | Self::Target(_) => Scope::SITE,
             Self::MaintenancePolicy(_) | Self::DrainPolicy(_) => Scope::SITE,
-            Self::Healing(_) | Self::HealingPaused => Scope::SITE,
+            Self::Healing(_) | Self::HealingPaused | Self::KeyReviewed(_) => Scope::SITE,
         }
     }
 }

@@ -11,11 +11,13 @@ use crate::signing::dsse::{Purpose, Signer, digest_of, verify};
 use crate::signing::key::{KeyError, Signature, check_public_key};
 
 mod bodies;
+mod observation;
 
 pub use bodies::{
     Checkpoint, Clock, GossipBody, Knock, NodeCommand, Receipt, Report, SealAad, SealKeyRecord, TlsKeyRecord,
     TokenEntry, TokenUse, Voters,
 };
+pub use observation::Observation;
 
 /// Why bytes are not a statement.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

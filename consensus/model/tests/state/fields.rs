@@ -112,7 +112,7 @@ fn no_order_replaces_an_object_that_changed_after_its_anchor() {
         [policy(|new| new.anchor_max_age_ms = 30 * HOUR), policy(|new| new.browser_actions.clear())],
     ];
     // These have no value that could be lost.
-    let exempt = ["alert.channel.test", "backup.delete"];
+    let exempt = ["alert.channel.test", "backup.delete", "key.review"];
     let (mut site, mut wrong) = (at_level(3), Vec::new());
     for action in
         descriptions().iter().filter(|order| !order.class.wrapper).map(|order| example(order.class.name))

@@ -55,7 +55,7 @@ payload! {
         node: NodeId,
         /// The host name shown to the admin.
         host: HostName,
-        /// Digest of the signed join request that the admin reviewed.
+        /// Digest of the signed join request, or all zeros if the signer has not verified one. It has no effect.
         knock: Digest,
     }
 

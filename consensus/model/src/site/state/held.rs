@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::SiteState;
 use super::origins::in_order;
-use crate::basics::ids::Name;
+use crate::basics::ids::{Name, PublicKey};
 use crate::orders::action::{Action, Standing};
 use crate::orders::fields::{self, ObjectId, WHOLE};
 use crate::site::assignment::Citation;
@@ -86,6 +86,12 @@ impl SiteState {
             self.cited_origins().filter(|(_, all)| all.citations().any(|cites| self.is_on_hold(&cites)));
         let objects: BTreeSet<ObjectId> = stored.chain(recorded.map(|(object, _)| object.clone())).collect();
         objects.iter().flat_map(|object| self.held_in(object)).collect()
+    }
+
+    /// The compromised keys whose review no owner has closed. A review that a compromised key signed does not count.
+    pub fn unreviewed_keys(&self) -> Vec<PublicKey> {
+        let is_reviewed = |key: &PublicKey| self.trusted().any(|s| s.what == Standing::KeyReviewed(*key));
+        self.trust.compromised_keys().copied().filter(|key| !is_reviewed(key)).collect()
     }
 
     fn held_in(&self, object: &ObjectId) -> Vec<HeldSetting> {

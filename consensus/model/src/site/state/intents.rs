@@ -9,7 +9,7 @@ use super::effects::Accepted;
 use super::pool::Author;
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey};
 use crate::basics::limits::{ISSUED_AHEAD_MS, LEAVE_BYTES};
-use crate::judgement::judge::{Context, Record, Verdict, Verified, judge};
+use crate::judgement::judge::{Context, Record, Verdict, Verified, judge_with};
 use crate::judgement::trust::{KeyUse, required};
 use crate::orders::action::{Action, AuthorizedNode, KeyClass, RevokeReason, Role};
 use crate::orders::fields;
@@ -79,7 +79,7 @@ impl SiteState {
     pub fn judge_at_level(&self, envelope: &[u8], at: Millis, feature_level: u32) -> Verdict {
         let whole = self.with_kept(envelope);
         let generation = |object: &ObjectRef| self.generations.get(object).copied();
-        judge(
+        judge_with(
             &Context {
                 site: self.site,
                 trust: &self.trust,
@@ -90,6 +90,7 @@ impl SiteState {
                 issued_floor: self.issued_floor,
                 generation: &generation,
             },
+            Some(self.audit()),
             whole.as_deref().unwrap_or(envelope),
         )
     }
