@@ -272,10 +272,12 @@ fn somebody_else_was_faster() {
 fn a_removed_admin_is_not_asked_of_the_planner() {
     let lab = Lab::new(1);
     assert_eq!(lab.qb(&["node", "authorize", "--waiting", "-y"]).code, 0);
-    assert_eq!(lab.qb(&["admin", "remove", "mira", "--confirm", "jon"]).code, 2);
-    let ran = lab.qb(&["admin", "remove", "mira", "--confirm", "mira"]);
+    let key = SecretKey::from_bytes(&[60; 32]).public_key().to_string();
+    assert_eq!(lab.qb(&["admin", "add", "jon", "--role", "viewer", "--public-key", &key, "-y"]).code, 0);
+    assert_eq!(lab.qb(&["admin", "remove", "jon", "--confirm", "mira"]).code, 2);
+    let ran = lab.qb(&["admin", "remove", "jon", "--confirm", "jon"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert_eq!(ran.err.lines().count(), 1, "no plan of nodes: {}", ran.err);
+    assert!(!ran.err.contains("~ cluster"), "no plan of nodes: {}", ran.err);
 }
 
 #[test]

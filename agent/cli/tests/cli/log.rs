@@ -47,6 +47,21 @@ fn node(number: u8) -> SecretKey {
     SecretKey::from_bytes(&[number; 32])
 }
 
+/// A record as a door shows it.
+pub(crate) fn audit_view(r: &qb_model::chain::AuditRecord) -> AuditView {
+    AuditView {
+        number: r.index,
+        index: r.index,
+        at: r.log_time,
+        by: "mira".into(),
+        sentence: String::new(),
+        outcome: String::new(),
+        digest: r.digest,
+        head: r.head,
+        record: STANDARD.encode(postcard::to_stdvec(r).unwrap()),
+    }
+}
+
 impl Log {
     /// Founded on node 1.
     pub(crate) fn founded(charter: &Charter, founder: &SecretKey) -> Self {
@@ -84,18 +99,7 @@ impl Log {
     }
 
     pub(crate) fn records(&self, from: u64) -> Vec<AuditView> {
-        let view = |r: &qb_model::chain::AuditRecord| AuditView {
-            number: r.index,
-            index: r.index,
-            at: r.log_time,
-            by: "mira".into(),
-            sentence: String::new(),
-            outcome: String::new(),
-            digest: r.digest,
-            head: r.head,
-            record: STANDARD.encode(postcard::to_stdvec(r).unwrap()),
-        };
-        self.state.audit().iter().filter(|r| r.index >= from).map(|r| view(r)).collect()
+        self.state.audit().iter().filter(|r| r.index >= from).map(|r| audit_view(r)).collect()
     }
 
     fn receipt(&self, intent: Digest, outcome: Outcome, index: u64, by: u8) -> String {

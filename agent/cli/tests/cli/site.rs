@@ -9,10 +9,12 @@ use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt as _};
 use qb_cli::text::now;
 use qb_model::action::{Action, NodeRole, Placement, Role};
+use qb_model::chain::{self, AuditKind, AuditRecord};
 use qb_model::charter::Charter;
 use qb_model::dsse::{Purpose, verify};
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
+use qb_model::outcome::Outcome;
 use qb_model::{Digest, Generation, Millis, Name, NodeId, PublicKey};
 use qb_portal::site::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Upload};
 use qb_portal::view::*;
@@ -28,6 +30,8 @@ pub(crate) struct State {
     pub(crate) publishers: Vec<PublicKey>,
     pub(crate) files: std::collections::BTreeMap<Digest, Vec<u8>>,
     pub(crate) intents: Vec<(Intent, IntentView)>,
+    /// The audit chain of the accepted intents, unless there is a `log`.
+    pub(crate) records: Vec<AuditRecord>,
     pub(crate) proof: Option<qb_model::attest::Attestation>,
     pub(crate) looks: u32,
     pub(crate) refuse: Option<(&'static str, &'static str)>,
@@ -72,12 +76,30 @@ impl FakeSite {
         self.charter.body().founders.iter().flat_map(|f| &f.keys).map(|k| k.key).collect()
     }
 
+    fn chain_head(&self, state: &State) -> chain::Head {
+        state.records.last().map_or(chain::Head::beginning(self.charter.site_id()), AuditRecord::head)
+    }
+
+    /// Appends an accepted intent to the audit chain, and returns the number of its record.
+    fn record(&self, state: &mut State, envelope: &Envelope) -> u64 {
+        let (head, outcome) = (self.chain_head(state), Outcome::Accepted { generation: Generation(1) });
+        let (at, digest) = (now().max(head.log_time), envelope.digest());
+        state.records.push(AuditRecord::after(
+            &head,
+            at,
+            AuditKind::Intent,
+            digest,
+            Some(outcome),
+            envelope.to_bytes(),
+        ));
+        head.index + 1
+    }
+
     fn head_of(&self, state: &State) -> Head {
         if let Some(log) = &state.log {
             return log.head();
         }
-        let index = state.intents.iter().filter(|(_, v)| v.state != IntentState::Rejected).count() as u64;
-        let hash = if index == 0 { self.charter.site_id().0 } else { Digest([index as u8; 32]) };
+        let chain::Head { index, hash, .. } = self.chain_head(state);
         Head { index, hash, trust: self.charter.site_id().0, log_time: now() }
     }
 
@@ -231,9 +253,10 @@ impl Site for FakeSite {
             Some((reason, detail)) => Err((reason.to_owned(), detail.to_owned())),
             None => self.check(&state, &intent).map_err(|d| ("refused".to_owned(), d)),
         };
-        let view = made::intent(envelope.digest(), &intent, verdict.clone().err());
+        let mut view = made::intent(envelope.digest(), &intent, verdict.clone().err());
         if verdict.is_ok() {
             Self::apply(&mut state, &intent.action);
+            view.index = Some(self.record(&mut state, &envelope));
         }
         state.intents.push((intent, view.clone()));
         Ok(view)
@@ -311,11 +334,12 @@ impl Site for FakeSite {
     async fn audit(&self, from: u64, _limit: u32) -> Answer<AuditExport> {
         let charter = String::from_utf8_lossy(self.charter.envelope()).into_owned();
         let site = self.charter.site_id();
-        if let Some(log) = &self.lock().log {
-            let (records, head) = (log.records(from), log.head().hash);
-            return Ok(AuditExport { v: 1, site, charter, records, head });
-        }
-        Ok(AuditExport { v: 1, site, charter, records: Vec::new(), head: site.0 })
+        let state = self.lock();
+        let records = match &state.log {
+            Some(log) => log.records(from),
+            None => state.records.iter().filter(|r| r.index >= from).map(crate::log::audit_view).collect(),
+        };
+        Ok(AuditExport { v: 1, site, charter, records, head: self.head_of(&state).hash })
     }
     async fn alerts(&self) -> Answer<Vec<AlertView>> {
         Ok(Vec::new())

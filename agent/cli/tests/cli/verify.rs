@@ -4,18 +4,14 @@
 use std::path::PathBuf;
 
 use qb_cli::cmd::site::verify::{summary, table};
-use qb_cli::local::keyfile::KeyFile;
 use qb_cli::local::memory::Memory;
 use qb_cli::out::paint::Paint;
 use qb_cli::proof::attestation::{DoorState, check_all, overall, read};
 use qb_cli::text::{Clock, now};
-use qb_model::action::{Action, AuthorizedNode};
 use qb_model::attest::{self, Attestation, KeySignature, Proof, SignedBody};
 use qb_model::dsse::{Purpose, SecretKey, Signer};
-use qb_model::intent::{Anchor, Expect, Intent};
 use qb_model::key::Signature;
 use qb_model::statement::{Checkpoint, Statement as _};
-use qb_model::trust::required;
 use qb_model::{Digest, Millis, SiteId};
 
 use crate::door::Lab;
@@ -96,33 +92,16 @@ struct Voter {
     site: SiteId,
     charter: Vec<u8>,
     founding: Vec<u8>,
+    head: Digest,
 }
 
 impl Voter {
     fn of(lab: &Lab) -> Self {
         let charter = lab.site.charter.clone();
         let site = charter.site_id();
-        let file = KeyFile::load(&lab.folder.path().join("config/keys/lyon.key")).unwrap();
-        let owner = file.open(|| panic!("it has no passphrase")).unwrap();
-        let first = lab.site.lock().nodes[0].clone();
-        let named = AuthorizedNode { node: first.id, host: first.name, knock: Digest([1; 32]) };
-        let action = Action::SiteFound { nodes: vec![named] };
-        let expect = required(&action).names_trust.then_some(Expect::Trust { hash: site.0 });
-        let intent = Intent {
-            v: 1,
-            site,
-            id: "01JD0000000000000000000001".parse().unwrap(),
-            by: "mira".parse().unwrap(),
-            issued_ms: Millis(now().0 - 60_000),
-            expires_ms: now().plus(60_000),
-            anchor: Anchor::founding(site),
-            after: None,
-            expect: expect.into_iter().collect(),
-            action,
-            note: None,
-        };
-        let founding = intent.sign(&[&owner]).unwrap().to_bytes();
-        Self { site, charter: charter.envelope().to_vec(), founding }
+        let records = lab.site.lock().records.clone();
+        let (founding, head) = (records[0].body.clone(), records.last().unwrap().head);
+        Self { site, charter: charter.envelope().to_vec(), founding, head }
     }
 
     fn attests(&self, change: impl FnOnce(&mut Checkpoint)) -> Attestation {
@@ -133,7 +112,7 @@ impl Voter {
             index: 812,
             term: 1,
             log_time: now(),
-            chain_head: Digest([3; 32]),
+            chain_head: self.head,
             trust_head: self.site.0,
             state_hash: Digest([4; 32]),
             voters_seq: 0,
