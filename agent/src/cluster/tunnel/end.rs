@@ -16,7 +16,7 @@ use qb_link::{MuxEnd, Stream};
 use qb_model::document::GrantTarget;
 use qb_model::grant::{Access, AccessRecord, GrantContext, Granted, judge_grant};
 use qb_model::{Millis, Name};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
