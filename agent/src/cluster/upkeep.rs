@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use qb_exec::BackupRequest;
 use qb_model::action::NodeRole;
-use qb_model::board::Upkeep;
+use qb_model::board::{MAX_BACKUPS, Upkeep};
 use qb_model::state::SiteState;
+use qb_model::statement::Observation;
 use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -32,6 +33,14 @@ fn due_backup(state: &SiteState, me: NodeId, upkeep: &Upkeep) -> Option<Digest> 
     (!here).then_some(digest)
 }
 
+/// Signs the backups that fit into a report, so that no door can change which snapshot a restore names.
+fn sign_backups(node: &Node, upkeep: Upkeep) -> Upkeep {
+    let backups = upkeep.backups.iter().take(MAX_BACKUPS).map(|backup| (backup.taken, backup.digest));
+    let signature =
+        Observation::backups(&upkeep.cluster, backups).sign(node.enrolment.site, &node.identity.key);
+    Upkeep { backups_signature: Some(signature), ..upkeep }
+}
+
 /// Queries the executor and starts requested backups for as long as the agent runs.
 pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
     let Some(exec) = node.exec.get() else { return };
@@ -43,7 +52,7 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
             now.node(&node.id()).map(|n| &n.phase).filter(|phase| phase.role() != Some(NodeRole::Worker));
         let cluster = phase.and_then(|phase| phase.cluster().cloned());
         let found = match &cluster {
-            Some(cluster) => exec.upkeep(cluster).await,
+            Some(cluster) => exec.upkeep(cluster).await.map(|upkeep| sign_backups(&node, upkeep)),
             None => None,
         };
         let pause = match &found {

@@ -110,7 +110,15 @@ fn report(node: &ControlPlane, problem: Option<(String, String)>) -> Upkeep {
     };
     let backups = backup::on_host::records(&node.dir).unwrap_or_default().into_iter().map(backup).collect();
     let trouble = damage.or(problem).unwrap_or_default();
-    Upkeep { cluster: node.cluster.clone(), certificate, ends, backups, trouble, kubernetes: None }
+    Upkeep {
+        cluster: node.cluster.clone(),
+        certificate,
+        ends,
+        backups,
+        trouble,
+        kubernetes: None,
+        backups_signature: None,
+    }
 }
 
 #[cfg(test)]

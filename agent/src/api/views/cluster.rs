@@ -132,7 +132,14 @@ impl SiteData<'_> {
             version: b.version,
         });
         let backups = backups.collect();
-        Some(UpkeepView { certificate: upkeep.certificate, ends: upkeep.ends, backups, trouble, remedy })
+        Some(UpkeepView {
+            certificate: upkeep.certificate,
+            ends: upkeep.ends,
+            backups,
+            backups_signature: upkeep.backups_signature,
+            trouble,
+            remedy,
+        })
     }
 
     fn endpoint(&self, cluster: &Cluster) -> Option<String> {

@@ -20,6 +20,7 @@ use qb_model::document::Download;
 use qb_model::envelope::Envelope;
 use qb_model::judgement::download::{DownloadError, judge_download};
 use qb_model::state::SiteState;
+use qb_model::statement::Observation;
 use qb_model::{Digest, Name, Version};
 use qb_portal::Answer;
 use qb_portal::view::{DownloadRequest, DownloadState, DownloadView, Problem};
@@ -101,7 +102,9 @@ pub(crate) fn request(bundles: &Arc<Bundles>, asked: &DownloadRequest) -> Answer
     if let Some(envelope) = &asked.manifest {
         store(bundles, &job, envelope)?;
     }
-    let view = job.view(node.facts().host);
+    let mut view = job.view(node.facts().host);
+    let built = view.manifest.as_deref().map(Observation::manifest);
+    view.manifest_signature = built.map(|built| built.sign(node.enrolment.site, &node.identity.key));
     if view.state == DownloadState::Failed {
         // The next request tries again.
         forget(&bundles.downloads, &job);
@@ -220,6 +223,7 @@ impl Job {
             done: 0,
             total: 0,
             manifest: None,
+            manifest_signature: None,
             error: None,
             remedy: None,
         };

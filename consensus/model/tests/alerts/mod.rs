@@ -145,6 +145,7 @@ fn a_cluster_is_degraded_by_what_its_own_api_says() {
             certificate: "pki/apiserver.crt".into(),
             ends: watch.site.now.plus(365 * DAY_MS),
             backups: Vec::new(),
+            backups_signature: None,
             trouble: (String::new(), String::new()),
             kubernetes: Some(health),
         };
@@ -171,6 +172,7 @@ fn certificates_that_nobody_renews_are_told_a_month_before_they_end() {
         certificate: "pki/apiserver.crt".into(),
         ends: watch.site.now.plus(days * DAY_MS + 60_000),
         backups: Vec::new(),
+        backups_signature: None,
         trouble: (String::new(), String::new()),
         kubernetes: None,
     };
@@ -467,6 +469,7 @@ fn a_cluster_without_dns_is_told_once_and_not_for_every_node() {
                 certificate: "pki/apiserver.crt".into(),
                 ends: watch.site.now.plus(365 * DAY_MS),
                 backups: Vec::new(),
+                backups_signature: None,
                 trouble: (String::new(), String::new()),
                 kubernetes: Some(health),
             };
@@ -513,6 +516,7 @@ fn a_cut_is_told_unless_a_node_says_more_itself() {
                 certificate: "pki/apiserver.crt".into(),
                 ends: watch.site.now.plus(365 * DAY_MS),
                 backups: Vec::new(),
+                backups_signature: None,
                 trouble: (String::new(), String::new()),
                 kubernetes: Some(health),
             };

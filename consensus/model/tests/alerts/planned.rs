@@ -28,6 +28,7 @@ fn reading(report: &mut NodeReport, now: Millis, trouble: Trouble, pod_node: &st
         certificate: String::new(),
         ends: now,
         backups: Vec::new(),
+        backups_signature: None,
         trouble: Default::default(),
         kubernetes: Some(health),
     });

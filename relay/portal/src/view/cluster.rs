@@ -74,6 +74,9 @@ pub struct UpkeepView {
     pub ends: Millis,
     /// The backups of the cluster's etcd on this node, newest first.
     pub backups: Vec<BackupView>,
+    /// The node's signature of their times and digests, as base64. Left out before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups_signature: Option<String>,
     /// The last error; empty if there is none.
     pub trouble: String,
     /// What to do about the error.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::kubernetes::KubernetesHealth;
 use super::measure::{MAX_MEASURES, Measure};
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, RaftId, Version};
+use crate::orders::statement::Observation;
 use crate::preflight::facts::Facts;
 use crate::site::assignment::Stage;
 
@@ -170,6 +171,9 @@ pub struct Upkeep {
     /// What the cluster's own API said last; none before it was read.
     #[serde(default)]
     pub kubernetes: Option<KubernetesHealth>,
+    /// The agent's signature of `backups`; none before release 0.3.0.
+    #[serde(default)]
+    pub backups_signature: Option<String>,
 }
 
 /// The images of an upgrade, which a node imports before its own turn.
@@ -288,6 +292,7 @@ impl NodeReport {
         }
         if let Some(upkeep) = &mut self.upkeep {
             upkeep.backups.truncate(MAX_BACKUPS);
+            upkeep.backups_signature.take_if(|text| text.len() > Observation::SIGNATURE_BYTES);
             for text in [&mut upkeep.certificate, &mut upkeep.trouble.0, &mut upkeep.trouble.1] {
                 cut(text);
             }
