@@ -32,7 +32,7 @@ impl DrainArgs {
 /// `qb node drain-policy`.
 #[derive(Debug, Args)]
 pub struct DrainPolicyArgs {
-    /// The choices of the new policy.
+    /// The choices to change.
     #[command(flatten)]
     pub drain: DrainArgs,
     /// Return to the defaults
@@ -41,7 +41,7 @@ pub struct DrainPolicyArgs {
 }
 
 impl DrainPolicyArgs {
-    /// Whether the policy is to be replaced.
+    /// Whether the policy is to be changed.
     pub fn changes(&self) -> bool {
         self.reset || !self.drain.choices().is_empty()
     }

@@ -1,12 +1,36 @@
 //! Seals a secret to machines of the site.
 
+use std::time::{Duration, Instant};
+
 use qb_model::NodeId;
 use qb_model::standing::Holder;
 
-use super::node::find::find;
+use super::checked;
+use super::node::find::find_member;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::sentence::Hosts;
+
+/// How long to wait for a checkpoint, which a site lacks for a moment after its voters have started.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(15);
+/// Pause between two requests during that time.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The members that are voters according to the site's checkpoint.
+async fn voters(session: &Session<'_>) -> Result<Hosts, CliError> {
+    let (mut site, started) = (session.verified().await?, Instant::now());
+    while site.voters.is_empty() {
+        if started.elapsed() > CHECKPOINT_WAIT {
+            return Err(CliError::refused(
+                "This door has no checkpoint that proves which machines are voters.",
+            )
+            .remedy("name the machines with --from; to check this door: qb site verify"));
+        }
+        tokio::time::sleep(PAUSE).await;
+        site = session.refresh_verified().await?;
+    }
+    Ok(site.voters.iter().filter_map(|id| Some((*id, site.nodes.get(id)?.name.clone()))).collect())
+}
 
 /// Seals the secret for an address to the named machines, or to the voters. Returns them with their names.
 ///
@@ -19,15 +43,15 @@ pub(super) async fn seal(
     secret: &str,
 ) -> Result<(Vec<Holder>, Hosts), CliError> {
     let hosts: Hosts = if to.is_empty() {
-        session.api.site().await?.voters.into_iter().map(|voter| (voter.node, voter.host)).collect()
+        voters(session).await?
     } else {
-        let nodes = session.api.nodes().await?;
+        let nodes = checked::nodes(session).await?;
         to.iter()
-            .map(|name| find(&nodes, name.trim()).map(|node| (node.id, node.name.clone())))
+            .map(|name| find_member(&nodes, name.trim()).map(|node| (node.id, node.name.clone())))
             .collect::<Result<_, _>>()?
     };
-    let proven = session.roster().await?;
-    if let Some((_, host)) = hosts.iter().find(|(node, _)| !proven.contains(node)) {
+    let site = session.verified().await?;
+    if let Some((_, host)) = hosts.iter().find(|(node, _)| !site.nodes.contains_key(*node)) {
         return Err(CliError::refused(format!(
             "The site's signed log does not prove that {host} is a member."
         ))

@@ -1,9 +1,20 @@
 //! Which node a name on the command line means.
 
-use qb_cli::cmd::node::find::find;
+use qb_cli::cmd::node::authorize::choose;
+use qb_cli::cmd::node::find::{find, find_member};
 use qb_portal::view::{NodeState, NodeView};
 
 use crate::made::waiting_node;
+
+#[test]
+fn a_waiting_machine_cannot_pass_for_another_by_its_name() {
+    let real = waiting_node(1);
+    let typed = [real.fingerprint.clone()];
+    let nodes = [NodeView { name: typed[0].parse().unwrap(), ..waiting_node(2) }, real];
+    assert_eq!(choose(&nodes, &typed, false).unwrap()[0].id, nodes[1].id);
+    assert!(choose(&nodes[..1], &typed, false).is_err());
+    assert!(find_member(&nodes, "lyon-r1-01").is_err());
+}
 
 #[test]
 fn a_name_means_one_living_machine() {

@@ -6,14 +6,14 @@ use qb_cli::cmd::bundle::addon::catalogue;
 use qb_cli::cmd::cluster::ClusterCommand;
 use qb_cli::cmd::cluster::addon::upgrade::before_upgrade;
 use qb_cli::cmd::cluster::addon::{AddonCommand, manifest_lines, table};
-use qb_cli::cmd::cluster::label::apply_taints;
+use qb_cli::cmd::cluster::label::taint_changes;
 use qb_cli::cmd::cluster::show::labels_and_addons;
 use qb_cli::cmd::{Command, help};
 use qb_cli::out::paint::Paint;
 use qb_cli::sentence;
 use qb_cli::text::Clock;
-use qb_model::Digest;
-use qb_model::action::{Action, NodeRole, PlacedNode};
+use qb_model::action::{Action, NodeRole, PlacedNode, Taint};
+use qb_model::{Digest, fields};
 use qb_portal::view::{AddonState, AddonView};
 
 use crate::made::{NOW, ago, cluster, member, waiting_node};
@@ -43,11 +43,21 @@ fn addon(name: &str, state: AddonState, removed: bool, text: &str) -> AddonView 
     }
 }
 
+/// The taints of a node after one command with the first changes, and another one with the second.
+fn taints_after(commands: [&[&str]; 2]) -> Vec<Taint> {
+    let (cluster, node, host) = ("c1".parse().unwrap(), waiting_node(1).id, "n1".parse().unwrap());
+    let object = Action::ClusterLabel { cluster, node, host, labels: Vec::new(), taints: Vec::new() };
+    let action = |words: &[&str]| fields::set(&object, &taint_changes(&strings(words)).unwrap()).unwrap();
+    let actions = Vec::from_iter(commands.into_iter().filter(|words| !words.is_empty()).map(action));
+    let Some(Action::ClusterLabel { taints, .. }) = fields::fold(&actions) else { panic!("{actions:?}") };
+    taints
+}
+
 #[test]
 fn taints_are_set_and_removed_by_key_or_by_key_and_effect() {
-    let now = strings(&["gpu=a100:NoSchedule", "gpu:NoExecute", "old:PreferNoSchedule"]);
+    let now = ["gpu=a100:NoSchedule", "gpu:NoExecute", "old:PreferNoSchedule"];
     let after = |changes: &[&str]| -> Vec<String> {
-        let all = apply_taints(&now, &strings(changes)).unwrap();
+        let all = taints_after([&now, changes]);
         all.iter().map(|t| format!("{}={}:{}", t.key, t.value, t.effect.word())).collect()
     };
     let all = ["gpu=:NoExecute", "gpu=a100:NoSchedule", "old=:PreferNoSchedule"];
@@ -61,7 +71,7 @@ fn taints_are_set_and_removed_by_key_or_by_key_and_effect() {
     assert_eq!(after(&["gpu=h100:NoSchedule", "old-"]), [all[0], "gpu=h100:NoSchedule"]);
     assert_eq!(after(&["a.example/b=c-d:NoExecute", "gpu-", "old-"]), ["a.example/b=c-d:NoExecute"]);
     for wrong in ["gpu", "gpu=a100", "gpu:Never", ":"] {
-        let error = apply_taints(&now, &strings(&[wrong])).unwrap_err();
+        let error = taint_changes(&strings(&[wrong])).unwrap_err();
         assert!(error.lines().join(" ").contains("effects are NoSchedule"), "{wrong}: {error:?}");
     }
 }
@@ -224,7 +234,7 @@ fn what_is_signed_in_one_sentence() {
         node: qb_model::NodeId([1; 32]),
         host: "n1".parse().unwrap(),
         labels: Vec::new(),
-        taints: apply_taints(&[], &strings(&["gpu:NoSchedule"])).unwrap(),
+        taints: taints_after([&["gpu:NoSchedule"], &[]]),
     };
     let said = |action| sentence::of(action, &sentence::Hosts::new());
     assert_eq!(said(&set), "set add-on dns of cluster c1 (1 line)");

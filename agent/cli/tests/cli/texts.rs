@@ -1,7 +1,7 @@
 //! The texts that documents are shown as: golden, character by character.
 
 use qb_cli::args::PlanMode;
-use qb_cli::cmd::cluster::backup::find_backup;
+use qb_cli::cmd::cluster::backup::{check_signed, find_backup};
 use qb_cli::cmd::cluster::follow::{Goal, check_stopped, reached, timed_out};
 use qb_cli::cmd::cluster::upgrade::{check_version, find_for, find_version};
 use qb_cli::cmd::{alert, cluster, doctor, node, overview, preflight};
@@ -266,6 +266,7 @@ fn backup(n: u8, asked: Option<Digest>) -> BackupView {
 
 fn upkeep(backups: Vec<BackupView>) -> UpkeepView {
     UpkeepView {
+        backups_signature: None,
         certificate: "pki/apiserver.crt".into(),
         ends: clock().now.plus(300 * 86_400_000),
         backups,
@@ -324,6 +325,27 @@ fn a_backup_is_found_by_its_digest_and_its_node() {
     }
     assert!(reached(&goal, Some(&c), IntentState::Done));
     assert!(!reached(&goal, Some(&attached()), IntentState::Done), "nobody has said anything");
+}
+
+#[test]
+fn a_restore_needs_the_list_that_the_node_signed_or_a_typed_digest() {
+    let (site, mut c) = (qb_model::SiteId(qb_model::Digest([1; 32])), attached());
+    let (newer, older) = (backup(7, None), backup(8, None));
+    let listed =
+        qb_model::statement::Observation::backups(&c.name, [&newer, &older].map(|b| (b.taken, b.digest)));
+    let by = |seed| Some(listed.sign(site, &qb_model::dsse::SecretKey::from_bytes(&[seed; 32])));
+    c.members[0].node = crate::made::waiting_node(1).id;
+    let mut accepts = |backups: &[&BackupView], backups_signature| {
+        let backups = backups.iter().copied().cloned().collect();
+        c.members[0].upkeep = Some(UpkeepView { backups_signature, ..upkeep(backups) });
+        [false, true].map(|is_digest_typed| check_signed(site, &c, is_digest_typed).is_ok())
+    };
+    let swapped = BackupView { digest: older.digest, ..newer.clone() };
+    assert_eq!(accepts(&[&newer, &older], by(1)), [true, true]);
+    assert_eq!(accepts(&[&newer, &older], None), [false, true], "an agent of 0.2.0");
+    assert_eq!(accepts(&[&newer, &older], by(2)), [false, false], "another node signed");
+    assert_eq!(accepts(&[&older], by(1)), [false, false], "the newest is hidden");
+    assert_eq!(accepts(&[&swapped, &older], by(1)), [false, false], "an older snapshot has the newest time");
 }
 
 #[test]

@@ -83,10 +83,14 @@ fn missing_control_plane(
     taken: usize,
     wanted: u8,
 ) -> usize {
-    let have = state.control_plane(cluster);
-    let total = state.members(cluster).count() + taken;
-    let target = if wanted == 0 { automatic_control_plane(total).max(have) } else { usize::from(wanted) };
     let fit = from.iter().filter(|n| !n.probation).count().min(taken);
+    new_control_plane_nodes(state.control_plane(cluster), state.members(cluster).count() + taken, fit, wanted)
+}
+
+/// How many new nodes join a control plane of `have` nodes. The cluster has `total` nodes afterwards, `fit` of the new
+/// ones are not on probation, and `wanted` is the ordered size of the control plane, or 0 for the automatic one.
+pub fn new_control_plane_nodes(have: usize, total: usize, fit: usize, wanted: u8) -> usize {
+    let target = if wanted == 0 { automatic_control_plane(total).max(have) } else { usize::from(wanted) };
     let missing = target.saturating_sub(have).min(fit);
     // An even number survives no more losses than the odd one below it.
     match (have + missing).is_multiple_of(2) {

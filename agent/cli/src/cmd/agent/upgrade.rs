@@ -7,7 +7,9 @@ use qb_model::{Digest, Name, NodeId, Version};
 use qb_portal::view::{AgentUpgradeState, BundleView, NodeView};
 
 use crate::change::Change;
+use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{find, push};
+use crate::cmd::checked;
 use crate::cmd::node::find::find;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
@@ -57,7 +59,8 @@ async fn choose(session: &Session<'_>, text: &str) -> Result<Chosen, CliError> {
         check_form(&manifest).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         return Ok(Chosen { digest, version: manifest.version.clone(), file: Some((bytes, manifest)) });
     }
-    let bundle = find_bundle(&session.api.bundles().await?, text)?;
+    let wanted = Wanted { id: Some(text), ..Wanted::default() };
+    let bundle = find_bundle(&signed::bundles(session, wanted).await?, text)?;
     Ok(Chosen { digest: bundle.digest, version: bundle.version, file: None })
 }
 
@@ -113,7 +116,7 @@ pub fn check_architecture(manifest: &Manifest, nodes: &[NodeView]) -> Result<(),
 }
 
 pub(super) async fn upgrade(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
-    let nodes = members(session.api.nodes().await?);
+    let nodes = members(checked::nodes(session).await?);
     let first = first_wave(args, &nodes)?;
     let chosen = choose(session, &args.bundle).await?;
     if let Some((_, manifest)) = &chosen.file {
@@ -138,11 +141,13 @@ pub(super) async fn upgrade(session: &mut Session<'_>, args: &UpgradeArgs) -> Re
 
 pub(super) async fn stop(session: &mut Session<'_>) -> Result<(), CliError> {
     let site = session.api.site().await?;
-    let running = site.agent_upgrade.filter(|u| u.state == AgentUpgradeState::Rolling);
+    let is_rolling = site.agent_upgrade.is_some_and(|u| u.state == AgentUpgradeState::Rolling);
+    let running = session.verified().await?.agent_upgrade.clone().filter(|_| is_rolling);
     let Some(running) = running else {
         return Err(CliError::failed("No upgrade of agents is running.").remedy("qb agent list"));
     };
-    let change = Change::new(Action::AgentUpgradeStop { upgrade: running.intent }, "qb agent stop");
+    let change =
+        Change::new(Action::AgentUpgradeStop { upgrade: running.origin.cites.digest }, "qb agent stop");
     if let Some(view) = session.change(&change).await? {
         let what = format!("the upgrade to {} is stopped", running.version);
         session.finish(&view, &what, Some("qb agent list"))?;

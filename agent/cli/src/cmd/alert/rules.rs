@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use qb_model::Name;
 use qb_model::action::Action;
 use qb_model::alerts::{Rule, Severity, try_rule};
+use qb_model::fields::ObjectId;
+use qb_model::proofs::verified::VerifiedSite;
 use qb_model::standing::Thresholds;
 use qb_model::words::span;
 use serde_json::json;
 
 use crate::change::Change;
+use crate::cmd::setting;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -72,6 +76,27 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), CliError> {
     out.print(&if table.is_empty() { text } else { format!("{text}\n{}", out.render(&table)) })
 }
 
+/// The signed thresholds of a rule, or else its defaults; none if this program does not know those.
+fn in_force(site: &VerifiedSite, rule: &Name) -> Option<Thresholds> {
+    let object = ObjectId::of(&Action::AlertThreshold { rule: rule.clone(), thresholds: None })?;
+    let is_held = setting::origin(site, &object).is_some_and(|last| site.is_held(last));
+    match site.value(&object) {
+        Some(Action::AlertThreshold { thresholds, .. }) if !is_held => *thresholds,
+        _ => Some(Rule::all().find(|known| known.word() == rule.as_str())?.entry().thresholds?.0),
+    }
+}
+
+/// The thresholds to sign: those that were typed, and the verified one for the other.
+fn wanted(site: &VerifiedSite, rule: &Name, values: &ThresholdArgs) -> Result<Thresholds, CliError> {
+    let typed =
+        values.warning.zip(values.critical).map(|(warning, _)| Thresholds { warning, critical: None });
+    let before = in_force(site, rule).or(typed).ok_or_else(|| {
+        CliError::usage(format!("This version of qb does not know the default thresholds of {rule}."))
+            .remedy("give both --warning and --critical")
+    })?;
+    Ok(changed(before, values))
+}
+
 /// Sets the thresholds of a rule, or without `values` resets them.
 pub(super) async fn set(
     session: &mut Session<'_>,
@@ -85,18 +110,29 @@ pub(super) async fn set(
         &rules.iter().map(|rule| rule.rule.as_str()).collect::<Vec<_>>(),
         "qb alert rules",
     )?;
-    let now = rules
-        .iter()
-        .find(|rule| rule.rule == code)
-        .and_then(|rule| Some(Thresholds { warning: rule.warning?, critical: rule.critical }));
-    let now = now.ok_or_else(|| {
-        CliError::usage(format!("{code} has no thresholds."))
-            .remedy(format!("qb alert silence {code} --for 7d --reason TEXT"))
-    })?;
-    let thresholds = values.map(|values| changed(now, values));
-    let change =
-        Change::new(Action::AlertThreshold { rule: code.parse()?, thresholds }, crate::text::typed_command());
-    session.set(&change, &format!("the thresholds of {code} are changed")).await.map(drop)
+    if !rules.iter().any(|rule| rule.rule == code && rule.warning.is_some()) {
+        return Err(CliError::usage(format!("{code} has no thresholds."))
+            .remedy(format!("qb alert silence {code} --for 7d --reason TEXT")));
+    }
+    let (rule, done): (Name, _) = (code.parse()?, format!("the thresholds of {code} are changed"));
+    loop {
+        let before = session.verified().await?;
+        let thresholds = values.map(|values| wanted(&before, &rule, values)).transpose()?;
+        let change = Change::new(
+            Action::AlertThreshold { rule: rule.clone(), thresholds },
+            crate::text::typed_command(),
+        );
+        let Err(error) = session.set(&change, &done).await else { return Ok(()) };
+        let Some((values, object)) = values.zip(ObjectId::of(&change.action)) else { return Err(error) };
+        // Both thresholds are signed together. If only the other one was changed meanwhile, sign again on top of that.
+        let after = setting::after_conflict(session, &before, &object, &error).await?;
+        let (old, new) = (in_force(&before, &rule), in_force(&after, &rule));
+        let typed =
+            |all: Thresholds| (values.warning.map(|_| all.warning), values.critical.map(|_| all.critical));
+        if old == new || old.map(typed) != new.map(typed) {
+            return Err(error);
+        }
+    }
 }
 
 pub(super) fn test(

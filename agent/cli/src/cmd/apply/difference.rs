@@ -26,10 +26,57 @@ impl Step {
         }
     }
 
+    /// The values that it replaces in the site as it `is`, old and new, as indented lines. Manifests are not included.
+    pub(super) fn differences(&self, is: &SiteFile) -> Vec<String> {
+        let words = Vec::from_iter(self.arguments.iter().map(String::as_str));
+        let version = |now: &Option<String>| BTreeMap::from([("version".to_owned(), now.clone())]);
+        let (old, changes) = match words[..] {
+            ["node", "label", node, ref rest @ ..] => {
+                (is.nodes.get(node).map(|now| now.labels.clone()), rest)
+            }
+            ["cluster", "set", name, ref rest @ ..] => {
+                (is.clusters.get(name).map(|now| now.options.clone()), rest)
+            }
+            ["cluster", "upgrade", name, ref rest @ ..] => {
+                (is.clusters.get(name).map(|now| version(&now.version)), rest)
+            }
+            ["cluster", "addon", "set", name, addon, ref rest @ ..] if self.manifest.is_empty() => {
+                let now = is.clusters.get(name).and_then(|now| now.addons.get(addon));
+                (now.map(|now| now.options.clone().into_iter().chain(version(&now.version)).collect()), rest)
+            }
+            ["policy", "set", ref rest @ ..] => {
+                let now = is.policy.as_ref().and_then(|now| policy(&PolicySpec::default(), now));
+                (now.map(|all| all.arguments.iter().map(|word| assignment(word)).collect()), rest)
+            }
+            _ => return Vec::new(),
+        };
+        let old = old.unwrap_or_default();
+        let line = |word: &&str| {
+            let (field, new) = assignment(word);
+            let old = old.get(&field).cloned().flatten();
+            let mark = if old.is_none() {
+                '+'
+            } else if new.is_none() {
+                '-'
+            } else {
+                '~'
+            };
+            let [old, new] = [old, new].map(|value| value.unwrap_or_else(|| "(unset)".to_owned()));
+            format!("  {mark} {}", clean(&format!("{field}: {old} -> {new}")))
+        };
+        changes.iter().map(line).collect()
+    }
+
     /// As people would type it.
     pub(super) fn text(&self) -> String {
         clean(&self.arguments.iter().fold("qb".to_owned(), |all, word| format!("{all} {}", quoted(word))))
     }
+}
+
+/// The field and value of `NAME=VALUE`, `--NAME=VALUE` or `NAME-`.
+fn assignment(word: &str) -> (String, Option<String>) {
+    let (field, value) = word.split_once('=').map_or((word, None), |(field, value)| (field, Some(value)));
+    (field.trim_matches('-').to_owned(), value.map(str::to_owned))
 }
 
 fn refuse<T>(text: &str, remedy: &str) -> Result<T, CliError> {
@@ -267,6 +314,22 @@ mod tests {
         nodes: {a: {labels: {rack: '1'}}, b: {}, c: {labels: {rack: '1', own: x}}, d: {}},
         clusters: {prod: {driver: kubeadm, version: 1.34.3, pods: 10.8.0.0/16, control_plane: [a], nodes: [b], options: {audit-log: on},
             addons: {web: {manifest: \"kind: A\\n\"}, traefik: {version: 3.6.12, options: {replicas: 3}}}}}}";
+
+    #[test]
+    fn steps_show_old_and_new_values() {
+        let is: SiteFile = serde_saphyr::from_str(IS).unwrap();
+        let wanted = "{policy: {owners_needed: 2}, nodes: {b: {labels: {rack: 2}}},
+            clusters: {prod: {version: 1.35.0, options: {audit-log: null}, addons: {traefik: {options: {replicas: 2}}}}}}";
+        let all = steps(is.clone(), &serde_saphyr::from_str(wanted).unwrap()).unwrap();
+        let expected = [
+            "  + rack: (unset) -> 2",
+            "  ~ version: 1.34.3 -> 1.35.0",
+            "  - audit-log: on -> (unset)",
+            "  ~ replicas: 3 -> 2",
+            "  ~ owners-needed: 1 -> 2",
+        ];
+        assert_eq!(Vec::from_iter(all.iter().flat_map(|step| step.differences(&is))), expected);
+    }
 
     #[test]
     fn only_what_differs_is_ordered_and_nothing_is_taken_away() {

@@ -2,23 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use qb_model::action::{Action, NodeRole};
-use qb_model::envelope::Envelope;
-use qb_model::intent::Intent;
+use qb_model::action::NodeRole;
 use qb_portal::view::{ClusterUpgradeState, ClusterView, NodeState, NodeView};
 
 use super::file::{self, AddonSpec, ClusterSpec, NodeSpec, PolicySpec, SiteFile};
+use crate::cmd::checked;
 use crate::cmd::cluster::addon::set::values_of;
 use crate::cmd::node::find::name_of;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::local::files;
-use crate::proof::audit;
 
 /// The machines that were let in and not revoked.
 pub(super) async fn members(session: &Session<'_>) -> Result<Vec<NodeView>, CliError> {
-    let mut nodes = session.api.nodes().await?;
+    let mut nodes = checked::nodes(session).await?;
     nodes.retain(|node| !matches!(node.state, NodeState::Waiting | NodeState::Revoked));
     Ok(nodes)
 }
@@ -56,36 +54,20 @@ fn cluster(view: &ClusterView, nodes: &[NodeView]) -> ClusterSpec {
 
 /// Everything of a site that a file can describe.
 pub(super) async fn describe(session: &Session<'_>, nodes: &[NodeView]) -> Result<SiteFile, CliError> {
-    let (views, mut clusters) = (session.api.clusters().await?, BTreeMap::new());
-    // Manifests stand in the signed log only.
-    let log = match views.iter().all(|view| view.addons.iter().all(|addon| addon.version.is_some())) {
-        true => Vec::new(),
-        false => audit::records(&session.api.audit().await?)?,
-    };
-    for view in &views {
-        let mut spec = cluster(view, nodes);
-        for addon in view.addons.iter().filter(|addon| !addon.removed) {
+    let (site, mut clusters) = (session.verified().await?, BTreeMap::new());
+    for name in site.clusters.keys() {
+        let (view, manifests) = (checked::cluster(session, name).await?, site.addons(name));
+        let mut spec = cluster(&view, nodes);
+        for addon in &view.addons {
             if let Some(version) = &addon.version {
                 let options = values_of(addon).into_iter().map(|(name, value)| (name, Some(value))).collect();
                 let chosen =
                     AddonSpec { version: Some(version.to_string()), options, ..AddonSpec::default() };
                 spec.addons.insert(addon.name.to_string(), chosen);
-                continue;
+            } else if let Some((lines, _)) = manifests.get(&addon.name) {
+                let own = AddonSpec { manifest: lines.join("\n") + "\n", ..AddonSpec::default() };
+                spec.addons.insert(addon.name.to_string(), own);
             }
-            let record = log.iter().find(|record| record.digest == addon.intent);
-            let intent =
-                record.and_then(|record| Intent::parse(Envelope::parse(&record.body).ok()?.payload()).ok());
-            let Some(Action::ClusterAddonSet { manifest, .. }) = intent.map(|intent| intent.action) else {
-                return Err(CliError::failed(format!(
-                    "This door's log lacks the manifest of add-on {}.",
-                    addon.name
-                ))
-                .remedy(format!("set it again: qb cluster addon set {} {} -f FILE", view.name, addon.name)));
-            };
-            spec.addons.insert(
-                addon.name.to_string(),
-                AddonSpec { manifest: manifest.join("\n") + "\n", ..AddonSpec::default() },
-            );
         }
         clusters.insert(view.name.to_string(), spec);
     }
@@ -93,7 +75,7 @@ pub(super) async fn describe(session: &Session<'_>, nodes: &[NodeView]) -> Resul
         let pairs = node.labels.iter().filter_map(|label| label.split_once('='));
         NodeSpec { labels: pairs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect() }
     };
-    let policy = audit::trust_state(session).await?.policy().clone();
+    let policy = site.trust.policy().clone();
     Ok(SiteFile {
         site: Some(session.ctx.charter(&session.site)?.body().name.to_string()),
         nodes: nodes.iter().map(|node| (name_of(node, nodes), labels(node))).collect(),

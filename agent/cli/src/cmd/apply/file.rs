@@ -17,7 +17,7 @@ use crate::text::clean;
 const MAX: u64 = 8 << 20;
 
 /// What a site should have. What is not named here stays as it is.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct SiteFile {
     /// The site's name. At any other site the file is refused.
@@ -33,7 +33,7 @@ pub(super) struct SiteFile {
 }
 
 /// A machine of the site.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct NodeSpec {
     /// Its labels at the site; null removes one.
@@ -41,7 +41,7 @@ pub(super) struct NodeSpec {
 }
 
 /// A cluster. Driver and networks cannot change once it exists.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ClusterSpec {
     /// `kubeadm`, the default, or `rehearsal`.
@@ -76,7 +76,7 @@ pub(super) struct ClusterSpec {
 }
 
 /// An add-on: a manifest by one of the first two fields, or else the one of this name in the catalogue.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct AddonSpec {
     /// The file of its manifest, from the folder of this file on.
@@ -94,7 +94,7 @@ pub(super) struct AddonSpec {
 }
 
 /// The site's policy.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct PolicySpec {
     /// How many owners must sign what only owners may order.

@@ -7,6 +7,7 @@ mod file;
 
 use std::path::PathBuf;
 
+use qb_model::action::Action;
 use qb_portal::view::NodeView;
 use sha2::{Digest as _, Sha256};
 
@@ -40,15 +41,49 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
     let globals = Globals { yes: true, expect: None, output: None, quiet, ..ctx.globals.clone() };
     let confirmed = Ctx::new(globals, &|name| std::env::var(name).ok())?;
     let mut session = confirmed.session().await?;
-    let nodes = export::members(&session).await?;
+    let places_nodes = wanted.clusters.values().any(|cluster| {
+        !(cluster.control_plane.is_empty() && cluster.nodes.is_empty() && cluster.selector.is_empty())
+    });
+    let verified = if places_nodes { session.verified_exact().await? } else { session.verified().await? };
+    if let Some(why) = &verified.incomplete {
+        return Err(CliError::unreachable(format!("Cannot compare the site with the files. {why}"))
+            .remedy("try again when the site is online"));
+    }
+    let mut nodes = export::members(&session).await?;
+    for node in &mut nodes {
+        let signed = verified.nodes.get(&node.id);
+        (node.cluster, node.role) =
+            signed.map_or((None, None), |signed| (signed.cluster.clone(), signed.role));
+    }
     resolve_names(&mut wanted, &nodes)?;
-    let steps = difference::steps(export::describe(&session, &nodes).await?, &wanted)?;
+    let is = export::describe(&session, &nodes).await?;
+    let steps = difference::steps(is.clone(), &wanted)?;
     let commands = steps.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     let hash = Sha256::digest(serde_json::json!([session.site.config.id, steps]).to_string());
     let digest = qb_model::Digest(hash.into()).short();
-    match ctx.out.documents() {
-        true => ctx.out.document(&serde_json::json!({"v": 1, "digest": digest, "steps": steps}))?,
-        false => steps.iter().try_for_each(|step| ctx.out.print(&step.text()))?,
+    if ctx.out.documents() {
+        ctx.out.document(&serde_json::json!({"v": 1, "digest": digest, "steps": steps}))?;
+    } else {
+        for (step, command) in steps.iter().zip(&commands) {
+            ctx.out.print(&step.text())?;
+            let lines = match command {
+                Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))))
+                    if args.file.is_some() =>
+                {
+                    let (cluster, addon) = (args.cluster.clone(), args.addon.clone());
+                    verified.difference_lines(&Action::ClusterAddonSet {
+                        cluster,
+                        addon,
+                        manifest: step.manifest.clone(),
+                    })
+                }
+                _ => step.differences(&is),
+            };
+            // With --yes, each step prints them when it is signed.
+            if !ctx.globals.yes || ctx.globals.plan.is_some() {
+                lines.iter().for_each(|line| ctx.out.hint(line));
+            }
+        }
     }
     let (site, changes) = (session.site.name.clone(), plural(steps.len(), "change"));
     if steps.is_empty() {

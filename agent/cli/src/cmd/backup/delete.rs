@@ -8,6 +8,7 @@ use qb_model::{HostName, Name};
 use super::{id, save};
 use crate::change::Change;
 use crate::change::confirm::Confirm;
+use crate::cmd::bundle::signed;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::poll::until_done;
@@ -21,7 +22,7 @@ pub(super) async fn run(
     which: &str,
     cluster: Option<&Name>,
 ) -> Result<(), CliError> {
-    let copies = session.api.backups().await?;
+    let copies = signed::backups(session).await?;
     let mut all = id::all(&session.api.clusters().await?, &copies);
     all.retain(|backup| cluster.is_none_or(|cluster| backup.cluster == *cluster));
     let chosen = save::choose(&copies, &all, which, &session.ctx.out.clock())?;
@@ -32,7 +33,7 @@ pub(super) async fn run(
     let id = id::of(cluster, taken);
     let action = Action::BackupDelete { cluster: cluster.clone(), taken_ms: taken };
     let mut change = Change::new(action, format!("qb backup delete {id}"));
-    // Cluster and time come from the door. The id is computed from both, so typing it confirms what is signed.
+    // The id is computed from cluster and time, so typing it confirms what is signed.
     change.confirm = Confirm::Type(id.clone());
     if !session.set(&change, &format!("the copies of backup {id} of {cluster} are being deleted")).await? {
         return Ok(());

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use qb_model::Name;
 use qb_model::action::Action;
+use qb_model::fields::ObjectId;
 use qb_model::standing::Schedule;
 
 use crate::args::values;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::secret;
+use crate::cmd::{secret, setting};
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_once};
@@ -111,20 +112,19 @@ pub struct PlaceArgs {
 }
 
 pub(super) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> Result<(), CliError> {
-    let signed = session.api.backup_targets().await?.schedule;
-    let old = signed.map(|s| Schedule {
-        every_minutes: s.every_minutes,
-        hourly: s.hourly,
-        daily: s.daily,
-        monthly: s.monthly,
-    });
     let text = |Schedule { every_minutes, hourly, daily, monthly }| {
         format!(
             "backups are taken every {every_minutes} min; targets keep {hourly} hourly, {daily} daily and {monthly} monthly ones"
         )
     };
     if *args == ScheduleArgs::default() {
-        let out = &session.ctx.out;
+        let (signed, out) = (session.api.backup_targets().await?.schedule, &session.ctx.out);
+        let old = signed.map(|s| Schedule {
+            every_minutes: s.every_minutes,
+            hourly: s.hourly,
+            daily: s.daily,
+            monthly: s.monthly,
+        });
         return match out.documents() {
             true => out.document(&serde_json::json!({"v": 1, "schedule": signed})),
             false => out.print(&old.map_or(
@@ -133,20 +133,37 @@ pub(super) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> 
             )),
         };
     }
-    let before = old.unwrap_or_default();
+    let site = session.verified().await?;
+    let before = match site.value(&ObjectId::backup_schedule()) {
+        Some(Action::BackupSchedule(signed)) => *signed,
+        _ => Schedule::default(),
+    };
+    let minutes = args.every.map(|every| u16::try_from(every.as_secs() / 60).unwrap_or(u16::MAX));
     let new = Schedule {
-        every_minutes: args
-            .every
-            .map_or(before.every_minutes, |every| u16::try_from(every.as_secs() / 60).unwrap_or(u16::MAX)),
+        every_minutes: minutes.unwrap_or(before.every_minutes),
         hourly: args.hourly.unwrap_or(before.hourly),
         daily: args.daily.unwrap_or(before.daily),
         monthly: args.monthly.unwrap_or(before.monthly),
     };
-    let mut change = Change::new(Action::BackupSchedule(new), typed_command());
+    let flags = [
+        ("every_minutes", minutes),
+        ("hourly", args.hourly),
+        ("daily", args.daily),
+        ("monthly", args.monthly),
+    ];
+    let changes = setting::given(flags.map(|(field, count)| (field, count.map(|count| count.to_string()))));
+    let mut change = Change::new(setting::action(&Action::BackupSchedule(new), &changes)?, typed_command());
     if new.hourly < before.hourly || new.daily < before.daily || new.monthly < before.monthly {
         change.confirm = Confirm::Type(session.site.name.to_string());
     }
-    session.set(&change, &text(new)).await.map(drop)
+    let Some(view) = session.change(&change).await? else { return Ok(()) };
+    // Somebody may have changed another field at the same time.
+    let after = session.verified().await.ok().filter(|site| Some(site.head.index) >= view.index);
+    let done = match after.as_ref().and_then(|site| site.value(&ObjectId::backup_schedule())) {
+        Some(Action::BackupSchedule(merged)) => text(*merged),
+        _ => "the backup schedule is set".to_owned(),
+    };
+    session.finish(&view, &done, None)
 }
 
 pub(super) async fn add(session: &mut Session<'_>, args: &TargetArgs) -> Result<(), CliError> {

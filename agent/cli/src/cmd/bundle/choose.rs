@@ -15,6 +15,7 @@ use crate::local::keyfile::Kind;
 use crate::text::{begins, bytes as size, clean};
 
 use super::build::{REHEARSAL_VERSION, build, publisher};
+use super::signed::{self, Wanted};
 use super::{offer, push};
 
 /// The bundle of a new cluster, and how the cluster is confirmed.
@@ -56,10 +57,13 @@ pub(in crate::cmd) fn runs_kubernetes(node: &NodeView) -> bool {
 /// # Errors
 /// The site has no suitable bundle.
 pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chosen, CliError> {
-    let (ctx, bundles) = (session.ctx, session.api.bundles().await?);
-    let digest = args.bundle.as_deref().map(|id| resolve(&bundles, id)).transpose()?;
+    let ctx = session.ctx;
     let can_ask = ctx.can_prompt() && !ctx.globals.yes;
     let nodes = if can_ask { session.api.nodes().await? } else { Vec::new() };
+    let name = Some(driver(args, &[], &nodes, can_ask));
+    let wanted = Wanted { name, id: args.bundle.as_deref(), version: args.version.as_ref() };
+    let bundles = signed::bundles(session, wanted).await?;
+    let digest = args.bundle.as_deref().map(|id| resolve(&bundles, id)).transpose()?;
     let driver: Name = driver(args, &bundles, &nodes, can_ask).parse()?;
     if args.driver.is_none() && args.bundle.is_none() && capabilities(driver.as_str()).simulated {
         ctx.out.hint(&format!(
@@ -138,7 +142,7 @@ async fn build_and_push(
         publisher(&current)?
     ));
     match push::push_bytes(session, bytes.clone()).await {
-        Ok(view) if view.publisher.is_some() => return check_digest(view, digest),
+        Ok(view) if view.publisher.is_some() => return Ok(view),
         Ok(_) => {}
         // Other refusals occur again below, after the publisher was accepted.
         Err(error) if error.exit == Exit::Unreachable => return Err(error),
@@ -153,7 +157,7 @@ async fn build_and_push(
     accept(session, &name, key, Confirm::YesNo).await?;
     let view = push::push_bytes(session, bytes).await?;
     ctx.out.hint(&format!("Sent the bundle to {}: {}.", current.name, size(view.size)));
-    check_digest(view, digest)
+    Ok(view)
 }
 
 /// Has the site accept bundles of a publisher.
@@ -176,11 +180,4 @@ pub(in crate::cmd) async fn accept(
         Err(error) => return Err(error),
     }
     Ok(())
-}
-
-pub(super) fn check_digest(view: BundleView, digest: Digest) -> Result<BundleView, CliError> {
-    if view.digest == digest {
-        return Ok(view);
-    }
-    Err(CliError::failed("The bundle that the site stored differs from the one that was sent."))
 }

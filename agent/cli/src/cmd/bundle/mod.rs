@@ -14,6 +14,7 @@ mod on_site;
 mod origins;
 pub mod push;
 pub mod release;
+pub(super) mod signed;
 pub mod tree;
 pub mod trust;
 pub mod verify;

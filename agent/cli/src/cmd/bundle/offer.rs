@@ -18,7 +18,7 @@ use crate::local::keyfile::Kind;
 use crate::proof::audit;
 
 use super::build::{BuildArgs, publisher};
-use super::choose::{accept, check_digest, runs_kubernetes};
+use super::choose::{accept, runs_kubernetes};
 use super::merge::{self, Half};
 use super::{MirrorArgs, on_site, push, release, tree};
 
@@ -118,12 +118,11 @@ pub(super) async fn merge_and_push(
         let halves = [Half::open(ctx, one, key)?, Half::open(ctx, other, key)?];
         built.push((merge::write(halves, key, &file)?, file));
     }
-    let (digest, file) =
-        built.last().cloned().ok_or_else(|| CliError::failed("No architecture was chosen."))?;
+    let (_, file) = built.last().cloned().ok_or_else(|| CliError::failed("No architecture was chosen."))?;
     let view = push::push(session, &file).await?;
     // Its parts stay in the cache, from which it can be built again.
     for (_, file) in built {
         let _ = std::fs::remove_file(file);
     }
-    check_digest(view, digest)
+    Ok(view)
 }

@@ -11,6 +11,7 @@ use qb_model::document::{Document as _, Download};
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
 use qb_model::limits::DOWNLOAD_MS;
+use qb_model::statement::Observation;
 use qb_model::{Digest, Version};
 use qb_portal::view::{BundleView, DownloadRequest, DownloadState, DownloadView};
 
@@ -19,6 +20,8 @@ use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
 use crate::out::byte_bar::ByteBar;
 use crate::text::now;
+
+use super::signed::Wanted;
 
 /// Interval of the questions how far the site is.
 const POLL: Duration = Duration::from_secs(1);
@@ -60,9 +63,11 @@ pub(in crate::cmd) async fn build(
             (DownloadState::Built, None) => {
                 let text = view.manifest.unwrap_or_default();
                 let equal = check(&text, version, arch, allow_unverified_images)?;
+                let builder =
+                    builder(session, &text, view.manifest_signature.as_deref(), allow_unverified_images)
+                        .await?;
                 out.hint(&format!(
-                    "{} downloaded Kubernetes {version}. {equal} programs match the digests in this computer's catalogue; the other files were checked only by that node.",
-                    view.node
+                    "{builder} downloaded Kubernetes {version}. {equal} programs match the digests in this computer's catalogue; the other files were checked only by that node."
                 ));
                 let digest = manifest_digest(text.as_bytes());
                 let envelope = Envelope::sign(Purpose::Bundle, text.into_bytes(), &[&key.secret]);
@@ -78,7 +83,9 @@ pub(in crate::cmd) async fn build(
         tokio::time::sleep(POLL).await;
     };
     drop(bar);
-    let bundles = session.api.bundles().await?;
+    let id = digest.map(|digest| digest.to_string());
+    let wanted = Wanted { name: Some(KUBEADM), id: id.as_deref(), version: Some(version) };
+    let bundles = super::signed::bundles(session, wanted).await?;
     let fits = |bundle: &&BundleView| match digest {
         Some(digest) => bundle.digest == digest,
         None => bundle.name.as_str() == KUBEADM && bundle.version == *version && bundle.publisher.is_some(),
@@ -87,6 +94,30 @@ pub(in crate::cmd) async fn build(
     let view = found.ok_or_else(|| CliError::failed("The site stored the bundle and does not list it."))?;
     out.hint(&format!("The site has bundle {} {} ({}) now.", view.name, view.version, view.digest.short()));
     Ok(view)
+}
+
+/// The name of the member that signed a manifest as its own work. Agents before 0.3.0 sign none.
+///
+/// # Errors
+/// No member has signed it, so the door may have made it up.
+async fn builder(
+    session: &Session<'_>,
+    manifest: &str,
+    signature: Option<&str>,
+    allow_unverified: bool,
+) -> Result<String, CliError> {
+    let is_of_old_agent =
+        parse_manifest(manifest.as_bytes()).is_ok_and(|read| !qb_release::has_file(&read, VERSION_FILE));
+    if signature.is_none() && is_of_old_agent && allow_unverified {
+        return Ok("A node whose identity cannot be verified".to_owned());
+    }
+    let signer =
+        signature.and_then(|text| Observation::manifest(manifest).signer(session.site.config.id, text));
+    let site = session.verified().await?;
+    signer.and_then(|id| site.nodes.get(&id)).map(|node| node.name.to_string()).ok_or_else(|| {
+        CliError::refused("No member of the site has signed the manifest that this door returned.")
+            .remedy("upgrade the relay to 0.3.0, or connect to a machine with --door")
+    })
 }
 
 /// What is asked for, again and again.

@@ -38,7 +38,7 @@ pub async fn push(session: &Session<'_>, path: &Path) -> Result<BundleView, CliE
     let size = file.metadata().map_err(fail)?.len();
     let mut head = Vec::new();
     (&mut file).take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(fail)?;
-    let (_, manifest) = peek(&head).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
+    let (digest, manifest) = peek(&head).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
     let what = format!("{} {}", manifest.name, manifest.version);
     let bar = ByteBar::new(&session.ctx.out, what, size);
     let (sending, sent) = oneshot::channel();
@@ -48,9 +48,17 @@ pub async fn push(session: &Session<'_>, path: &Path) -> Result<BundleView, CliE
         StatusLine::new(&session.ctx.out).keep_showing("the site verifies the bundle").await
     };
     tokio::select! {
-        pushed = session.api.push_bundle((size, body(file, head, bar, sending))) => pushed,
+        pushed = session.api.push_bundle((size, body(file, head, bar, sending))) => as_sent(pushed?, digest, manifest),
         never = verifying => match never {},
     }
+}
+
+/// The site's answer, with the name and version of the file that was sent.
+fn as_sent(view: BundleView, digest: Digest, manifest: Manifest) -> Result<BundleView, CliError> {
+    if view.digest != digest {
+        return Err(CliError::failed("The bundle that the site stored differs from the one that was sent."));
+    }
+    Ok(BundleView { name: manifest.name, version: manifest.version, ..view })
 }
 
 /// Reads digest and manifest of a bundle file, without verifying its signature.
@@ -77,9 +85,10 @@ pub(in crate::cmd) fn beginning(path: &Path) -> Result<Vec<u8>, CliError> {
 /// # Errors
 /// The site refuses it.
 pub async fn push_bytes(session: &Session<'_>, file: Vec<u8>) -> Result<BundleView, CliError> {
+    let (digest, manifest) = peek(&file).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
     let size = file.len() as u64;
     let body = http_body_util::Full::new(Bytes::from(file)).map_err(|never| match never {}).boxed_unsync();
-    session.api.push_bundle((size, body)).await
+    as_sent(session.api.push_bundle((size, body)).await?, digest, manifest)
 }
 
 fn body(file: File, head: Vec<u8>, bar: ByteBar, sending: oneshot::Sender<()>) -> Outgoing {

@@ -2,11 +2,14 @@
 //! choice to the site after signing.
 
 use qb_model::action::{Action, NodeRole, PlacedNode, Placement};
+use qb_model::plan::place::new_control_plane_nodes;
+use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{Name, NodeId};
 use qb_portal::view::{NodeState, NodeView, PlanView};
 
 use crate::args::values;
 use crate::change::Change;
+use crate::cmd::checked;
 use crate::cmd::node::find::find;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
@@ -153,6 +156,39 @@ pub fn resolved(plan: &PlanView, nodes: &[NodeView], requested: &Placement) -> R
     Ok(Placement::Explicit { nodes: placed })
 }
 
+/// Checks that a proposal has as many control plane nodes as the request implies. The door may only choose which ones.
+fn check_roles(
+    site: &VerifiedSite,
+    nodes: &[NodeView],
+    args: &AttachArgs,
+    proposed: &Placement,
+) -> Result<(), CliError> {
+    let Placement::Explicit { nodes: placed } = proposed else { return Ok(()) };
+    let (members, wanted) = (site.members(&args.cluster), args.control_planes.unwrap_or(0));
+    let have = members.iter().filter(|node| node.role == Some(NodeRole::ControlPlane)).count();
+    let fit =
+        placed.iter().filter(|new| site.nodes.get(&new.node).is_some_and(|node| !node.probation)).count();
+    let count = placed.iter().filter(|new| new.role == NodeRole::ControlPlane).count();
+    // The site also counts members that are still leaving.
+    let is_leaving =
+        |node: &&NodeView| node.state == NodeState::Detaching && node.cluster.as_ref() == Some(&args.cluster);
+    let mut totals =
+        (0..=nodes.iter().filter(is_leaving).count()).map(|more| members.len() + placed.len() + more);
+    let fits = if site.is_exact() {
+        totals.any(|total| count == new_control_plane_nodes(have, total, fit, wanted))
+    } else {
+        wanted == 0 || count <= usize::from(wanted)
+    };
+    if fits {
+        return Ok(());
+    }
+    let text = format!(
+        "The site proposes {}, which does not match your request.",
+        plural(count, "new control plane node")
+    );
+    Err(CliError::failed(text).remedy("name them with --control-plane NODE,NODE"))
+}
+
 /// Checks before signing that all named nodes are in the pool.
 ///
 /// # Errors
@@ -214,7 +250,8 @@ pub fn check_pool_size(requested: &Placement, nodes: &[NodeView]) -> Result<(), 
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), CliError> {
     args.nodes = names_or_stdin(args.nodes)?;
-    let (nodes, cluster) = (session.api.nodes().await?, session.api.cluster(&args.cluster).await?);
+    let (site, nodes) = (session.verified().await?, checked::nodes(session).await?);
+    session.api.cluster(&args.cluster).await?;
     let requested = placement(&args, &nodes)?;
     check_in_pool(&args.cluster, &requested, &nodes)?;
     let hosts: Hosts = nodes.iter().map(|n| (n.id, n.name.clone())).collect();
@@ -222,7 +259,7 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
         let ignore = ignored(&args.ignore);
         let action = Action::ClusterAttach { cluster: args.cluster.clone(), placement, ignore };
         let mut change = Change::new(action, command_line(&args));
-        change.expect.push(expectation(&cluster));
+        change.expect.push(expectation(&args.cluster));
         change.hosts = hosts.clone();
         change
     };
@@ -231,13 +268,19 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
         check_pool_size(&requested, &nodes)?;
         let draft = change_of(requested.clone());
         let author = session.author().await?;
-        let head = session.api.head().await?;
-        let plan = session.plan(&session.draft(&draft, &author, &head)?).await?;
-        change_of(resolved(&plan, &nodes, &requested)?)
+        let plan = session.plan(&session.draft(&draft, &author, &site.anchor())?).await?;
+        let proposed = resolved(&plan, &nodes, &requested)?;
+        check_roles(&site, &nodes, &args, &proposed)?;
+        change_of(proposed)
     } else {
         change_of(requested)
     };
     if let Action::ClusterAttach { placement: Placement::Explicit { nodes: placed }, .. } = &change.action {
+        let control = placed.iter().filter(|new| new.role == NodeRole::ControlPlane);
+        let control = Vec::from_iter(control.filter_map(|new| Some(hosts.get(&new.node)?.as_str())));
+        if open && (1..placed.len()).contains(&control.len()) {
+            session.ctx.out.hint(&format!("The site proposes {} for the control plane.", control.join(", ")));
+        }
         let limited = nodes.iter().filter(|node| node.probation && placed.iter().any(|p| p.node == node.id));
         let limited = limited.map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ");
         if !limited.is_empty() {

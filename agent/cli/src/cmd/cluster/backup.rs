@@ -1,15 +1,19 @@
 //! `qb cluster backup` and `qb cluster restore`: the data of a cluster, that is, its etcd.
 
 use qb_model::action::{Action, NodeRole};
-use qb_model::{Name, NodeId};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::statement::Observation;
+use qb_model::{Name, NodeId, SiteId};
 use qb_portal::view::{BackupView, ClusterView, MemberView, StoredBackupView};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::backup::id::{self, Backup};
+use crate::cmd::bundle::signed;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{Clock, clean, quoted};
+use crate::text::{Clock, begins, clean, quoted};
 
 use super::expectation;
 use super::follow::{Goal, follow};
@@ -40,10 +44,10 @@ pub struct RestoreArgs {
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    let cluster = session.api.cluster(name).await?;
+    session.api.cluster(name).await?;
     let action = Action::ClusterBackup { cluster: name.clone() };
     let mut change = Change::new(action, format!("qb cluster backup {name}"));
-    change.expect.push(expectation(&cluster));
+    change.expect.push(expectation(name));
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("the control plane nodes of {name} back up its data"));
     follow(session, &view, name, Goal::BackedUp(view.digest)).await
@@ -103,20 +107,53 @@ pub fn find_backup<'a>(
     Ok(first)
 }
 
+/// Checks that each control plane node has signed its list of backups. Agents before 0.3.0 sign none, which is
+/// acceptable only if the user typed the snapshot's digest.
+///
+/// # Errors
+/// A signature is invalid, or is missing and needed.
+pub fn check_signed(site: SiteId, cluster: &ClusterView, is_digest_typed: bool) -> Result<(), CliError> {
+    for member in &cluster.members {
+        let Some(upkeep) = &member.upkeep else { continue };
+        let listed = Observation::backups(&cluster.name, upkeep.backups.iter().map(|b| (b.taken, b.digest)));
+        let (name, host) = (&cluster.name, &member.host);
+        match &upkeep.backups_signature {
+            Some(signature) if listed.signer(site, signature) != Some(member.node) => {
+                return Err(CliError::refused(format!(
+                    "This door lists other backups of {host} than that node has signed."
+                ))
+                .remedy("connect to another machine with --door"));
+            }
+            None if !is_digest_typed && !upkeep.backups.is_empty() => {
+                return Err(CliError::refused(format!(
+                    "The list of backups of {host} is not signed, which needs agents and relays of 0.3.0."
+                ))
+                .remedy(format!(
+                    "name the backup by its snapshot's digest: qb cluster show {name} -o json"
+                )));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 /// `qb cluster restore`.
 ///
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn restore(session: &mut Session<'_>, args: &RestoreArgs) -> Result<(), CliError> {
-    let cluster = session.api.cluster(&args.cluster).await?;
+    let cluster = checked::cluster(session, &args.cluster).await?;
     let clock = session.ctx.out.clock();
     let find =
         |copies: &[StoredBackupView]| find_backup(&cluster, copies, &args.backup, args.on.as_deref(), &clock);
     let (member, backup) = match find(&[]) {
         Ok(found) => found,
         // Relays do not list copies, so these are read only when needed, and the first error stands without them.
-        Err(error) => find(&session.api.backups().await.map_err(|_| error)?)?,
+        Err(error) => find(&signed::backups(session).await.map_err(|_| error)?)?,
     };
+    let is_digest_typed = id::until(&args.backup, &clock).is_none() && begins(&backup.digest, &args.backup);
+    check_signed(session.site.config.id, &cluster, is_digest_typed)?;
     if let Some(version) = &backup.version {
         qb_drivers::kubeadm::upkeep::check_restorable(version, &cluster.version)
             .map_err(|(text, remedy)| CliError::refused(crate::error::sentence(&text)).remedy(remedy))?;
@@ -131,22 +168,29 @@ pub async fn restore(session: &mut Session<'_>, args: &RestoreArgs) -> Result<()
         backup.digest.short()
     ));
     let command = format!("qb cluster restore {name} {id} --on {}", member.host);
-    let change = restore_change(&cluster, member, backup, command);
+    let site = session.verified().await?;
+    let change = restore_change(&site, &cluster, member, backup, command);
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("the data of {name} is being restored on {}", member.host));
     follow(session, &view, name, Goal::Restored).await
 }
 
 fn restore_change(
+    site: &VerifiedSite,
     cluster: &ClusterView,
     member: &MemberView,
     backup: &BackupView,
     command: String,
 ) -> Change {
-    let control_plane = cluster.members.iter().filter(|m| m.role == NodeRole::ControlPlane);
-    // Nodes that are leaving the cluster are not involved.
-    let stays = |m: &&MemberView| m.node != member.node && m.done != "none";
-    let mut others: Vec<NodeId> = control_plane.filter(stays).map(|m| m.node).collect();
+    let mut others: Vec<NodeId> = if site.is_exact() {
+        let members = site.members(&cluster.name).into_iter();
+        members.filter(|node| node.role == Some(NodeRole::ControlPlane)).map(|node| node.id).collect()
+    } else {
+        // An earlier restore may still wait for absent nodes. The site refuses any list but the right one.
+        let stays = |m: &&MemberView| m.role == NodeRole::ControlPlane && m.done != "none";
+        cluster.members.iter().filter(stays).map(|m| m.node).collect()
+    };
+    others.retain(|node| *node != member.node);
     others.sort_unstable();
     let action = Action::ClusterRestore {
         cluster: cluster.name.clone(),
@@ -155,7 +199,7 @@ fn restore_change(
         others,
     };
     let mut change = Change::new(action, command);
-    change.expect.push(expectation(cluster));
+    change.expect.push(expectation(&cluster.name));
     change.hosts = cluster.members.iter().map(|m| (m.node, m.host.clone())).collect();
     change.confirm = Confirm::Type(cluster.name.to_string());
     change

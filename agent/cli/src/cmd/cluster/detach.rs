@@ -2,18 +2,19 @@
 
 use qb_model::action::{Action, NodeRole};
 use qb_model::drain::DrainChoices;
-use qb_model::intent::ObjectRef;
 use qb_model::{Name, NodeId};
-use qb_portal::view::{ClusterView, MemberView, NodeView};
+use qb_portal::view::{ClusterView, MemberView, NodeState, NodeView};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
+use crate::cmd::checked;
 use crate::cmd::node::find::find;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::prompt::names_or_stdin;
 use crate::text::plural;
 
+use super::expectation;
 use super::follow::{Goal, follow};
 
 /// The named nodes of a cluster, sorted.
@@ -25,7 +26,7 @@ fn find_members<'a>(
     let mut out: Vec<&NodeView> = Vec::new();
     for name in names {
         let node = find(nodes, name)?;
-        if node.cluster.as_ref() != Some(cluster) {
+        if node.state == NodeState::Waiting || node.cluster.as_ref() != Some(cluster) {
             return Err(CliError::failed(format!("{} does not belong to {cluster}.", node.name))
                 .remedy(format!("qb cluster show {cluster}")));
         }
@@ -50,7 +51,7 @@ pub(super) async fn detach(
     given: Vec<String>,
     choices: DrainChoices,
 ) -> Result<(), CliError> {
-    let (nodes, cluster) = (session.api.nodes().await?, session.api.cluster(name).await?);
+    let (nodes, cluster) = (checked::nodes(session).await?, session.api.cluster(name).await?);
     let names = names_or_stdin(given)?;
     let chosen = find_members(&nodes, &names, name)?;
     let ids: Vec<NodeId> = chosen.iter().map(|n| n.id).collect();
@@ -59,7 +60,7 @@ pub(super) async fn detach(
         Action::ClusterDetach { cluster: name.clone(), nodes: ids.clone() }.with_drain(choices),
         command,
     );
-    change.expect.push((ObjectRef::Cluster(name.clone()), cluster.generation));
+    change.expect.push(expectation(name));
     change.hosts = chosen.iter().map(|n| (n.id, n.name.clone())).collect();
     if ends_control_plane(&cluster, &ids) {
         session.ctx.out.hint(&format!(
@@ -77,10 +78,10 @@ pub(super) async fn detach(
 }
 
 pub(super) async fn delete(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    let cluster = session.api.cluster(name).await?;
+    session.api.cluster(name).await?;
     let mut change =
         Change::new(Action::ClusterDelete { cluster: name.clone() }, format!("qb cluster delete {name}"));
-    change.expect.push((ObjectRef::Cluster(name.clone()), cluster.generation));
+    change.expect.push(expectation(name));
     change.confirm = Confirm::Type(name.to_string());
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("{name} is being deleted"));

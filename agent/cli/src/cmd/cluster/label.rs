@@ -1,18 +1,19 @@
 //! `qb cluster label` and `qb cluster taint`: labels and taints of nodes in Kubernetes.
 
-use std::collections::BTreeMap;
-
 use qb_model::Name;
-use qb_model::action::{Action, Label, Taint, TaintEffect};
-use qb_portal::view::{ClusterView, MemberView};
+use qb_model::action::{Action, Taint, TaintEffect};
+use qb_model::fields::Changes;
+use qb_model::proofs::verified::{VerifiedNode, VerifiedSite};
 
 use crate::change::Change;
-use crate::cmd::node::label::apply_changes;
+use crate::cmd::node::label::label_changes;
+use crate::cmd::setting;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::{clean, plural};
 
-use super::expectation;
+const EFFECTS: [TaintEffect; 3] =
+    [TaintEffect::NoExecute, TaintEffect::NoSchedule, TaintEffect::PreferNoSchedule];
 
 /// `qb cluster label` and `qb cluster taint`.
 #[derive(Debug, clap::Args)]
@@ -29,30 +30,28 @@ pub struct LabelArgs {
 /// Parses a taint: `key=value:Effect` or `key:Effect`.
 fn taint(text: &str) -> Option<Taint> {
     let (rest, effect) = text.rsplit_once(':')?;
-    let effect = [TaintEffect::NoExecute, TaintEffect::NoSchedule, TaintEffect::PreferNoSchedule]
-        .into_iter()
-        .find(|e| e.word() == effect)?;
+    let effect = EFFECTS.into_iter().find(|e| e.word() == effect)?;
     let (key, value) = rest.split_once('=').unwrap_or((rest, ""));
     Some(Taint { key: key.to_owned(), effect, value: value.to_owned() })
 }
 
-/// Applies changes to taints. The result is sorted by key and effect.
+/// Parses changes of taints. A removal without an effect names all effects.
 ///
 /// # Errors
 /// A change is invalid.
-pub fn apply_taints(now: &[String], changes: &[String]) -> Result<Vec<Taint>, CliError> {
-    let named = |t: Taint| ((t.key.clone(), t.effect), t);
-    let mut all: BTreeMap<(String, TaintEffect), Taint> =
-        now.iter().filter_map(|t| taint(t)).map(named).collect();
+pub fn taint_changes(changes: &[String]) -> Result<Changes, CliError> {
+    let mut all = Changes::new();
     for change in changes {
         match (taint(change), change.strip_suffix('-')) {
-            (Some(new), _) => drop(all.insert((new.key.clone(), new.effect), new)),
+            (Some(new), _) => drop(all.insert(new.field(), Some(new.value))),
             (None, Some(gone)) => {
                 let (words, effect) =
                     gone.rsplit_once(':').map_or((gone, None), |(words, effect)| (words, Some(effect)));
                 // As with kubectl, the value may be given and is ignored.
                 let key = words.split('=').next().unwrap_or(words);
-                all.retain(|(k, e), _| k != key || effect.is_some_and(|effect| e.word() != effect));
+                for effect in EFFECTS.into_iter().filter(|e| effect.is_none_or(|word| e.word() == word)) {
+                    all.insert(Taint { key: key.to_owned(), effect, value: String::new() }.field(), None);
+                }
             }
             (None, None) => {
                 return Err(CliError::usage(format!(
@@ -63,22 +62,27 @@ pub fn apply_taints(now: &[String], changes: &[String]) -> Result<Vec<Taint>, Cl
             }
         }
     }
-    Ok(all.into_values().collect())
+    Ok(all)
 }
 
 /// Finds a node of a cluster by its name or a unique prefix of it.
-fn member<'a>(cluster: &'a ClusterView, name: &str) -> Result<&'a MemberView, CliError> {
-    let found: Vec<&MemberView> = match cluster.members.iter().find(|m| m.host.as_str() == name) {
-        Some(whole) => vec![whole],
-        None => cluster.members.iter().filter(|m| m.host.as_str().starts_with(name)).collect(),
-    };
+fn member<'a>(site: &'a VerifiedSite, cluster: &Name, name: &str) -> Result<&'a VerifiedNode, CliError> {
+    // The leader may have attached a node that no intent names.
+    let may_belong =
+        |node: &&VerifiedNode| node.cluster.as_ref().map_or(!site.is_exact(), |own| own == cluster);
+    let mut found = Vec::from_iter(
+        site.nodes.values().filter(may_belong).filter(|node| node.name.as_str().starts_with(name)),
+    );
+    if found.iter().any(|node| node.name.as_str() == name) {
+        found.retain(|node| node.name.as_str() == name);
+    }
     match found.as_slice() {
         [one] => Ok(one),
-        [] => Err(CliError::failed(format!("{} has no node {}.", cluster.name, clean(name)))
-            .remedy(format!("qb cluster show {}", cluster.name))),
+        [] => Err(CliError::failed(format!("{cluster} has no node {}.", clean(name)))
+            .remedy(format!("qb cluster show {cluster}"))),
         several => {
             let text = format!("{} matches {}.", clean(name), plural(several.len(), "node"));
-            Err(CliError::usage(text).remedy(format!("qb cluster show {}", cluster.name)))
+            Err(CliError::usage(text).remedy(format!("qb cluster show {cluster}")))
         }
     }
 }
@@ -88,30 +92,26 @@ fn member<'a>(cluster: &'a ClusterView, name: &str) -> Result<&'a MemberView, Cl
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(session: &mut Session<'_>, args: &LabelArgs, taints: bool) -> Result<(), CliError> {
-    let cluster = session.api.cluster(&args.cluster).await?;
-    let at = member(&cluster, &args.node)?;
-    let changes = |of: bool| if of { args.changes.as_slice() } else { &[] };
-    let (labels, marks): (Vec<Label>, Vec<Taint>) =
-        (apply_changes(&at.labels, changes(!taints))?, apply_taints(&at.taints, changes(taints))?);
-    let action = Action::ClusterLabel {
+    session.api.cluster(&args.cluster).await?;
+    let site = session.verified().await?;
+    let at = member(&site, &args.cluster, &args.node)?;
+    let changes = if taints { taint_changes(&args.changes)? } else { label_changes(&args.changes)? };
+    let object = Action::ClusterLabel {
         cluster: args.cluster.clone(),
-        node: at.node,
-        host: at.host.clone(),
-        labels,
-        taints: marks,
+        node: at.id,
+        host: at.name.clone(),
+        labels: Vec::new(),
+        taints: Vec::new(),
     };
     let verb = if taints { "taint" } else { "label" };
-    let (name, host, words) = (&args.cluster, &at.host, args.changes.join(" "));
+    let (name, host, words) = (&args.cluster, &at.name, args.changes.join(" "));
     let command = match taints {
         true => format!("qb cluster taint {name} {host} {words}"),
         false => format!("qb cluster label {name} {host} {words}"),
     };
-    let mut change = Change::new(action, command);
-    // The complete new set is signed, so it must rest on the current one.
-    change.expect.push(expectation(&cluster));
-    change.hosts.insert(at.node, at.host.clone());
+    let change = Change::new(setting::action(&object, &changes)?, command);
     if let Some(view) = session.change(&change).await? {
-        let what = format!("the {verb}s of {} in {} are changed", at.host, args.cluster);
+        let what = format!("the {verb}s of {} in {} are changed", at.name, args.cluster);
         session.finish(&view, &what, Some(&format!("qb cluster show {}", args.cluster)))?;
     }
     Ok(())

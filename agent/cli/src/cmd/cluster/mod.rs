@@ -19,7 +19,6 @@ pub mod workloads;
 
 use qb_model::intent::ObjectRef;
 use qb_model::{Generation, Name};
-use qb_portal::view::ClusterView;
 
 use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
@@ -267,7 +266,7 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
     }
 }
 
-/// The expectation that a cluster has not changed since it was read.
-pub fn expectation(cluster: &ClusterView) -> (ObjectRef, Generation) {
-    (ObjectRef::Cluster(cluster.name.clone()), cluster.generation)
+/// The expectation that a cluster has not changed since it was read. The verified generation is filled in on signing.
+pub fn expectation(cluster: &Name) -> (ObjectRef, Generation) {
+    (ObjectRef::Cluster(cluster.clone()), Generation(0))
 }

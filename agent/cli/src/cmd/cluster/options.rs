@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use qb_drivers::options::{self, CIS, CIS_NEEDS, ENCRYPT, KEY, OPTIONS, Options, Published};
 use qb_model::Name;
-use qb_model::action::{Action, Label};
+use qb_model::action::Action;
 use qb_model::care::ClusterOptions;
+use qb_model::fields::{self, Changes, ObjectId};
 use qb_portal::view::ClusterView;
 use serde::Serialize;
 
 use crate::change::Change;
+use crate::cmd::{checked, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::poll::until_done;
@@ -41,8 +43,9 @@ pub(in crate::cmd) fn current(cluster: &ClusterView) -> Options {
     crate::text::assignments(&cluster.options)
 }
 
-/// The options after the changes.
-fn changed(mut all: Options, args: &SetArgs) -> Result<Options, CliError> {
+/// The options that the arguments set or reset, given those that the cluster has `now`.
+fn changes(now: &Options, args: &SetArgs) -> Result<Changes, CliError> {
+    let mut all = Changes::new();
     let list = format!("qb cluster options {}", args.cluster);
     for word in &args.options {
         let (name, value) = match (word.split_once('='), word.strip_suffix('-')) {
@@ -59,27 +62,26 @@ fn changed(mut all: Options, args: &SetArgs) -> Result<Options, CliError> {
             CliError::usage(format!("Cannot set that: {}.{near}", clean(&why))).remedy(&list)
         })?;
         if read == (CIS, Some("on".to_owned())) {
-            all.extend(CIS_NEEDS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            all.extend(CIS_NEEDS.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))));
         }
-        match read {
-            (name, Some(value)) => all.insert(name.to_owned(), value),
-            (name, None) => all.remove(name),
-        };
+        all.insert(read.0.to_owned(), read.1);
     }
     if args.rotate_key {
-        let key = Published::wanted_key(&all);
+        let key = Published::wanted_key(&setting::apply(now.clone(), &all));
         if key == 0 {
             let remedy = format!("qb cluster set {} {ENCRYPT}=on", args.cluster);
             return Err(CliError::usage("Secrets are not encrypted, so there is no key.").remedy(remedy));
         }
-        all.insert(KEY.to_owned(), (key + 1).to_string());
+        all.insert(KEY.to_owned(), Some(key.saturating_add(1).to_string()));
     }
     Ok(all)
 }
 
 pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
-    let cluster = session.api.cluster(&args.cluster).await?;
-    let (wanted, list) = (changed(current(&cluster), args)?, format!("qb cluster options {}", cluster.name));
+    let (site, cluster) = (session.verified().await?, checked::cluster(session, &args.cluster).await?);
+    let (before, object) = (current(&cluster), ObjectId::options(&args.cluster));
+    let (changes, list) = (changes(&before, args)?, format!("qb cluster options {}", cluster.name));
+    let wanted = setting::apply(before.clone(), &changes);
     let minor = cluster
         .version
         .to_string()
@@ -89,7 +91,8 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
         .unwrap_or_default();
     options::check(&wanted, minor)
         .map_err(|why| CliError::usage(format!("Cannot set that: {}.", clean(&why))).remedy(&list))?;
-    if wanted == current(&cluster) {
+    let mut accepted_at = site.head.index;
+    if wanted == before && setting::is_settled(&site, &object) {
         session.ctx.out.hint("These options are set already.");
     } else {
         let planes =
@@ -100,21 +103,27 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
                 .out
                 .hint("With one control plane node, the API is unavailable while its server restarts. Pods keep running.");
         }
-        let options = wanted.clone().into_iter().map(|(key, value)| Label { key, value }).collect();
-        let action = Action::ClusterConfigure(ClusterOptions { cluster: cluster.name.clone(), options });
-        if !session
-            .set(&Change::new(action, typed_command()), &format!("options of {}", cluster.name))
-            .await?
-        {
-            return Ok(());
-        }
+        let like = ClusterOptions { cluster: args.cluster.clone(), options: Vec::new() };
+        let action = setting::action(&Action::ClusterConfigure(like), &changes)?;
+        let Some(view) = session.change(&Change::new(action, typed_command())).await? else { return Ok(()) };
+        session.finish(&view, &format!("options of {}", cluster.name), None)?;
+        accepted_at = view.index.unwrap_or(u64::MAX);
     }
     if cluster.members.is_empty() || session.ctx.globals.plan.is_some() {
         return Ok(());
     }
     let observe = async |session: &Session<'_>| {
         let now = session.api.cluster(&args.cluster).await?;
-        let is_done = now.options_wait.is_none() && current(&now) == wanted;
+        let is_set = setting::includes(&current(&now), &changes);
+        if !is_set {
+            // The door lags behind, or somebody has changed one of these options again.
+            let site = session.refresh_verified().await?;
+            let signed = site.value(&object).map(fields::values).unwrap_or_default();
+            if site.head.index >= accepted_at && !setting::includes(&signed, &changes) {
+                return Err(setting::replaced(&site, &object).remedy(&list));
+            }
+        }
+        let is_done = is_set && now.options_wait.is_none();
         Ok((
             Vec::from_iter(
                 now.options_wait.or(is_done.then(|| "The options are applied on all nodes.".to_owned())),

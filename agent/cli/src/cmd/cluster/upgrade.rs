@@ -11,7 +11,9 @@ use crate::args::drain::DrainArgs;
 use crate::args::values;
 use crate::change::Change;
 use crate::cmd::bundle::addon::catalogue;
+use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{MirrorArgs, find, push};
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::plural;
@@ -110,12 +112,17 @@ async fn choose(
     args: &UpgradeArgs,
     cluster: &ClusterView,
 ) -> Result<Digest, CliError> {
+    let wanted = Wanted {
+        name: Some(cluster.driver.as_str()),
+        id: args.bundle.as_deref(),
+        version: Some(&args.version),
+    };
     let Some(named) = &args.bundle else {
-        return Ok(find_version(&session.api.bundles().await?, &args.version, cluster)?.digest);
+        return Ok(find_version(&signed::bundles(session, wanted).await?, &args.version, cluster)?.digest);
     };
     let path = Path::new(named);
     if !path.is_file() {
-        let bundle = find_for(&session.api.bundles().await?, named, cluster)?;
+        let bundle = find_for(&signed::bundles(session, wanted).await?, named, cluster)?;
         check_version(&bundle.version, &args.version)?;
         return Ok(bundle.digest);
     }
@@ -141,7 +148,7 @@ async fn choose(
 /// # Errors
 /// The site refuses, or the upgrade stopped since a node failed.
 pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
-    let mut cluster = session.api.cluster(&args.cluster).await?;
+    let mut cluster = checked::cluster(session, &args.cluster).await?;
     let addons = before_upgrade(&catalogue(args.mirror.catalogue.as_deref())?, &cluster, &args.version)?;
     let bundle = choose(session, args, &cluster).await?;
     if !addons.is_empty() {
@@ -150,7 +157,7 @@ pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), Cl
             session.ctx.out.hint("The upgrade of the nodes can be planned once these add-ons run.");
             return Ok(());
         }
-        cluster = session.api.cluster(&args.cluster).await?;
+        cluster = checked::cluster(session, &args.cluster).await?;
     }
     let (name, version, batch) = (args.cluster.clone(), args.version.clone(), args.batch);
     let mut command =
@@ -165,7 +172,7 @@ pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), Cl
         Action::ClusterUpgrade { cluster: cluster_name, driver, version, bundle, batch, settings, ignore };
     let choices = args.drain.choices();
     let mut change = Change::new(action.with_drain(choices), command + &choices.flags());
-    change.expect.push(expectation(&cluster));
+    change.expect.push(expectation(&args.cluster));
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("{name} is being upgraded to {}", args.version));
     follow(session, &view, &name, Goal::Upgraded(args.version.clone())).await
@@ -176,7 +183,7 @@ pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), Cl
 /// # Errors
 /// The site refuses, or no upgrade is running.
 pub async fn halt(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    let cluster = session.api.cluster(name).await?;
+    let cluster = checked::cluster(session, name).await?;
     let rolling = cluster.upgrade.as_ref().filter(|u| u.state == ClusterUpgradeState::Rolling);
     let Some(upgrade) = rolling else {
         return Err(CliError::failed(format!("No upgrade of {name} is running."))

@@ -53,8 +53,11 @@ pub(super) async fn run(session: &mut Session<'_>, name: &Name) -> Result<(), Cl
     print_or_watch(session, false, async |session| {
         let view = session.api.workloads(name).await?;
         let (text, lines) = (page(&view, &session.ctx.out), view.failures.iter().map(headline).collect());
-        let footer = (!view.logs && !view.failures.is_empty())
-            .then(|| format!("Logs are not available through this door: qb kubectl {name} -- logs POD"));
+        let footer = (!view.logs && !view.failures.is_empty()).then(|| {
+            format!(
+                "Logs are shown only to operators and owners at a voter's door: qb kubectl {name} -- logs POD"
+            )
+        });
         Ok(Listing { items: vec![(name.to_string(), view)], text, footer, lines })
     })
     .await

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use qb_model::action::{Action, AuthorizedNode};
 use qb_model::{Digest, NodeId};
-use qb_portal::view::{Head, NodeState, NodeView, SiteView};
+use qb_portal::view::{NodeState, NodeView, SiteView};
 
 use crate::change::Change;
 use crate::change::author::Author;
 use crate::change::confirm::Confirm;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::local::memory::Memory;
@@ -78,6 +79,13 @@ fn has_restriction(node: &NodeView) -> bool {
     node.probation || node.no_vote || !node.quarantine.is_empty()
 }
 
+/// Whether a text has the form of a whole fingerprint or key.
+fn names_a_key(text: &str) -> bool {
+    let is_digit = |c: char| c.is_ascii_digit() || (c.is_ascii_lowercase() && !"ilou".contains(c));
+    let is_group = |group: &str| group.len() == 4 && group.chars().all(is_digit);
+    (text.len() == 19 && text.split('-').all(is_group)) || text.parse::<NodeId>().is_ok()
+}
+
 /// The machines to authorize: the named ones, or all that wait.
 ///
 /// # Errors
@@ -101,6 +109,13 @@ pub fn choose<'a>(
         // A machine that was installed anew waits beside its former self.
         let mut waiting = nodes.iter().filter(|n| n.state == NodeState::Waiting && n.name.as_str() == name);
         let node = match (waiting.next(), waiting.next()) {
+            // Any machine could take the fingerprint of another as its host name.
+            _ if names_a_key(name) => {
+                let found = nodes.iter().find(|n| n.fingerprint == *name || n.id.to_string() == *name);
+                found.ok_or_else(|| {
+                    CliError::usage(format!("No machine has the key {name}.")).remedy("qb node list")
+                })?
+            }
             (Some(only), None) => only,
             _ => find(nodes, name)?,
         };
@@ -118,23 +133,13 @@ pub fn choose<'a>(
     Ok(chosen)
 }
 
-/// The nodes as an intent names them, sorted.
-///
-/// # Errors
-/// The site does not show the knock of a machine, that is, its request to be let in.
-pub fn members(nodes: &[&NodeView]) -> Result<Vec<AuthorizedNode>, CliError> {
-    let mut out = Vec::with_capacity(nodes.len());
-    for node in nodes {
-        // A member has no knock any more: its key was compared when it joined.
-        let lifted = has_restriction(node).then_some(Digest([0; 32]));
-        let knock: Digest = node.knock.or(lifted).ok_or_else(|| {
-            CliError::failed(format!("The site does not show the join request of {}.", node.name))
-                .remedy("try again in a second, or connect to another machine with --door")
-        })?;
-        out.push(AuthorizedNode { node: node.id, host: node.name.clone(), knock });
-    }
+/// The nodes as an intent names them, sorted. The digests of their join requests cannot be verified, so none is signed.
+fn members(nodes: &[&NodeView]) -> Vec<AuthorizedNode> {
+    let named =
+        |node: &&NodeView| AuthorizedNode { node: node.id, host: node.name.clone(), knock: Digest([0; 32]) };
+    let mut out = Vec::from_iter(nodes.iter().map(named));
     out.sort_by_key(|n| n.node);
-    Ok(out)
+    out
 }
 
 /// Runs the command.
@@ -142,7 +147,7 @@ pub fn members(nodes: &[&NodeView]) -> Result<Vec<AuthorizedNode>, CliError> {
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(session: &mut Session<'_>, args: AuthorizeArgs) -> Result<(), CliError> {
-    let nodes = session.api.nodes().await?;
+    let nodes = checked::nodes(session).await?;
     let names = names_or_stdin(args.nodes)?;
     let chosen = choose(&nodes, &names, args.waiting)?;
     if chosen.len() > MAX_COUNT {
@@ -163,11 +168,11 @@ pub async fn run(session: &mut Session<'_>, args: AuthorizeArgs) -> Result<(), C
     if session.at_relay() && session.ctx.globals.plan.is_none() {
         compare::by_console(session, &chosen, &names)?;
     }
-    let site = session.api.site().await?;
     let command = if args.waiting { "--waiting".to_owned() } else { names.join(" ") };
-    if site.founded {
+    if session.verified().await?.anchor().index > 0 {
         return authorize(session, &chosen, Confirm::YesNo, &command).await;
     }
+    let site = session.api.site().await?;
     found_site(session, &site, &nodes, &chosen, &command).await
 }
 
@@ -177,7 +182,7 @@ async fn authorize(
     confirm: Confirm,
     command: &str,
 ) -> Result<(), CliError> {
-    let action = Action::NodeAuthorize { nodes: members(nodes)? };
+    let action = Action::NodeAuthorize { nodes: members(nodes) };
     let mut change = Change::new(action, format!("qb node authorize {command}"));
     change.confirm = confirm;
     change.hosts = hosts(nodes);
@@ -224,8 +229,8 @@ async fn found_site(
     command: &str,
 ) -> Result<(), CliError> {
     let id = session.site.config.id;
-    if site.head.index != 0 || site.head.hash != id.0 {
-        let text = "The machine reports that the site is not founded, but its log has entries already.";
+    if site.founded || site.head.index != 0 || site.head.hash != id.0 {
+        let text = "The machine reports that the site has a history, but its signed log is empty.";
         return Err(
             CliError::refused(text).remedy("connect to another machine with --door; to check all: qb doctor")
         );
@@ -255,9 +260,15 @@ async fn found_site(
                 .remedy("try again in a second")
         })?
     };
+    if chosen.iter().all(|node| node.id != first.id) {
+        session.ctx.out.print_err(&format!(
+            "The site is founded on {}, which you are connected to. Compare its fingerprint too: {}",
+            first.name, first.fingerprint
+        ));
+    }
     let others: Vec<&NodeView> = chosen.iter().copied().filter(|n| n.id != first.id).collect();
     let author = session.author().await?;
-    let action = Action::SiteFound { nodes: members(&[first])? };
+    let action = Action::SiteFound { nodes: members(&[first]) };
     if session.ctx.globals.plan.is_some() {
         let change = Change::new(action, format!("qb node authorize {command}"));
         session.change(&change).await?;
@@ -269,11 +280,11 @@ async fn found_site(
     }
     let mut what = sentence::of(&action, &hosts(&[first]));
     if !others.is_empty() {
-        let named = Action::NodeAuthorize { nodes: members(&others)? };
+        let named = Action::NodeAuthorize { nodes: members(&others) };
         what = format!("{what} and {}", sentence::of(&named, &hosts(&others)));
     }
     session.confirm(&author, &what, &Confirm::YesNo)?;
-    let view = send_founding(session, action, &author, &site.head).await?;
+    let view = send_founding(session, action, &author).await?;
     remember(session, &[first])?;
     wait_founded(session).await?;
     if others.is_empty() {
@@ -291,10 +302,9 @@ async fn send_founding(
     session: &mut Session<'_>,
     action: Action,
     author: &Author,
-    head: &Head,
 ) -> Result<qb_portal::view::IntentView, CliError> {
     let change = Change::new(action, "qb node authorize");
-    let intent = session.draft(&change, author, head)?;
+    let intent = session.draft(&change, author, &session.verified().await?.anchor())?;
     session.sign_and_send(&intent).await
 }
 
@@ -303,7 +313,7 @@ async fn wait_founded(session: &Session<'_>) -> Result<(), CliError> {
     loop {
         if let Ok(site) = session.api.site().await
             && site.founded
-            && site.head.index > 0
+            && session.refresh_verified().await.is_ok_and(|site| site.anchor().index > 0)
         {
             return Ok(());
         }

@@ -58,6 +58,19 @@ pub fn find<'a>(nodes: &'a [NodeView], text: &str) -> Result<&'a NodeView, CliEr
     }
 }
 
+/// Finds a node like [`find`], for an intent about a member.
+///
+/// # Errors
+/// Also if it is a waiting machine, whose name only the door vouches for.
+pub fn find_member<'a>(nodes: &'a [NodeView], text: &str) -> Result<&'a NodeView, CliError> {
+    let node = find(nodes, text)?;
+    if node.state == NodeState::Waiting {
+        return Err(CliError::refused(format!("{} is not a member of the site yet.", node.name))
+            .remedy(format!("qb node authorize {}", name_of(node, nodes))));
+    }
+    Ok(node)
+}
+
 /// A machine's name, or its fingerprint if another has the same name.
 pub fn name_of(node: &NodeView, all: &[NodeView]) -> String {
     match all.iter().any(|other| other.name == node.name && other.id != node.id) {

@@ -1,28 +1,29 @@
 //! `qb node label`.
 
-use qb_model::action::{Action, Label};
-use qb_model::intent::ObjectRef;
+use qb_model::action::Action;
+use qb_model::fields::Changes;
 
 use crate::change::Change;
+use crate::cmd::{checked, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::clean;
+use crate::text::{assignments, clean};
 
-use super::find::{find, name_of};
+use super::find::{find_member, name_of};
 
-/// Applies changes to labels. The result is sorted by key.
+/// Parses changes of labels. The last one of each key counts.
 ///
 /// # Errors
 /// A change is neither `key=value` nor `key-`.
-pub fn apply_changes(now: &[String], changes: &[String]) -> Result<Vec<Label>, CliError> {
-    let split = |text: &str| text.split_once('=').map(|(k, v)| (k.to_owned(), v.to_owned()));
-    let mut labels: std::collections::BTreeMap<String, String> =
-        now.iter().filter_map(|l| split(l)).collect();
+pub fn label_changes(changes: &[String]) -> Result<Changes, CliError> {
+    let mut labels = Changes::new();
+    // A field with a colon would be a taint.
+    let is_key = |key: &str| !key.contains(':');
     for change in changes {
-        if let Some((key, value)) = split(change) {
-            labels.insert(key, value);
-        } else if let Some(key) = change.strip_suffix('-') {
-            labels.remove(key);
+        if let Some((key, value)) = change.split_once('=').filter(|(key, _)| is_key(key)) {
+            labels.insert(key.to_owned(), Some(value.to_owned()));
+        } else if let Some(key) = change.strip_suffix('-').filter(|key| is_key(key)) {
+            labels.insert(key.to_owned(), None);
         } else {
             return Err(CliError::usage(format!(
                 "Invalid label {:?}: give KEY=VALUE to set a label, or KEY- to remove it.",
@@ -30,7 +31,7 @@ pub fn apply_changes(now: &[String], changes: &[String]) -> Result<Vec<Label>, C
             )));
         }
     }
-    Ok(labels.into_iter().map(|(key, value)| Label { key, value }).collect())
+    Ok(labels)
 }
 
 pub(in crate::cmd) async fn label(
@@ -38,20 +39,14 @@ pub(in crate::cmd) async fn label(
     name: &str,
     changes: &[String],
 ) -> Result<(), CliError> {
-    let nodes = session.api.nodes().await?;
-    let node = find(&nodes, name)?;
-    let labels = apply_changes(&node.labels, changes)?;
-    let done = match labels == apply_changes(&node.labels, &[])? {
+    let nodes = checked::nodes(session).await?;
+    let node = find_member(&nodes, name)?;
+    let labels = label_changes(changes)?;
+    let done = match setting::includes(&assignments(&node.labels), &labels) {
         true => format!("the labels of {} stay as they are", node.name),
         false => format!("the labels of {} are changed", node.name),
     };
-    let action = Action::NodeLabel { node: node.id, labels };
+    let action = setting::action(&Action::NodeLabel { node: node.id, labels: Vec::new() }, &labels)?;
     let command = format!("qb node label {} {}", name_of(node, &nodes), changes.join(" "));
-    let mut change = Change::new(action, command);
-    change.expect.push((ObjectRef::Node(node.id), node.generation));
-    change.hosts.insert(node.id, node.name.clone());
-    if let Some(view) = session.change(&change).await? {
-        session.finish(&view, &done, None)?;
-    }
-    Ok(())
+    session.set(&Change::new(action, command), &done).await.map(drop)
 }

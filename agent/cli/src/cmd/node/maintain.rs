@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use qb_model::action::Action;
+use qb_model::action::{Action, Standing};
 use qb_model::care::{MAX_MAINTENANCE, Maintenance, SITE_WINDOW, Task};
 use qb_model::drain::DrainChoices;
+use qb_model::fields::ObjectId;
 use qb_model::limits::DAY_MS;
-use qb_model::{Digest, HostName, Millis, Name};
+use qb_model::proofs::verified::{VerifiedNode, VerifiedSite};
+use qb_model::{Digest, HostName, Millis, Name, NodeId};
 use qb_notify::Window;
-use qb_portal::view::{MaintenanceView, NodeState, NodeView};
+use qb_portal::view::{IntentView, MaintenanceView, NodeView};
 use serde::Serialize;
 
 use crate::args::values;
 use crate::change::Change;
+use crate::change::confirm::Confirm;
+use crate::cmd::{checked, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::poll::until_done;
@@ -21,7 +25,7 @@ use crate::out::paint::Tone;
 use crate::out::table::{Cell, Column, Table};
 use crate::text::{clean, now, plural, typed_command};
 
-use super::find::find;
+use super::find::find_member;
 
 /// The command that shows all orders.
 const LIST: &str = "qb node maintenance";
@@ -60,15 +64,21 @@ fn days(text: &str) -> Result<u16, String> {
     days.ok_or_else(|| "give whole days such as 7d, at most 365d".to_owned())
 }
 
-fn choose<'a>(all: &'a [NodeView], task: Task, args: &MaintainArgs) -> Result<Vec<&'a NodeView>, CliError> {
-    let is_meant = |node: &&NodeView| match &args.cluster {
+fn choose(
+    site: &VerifiedSite,
+    all: &[NodeView],
+    task: Task,
+    args: &MaintainArgs,
+) -> Result<Vec<NodeId>, CliError> {
+    let is_meant = |node: &&VerifiedNode| match &args.cluster {
         Some(cluster) => node.cluster.as_ref() == Some(cluster),
-        None => args.all && (node.cluster.is_some() || (node.state == NodeState::Pool && task.may_restart())),
+        None => args.all && (node.cluster.is_some() || task.may_restart()),
     };
-    let mut chosen = args.nodes.iter().map(|name| find(all, name)).collect::<Result<Vec<_>, _>>()?;
-    chosen.extend(all.iter().filter(is_meant));
-    chosen.sort_by_key(|node| node.id);
-    chosen.dedup_by_key(|node| node.id);
+    let named = args.nodes.iter().map(|name| find_member(all, name).map(|node| node.id));
+    let mut chosen = named.collect::<Result<Vec<_>, _>>()?;
+    chosen.extend(site.nodes.values().filter(is_meant).map(|node| node.id));
+    chosen.sort_unstable();
+    chosen.dedup();
     if chosen.is_empty() {
         return Err(CliError::usage("No machine matches the selection.").remedy("qb node list"));
     }
@@ -76,14 +86,24 @@ fn choose<'a>(all: &'a [NodeView], task: Task, args: &MaintainArgs) -> Result<Ve
 }
 
 /// The first of `m1`, `m2` and so on that no order has, or else that of one that is done everywhere.
-fn free_name(nodes: &[NodeView]) -> Result<Name, CliError> {
-    let parts = |name: &str| {
-        Vec::from_iter(nodes.iter().flat_map(|node| &node.maintenance).filter(|part| part.name == name))
+fn free_name(site: &VerifiedSite, nodes: &[NodeView]) -> Result<Name, CliError> {
+    let orders = Vec::from_iter(site.standing().filter_map(|(stored, origin)| match stored {
+        Standing::Maintenance(order) => Some((order, origin.cites.digest)),
+        _ => None,
+    }));
+    let named = |name: &str| orders.iter().find(|(order, _)| order.name.as_str() == name);
+    let is_done = |(order, intent): &(Maintenance, Digest)| {
+        let mut members =
+            nodes.iter().filter(|node| order.nodes.contains(&node.id) && site.nodes.contains_key(&node.id));
+        order.every_days == 0
+            && members.all(|node| {
+                node.maintenance.iter().any(|part| part.intent == *intent && part.state == "done")
+            })
     };
     let names = || (1..=MAX_MAINTENANCE).map(|number| format!("m{number}"));
-    let free = names().find(|name| parts(name).is_empty()).or_else(|| {
-        names().find(|name| parts(name).iter().all(|part| part.state == "done" && part.every_days == 0))
-    });
+    let free = names()
+        .find(|name| named(name).is_none())
+        .or_else(|| names().find(|name| named(name).is_some_and(is_done)));
     free.and_then(|name| name.parse().ok()).ok_or_else(|| {
         CliError::refused(format!("{MAX_MAINTENANCE} maintenance orders are unfinished, which is the limit."))
             .remedy(format!("{LIST}, then qb node halt NAME"))
@@ -103,17 +123,46 @@ fn end_of_rounds(window: &Window, now: Millis, lasts: u64, days: u16) -> Millis 
     first.plus(lasts.div_ceil(round).max(1).saturating_mul(round))
 }
 
+/// Signs an order. If somebody else takes its name first, the order gets the next free one.
+async fn sign(
+    session: &mut Session<'_>,
+    order: &mut Maintenance,
+    choices: DrainChoices,
+    nodes: &[NodeView],
+) -> Result<Option<IntentView>, CliError> {
+    let mut confirm = Confirm::YesNo;
+    loop {
+        let (before, plain) = (session.verified().await?, Action::NodeMaintain(order.clone()));
+        let change = Change { confirm, ..Change::new(plain.clone().with_drain(choices), typed_command()) };
+        let (error, object) = match (session.change(&change).await, ObjectId::of(&plain)) {
+            // With --expect, the conflict may be found before the user has confirmed anything.
+            (Err(error), Some(object)) if session.ctx.globals.expect.is_none() => (error, object),
+            (result, _) => return result,
+        };
+        let site = setting::after_conflict(session, &before, &object, &error).await?;
+        if site.value(&object).is_none_or(|stored| *stored == plain) {
+            return Err(error);
+        }
+        (order.name, confirm) = (free_name(&site, nodes)?, Confirm::Done);
+    }
+}
+
 pub(super) async fn order(
     session: &mut Session<'_>,
     task: Task,
     args: &MaintainArgs,
     choices: DrainChoices,
 ) -> Result<(), CliError> {
-    let nodes = session.api.nodes().await?;
-    let (chosen, name, begun) = (choose(&nodes, task, args)?, free_name(&nodes)?, now());
+    let selects_members = args.cluster.is_some() || (args.all && !task.may_restart());
+    let site = if selects_members { session.verified_exact().await? } else { session.verified().await? };
+    let nodes = checked::nodes(session).await?;
+    let (chosen, begun) = (choose(&site, &nodes, task, args)?, now());
     let window = args.window.as_deref().unwrap_or_default().trim();
     let hours = match window {
-        SITE_WINDOW => session.api.operations().await?.maintenance.window,
+        SITE_WINDOW => match site.value(&ObjectId::maintenance_policy()) {
+            Some(Action::MaintenanceSet(policy)) => policy.window.clone(),
+            _ => String::new(),
+        },
         own => own.to_owned(),
     };
     let hours = Window::parse(&hours).map_err(|e| CliError::usage(format!("--window: {e}.")))?;
@@ -129,19 +178,17 @@ pub(super) async fn order(
         CliError::usage("The maintenance window does not open before the order expires.")
             .remedy("give it more time with --for")
     })?;
-    let ids = chosen.iter().map(|node| node.id).collect();
-    let order = Maintenance {
-        name: name.clone(),
+    let mut order = Maintenance {
+        name: free_name(&site, &nodes)?,
         task,
-        nodes: ids,
+        nodes: chosen.clone(),
         batch: args.batch,
         window: window.to_owned(),
         until_ms,
         every_days: args.every.unwrap_or_default(),
     };
-    let mut change = Change::new(Action::NodeMaintain(order).with_drain(choices), typed_command());
-    change.hosts.extend(chosen.iter().map(|node| (node.id, node.name.clone())));
-    let Some(view) = session.change(&change).await? else { return Ok(()) };
+    let Some(view) = sign(session, &mut order, choices, &nodes).await? else { return Ok(()) };
+    let (name, object) = (order.name.clone(), ObjectId::of(&Action::NodeMaintain(order)));
     let what = format!("{name}, {} of {}", task.word(), plural(chosen.len(), "machine"));
     if opens > begun {
         let begins = session.ctx.out.clock().moment(opens);
@@ -149,17 +196,23 @@ pub(super) async fn order(
     }
     session.finish(&view, &what, None)?;
     let limit = TIME_PER_NODE.saturating_mul(u32::try_from(chosen.len()).unwrap_or(u32::MAX));
-    // A door that follows the leader may not know the order yet.
-    let is_known = std::cell::Cell::new(false);
     let observe = async |session: &Session<'_>| {
         let nodes = session.api.nodes().await?;
         let has_order =
             nodes.iter().flat_map(|node| &node.maintenance).any(|part| part.intent == view.digest);
-        match (has_order, is_known.replace(has_order)) {
-            (true, _) => progress(&nodes, &view.digest),
-            (false, false) => Ok((Vec::new(), false)),
-            (false, true) => Err(CliError::failed(format!("{name} was stopped, or has ended.")).remedy(LIST)),
+        if has_order {
+            return progress(&nodes, &view.digest);
         }
+        // A door that follows the leader may not know the order yet.
+        let site = session.refresh_verified().await?;
+        let last = object.as_ref().and_then(|object| setting::origin(&site, object));
+        let is_in_force = last.is_some_and(|last| last.cites.digest == view.digest && !site.is_held(last));
+        if !is_in_force && view.index.is_none_or(|index| index <= site.head.index) {
+            return Err(
+                CliError::failed(format!("{name} was stopped or replaced, or has ended.")).remedy(LIST)
+            );
+        }
+        Ok((Vec::new(), false))
     };
     until_done(session, limit, LIST, observe).await
 }

@@ -158,7 +158,7 @@ pub enum NodeCommand {
     Maintenance,
     /// Show or set the maintenance window, on-site consent, and whether upgrades drain nodes
     Policy(MaintenancePolicyArgs),
-    /// Show or replace the default drain options, which healing also uses
+    /// Show or change the default drain options, which healing also uses
     #[command(after_help = "Examples:
   qb node drain-policy
   qb node drain-policy --delete-emptydir-data --timeout 1h --on-timeout delete

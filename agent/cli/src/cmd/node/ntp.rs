@@ -3,10 +3,11 @@
 use qb_model::action::{Action, TimeServers};
 
 use crate::change::Change;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 
-use super::find::{find, name_of};
+use super::find::{find_member, name_of};
 
 /// `qb node set-ntp`.
 #[derive(Debug, clap::Args)]
@@ -36,8 +37,8 @@ pub(super) async fn run(session: &mut Session<'_>, args: &NtpArgs) -> Result<(),
     if servers.is_empty() && !args.reset {
         return Err(CliError::usage("No time server was given: name at least one, or use --reset."));
     }
-    let nodes = session.api.nodes().await?;
-    let node = find(&nodes, &args.node)?;
+    let nodes = checked::nodes(session).await?;
+    let node = find_member(&nodes, &args.node)?;
     let typed = if args.reset { "--reset".to_owned() } else { servers.join(" ") };
     let command = format!("qb node set-ntp {} {typed}", name_of(node, &nodes));
     let mut change = Change::new(Action::NodeNtp(TimeServers { node: node.id, servers }), command);

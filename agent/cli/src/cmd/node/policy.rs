@@ -3,11 +3,12 @@
 use clap::builder::BoolishValueParser;
 use qb_model::action::Action;
 use qb_model::care::MaintenancePolicy;
-use qb_model::drain::{DrainKind, DrainOptions};
+use qb_model::drain::{DrainChoices, DrainKind, DrainOptions};
 use qb_notify::Window;
 
 use crate::args::drain::DrainPolicyArgs;
 use crate::change::Change;
+use crate::cmd::setting;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::{clean, typed_command};
@@ -38,23 +39,21 @@ impl MaintenancePolicyArgs {
 }
 
 pub(super) async fn run(session: &mut Session<'_>, args: &MaintenancePolicyArgs) -> Result<(), CliError> {
-    let (set, out) = (session.api.operations().await?.maintenance, &session.ctx.out);
     if args.changes() {
-        let window = match args.window.as_deref().map(str::trim) {
-            Some("none") => String::new(),
-            Some(text) => Window::parse(text)
-                .map(|_| text.to_owned())
-                .map_err(|e| CliError::usage(format!("--window: {e}.")))?,
-            None => set.window,
-        };
-        let (consent, drain_upgrades) =
-            (args.consent.unwrap_or(set.consent), args.drain_upgrades.unwrap_or(set.drain_upgrades));
-        let change = Change::new(
-            Action::MaintenanceSet(MaintenancePolicy { window, consent, drain_upgrades }),
-            typed_command(),
-        );
-        return session.set(&change, "the maintenance policy is set").await.map(drop);
+        let window = args.window.as_deref().map(str::trim).map(|text| if text == "none" { "" } else { text });
+        window.map(Window::parse).transpose().map_err(|e| CliError::usage(format!("--window: {e}.")))?;
+        let changes = setting::given([
+            ("window", window.map(str::to_owned)),
+            ("consent", args.consent.map(|is_on| is_on.to_string())),
+            ("drain_upgrades", args.drain_upgrades.map(|is_on| is_on.to_string())),
+        ]);
+        let action = setting::action(&Action::MaintenanceSet(MaintenancePolicy::default()), &changes)?;
+        return session
+            .set(&Change::new(action, typed_command()), "the maintenance policy is set")
+            .await
+            .map(drop);
     }
+    let (set, out) = (session.api.operations().await?.maintenance, &session.ctx.out);
     if out.documents() {
         return out.document(&set);
     }
@@ -68,10 +67,23 @@ pub(super) async fn run(session: &mut Session<'_>, args: &MaintenancePolicyArgs)
     out.print(&format!("window          {window}\nconsent         {consent}\ndrain-upgrades  {drains}"))
 }
 
-/// Shows the policy for drains, or replaces all of it by what was typed.
+/// Shows the policy for drains, or changes the choices that were typed.
 pub(super) async fn drains(session: &mut Session<'_>, args: &DrainPolicyArgs) -> Result<(), CliError> {
     if args.changes() {
-        let change = Change::new(Action::DrainSet(args.drain.choices()), typed_command());
+        let DrainChoices { delete_emptydir_data, force, timeout_s, on_timeout } = args.drain.choices();
+        let flags = [
+            ("delete_emptydir_data", delete_emptydir_data.map(|is_on| is_on.to_string())),
+            ("force", force.map(|is_on| is_on.to_string())),
+            ("timeout_s", timeout_s.map(|seconds| seconds.to_string())),
+            ("on_timeout", on_timeout.map(|then| then.word().to_owned())),
+        ];
+        let changes = if args.reset {
+            flags.map(|(field, _)| (field.to_owned(), None)).into()
+        } else {
+            setting::given(flags)
+        };
+        let action = setting::action(&Action::DrainSet(DrainChoices::default()), &changes)?;
+        let change = Change::new(action, typed_command());
         return session.set(&change, "the drain policy is set").await.map(drop);
     }
     let (set, out) = (session.api.operations().await?.drains, &session.ctx.out);

@@ -5,11 +5,12 @@ use qb_model::action::Action;
 use qb_model::intent::ObjectRef;
 
 use crate::change::Change;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::clean;
 
-use super::find::{find, name_of};
+use super::find::{find_member, name_of};
 
 /// `qb node rename`.
 #[derive(Debug, clap::Args)]
@@ -25,8 +26,8 @@ pub struct RenameArgs {
 }
 
 pub(super) async fn run(session: &mut Session<'_>, args: &RenameArgs) -> Result<(), CliError> {
-    let nodes = session.api.nodes().await?;
-    let node = find(&nodes, &args.node)?;
+    let nodes = checked::nodes(session).await?;
+    let node = find_member(&nodes, &args.node)?;
     let name: HostName = args
         .name
         .trim()

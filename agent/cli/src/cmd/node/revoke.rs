@@ -4,10 +4,11 @@ use qb_model::action::{Action, RevokeMode};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 
-use super::find::find;
+use super::find::find_member;
 
 /// What a revoked node does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -20,8 +21,8 @@ pub enum Then {
 }
 
 pub(super) async fn revoke(session: &mut Session<'_>, name: &str, then: Then) -> Result<(), CliError> {
-    let nodes = session.api.nodes().await?;
-    let node = find(&nodes, name)?;
+    let nodes = checked::nodes(session).await?;
+    let node = find_member(&nodes, name)?;
     let mode = match then {
         Then::Isolate => RevokeMode::Isolate,
         Then::Wipe => RevokeMode::Wipe,

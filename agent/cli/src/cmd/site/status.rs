@@ -45,7 +45,7 @@ pub fn page(site: &SiteView, clock: &Clock, paint: &Paint) -> String {
     let c = &site.counts;
     let nodes = plural((c.waiting + c.pool + c.attached + c.detaching) as usize, "machine");
     let trust = if site.trust == "provisional" {
-        "provisional: if your key is lost, so is the site; add a second owner or a recovery key"
+        "provisional: if your key is lost, so is the site; add a recovery key: qb recovery set"
     } else {
         site.trust.as_str()
     };

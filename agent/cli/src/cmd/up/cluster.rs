@@ -15,6 +15,7 @@ use crate::access::kubeconfig::{server, session_kubeconfig};
 use crate::access::kubectl::{TemporaryKubeconfig, program};
 use crate::change::confirm::Confirm;
 use crate::cmd::bundle::choose::{accept, newest_match};
+use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{MirrorArgs, build, offer, push, release};
 use crate::cmd::cluster;
 use crate::cmd::cluster::ClusterCommand;
@@ -126,7 +127,8 @@ async fn bundle(
     source: &Source,
     from: &MirrorArgs,
 ) -> Result<BundleView, CliError> {
-    let bundles = session.api.bundles().await?;
+    let wanted = Wanted { name: Some(KUBEADM), id: None, version: Some(source.version()) };
+    let bundles = signed::bundles(session, wanted).await?;
     if let Some(held) = newest_match(&bundles, &KUBEADM.parse()?, None, Some(source.version())) {
         return Ok(held.clone());
     }

@@ -2,6 +2,7 @@
 
 pub mod catalogue;
 pub(in crate::cmd) mod set;
+mod sign;
 pub mod upgrade;
 
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::catalogue as sets;
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};
@@ -196,14 +198,9 @@ async fn remove(
         change.command = format!("{} --delete {}", change.command, delete.join(","));
         change.confirm = Confirm::Type(addon.to_string());
     }
+    let site = session.verified().await?;
     if let Some(lost) = sets(None)?.remove(addon).and_then(|known| known.set.removal)
-        && session
-            .api
-            .cluster(cluster)
-            .await?
-            .addons
-            .iter()
-            .any(|has| has.name == *addon && has.version.is_some())
+        && checked::addons(&site, cluster, &[]).iter().any(|has| has.name == *addon && has.version.is_some())
     {
         session.ctx.out.print_err(&lost);
         change.confirm = Confirm::Type(addon.to_string());

@@ -1,28 +1,25 @@
-//! Sets an add-on of the catalogue: finds or builds its bundle, signs the choice, and waits for its pods.
+//! Sets an add-on of the catalogue: finds its version and bundle, and checks its values.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use qb_drivers::addon_sets::{self, Choice, Values, identity};
+use qb_drivers::addon_sets::{self, Values};
 use qb_drivers::options::Options;
-use qb_model::action::Action;
+use qb_model::fields::{Changes, ObjectId};
+use qb_model::proofs::verified::VerifiedSite;
 use qb_model::settings::Settings;
-use qb_model::{Digest, Name, Version};
-use qb_portal::view::{AddonState, AddonView, BundleView, ClusterView};
+use qb_model::{Name, Version};
+use qb_portal::view::{AddonView, BundleView, ClusterView};
 
-use crate::args::{PlanMode, values};
-use crate::change::Change;
+use crate::args::values;
 use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::{Known, catalogue, unknown};
 use crate::cmd::bundle::find::find_bundle;
+use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::cluster::options;
+use crate::cmd::{checked, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::follow::poll::until_done;
-use crate::text::{clean, plural, quoted};
-
-/// How long the command waits: the site itself gives up after ten minutes without the pods.
-const TIME_LIMIT: Duration = Duration::from_secs(15 * 60);
+use crate::text::clean;
 
 /// `qb cluster addon set`.
 #[derive(Debug, clap::Args)]
@@ -94,7 +91,7 @@ impl Target {
         })
     }
 
-    fn addon(&self, name: &Name) -> Option<&AddonView> {
+    pub(super) fn addon(&self, name: &Name) -> Option<&AddonView> {
         self.addons.iter().find(|addon| addon.name == *name)
     }
 }
@@ -102,6 +99,11 @@ impl Target {
 /// The values that an add-on was given.
 pub(in crate::cmd) fn values_of(addon: &AddonView) -> Values {
     crate::text::assignments(&addon.values)
+}
+
+/// An add-on as it was last signed.
+pub(super) fn signed_addon(site: &VerifiedSite, cluster: &Name, name: &Name) -> Option<AddonView> {
+    checked::addons(site, cluster, &[]).into_iter().find(|addon| addon.name == *name)
 }
 
 impl AddonSetArgs {
@@ -128,12 +130,15 @@ impl AddonSetArgs {
 
 /// An add-on whose version and values are checked.
 pub(in crate::cmd) struct Prepared {
-    known: Known,
-    version: Version,
-    values: Values,
+    pub(super) known: Known,
+    pub(super) version: Version,
+    /// The values that were typed.
+    pub(super) changes: Changes,
+    /// Those together with the verified ones that stay.
+    pub(super) values: Values,
     /// The site's bundle, if it has one.
-    bundle: Option<BundleView>,
-    is_held_to_kubernetes: bool,
+    pub(super) bundle: Option<BundleView>,
+    pub(super) is_held_to_kubernetes: bool,
 }
 
 /// The set, the version and the site's bundle that the arguments mean.
@@ -143,8 +148,9 @@ async fn find(
     args: &AddonSetArgs,
 ) -> Result<(Known, Version, Option<BundleView>), CliError> {
     let (name, now) = (&args.addon, target.addon(&args.addon));
-    let (mut all, mut bundles) = (catalogue(args.mirror.catalogue.as_deref())?, session.api.bundles().await?);
-    let own = addon_sets::bundle_name(name);
+    let (mut all, own) = (catalogue(args.mirror.catalogue.as_deref())?, addon_sets::bundle_name(name));
+    let wanted = Wanted { name: Some(&own), id: args.bundle.as_deref(), version: args.version.as_ref() };
+    let mut bundles = signed::bundles(session, wanted).await?;
     let other = |other: &Name| {
         CliError::usage(format!("That is a bundle of {other}, not of add-on {name}."))
             .remedy("qb bundle list")
@@ -200,19 +206,36 @@ pub(in crate::cmd) async fn prepare(
     let (cluster, name, set, now) = (&target.cluster, &args.addon, &known.set, target.addon(&args.addon));
     let show = format!("qb cluster addon catalogue {name}");
     let wrong = |why: String| CliError::usage(format!("Cannot set {name}: {}.", clean(&why))).remedy(&show);
-    let mut values = now.map(values_of).unwrap_or_default();
+    let (before, mut changes) = (now.map(values_of).unwrap_or_default(), Changes::new());
     for word in &args.values {
         match (word.split_once('='), word.strip_suffix('-')) {
             (Some((option, value)), _) => {
                 let (option, value) = set.read(option, Some(value)).map_err(wrong)?;
-                values.extend(value.map(|value| (option, value)));
+                changes.extend(value.map(|value| (option, Some(value))));
             }
             // An option that a new version lacks can be reset, too.
-            (None, Some(option)) if values.remove(option).is_some() => {}
-            (None, Some(option)) => drop(values.remove(&set.read(option, None).map_err(wrong)?.0)),
+            (None, Some(option)) if before.contains_key(option) => {
+                drop(changes.insert(option.to_owned(), None))
+            }
+            (None, Some(option)) => drop(changes.insert(set.read(option, None).map_err(wrong)?.0, None)),
             (None, None) => return Err(wrong(format!("{word:?} is neither NAME=VALUE nor NAME-"))),
         }
     }
+    let site = session.verified().await?;
+    let last = setting::origin(&site, &ObjectId::Addon(cluster.clone(), name.clone()));
+    if let Some(held) = last.filter(|last| site.is_held(last))
+        && let Some(option) = before.keys().find(|option| !changes.contains_key(*option))
+    {
+        return Err(CliError::refused(format!(
+            "A compromised key signed the option {} of {name}.",
+            clean(option)
+        ))
+        .remedy(format!(
+            "give or reset each of its options; to keep them all: qb intent release {}",
+            held.id
+        )));
+    }
+    let values = setting::apply(before, &changes);
     let complete = set.complete(&values).map_err(wrong)?;
     set.check(&complete, &target.settings).map_err(wrong)?;
     if let Some((needed, by)) = set.lacks(&complete, &target.options) {
@@ -245,137 +268,7 @@ pub(in crate::cmd) async fn prepare(
         ))
         .remedy(format!("{show}; or add --any-kubernetes")));
     }
-    Ok(Prepared { known, version, values, bundle, is_held_to_kubernetes })
-}
-
-impl Prepared {
-    fn change(&self, cluster: &Name, bundle: Digest) -> Result<Change, CliError> {
-        let (name, version) = (&self.known.name, self.version.clone());
-        let kubernetes = self.is_held_to_kubernetes.then_some(self.known.release(&version)?.kubernetes);
-        let choice = Choice { version, bundle, kubernetes, values: self.values.clone() };
-        let words: String = choice.words().iter().map(|word| format!(" {}", quoted(word))).collect();
-        let any = if kubernetes.is_none() { " --any-kubernetes" } else { "" };
-        let command = format!("qb cluster addon set {cluster} {name}{words} --bundle {bundle}{any}");
-        Ok(Change::new(
-            Action::ClusterAddonSet {
-                cluster: cluster.clone(),
-                addon: name.clone(),
-                manifest: choice.lines(),
-            },
-            command,
-        ))
-    }
-
-    /// Has the site hold the bundle. Returns its digest.
-    ///
-    /// # Errors
-    /// It cannot be built or sent.
-    pub(in crate::cmd) async fn send(
-        &mut self,
-        session: &mut Session<'_>,
-        from: &MirrorArgs,
-    ) -> Result<Digest, CliError> {
-        let bundle = match self.bundle.take() {
-            Some(bundle) => bundle,
-            None => self.known.push(session, self.known.release(&self.version)?, from).await?,
-        };
-        Ok(self.bundle.insert(bundle).digest)
-    }
-
-    /// Prints the objects that would be applied: their names, or all of them with `--plan=full`.
-    async fn show(&self, session: &Session<'_>, target: &Target, from: &MirrorArgs) -> Result<(), CliError> {
-        let (out, name, version) = (&session.ctx.out, &self.known.name, &self.version);
-        let (known, manifests) = match &self.bundle {
-            Some(bundle) => Known::of_bundle(session, name, bundle).await?,
-            None => (
-                self.known.clone(),
-                self.known.manifests(session.ctx, self.known.release(version)?, from).await?,
-            ),
-        };
-        let release = known.release(version)?;
-        let rendered = known.set.render(release, &manifests, &self.values, &target.settings);
-        let rendered = rendered
-            .map_err(|why| CliError::failed(format!("Cannot render {name} {version}: {}.", clean(&why))))?;
-        let objects: Vec<_> = rendered.all().collect();
-        if out.documents() {
-            let (values, images) = (&self.values, &release.images);
-            return out.document(&serde_json::json!({"v": 1, "addon": name, "version": version, "values": values, "images": images, "objects": objects}));
-        }
-        out.hint(&format!(
-            "{name} {version} has {} and {}:",
-            plural(objects.len(), "object"),
-            plural(release.images.len(), "image")
-        ));
-        objects.iter().try_for_each(|object| match session.ctx.globals.plan {
-            Some(PlanMode::Full) => out.print(&format!("---\n{}", crate::out::yaml(object)?)),
-            _ => out.print(&format!("  {}", clean(&identity(object)))),
-        })
-    }
-
-    /// Signs it and waits for its pods, or shows its plan.
-    ///
-    /// # Errors
-    /// The bundle cannot be had, the site refuses, or cannot apply it.
-    pub(in crate::cmd) async fn sign(
-        mut self,
-        session: &mut Session<'_>,
-        target: &Target,
-        from: &MirrorArgs,
-    ) -> Result<(), CliError> {
-        let (ctx, cluster, name) = (session.ctx, &target.cluster, self.known.name.clone());
-        let now = target.addon(&name);
-        self.known.set.hosts.iter().filter(|_| now.is_none()).for_each(|hosts| ctx.out.hint(&clean(hosts)));
-        if ctx.globals.plan.is_some() {
-            self.show(session, target, from).await?;
-            match &self.bundle {
-                Some(_) if ctx.out.documents() => {}
-                Some(bundle) => drop(session.change(&self.change(cluster, bundle.digest)?).await?),
-                None => ctx.out.hint("Nothing was changed. Without --plan, its images are downloaded and sent to the site first."),
-            }
-            return Ok(());
-        }
-        let bundle = self.send(session, from).await?;
-        let is_so = |now: &AddonView| {
-            now.bundle == Some(bundle)
-                && values_of(now) == self.values
-                && now.kubernetes.is_some() == self.is_held_to_kubernetes
-        };
-        // A failed one is signed again, so that the site tries at once.
-        if now.is_some_and(|now| is_so(now) && now.state != AddonState::Failed) {
-            ctx.out.hint(&format!("{name} {} of {cluster} already has these settings.", self.version));
-        } else {
-            session
-                .set(
-                    &self.change(cluster, bundle)?,
-                    &format!("add-on {name} {} of {cluster} is set", self.version),
-                )
-                .await?;
-        }
-        let observe = async |session: &Session<'_>| {
-            let view = session.api.cluster(cluster).await?;
-            match view.addons.iter().find(|addon| addon.name == name && is_so(addon)) {
-                _ if view.members.is_empty() => {
-                    Ok((vec![format!("{name} is applied once {cluster} has nodes.")], true))
-                }
-                Some(addon) if addon.state == AddonState::Failed => {
-                    Err(CliError::failed(format!("{name} is not applied: {}.", clean(&addon.text)))
-                        .remedy(clean(&addon.remedy)))
-                }
-                Some(addon) if addon.state == AddonState::Applied => {
-                    Ok((vec![format!("{name} runs.")], true))
-                }
-                addon => Ok((
-                    addon
-                        .iter()
-                        .filter(|addon| !addon.text.is_empty())
-                        .map(|addon| format!("{name}: {}", addon.text))
-                        .collect(),
-                    false,
-                )),
-            }
-        };
-        until_done(session, TIME_LIMIT, &format!("qb cluster addon list {cluster}"), observe).await
-    }
+    Ok(Prepared { known, version, changes, values, bundle, is_held_to_kubernetes })
 }
 
 /// `qb cluster addon set` without a file.
@@ -383,6 +276,30 @@ impl Prepared {
 /// # Errors
 /// See [`prepare`] and [`Prepared::sign`].
 pub(in crate::cmd) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) -> Result<(), CliError> {
-    let target = Target::of(&session.api.cluster(&args.cluster).await?)?;
-    prepare(session, &target, args).await?.sign(session, &target, &args.mirror).await
+    let object = ObjectId::Addon(args.cluster.clone(), args.addon.clone());
+    loop {
+        let before = session.verified().await?;
+        let target = Target::of(&checked::cluster(session, &args.cluster).await?)?;
+        let prepared = prepare(session, &target, args).await?;
+        let changes = prepared.changes.clone();
+        let Err(error) = prepared.sign(session, &target, &args.mirror).await else { return Ok(()) };
+        // An add-on is signed whole. If only other options were changed meanwhile, sign again on top of those.
+        let after = setting::after_conflict(session, &before, &object, &error).await?;
+        let new = signed_addon(&after, &args.cluster, &args.addon);
+        if !target
+            .addon(&args.addon)
+            .zip(new)
+            .is_some_and(|(old, new)| differs_elsewhere(old, &new, &changes))
+        {
+            return Err(error);
+        }
+    }
+}
+
+/// Whether an add-on has changed, but only in options that `changes` does not name.
+fn differs_elsewhere(old: &AddonView, new: &AddonView, changes: &Changes) -> bool {
+    let (before, after) = (values_of(old), values_of(new));
+    (old.bundle, &old.kubernetes) == (new.bundle, &new.kubernetes)
+        && before != after
+        && changes.keys().all(|option| before.get(option) == after.get(option))
 }

@@ -8,6 +8,7 @@ use qb_portal::view::{AddonView, ClusterView};
 
 use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::{Known, catalogue};
+use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
 
@@ -90,7 +91,7 @@ pub(super) async fn run(
     addons: &[Name],
     from: &MirrorArgs,
 ) -> Result<(), CliError> {
-    let (cluster, all) = (session.api.cluster(name).await?, catalogue(from.catalogue.as_deref())?);
+    let (cluster, all) = (checked::cluster(session, name).await?, catalogue(from.catalogue.as_deref())?);
     let own = || cluster.addons.iter().filter(|addon| addon.version.is_some());
     if let Some(other) = addons.iter().find(|wanted| own().all(|addon| addon.name != **wanted)) {
         return Err(CliError::usage(format!("{name} has no add-on {other} of the catalogue."))
