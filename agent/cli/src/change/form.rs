@@ -7,21 +7,67 @@ use qb_model::action::Action;
 use qb_model::fields;
 use qb_model::intent::{Intent, ObjectRef};
 use qb_model::trust::revocation;
+use qb_portal::view::IntentView;
 
 use super::author::Author;
-use super::{Change, owners};
+use super::{Change, code, is_conflict, owners};
 use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
-use crate::proof::verified::Snapshot;
+use crate::proof::verified::{Need, Snapshot};
+
+/// How often a whole object is built again while others change other fields of it.
+const REBUILDS: usize = 8;
 
 /// Whether a refusal with this code means that the site needs the whole object in place of this action.
-pub(super) fn needs_whole(site: &Snapshot, action: &Action, code: &str) -> bool {
+fn needs_whole(site: &Snapshot, action: &Action, code: &str) -> bool {
     // A relay of 0.2.0 cannot read the action, whatever the level of the site.
     let is_too_old = code == "malformed" || (code == "feature_level" && site.level < fields::LEVEL);
     !action.named_fields().is_empty() && (is_too_old || code == "too_many_fields")
 }
 
+/// The present values of the fields that an action names.
+fn named_values(site: &Snapshot, action: &Action) -> fields::Values {
+    let defaults =
+        || fields::set(action, &action.named_fields().iter().map(|f| (f.clone(), None)).collect()).ok();
+    let mut all =
+        site.current(action).cloned().or_else(defaults).as_ref().map(fields::values).unwrap_or_default();
+    all.retain(|field, _| action.named_fields().contains(field));
+    all
+}
+
 impl Session<'_> {
+    /// Signs and sends the intent of a confirmed change. If a whole object collides with a change of other fields, it is
+    /// built again, since the difference that the user confirmed is still the same.
+    pub(super) async fn send_change(
+        &mut self,
+        mut intent: Intent,
+        change: &Change,
+        author: &Author,
+        site: &Snapshot,
+    ) -> Result<IntentView, CliError> {
+        let mut sent = self.sign_and_send(&intent).await;
+        if sent.as_ref().is_err_and(|error| needs_whole(site, &intent.action, code(error))) {
+            intent = self.whole_intent(change, author, site)?;
+            sent = self.sign_and_send(&intent).await;
+        }
+        // With `--expect`, the user has confirmed the plan for the whole object.
+        let may_rebuild = intent.action != change.action && self.ctx.globals.expect.is_none();
+        for _ in 0..REBUILDS {
+            if !may_rebuild || !sent.as_ref().is_err_and(is_conflict) {
+                break;
+            }
+            let newer = self.source().load(Need::Record(intent.anchor.index + 1)).await?;
+            if newer.incomplete.is_some()
+                || named_values(&newer, &change.action) != named_values(site, &change.action)
+            {
+                break;
+            }
+            intent = self.whole_intent(change, author, &newer)?;
+            sent = self.sign_and_send(&intent).await;
+        }
+        sent
+    }
+
     /// The intent of a change in a form that the site can read.
     pub(super) async fn intent_for(
         &self,
@@ -32,6 +78,10 @@ impl Session<'_> {
         let intent = self.anchored(change.clone(), author, site)?;
         if change.action.named_fields().is_empty() || site.level >= fields::LEVEL {
             return Ok(intent);
+        }
+        // Labels exist since the first release, so they must not raise the site's feature level.
+        if matches!(change.action.inner(), Action::NodeLabel { .. } | Action::ClusterLabel { .. }) {
+            return self.whole_intent(change, author, site);
         }
         // Ask before signing: a relay keeps an intent that the site cannot read until it expires.
         let is_readable = match self.plan(&intent).await {
@@ -52,12 +102,7 @@ impl Session<'_> {
     }
 
     /// The intent that sets the whole object: the verified values with the changed fields.
-    pub(super) fn whole_intent(
-        &self,
-        change: &Change,
-        author: &Author,
-        site: &Snapshot,
-    ) -> Result<Intent, CliError> {
+    fn whole_intent(&self, change: &Change, author: &Author, site: &Snapshot) -> Result<Intent, CliError> {
         let action = fields::whole(site.current(&change.action), &change.action)
             .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         // Older agents notice a concurrent change of labels by the generation.

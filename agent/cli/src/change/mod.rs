@@ -81,6 +81,11 @@ fn code(error: &CliError) -> &str {
         .unwrap_or_default()
 }
 
+/// Whether the site refused a change because somebody else changed the object in the meantime.
+fn is_conflict(error: &CliError) -> bool {
+    matches!(code(error), "stale_generation" | "conflict")
+}
+
 impl Session<'_> {
     /// Makes a change: confirms, signs and sends it. With `--plan` it prints the plan and returns `None`.
     ///
@@ -115,21 +120,16 @@ impl Session<'_> {
         let mut hosts = change.hosts.clone();
         hosts.extend(site.hosts());
         attestation::check_before_signing(self).await?;
+        site.level_warning(&intent.action).into_iter().for_each(|warning| self.ctx.out.hint(warning));
         self.warn_of_undelivered(&intent, &site);
         self.source().confirm_holders(&site, &change.action).await?;
         if change.confirm != Confirm::Done {
             self.print_difference(&change.action).await?;
         }
         self.confirm(&author, &sentence::of(&change.action, &hosts), &change.confirm)?;
-        let mut sent = self.sign_and_send(&intent).await;
-        if sent.as_ref().is_err_and(|error| form::needs_whole(&site, &intent.action, code(error))) {
-            let whole = self.whole_intent(change, &author, &site)?;
-            sent = self.sign_and_send(&whole).await;
-        }
-        sent.map(Some).map_err(|error| {
-            // Somebody else changed the object in the meantime: the user should see the new plan first.
-            let stale = matches!(code(&error), "stale_generation" | "conflict");
-            if stale { error.remedy(format!("{} --plan", change.command)) } else { error }
+        self.send_change(intent, change, &author, &site).await.map(Some).map_err(|error| {
+            // The user should see the new plan first.
+            if is_conflict(&error) { error.remedy(format!("{} --plan", change.command)) } else { error }
         })
     }
 

@@ -9,7 +9,7 @@ use crate::error::CliError;
 use crate::proof::audit;
 use crate::text::{clean, names, span};
 
-use super::node::find::find;
+use super::node::find::find_member;
 
 /// The verbs of `qb policy`.
 #[derive(Debug, clap::Subcommand)]
@@ -72,7 +72,7 @@ pub async fn run(session: &mut Session<'_>, verb: PolicyCommand) -> Result<(), C
         PolicyCommand::Show => ctx.out.print(&policy_page(&policy)),
         PolicyCommand::Set(args) => {
             let nodes = super::checked::nodes(session).await?;
-            let changed = with_changes(policy, &args, |name| find(&nodes, name).map(|n| n.id))?;
+            let changed = with_changes(policy, &args, |name| find_member(&nodes, name).map(|n| n.id))?;
             let change = Change::new(Action::PolicySet { policy: changed }, command_line(&args));
             if let Some(view) = session.change(&change).await? {
                 session.finish(&view, "the policy is set", Some("qb policy show"))?;

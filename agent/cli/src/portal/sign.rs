@@ -77,6 +77,7 @@ pub fn check(payload: &[u8], site: SiteId, by: &Name, approves: bool) -> Answer<
 pub fn question(intent: &Intent, author: &Author, site: &Name, verified: &Snapshot, clock: &Clock) -> String {
     let what = sentence::of(&intent.action, &verified.hosts());
     let warnings = verified.warning.iter().chain(&verified.incomplete).cloned();
+    let warnings = warnings.chain(verified.level_warning(&intent.action).map(String::from));
     let lines = verified.difference_lines(&intent.action).into_iter().chain(warnings);
     let changes: String = lines.map(|line| line + "\n").collect();
     let (asks, sign, whose) = if intent.by == author.admin.admin {

@@ -67,6 +67,13 @@ impl Snapshot {
         self.difference(action).iter().map(|line| format!("  {}", clean(line))).collect()
     }
 
+    /// A warning if this is the site's first order that release 0.2 cannot read.
+    pub fn level_warning(&self, action: &Action) -> Option<&'static str> {
+        (self.level < fields::LEVEL && qb_model::action::level(action).0 >= fields::LEVEL).then_some(
+            "This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.",
+        )
+    }
+
     /// Checks that an action does not replace a value that this computer may not know.
     ///
     /// # Errors

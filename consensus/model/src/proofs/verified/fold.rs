@@ -131,6 +131,9 @@ impl VerifiedSite {
                         && !matches!(signer.class, KeyClass::Browser | KeyClass::Automation)
                 });
                 self.authorize(nodes, !lasting, origin);
+                if let [only] = nodes.as_slice() {
+                    self.generations.insert(ObjectRef::Node(only.node), generation);
+                }
             }
             Action::SiteRestore { node, host, .. } => {
                 self.nodes.entry(*node).or_insert_with(|| VerifiedNode::new(*node, host, origin));
@@ -182,9 +185,11 @@ impl VerifiedSite {
             if let Some(known) = self.nodes.get_mut(&named.node) {
                 if known.probation && !probation {
                     (known.probation, known.authorized) = (false, origin.clone());
+                    self.generations.entry(object).and_modify(|generation| *generation = generation.next());
+                } else {
+                    // It rises if this ends a quarantine, which the audit chain does not show.
+                    self.generations.remove(&object);
                 }
-                // It rises if this ends a quarantine, which the audit chain does not show.
-                self.generations.remove(&object);
             } else {
                 let new = VerifiedNode { probation, ..VerifiedNode::new(named.node, &named.host, origin) };
                 self.nodes.insert(named.node, new);
