@@ -23,6 +23,7 @@ mod postgres;
 mod program;
 mod quotas;
 mod repository;
+mod revocations;
 mod rights;
 mod schedules;
 mod sessions;

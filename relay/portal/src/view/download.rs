@@ -55,6 +55,9 @@ pub struct DownloadView {
     /// The manifest to sign, as text, when the bundle is built.
     #[schema(required)]
     pub manifest: Option<String>,
+    /// The node's signature of that manifest, as base64. Left out before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest_signature: Option<String>,
     /// Why it failed.
     #[schema(required)]
     pub error: Option<String>,

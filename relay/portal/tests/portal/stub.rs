@@ -303,6 +303,7 @@ pub fn token_view() -> TokenView {
 
 pub fn download_view() -> DownloadView {
     DownloadView {
+        manifest_signature: None,
         v: 1,
         node: "lyon-r1-01".parse().unwrap(),
         version: "1.35.8".parse().unwrap(),

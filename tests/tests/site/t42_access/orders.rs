@@ -25,7 +25,7 @@ fn examples(taken: &Taken, caller: &Caller) -> Result<Vec<(String, Action)>> {
             example[name]["survivors"][0]["node"] = json!(taken.node);
         }
         all.push((name.to_owned(), serde_json::from_str(&example.to_string()).context(name)?));
-        if name.starts_with("key.") {
+        if matches!(name, "key.add" | "key.revoke") {
             example[name]["admin"] = json!(caller.admin.admin);
             all.push((format!("{name} (own)"), serde_json::from_str(&example.to_string())?));
         }
