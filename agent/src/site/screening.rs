@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use qb_model::action::{Action, KeyClass};
 use qb_model::command::Command;
-use qb_model::intent::ObjectRef;
+use qb_model::envelope::Envelope;
+use qb_model::intent::{Intent, ObjectRef};
 use qb_model::judge::{Record, Refusal, Verdict};
 use qb_model::outcome::{Outcome, Reason};
 use qb_model::plan::release;
 use qb_model::state::{Applied, SiteState};
-use qb_model::{Digest, HostName};
+use qb_model::trust::revocation;
+use qb_model::{Digest, HostName, Millis};
 use tokio::time::Instant;
 
 use super::proposals::{Proposer, refused};
@@ -88,6 +90,19 @@ impl Proposer {
                 verdict = state.judge_at(&envelope, self.clocks.time(&state));
             }
         }
+        if needs_revocation_rules(&state, &verdict, &envelope, self.clocks.time(&state)) {
+            // A logged rejection would be final. After a refusal, a relay sends the revocation again.
+            let below = state.below_level(&node.board(), revocation::LEVEL);
+            if !below.is_empty() {
+                return too_old("revocations that arrive late", &below, "; or sign the revocation again");
+            }
+            self.submit_local(Command::Level(revocation::LEVEL), deadline).await;
+            state = node.site();
+            if state.feature_level() < revocation::LEVEL {
+                return ProposeAnswer::Held("the site's feature level cannot rise yet".to_owned());
+            }
+            verdict = state.judge_at(&envelope, self.clocks.time(&state));
+        }
         // Nodes are drained for an upgrade from feature level 2 on. A site with older agents upgrades without drains.
         if state.feature_level() < 2
             && matches!(&verdict, Verdict::Pass(verified) if matches!(verified.intent().action, qb_model::action::Action::ClusterUpgrade { .. }))
@@ -126,7 +141,9 @@ impl Proposer {
                     }
                 }
             },
-            Verdict::Pass(verified) => match harm(node, &verified.intent().action) {
+            Verdict::Pass(verified) => match harm(node, &verified.intent().action)
+                .or_else(|| evades_revocation(&state, verified.intent()))
+            {
                 Some(reason) => refused(reason.code(), reason.to_string(), reason.remedy()),
                 None if !takes_away(&verified.intent().action) && !self.has_room(verified.record()) => {
                     too_many()
@@ -143,6 +160,10 @@ impl Proposer {
                     if let Action::NodeRevoke { node: leaving, .. } = &verified.intent().action {
                         seats::drain(node, *leaving).await;
                     }
+                    let _guard = match self.check_setting(&verified).await {
+                        Ok(guard) => guard,
+                        Err(reason) => return refused(reason.code(), reason.to_string(), reason.remedy()),
+                    };
                     let answer = self.log_intent(envelope, deadline).await;
                     if was_rejected(&answer) {
                         self.rejections.lock().count(verified.record().key, Instant::now());
@@ -208,6 +229,37 @@ impl Proposer {
     fn has_room(&self, record: &Record) -> bool {
         self.rejections.lock().room(&record.key, Instant::now())
     }
+}
+
+/// Whether a revocation is rejected only because the site's feature level is too low to accept it until it is delivered.
+fn needs_revocation_rules(state: &SiteState, verdict: &Verdict, envelope: &[u8], now: Millis) -> bool {
+    state.feature_level() < revocation::LEVEL
+        && matches!(verdict, Verdict::Rejected { .. })
+        && parse(envelope).is_some_and(|intent| revocation::is_lasting(&intent, state.trust()))
+        && match state.judge_at_level(envelope, now, revocation::LEVEL) {
+            Verdict::Pass(verified) if qb_model::action::required(&verified.intent().action).trust => {
+                state.trust().clone().apply(&verified, 0, now, &|_| None).is_ok()
+            }
+            Verdict::Pass(verified) => state.preview(verified.intent()).is_ok(),
+            other => matches!(other, Verdict::Pending { .. }),
+        }
+}
+
+/// Refuses the withdrawal of a revocation that waits for signatures by the admin that it is about. Below feature level 3,
+/// replicas would obey it.
+fn evades_revocation(state: &SiteState, withdrawal: &Intent) -> Option<Reason> {
+    let Action::IntentCancel { intent } = &withdrawal.action else { return None };
+    let open = parse(&state.pending().get(intent)?.envelope)?;
+    let is_subject = revocation::subject(&open.action) == Some(&withdrawal.by);
+    (is_subject && revocation::is_lasting(&open, state.trust())).then(|| Reason::Precondition {
+        code: "own_revocation".into(),
+        text: "administrators cannot withdraw an intent that takes their own rights away".into(),
+        remedy: Some("ask another owner to withdraw it".into()),
+    })
+}
+
+fn parse(envelope: &[u8]) -> Option<Intent> {
+    Intent::parse(Envelope::parse(envelope).ok()?.payload()).ok()
 }
 
 /// Intents that have not expired: the most of a pipeline's key, and of any other. An admin has room for 4,096, so a script

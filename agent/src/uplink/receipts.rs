@@ -1,6 +1,7 @@
 //! Receipts: signed statements of this node about the outcome of intents that came over a link.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use qb_model::dsse::SecretKey;
@@ -9,6 +10,7 @@ use qb_model::intent::Intent;
 use qb_model::outcome::{Outcome, Reason};
 use qb_model::state::SiteState;
 use qb_model::statement::{Receipt, SignedBytes, Statement as _};
+use qb_model::trust::revocation::UNTIL_DELIVERED;
 use qb_model::{Digest, Millis, NodeId};
 use tokio::sync::Notify;
 
@@ -19,6 +21,8 @@ const MAX_PENDING: usize = 4_096;
 /// Records at the end of the audit chain that are searched for an intent that is not in the replay table any
 /// more, because it had expired when it came.
 const RECENT: usize = 1_024;
+/// How long an intent that has expired waits for its outcome. A revocation can still be accepted.
+const LATE_WAIT: Duration = Duration::from_secs(60);
 /// Most bytes of a rejection's text in a receipt, whose size is limited.
 const TEXT_BYTES: usize = 1_000;
 
@@ -34,6 +38,10 @@ pub struct Receipts {
 struct PendingReceipt {
     /// When the intent expires.
     expires: Millis,
+    /// When it arrived.
+    arrived: Instant,
+    /// How many records at the end of the audit chain are searched next.
+    depth: usize,
     /// The index of the record in the last receipt. An intent that is pending gets another receipt later.
     signed: Option<u64>,
 }
@@ -46,7 +54,12 @@ impl Receipts {
         let mut pending = self.pending.lock();
         if pending.len() < MAX_PENDING {
             // When the table is full, the relay sends the intent again later.
-            pending.insert(parsed.digest(), PendingReceipt { expires: intent.expires_ms, signed: None });
+            // A revocation may have been applied through another door long ago.
+            let depth = if intent.note.as_deref() == Some(UNTIL_DELIVERED) { usize::MAX } else { RECENT };
+            pending.insert(
+                parsed.digest(),
+                PendingReceipt { expires: intent.expires_ms, arrived: Instant::now(), depth, signed: None },
+            );
         }
         drop(pending);
         self.added.notify_one();
@@ -63,8 +76,9 @@ impl Receipts {
     ) {
         let mut pending = self.pending.lock();
         pending.retain(|digest, pending| {
-            let Some(receipt) = receipt(state, node, digest) else {
-                return state.log_time() <= pending.expires;
+            let Some(receipt) = receipt(state, node, digest, pending.depth) else {
+                pending.depth = RECENT;
+                return state.log_time() <= pending.expires || pending.arrived.elapsed() < LATE_WAIT;
             };
             let is_new = pending.signed != Some(receipt.index);
             let sent = !is_new || send(receipt.sign(key));
@@ -77,11 +91,11 @@ impl Receipts {
 }
 
 /// The receipt for an intent, if the state has its outcome.
-fn receipt(state: &SiteState, node: NodeId, intent: &Digest) -> Option<Receipt> {
+fn receipt(state: &SiteState, node: NodeId, intent: &Digest, depth: usize) -> Option<Receipt> {
     let (outcome, index) = match state.replay().get(intent) {
         Some(entry) => (entry.outcome.clone(), entry.index),
         None => {
-            let recent = state.audit().iter().rev().take(RECENT);
+            let recent = state.audit().iter().rev().take(depth);
             let record = recent.into_iter().find(|record| record.digest == *intent)?;
             (record.outcome.clone()?, record.index)
         }

@@ -12,7 +12,7 @@ use super::{
 use crate::basics::driver::capabilities;
 use crate::basics::ids::Millis;
 use crate::basics::limits::{DAY_MS, RECOVERY_DELAY_MS};
-use crate::basics::words::{abridged, count, span};
+use crate::basics::words::{abridged, count, fingerprint, span};
 use crate::orders::action::NodeRole;
 use crate::plan::why::{self, SILENT_MS};
 use crate::reports::board::REBOOT_MS;
@@ -72,9 +72,11 @@ pub(super) fn readings(
         let key = (Rule::AgentUpgradeHalted, About::Site);
         all.insert(key, (input.state.name().to_string(), evaluator.upgrade(upgrade)));
     }
-    for (rule, reading) in
-        [(Rule::RecoveryKeysChange, evaluator.recovery_keys()), (Rule::OwnersReplaced, evaluator.owners())]
-    {
+    for (rule, reading) in [
+        (Rule::RecoveryKeysChange, evaluator.recovery_keys()),
+        (Rule::OwnersReplaced, evaluator.owners()),
+        (Rule::KeyCompromised, evaluator.compromised_keys()),
+    ] {
         // These are rare: without a reading there is nothing to resolve.
         if reading != Reading::Healthy || before.severity(&(rule, About::Site)).is_some() {
             all.insert((rule, About::Site), (input.state.name().to_string(), reading));
@@ -257,6 +259,25 @@ impl Evaluator<'_> {
         let last = self.input.state.trust().last_recovery().map(|entry| entry.log_time);
         let Some(since) = last.filter(|at| time.since(*at) < DAY_MS) else { return Reading::Healthy };
         failing(Severity::Critical, &text::owners_replaced(), since)
+    }
+
+    /// Compromised keys whose review is open. A site with older agents cannot store a review: there it counts as open
+    /// while an intent is held.
+    fn compromised_keys(&self) -> Reading {
+        let state = self.input.state;
+        let open = state.unreviewed_keys();
+        let Some(first) = open.first() else { return Reading::Healthy };
+        let is_older = |node| self.input.board.get(node).is_some_and(|heard| heard.report.level < 3);
+        if state.feature_level() < 3 && !state.intents().values().any(|live| live.held) {
+            if state.nodes().keys().any(is_older) {
+                return Reading::Healthy;
+            }
+            if !self.can_judge_silence && !state.below_level(self.input.board, 3).is_empty() {
+                return Reading::Unknown;
+            }
+        }
+        let text = and_more(text::key_compromised(fingerprint(&first.0)), open.len() - 1);
+        failing(Severity::Critical, &text, self.now)
     }
 
     fn cluster(&self, cluster: &Cluster) -> Reading {

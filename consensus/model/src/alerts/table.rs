@@ -50,12 +50,17 @@ pub enum Rule {
     BackupLate,
     /// A measured value is at a threshold.
     Measured(Metric),
+    /// Owners have not decided about the changes of a compromised key. Release 0.2.0 does not know this.
+    KeyCompromised,
 }
 
 impl Rule {
     /// All rules.
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::FIXED.into_iter().chain(Metric::ALL.iter().copied().map(Self::Measured))
+        Self::FIXED
+            .into_iter()
+            .chain(Metric::ALL.iter().copied().map(Self::Measured))
+            .chain([Self::KeyCompromised])
     }
 
     const FIXED: [Self; 13] = [
@@ -264,6 +269,7 @@ impl Rule {
                 remedy: "qb admin list",
                 ..BASE
             },
+            Self::KeyCompromised => KEY_COMPROMISED,
             Self::PreflightFails => Entry {
                 code: "preflight-fails",
                 layer: Layer::Kubernetes,
@@ -300,13 +306,32 @@ impl Rule {
     }
 }
 
+const KEY_COMPROMISED: Entry = Entry {
+    code: "key-compromised",
+    fires: || {
+        "A key was revoked as compromised, and no owner has reviewed its changes. Always critical.".to_owned()
+    },
+    means: "Administrators, nodes, add-ons and settings that a thief added are still there, and what they removed is still missing.",
+    remedy: "qb admin review",
+    ..BASE
+};
+
 /// Alerts that a relay raises about a site, or about what it hears of it.
-pub const OF_RELAYS: [Entry; 5] = [
+pub const OF_RELAYS: [Entry; 6] = [
     Entry {
         code: "site-dark",
         fires: || "The relay has had no connection to the site for 90 s. Always critical.".to_owned(),
         means: "The site's connection is down, or the whole site is off. The relay shows the last known state.",
         remedy: "qb site status",
+        ..BASE
+    },
+    Entry {
+        code: "intent-undelivered",
+        fires: || {
+            "An intent expired at the relay, and the site has not applied it. Critical if it takes rights away.".to_owned()
+        },
+        means: "The change was not made. The alert ends when the same change is sent through the relay again, or the intent is withdrawn there, or after 7 days. A revocation keeps waiting, and its alert ends when it is applied.",
+        remedy: "qb intent list",
         ..BASE
     },
     Entry {

@@ -12,6 +12,7 @@ crate::basics::words::messages! {
     agent_upgrade(version, host, reason) "has a halted upgrade to agent {version}: {host} {reason}";
     recovery_keys(keys, time) "will replace its recovery keys with {keys} in {time}; the old ones are valid until then";
     owners_replaced() "had its owners replaced by someone who used the recovery keys";
+    key_compromised(key) "has not reviewed the changes of compromised key {key}";
     backup_late(time) "has not been backed up for {time}";
     quarantined(host, other) "is quarantined: {host} and {other} have the same key";
     voters_on_probation(voters, hosts) "has only {voters}: authorize {hosts} to survive a failure";

@@ -9,15 +9,17 @@
 //! Rule for changing this file: it is consensus-critical. A change that alters one verdict needs a
 //! new feature level.
 
+mod late;
 mod logged;
 mod stages;
 
 use std::collections::BTreeMap;
 
 use crate::basics::ids::{Digest, Generation, IntentId, Millis, Name, PublicKey, SiteId};
+use crate::basics::limits::LIFETIME_MANY_MS;
 use crate::judgement::chain::AnchorRing;
 use crate::judgement::replay::ReplayTable;
-use crate::judgement::trust::{Signatory, TrustState, counts, required};
+use crate::judgement::trust::{Signatory, TrustState, counts, required, revocation};
 use crate::orders::action::level;
 use crate::orders::action::{Action, KeyClass, Role};
 use crate::orders::intent::{Intent, IntentError, ObjectRef};
@@ -299,8 +301,14 @@ fn signed(
     Ok(Signed { intent, record, signers })
 }
 
-/// Judges an envelope. Never panics, whatever the bytes.
+/// Judges an envelope. Never panics, whatever the bytes. Revocations are treated like all other intents, since their
+/// own rules need the audit chain: `SiteState::judge` applies those.
 pub fn judge(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
+    judge_with(ctx, None, envelope)
+}
+
+/// Judges an envelope. With `audit`, revocations are valid until they are delivered, if the feature level allows it.
+pub(crate) fn judge_with(ctx: &Context<'_>, audit: Option<&late::Audit>, envelope: &[u8]) -> Verdict {
     let envelope = match read(envelope) {
         Ok(envelope) => envelope,
         Err(refusal) => return Verdict::Refused(refusal),
@@ -309,7 +317,7 @@ pub fn judge(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
     if let Some(entry) = ctx.replay.get(&digest) {
         return Verdict::Duplicate { digest, outcome: entry.outcome.clone(), index: entry.index };
     }
-    let signed = match signed(&envelope, digest, ctx.trust, ctx.log_time) {
+    let mut signed = match signed(&envelope, digest, ctx.trust, ctx.log_time) {
         Ok(signed) => signed,
         Err(refusal) => return Verdict::Refused(refusal),
     };
@@ -319,12 +327,23 @@ pub fn judge(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
         // Not recorded, since agents of the site's level cannot read it.
         return Verdict::Refused(Refusal::Level { action, needs, has });
     }
+    let audit =
+        audit.filter(|_| has >= revocation::LEVEL && revocation::is_lasting(&signed.intent, ctx.trust));
+    if let Some(audit) = audit {
+        if let Some((outcome, index)) = late::earlier_outcome(audit, ctx.trust, &digest) {
+            return Verdict::Duplicate { digest, outcome, index };
+        }
+        if ctx.log_time > signed.record.expires {
+            // Other owners get their usual time to sign it.
+            signed.record.expires = ctx.log_time.plus(LIFETIME_MANY_MS);
+        }
+    }
     let owner = signed.signers.iter().any(|s| s.admin == signed.intent.by && s.role == Role::Owner);
     let removal = owner && class.removal;
     if let Err(busy) = ctx.replay.room(&signed.intent.by, removal) {
         return Verdict::Refused(Refusal::Busy(busy));
     }
-    match stages(ctx, &signed) {
+    match stages(ctx, &signed, audit) {
         Ok(role) => {
             let Signed { intent, record, signers } = signed;
             Verdict::Pass(Box::new(Verified { intent, record, role, signers }))

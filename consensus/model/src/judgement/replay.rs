@@ -256,8 +256,18 @@ impl ReplayTable {
 
     /// Who cancelled this intent of this author with effect.
     pub fn cancelled(&self, digest: &Digest, author: &Name) -> Option<&Name> {
+        self.cancelled_except(digest, author, None)
+    }
+
+    /// The same, without a cancellation by the admin `ignored`.
+    pub(crate) fn cancelled_except(
+        &self,
+        digest: &Digest,
+        author: &Name,
+        ignored: Option<&Name>,
+    ) -> Option<&Name> {
         let list = self.cancels.get(digest)?;
-        list.iter().find(|c| c.owner || &c.by == author).map(|c| &c.by)
+        list.iter().find(|c| (c.owner || &c.by == author) && Some(&c.by) != ignored).map(|c| &c.by)
     }
 }
 

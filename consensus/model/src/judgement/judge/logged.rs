@@ -3,7 +3,7 @@
 use super::stages::{Stop, check_site, check_trust_head, window};
 use super::{Record, Refusal, Signed, Verified, read, signed};
 use crate::basics::ids::Millis;
-use crate::judgement::trust::{Shortfall, Signatory, TrustState, authority};
+use crate::judgement::trust::{Shortfall, Signatory, TrustState, authority, revocation};
 use crate::orders::action::Role;
 use crate::orders::intent::{Expect, Intent};
 use crate::orders::outcome::Reason;
@@ -38,7 +38,8 @@ pub fn verify_logged(trust: &TrustState, envelope: &[u8], log_time: Millis) -> R
     let digest = envelope.digest();
     let Signed { intent, record, signers } = signed(&envelope, digest, trust, log_time)?;
     check_site(trust.site(), &intent)?;
-    match window(trust, &intent, log_time) {
+    let lasting = revocation::is_lasting(&intent, trust) && trust.applied_at(&digest).is_none();
+    match window(trust, &intent, log_time, lasting) {
         Ok(()) => {}
         Err(Stop::Hold(reason) | Stop::Reject(reason)) => return Err(reason.into()),
         Err(Stop::Pending { have, need }) => return Err(LoggedError::Pending { have, need }),
@@ -46,7 +47,7 @@ pub fn verify_logged(trust: &TrustState, envelope: &[u8], log_time: Millis) -> R
     let role = allowed(trust, &intent, &signers)?;
     for expect in &intent.expect {
         if let Expect::Trust { hash } = expect {
-            check_trust_head(trust, &intent, hash)?;
+            check_trust_head(trust, &intent, hash, lasting)?;
         }
     }
     Ok(Verified { intent, record, role, signers })

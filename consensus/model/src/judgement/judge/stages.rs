@@ -1,9 +1,9 @@
 //! The stages of the judgement from "site" on. A failure is final, or the intent is held.
 
-use super::{Context, Signed};
+use super::{Context, Signed, late};
 use crate::basics::ids::{Digest, Generation, Millis, SiteId};
 use crate::basics::limits::{ISSUED_AHEAD_MS, LIFETIME_MANY_MS, LIFETIME_MAX_MS, LIFETIME_MIN_MS};
-use crate::judgement::trust::{Shortfall, TrustState, authority, required, takes_many};
+use crate::judgement::trust::{Shortfall, TrustState, authority, required, revocation, takes_many};
 use crate::orders::action::{Action, Role};
 use crate::orders::intent::{Anchor, Expect, Intent, ObjectRef};
 use crate::orders::outcome::Reason;
@@ -22,8 +22,11 @@ impl From<Reason> for Stop {
 }
 
 /// The stages from "site" on, in order.
-pub(super) fn stages(ctx: &Context<'_>, signed: &Signed) -> Result<Role, Stop> {
-    let intent = &signed.intent;
+///
+/// `audit` is given for a revocation that is valid until it is delivered. It skips the checks that a long wait, or the
+/// admin that it removes, could make fail: label, age of anchor and trust head, and generations.
+pub(super) fn stages(ctx: &Context<'_>, signed: &Signed, audit: Option<&late::Audit>) -> Result<Role, Stop> {
+    let (intent, lasting) = (&signed.intent, audit.is_some());
     check_site(ctx.site, intent)?;
     #[cfg(mutant)]
     let ctx = &if crate::mutant::planted("no-issued-floor") {
@@ -34,22 +37,28 @@ pub(super) fn stages(ctx: &Context<'_>, signed: &Signed) -> Result<Role, Stop> {
     if intent.issued_ms < ctx.issued_floor {
         return Err(Reason::IssuedFloor { issued: intent.issued_ms, floor: ctx.issued_floor }.into());
     }
-    if let Some(by) = ctx.replay.cancelled(&signed.record.digest, &intent.by) {
+    let subject = revocation::subject(&intent.action).filter(|_| lasting);
+    if let Some(by) = ctx.replay.cancelled_except(&signed.record.digest, &intent.by, subject) {
         return Err(Reason::Cancelled { by: by.clone() }.into());
     }
-    window(ctx.trust, intent, ctx.log_time)?;
+    window(ctx.trust, intent, ctx.log_time, lasting)?;
     let unknown = intent.after().iter().find(|d| ctx.replay.get(d).is_none());
     if let Some(missing) = unknown {
         return Err(Stop::Hold(Reason::After { missing: *missing }));
     }
-    check_label(ctx, signed)?;
-    check_anchor(ctx, intent)?;
+    if !lasting {
+        check_label(ctx, signed)?;
+    }
+    check_anchor(ctx, intent, lasting)?;
     let role = match authority(ctx.trust, intent, &signed.signers) {
         Ok(authority) => authority.role,
         Err(Shortfall::Refused(reason)) => return Err(reason.into()),
         Err(Shortfall::Pending { have, need }) => return Err(Stop::Pending { have, need }),
     };
-    expectations(ctx, intent)?;
+    expectations(ctx, intent, lasting)?;
+    if let Some(by) = audit.and_then(|audit| late::withdrawn_by(ctx, audit, signed)) {
+        return Err(Reason::Cancelled { by }.into());
+    }
     Ok(role)
 }
 
@@ -67,7 +76,12 @@ fn is_beginning(intent: &Intent, log_time: Millis) -> bool {
 }
 
 /// Checks by log time that an intent is valid now and not for too long.
-pub(super) fn window(trust: &TrustState, intent: &Intent, log_time: Millis) -> Result<(), Stop> {
+pub(super) fn window(
+    trust: &TrustState,
+    intent: &Intent,
+    log_time: Millis,
+    lasting: bool,
+) -> Result<(), Stop> {
     let many = takes_many(trust, required(&intent.action)) && trust.policy().owners_needed > 1;
     let max_ms = if many { LIFETIME_MANY_MS } else { LIFETIME_MAX_MS };
     let ms = intent.lifetime();
@@ -82,8 +96,9 @@ pub(super) fn window(trust: &TrustState, intent: &Intent, log_time: Millis) -> R
     if crate::mutant::planted("never-expires") {
         return Ok(());
     }
-    if log_time > intent.expires_ms {
-        return Err(Reason::Expired { expires: intent.expires_ms, log_time }.into());
+    let expires = if lasting { revocation::deadline(intent, trust) } else { intent.expires_ms };
+    if log_time > expires {
+        return Err(Reason::Expired { expires, log_time }.into());
     }
     if intent.issued_ms > log_time.plus(ISSUED_AHEAD_MS) {
         return Err(Stop::Hold(Reason::NotYetValid { issued: intent.issued_ms, log_time }));
@@ -101,7 +116,7 @@ fn check_label(ctx: &Context<'_>, signed: &Signed) -> Result<(), Reason> {
     }
 }
 
-fn check_anchor(ctx: &Context<'_>, intent: &Intent) -> Result<(), Reason> {
+fn check_anchor(ctx: &Context<'_>, intent: &Intent, lasting: bool) -> Result<(), Reason> {
     let anchor = &intent.anchor;
     if matches!(intent.action, Action::SiteFound { .. }) {
         let beginning = *anchor == Anchor::founding(ctx.site);
@@ -111,8 +126,11 @@ fn check_anchor(ctx: &Context<'_>, intent: &Intent) -> Result<(), Reason> {
     if crate::mutant::planted("any-anchor") {
         return Ok(());
     }
+    if lasting && ctx.anchors.iter().next().is_some_and(|oldest| anchor.index < oldest.index) {
+        return Ok(());
+    }
     let head = ctx.anchors.find(anchor).ok_or(Reason::AnchorUnknown { index: anchor.index })?;
-    if intent.action.sets_time().is_some() {
+    if lasting || intent.action.sets_time().is_some() {
         return Ok(());
     }
     let age_ms = intent.issued_ms.since(head.log_time);
@@ -123,10 +141,11 @@ fn check_anchor(ctx: &Context<'_>, intent: &Intent) -> Result<(), Reason> {
     Ok(())
 }
 
-fn expectations(ctx: &Context<'_>, intent: &Intent) -> Result<(), Reason> {
+fn expectations(ctx: &Context<'_>, intent: &Intent, lasting: bool) -> Result<(), Reason> {
     for expect in &intent.expect {
         match expect {
-            Expect::Trust { hash } => check_trust_head(ctx.trust, intent, hash)?,
+            Expect::Trust { hash } => check_trust_head(ctx.trust, intent, hash, lasting)?,
+            Expect::Generation { .. } if lasting => {}
             Expect::Generation { object, generation: expected } => {
                 let actual = match object {
                     ObjectRef::Admin(_) => ctx.trust.generation(object),
@@ -147,7 +166,13 @@ fn expectations(ctx: &Context<'_>, intent: &Intent) -> Result<(), Reason> {
     Ok(())
 }
 
-pub(super) fn check_trust_head(trust: &TrustState, intent: &Intent, hash: &Digest) -> Result<(), Reason> {
-    let oldest = Millis(intent.issued_ms.since(Millis(trust.policy().anchor_max_age_ms)));
+pub(super) fn check_trust_head(
+    trust: &TrustState,
+    intent: &Intent,
+    hash: &Digest,
+    lasting: bool,
+) -> Result<(), Reason> {
+    let oldest =
+        Millis(if lasting { 0 } else { intent.issued_ms.since(Millis(trust.policy().anchor_max_age_ms)) });
     if trust.is_recent(hash, oldest) { Ok(()) } else { Err(Reason::StaleTrust { hash: *hash }) }
 }

@@ -8,6 +8,7 @@
 //! | `state.rs` | admins, keys, policy, publishers, relays, the log and its head |
 //! | `change.rs` | what each action does to them, and the rules after the change |
 //! | `recovery.rs` | recovery keys: owners replace them with a delay, they replace the owners at once |
+//! | `revocation.rs` | which orders take rights away, and how long they stay valid |
 //! | `log.rs` | an entry, its hash, and the replay of a whole log from the charter |
 //!
 //! Invariants: every change is an entry with its envelope; the head commits to all entries; a key
@@ -17,6 +18,7 @@ mod authority;
 mod change;
 mod log;
 mod recovery;
+pub mod revocation;
 mod state;
 
 pub use crate::orders::action::{ACTIONS, ActionClass, KeyRule, KeyUse, required, required_by_name};
