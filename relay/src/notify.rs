@@ -124,6 +124,7 @@ pub(crate) async fn run(relay: Arc<Relay>) {
             steady = now();
             continue;
         };
+        let Ok(with_intents) = relay.store.sites_with_open_intents().await else { continue };
         // Where more have something to send than may at once, all get their turn.
         turn = (turn + NOTIFYING).checked_rem(sites.len()).unwrap_or(0);
         sites.rotate_left(turn);
@@ -133,6 +134,12 @@ pub(crate) async fn run(relay: Arc<Relay>) {
                 continue;
             };
             let mut firing = alerts::of_site(&site, now(), timing.dark);
+            if with_intents.contains(&id) {
+                let Ok(more) = crate::outbox::undelivered::alerts(&relay.store, &site, now()).await else {
+                    continue;
+                };
+                firing.extend(more);
+            }
             let knows = alerts::is_over(steady, now(), timing.dark) || site.links.down_since().is_none();
             firing.retain(|alert| knows || alert.rule != "site-dark");
             if (is_open || !firing.is_empty()) && tasks.len() < NOTIFYING {

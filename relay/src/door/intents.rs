@@ -7,8 +7,9 @@ use bytes::Bytes;
 use qb_model::Millis;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
-use qb_model::judge::{LoggedError, verify_logged};
+use qb_model::judge::{LoggedError, kept_signatures, signers_of, verify_author, verify_logged};
 use qb_model::outcome::Reason;
+use qb_model::trust::revocation;
 use qb_portal::view::{IntentState, IntentView, Problem};
 use qb_portal::{Answer, IntentKey, paths};
 
@@ -18,11 +19,14 @@ use crate::counters::Limit;
 use crate::limits::{ASK, CLOSING_WAIT, LIST};
 use crate::link::receipts::read_receipt;
 use crate::link::request::{self, LinkRequest, SiteAnswer};
-use crate::outbox::view;
+use crate::outbox::{undelivered, view};
 use crate::relay::Relay;
 use crate::site::LiveSite;
 use crate::site::views::ViewKind;
 use crate::store::{Item, NewItem, StoreError};
+
+/// Revocations of one key that may wait beyond the quota of the outbox.
+const RESERVED_PER_KEY: usize = 16;
 
 /// Accepts an intent into the outbox, which is durable before the response, and waits for its outcome.
 pub(super) async fn submit(
@@ -37,11 +41,12 @@ pub(super) async fn submit(
         label: intent.id.clone(),
         envelope: envelope.to_vec(),
         queued: now(),
-        expires: intent.expires_ms.0,
+        expires: revocation::deadline(&intent, &site.verified().trust).0,
     };
     let scope = site.scope();
     let quota = relay.settings().quota(scope.org()).waiting_intents;
-    let Some(mut new) = relay.store.queue(&scope, new, quota).await? else {
+    let room = quota.saturating_add(reserve(relay, site, (&intent, &envelope), quota).await?);
+    let Some(mut new) = relay.store.queue(&scope, new, room).await? else {
         relay.counters.refused(Limit::WaitingIntents);
         return Err(Problem::busy("intents in the outbox of this site", quota));
     };
@@ -52,11 +57,34 @@ pub(super) async fn submit(
         new = add_signatures(relay, site, digest, &envelope).await?;
     }
     site.outbox_changed();
+    if new {
+        undelivered::supersede(&relay.store, site, &intent, now()).await?;
+    }
     let mut view = wait_for_receipt(relay, site, &IntentKey::Digest(digest), wait)
         .await?
         .ok_or_else(|| Problem::internal("The relay's outbox"))?;
     view.duplicate = !new;
     Ok(view)
+}
+
+/// How far an intent may exceed the quota. Each key has its own room for revocations, so that nobody can keep their
+/// removal out by filling the outbox.
+async fn reserve(
+    relay: &Relay,
+    site: &LiveSite,
+    (intent, envelope): (&Intent, &[u8]),
+    quota: usize,
+) -> Result<usize, StoreError> {
+    let verified = site.verified();
+    if !revocation::takes_rights(&intent.action, &verified.trust) {
+        return Ok(0);
+    }
+    let beyond = relay.store.beyond_quota(&site.scope(), now(), quota).await?;
+    let key_of =
+        |bytes: &[u8]| verify_author(&verified.trust, bytes, Millis(now())).ok().map(|record| record.key);
+    let key = key_of(envelope);
+    let used = beyond.iter().filter(|other| key_of(other) == key).count();
+    Ok(if used < RESERVED_PER_KEY { beyond.len() + RESERVED_PER_KEY - used } else { 0 })
 }
 
 /// Adds signatures to an intent that needs more of them. False if there is nothing to add.
@@ -67,9 +95,18 @@ async fn add_signatures(
     envelope: &[u8],
 ) -> Result<bool, StoreError> {
     let Some(item) = relay.store.item(&site.scope(), digest).await? else { return Ok(false) };
-    let waits = read_receipt(item.receipt.as_deref()).is_some_and(|receipt| !receipt.outcome.is_final());
-    // The new signatures come first, so that invalid ones in the outbox cannot displace them.
-    let (Ok(mut whole), Ok(held)) = (Envelope::parse(envelope), Envelope::parse(&item.envelope)) else {
+    let waits = read_receipt(item.receipt.as_deref()).is_none_or(|receipt| !receipt.outcome.is_final());
+    // Only signatures that count are kept, so that others cannot displace them.
+    let verified = site.verified();
+    let counted = |bytes: &[u8]| {
+        let envelope = Envelope::parse(bytes).ok()?;
+        let intent = Intent::parse(envelope.payload()).ok()?;
+        Some(
+            kept_signatures(signers_of(&envelope, &verified.trust, Millis(now())), &intent, &verified.trust)
+                .1,
+        )
+    };
+    let (Some(mut whole), Some(held)) = (counted(envelope), counted(&item.envelope)) else {
         return Ok(false);
     };
     let more = whole.signatures().iter().any(|line| !held.signatures().contains(line));

@@ -201,6 +201,7 @@ pub(super) fn charter(site: &LiveSite) -> Answer<String> {
 /// The site's alerts as last known, and the relay's own.
 pub(super) async fn alerts(relay: &Arc<Relay>, site: &LiveSite) -> Answer<Vec<AlertView>> {
     let mut own = alerts::of_site(site, now(), relay.settings().config.timing.dark);
+    own.extend(crate::outbox::undelivered::alerts(&relay.store, site, now()).await?);
     own.extend(relay.validity().and_then(|validity| alerts::of_certificate(validity, now())));
     let mut all = match view::<Vec<AlertView>>(site, ViewKind::Alerts).await {
         Ok(seen) => seen.value,

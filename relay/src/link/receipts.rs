@@ -7,6 +7,7 @@ use qb_model::statement::{Receipt, Signed, SignedBytes, Statement as _};
 
 use crate::clock::now;
 use crate::limits::RECEIPTS_SITE;
+use crate::outbox::undelivered;
 use crate::relay::Relay;
 use crate::site::{Incident, LiveSite};
 use crate::store::StoreError;
@@ -26,6 +27,7 @@ pub(crate) async fn store_receipt(
         }
         return Ok(());
     }
+    undelivered::note_rejection(&relay.store, site, receipt.value(), now()).await?;
     relay.counters.lock().receipts += 1;
     tracing::debug!(site = %site.name, intent = %digest, node = %receipt.value().node, "stored a receipt");
     site.outbox_changed();

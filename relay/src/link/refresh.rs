@@ -17,6 +17,7 @@ use crate::site::views::ViewKind;
 /// Reads a site's views after each change and at regular intervals, as long as the relay serves it.
 pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
     let mut channels = None;
+    let mut copier = crate::signed_copies::Copier::default();
     let every = relay.settings().config.timing.refresh;
     loop {
         tokio::select! {
@@ -27,6 +28,7 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
             continue;
         }
         let new = Box::pin(read_all(&site)).await;
+        Box::pin(copier.refresh(&relay.store, &site)).await;
         Box::pin(crate::notify::read_channels(&relay, &site, &mut channels)).await;
         if !new.is_empty()
             && let Err(error) = relay.store.put_views(site.id(), new).await

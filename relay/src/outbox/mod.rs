@@ -4,6 +4,8 @@
 //! repetitions. An intent that needs more signatures gets a second receipt later, which may get lost with a link. Therefore
 //! it is sent once to each gateway that connects again.
 
+mod order;
+pub(crate) mod undelivered;
 pub(crate) mod view;
 
 use std::collections::BTreeMap;
@@ -13,12 +15,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use qb_model::Digest;
 use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
+use qb_model::judge::verify_author;
+use qb_model::{Digest, Millis};
 use qb_portal::paths;
-use qb_portal::view::IntentView;
+use qb_portal::view::{IntentState, IntentView};
 use tokio::time::Instant;
 
 use crate::clock::now;
@@ -28,6 +31,13 @@ use crate::relay::Relay;
 use crate::request_id;
 use crate::site::{Link, LiveSite};
 use crate::store::{Due, StoreError};
+use order::Waiting;
+
+/// The pause between deliveries of a revocation stops growing after so many, since other intents wait for it.
+const URGENT_TRIES: u32 = 2;
+
+/// The intents that wait, each with the size of its envelope when it was read.
+type Queue = BTreeMap<Digest, (u64, Waiting)>;
 
 /// The last delivery of an intent since the relay was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,18 +89,18 @@ fn next_pending_delivery(deliveries: Option<Delivery>, links: &[u64]) -> Result<
     }
 }
 
-/// Deliveries that are running.
-type Deliveries<'a> = FuturesUnordered<BoxFuture<'a, Result<(), StoreError>>>;
+/// Deliveries that are running. Each returns its intent and the size of its envelope if the site answered.
+type Deliveries<'a> = FuturesUnordered<BoxFuture<'a, Result<Option<(Digest, u64)>, StoreError>>>;
 
 /// Delivers a site's intents as long as the relay serves it.
 pub(crate) async fn run(relay: Arc<Relay>, site: Arc<LiveSite>) {
     let mut changes = site.subscribe();
     let mut deliveries: BTreeMap<Digest, Delivery> = BTreeMap::new();
-    let mut running = Deliveries::new();
+    let (mut running, mut queue) = (Deliveries::new(), Queue::new());
     loop {
         changes.borrow_and_update();
         let room = HANDING - running.len();
-        let wake = match Box::pin(select_due(&relay, &site, &mut deliveries, room)).await {
+        let wake = match Box::pin(select_due(&relay, &site, &mut deliveries, &mut queue, room)).await {
             Ok((wake, work)) => {
                 running.extend(
                     work.into_iter().map(|(link, digest)| deliver(&relay, &site, link, digest).boxed()),
@@ -109,8 +119,12 @@ pub(crate) async fn run(relay: Arc<Relay>, site: Arc<LiveSite>) {
             _ = changes.changed() => {}
             () = tokio::time::sleep_until(wake) => {}
             // A finished delivery makes room for the next.
-            Some(done) = running.next() => if let Err(error) = done {
-                tracing::warn!(site = %site.name, %error, "cannot store the result of a delivery");
+            Some(done) = running.next() => match done {
+                Ok(Some((digest, sent))) => {
+                    queue.entry(digest).and_modify(|(bytes, waiting)| waiting.is_answered |= *bytes == sent);
+                }
+                Ok(None) => {}
+                Err(error) => tracing::warn!(site = %site.name, %error, "cannot store the result of a delivery"),
             },
         }
     }
@@ -124,6 +138,7 @@ async fn select_due(
     relay: &Relay,
     site: &LiveSite,
     deliveries: &mut BTreeMap<Digest, Delivery>,
+    queue: &mut Queue,
     room: usize,
 ) -> Result<DueDeliveries, StoreError> {
     let gateways = site.links.live();
@@ -131,6 +146,7 @@ async fn select_due(
     // Of several instances, the one that holds the gateway's link delivers.
     if !unfounded && !gateways.first().is_some_and(|gateway| gateway.is_here()) {
         deliveries.clear();
+        queue.clear();
         return Ok((None, Vec::new()));
     }
     // A delivery that ends calls this again.
@@ -141,9 +157,10 @@ async fn select_due(
     let sizes: BTreeMap<Digest, u64> = due.iter().map(|due| (due.digest, due.bytes)).collect();
     // One that has got more signatures is sent again at once.
     deliveries.retain(|digest, last| sizes.get(digest) == Some(&last.bytes));
+    queue.retain(|digest, (bytes, _)| sizes.get(digest) == Some(&*bytes));
     let patience = relay.settings().config.timing.standby_after;
     let (mut wake, mut work) = (None, Vec::new());
-    for Due { digest, waits, bytes } in due {
+    for (Due { digest, waits, bytes }, is_urgent) in in_order(relay, site, &due, queue).await? {
         if work.len() >= room {
             break;
         }
@@ -158,6 +175,7 @@ async fn select_due(
         match next {
             Ok(serial) => {
                 let tries = last.map_or(1, |last| last.tries.saturating_add(1));
+                let tries = if is_urgent { tries.min(URGENT_TRIES) } else { tries };
                 deliveries.insert(digest, Delivery { link: serial, at: now, tries, bytes, pending: waits });
                 wake = earlier(wake, now + patience);
                 if let Some(link) = links.iter().find(|link| link.serial == serial) {
@@ -168,6 +186,35 @@ async fn select_due(
         }
     }
     Ok((wake, work))
+}
+
+/// The intents that may be delivered now, each with whether it is urgent. Adds those that are new to `queue`.
+async fn in_order(
+    relay: &Relay,
+    site: &LiveSite,
+    due: &[Due],
+    queue: &mut Queue,
+) -> Result<Vec<(Due, bool)>, StoreError> {
+    let verified = site.verified();
+    for one in due {
+        if !queue.contains_key(&one.digest) {
+            let item = relay.store.item(&site.scope(), one.digest).await?;
+            let waiting = item.and_then(|item| Waiting::read(&item.envelope, &verified.trust, Millis(now())));
+            queue.extend(waiting.map(|waiting| (one.digest, (one.bytes, waiting))));
+        }
+        queue.entry(one.digest).and_modify(|(_, waiting)| waiting.is_answered |= one.waits);
+    }
+    let waiting: Vec<&Waiting> = due.iter().filter_map(|one| Some(&queue.get(&one.digest)?.1)).collect();
+    let mut next = order::deliverable(&waiting, &verified.trust);
+    // An instance of a later release may have queued orders that this one cannot read. They go last.
+    if next.iter().all(|(_, is_urgent)| !is_urgent) {
+        next.extend(due.iter().filter(|one| !queue.contains_key(&one.digest)).map(|one| (one.digest, false)));
+    }
+    let by_digest: BTreeMap<Digest, Due> = due.iter().map(|one| (one.digest, *one)).collect();
+    Ok(next
+        .into_iter()
+        .filter_map(|(digest, is_urgent)| Some((*by_digest.get(&digest)?, is_urgent)))
+        .collect())
 }
 
 /// The last delivery of an intent. None if the intent got more signatures since, because it has to be sent again at once.
@@ -201,24 +248,38 @@ fn earlier(a: Option<Instant>, b: Instant) -> Option<Instant> {
 }
 
 /// Delivers an intent to a gateway and stores its answer. Only a receipt proves the outcome.
-async fn deliver(relay: &Relay, site: &LiveSite, link: Arc<Link>, digest: Digest) -> Result<(), StoreError> {
+async fn deliver(
+    relay: &Relay,
+    site: &LiveSite,
+    link: Arc<Link>,
+    digest: Digest,
+) -> Result<Option<(Digest, u64)>, StoreError> {
     let scope = site.scope();
-    let Some(item) = relay.store.item(&scope, digest).await? else { return Ok(()) };
+    let Some(item) = relay.store.item(&scope, digest).await? else { return Ok(None) };
     let path = paths::submit(&site.id().to_string(), Duration::ZERO);
-    let question = LinkRequest::post(path, "application/json", item.envelope.into());
+    let question = LinkRequest::post(path, "application/json", item.envelope.clone().into());
     relay.counters.lock().deliveries += 1;
     tracing::debug!(site = %site.name, intent = %digest, node = %link.node, "delivering an intent");
     // A delivery may come days after the request, and several requests may bring one intent: its digest is its id.
     let sent = request_id::scope(digest.to_string(), request::send(&link, question, HAND));
-    let (taken, result) = match sent.await {
+    let (taken, result, is_answered) = match sent.await {
         Ok(answer) if answer.status.is_success() => {
-            let intent = request::decode::<IntentView>(&answer).ok();
-            (Some((link.node, now())), intent.map(|intent| view::unverified(intent.state).to_owned()))
+            let state = request::decode::<IntentView>(&answer).ok().map(|intent| intent.state);
+            let result = state.map(|state| view::unverified(state).to_owned());
+            (Some((link.node, now())), result, state.is_some_and(|state| state != IntentState::Unknown))
         }
-        Ok(answer) => (None, Some(describe_refusal(&answer))),
-        Err(error) => (None, Some(format!("the gateway did not receive it: {error}"))),
+        Ok(answer) => (None, Some(describe_refusal(&answer)), answer.status.is_client_error()),
+        Err(error) => (None, Some(format!("the gateway did not receive it: {error}")), false),
     };
-    relay.store.handed(&scope, digest, taken, result).await
+    relay.store.handed(&scope, digest, taken, result).await?;
+    // Its author was removed meanwhile. It must not wait for the day on which they are added again.
+    if is_answered
+        && taken.is_none()
+        && verify_author(&site.verified().trust, &item.envelope, Millis(now())).is_err()
+    {
+        relay.store.expire(&scope, digest, now()).await?;
+    }
+    Ok(is_answered.then_some((digest, item.envelope.len() as u64)))
 }
 
 fn describe_refusal(response: &request::LinkResponse) -> String {

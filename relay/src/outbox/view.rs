@@ -61,14 +61,18 @@ pub(super) fn unverified(state: IntentState) -> &'static str {
     }
 }
 
-fn parse(envelope: &[u8]) -> Option<Intent> {
+/// What an intent orders. The relay does not know the state, so the sentence names nodes by their keys.
+pub(super) fn describe(intent: &Intent) -> String {
+    sentence::of(&intent.action, &BTreeMap::<NodeId, HostName>::new())
+}
+
+pub(super) fn parse(envelope: &[u8]) -> Option<Intent> {
     Intent::parse(Envelope::parse(envelope).ok()?.payload()).ok()
 }
 
 fn blank(intent: &Intent, digest: Digest) -> IntentView {
     let action = intent.action.name().to_owned();
-    // The relay does not know the state, so the sentence names nodes by their keys.
-    let sentence = sentence::of(&intent.action, &BTreeMap::<NodeId, HostName>::new());
+    let sentence = describe(intent);
     let (id, by, says) = (intent.id.clone(), intent.by.clone(), Some(Says::Relay));
     IntentView { id, by, action, sentence, says, ..IntentView::new(digest, IntentState::Unknown) }
 }

@@ -1,7 +1,8 @@
 //! The outbox: intents that have to be delivered. Every query that returns one names org and site.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use qb_model::limits::{ISSUED_AHEAD_MS, LIFETIME_MANY_MS};
 use qb_model::{Digest, IntentId, NodeId, SiteId};
 
 use super::sql::{Row, values};
@@ -52,6 +53,9 @@ const ITEM: &str =
 const WAITING: &str = "o.is_done = 0 AND o.expires_ms > ?1
     AND NOT EXISTS (SELECT 1 FROM receipts r WHERE r.site = o.site AND r.digest = o.digest)";
 
+/// Milliseconds within which every intent expires, except a revocation that is valid until it is delivered.
+const LONGEST_MS: u64 = LIFETIME_MANY_MS + ISSUED_AHEAD_MS;
+
 fn item(row: &Row) -> Result<Item, StoreError> {
     Ok(Item {
         digest: Digest(row.id(0)?),
@@ -83,8 +87,9 @@ impl Store {
                 return Ok(None);
             }
             let added = db.execute(
-                "INSERT INTO outbox (org, site, digest, label, envelope, queued_ms, expires_ms)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT DO NOTHING",
+                "INSERT INTO outbox (org, site, digest, label, envelope, queued_ms, expires_ms, is_done)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7,
+                     (SELECT count(*) FROM receipts WHERE site = ?2 AND digest = ?3 AND is_final = 1)) ON CONFLICT DO NOTHING",
                 values![
                     &org,
                     site,
@@ -139,6 +144,57 @@ impl Store {
         let counts =
             self.read(move |db| db.all(&sql, values![now], |row| Ok((row.site(0)?, row.number(1)?))));
         Ok(counts.await?.into_iter().collect())
+    }
+
+    /// The envelopes of the waiting intents that came after the first `quota`.
+    pub(crate) async fn beyond_quota(
+        &self,
+        scope: &Scope,
+        now: u64,
+        quota: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
+        let (org, site) = scope.parts();
+        let sql = format!(
+            "SELECT o.envelope FROM outbox o WHERE {WAITING} AND org = ?2 AND site = ?3
+             ORDER BY o.queued_ms LIMIT 4096 OFFSET ?4"
+        );
+        self.read(move |db| db.all(&sql, values![now, &org, site, quota], |row| row.bytes(0))).await
+    }
+
+    /// Revocations that are valid until they are delivered and still wait, then intents that expired and are not done.
+    pub(crate) async fn overdue(
+        &self,
+        scope: &Scope,
+        now: u64,
+        most: usize,
+    ) -> Result<Vec<Item>, StoreError> {
+        let (org, site) = scope.parts();
+        let sql = format!(
+            "{ITEM} AND o.is_done = 0 AND (o.expires_ms <= ?3 OR o.expires_ms > o.queued_ms + {LONGEST_MS})
+             ORDER BY o.expires_ms <= ?3, o.queued_ms LIMIT ?4"
+        );
+        self.read(move |db| db.all(&sql, values![&org, site, now, most], item)).await
+    }
+
+    /// The sites that have an intent that is not done, whether it has expired or not.
+    pub(crate) async fn sites_with_open_intents(&self) -> Result<BTreeSet<SiteId>, StoreError> {
+        let sql = "SELECT DISTINCT site FROM outbox WHERE is_done = 0";
+        Ok(self.read(move |db| db.all(sql, &[], |row| row.site(0))).await?.into_iter().collect())
+    }
+
+    /// Marks an intent as expired without success, so that it is not delivered again and raises an alert.
+    pub(crate) async fn expire(&self, scope: &Scope, digest: Digest, now: u64) -> Result<(), StoreError> {
+        let (org, site) = scope.parts();
+        let sql =
+            "UPDATE outbox SET is_done = 0, expires_ms = ?4 WHERE org = ?1 AND site = ?2 AND digest = ?3";
+        self.write(move |db| db.execute(sql, values![&org, site, digest, now]).map(drop)).await
+    }
+
+    /// Marks an intent as done, which ends its alert.
+    pub(crate) async fn close(&self, scope: &Scope, digest: Digest) -> Result<(), StoreError> {
+        let (org, site) = scope.parts();
+        let sql = "UPDATE outbox SET is_done = 1 WHERE org = ?1 AND site = ?2 AND digest = ?3";
+        self.write(move |db| db.execute(sql, values![&org, site, digest]).map(drop)).await
     }
 
     /// An intent by its digest.
@@ -199,8 +255,10 @@ impl Store {
                  ON CONFLICT (site, digest) DO UPDATE SET receipt = ?3, at_ms = ?4, is_final = ?5 WHERE receipts.is_final = 0",
                 values![site, digest, &receipt, now, is_final],
             )?;
-            if is_final {
-                db.execute("UPDATE outbox SET is_done = 1 WHERE site = ?1 AND digest = ?2", values![site, digest])?;
+            if is_final && stored > 0 {
+                let sql = "UPDATE outbox SET is_done = 1, expires_ms = CASE WHEN expires_ms > ?3 THEN ?3 ELSE expires_ms END
+                           WHERE site = ?1 AND digest = ?2";
+                db.execute(sql, values![site, digest, now + LONGEST_MS])?;
             }
             if stored == 0 {
                 let sql = "SELECT receipt FROM receipts WHERE site = ?1 AND digest = ?2";
