@@ -9,7 +9,7 @@ use qb_tests::site::Site;
 use super::{authorized, made, or_logs};
 
 /// Runs a script in the site's folder. `fails CODE WORDS COMMAND...` asserts how a command ends, and what it says.
-fn shell(site: &Site, script: &str) -> Result<()> {
+pub(super) fn shell(site: &Site, script: &str) -> Result<()> {
     let tools = r#"qb() { "$0" "$@"; }
         fails() { c=$1 w=$2; shift 2; s=0; "$@" >said 2>&1 || s=$?; cat said >&2; test $s = $c; grep -q -- "$w" said; }"#;
     let mut command = Command::new("sh");

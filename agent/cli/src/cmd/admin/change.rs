@@ -1,11 +1,13 @@
 //! The changes that `qb admin` makes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use qb_model::action::{Action, KeyClass, NewKey, RevokeReason, Role};
 use qb_model::intent::ObjectRef;
+use qb_model::trust::Admin;
+use qb_model::words::fingerprint;
 use qb_model::{Generation, Name, PublicKey};
-use qb_portal::view::AdminView;
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
@@ -50,31 +52,28 @@ pub fn key_to_compare(verb: &AdminCommand) -> Option<String> {
             "what `qb key show` prints on the computer with the key"
         }
     };
-    let (print, six) = (qb_model::words::fingerprint(&key.0), qb_model::words::words(&key.0).join(" "));
+    let (print, six) = (fingerprint(&key.0), qb_model::words::words(&key.0).join(" "));
     Some(format!("Compare with {with}:\n  fingerprint  {print}\n  words        {six}"))
 }
 
-fn known<'a>(admins: &'a [AdminView], name: &Name) -> Result<&'a AdminView, CliError> {
-    admins.iter().find(|a| a.admin == *name).ok_or_else(|| {
-        let all: Vec<&str> = admins.iter().map(|a| a.admin.as_str()).collect();
+fn known<'a>(admins: &'a BTreeMap<Name, Admin>, name: &Name) -> Result<&'a Admin, CliError> {
+    admins.get(name).ok_or_else(|| {
+        let all: Vec<&str> = admins.keys().map(Name::as_str).collect();
         CliError::usage(format!("There is no administrator {name}, only {}.", names(&all)))
             .remedy("qb admin list")
     })
 }
 
-fn key_of(admin: &AdminView, text: &str) -> Result<PublicKey, CliError> {
+fn key_of(name: &Name, admin: &Admin, text: &str) -> Result<PublicKey, CliError> {
     let found: Vec<_> = admin
         .keys
-        .iter()
-        .filter(|k| k.key.to_string() == text || (text.len() >= 4 && k.fingerprint.starts_with(text)))
+        .keys()
+        .filter(|k| k.to_string() == text || (text.len() >= 4 && fingerprint(&k.0).starts_with(text)))
         .collect();
     match found.as_slice() {
-        [one] => Ok(one.key),
-        [] => {
-            Err(CliError::usage(format!("{} has no key {}.", admin.admin, clean(text)))
-                .remedy("qb admin list"))
-        }
-        _ => Err(CliError::usage(format!("{} matches several keys of {}.", clean(text), admin.admin))
+        [one] => Ok(**one),
+        [] => Err(CliError::usage(format!("{name} has no key {}.", clean(text))).remedy("qb admin list")),
+        _ => Err(CliError::usage(format!("{} matches several keys of {name}.", clean(text)))
             .remedy("type the whole fingerprint")),
     }
 }
@@ -83,8 +82,9 @@ fn key_of(admin: &AdminView, text: &str) -> Result<PublicKey, CliError> {
 ///
 /// # Errors
 /// The administrator or the key does not exist.
-pub fn change(verb: AdminCommand, admins: &[AdminView]) -> Result<Change, CliError> {
-    let at = |admin: &AdminView| (ObjectRef::Admin(admin.admin.clone()), admin.generation);
+pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Change, CliError> {
+    let at =
+        |name: &Name| known(admins, name).map(|admin| (ObjectRef::Admin(name.clone()), admin.generation));
     let new_key = |key: PublicKey, c: ClassArg, life: Option<Duration>| {
         let life = life.map(|life| u64::try_from(life.as_millis()).unwrap_or(u64::MAX));
         NewKey { key, class: class(c), expires_ms: life.map(|ms| now().plus(ms)) }
@@ -104,7 +104,7 @@ pub fn change(verb: AdminCommand, admins: &[AdminView]) -> Result<Change, CliErr
             );
             let mut change =
                 Change::new(Action::AdminAdd { admin: admin.clone(), name, role: role(r), keys }, command);
-            let before = admins.iter().find(|a| a.admin == admin).map_or(Generation(0), |a| a.generation);
+            let before = admins.get(&admin).map_or(Generation(0), |a| a.generation);
             // An id can be used again after its removal. Only the site knows the generation of a removed
             // administrator.
             if before != Generation(0) {
@@ -120,26 +120,28 @@ pub fn change(verb: AdminCommand, admins: &[AdminView]) -> Result<Change, CliErr
             change
         }
         AdminCommand::Role { admin, role: r } => {
-            let before = known(admins, &admin)?;
+            let before = at(&admin)?;
             let command = format!("qb admin role {admin} {}", sentence::role(role(r)));
             let mut change = Change::new(Action::AdminRole { admin, role: role(r) }, command);
-            change.expect.push(at(before));
+            change.expect.push(before);
             change
         }
         AdminCommand::AddKey { admin, key, class: c, expires } => {
-            let before = known(admins, &admin)?;
+            let before = at(&admin)?;
             let command =
                 format!("qb admin add-key {admin} {key} --class {}{}", class_word(class(c)), ends(expires));
             let mut change = Change::new(Action::KeyAdd { admin, key: new_key(key, c, expires) }, command);
-            change.expect.push(at(before));
+            change.expect.push(before);
             change
         }
         AdminCommand::RevokeKey { admin, key, compromised } => {
-            let key = key_of(known(admins, &admin)?, &key)?;
+            let key = key_of(&admin, known(admins, &admin)?, &key)?;
             let command = format!("qb admin revoke-key {admin} {key}{}", flag(compromised));
             Change::new(Action::KeyRevoke { admin, key, reason: reason(compromised) }, command)
         }
-        AdminCommand::List => return Err(CliError::usage("This command changes nothing.")),
+        AdminCommand::List | AdminCommand::Review(_) | AdminCommand::Revert(_) => {
+            return Err(CliError::usage("This command does not make a single change."));
+        }
     })
 }
 

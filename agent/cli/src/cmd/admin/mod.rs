@@ -2,6 +2,7 @@
 
 pub mod change;
 pub mod list;
+pub mod review;
 
 use qb_model::action::KeyClass;
 use qb_model::{Name, PublicKey};
@@ -57,7 +58,7 @@ pub enum AdminCommand {
     Remove {
         /// The administrator's id
         admin: Name,
-        /// Their keys were stolen: also put their unfinished orders on hold
+        /// Their keys were stolen: also put their orders on hold and list their changes
         #[arg(long)]
         compromised: bool,
     },
@@ -102,10 +103,22 @@ pub enum AdminCommand {
         /// The public key, or a unique prefix of its fingerprint
         #[arg(id = "public", value_name = "KEY", allow_hyphen_values = true)]
         key: String,
-        /// The key was stolen: also put its unfinished orders on hold
+        /// The key was stolen: also put its orders on hold and list its changes
         #[arg(long)]
         compromised: bool,
     },
+    /// List the changes of compromised keys that are still in effect
+    #[command(after_help = "Examples:
+  qb admin review
+  qb admin review 9rtx-e5m1 --from 412
+  qb admin review -o json")]
+    Review(review::ReviewArgs),
+    /// Revert the changes of compromised keys, or keep chosen ones
+    #[command(after_help = "Examples:
+  qb admin revert --from 412
+  qb admin revert --keep node --keep option/prod/kubelet.maxPods
+  qb admin revert 9rtx-e5m1 --keep all")]
+    Revert(review::revert::RevertArgs),
 }
 
 /// A role on the command line.
@@ -138,7 +151,7 @@ pub enum ClassArg {
 impl AdminCommand {
     /// Whether it changes the site.
     pub fn changes(&self) -> bool {
-        !matches!(self, Self::List)
+        !matches!(self, Self::List | Self::Review(_))
     }
 }
 
@@ -148,14 +161,20 @@ impl AdminCommand {
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(ctx: &Ctx, verb: AdminCommand) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
-    if matches!(verb, AdminCommand::List) {
-        return list(&session).await;
-    }
-    let admins = session.api.admins().await?;
+    let is_theft = match &verb {
+        AdminCommand::List => return list(&session).await,
+        AdminCommand::Review(args) => return review::list(&session, args).await,
+        AdminCommand::Revert(args) => return review::revert::run(&mut session, args).await,
+        AdminCommand::Remove { compromised, .. } | AdminCommand::RevokeKey { compromised, .. } => {
+            *compromised
+        }
+        _ => false,
+    };
+    let site = session.verified().await?;
     if let Some(text) = key_to_compare(&verb) {
         ctx.out.print_err(&text);
     }
-    let mut change = change(verb, &admins)?;
+    let mut change = change(verb, site.trust.admins())?;
     if let qb_model::action::Action::KeyRevoke { admin, key, .. } = &change.action
         && *key == session.key()?.public
     {
@@ -166,7 +185,10 @@ pub async fn run(ctx: &Ctx, verb: AdminCommand) -> Result<(), CliError> {
     }
     let what = sentence::of(&change.action, &change.hosts);
     if let Some(view) = session.change(&change).await? {
-        session.finish(&view, &what, Some("qb admin list"))?;
+        session.finish(&view, &what, (!is_theft).then_some("qb admin list"))?;
+        if is_theft {
+            review::show_after_revocation(&session).await;
+        }
     }
     Ok(())
 }

@@ -1,0 +1,197 @@
+//! `qb admin review` and `qb admin revert`: what a stolen key left behind.
+
+mod findings;
+mod journal;
+pub mod revert;
+mod settings;
+mod trust;
+
+use std::collections::BTreeSet;
+
+use qb_model::action::{KeyUse, Standing};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::words::fingerprint;
+use qb_model::{Millis, Name, PublicKey};
+use serde::Serialize;
+
+use crate::args::{Format, values};
+use crate::context::session::Session;
+use crate::error::CliError;
+use crate::out::Out;
+use crate::out::table::{Column, Table};
+use crate::proof::audit;
+use crate::text::clean;
+
+use findings::{Decision, Finding, Review, Scope};
+
+/// Which changes are reviewed.
+#[derive(Debug, Default, clap::Args)]
+pub struct ReviewArgs {
+    /// A revoked public key, or a prefix of the fingerprint of a compromised one; default: all that are not reviewed yet
+    #[arg(id = "public", value_name = "KEY", allow_hyphen_values = true)]
+    key: Option<String>,
+    /// The first audit record that may be the thief's; earlier changes are kept
+    #[arg(long, value_name = "RECORD")]
+    from: Option<u64>,
+}
+
+/// The document of a review.
+#[derive(Debug, Serialize)]
+struct Report {
+    v: u8,
+    /// The stolen keys, and those that they added.
+    keys: BTreeSet<PublicKey>,
+    /// False if audit records are missing, so that removals and finished orders may be missing too.
+    complete: bool,
+    changes: Vec<Row>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    item: String,
+    record: u64,
+    at: Millis,
+    by: Name,
+    change: String,
+    /// `revert`, `keep`, `manual` or `undecided`.
+    decision: &'static str,
+    detail: String,
+}
+
+impl Row {
+    fn of(Finding { item, record, at, by, change, decision }: Finding, site: &VerifiedSite) -> Self {
+        let (decision, detail) = match decision {
+            Decision::Revert(action) => ("revert", qb_model::sentence::of(&action, site)),
+            Decision::RevertField(_, _, Some(value)) => ("revert", format!("set it to {value}")),
+            Decision::RevertField(..) => ("revert", "unset it".to_owned()),
+            Decision::Keep(why) => ("keep", why.to_owned()),
+            Decision::Manual(advice) => ("manual", advice),
+            Decision::Undecided => {
+                ("undecided", "the earlier value is unknown; set it yourself, or keep it".to_owned())
+            }
+        };
+        Self { item, record, at, by, change, decision, detail }
+    }
+}
+
+impl Report {
+    async fn of(session: &Session<'_>, review: &Review) -> Result<Self, CliError> {
+        let mut report = Self { v: 1, keys: review.scope.keys.clone(), complete: true, changes: Vec::new() };
+        if report.keys.is_empty() {
+            return Ok(report);
+        }
+        let site = session.verified().await?;
+        let records =
+            session.api.audit().await.and_then(|export| audit::records(&export)).unwrap_or_else(|error| {
+                session.ctx.out.hint(&format!("The audit log cannot be read: {}", error.text));
+                Vec::new()
+            });
+        let (finished, is_complete) = journal::findings(&site, &review.scope, &records)?;
+        report.complete = is_complete && site.incomplete.is_none();
+        report.changes =
+            review.findings.iter().cloned().chain(finished).map(|finding| Row::of(finding, &site)).collect();
+        Ok(report)
+    }
+
+    fn text(&self, out: &Out) -> String {
+        if self.keys.is_empty() {
+            return "No compromised key needs a review.\n".to_owned();
+        }
+        let keys = Vec::from_iter(self.keys.iter().map(crate::sentence::short_key)).join(", ");
+        let [item, record, time, decision] = ["ITEM", "RECORD", "TIME", "DECISION"].map(Column::new);
+        let mut table = Table::new([
+            item,
+            record,
+            time,
+            decision,
+            Column::whole("CHANGE", 2),
+            Column::whole("DETAIL", 1),
+        ]);
+        for row in &self.changes {
+            let (record, time) = (row.record.to_string(), out.clock().moment(row.at));
+            let cells: [&str; 6] = [&row.item, &record, &time, row.decision, &row.change, &row.detail];
+            table.row(cells.map(|text| crate::out::table::Cell::from(clean(text))));
+        }
+        let list = if table.is_empty() { "none\n".to_owned() } else { out.render(&table) };
+        let gap =
+            if self.complete { "" } else { "Audit records are missing, so this list may be incomplete.\n" };
+        format!("Changes signed with {keys} that are still in effect:\n{list}{gap}")
+    }
+
+    fn print(&self, out: &Out) -> Result<(), CliError> {
+        match out.format {
+            Format::Json | Format::Yaml => out.document(self),
+            Format::Name => {
+                out.print(&self.changes.iter().map(|row| clean(&row.item) + "\n").collect::<String>())
+            }
+            Format::Table | Format::Wide => out.print(&self.text(out)),
+        }
+    }
+}
+
+fn is_reviewed(site: &VerifiedSite, key: &PublicKey) -> bool {
+    site.standing().any(|(setting, origin)| setting == Standing::KeyReviewed(*key) && !site.is_held(origin))
+}
+
+/// The revoked key that the user named.
+fn named_key(site: &VerifiedSite, text: &str) -> Result<PublicKey, CliError> {
+    let is_revoked = |key: &PublicKey| {
+        site.trust.key_use(key) == Some(KeyUse::Admin)
+            && site.trust.admins().values().all(|admin| !admin.keys.contains_key(key))
+    };
+    let by_prefix =
+        site.trust.compromised_keys().filter(|key| text.len() >= 4 && fingerprint(&key.0).starts_with(text));
+    match by_prefix.copied().chain(values::public_key(text).ok().filter(is_revoked)).collect::<Vec<_>>()[..] {
+        [key] => Ok(key),
+        [] => Err(CliError::usage(format!("No revoked key matches {}.", clean(text)))
+            .remedy("revoke it first: qb admin revoke-key ADMIN KEY --compromised")),
+        _ => Err(CliError::usage(format!("{} matches several keys.", clean(text)))
+            .remedy("type the whole fingerprint")),
+    }
+}
+
+impl ReviewArgs {
+    fn scope(&self, session: &Session<'_>, site: &VerifiedSite) -> Result<Scope, CliError> {
+        let mut keys = match &self.key {
+            Some(text) => BTreeSet::from([named_key(site, text)?]),
+            None => site.trust.compromised_keys().copied().collect(),
+        };
+        keys.retain(|key| !is_reviewed(site, key));
+        let (reviewer, at_relay) = (session.key.as_ref().map(|key| key.public), session.at_relay());
+        Ok(Scope { keys, from: self.from.unwrap_or(0), keep: Vec::new(), reviewer, at_relay })
+    }
+
+    async fn report(&self, session: &Session<'_>) -> Result<Report, CliError> {
+        let site = session.verified().await?;
+        Report::of(session, &Review::of(&site, &self.scope(session, &site)?)?).await
+    }
+}
+
+const NEXT: &str =
+    "To apply these decisions and end the alert: qb admin revert [--from RECORD] [--keep ITEM]";
+
+/// `qb admin review`.
+pub(super) async fn list(session: &Session<'_>, args: &ReviewArgs) -> Result<(), CliError> {
+    let report = args.report(session).await?;
+    report.print(&session.ctx.out)?;
+    if !report.keys.is_empty() {
+        session.ctx.out.hint(NEXT);
+    }
+    Ok(())
+}
+
+/// Shows the review on stderr. The revocation has succeeded, so a failure here does not fail the command.
+pub(super) async fn show_after_revocation(session: &Session<'_>) {
+    let out = &session.ctx.out;
+    if out.quiet || out.documents() {
+        return;
+    }
+    match ReviewArgs::default().report(session).await {
+        Ok(report) if report.keys.is_empty() => out.hint("To see what the key changed: qb admin review"),
+        Ok(report) => out.hint(&(report.text(out) + NEXT)),
+        Err(error) => out.hint(&format!(
+            "The changes of the key cannot be listed: {} An owner types: qb admin review",
+            error.text
+        )),
+    }
+}
