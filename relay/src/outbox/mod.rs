@@ -19,9 +19,9 @@ use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judge::verify_author;
-use qb_model::{Digest, Millis};
+use qb_model::{Digest, Millis, PublicKey};
 use qb_portal::paths;
-use qb_portal::view::{IntentState, IntentView};
+use qb_portal::view::{IntentState, IntentView, Problem};
 use tokio::time::Instant;
 
 use crate::clock::now;
@@ -215,6 +215,18 @@ async fn in_order(
         .into_iter()
         .filter_map(|(digest, is_urgent)| Some((*by_digest.get(&digest)?, is_urgent)))
         .collect())
+}
+
+/// Refuses a key whose revocation waits in the outbox. It could otherwise delete the revocation together with the site.
+pub(crate) async fn refuse_if_revoked(relay: &Relay, site: &LiveSite, key: PublicKey) -> Result<(), Problem> {
+    let Some(signer) = site.signatory(&key) else { return Ok(()) };
+    let (due, mut queue) = (relay.store.due(&site.scope(), now()).await?, Queue::new());
+    in_order(relay, site, &due, &mut queue).await?;
+    if queue.values().any(|(_, waiting)| waiting.revokes(&signer.admin, key, &site.verified().trust)) {
+        let detail = "An intent that takes this key's rights away waits for the site.";
+        return Err(Problem::refused("revocation_waits", detail, "ask another owner: qb intent list"));
+    }
+    Ok(())
 }
 
 /// The last delivery of an intent. None if the intent got more signatures since, because it has to be sent again at once.

@@ -83,6 +83,13 @@ impl Waiting {
         }
     }
 
+    /// Whether this is an urgent revocation of an admin's key or role, with all the signatures that it needs.
+    pub(super) fn revokes(&self, admin: &Name, key: PublicKey, trust: &TrustState) -> bool {
+        let is_target =
+            self.target().is_some_and(|(name, only)| name == admin && only.is_none_or(|only| only == key));
+        is_target && self.is_complete && self.rank(trust) != Rank::Ordinary
+    }
+
     fn rank(&self, trust: &TrustState) -> Rank {
         let author = trust.admins().get(&self.by);
         let author = author.filter(|admin| self.keys.iter().any(|key| admin.keys.contains_key(key)));

@@ -61,6 +61,8 @@ async fn a_removal_is_applied_before_everything_that_waited() {
     }
     let label = olga.submit("plant", site.sign("olga", site.label("olga"), OLGA), "0s").await;
     let removed = olga.submit("plant", signed(&remove_otto), "0s").await;
+    let otto = Client::log_in(&world, 1, OTTO).await;
+    assert_eq!(otto.delete("/v1/register/plant").await.code(), "revocation_waits");
     world.restart().await;
     let (olga, before) = (Client::log_in(&world, 1, OLGA).await, site.lock().chain_head().0);
     let _gateway = FakeAgent::start(&site, 101, &world.url).up().await;

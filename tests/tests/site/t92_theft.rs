@@ -27,12 +27,12 @@ const THEFT: &str = r#"
     qb admin add vera --role viewer --public-key "$(qb key export-public vera)" -y
     manifest() { printf 'apiVersion: v1\nkind: Namespace\nmetadata:\n  name: %s\n' $1 >addon.yaml; }
     manifest original; qb cluster addon set prod policies -f addon.yaml -y
-    qb cluster set prod encrypt-secrets=on audit-log=on -y
+    qb cluster set prod encrypt-secrets=on audit-log=on -y --no-wait
     echo signing-secret >hook; qb alert channel add ops webhook --url http://127.0.0.1:9/ops --secret-file hook --no-wait -y
     qb backup schedule --daily 30 -y
 
     ana() { qb --key ana "$@" -y; }
-    ana cluster set prod kubelet.maxPods=200 audit-log-
+    ana cluster set prod kubelet.maxPods=200 audit-log- --no-wait
     manifest altered; ana cluster addon set prod policies -f addon.yaml
     manifest miner; ana cluster addon set prod miner -f addon.yaml
     ana cluster grant prod vera --role cluster-admin
