@@ -85,17 +85,7 @@ impl Session<'_> {
         }
         // Ask before signing: a relay keeps an intent that the site cannot read until it expires.
         let is_readable = match self.plan(&intent).await {
-            Ok(plan)
-                if plan.rejected.as_ref().is_some_and(|no| needs_whole(site, &intent.action, &no.code)) =>
-            {
-                false
-            }
-            Ok(plan) => {
-                if self.ctx.globals.plan.is_none() && !change.drains() {
-                    self.show_warnings(&plan);
-                }
-                true
-            }
+            Ok(plan) => !plan.rejected.is_some_and(|no| needs_whole(site, &intent.action, &no.code)),
             Err(error) => !self.at_relay() && !matches!(error.exit, Exit::Usage | Exit::Refused),
         };
         if is_readable { Ok(intent) } else { self.whole_intent(change, author, site) }
