@@ -2,6 +2,7 @@
 //! presented with the charter and the trust log, from which the relay derives who owns the site.
 //! If the relay has verified a newer trust log, that one decides. Knowing a site's id registers nothing.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,8 +10,11 @@ use std::time::Instant;
 use axum::extract::Request;
 use http_body_util::{BodyExt as _, Limited};
 use qb_model::action::{Action, Role};
+use qb_model::envelope::Envelope;
 use qb_model::intent::Expect;
 use qb_model::judge::{Verified, verify_logged};
+use qb_model::key::KeyId;
+use qb_model::trust::TrustEntry;
 use qb_model::{Millis, Name, PublicKey};
 use qb_portal::Answer;
 use qb_portal::view::{Problem, RegisteredView, Registration};
@@ -113,7 +117,7 @@ fn signed(known_site: &VerifiedSite, intent: &[u8], now: u64) -> Answer<Verified
     let verified = match verify_logged(&known_site.trust, intent, at) {
         Ok(verified) => Ok(verified),
         Err(why) => {
-            let digest = qb_model::envelope::Envelope::parse(intent).map(|e| e.digest()).ok();
+            let digest = Envelope::parse(intent).map(|e| e.digest()).ok();
             let held = known_site.trust.log().iter().find(|entry| Some(entry.digest) == digest);
             // It was accepted at its time; who signed it must be an admin still.
             held.map_or(Err(why), |entry| verify_logged(&known_site.trust, &entry.envelope, entry.log_time))
@@ -173,6 +177,13 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     }
     let scope = Scope::new(org.clone(), site);
     if let Some(live) = &held {
+        // An owner whose removal waits in the outbox could move the site, or extend the log with entries that it never saw.
+        let mut keys = signers_of(trust.get(live.verified().trust.log().len()..).unwrap_or_default());
+        keys.extend(&owners);
+        keys.retain(|key| live.signatory(key).is_some());
+        for key in keys {
+            crate::outbox::refuse_if_revoked(relay, live, key).await?;
+        }
         let not_believed = |e: crate::site::ExtendError| {
             refused(e.to_string(), "take the trust log from a node of the site")
         };
@@ -198,6 +209,17 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     live.tell(crate::this_instance::Note::Site);
     tracing::info!(%site, %org, "a site is registered");
     Ok(RegisteredView { v: 1, site, org })
+}
+
+/// The keys that the signatures of these entries name.
+fn signers_of(entries: &[TrustEntry]) -> BTreeSet<PublicKey> {
+    let mut keys = BTreeSet::new();
+    for envelope in entries.iter().filter_map(|entry| Envelope::parse(&entry.envelope).ok()) {
+        keys.extend(
+            envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok()).map(|id| id.key),
+        );
+    }
+    keys
 }
 
 /// Refuses a site that is new to a full relay, or new to an org that has used up its quota. `held` is the site if the relay

@@ -109,3 +109,21 @@ async fn an_owners_browser_key_removes_no_site_even_as_a_key_of_the_org() {
     assert_eq!(browser.delete("/v1/register/plant").await.code(), "key_class");
     assert_eq!(olga.delete("/v1/register/plant").await.status, 204);
 }
+
+#[tokio::test]
+async fn an_owner_whose_removal_waits_moves_no_site_not_even_through_a_new_admin() {
+    let world = World::new().await;
+    let plant = FakeSite::founded(1, "plant", &world.url, world.key);
+    add_owner(&plant, "otto", public(1, OTTO), KeyClass::Cli);
+    assert_eq!(world.register(&plant, "acme").await.status, 201);
+    let removal = Action::AdminRemove { admin: "olga".parse().unwrap(), reason: RevokeReason::Compromised };
+    Client::log_in(&world, 1, OTTO).await.submit("plant", plant.sign("otto", removal, OTTO), "0s").await;
+    let direct = world.register(&plant, "loot").await;
+    assert!(direct.status.is_client_error(), "{}", direct.text());
+
+    add_owner(&plant, "friend", public(1, 4), KeyClass::Cli);
+    let action = Action::RelayRegister { org: "loot".parse().unwrap(), key: world.key };
+    let intent = String::from_utf8(plant.sign("friend", action, 4)).unwrap();
+    let indirect = present(&world, &Registration { intent, ..plant.registration("loot") }).await;
+    assert_eq!(indirect.text(), direct.text());
+}
