@@ -107,6 +107,7 @@ fn a_late_removal_waits_for_the_second_owner() {
 fn a_review_by_a_stolen_key_does_not_count() {
     let mut site = at_level(3);
     let reason = RevokeReason::Compromised;
+    site.must_not("otto", Action::KeyReview { key: public(OPAL) }, &[OTTO], "not_compromised");
     site.must("olga", Action::KeyRevoke { admin: name("opal"), key: public(OPAL), reason }, &[OLGA]);
     assert_eq!(site.state.unreviewed_keys(), [public(OPAL)]);
     site.must("otto", Action::KeyReview { key: public(OPAL) }, &[OTTO]);

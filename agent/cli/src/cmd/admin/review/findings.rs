@@ -162,7 +162,11 @@ fn members(site: &VerifiedSite, scope: &Scope) -> Vec<Finding> {
             _ => Decision::revert(Action::NodeRevoke { node: node.id, then: RevokeMode::Isolate }),
         };
         let place = node.cluster.as_ref().map(|name| format!(", now in cluster {name}")).unwrap_or_default();
-        let change = format!("admit node {} (key {}){place}", node.name, short_key(&node.id.public_key()));
+        let change = format!(
+            "admit or end the probation of node {} (key {}){place}",
+            node.name,
+            short_key(&node.id.public_key())
+        );
         found.push(Finding::new(format!("node/{}", node.name), &node.authorized, change, decision));
     }
     for (name, cluster) in site.clusters.iter().filter(|(_, cluster)| scope.is_stolen(&cluster.created)) {

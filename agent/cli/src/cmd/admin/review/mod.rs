@@ -20,6 +20,7 @@ use crate::error::CliError;
 use crate::out::Out;
 use crate::out::table::{Column, Table};
 use crate::proof::audit;
+use crate::sentence::short_key;
 use crate::text::clean;
 
 use findings::{Decision, Finding, Review, Scope};
@@ -97,7 +98,7 @@ impl Report {
         if self.keys.is_empty() {
             return "No compromised key needs a review.\n".to_owned();
         }
-        let keys = Vec::from_iter(self.keys.iter().map(crate::sentence::short_key)).join(", ");
+        let keys = Vec::from_iter(self.keys.iter().map(short_key)).join(", ");
         let [item, record, time, decision] = ["ITEM", "RECORD", "TIME", "DECISION"].map(Column::new);
         let mut table = Table::new([
             item,
@@ -152,11 +153,10 @@ fn named_key(site: &VerifiedSite, text: &str) -> Result<PublicKey, CliError> {
 
 impl ReviewArgs {
     fn scope(&self, session: &Session<'_>, site: &VerifiedSite) -> Result<Scope, CliError> {
-        let mut keys = match &self.key {
+        let keys = match &self.key {
             Some(text) => BTreeSet::from([named_key(site, text)?]),
-            None => site.trust.compromised_keys().copied().collect(),
+            None => site.trust.compromised_keys().copied().filter(|key| !is_reviewed(site, key)).collect(),
         };
-        keys.retain(|key| !is_reviewed(site, key));
         let (reviewer, at_relay) = (session.key.as_ref().map(|key| key.public), session.at_relay());
         Ok(Scope { keys, from: self.from.unwrap_or(0), keep: Vec::new(), reviewer, at_relay })
     }
@@ -176,6 +176,17 @@ pub(super) async fn list(session: &Session<'_>, args: &ReviewArgs) -> Result<(),
     report.print(&session.ctx.out)?;
     if !report.keys.is_empty() {
         session.ctx.out.hint(NEXT);
+    }
+    // A thief who still has another owner's key could have closed a review.
+    let site = session.verified().await?;
+    for (setting, origin) in site.standing() {
+        if let Standing::KeyReviewed(key) = setting {
+            let signers = Vec::from_iter(origin.keys.iter().map(short_key)).join(", ");
+            let (key, by) = (short_key(&key), &origin.by);
+            session.ctx.out.hint(&format!(
+                "{by} (key {signers}) closed the review of {key}. To repeat it: qb admin review {key}"
+            ));
+        }
     }
     Ok(())
 }

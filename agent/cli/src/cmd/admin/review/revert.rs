@@ -127,9 +127,7 @@ async fn close(session: &mut Session<'_>, scope: &Scope) -> Result<(), CliError>
         return Err(unfinished(session, failures.len(), &failures));
     }
     let mut keys = Vec::from_iter(review.scope.keys.iter().copied());
-    keys.retain(|key| {
-        (site.trust.is_compromised(key) || scope.keys.contains(key)) && !is_reviewed(&site, key)
-    });
+    keys.retain(|key| site.trust.is_compromised(key) && !is_reviewed(&site, key));
     // The keys that led to the others come last, so that a second run finds the same changes.
     keys.sort_by_key(|key| scope.keys.contains(key));
     for key in keys {

@@ -44,7 +44,7 @@ fn of_object(site: &VerifiedSite, scope: &Scope, id: &ObjectId, object: &Verifie
         return unknown_resets(scope, object, &item);
     }
     if !scope.is_stolen(&last.origin) {
-        return Vec::new();
+        return Vec::from_iter(carried_over(site, scope, object, item));
     }
     let undo = object.value.as_ref().and_then(fields::removal);
     let decision = match reversal {
@@ -64,6 +64,24 @@ fn of_object(site: &VerifiedSite, scope: &Scope, id: &ObjectId, object: &Verifie
         None => return Vec::new(),
     };
     vec![Finding::new(item, &last.origin, sentence::of(&last.action, site), decision)]
+}
+
+/// A change that somebody else has replaced with an order that `qb` builds from the value before.
+fn carried_over(
+    site: &VerifiedSite,
+    scope: &Scope,
+    object: &VerifiedObject,
+    item: String,
+) -> Option<Finding> {
+    let value = object.value.as_ref()?;
+    let mut since_created = object.history.iter().rev().take_while(|order| !fields::removes(&order.action));
+    let stolen = since_created.find(|order| scope.is_stolen(&order.origin))?;
+    let is_restored = since_created.any(|order| !scope.is_stolen(&order.origin) && order.action == *value);
+    let inherits =
+        matches!(value, Action::ClusterAddonSet { .. } | Action::AlertThreshold { .. } | Action::HealSet(_));
+    let advice = Decision::Manual("a later change may have kept values from this one; check them".to_owned());
+    (inherits && !is_restored)
+        .then(|| Finding::new(item, &stolen.origin, sentence::of(&stolen.action, site), advice))
 }
 
 /// The fields that a stolen key reset last, in an object whose earlier values are unknown.
