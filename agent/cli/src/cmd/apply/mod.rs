@@ -7,6 +7,7 @@ mod file;
 
 use std::path::PathBuf;
 
+use qb_drivers::options::Options;
 use qb_model::action::Action;
 use qb_portal::view::NodeView;
 use sha2::{Digest as _, Sha256};
@@ -76,6 +77,12 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
                         addon,
                         manifest: step.manifest.clone(),
                     })
+                }
+                Some(Command::Cluster(ClusterCommand::Set(args))) => {
+                    let action =
+                        cluster::options::action(args, &cluster::options::changes(&Options::new(), args)?)?;
+                    let warning = verified.level_warning(&action).map(|text| format!("  {text}"));
+                    step.differences(&is).into_iter().chain(warning).collect()
                 }
                 _ => step.differences(&is),
             };

@@ -44,7 +44,7 @@ pub(in crate::cmd) fn current(cluster: &ClusterView) -> Options {
 }
 
 /// The options that the arguments set or reset, given those that the cluster has `now`.
-fn changes(now: &Options, args: &SetArgs) -> Result<Changes, CliError> {
+pub(in crate::cmd) fn changes(now: &Options, args: &SetArgs) -> Result<Changes, CliError> {
     let mut all = Changes::new();
     let list = format!("qb cluster options {}", args.cluster);
     for word in &args.options {
@@ -77,6 +77,12 @@ fn changes(now: &Options, args: &SetArgs) -> Result<Changes, CliError> {
     Ok(all)
 }
 
+/// The action that makes these changes to the cluster's options.
+pub(in crate::cmd) fn action(args: &SetArgs, changes: &Changes) -> Result<Action, CliError> {
+    let like = ClusterOptions { cluster: args.cluster.clone(), options: Vec::new() };
+    setting::action(&Action::ClusterConfigure(like), changes)
+}
+
 pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
     let (site, cluster) = (session.verified().await?, checked::cluster(session, &args.cluster).await?);
     let (before, object) = (current(&cluster), ObjectId::options(&args.cluster));
@@ -103,8 +109,7 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
                 .out
                 .hint("With one control plane node, the API is unavailable while its server restarts. Pods keep running.");
         }
-        let like = ClusterOptions { cluster: args.cluster.clone(), options: Vec::new() };
-        let action = setting::action(&Action::ClusterConfigure(like), &changes)?;
+        let action = action(args, &changes)?;
         let Some(view) = session.change(&Change::new(action, typed_command())).await? else { return Ok(()) };
         session.finish(&view, &format!("options of {}", cluster.name), None)?;
         accepted_at = view.index.unwrap_or(u64::MAX);
