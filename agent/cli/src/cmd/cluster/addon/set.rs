@@ -223,17 +223,14 @@ pub(in crate::cmd) async fn prepare(
     }
     let site = session.verified().await?;
     let last = setting::origin(&site, &ObjectId::Addon(cluster.clone(), name.clone()));
-    if let Some(held) = last.filter(|last| site.is_held(last))
+    if last.is_some_and(|last| setting::needs_review(&site, last))
         && let Some(option) = before.keys().find(|option| !changes.contains_key(*option))
     {
         return Err(CliError::refused(format!(
             "A compromised key signed the option {} of {name}.",
             clean(option)
         ))
-        .remedy(format!(
-            "give or reset each of its options; to keep them all: qb intent release {}",
-            held.id
-        )));
+        .remedy("give or reset each of its options, or finish the review first: qb admin review"));
     }
     let values = setting::apply(before, &changes);
     let complete = set.complete(&values).map_err(wrong)?;
