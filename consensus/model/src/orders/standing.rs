@@ -8,7 +8,7 @@ pub use super::action::{
 };
 use super::action::{Action, Label, Taint};
 use super::outcome::{Reason, refuse};
-use crate::basics::ids::{HostName, Millis, Name, NodeId};
+use crate::basics::ids::{HostName, Millis, Name, NodeId, PublicKey};
 
 /// What an order does to one standing object. The variants are the places that the snapshot format has for them.
 pub(crate) enum Change {
@@ -82,6 +82,7 @@ pub(crate) trait SiteFacts {
     /// Cluster and name of every add-on that is not removed.
     fn addons(&self) -> Vec<(&Name, &Name)>;
     fn is_relay(&self, node: &NodeId) -> bool;
+    fn is_compromised(&self, key: &PublicKey) -> bool;
     fn has_maintenance_window(&self) -> bool;
     fn is_set(&self, key: &str) -> bool;
     fn count(&self, matches: &dyn Fn(&Standing) -> bool) -> usize;

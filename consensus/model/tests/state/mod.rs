@@ -22,6 +22,7 @@ mod place;
 mod recovery;
 mod releases;
 mod restores;
+mod revocations;
 mod room;
 mod roster;
 mod settings;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::held::survives_hold;
 use super::{Addon, Cluster, NodeMarks, NodePhase, SiteState, is_control_plane};
-use crate::basics::ids::{Generation, HostName, Millis, Name, NodeId};
+use crate::basics::ids::{Generation, HostName, Millis, Name, NodeId, PublicKey};
 use crate::orders::action::{Action, Label, Taint};
 use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
@@ -202,6 +202,9 @@ impl SiteFacts for SiteState {
     }
     fn is_relay(&self, node: &NodeId) -> bool {
         self.trust.relays().contains_key(&node.public_key())
+    }
+    fn is_compromised(&self, key: &PublicKey) -> bool {
+        self.trust.is_compromised(key)
     }
     fn has_maintenance_window(&self) -> bool {
         self.in_force().any(|stored| {
