@@ -17,14 +17,19 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 LIMIT = 300
 
-# What is compiled, in one go: the crates, and the programs of tests by their short names, as crate and target.
-BUILD = ["-p", "qb-model", "-p", "qb-consensus", "-p", "qb-mesh", "--lib", "--test", "main", "--test", "cluster"]
+# Arguments of cargo that build programs of tests. The second build shares its libraries with `just build`.
+CORE = "-p qb-model -p qb-consensus -p qb-mesh --lib --test main --test cluster"
+DOORS = "--workspace --features qb-tests/lab --test cli --test portal --test relay"
+# The programs by their short names: build, crate and target.
 PROGRAMS = {
-    "rules": ("consensus/model", "qb_model"),
-    "mesh": ("mesh", "qb_mesh"),
-    "model": ("consensus/model", "main"),
-    "consensus": ("consensus", "qb_consensus"),
-    "cluster": ("consensus", "cluster"),
+    "rules": (CORE, "consensus/model", "qb_model"),
+    "mesh": (CORE, "mesh", "qb_mesh"),
+    "model": (CORE, "consensus/model", "main"),
+    "consensus": (CORE, "consensus", "qb_consensus"),
+    "cluster": (CORE, "consensus", "cluster"),
+    "cli": (DOORS, "agent/cli", "cli"),
+    "portal": (DOORS, "relay/portal", "portal"),
+    "relay": (DOORS, "relay", "relay"),
 }
 SIMULATION = "simulation::every_seed_holds_and_heals"
 
@@ -82,22 +87,53 @@ FAULTS = {
     "any-order": ("model", "state::orders", 0),
     "unfounded-snapshot": ("model", "state::snapshots", 0),
     "snapshot-rolls-back": ("model", "state::snapshots", 0),
+    # What a signer takes over
+    "unlinked-records": ("model", "state::verified::an_altered_record_is_refused", 0),
+    "any-record-body": ("model", "state::verified::an_altered_record_is_refused", 0),
+    "names-from-door": ("cli", "lies::a_lying_door_chooses_no_node", 0),
+    "bundles-from-door": ("cli", "lies::a_lying_door_chooses_no_node", 0),
+    "cluster-from-door": ("cli", "lies::a_lying_door_does_not_choose_the_upgrade", 0),
+    "lost-update": ("model", "state::fields::concurrent_changes_of_different_fields", 0),
+    # After a theft
+    "held-fails-open": ("model", "state::held_settings::held_options_fail_closed", 0),
+    "revocations-expire": ("model", "state::revocations::a_late_removal_is_accepted_once", 0),
+    "revocations-repeat": ("model", "state::revocations::a_late_removal_is_accepted_once", 0),
+    "revocations-wait-in-line": ("relay", "revocations::a_removal_is_applied_before", 0),
+    # What an executor accepts from its agent
+    "older-intent-again": ("rules", "site::assignment::history::tests", 0),
+    "omitted-field-resets": ("rules", "site::assignment::history::tests", 0),
+    "backdated-intent": ("rules", "site::assignment::history::tests", 0),
+    "any-healing-policy": ("rules", "site::assignment::history::tests", 0),
+    "heal-control-plane": ("rules", "site::assignment::history::tests", 0),
+    "any-member-address": ("rules", "site::assignment::history::tests", 0),
+    # Who may use which route
+    "routes-any-role": ("portal", "access::", 0),
+    "routes-any-key": ("portal", "access::", 0),
+    "link-is-local": ("portal", "access::", 0),
+    "lines-for-all": ("portal", "access::", 0),
+    "routes-without-rule": ("portal", "access::", 0),
+    "registration-brings-its-log": ("relay", "rights::", 0),
+    "registrations-repeat": ("relay", "rights::", 0),
+    "login-by-first-site": ("relay", "rights::", 0),
+    "highest-role-anywhere": ("relay", "rights::", 0),
+    "any-key-removes-sites": ("relay", "rights::", 0),
+    "org-keys-last": ("relay", "rights::", 0),
 }
 
 
 def planted():
     """Every fault that the code names."""
     found = set()
-    for folder in ("consensus", "mesh"):
+    for folder in ("agent", "consensus", "mesh", "relay"):
         for path in sorted((ROOT / folder).rglob("*.rs")):
             found |= set(re.findall(r'\bplanted\("([a-z-]+)"\)', path.read_text(encoding="utf-8")))
     return found
 
 
-def build():
-    """The programs by their short names, each with the folder that it runs in."""
+def build(arguments):
+    """The programs of one build by their short names, each with the folder that it runs in."""
     env = {**os.environ, "RUSTC_WORKSPACE_WRAPPER": str(ROOT / ".ci/mutant-rustc")}
-    command = ["cargo", "test", "--locked", "--quiet", "--no-run", "--message-format=json", *BUILD]
+    command = ["cargo", "test", "--locked", "--quiet", "--no-run", "--message-format=json", *arguments.split()]
     out = subprocess.run(command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, check=False)
     if out.returncode != 0:
         sys.exit(f"mutants: {' '.join(command)} failed")
@@ -107,7 +143,7 @@ def build():
         if message.get("executable"):
             folder = pathlib.Path(message["manifest_path"]).parent
             made[str(folder.relative_to(ROOT)), message["target"]["name"]] = (message["executable"], folder)
-    return {name: made[target] for name, target in PROGRAMS.items()}
+    return {name: made[crate, target] for name, (of, crate, target) in PROGRAMS.items() if of == arguments}
 
 
 def run(built, test, seeds, fault):
@@ -132,7 +168,9 @@ def main():
     unknown = planted() ^ set(FAULTS)
     if unknown or set(wanted) - set(FAULTS):
         sys.exit(f"mutants: planted or listed alone: {', '.join(sorted(unknown | (set(wanted) - set(FAULTS))))}")
-    programs = build()
+    programs = {}
+    for arguments in sorted({PROGRAMS[FAULTS[fault][0]][0] for fault in wanted}):
+        programs.update(build(arguments))
     for program, test in sorted({(FAULTS[f][0], FAULTS[f][1]) for f in wanted}):
         passes, failed = run(programs[program], test, 8, None)
         if not passes:
@@ -144,7 +182,7 @@ def main():
         passes, failed = run(programs[program], test, seeds, fault)
         caught += not passes
         verdict = "SURVIVES" if passes else "caught by"
-        print(f"{fault:22} {verdict} {test if passes else failed} ({time.monotonic() - begun:.1f} s)", flush=True)
+        print(f"{fault:28} {verdict} {test if passes else failed} ({time.monotonic() - begun:.1f} s)", flush=True)
     print(f"caught {caught}/{len(wanted)}")
     sys.exit(caught != len(wanted))
 
