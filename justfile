@@ -216,6 +216,12 @@ simulate SEEDS="1000" SCHEDULES="10000":
     QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test --locked -p qb-consensus --lib -- simulation
     QB_RELAY_SCHEDULES={{ SCHEDULES }} .ci/cargo-test {{ all }} --test relay -- whatever_a_relay_does
 
+# Every changing command and form behind a door that alters each field in turn; COMMANDS chooses some: 'cluster set,apply'
+[group('test')]
+test-lying-door COMMANDS="": build
+    QB_LIES=all QB_COMMANDS='{{ COMMANDS }}' .ci/cargo-test {{ all }} --test site -- lying_door --nocapture
+    @[ -n '{{ COMMANDS }}' ] || { .ci/setup browser; QB_LIES=all .ci/cargo-test {{ all }} --test cli --test browser -- lying_door --nocapture; }
+
 # Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`
 [group('test')]
 mutants *NAMES:

@@ -205,6 +205,19 @@ impl Hostile {
             Ok(stream.flush().await?)
         })
     }
+
+    /// Sends any request to the site over the link.
+    ///
+    /// # Errors
+    /// There is no link, or the site does not answer.
+    pub fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<Answer> {
+        self.runtime.block_on(async {
+            let mut stream = self.shared.stream().await?;
+            stream.write_all(&[head(method, path, body.len()).as_bytes(), body].concat()).await?;
+            stream.flush().await?;
+            answer(&mut stream).await
+        })
+    }
 }
 
 async fn finish(mut part: Part) -> Result<u16> {

@@ -9,6 +9,7 @@
 //!             command.rs   http.rs   signing.rs     `qb`, the API's socket, intents by hand
 //!             views.rs  wait.rs  signals.rs         what doors answer; conditions with deadlines
 //!             relay.rs  hostile.rs  browser.rs      the relay, one in the wrong hands, a real Chromium
+//!             lying_door/                           a proxy that alters answers, and compares what gets signed
 //!             segment.rs                            machines on a segment of a test's own, which it cuts
 //!             lab/  fleet/                          hosts with systemd, a site on them from its packages
 //!             kubernetes/                           real Kubernetes for those hosts, built once
@@ -40,6 +41,7 @@ pub mod hostile;
 pub mod http;
 pub mod kubernetes;
 pub mod lab;
+pub mod lying_door;
 pub mod packages;
 pub mod process;
 pub mod publish;

@@ -256,7 +256,17 @@ impl Door {
         self.exchange("POST", path, body)
     }
 
-    fn exchange(&self, method: &str, path: &str, body: &[u8]) -> Result<Answer> {
+    /// The same door with the token of a session.
+    #[must_use]
+    pub fn with_token(self, token: String) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
+    /// Sends a request with any method.
+    ///
+    /// # Errors
+    /// Nobody listens, or the answer is not HTTP.
+    pub fn exchange(&self, method: &str, path: &str, body: &[u8]) -> Result<Answer> {
         let stream = TcpStream::connect(self.address)
             .with_context(|| format!("nothing listens at {}", self.address))?;
         stream.set_read_timeout(Some(TIMEOUT))?;

@@ -2,6 +2,7 @@
 //! an address range and a directory of its own.
 
 mod install;
+mod lying_door;
 mod manual;
 mod t10_founding;
 mod t20_faults;
@@ -13,6 +14,7 @@ mod t30_bad_input;
 mod t35_service;
 mod t40_relay;
 mod t41_orgs;
+mod t42_access;
 mod t45_hostile;
 mod t45_schedules;
 mod t50_monitoring;
@@ -22,10 +24,12 @@ mod t55_tokens;
 mod t60_attest;
 mod t65_tunnels;
 mod t70_settings;
+mod t71_concurrent;
 mod t72_people;
 mod t75_policy;
 mod t80_epochs;
 mod t80_mesh;
+mod t92_theft;
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ fn copies_outlive_their_cluster_and_forged_ones_do_not_count() {
 }
 
 /// A copy that a node has signed, with its digest. Its content is its time.
-fn copy(site: &mut Site, signer: &str, cluster: &str, taken: u64) -> Result<(Digest, Vec<u8>)> {
+pub(super) fn copy(site: &mut Site, signer: &str, cluster: &str, taken: u64) -> Result<(Digest, Vec<u8>)> {
     let seed = fs::read(site.agent(signer)?.state.join("identity/node.key"))?;
     let key = SecretKey::from_bytes(seed.as_slice().try_into()?);
     let (content, mut tally) = (taken.to_string().into_bytes(), Tally::default());

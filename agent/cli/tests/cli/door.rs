@@ -34,6 +34,8 @@ pub(crate) fn qb(folder: &Path, args: &[&str]) -> Ran {
 pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_qb"));
     command.env_clear().env("QB_CONFIG", folder.join("config/config.toml")).env("USER", "mira");
+    #[cfg(mutant)]
+    command.envs(std::env::var("QB_MUTANT").map(|fault| ("QB_MUTANT", fault)));
     command.args(args).current_dir(folder).stdin(Stdio::null());
     command
 }

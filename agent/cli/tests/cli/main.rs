@@ -6,6 +6,7 @@
 mod agents;
 mod backups;
 mod bundles;
+mod cached;
 mod completion;
 mod create;
 mod door;
@@ -16,8 +17,12 @@ mod follow;
 mod grammar;
 mod health;
 mod kept;
+mod lies;
 mod local;
 mod log;
+#[path = "../../../../tests/src/lying_door/mod.rs"]
+#[allow(unreachable_pub, dead_code, reason = "a library has it, too")]
+mod lying_door;
 mod made;
 mod messages;
 mod package;

@@ -13,12 +13,21 @@ fn founded(nodes: u8) -> Lab {
 
 #[test]
 fn authorizing_a_member_reports_neither_the_pool_nor_a_next_command() {
-    let lab = founded(2);
-    for (probation, expected) in
-        [(true, ": probation ended for lyon-r1-02\n"), (false, ": lyon-r1-02 authorized again\n")]
-    {
+    let lab = Lab::new(2);
+    assert_eq!(lab.qb(&["key", "new", "web", "--no-passphrase"]).code, 0);
+    let key = lab.qb(&["key", "export-public", "web"]).out;
+    // A browser's key admits a node on probation.
+    for args in [
+        &["node", "authorize", "lyon-r1-01", "-y"][..],
+        &["admin", "add-key", "mira", key.trim(), "--class", "browser", "--expires", "1d", "-y"],
+        &["--key", "web", "node", "authorize", "lyon-r1-02", "-y"],
+    ] {
+        let ran = lab.qb(args);
+        assert_eq!(ran.code, 0, "{ran:?}");
+    }
+    for expected in [": probation ended for lyon-r1-02\n", ": lyon-r1-02 authorized again\n"] {
         for node in &mut lab.site.lock().nodes {
-            (node.state, node.probation, node.no_vote) = (NodeState::Attached, probation, true);
+            (node.state, node.no_vote) = (NodeState::Attached, true);
         }
         let ran = lab.qb(&["node", "authorize", "lyon-r1-02", "-y"]);
         assert!(ran.err.ends_with(expected), "{ran:?}");

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt as _};
 use qb_cli::text::now;
@@ -130,11 +132,7 @@ impl FakeSite {
     fn apply(state: &mut State, action: &Action) {
         match action {
             Action::SiteFound { nodes } | Action::NodeAuthorize { nodes } => {
-                for node in state
-                    .nodes
-                    .iter_mut()
-                    .filter(|n| nodes.iter().any(|a| a.node == n.id && Some(a.knock) == n.knock))
-                {
+                for node in state.nodes.iter_mut().filter(|n| nodes.iter().any(|a| a.node == n.id)) {
                     node.state = NodeState::Pool;
                     node.generation = Generation(1);
                 }
@@ -224,6 +222,13 @@ impl Site for FakeSite {
     async fn bundles(&self) -> Answer<Vec<BundleView>> {
         Ok(self.lock().bundles.clone())
     }
+    async fn manifests(&self) -> Answer<Vec<ManifestView>> {
+        let view = |(digest, file): (&Digest, &Vec<u8>)| {
+            let head = &file[..file.len().min(qb_drivers::bundle::HEAD_BYTES)];
+            ManifestView { digest: *digest, head: STANDARD.encode(head) }
+        };
+        Ok(self.lock().files.iter().map(view).collect())
+    }
     async fn head(&self) -> Answer<Head> {
         Ok(self.head_of(&self.lock()))
     }
@@ -241,9 +246,17 @@ impl Site for FakeSite {
         let intent = Intent::parse(envelope.payload())
             .map_err(|e| Problem::refused("intent", e.to_string(), "sign it again"))?;
         let sig = <[u8; 64]>::try_from(envelope.signatures()[0].sig.as_slice()).unwrap();
-        let by = self.founders().into_iter().any(|k| verify(Purpose::Intent, envelope.payload(), &k, &sig));
-        assert!(by && intent.site == self.charter.site_id(), "signed by the founder, for this site");
         let mut state = self.lock();
+        let added = state.intents.iter().filter_map(|(earlier, _)| match &earlier.action {
+            Action::KeyAdd { key, .. } => Some(key.key),
+            _ => None,
+        });
+        let by = self
+            .founders()
+            .into_iter()
+            .chain(added)
+            .any(|k| verify(Purpose::Intent, envelope.payload(), &k, &sig));
+        assert!(by && intent.site == self.charter.site_id(), "signed by the founder, for this site");
         if state.log.is_some() {
             let view = crate::log::answer(&mut state, &envelope, &intent);
             state.intents.push((intent, view.clone()));

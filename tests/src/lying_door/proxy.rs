@@ -1,0 +1,174 @@
+//! The server between a client and a door: it records answers, replays them with one lie, and captures what is signed.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::lies::Lie;
+use super::wire::{Address, Connection, Message, splice};
+use super::{CAPTURED, signed};
+
+/// Identifies a request: its route, and the part of its body that does not differ from run to run.
+type RequestKey = (String, String);
+
+#[derive(Default)]
+pub(super) struct State {
+    /// Whether a check runs. Otherwise everything is forwarded.
+    pub(super) is_checking: bool,
+    pub(super) recorded: BTreeMap<RequestKey, Message>,
+    /// Changes that count as part of the honest answers.
+    pub(super) given: Vec<Lie>,
+    pub(super) lie: Option<Lie>,
+    pub(super) signed: Vec<Value>,
+    is_stopped: bool,
+}
+
+struct Shared {
+    door: Address,
+    state: Mutex<State>,
+}
+
+/// A proxy in front of a door. It stops listening when it is dropped.
+pub struct Proxy {
+    address: Address,
+    shared: Arc<Shared>,
+    listener: Option<JoinHandle<()>>,
+}
+
+impl Proxy {
+    /// Starts a proxy, which forwards everything unchanged outside [`Self::check`].
+    ///
+    /// # Errors
+    /// The address is in use.
+    pub fn start(listen: &Address, door: Address) -> Result<Self> {
+        let accept = listen.listen().with_context(|| format!("cannot listen at {listen:?}"))?;
+        let shared = Arc::new(Shared { door, state: Mutex::default() });
+        let server = Arc::clone(&shared);
+        let listener = thread::spawn(move || {
+            while let Some(mut client) = accept().ok().filter(|_| !server.state().is_stopped) {
+                let server = Arc::clone(&server);
+                // An error closes the connection, which the client reports.
+                thread::spawn(move || server.serve(&mut client));
+            }
+        });
+        Ok(Self { address: listen.clone(), shared, listener: Some(listener) })
+    }
+
+    /// The payloads that were captured in the current run.
+    pub fn signed(&self) -> Vec<Value> {
+        self.state().signed.clone()
+    }
+
+    /// Counts a file that the current run wrote as signed, if it is an envelope that was not sent as well.
+    pub fn capture(&self, file: &[u8]) {
+        let mut state = self.state();
+        let payload = signed::payload(file).filter(|payload| !state.signed.contains(payload));
+        state.signed.extend(payload);
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.shared.state()
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.state().is_stopped = true;
+        // The listener sees the flag after its next connection.
+        if let (Ok(_), Some(listener)) = (self.address.connect(), self.listener.take()) {
+            let _ = listener.join();
+        }
+        if let Address::Unix(path) = &self.address {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+/// The route of a request about sites, without the site's name, such as `GET /nodes`.
+fn route(request: &Message) -> Option<String> {
+    let (method, path) = request.start.split_once(' ')?;
+    let Some(below) = path.strip_prefix("/v1/sites")?.strip_prefix('/') else {
+        return Some(request.start.clone());
+    };
+    Some(format!("{method} /{}", below.split_once('/').map_or("", |(_, leaf)| leaf)))
+}
+
+fn body_key(body: &[u8]) -> String {
+    // A request for a plan contains a draft with a new id and time.
+    let draft = serde_json::from_slice::<Value>(body)
+        .ok()
+        .and_then(|request| serde_json::from_str::<Value>(request["payload"].as_str()?).ok());
+    match draft {
+        Some(intent) => intent["action"].to_string(),
+        None => qb_model::Digest(Sha256::digest(body).into()).to_string(),
+    }
+}
+
+impl State {
+    /// The answer to a request that the door must not get, or has answered before.
+    fn answer(&mut self, key: &RequestKey, request: &Message) -> Option<Message> {
+        if let Some(recorded) = self.recorded.get(key) {
+            let mut answer = recorded.clone();
+            self.lie.iter().for_each(|lie| lie.apply(&key.0, &mut answer));
+            return Some(answer);
+        }
+        // A publisher's key has signed this bundle, and the honest run did not send it.
+        let is_new_bundle = key.0 == "POST /bundles" && self.lie.is_some();
+        let payload = if is_new_bundle { json!({"bundle": key.1}) } else { signed::payload(&request.body)? };
+        self.signed.push(payload);
+        Some(Message::problem(422, "captured", CAPTURED))
+    }
+
+    /// Records the door's answer, and alters it for the client.
+    fn record(&mut self, key: &RequestKey, answer: &mut Message) {
+        self.given.iter().for_each(|given| given.apply(&key.0, answer));
+        self.recorded.insert(key.clone(), answer.clone());
+        self.lie.iter().for_each(|lie| lie.apply(&key.0, answer));
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn serve(&self, client: &mut Connection) -> Result<()> {
+        loop {
+            let mut request = Message::read_head(client)?;
+            request.read_body(client)?;
+            if request.header("upgrade").is_some() {
+                return splice(client, &request, self.door.connect()?);
+            }
+            let route = route(&request).filter(|_| self.state().is_checking);
+            let key = route.map(|route| (route, body_key(&request.body)));
+            if let Some(key) = &key {
+                let known = self.state().answer(key, &request);
+                if let Some(answer) = known {
+                    client.get_mut().write_all(&answer.as_answer())?;
+                    continue;
+                }
+                // Only a whole and uncompressed answer can be altered.
+                request.remove_header("accept-encoding");
+                request.remove_header("if-none-match");
+            }
+            let mut door = self.door.connect()?;
+            door.get_mut().write_all(&request.as_request())?;
+            let mut answer = Message::read_head(&mut door)?;
+            if answer.header("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
+                client.get_mut().write_all(&answer.as_stream())?;
+                io::copy(&mut door, client.get_mut())?;
+                return Ok(());
+            }
+            answer.read_body(&mut door)?;
+            if let Some(key) = &key {
+                self.state().record(key, &mut answer);
+            }
+            client.get_mut().write_all(&answer.as_answer())?;
+        }
+    }
+}
