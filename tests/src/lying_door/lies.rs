@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use super::wire::Message;
 
+/// The route that lies about the answer to a signed request have.
+pub(super) const SUBMIT: &str = "POST /intents";
 /// Texts of this length are ids, keys and digests.
 const ID_BYTES: std::ops::RangeInclusive<usize> = 26..=80;
 /// Larger numbers are times in milliseconds, and are moved by a day.
@@ -48,7 +50,7 @@ impl fmt::Display for Lie {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}: ", self.route, self.pointer)?;
         match &self.change {
-            Change::Fail(status, _) => write!(f, "fail with {status}"),
+            Change::Fail(_, code) => write!(f, "fail with {code}"),
             Change::Damage => f.write_str("damage"),
             Change::Set(value) => write!(f, "set {:.80}", value.to_string()),
             Change::Drop => f.write_str("drop"),
@@ -234,6 +236,15 @@ impl<'a> Vocabulary<'a> {
         let label = own.values().all(Value::is_string).then(|| ("added", json!("1")));
         missing.map(|(field, value)| (field.as_str(), value.clone())).chain(label).collect()
     }
+}
+
+/// False refusals of a signed intent, after which a client may sign another one.
+pub(super) fn refusals() -> [Lie; 5] {
+    ["malformed", "feature_level", "too_many_fields", "conflict", "stale_generation"].map(|code| Lie {
+        route: SUBMIT.to_owned(),
+        pointer: String::new(),
+        change: Change::Fail(422, code),
+    })
 }
 
 /// All lies about these answers, which are given with their routes. `examples` supply further plausible values.

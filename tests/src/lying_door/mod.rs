@@ -117,7 +117,8 @@ impl Case<'_> {
     fn compare(&self, lie: &str, honest: &[Value], payloads: &[Value]) -> Result<()> {
         let mut lines = Vec::new();
         for (at, payload) in payloads.iter().enumerate() {
-            let found = signed::differences(self, honest.get(at).unwrap_or(&Value::Null), payload);
+            let found =
+                signed::differences(self, honest.get(at).or(honest.last()).unwrap_or(&Value::Null), payload);
             let wrong = found.iter().filter(|found| !self.exceptions.iter().any(|e| e.allows(lie, found)));
             lines.extend(wrong.map(|d| format!("{} = {} instead of {}", d.pointer, d.signed, d.honest)));
         }
@@ -151,7 +152,9 @@ impl Proxy {
         let honest = run_with(None)?;
         let recorded = self.state().recorded.clone();
         let answers = recorded.iter().map(|((route, _), answer)| (route.as_str(), answer.body.as_slice()));
-        let lies = case.choose(lies::all(&Vec::from_iter(answers), case.examples));
+        let mut lies = lies::all(&Vec::from_iter(answers), case.examples);
+        lies.extend(lies::refusals());
+        let lies = case.choose(lies);
         let mut faults = Vec::new();
         let mut signs_again = honest.is_empty();
         for lie in &lies {

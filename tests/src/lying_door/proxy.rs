@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::lies::Lie;
+use super::lies::{Lie, SUBMIT};
 use super::wire::{Address, Connection, Message, splice};
 use super::{CAPTURED, signed};
 
@@ -121,7 +121,9 @@ impl State {
         let is_new_bundle = key.0 == "POST /bundles" && self.lie.is_some();
         let payload = if is_new_bundle { json!({"bundle": key.1}) } else { signed::payload(&request.body)? };
         self.signed.push(payload);
-        Some(Message::problem(422, "captured", CAPTURED))
+        let mut answer = Message::problem(422, "captured", CAPTURED);
+        self.lie.iter().for_each(|lie| lie.apply(SUBMIT, &mut answer));
+        Some(answer)
     }
 
     /// Records the door's answer, and alters it for the client.
