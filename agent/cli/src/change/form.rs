@@ -4,8 +4,9 @@
 //! effect, and the whole object is built from verified values.
 
 use qb_model::action::Action;
-use qb_model::fields;
+use qb_model::fields::{self, ObjectId};
 use qb_model::intent::{Intent, ObjectRef};
+use qb_model::proofs::verified::SignedOrder;
 use qb_model::trust::revocation;
 use qb_portal::view::IntentView;
 
@@ -18,11 +19,13 @@ use crate::proof::verified::{Need, Snapshot};
 /// How often a whole object is built again while others change other fields of it.
 const REBUILDS: usize = 8;
 
-/// Whether a refusal with this code means that the site needs the whole object in place of this action.
-fn needs_whole(site: &Snapshot, action: &Action, code: &str) -> bool {
-    // A relay of 0.2.0 cannot read the action, whatever the level of the site.
-    let is_too_old = code == "malformed" || (code == "feature_level" && site.level < fields::LEVEL);
-    !action.named_fields().is_empty() && (is_too_old || code == "too_many_fields")
+/// A site runs out of room for the names of an object's fields only far above this number.
+const MANY_FIELDS: usize = 128;
+
+/// The orders that changed the object of an action, oldest first.
+fn history<'a>(site: &'a Snapshot, action: &Action) -> &'a [SignedOrder] {
+    let object = ObjectId::of(action).and_then(|object| site.objects.get(&object));
+    object.map(|object| object.history.as_slice()).unwrap_or_default()
 }
 
 /// The present values of the fields that an action names.
@@ -36,6 +39,19 @@ fn named_values(site: &Snapshot, action: &Action) -> fields::Values {
 }
 
 impl Session<'_> {
+    /// Whether a refusal with this code can mean that the site needs the whole object in place of this action.
+    fn needs_whole(&self, site: &Snapshot, action: &Action, code: &str) -> bool {
+        let names = history(site, action).iter().map(|order| order.action.named_fields().len());
+        match code {
+            _ if action.named_fields().is_empty() => false,
+            "feature_level" => site.level < fields::LEVEL,
+            // A relay of 0.2.0 cannot read the action, whatever the level of the site.
+            "malformed" => site.level < fields::LEVEL || self.at_relay(),
+            "too_many_fields" => names.sum::<usize>() > MANY_FIELDS,
+            _ => false,
+        }
+    }
+
     /// Signs and sends the intent of a confirmed change. If a whole object collides with a change of other fields, it is
     /// built again, since the difference that the user confirmed is still the same.
     pub(super) async fn send_change(
@@ -46,7 +62,7 @@ impl Session<'_> {
         site: &Snapshot,
     ) -> Result<IntentView, CliError> {
         let mut sent = self.sign_and_send(&intent).await;
-        if sent.as_ref().is_err_and(|error| needs_whole(site, &intent.action, code(error))) {
+        if sent.as_ref().is_err_and(|error| self.needs_whole(site, &intent.action, code(error))) {
             intent = self.whole_intent(change, author, site)?;
             sent = self.sign_and_send(&intent).await;
         }
@@ -85,7 +101,7 @@ impl Session<'_> {
         }
         // Ask before signing: a relay keeps an intent that the site cannot read until it expires.
         let is_readable = match self.plan(&intent).await {
-            Ok(plan) => !plan.rejected.is_some_and(|no| needs_whole(site, &intent.action, &no.code)),
+            Ok(plan) => !plan.rejected.is_some_and(|no| self.needs_whole(site, &intent.action, &no.code)),
             Err(error) => !self.at_relay() && !matches!(error.exit, Exit::Usage | Exit::Refused),
         };
         if is_readable { Ok(intent) } else { self.whole_intent(change, author, site) }
@@ -93,6 +109,13 @@ impl Session<'_> {
 
     /// The intent that sets the whole object: the verified values with the changed fields.
     fn whole_intent(&self, change: &Change, author: &Author, site: &Snapshot) -> Result<Intent, CliError> {
+        let held = site.held_fields_besides(&change.action);
+        if !held.is_empty() {
+            let held = crate::text::clean(&held.join(", "));
+            let text =
+                format!("This would also sign {held}, which a compromised key set. Nothing was changed.");
+            return Err(CliError::refused(text).remedy("name these in the same command, or: qb admin review"));
+        }
         let action = fields::whole(site.current(&change.action), &change.action)
             .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         // Older agents notice a concurrent change of labels by the generation.

@@ -271,6 +271,19 @@ fn an_epoch_by_a_removed_owner_is_noticed() {
 }
 
 #[test]
+fn held_fields_that_a_whole_set_would_take_over_are_found() {
+    let mut site = busy_site();
+    site.must("olga", options(&[("a", "1")]), &[OLGA]);
+    site.must("opal", options(&[("a", "1"), ("mirror", "stolen")]), &[OPAL]);
+    let stolen =
+        Action::KeyRevoke { admin: name("opal"), key: public(OPAL), reason: RevokeReason::Compromised };
+    site.must("olga", stolen, &[OLGA]);
+    let known = folded(&site);
+    assert_eq!(known.held_fields_besides(&set(&options(&[]), "b", Some("1"))), ["mirror"]);
+    assert!(known.held_fields_besides(&set(&options(&[]), "mirror", None)).is_empty());
+}
+
+#[test]
 fn an_altered_record_is_refused() {
     let mut site = busy_site();
     enter_by_token(&mut site, 110);

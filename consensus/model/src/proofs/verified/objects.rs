@@ -8,7 +8,7 @@ use super::parts::as_json;
 use super::{Origin, SignedOrder, VerifiedNode, VerifiedSite};
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::orders::action::{Action, Label, Standing, Taint};
-use crate::orders::fields::{self, ObjectId};
+use crate::orders::fields::{self, ObjectId, Reversal};
 
 /// The length from which the history of an object is shortened.
 const HISTORY: usize = 16;
@@ -108,6 +108,20 @@ impl VerifiedSite {
             Some(Action::ClusterLabel { labels, taints, .. }) => (labels.as_slice(), taints.as_slice()),
             _ => (&[], &[]),
         }
+    }
+
+    /// The fields of a setting that are on hold and that an action does not name. A whole set would put them in force.
+    pub fn held_fields_besides(&self, action: &Action) -> Vec<String> {
+        let id = ObjectId::of(action).filter(|id| matches!(id, ObjectId::Setting(_)));
+        let orders = id.and_then(|id| self.objects.get(&id)).into_iter().flat_map(|object| &object.history);
+        let mut history = Vec::from_iter(orders.map(|order| (&order.action, self.is_held(&order.origin))));
+        // Whoever signed a whole set later has accepted the values in it.
+        let accepted =
+            history.iter().rposition(|(action, is_held)| !is_held && action.named_fields().is_empty());
+        history.drain(..accepted.unwrap_or(0));
+        let Some(Reversal::Fields(held)) = fields::reversal(&history) else { return Vec::new() };
+        let changed = held.into_iter().filter(|one| one.old != one.new).map(|one| one.field);
+        changed.filter(|field| !action.named_fields().contains(field)).collect()
     }
 
     /// Drops the objects and tokens that have expired at this log time.
