@@ -90,6 +90,8 @@ pub(super) struct Review {
     pub(super) scope: Scope,
     /// Keys and tokens come first, since they allow further changes.
     pub(super) findings: Vec<Finding>,
+    /// A reversal also names the kept fields of its object, since a site with older agents is sent the whole object.
+    signed_fields: BTreeMap<Option<ObjectId>, Changes>,
 }
 
 impl Review {
@@ -103,12 +105,12 @@ impl Review {
         for finding in findings.iter_mut().filter(|finding| scope.keeps(&finding.item)) {
             finding.decision = Decision::Keep("as requested");
         }
-        Ok(Self { scope, findings })
+        Ok(Self { signed_fields: settings::signed_fields(site, &scope), scope, findings })
     }
 
     /// The actions that revert the findings. The fields of one object change together, since they may depend on each other.
     pub(super) fn reversals(&self) -> Result<Vec<Action>, CliError> {
-        let mut by_object = BTreeMap::<Option<ObjectId>, Changes>::new();
+        let mut by_object = self.signed_fields.clone();
         for finding in &self.findings {
             if let Decision::RevertField(like, field, value) = &finding.decision {
                 by_object.entry(ObjectId::of(like)).or_default().insert(field.clone(), value.clone());

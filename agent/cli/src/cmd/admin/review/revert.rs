@@ -7,7 +7,7 @@ use qb_model::fields;
 use qb_model::intent::Intent;
 
 use super::findings::{Decision, Review, Scope, selects};
-use super::{Report, ReviewArgs, is_reviewed};
+use super::{Report, ReviewArgs, is_reviewed, settings};
 use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::context::session::Session;
@@ -45,7 +45,8 @@ pub(in crate::cmd::admin) async fn run(session: &mut Session<'_>, args: &RevertA
     if scope.keys.is_empty() {
         return report.print(&ctx.out);
     }
-    check_keep(&Review::of(&site, &all)?, &args.keep)?;
+    let items = Review::of(&site, &all)?.findings.into_iter().map(|finding| finding.item);
+    check_keep(&Vec::from_iter(items.chain(settings::field_items(&site))), &args.keep)?;
     if ctx.globals.plan.is_some() {
         return report.print(&ctx.out);
     }
@@ -80,9 +81,8 @@ pub(in crate::cmd::admin) async fn run(session: &mut Session<'_>, args: &RevertA
 }
 
 /// A mistyped `--keep` would revert what was meant to stay.
-fn check_keep(review: &Review, keep: &[String]) -> Result<(), CliError> {
-    let is_unknown =
-        |keep: &&String| *keep != "all" && !review.findings.iter().any(|one| selects(keep, &one.item));
+fn check_keep(items: &[String], keep: &[String]) -> Result<(), CliError> {
+    let is_unknown = |keep: &&String| *keep != "all" && !items.iter().any(|item| selects(keep, item));
     keep.iter().find(is_unknown).map_or(Ok(()), |keep| {
         Err(CliError::usage(format!("--keep {} matches nothing that can be reverted.", clean(keep)))
             .remedy("qb admin review"))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use qb_model::action::Action;
-use qb_model::fields::{self, ObjectId, Reversal};
+use qb_model::fields::{self, Changes, ObjectId, Reversal};
 use qb_model::proofs::verified::{Origin, VerifiedObject, VerifiedSite};
 use qb_model::{Name, NodeId, sentence};
 
@@ -151,6 +151,32 @@ fn field_origins(object: &VerifiedObject) -> BTreeMap<String, &Origin> {
         value = fields::merge(value.as_ref(), &order.action);
     }
     origins
+}
+
+/// The present values of the fields of settings that the keys changed last.
+pub(super) fn signed_fields(site: &VerifiedSite, scope: &Scope) -> BTreeMap<Option<ObjectId>, Changes> {
+    let mut all = BTreeMap::new();
+    for (id, object) in site.objects.iter().filter(|(id, _)| matches!(id, ObjectId::Setting(_))) {
+        let values = object.value.as_ref().map(fields::values).unwrap_or_default();
+        let signed = field_origins(object).into_iter().filter(|(_, origin)| scope.has_signed(origin));
+        all.insert(
+            Some(id.clone()),
+            signed.map(|(field, _)| (field.clone(), values.get(&field).cloned())).collect(),
+        );
+    }
+    all
+}
+
+/// The names for `--keep` of all fields that anybody has changed. An interrupted run may have confirmed some already.
+pub(super) fn field_items(site: &VerifiedSite) -> Vec<String> {
+    let mut all = Vec::new();
+    for (id, object) in &site.objects {
+        if let Some(value) = object.value.as_ref().filter(|value| fields::is_divisible(value)) {
+            let item = item_name(site, id, value);
+            all.extend(field_origins(object).keys().map(|field| format!("{item}/{field}")));
+        }
+    }
+    all
 }
 
 /// The intents that the present settings rest on. A hold on one of them suspends or restricts its setting.
