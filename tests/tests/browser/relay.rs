@@ -281,7 +281,7 @@ fn two_heads(s: &mut Second, url: &str) -> Result<()> {
     s.f.browser.picture(&pictures().join("split.png"))?;
     s.f.browser.press("gc")?;
     s.f.browser.click(SOON, "button", "Create a cluster")?;
-    s.f.browser.shows(SOON, "This door shows another history")?;
+    s.f.browser.shows(SOON, "contradicts the one that this browser saw before")?;
     ensure!(!may_sign(&s.f.browser)?, "it can be signed over two heads");
     s.f.browser
         .js("localStorage.setItem('qb.seen.' + arguments[0], window.__seen)", &[json!(s.id.to_string())])?;

@@ -1,6 +1,7 @@
 //! Generates the web pages' table of actions: their types, forms, rights and sentence templates.
 
 use qb_model::action::{ActionClass, KeyRule};
+use qb_model::alerts::Rule;
 use qb_model::limits::PAYLOAD_BYTES;
 use qb_model::orders::registry::{Description, Shape};
 
@@ -112,6 +113,22 @@ fn sentence(order: &Description, template: &str) -> String {
     format!("  '{name}': ({parameter}) => {if_empty}{},\n", filled(template))
 }
 
+/// The values that `alert.threshold` replaces. A form starts with them, so they must not come from a door.
+fn default_thresholds() -> String {
+    let rows = joined(Rule::all().map(Rule::entry), "", |entry| {
+        joined(entry.thresholds, "", |(default, unit)| {
+            let critical = default.critical.map_or_else(|| "null".to_owned(), |value| value.to_string());
+            format!(
+                "  '{}': {{ warning: {}, critical: {critical}, unit: {unit:?} }},\n",
+                entry.code, default.warning
+            )
+        })
+    });
+    format!(
+        "\nexport const DEFAULT_THRESHOLDS: Record<string, Thresholds & {{ unit: string }}> = {{\n{rows}}};\n"
+    )
+}
+
 pub(super) fn module(orders: &[Description], types: &[(&str, &Shape)]) -> String {
     let types = joined(types, "", |(name, shape)| {
         let (of, form) = definition(shape);
@@ -131,7 +148,8 @@ pub(super) fn module(orders: &[Description], types: &[(&str, &Shape)]) -> String
         + &list("BROWSER_SET", |class| class.keys != KeyRule::Lasting)
         + &list("ON_TRUST", |class| class.trust)
         + &list("NAMES_TRUST", |class| class.names_trust)
-        + &list("REMOVALS", |class| class.removal);
+        + &list("REMOVALS", |class| class.removal)
+        + &default_thresholds();
     format!(
         "{HEAD}\n{types}\nexport interface Actions {{\n{actions}}}\n\nconst FORMS: Record<ActionName, Form> = {{\n{forms}}};\n\n\
          {lists}\nexport const templates = (words: Words) => ({{\n{templates}}});\n"

@@ -1,29 +1,22 @@
-// The dialog that creates a cluster: which fields it has for which driver, and what is left alone. And labels.
+// The dialog that creates a cluster: which fields it has for which driver, and what is left alone.
 
 import './window.ts';
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
-import { Create, preferred, relabel } from '../src/dialogs/create.tsx';
+import { preferred } from '../src/dialogs/create.tsx';
 import { base64url, text } from '../src/signed/bytes.ts';
 import { toPayload, type Intent } from '../src/signed/intent.ts';
 import { siteText } from '../src/signed/names.ts';
 import { chosen, readSettings } from '../src/signed/settings.ts';
-import { data, SiteData } from '../src/state/data.ts';
+import { filled, siteAfter } from './history.ts';
 
 const digest = base64url(new Uint8Array(32).fill(4));
 
 const shown = (driver: string): string => {
-  const d = new SiteData('lyon');
-  d.bundles.value.value = [{ digest, name: driver, version: '1.36.2', size: 1, publisher: 'acme' }];
-  d.bundles.at.value = Date.now();
-  d.clusters.value.value = [];
-  d.clusters.at.value = Date.now();
-  data.value = d;
-  const html = render(createElement(Create, {}));
-  data.value = null;
-  return html;
+  const { left, command } = filled(siteAfter(), { kind: 'create' }, [{ digest, driver, version: '1.36.2', publisher: 'acme' }]);
+  return render(createElement('div', {}, left, command));
 };
 
 test('networks and endpoint are asked for where there are any, folded', () => {
@@ -63,20 +56,8 @@ test('what is left alone, or typed as it is, is not signed', () => {
   assert.match(create({ pods: '10.8.0.1/20', services: '', endpoints: '' }), /write 10.8.0.0\/20$/);
 });
 
-test('labels are signed over the node that their text was made from', () => {
-  const n = { id: digest, labels: ['a=1', 'b=2'], generation: 7 };
-  const made = relabel(n, 'a=1\nc=3\n');
-  assert.deepEqual(made.change, {
-    action: { 'node.label': { node: digest, labels: [{ key: 'a', value: '1' }, { key: 'c', value: '3' }] } },
-    expect: [{ object: `node/${digest}`, generation: 7 }],
-  });
-  assert.deepEqual(made.gone, ['b']);
-  assert.deepEqual([relabel(n, 'b=2\na=1').change, relabel(n, 'b=2\na=1').fault], [null, null]);
-  assert.equal(relabel(n, 'a=1\na=2').fault, 'A key appears twice');
-});
-
 test('Kubernetes comes first where a machine can run it', () => {
-  const bundle = (name: string, version: string) => ({ digest: `${name}${version}`, name, version, size: 1, publisher: 'acme' });
+  const bundle = (name: string, version: string) => ({ digest: `${name}${version}`, driver: name, version, publisher: 'acme' });
   const all = [bundle('rehearsal', '1.36.2'), bundle('kubeadm', '1.9.8'), bundle('kubeadm', '1.35.10'), bundle('kubeadm', '1.35.8')];
   const of = (executor: string | null, state: 'pool' | 'waiting') => preferred(all, [{ executor, state }])?.digest;
   assert.equal(of('0.2.0', 'pool'), 'kubeadm1.35.10');

@@ -214,7 +214,7 @@ test('a chain of records: walked, and refused where it is broken', async () => {
     const head = await nextHead(chain.head, 3, 6, digest, code, generation);
     return new Uint8Array([...varint(3), ...varint(6), ...digest, ...outcome, 0, 0, ...head]);
   };
-  await assert.rejects(chain.step(await bare([1, 0, 1], 1, 1)), /digest/);
+  await assert.rejects(chain.step(await bare([1, 0, 1], 1, 1)), /does not keep its signed bytes/);
   assert.equal((await chain.step(await bare([1, 2, 7], 3, 0))).intent, null);
   assert.notEqual(COMMAND, TICK);
 });

@@ -176,7 +176,8 @@ test('order holds still: gone rows leave, new ones come last, and it is said', (
 
 test('the way back of what was signed is another plan', () => {
   const node = 'A'.repeat(43);
-  assert.deepEqual(undoOf({ 'cluster.attach': { cluster: 'c', placement: { explicit: { nodes: [{ node, role: 'worker' }] } } } })?.dialog, { kind: 'detach', cluster: 'c', nodes: [node] });
-  assert.deepEqual(undoOf({ 'cluster.detach': { cluster: 'c', nodes: [node] } })?.dialog, { kind: 'attach', cluster: 'c', nodes: [node] });
-  assert.equal(undoOf({ 'node.authorize': { nodes: [{ node, host: 'a', knock: node }] } }), null);
+  const before = { node: (id: string) => ({ id, name: 'a', probation: false, cluster: 'c', role: 'control-plane' as const }) };
+  assert.deepEqual(undoOf({ 'cluster.attach': { cluster: 'c', placement: { explicit: { nodes: [{ node, role: 'worker' }] } } } }, before)?.dialog, { kind: 'detach', cluster: 'c', nodes: [{ id: node, name: 'a' }] });
+  assert.deepEqual(undoOf({ 'cluster.detach': { cluster: 'c', nodes: [node] } }, before)?.dialog, { kind: 'attach', cluster: 'c', nodes: [{ id: node, name: 'a' }], roles: { [node]: 'control-plane' } });
+  assert.equal(undoOf({ 'node.authorize': { nodes: [{ node, host: 'a', knock: node }] } }, before), null);
 });

@@ -1,8 +1,8 @@
 // As much of a browser as the modules of the page ask for when they are loaded. Imported first.
 
-const store = (): Pick<Storage, 'getItem' | 'setItem' | 'removeItem'> => {
+const store = (): Pick<Storage, 'getItem' | 'setItem' | 'removeItem' | 'clear'> => {
   const kept = new Map<string, string>();
-  return { getItem: (k) => kept.get(k) ?? null, setItem: (k, v) => void kept.set(k, v), removeItem: (k) => void kept.delete(k) };
+  return { clear: () => kept.clear(), getItem: (k) => kept.get(k) ?? null, setItem: (k, v) => void kept.set(k, v), removeItem: (k) => void kept.delete(k) };
 };
 
 const interval = globalThis.setInterval;

@@ -26,7 +26,7 @@ export function Search() {
   const open = (what: NonNullable<typeof dialog.value>) => () => (dialog.value = what);
   const all: Found[] = [
     ...pageItems().map((i) => ({ what: i.word, note: i.key ? `page, g ${i.key}` : 'page', act: to(pageHref(i.page)) })),
-    ...(waiting.length > 0 ? [{ what: `authorize ${plural(waiting.length, 'waiting machine')}`, note: 'command', act: open({ kind: 'authorize', nodes: waiting.map((n) => n.id) }) }] : []),
+    ...(waiting.length > 0 ? [{ what: `authorize ${plural(waiting.length, 'waiting machine')}`, note: 'command', act: open({ kind: 'authorize', nodes: waiting }) }] : []),
     { what: 'create a cluster', note: 'command', act: open({ kind: 'create' }) },
     ...clusters.flatMap((c) => [
       { what: c.name, note: `cluster, ${c.state}`, act: to(sitePath('clusters', c.name)) },

@@ -12,38 +12,33 @@ import { author, cannotSign, through } from '../state/session.ts';
 import { undo, undoOf } from '../state/undo.ts';
 import { useReceiptCheck } from '../state/receipt.ts';
 import { terminal } from '../state/terminal.ts';
-import { draft, send, type Change, type Draft, type Progress } from '../state/sign.ts';
+import { draft, send, wholeSet, type Draft, type Progress } from '../state/sign.ts';
 import { age, duration, plural, shortHash } from '../state/format.ts';
 import { text } from '../signed/bytes.ts';
-import { actionName } from '../signed/intent.ts';
+import { baseName } from '../signed/intent.ts';
 import { sentence, verb } from '../signed/sentence.ts';
 import { visible } from '../signed/strict.ts';
-import { Icon, type IconName } from '../ui/icons.tsx';
+import { Icon } from '../ui/icons.tsx';
 import { Bytes } from '../ui/bytes.tsx';
 import { Cmd, Findings, Ident, Link, ProblemCard, Rehearsal, Remedy, roleWord, Status } from '../ui/parts.tsx';
+import { Differences } from '../ui/differences.tsx';
+import type { VerifiedSite } from '../signed/site.ts';
+import type { FormView } from './form.ts';
 import { close, Frame } from './frame.tsx';
 
 const DEBOUNCE_MS = 150;
 /** A new plan must be seen before it can be signed. */
 const IDLE_MS = 1_000;
 const REFRESH_MS = 5 * 60_000;
+/** The codes with which sites and relays refuse an order of a later release. */
+const UNKNOWN_ORDER = ['bad_field', 'feature_level', 'malformed'];
 
-export interface SignProps {
-  title: string;
-  icon: IconName;
-  /** Null while the choices make no change yet. */
-  change: Change | null;
-  /** Why the choices cannot be signed as they are. */
-  blocked?: string | null;
-  command: string;
-  left: ComponentChildren;
-  /** Shown above the plan. */
-  warn?: ComponentChildren;
-  /** Where to go on after it was accepted. */
-  follow?: [string, string] | null;
-  danger?: boolean;
-  /** Hears each new plan. */
-  planned?: (plan: PlanView) => void;
+interface SignProps extends FormView {
+  site: VerifiedSite;
+  /** Verifies the site anew. */
+  reload: () => void;
+  /** Called with each new plan. */
+  planned: (plan: PlanView) => void;
 }
 
 const ANNOUNCEMENTS: Record<IntentState, string> = {
@@ -159,12 +154,16 @@ function Outcome({ progress, made, follow }: { progress: Progress; made: Draft; 
   );
 }
 
-export function SignDialog({ title, icon, change, blocked, command, left, warn, follow, danger, planned }: SignProps) {
+export function SignDialog({ title, icon, change: typed, blocked, command, left, warn, follow, danger, site, reload, planned }: SignProps) {
+  const [wantsWhole, setWantsWhole] = useState(false);
+  const whole = typed && wholeSet(site, typed);
+  const change = (wantsWhole && whole) || typed;
   const d = data.value;
   const [made, setMade] = useState<Draft | null>(null);
   const [problem, setProblem] = useState<Problem | null>(null);
   const [planning, setPlanning] = useState(false);
-  const [ready, setReady] = useState(false);
+  // The change whose plan has been shown for long enough. After a keystroke, the draft is of an older one.
+  const [readyFor, setReadyFor] = useState<string | null>(null);
   const [bytes, setBytes] = useState(false);
   const [progress, setProgress] = useState<Progress | null>(null);
   const [turn, setTurn] = useState(0);
@@ -190,15 +189,15 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
     const mine = ++generation.current;
     const run = (): void => {
       setPlanning(true);
-      setReady(false);
-      draft(d, change).then(
+      setReadyFor(null);
+      draft(d, site, change).then(
         (next) => {
           if (mine !== generation.current) return;
           setMade(next);
-          planned?.(next.plan);
+          planned(next.plan);
           setProblem(null);
           setPlanning(false);
-          setTimeout(() => mine === generation.current && setReady(true), IDLE_MS);
+          setTimeout(() => mine === generation.current && setReadyFor(wanted), IDLE_MS);
         },
         (e: unknown) => {
           if (mine !== generation.current) return;
@@ -214,13 +213,12 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
       clearTimeout(timer);
       clearInterval(refresh);
     };
-  }, [d, wanted, who, turn, signed]);
+  }, [d, site, wanted, who, turn, signed]);
 
   if (!d) return null;
   // While it is on its way, the choices stay as they were.
   if (!busy) shown.current = { left, command, title, follow };
-  const names = { host: (id: string) => d.nodes.value.value?.find((n) => n.id === id)?.name ?? null };
-  const stop = made ? cannotSign(actionName(made.intent.action)) : cannotSign(change ? actionName(change.action) : 'node.label');
+  const stop = made ? cannotSign(baseName(made.intent.action)) : cannotSign(change ? baseName(change.action) : 'node.label');
   const rejected = made?.plan.rejected ?? null;
   const errors = made?.plan.findings.filter((f) => f.severity === 'error').length ?? 0;
   const key = terminal.value ? { public: terminal.value.signer.key, fingerprint: terminal.value.signer.fingerprint } : browserKey.value;
@@ -230,14 +228,16 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
     void send(d, made, (p) => {
       setProgress(p);
       if (p.step === 'answered') say(ANNOUNCEMENTS[p.view.state]);
-      if (p.step === 'answered' && (p.view.state === 'doing' || p.view.state === 'done')) undo.value = undoOf(made.intent.action);
+      if (p.step === 'answered' && (p.view.state === 'doing' || p.view.state === 'done')) undo.value = undoOf(made.intent.action, made.site);
     });
   };
   const retry = (): void => {
     setProgress(null);
-    setReady(false);
+    setReadyFor(null);
     setTurn(turn + 1);
+    reload();
   };
+  const refusal = progress?.step === 'failed' ? progress.problem.type : progress?.step === 'answered' ? progress.view.reason : problem?.type;
   const button = made ? `Sign and ${verb(made.intent.action)}` : 'Sign';
   return (
     <Frame title={shown.current.title} icon={icon} note="Nothing changes until you sign">
@@ -250,13 +250,20 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
         <div class={planning ? 'r dimmed' : 'r'} aria-busy={planning}>
           {warn}
           {progress && made ? <Outcome progress={progress} made={made} follow={shown.current.follow} /> : null}
+          {whole && !wantsWhole && UNKNOWN_ORDER.includes(refusal ?? '') ? (
+            <div class="fld">
+              <p class="bottom">A site with older or unreachable agents cannot change single values. You can sign the whole set instead: the other values come from its signed history.</p>
+              <button type="button" class="btn" onClick={() => { setWantsWhole(true); retry(); }}>Plan the whole set</button>
+            </div>
+          ) : null}
+          {made ? <Differences rows={made.site.difference(made.intent.action)} /> : null}
           <div class="row between">
-            <span class="lbl">Plan</span>
+            <span class="lbl">Plan, as this door reports it</span>
             {made ? <span class="faint">computed {age(now.value - made.at)} ago at audit entry {made.plan.head.index}</span> : null}
           </div>
-          {problem ? <ProblemCard problem={problem} retry={() => setTurn(turn + 1)} /> : null}
+          {problem ? <ProblemCard problem={problem} retry={retry} /> : null}
           {made ? <Plan plan={made.plan} key={made.digest} /> : problem ? null : <p class="muted">{change ? 'Loading the plan from the site.' : (blocked ?? 'Fill in the form to see the plan.')}</p>}
-          {rejected ? <ProblemCard problem={{ ...rejected, title: 'The site would reject this' }} /> : null}
+          {rejected ? <ProblemCard problem={{ ...rejected, title: 'The site would reject this' }} retry={retry} /> : null}
           {bytes && made ? <Bytes text={text(made.payload)} /> : null}
         </div>
       </div>
@@ -266,8 +273,9 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
             {key && person ? <Ident of={key.public} big /> : <span class="noid"><Icon name="key-round" /></span>}
             <div class="grow">
               <div>
-                <b>{stop ? 'To be signed:' : 'You sign:'}</b> {visible(sentence(made.intent.action, names))} on site {d.name}
+                <b>{stop ? 'To be signed:' : 'You sign:'}</b> {visible(sentence(made.intent.action, made.site))} on site {d.name}
               </div>
+              {blocked && !signed ? <div class="t-act">{blocked}</div> : null}
               <div class="sub2">
                 {stop ? (
                   <span class="t-act">{stop}</span>
@@ -293,7 +301,7 @@ export function SignDialog({ title, icon, change, blocked, command, left, warn, 
             ) : stop ? (
               key && author.value ? null : <Link to={sitePath('keys')} class="btn p">Add key</Link>
             ) : (
-              <button type="button" class={danger ? 'btn p dzp' : 'btn p'} disabled={!made || !ready || planning || Boolean(blocked)} title={blocked ?? ''} onClick={sign}>
+              <button type="button" class={danger ? 'btn p dzp' : 'btn p'} disabled={!made || readyFor !== wanted || made.site !== site || planning || Boolean(blocked)} title={blocked ?? ''} onClick={sign}>
                 <Icon name="file-signature" />
                 {button}
               </button>

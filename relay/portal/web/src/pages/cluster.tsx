@@ -202,7 +202,7 @@ function Members({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
               </td>
               <td>{m.done === 'none' ? '' : m.done}</td>
               <td class="num">
-                <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'detach', cluster: c.name, nodes: [m.node] })}>Detach</button>
+                <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'detach', cluster: c.name, nodes: [{ id: m.node, name: m.host }] })}>Detach</button>
               </td>
             </tr>
           );

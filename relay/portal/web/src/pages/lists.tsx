@@ -15,6 +15,7 @@ import type { ActionName } from '../signed/intent.ts';
 import { sentence } from '../signed/sentence.ts';
 import { visible } from '../signed/strict.ts';
 import { Bytes } from '../ui/bytes.tsx';
+import { Differences } from '../ui/differences.tsx';
 import { Chip, Cmd, Empty, Link, Loading, PageHead, ProblemCard, Remedy, Stale, Status, Time, type Tone } from '../ui/parts.tsx';
 import { EventRow } from './site.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
@@ -49,11 +50,12 @@ function Approve({ i }: { i: IntentView }) {
   return (
     <div class="ind">
       {problem ? <ProblemCard problem={problem} /> : null}
+      {open ? <Differences rows={open.site.difference(open.intent.action)} /> : null}
       {open ? <Bytes text={text(open.envelope.payload)} /> : null}
       {open ? (
-        <button type="button" class="btn p" disabled={busy} onClick={() => void sign(open)}>{busy && terminal.value ? 'Waiting for your answer at the terminal' : 'Sign'}: {visible(sentence(open.intent.action, { host: (id) => d.nodes.value.value?.find((n) => n.id === id)?.name ?? null }))}</button>
+        <button type="button" class="btn p long" disabled={busy} onClick={() => void sign(open)}>{busy && terminal.value ? 'Waiting for your answer at the terminal' : 'Sign'}: {visible(sentence(open.intent.action, open.site))}, ordered by {open.intent.by}</button>
       ) : (
-        <button type="button" class="btn" onClick={() => void read(d, i.digest).then(setOpen, (e: unknown) => setProblem(asProblem(e)))}>Read and sign</button>
+        <button type="button" class="btn" onClick={() => void read(d, i).then(setOpen, (e: unknown) => setProblem(asProblem(e)))}>Read and sign</button>
       )}
       {command}
     </div>

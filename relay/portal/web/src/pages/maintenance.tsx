@@ -33,7 +33,7 @@ function Healing({ view }: { view: HealingView }) {
           </dl>
           <div class="row wrap gap">
             {isOn || view.paused ? <Opens what={{ kind: 'pause-healing', paused: !view.paused }}>{view.paused ? 'Resume healing' : 'Pause healing'}</Opens> : null}
-            <Opens what={{ kind: 'healing', now: view }}>Edit healing policy</Opens>
+            <Opens what={{ kind: 'healing' }}>Edit healing policy</Opens>
           </div>
         </div>
       </Card>
@@ -71,7 +71,7 @@ const Policy = ({ view }: { view: MaintenancePolicyView }) => (
         <dd>{view.drain_upgrades ? 'drain each node first' : 'do not drain nodes'}</dd>
       </dl>
       <div class="row wrap gap">
-        <Opens what={{ kind: 'maintenance', now: view }}>Edit maintenance policy</Opens>
+        <Opens what={{ kind: 'maintenance' }}>Edit maintenance policy</Opens>
       </div>
     </div>
   </Card>

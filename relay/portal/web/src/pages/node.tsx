@@ -179,25 +179,25 @@ export function NodePage({ name }: { name: string }) {
         }
       >
         {n.state === 'waiting' && site?.founded ? (
-          <button type="button" class="btn p" data-key="a" onClick={() => (dialog.value = { kind: 'authorize', nodes: [n.id] })}>
+          <button type="button" class="btn p" data-key="a" onClick={() => (dialog.value = { kind: 'authorize', nodes: [n] })}>
             <Icon name="pen-line" />
             Authorize 1 node
           </button>
         ) : null}
         {n.state === 'pool' && d.clusters.value.value?.[0] ? (
-          <button type="button" class="btn p" data-key="t" onClick={() => (dialog.value = { kind: 'attach', cluster: d.clusters.value.value?.[0]?.name ?? '', nodes: [n.id] })}>
+          <button type="button" class="btn p" data-key="t" onClick={() => (dialog.value = { kind: 'attach', nodes: [n] })}>
             <Icon name="plug" />
             Attach
           </button>
         ) : null}
         {n.state === 'attached' && n.cluster ? (
-          <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'detach', cluster: n.cluster ?? '', nodes: [n.id] })}>
+          <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'detach', cluster: n.cluster ?? '', nodes: [n] })}>
             Detach
           </button>
         ) : null}
         {n.state === 'pool' || n.state === 'attached' ? (
           <>
-            <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'label', node: n.id })}>
+            <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'label', node: n })}>
               Label
             </button>
             <button type="button" class="btn dz" onClick={() => (dialog.value = { kind: 'revoke', node: n.id })}>

@@ -85,7 +85,7 @@ export function NodesPage() {
           Add machines
         </Link>
         {toAuthorize.length > 0 && site?.founded ? (
-          <button type="button" class="btn p" data-key="a" onClick={() => (dialog.value = { kind: 'authorize', nodes: toAuthorize.map((n) => n.id) })}>
+          <button type="button" class="btn p" data-key="a" onClick={() => (dialog.value = { kind: 'authorize', nodes: toAuthorize })}>
             <Icon name="pen-line" />
             Authorize {plural(toAuthorize.length, 'node')}
           </button>
@@ -113,7 +113,7 @@ export function NodesPage() {
         <div class="bulk" role="region" aria-label="Selected nodes">
           <b>{chosen.length} selected</b>
           {chosenPool.length > 0 && target ? (
-            <button type="button" class="btn sm" data-key="t" onClick={() => (dialog.value = { kind: 'attach', cluster: target.name, nodes: chosenPool.map((n) => n.id) })}>
+            <button type="button" class="btn sm" data-key="t" onClick={() => (dialog.value = { kind: 'attach', cluster: target.name, nodes: chosenPool })}>
               <Icon name="plug" small />
               Attach {plural(chosenPool.length, 'node')}
             </button>
@@ -142,7 +142,7 @@ export function NodesPage() {
       {pool.length > 0 ? (
         <Section title="Pool" note={`${plural(pool.length, 'node')} · ${plural(cores, 'core')} · ${size(memory)}`} list={pool}>
           {target ? (
-            <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'attach', cluster: target.name, nodes: chosenPool.map((n) => n.id) })}>
+            <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'attach', cluster: target.name, nodes: chosenPool })}>
               Attach to a cluster
             </button>
           ) : null}

@@ -24,7 +24,7 @@ export function Workloads({ cluster }: { cluster: string }) {
             </li>
           ))}
         </ul>
-        {view.failures.length === 0 ? <p class="pad muted">Nothing is failing.</p> : view.logs ? null : <p class="pad muted">Logs are not available here. Open the portal on a voter, or run the commands above.</p>}
+        {view.failures.length === 0 ? <p class="pad muted">Nothing is failing.</p> : view.logs ? null : <p class="pad muted">Logs are shown only to operators and owners, in the portal of a voter.</p>}
       </Card>
       <Card title="Namespaces">
         <Rows heads={['Name', 'Healthy pods', 'Restarts']} none="There are no pods." rows={spaces.map((s) => [s.name, <Status tone={s.pods_ready < s.pods ? 'act' : 'ok'}>{s.pods_ready} of {s.pods}</Status>, s.restarts])} />

@@ -120,6 +120,7 @@ export interface Actions {
   'site.resume': { epoch: number };
   'with.drain': { order: Action; choices: DrainChoices };
   'with.deletion': { order: Action; objects: string[] };
+  'with.fields': { order: Action; fields: string[] };
 }
 
 const FORMS: Record<ActionName, Form> = {
@@ -186,6 +187,7 @@ const FORMS: Record<ActionName, Form> = {
   'site.resume': obj({ 'epoch': int(1, 8000) }),
   'with.drain': obj({ 'order': ActionForm, 'choices': DrainChoicesForm }),
   'with.deletion': obj({ 'order': ActionForm, 'objects': set(text(0, 65536), 1, 64, byText()) }),
+  'with.fields': obj({ 'order': ActionForm, 'fields': set(text(1, 340), 1, 256, byText()) }),
 };
 
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
@@ -193,6 +195,39 @@ export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.cr
 export const ON_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
 export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
 export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'time.assert', 'time.reset', 'token.revoke'];
+
+export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
+  'clock-off': { warning: 2, critical: 300, unit: "seconds between the machine's clock and those of the voters" },
+  'conntrack-nearly-full': { warning: 75, critical: 95, unit: "percent of the conntrack table in use" },
+  'disk-fills-up': { warning: 100, critical: null, unit: "percent of the disk that will be in use in four hours" },
+  'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },
+  'disk-read-only': { warning: 1, critical: 1, unit: "file systems that are read-only" },
+  'disk-slow': { warning: 100, critical: 1000, unit: "milliseconds that a sync of qb's log takes, as a median" },
+  'inodes-nearly-used': { warning: 90, critical: 95, unit: "percent of a file system's inodes in use" },
+  'kernel-errors': { warning: 1, critical: null, unit: "errors in the kernel log within an hour" },
+  'memory-low': { warning: 95, critical: null, unit: "percent of the memory in use" },
+  'network-errors': { warning: 1, critical: null, unit: "percent of a network card's packets with errors" },
+  'out-of-memory': { warning: 1, critical: null, unit: "out-of-memory kills within 15 min" },
+  'setting-not-applied': { warning: 1, critical: null, unit: "settings that the node cannot apply" },
+  'unit-failed': { warning: 1, critical: null, unit: "failed systemd services and mounts" },
+  'volume-nearly-full': { warning: 90, critical: 95, unit: "percent of a file system in use" },
+  'backup-failed': { warning: 1, critical: null, unit: "backups that cannot be taken, read back or copied" },
+  'cluster-upgrade-halted': { warning: 1, critical: null, unit: "upgrades of Kubernetes that failed on a node" },
+  'kubelet-certificate-ends': { warning: 95, critical: 99, unit: "percent of the certificate's lifetime elapsed" },
+  'network-policies-stale': { warning: 1, critical: null, unit: "clusters whose network policies the node cannot update" },
+  'options-not-applied': { warning: 1, critical: null, unit: "clusters whose options the node cannot apply" },
+  'store-elections': { warning: 5, critical: null, unit: "changes of etcd's leader within 15 min" },
+  'store-nearly-full': { warning: 80, critical: 95, unit: "percent of etcd's quota in use" },
+  'store-slow': { warning: 100, critical: 500, unit: "milliseconds that a sync of etcd's log takes on average" },
+  'stray-manifest': { warning: 1, critical: null, unit: "extra files that define a pod of the control plane" },
+  'alert-channel-fails': { warning: 1, critical: null, unit: "channels that alerts cannot be sent to" },
+  'backup-target-fails': { warning: 1, critical: null, unit: "targets that backups cannot be copied to" },
+  'bundle-missing': { warning: 1, critical: null, unit: "bundles that no node has" },
+  'knock-unanswered': { warning: 24, critical: null, unit: "hours for which a machine has waited for authorization" },
+  'maintenance-stuck': { warning: 1, critical: null, unit: "orders for maintenance that failed on the node, or are stuck at one step for half an hour" },
+  'relay-unreachable': { warning: 1, critical: null, unit: "relays that no node can reach" },
+  'voters-too-few': { warning: 1, critical: null, unit: "missing voters, where three are needed" },
+};
 
 export const templates = (words: Words) => ({
   'node.ntp': (a: Actions['node.ntp']) => a.servers.map((e) => e).join(', ') === '' ? `reset the time servers of ${words.NodeId(a.node)}` : `set the time servers of ${words.NodeId(a.node)} to ${a.servers.map((e) => e).join(', ')}`,

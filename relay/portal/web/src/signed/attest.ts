@@ -117,6 +117,8 @@ export interface Attested extends Seen {
   trust: ReadonlySet<string>;
   /** Whether the site has recovery keys, by the trust log that was shown. */
   recoverable: boolean;
+  /** Admins and publishers, by the trust log that was shown. */
+  admins: Trust;
 }
 
 interface VoterSet {
@@ -255,7 +257,7 @@ export class Verifier {
     if (at < 0) throw new Error('the trust log shown does not hold the head that voters signed');
     return {
       site, epoch, index, term, log_time: time, chain_head: chain, trust_head: trustHead, state_hash: state,
-      seq, voters: set.nodes, signed: by, trust: new Set(trust.heads.slice(0, at + 1)), recoverable: trust.recoverable,
+      seq, voters: set.nodes, signed: by, trust: new Set(trust.heads.slice(0, at + 1)), recoverable: trust.recoverable, admins: trust,
     };
   }
 }

@@ -3,17 +3,17 @@
 // up to a head that is remembered elsewhere. Who had to sign is judged for changes of trust; other thresholds
 // and preconditions are not: that is what `qb audit verify` does.
 
-import { base64url, equal, sha256, text, u64, utf8, type Bytes } from './bytes.ts';
-import { COMMAND, digestOf, INTENT, TICK } from './dsse.ts';
+import { base64url, equal, sha256, text, u64, unbase64url, utf8, type Bytes } from './bytes.ts';
+import { COMMAND, digestOf, INTENT, RECOVER, TICK } from './dsse.ts';
 import { digest as digestOfEnvelope, parseEnvelope, type Envelope } from './envelope.ts';
 import { actionName, parseIntent, type Actions, type Intent } from './intent.ts';
-import { readEntry } from './entry.ts';
+import { readEntry, type TokenEntry } from './entry.ts';
 import { Fields } from './fields.ts';
 import { siteBytes, siteText } from './names.ts';
 import { verifyCharter } from './charter.ts';
 import { ON_TRUST } from './actions.ts';
-import { Trust } from './trust.ts';
-import { kindOf, verify } from './verify.ts';
+import { Trust, type Cited } from './trust.ts';
+import { verify } from './verify.ts';
 
 export { Fields } from './fields.ts';
 
@@ -35,6 +35,13 @@ export interface ChainRecord {
   kind: Kind;
   body: Bytes;
   head: Bytes;
+}
+
+/** The site has dropped old records or their signed bytes, so the chain cannot be verified from its beginning. */
+export class Trimmed extends Error {
+  constructor() {
+    super('the site does not keep its signed bytes any more');
+  }
 }
 
 const bodyDigest = async (kind: Kind, body: Bytes): Promise<Bytes> => {
@@ -79,6 +86,7 @@ export async function readRecord(bytes: Bytes): Promise<ChainRecord> {
   // Of old refused intents a site keeps the digest alone: an empty body stands between kind and head.
   const kind = KINDS[bytes.at(-34) ?? KINDS.length];
   if (outcome === 3 && bytes.at(-33) === 0 && (kind === 'intent' || kind === 'approval')) return { index, logTime, digest, outcome, generation, kind, body: new Uint8Array(), head };
+  if (bytes.at(-33) === 0 && r.at === bytes.length - 34) throw new Trimmed();
   throw new Error('its digest is not that of its body');
 }
 
@@ -107,6 +115,26 @@ export interface Entry {
   signers: { admin: string; key: string }[];
   /** The node, for those of nodes. */
   node: string | null;
+  /** What a node's command reports, as postcard. */
+  result?: Bytes;
+  /** The number of the stage that it is about. */
+  stage?: number;
+  /** The admission, for a node that came in by a join token. */
+  admission?: TokenEntry;
+}
+
+type Minted = { index: number; digest: string; left: number; ends: number };
+
+/** What a chain needs to go on in a later visit, as JSON. */
+export interface SavedChain {
+  charter: string;
+  index: number;
+  head: string;
+  logTime: number;
+  trustLog: Cited[];
+  members: string[];
+  gone: string[];
+  tokens: [string, Minted][];
 }
 
 /** Walks a chain from its beginning. Goes on where it stopped when more records come. */
@@ -119,12 +147,14 @@ export class Chain {
   private readonly members = new Set<string>();
   private readonly gone = new Set<string>();
   /** Join tokens that were minted and not ended early, and what is left of each. */
-  private readonly tokens = new Map<string, { index: number; digest: Bytes; left: number; ends: number }>();
+  private readonly tokens = new Map<string, Minted>();
+  private readonly trustLog: Cited[] = [];
 
   private constructor(
     readonly site: string,
     head: Bytes,
-    private readonly trust: Trust,
+    readonly trust: Trust,
+    private readonly charter: string,
   ) {
     this.head = head;
   }
@@ -133,9 +163,25 @@ export class Chain {
     const read = await verifyCharter(utf8(charter));
     const head = siteBytes(site);
     if (head === null || read.site !== site) throw new Error(`the charter is that of site ${read.site}`);
-    const chain = new Chain(site, head, await Trust.begin(charter));
+    const chain = new Chain(site, head, await Trust.begin(charter), charter);
     for (const founder of read.charter.founders) chain.names.set(founder.admin, founder.name);
     return chain;
+  }
+
+  save(): SavedChain {
+    const { charter, index, logTime, trustLog } = this;
+    return { charter, index, head: base64url(this.head), logTime, trustLog, members: [...this.members], gone: [...this.gone], tokens: [...this.tokens] };
+  }
+
+  /** Goes on after records that this browser verified before. Only their trust log is verified again. */
+  static async resume(site: string, saved: SavedChain): Promise<Chain> {
+    const chain = await Chain.begin(site, saved.charter);
+    for (const line of saved.trustLog) await chain.trust.step(line);
+    chain.trustLog.push(...saved.trustLog);
+    for (const node of saved.members) chain.members.add(node);
+    for (const node of saved.gone) chain.gone.add(node);
+    for (const [key, token] of saved.tokens) chain.tokens.set(key, token);
+    return Object.assign(chain, { index: saved.index, head: unbase64url(saved.head, 32), logTime: saved.logTime });
   }
 
   /** Checks the next record, or says why it does not follow. */
@@ -145,6 +191,8 @@ export class Chain {
     const head = await nextHead(this.head, record.index, record.logTime, record.digest, record.outcome, record.generation);
     if (!equal(head, record.head)) throw new Error('its head does not follow from the record');
     const entry: Entry = { record, previous: this.head, intent: null, envelope: null, signers: [], node: null };
+    // The head does not commit to the kind, and an intent that passed for a recovery would be applied only in part.
+    if (record.kind === 'recovery' && parseEnvelope(record.body).type !== RECOVER) throw new Error('it is not a recovery');
     if (record.kind === 'intent' || record.kind === 'approval') await this.intent(entry);
     else if (record.kind === 'recovery') await this.changeTrust(record);
     else if (record.outcome !== 0) throw new Error('a record of its kind cannot have an outcome');
@@ -166,14 +214,7 @@ export class Chain {
     const envelope = parseEnvelope(entry.record.body);
     if (envelope.type !== INTENT) throw new Error('it holds no intent');
     const intent = parseIntent(envelope.payload);
-    for (const [admin, { keys }] of this.trust.admins)
-      for (const held of keys.values()) {
-        if (held.expires_ms !== null && held.expires_ms <= entry.record.logTime) continue;
-        const tries = envelope.signatures
-          .filter((s) => s.keyid.endsWith(held.key))
-          .map((s) => verify(kindOf(held.class), held.key, INTENT, envelope.payload, s.sig));
-        if ((await Promise.all(tries)).includes(true)) entry.signers.push({ admin, key: held.key });
-      }
+    entry.signers = (await this.trust.signers(envelope, entry.record.logTime)).map(({ admin, key }) => ({ admin, key }));
     // One that waited was verified when it came; its author may have lost the key since.
     const closed = entry.record.kind === 'approval' && entry.record.outcome === 3;
     if (!closed && !entry.signers.some((s) => s.admin === intent.by)) throw new Error(`no valid signature is by a key of its author ${intent.by}`);
@@ -187,7 +228,9 @@ export class Chain {
 
   /** An entry of the trust log: whoever had to sign had signed it. */
   private changeTrust({ index, logTime, body }: ChainRecord): Promise<void> {
-    return this.trust.step({ index, log_time: logTime, envelope: text(body) });
+    const line = { index, log_time: logTime, envelope: text(body) };
+    this.trustLog.push(line);
+    return this.trust.step(line);
   }
 
   private apply(intent: Intent, { index, digest }: ChainRecord): void {
@@ -207,7 +250,7 @@ export class Chain {
         break;
       case 'token.mint': {
         const { token, uses, expires_ms: ends } = all<Actions['token.mint']>('token.mint');
-        this.tokens.set(token, { index, digest, left: uses, ends });
+        this.tokens.set(token, { index, digest: base64url(digest), left: uses, ends });
         break;
       }
       case 'token.revoke':
@@ -231,6 +274,11 @@ export class Chain {
     if (siteText(site) !== this.site || node !== key || !this.members.has(node)) throw new Error(`node ${node} was not authorized at that time`);
     if (!(await verify('ed25519', key, COMMAND, signed.body, signed.sig))) throw new Error('its signature is not valid');
     entry.node = node;
+    body.varint(); // incarnation
+    body.varint(); // sequence
+    body.take(32); // assignment
+    entry.stage = body.byte();
+    entry.result = body.take(body.varint());
   }
 
   /** A node that came in by a join token: a voter's word, the token's signature, and the mint that both rest on. */
@@ -238,11 +286,12 @@ export class Chain {
     const read = await readEntry(entry.record.body);
     const token = this.tokens.get(read.token);
     if (read.site !== this.site || !this.members.has(read.voter)) throw new Error(`voter ${read.voter} was not authorized at that time`);
-    if (!token || token.index !== read.mintIndex || !equal(token.digest, read.mint) || token.left < 1 || entry.record.logTime > token.ends) throw new Error('no join token that had uses left then lets it in');
+    if (!token || token.index !== read.mintIndex || token.digest !== base64url(read.mint) || token.left < 1 || entry.record.logTime > token.ends) throw new Error('no join token that had uses left then lets it in');
     if (this.members.has(read.node) || this.gone.has(read.node)) throw new Error(`node ${read.node} was in already, or was revoked`);
     token.left -= 1;
     this.members.add(read.node);
     entry.node = read.node;
+    entry.admission = read;
   }
 }
 

@@ -8,6 +8,7 @@ export const INTENT = of('intent.v1+json');
 export const CHARTER = of('charter.v1+json');
 export const LOGIN = of('login.v1+json');
 export const RECOVER = of('trust-recover.v1+json');
+export const BUNDLE = of('bundle.v2+json');
 export const COMMAND = of('command.v1');
 export const TICK = of('tick.v1');
 export const RECEIPT = of('receipt.v1');
@@ -21,7 +22,7 @@ export const TYPES: ReadonlySet<string> = new Set<string>([
   ...'charter+ intent+ login+ grant+ trust-recover+ token-use token-entry knock admit link-agent link-relay tunnel-agent command report clock voters checkpoint receipt seal-key tls-key gossip'
     .split(' ')
     .map((name) => of(name.endsWith('+') ? `${name.slice(0, -1)}.v1+json` : `${name}.v1`)),
-  of('bundle.v2+json'),
+  BUNDLE,
 ]);
 
 /** `"DSSEv1" SP LEN(type) SP type SP LEN(body) SP body`. */

@@ -1,6 +1,6 @@
 // A voter's word on a node that came in by a join token: what it says, and that voter and token signed it.
 
-import { base64url, equal, type Bytes } from './bytes.ts';
+import { base64url, equal, text, type Bytes } from './bytes.ts';
 import { digestOf, INTENT, TOKEN_ENTRY, TOKEN_USE } from './dsse.ts';
 import { parseEnvelope } from './envelope.ts';
 import { Fields } from './fields.ts';
@@ -13,6 +13,7 @@ export interface TokenEntry {
   site: string;
   voter: string;
   node: string;
+  host: string;
   token: string;
   /** The record that minted the token, and the digest of its intent. */
   mintIndex: number;
@@ -29,7 +30,7 @@ export async function readEntry(bytes: Uint8Array): Promise<TokenEntry> {
   const site = r.take(32);
   const voter = r.take(32);
   const used = { body: r.take(r.varint()), key: r.take(32), sig: r.take(64) };
-  r.take(r.varint()); // host name
+  const host = text(r.take(r.varint()));
   r.take(r.varint()); // address
   r.take(32); // knock
   const mintIndex = r.varint();
@@ -47,5 +48,5 @@ export async function readEntry(bytes: Uint8Array): Promise<TokenEntry> {
   if (u.at !== used.body.length || !(await verify('ed25519', token, TOKEN_USE, used.body, used.sig))) throw new Error("the token's signature is not valid");
   const minted = parseEnvelope(mint);
   if (minted.type !== INTENT) throw new Error('it cites no intent');
-  return { site: siteText(site), voter: by, node: base64url(node), token, mintIndex, mint: await digestOf(INTENT, minted.payload) };
+  return { site: siteText(site), voter: by, node: base64url(node), host, token, mintIndex, mint: await digestOf(INTENT, minted.payload) };
 }

@@ -4,6 +4,7 @@
 import { ActionForm, NAMES_TRUST, REMOVALS, RecoveryForm, type Action, type ActionName, type Actions, type Label, type Taint } from './actions.ts';
 import { byKey, byText, count, int, nullable, obj, set, str, word, type Form } from './schema.ts';
 import { key, labelFault, name, object, siteId, text, ulid } from './names.ts';
+import { DIVISIBLE } from './objects.ts';
 import { checkSettings } from './settings.ts';
 import { utf8, type Bytes } from './bytes.ts';
 import { strict, type Json } from './strict.ts';
@@ -83,6 +84,7 @@ const RULES: { [N in ActionName]?: (a: Actions[N]) => void } = {
     ensure(manifest.join('').trim() !== '', 'the manifest is empty');
   },
   'relay.add': (a) => url.check(a.url, 'url'),
+  'with.fields': (a) => checkWrapped(a.order, ...DIVISIBLE),
   'with.drain': (a) => checkWrapped(a.order, 'cluster.detach', 'cluster.upgrade', 'node.maintain'),
   'with.deletion': (a) => {
     checkWrapped(a.order, 'cluster.addon.remove');
@@ -120,17 +122,21 @@ const asJson = (intent: Intent): Json => intent as unknown as Json;
 
 export const actionName = (action: Action): ActionName => Object.keys(action)[0] as ActionName;
 
-/** The action inside a wrapper, whose name and rights the wrapper has; any other action itself. */
+/** The action inside a wrapper, whose name and rights the wrapper has; any other action itself. Inside `with.fields` it is only a part of a value. */
 export function baseAction(action: Action): Action {
+  if ('with.fields' in action) return action['with.fields'].order;
   if ('with.drain' in action) return action['with.drain'].order;
   return 'with.deletion' in action ? action['with.deletion'].order : action;
 }
+
+/** The name by which rights are judged. */
+export const baseName = (action: Action): ActionName => actionName(baseAction(action));
 
 function check(intent: Intent): Intent {
   INTENT_FORM.check(asJson(intent), 'intent');
   checkRules(intent.action);
   if (intent.expires_ms <= intent.issued_ms) throw new Error('intent.expires_ms is not after issued_ms');
-  const action = actionName(baseAction(intent.action));
+  const action = baseName(intent.action);
   const trust = intent.expect.some((e) => e.object === 'trust');
   if (NAMES_TRUST.includes(action) && !trust) throw new Error('intent.expect lacks the trust head');
   if (REMOVALS.includes(action) && intent.expect.some((e) => e.object !== 'trust'))

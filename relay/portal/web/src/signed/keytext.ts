@@ -1,8 +1,8 @@
 // The fingerprint of a key without waiting for the browser's cryptography, which answers later only:
-// sentences are made while a page is drawn. Nothing is verified with this SHA-256.
+// sentences are made while a page is drawn. No signature is verified with this SHA-256.
 
 import { unbase64url } from './bytes.ts';
-import { fingerprintOf } from './names.ts';
+import { fingerprintOf, wordsOf } from './names.ts';
 
 /** The first bits of the fraction of a prime's root, which SHA-256 takes its constants from. */
 const fraction = (root: number): number => Math.floor((root % 1) * 2 ** 32) | 0;
@@ -34,6 +34,9 @@ function sha256Of32(bytes: Uint8Array): Uint8Array {
   for (const [at, word] of s.entries()) out.setInt32(at * 4, word + (START[at] as number));
   return new Uint8Array(out.buffer);
 }
+
+/** The six words of a key that is written as base64url. */
+export const keyWords = (key: string): string[] => wordsOf(sha256Of32(unbase64url(key, 32)));
 
 /** The fingerprint of a key that is written as base64url. */
 export const keyText = (key: string): string => fingerprintOf(sha256Of32(unbase64url(key, 32)));

@@ -48,10 +48,10 @@ export function siteBytes(id: string): Bytes | null {
   return siteText(out) === id ? out : null;
 }
 
-/** Six words of SHA-256: what people compare. */
-export async function words(bytes: Uint8Array): Promise<string[]> {
-  return groups(await sha256(bytes), 11, 6).map((i) => WORDS[i] as string);
-}
+/** Six words of a SHA-256: what people compare. */
+export const wordsOf = (hash: Uint8Array): string[] => groups(hash, 11, 6).map((i) => WORDS[i] as string);
+
+export const words = async (bytes: Uint8Array): Promise<string[]> => wordsOf(await sha256(bytes));
 
 /** `dk4v-81qs-mz6n-3xtp`: the first 80 bits of a SHA-256. */
 export const fingerprintOf = (hash: Uint8Array): string =>

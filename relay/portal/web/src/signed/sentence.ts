@@ -6,6 +6,7 @@ import { templates } from './actions.ts';
 import { hex, unbase64url } from './bytes.ts';
 import { actionName } from './intent.ts';
 import { keyText } from './keytext.ts';
+import { fieldsSentence } from './objects.ts';
 import { settingsText } from './settings.ts';
 
 /** Host names of nodes; null for a node that is not known. */
@@ -27,7 +28,7 @@ const count = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? '' :
 const ignoring = (codes?: readonly string[]): string => (codes ? `, ignoring preflight's ${codes.join(', ')}` : '');
 const holding = (reason: 'retired' | 'compromised', keys: string): string =>
   reason === 'compromised' ? ` as compromised; unfinished orders signed with ${keys} are held` : '';
-const utc = (ms: number): string => `${new Date(Math.min(ms, 8.64e15)).toISOString().slice(0, -8).replace('T', ' ')} UTC`;
+export const utc = (ms: number): string => `${new Date(Math.min(ms, 8.64e15)).toISOString().slice(0, -8).replace('T', ' ')} UTC`;
 
 /** The alerts that a silence covers. */
 export const alerts = (a: { rule: string | null; subject: string | null }): string => `${a.rule ?? 'all alerts'}${a.subject === null ? '' : ` on ${a.subject}`}`;
@@ -106,6 +107,7 @@ export function sentence(action: Action, names: Names): string {
       return a.budget === 0 ? 'turn healing off' : `cordon nodes that are unhealthy for ${a.cordon_after_s} s, ${a.budget} at a time${replace}`;
     },
     'drain.set': (a) => (Object.values(a).every((choice) => choice === null) ? 'reset the policy for drains' : `replace the policy for drains: ${drains(a)}`),
+    'with.fields': (a) => fieldsSentence(a, host),
     'with.drain': (a) => `${sentence(a.order, names)}; ${drains(a.choices)}`,
     'with.deletion': (a) => `${sentence(a.order, names)}; delete ${a.objects.join(', ')} with all contents`,
     'cluster.create': (a) => `create cluster ${a.cluster} (${a.driver} ${a.version})${a.settings ? `, ${settingsText(a.settings)}` : ''}`,
@@ -147,7 +149,8 @@ export function sentence(action: Action, names: Names): string {
 /** What a button says: verb, count, object. */
 export function verb(action: Action): string {
   if ('node.authorize' in action) return `authorize ${count(action['node.authorize'].nodes.length, 'node')}`;
-  if ('node.label' in action) return `set ${count(action['node.label'].labels.length, 'label')} on 1 node`;
+  if ('with.fields' in action) return verb(action['with.fields'].order);
+  if ('node.label' in action) return 'change the labels';
   if ('cluster.create' in action) return `create cluster ${action['cluster.create'].cluster}`;
   if ('cluster.detach' in action) return `detach ${count(action['cluster.detach'].nodes.length, 'node')}`;
   if ('cluster.attach' in action) {

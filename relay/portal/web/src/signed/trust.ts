@@ -5,7 +5,7 @@ import { ON_TRUST } from './actions.ts';
 import { base64url, sha256, u64, utf8, type Bytes } from './bytes.ts';
 import { verifyCharter } from './charter.ts';
 import { digestOf, INTENT, RECOVER } from './dsse.ts';
-import { parseEnvelope } from './envelope.ts';
+import { parseEnvelope, type Envelope } from './envelope.ts';
 import { actionName, BROWSER_SET, parseIntent, PORTAL_SET, type Actions, type Intent, type KeyClass, type NewKey, type Policy, type Recovery, type Role } from './intent.ts';
 import { siteBytes } from './names.ts';
 import { readRecover, type Recover } from './recover.ts';
@@ -34,7 +34,8 @@ export interface Admin {
   keys: Map<string, NewKey>;
 }
 
-interface Signer {
+export interface Signer {
+  key: string;
   admin: string;
   role: Role;
   class: KeyClass;
@@ -43,17 +44,26 @@ interface Signer {
 const isTime = (name: string): boolean => name.startsWith('time.');
 const isLasting = (k: NewKey): boolean => k.expires_ms === null && k.class !== 'browser' && k.class !== 'automation';
 const AUTOMATED = ['node.label', 'cluster.create', 'cluster.attach', 'cluster.upgrade', 'cluster.upgrade.stop', 'cluster.backup', 'cluster.label', 'cluster.addon.set'];
+const REVOCATIONS = ['admin.remove', 'cluster.ungrant', 'intent.cancel', 'key.revoke', 'node.revoke', 'publisher.remove', 'relay.remove', 'token.revoke'];
+/** A revocation with this note is valid for so long after it was signed: see consensus/model/src/judgement/trust/revocation.rs. */
+const UNTIL_DELIVERED = 'valid until delivered';
+const DELIVERY_MS = 365 * 24 * HOUR;
 const rank = (c: KeyClass): number => Number(c !== 'browser');
 
 /** Admins, their keys and the policy, and every head of the log until now. */
 export class Trust {
   readonly admins = new Map<string, Admin>();
+  /** Names of publishers, by key. */
+  readonly publishers = new Map<string, string>();
   /** Heads in their order, and when each ceased to be the newest. */
   readonly heads: string[];
   /** Where the site's epoch began, if owners began one after the founding's. */
   root: { epoch: number; node: string; digest: Bytes } | null = null;
+  /** Digests of the entries. */
+  private readonly applied = new Set<string>();
   private readonly until: number[] = [];
-  private readonly gone = new Set<string>();
+  /** Keys that were revoked as compromised, or replaced by a recovery. */
+  readonly gone = new Set<string>();
   private policy: Policy = { owners_needed: 1, cosigned: [], anchor_max_age_ms: 24 * HOUR, voters: 'all', browser_actions: [...PORTAL_SET] };
   private recovery: Recovery | null = null;
   private next: { recovery: Recovery | null; from: number } | null = null;
@@ -77,33 +87,47 @@ export class Trust {
     return trust;
   }
 
-  /** An intent that a log says was accepted there, if those who had to had signed it. */
-  async logged({ log_time: at, envelope: text }: Cited): Promise<{ intent: Intent; digest: Bytes }> {
-    const envelope = parseEnvelope(utf8(text));
-    if (envelope.type !== INTENT) throw new Error('it holds no intent');
-    const intent = parseIntent(envelope.payload);
+  /** The keys that validly signed an intent and had not expired at log time `at`. */
+  async signers(envelope: Envelope, at: number): Promise<Signer[]> {
     const signers: Signer[] = [];
     for (const { keyid, sig } of envelope.signatures)
       for (const [admin, { role, keys }] of this.admins) {
         const held = keys.get(keyid.slice(keyid.indexOf(':') + 1));
         if (!held || (held.expires_ms !== null && at >= held.expires_ms)) continue;
-        if (await verify(kindOf(held.class), held.key, INTENT, envelope.payload, sig)) signers.push({ admin, role, class: held.class });
+        if (await verify(kindOf(held.class), held.key, INTENT, envelope.payload, sig)) signers.push({ admin, role, key: held.key, class: held.class });
       }
-    if (!signers.some((s) => s.admin === intent.by)) throw new Error(`no valid signature is by a key of its author ${intent.by}`);
-    if (intent.site !== this.site) throw new Error('it is for another site');
-    this.window(intent, at);
-    this.authority(intent, signers);
-    for (const e of intent.expect) if (e.object === 'trust' && 'hash' in e) this.recent(e.hash, intent.issued_ms);
-    return { intent, digest: await digestOf(INTENT, envelope.payload) };
+    return signers;
   }
 
-  private window(intent: Intent, at: number): void {
+  /** An intent that a log says was accepted there, if those who had to had signed it. */
+  async logged({ log_time: at, envelope: text }: Cited): Promise<{ intent: Intent; digest: Bytes }> {
+    const envelope = parseEnvelope(utf8(text));
+    if (envelope.type !== INTENT) throw new Error('it holds no intent');
+    const intent = parseIntent(envelope.payload);
+    const signers = await this.signers(envelope, at);
+    if (!signers.some((s) => s.admin === intent.by)) throw new Error(`no valid signature is by a key of its author ${intent.by}`);
+    if (intent.site !== this.site) throw new Error('it is for another site');
+    const digest = await digestOf(INTENT, envelope.payload);
+    const mayBeLate = intent.note === UNTIL_DELIVERED && this.takesRights(intent) && !this.applied.has(base64url(digest));
+    this.window(intent, at, mayBeLate ? intent.issued_ms + DELIVERY_MS : intent.expires_ms);
+    this.authority(intent, signers);
+    for (const e of intent.expect) if (e.object === 'trust' && 'hash' in e) this.recent(e.hash, mayBeLate ? 0 : intent.issued_ms);
+    return { intent, digest };
+  }
+
+  private takesRights({ action }: Intent): boolean {
+    if (!('admin.role' in action)) return REVOCATIONS.includes(actionName(action));
+    const { admin, role } = action['admin.role'];
+    return LEVEL[role] < LEVEL[this.admins.get(admin)?.role ?? 'viewer'];
+  }
+
+  private window(intent: Intent, at: number, deadline: number): void {
     const name = actionName(intent.action);
     const life = intent.expires_ms - intent.issued_ms;
     const most = this.many(name) && this.policy.owners_needed > 1 ? 7 * 24 * HOUR : 24 * HOUR;
     if (life < 1_000 || life > most) throw new Error('its lifetime is out of its bounds');
     if ((at === 0 && name === 'site.found') || isTime(name)) return;
-    if (at > intent.expires_ms) throw new Error('it had expired');
+    if (at > deadline) throw new Error('it had expired');
     if (intent.issued_ms > at + AHEAD_MS) throw new Error('it was issued later than it was accepted');
   }
 
@@ -159,6 +183,7 @@ export class Trust {
     }
     this.head = await sha256(DOMAIN, this.head, digest, u64(line.index), u64(line.log_time));
     this.heads.push(base64url(this.head));
+    this.applied.add(base64url(digest));
     this.until.push(line.log_time);
     this.index = line.index;
     this.time = line.log_time;
@@ -230,6 +255,8 @@ export class Trust {
       if (!admin(id).keys.delete(key)) throw new Error(`key ${key} is not there`);
       drop(key, reason);
     } else if (name === 'policy.set') this.policy = action[name].policy;
+    else if (name === 'publisher.add') this.publishers.set(action[name].key, action[name].publisher);
+    else if (name === 'publisher.remove') this.publishers.delete(action[name].key);
     else if (name === 'site.recover' || name === 'site.restore') {
       const { epoch, node } = action[name];
       if (epoch <= (this.root?.epoch ?? 0)) throw new Error(`epoch ${epoch} began already`);

@@ -74,10 +74,22 @@ export const hasEd25519 = (): Promise<boolean> =>
     ? Promise.resolve(false)
     : crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify']).then(() => true, () => false);
 
+/** The trust log is verified again for every form, and decompressing a point takes far longer than the rest. */
+const goodNonces = new Set<string>();
+
+/** Whether the point R of a signature is canonical and not of small order. */
+function isGoodNonce(encoded: Uint8Array): boolean {
+  if (goodNonces.has(encoded.join())) return true;
+  const r = decompress(encoded);
+  if (r === null || isIdentity(times(8n, r))) return false;
+  if (goodNonces.size >= 4_096) goodNonces.clear();
+  goodNonces.add(encoded.join());
+  return true;
+}
+
 async function verifyBytes(key: Bytes, message: Bytes, sig: Bytes): Promise<boolean> {
   if (sig.length !== 64 || !isGoodKey(key) || little(sig.subarray(32)) >= L) return false;
-  const r = decompress(sig.subarray(0, 32));
-  if (r === null || isIdentity(times(8n, r))) return false;
+  if (!isGoodNonce(sig.subarray(0, 32))) return false;
   const imported = await crypto.subtle.importKey('raw', key, 'Ed25519', false, ['verify']);
   return crypto.subtle.verify('Ed25519', imported, sig, message);
 }

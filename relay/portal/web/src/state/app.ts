@@ -1,7 +1,9 @@
 // What the page knows of itself: where it is, its theme, the time, what it says aloud.
 
 import { computed, effect, signal } from '@preact/signals';
-import type { HealingView, MaintenancePolicyView } from '../api/schema.ts';
+import type { Actions, NodeRole } from '../signed/intent.ts';
+import type { Values } from '../signed/objects.ts';
+import type { NodeRef } from '../signed/site.ts';
 
 /** Milliseconds; moves twice a second while somebody looks. */
 export const now = signal(Date.now());
@@ -86,20 +88,24 @@ export function say(sentence: string): void {
   said.value = sentence;
 }
 
-/** The dialog that is open. */
-export type Dialog =
-  | { kind: 'silence'; rule: string | null; subject: string | null }
+/** A form that signs: what it was opened for and, in the optional members, what was typed or chosen in it since. */
+export type FormInput =
+  | { kind: 'silence'; rule: string | null; subject: string | null; hours?: number; reason?: string }
   | { kind: 'unsilence'; rule: string | null; subject: string | null }
   | { kind: 'acknowledge'; rule: string; subject: string; since: number }
-  | { kind: 'threshold'; rule: string }
+  | { kind: 'threshold'; rule: string; warning?: string; critical?: string }
   | { kind: 'pause-healing'; paused: boolean }
-  | { kind: 'healing'; now: HealingView }
-  | { kind: 'maintenance'; now: MaintenancePolicyView }
-  | { kind: 'authorize'; nodes: string[] }
-  | { kind: 'attach'; cluster: string; nodes: string[] }
-  | { kind: 'detach'; cluster: string; nodes: string[] }
-  | { kind: 'create' }
-  | { kind: 'label'; node: string }
+  | { kind: 'healing'; budget?: string; cordon?: string; replace?: string }
+  | ({ kind: 'maintenance' } & Partial<Actions['maintenance.set']>)
+  | { kind: 'authorize'; nodes: NodeRef[]; words?: string }
+  | { kind: 'attach'; nodes: NodeRef[]; cluster?: string; manual?: boolean; count?: number; roles?: Record<string, NodeRole | null> }
+  | { kind: 'detach'; cluster: string; nodes: NodeRef[]; confirmation?: string }
+  | { kind: 'create'; name?: string; bundle?: string; networks?: { pods: string; services: string; endpoints: string; cni: string } }
+  | { kind: 'label'; node: NodeRef; edited?: { from: Values; text: string } };
+
+/** The dialog that is open. */
+export type Dialog =
+  | FormInput
   | { kind: 'revoke'; node: string }
   | { kind: 'delete'; cluster: string }
   | { kind: 'login' }

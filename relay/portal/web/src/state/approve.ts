@@ -6,23 +6,30 @@ import { base64url, utf8, type Bytes } from '../signed/bytes.ts';
 import { digestOf, INTENT } from '../signed/dsse.ts';
 import { parseEnvelope, writeEnvelope, type Envelope } from '../signed/envelope.ts';
 import { parseIntent, type Intent } from '../signed/intent.ts';
+import type { VerifiedSite } from '../signed/site.ts';
 import type { SiteData } from './data.ts';
 import { signPayload } from './keys.ts';
 import { signAtTerminal, terminal } from './terminal.ts';
+import { loadVerified } from './verified.ts';
 
 export interface Open {
   envelope: Envelope;
   /** Read from the payload: what is shown. */
   intent: Intent;
+  site: VerifiedSite;
 }
 
-/** The signed bytes of an open intent, as its digest says. */
-export async function read(d: SiteData, digest: string): Promise<Open> {
+/** The signed bytes of a listed intent. Its author's signature is verified: a door could otherwise make one up, even in the approver's name. */
+export async function read(d: SiteData, { id, digest }: Pick<IntentView, 'id' | 'digest'>): Promise<Open> {
   const view = await get<IntentView>(`${d.base}/intents/${digest}`);
   if (!view.approvals?.envelope) throw new Error('it no longer waits for signatures');
   const envelope = parseEnvelope(utf8(view.approvals.envelope));
   if (envelope.type !== INTENT || base64url(await digestOf(INTENT, envelope.payload)) !== digest) throw new Error('the door sent another document than the one with this digest');
-  return { envelope, intent: parseIntent(envelope.payload) };
+  const [intent, site] = [parseIntent(envelope.payload), await loadVerified(d)];
+  if (intent.id !== id || intent.site !== site.trust.site) throw new Error('This door sent another intent than the one that it lists. Use another door.');
+  const signers = await site.trust.signers(envelope, Date.now());
+  if (!signers.some(({ admin }) => admin === intent.by)) throw new Error(`This intent has no valid signature of its author ${intent.by}. Do not approve it.`);
+  return { envelope, intent, site };
 }
 
 /** Signs it and sends it with the signatures that it had. */

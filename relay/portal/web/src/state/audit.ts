@@ -74,7 +74,8 @@ export class ChainProof {
       this.views.value = [...this.views.value, ...part.records];
       this.entries.value = [...this.chain.entries];
       if (this.broken.value) return;
-      if (part.records.length < PART) break;
+      // A door also ends a part early when its records are large.
+      if (part.records.length === 0 || part.head === base64url(this.chain.head)) break;
     }
     // The head is of the moment of the answer: what is proved must reach it.
     const head = await get<Head>(`${this.d.base}/head`);

@@ -7,7 +7,7 @@ import type { Problem } from '../api/schema.ts';
 import { base64url, unbase64url, type Bytes } from '../signed/bytes.ts';
 import { INTENT, LOGIN, pae } from '../signed/dsse.ts';
 import { writeEnvelope } from '../signed/envelope.ts';
-import { actionName, parseIntent, BROWSER_SET } from '../signed/intent.ts';
+import { baseName, parseIntent, BROWSER_SET } from '../signed/intent.ts';
 import { parseLogin } from '../signed/login.ts';
 import { fingerprint, words } from '../signed/names.ts';
 import { hasEd25519 } from '../signed/verify.ts';
@@ -111,7 +111,7 @@ export async function signPayload(type: typeof INTENT | typeof LOGIN, payload: B
   const held = browserKey.value;
   if (!held) throw new Error('this browser has no key');
   if (type === INTENT) {
-    const action = actionName(parseIntent(payload).action);
+    const action = baseName(parseIntent(payload).action);
     if (!BROWSER_SET.includes(action)) throw new Error(`a browser key may not sign ${action}`);
   } else parseLogin(payload);
   const sig = new Uint8Array(await crypto.subtle.sign('Ed25519', held.pair.privateKey, pae(type, payload)));

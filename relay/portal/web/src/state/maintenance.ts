@@ -32,8 +32,9 @@ export function healingCommand({ budget, cordon_after_s, replace_after_s }: Acti
   return `qb heal set --budget ${budget} --cordon-after ${timeText(cordon_after_s)}${replace}`;
 }
 
-export function maintenanceCommand({ window, consent, drain_upgrades }: Actions['maintenance.set']): string {
-  const word = (on: boolean): string => (on ? 'on' : 'off');
-  const quoted = window === '' ? 'none' : `'${window.replaceAll("'", "'\\''")}'`;
-  return `qb node policy --window ${quoted} --consent ${word(consent)} --drain-upgrades ${word(drain_upgrades)}`;
+/** The command that changes these fields and no others. */
+export function maintenanceCommand({ window, consent, drain_upgrades }: Partial<Actions['maintenance.set']>): string {
+  const flag = (name: string, on: boolean | undefined): string => (on === undefined ? '' : ` --${name} ${on ? 'on' : 'off'}`);
+  const quoted = window ? `'${window.replaceAll("'", "'\\''")}'` : 'none';
+  return `qb node policy${window === undefined ? '' : ` --window ${quoted}`}${flag('consent', consent)}${flag('drain-upgrades', drain_upgrades)}`;
 }

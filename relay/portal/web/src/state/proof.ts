@@ -3,7 +3,7 @@
 
 import { computed, signal } from '@preact/signals';
 import { ApiError, get } from '../api/client.ts';
-import { advance, fresh, judge, readSeen, Verifier, type Seen, type Verdict } from '../signed/attest.ts';
+import { advance, fresh, judge, readSeen, Verifier, type Attested, type Seen, type Verdict } from '../signed/attest.ts';
 import { siteBytes } from '../signed/names.ts';
 import { visible } from '../signed/strict.ts';
 import { now, say } from './app.ts';
@@ -116,6 +116,27 @@ export class Proof {
     }
   }
 
+  /** The voters' checkpoint, for an intent. Throws unless it is valid and agrees with what this browser saw before. */
+  async checkpoint(site: string): Promise<Attested> {
+    if (crypto.subtle === undefined) throw new Error('this page was opened over http, where browsers cannot verify signatures');
+    this.verifier ??= new Verifier(pinned(this.name, site));
+    const shown = await this.verifier.verify(await get<unknown>(`${this.base}/attestation`));
+    if (!this.forbids.peek()) this.answer.value = this.record(shown);
+    if (this.forbids.peek()) throw new Error('its checkpoint contradicts the one that this browser saw before');
+    return shown;
+  }
+
+  private record(shown: Attested): Verdict {
+    this.voters = shown.voters;
+    this.recoverable.value = shown.recoverable;
+    let verdict: Verdict = fresh(shown.log_time, Date.now());
+    remember(shown.site, (held) => {
+      verdict = judge(held, shown, Date.now());
+      return advance(held, shown, verdict);
+    });
+    return verdict;
+  }
+
   private async verifyNow(verifier: Verifier): Promise<Proved> {
     let document: unknown;
     try {
@@ -127,14 +148,7 @@ export class Proof {
     if (crypto.subtle === undefined) return { kind: 'unverified', why: 'this page was opened over http, where browsers cannot verify signatures' };
     try {
       const shown = await verifier.verify(document);
-      this.voters = shown.voters;
-      this.recoverable.value = shown.recoverable;
-      let verdict: Verdict = fresh(shown.log_time, Date.now());
-      remember(shown.site, (held) => {
-        verdict = judge(held, shown, Date.now());
-        return advance(held, shown, verdict);
-      });
-      return verdict;
+      return this.record(shown);
     } catch (e) {
       return { kind: 'unverified', why: visible(e instanceof Error ? e.message : String(e)) };
     }

@@ -130,13 +130,15 @@ export async function logout(): Promise<void> {
   door.value = 'out';
 }
 
-/** The admin whose key signs here, by the site's own list. */
+/** The public key that signs here; empty without one. */
+export const signingKey = (): string => terminal.value?.signer.key ?? browserKey.value?.public ?? '';
+
+/** The admin whose key signs here, by the door's list. For display only: intents take their author from the verified site. */
 export const author = computed<{ admin: AdminView; expires: number | null } | null>(() => {
-  const held = terminal.value ? { public: terminal.value.signer.key } : browserKey.value;
   const admins = data.value?.admins.value.value;
-  if (!held || !admins) return null;
+  if (!admins) return null;
   for (const admin of admins) {
-    const found = admin.keys.find((k) => k.key === held.public);
+    const found = admin.keys.find((k) => k.key === signingKey());
     if (found) return { admin, expires: found.expires };
   }
   return null;

@@ -1,16 +1,20 @@
 // From what was chosen to what is signed: draft, plan, sign, send, outcome.
 
-import { get, post, request, asProblem } from '../api/client.ts';
-import type { Head, IntentView, NodeView, PlanView, Problem } from '../api/schema.ts';
+import { post, request, asProblem } from '../api/client.ts';
+import type { IntentView, PlanView, Problem } from '../api/schema.ts';
 import { base64url, text, type Bytes } from '../signed/bytes.ts';
 import { digestOf, INTENT } from '../signed/dsse.ts';
-import { parseIntent, toPayload, type Action, type Expect, type Intent, type PlacedNode } from '../signed/intent.ts';
+import { NAMES_TRUST } from '../signed/actions.ts';
+import { objectChange } from '../signed/objects.ts';
+import type { VerifiedSite } from '../signed/site.ts';
+import { baseName, parseIntent, toPayload, type Action, type Expect, type Intent, type PlacedNode } from '../signed/intent.ts';
 import { visibleIn } from '../signed/strict.ts';
 import { newUlid } from '../signed/names.ts';
 import { byKey, byText, sorted } from '../signed/schema.ts';
 import type { SiteData } from './data.ts';
 import { signPayload } from './keys.ts';
-import { author } from './session.ts';
+import { signingKey } from './session.ts';
+import { loadVerified } from './verified.ts';
 import { signAtTerminal, terminal } from './terminal.ts';
 
 /** An intent that is signed here lives this long. */
@@ -18,9 +22,9 @@ export const LIFE_MS = 15 * 60_000;
 
 export interface Change {
   action: Action;
-  expect: Expect[];
-  /** Whether it is an action of owners, which names the head of the trust log. */
-  namesTrust?: boolean;
+  expect?: Expect[];
+  /** For `with.fields`: the whole set with the same effect, which older sites accept. It is signed only on request. */
+  whole?: Action;
 }
 
 /** A change as it would be signed, and what it would do. */
@@ -29,25 +33,34 @@ export interface Draft {
   /** Read back from the payload: what the dialog shows. */
   intent: Intent;
   digest: string;
+  /** What it was built from. */
+  site: VerifiedSite;
+  /** The door's preview, which is not verified. */
   plan: PlanView;
   at: number;
 }
 
-async function payloadOf(d: SiteData, change: Change, head: Head): Promise<Bytes> {
-  const site = d.site.value.peek();
-  if (!site) throw new Error('the data of the site is not loaded yet');
+/** The whole set in place of `with.fields`. Null if the site is known to need none, or if it would repeat what a compromised key set. */
+export function wholeSet(site: VerifiedSite, { whole }: Change): Change | null {
+  if (!whole || site.fold.acceptsFields) return null;
+  const stored = site.fold.objects[objectChange(whole)?.key ?? ''];
+  return site.isHeld(stored) || stored?.changedBy.some(([, origin]) => site.isHeld(origin)) ? null : { action: whole };
+}
+
+function payloadOf(site: VerifiedSite, change: Change): Bytes {
   // Without a key here the plan is still shown; it is then never signed.
-  const by = author.peek()?.admin.admin ?? d.admins.value.peek()?.[0]?.admin ?? 'nobody';
+  const by = site.adminOf(signingKey()) ?? [...site.trust.admins.keys()][0] ?? 'nobody';
   const issued = Date.now();
-  const expect = change.namesTrust ? [...change.expect, { object: 'trust', hash: head.trust }] : change.expect;
+  const trust = NAMES_TRUST.includes(baseName(change.action)) ? [{ object: 'trust', hash: site.trust.heads.at(-1) }] : [];
+  const expect = [...(change.expect ?? []), ...trust];
   return toPayload({
     v: 1,
-    site: site.id,
+    site: site.trust.site,
     id: newUlid(issued),
     by,
     issued_ms: issued,
     expires_ms: issued + LIFE_MS,
-    anchor: { index: head.index, hash: head.hash },
+    anchor: site.anchor,
     expect: sorted(expect as never[], byText('object')) as Expect[],
     action: change.action,
   });
@@ -55,34 +68,49 @@ async function payloadOf(d: SiteData, change: Change, head: Head): Promise<Bytes
 
 const planOf = (d: SiteData, payload: Bytes): Promise<PlanView> => post<PlanView>(`${d.base}/plan`, { payload: text(payload) }).then(visibleIn);
 
-/** The explicit placement that a plan shows for an open one; null if it is refused. */
-export function resolved(plan: PlanView, pool: readonly NodeView[]): PlacedNode[] | null {
-  if (plan.rejected) return null;
-  const placed: PlacedNode[] = plan.nodes.map((n) => {
-    if (n.role === null) throw new Error(`the plan gives ${n.host} no role`);
-    if (!pool.some((p) => p.id === n.node && p.state === 'pool')) throw new Error(`the plan takes ${n.host}, which is not in the pool`);
-    return { node: n.node, role: n.role };
-  });
-  return sorted(placed as never[], byKey('node')) as PlacedNode[];
+/** How many of these new members become control plane nodes, as in consensus/model/src/plan/place.rs. */
+function missingControlPlanes(site: VerifiedSite, cluster: string, added: readonly PlacedNode[]): number {
+  const members = site.nodes.filter((n) => n.cluster === cluster);
+  const have = members.filter((n) => n.role === 'control-plane').length;
+  const total = members.length + added.length;
+  const fit = added.filter(({ node }) => !site.node(node)?.probation).length;
+  const missing = Math.min(Math.max(0, (total < 3 ? 1 : total < 10 ? 3 : 5) - have), fit);
+  return (have + missing) % 2 === 1 ? missing : missing > 0 ? missing - 1 : Math.min(fit, 1);
 }
 
-/** Drafts a change and asks what it would do. An open placement is resolved to names first. */
-export async function draft(d: SiteData, change: Change): Promise<Draft> {
-  const head = await get<Head>(`${d.base}/head`);
-  let payload = await payloadOf(d, change, head);
-  let plan = await planOf(d, payload);
+/** The nodes that a plan chose. Only the door knows their zones, but it may choose among the verified pool alone. */
+function plannedNodes(site: VerifiedSite, cluster: string, count: number, plan: PlanView): PlacedNode[] {
+  const refuse = (what: string): never => {
+    throw new Error(`This door's plan ${what}. Plan again, or choose the nodes yourself under Manual.`);
+  };
+  const placed = plan.nodes.map(({ node, role }) => (site.node(node)?.cluster === null && role !== null ? { node, role } : refuse('takes a node that is not in the pool')));
+  if (placed.length !== count) refuse(`has ${placed.length} nodes instead of ${count}`);
+  const [planned, needed] = [placed.filter((n) => n.role === 'control-plane').length, missingControlPlanes(site, cluster, placed)];
+  if (planned !== needed) refuse(`has ${planned} control plane nodes instead of ${needed}`);
+  return sorted(placed, byKey('node'));
+}
+
+/** Drafts a change and asks what it would do. An automatic placement is resolved to nodes first. */
+export async function draft(d: SiteData, site: VerifiedSite, change: Change): Promise<Draft> {
+  const payload = payloadOf(site, change);
+  const plan = await planOf(d, payload);
   const attach = 'cluster.attach' in change.action ? change.action['cluster.attach'] : null;
-  if (attach && !('explicit' in attach.placement)) {
-    const nodes = await get<NodeView[]>(`${d.base}/nodes`);
-    const placed = resolved(plan, nodes);
-    if (placed) {
-      const wanted = 'auto' in attach.placement ? attach.placement.auto.count : attach.placement.named.nodes.length;
-      if (placed.length !== wanted) throw new Error(`the plan has ${placed.length} nodes instead of ${wanted}`);
-      payload = await payloadOf(d, { ...change, action: { 'cluster.attach': { cluster: attach.cluster, placement: { explicit: { nodes: placed } } } } }, head);
-      plan = await planOf(d, payload);
-    }
+  if (attach && 'auto' in attach.placement && !plan.rejected) {
+    const nodes = plannedNodes(site, attach.cluster, attach.placement.auto.count, plan);
+    return draft(d, site, { ...change, action: { 'cluster.attach': { ...attach, placement: { explicit: { nodes } } } } });
   }
-  return { payload, intent: parseIntent(payload), digest: base64url(await digestOf(INTENT, payload)), plan, at: Date.now() };
+  return { payload, intent: parseIntent(payload), digest: base64url(await digestOf(INTENT, payload)), site, plan, at: Date.now() };
+}
+
+async function checkSignable(d: SiteData, { site, intent, plan }: Draft): Promise<void> {
+  if (plan.rejected) throw new Error(plan.rejected.detail);
+  if (site.adminOf(signingKey()) !== intent.by) throw new Error("The site's signed history does not have this key. Add it with qb, then plan again.");
+  // Sites of 0.2.0 do not refuse a whole set that overwrites a change after its anchor.
+  const change = objectChange(intent.action);
+  if (change?.fields !== null) return;
+  const fresh = await loadVerified(d);
+  if (fresh.hasHistory !== site.hasHistory || fresh.fold.objects[change.key]?.digest !== site.fold.objects[change.key]?.digest)
+    throw new Error('Somebody changed these values while this form was open. Plan again to see them.');
 }
 
 export type Progress =
@@ -97,6 +125,7 @@ const settled = (view: IntentView): boolean => view.state === 'doing' || view.st
 export async function send(d: SiteData, made: Draft, report: (progress: Progress) => void): Promise<void> {
   report({ step: 'signing' });
   try {
+    await checkSignable(d, made);
     const envelope = terminal.value ? await signAtTerminal(made.intent.site, made.payload) : await signPayload(INTENT, made.payload);
     const sent = Date.now();
     report({ step: 'sent', at: sent });

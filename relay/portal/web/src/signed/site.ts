@@ -1,0 +1,146 @@
+// What the page knows of a site from signatures alone. Whatever enters an intent, besides what was typed, comes from here.
+
+import { DEFAULT_THRESHOLDS } from './actions.ts';
+import { base64url, text, unbase64 } from './bytes.ts';
+import { BUNDLE } from './dsse.ts';
+import { digest, parseEnvelope } from './envelope.ts';
+import type { Fold, Origin, VerifiedCluster, VerifiedNode } from './fold.ts';
+import { type Action, type Actions, baseAction, type Expect, type Intent } from './intent.ts';
+import { keyText } from './keytext.ts';
+import { changedFields, DEFAULT_MAINTENANCE, MAINTENANCE_POLICY, members, merge, objectChange, thresholdKey, type Values } from './objects.ts';
+import type { Trust } from './trust.ts';
+import { verify } from './verify.ts';
+
+/** A node as a page showed it when somebody chose it. The person chose the name; the id is the door's claim. */
+export interface NodeRef {
+  id: string;
+  name: string;
+}
+
+export interface VerifiedBundle {
+  digest: string;
+  driver: string;
+  version: string;
+  /** Null for a bundle that is known from an admin's order only. */
+  publisher: string | null;
+}
+
+/** Undefined means that the field is not set. */
+export interface Difference {
+  field: string;
+  old: string | undefined;
+  new: string | undefined;
+}
+
+/** The values that apply while nobody has set an object. */
+const DEFAULTS = new Map<string, Values>([
+  [MAINTENANCE_POLICY, members(DEFAULT_MAINTENANCE)],
+  ...Object.entries(DEFAULT_THRESHOLDS).map(([rule, { warning, critical }]) => [thresholdKey(rule), members({ warning, critical })] as const),
+]);
+
+export class VerifiedSite {
+  readonly nodes: readonly VerifiedNode[];
+  private readonly namesakes = new Map<string, number>();
+
+  /** Without `hasHistory` the fold is empty: the site has dropped audit records that this browser never saw. */
+  constructor(
+    readonly trust: Trust,
+    readonly anchor: Intent['anchor'],
+    readonly fold: Fold,
+    readonly hasHistory: boolean,
+  ) {
+    this.nodes = Object.values(fold.nodes);
+    for (const { name } of this.nodes) this.namesakes.set(name, (this.namesakes.get(name) ?? 0) + 1);
+  }
+
+  node(id: string): VerifiedNode | undefined {
+    return Object.hasOwn(this.fold.nodes, id) ? this.fold.nodes[id] : undefined;
+  }
+
+  /** A node's name for people. It includes the fingerprint if the name is not unique. */
+  host(id: string): string | null {
+    const name = this.node(id)?.name ?? null;
+    return name === null || this.namesakes.get(name) === 1 ? name : `${name} (${keyText(id)})`;
+  }
+
+  /** Why these nodes must not enter an intent; null if each id belongs to its name. */
+  mismatch(chosen: readonly NodeRef[]): string | null {
+    const wrong = chosen.find(({ id, name }) => this.node(id)?.name !== name);
+    return wrong ? `The site's signed history has no node ${wrong.name} with the key that this door shows. Reload the page, or use another door.` : null;
+  }
+
+  cluster(name: string): VerifiedCluster | undefined {
+    return this.fold.clusters.find((cluster) => cluster.name === name);
+  }
+
+  /** The precondition that a cluster has not changed, where the chain proves its generation. */
+  expectCluster(name: string): Expect[] {
+    const cluster = this.cluster(name);
+    return cluster?.isExact && cluster.generation !== null ? [{ object: `cluster/${name}`, generation: cluster.generation }] : [];
+  }
+
+  /** The same for a node. A leader that places nodes changes their generations without a record. */
+  expectNode(id: string): Expect[] {
+    const generation = this.fold.generations[id];
+    return generation !== undefined && this.fold.clusters.every(({ isExact }) => isExact) ? [{ object: `node/${id}`, generation }] : [];
+  }
+
+  /** The admin who has this key. */
+  adminOf(key: string): string | undefined {
+    return [...this.trust.admins].find(([, admin]) => admin.keys.has(key))?.[0];
+  }
+
+  /** Whether a compromised key signed it, and no owner has released it. Such values are never carried into an intent. */
+  isHeld(origin: Origin | undefined): boolean {
+    return origin?.keys.some((key) => this.trust.gone.has(key)) === true && !this.fold.released.includes(origin.digest);
+  }
+
+  /** The signed fields of an object, or its defaults. */
+  values(key: string): Values {
+    return withDefaults(key, new Map(this.fold.objects[key]?.values));
+  }
+
+  /** The same for an object that is replaced whole: the site suspends it while it is held. */
+  valuesInForce(key: string): Values {
+    return this.isHeld(this.fold.objects[key]) ? withDefaults(key, new Map()) : this.values(key);
+  }
+
+  /** What an action changes in a standing object, or in the membership of nodes. */
+  difference(action: Action): Difference[] {
+    if (!this.hasHistory) return [];
+    const change = objectChange(action);
+    if (change) {
+      const old = this.values(change.key);
+      const next = withDefaults(change.key, merge(old, change));
+      return changedFields(old, next).map((field) => ({ field, old: old.get(field), new: next.get(field) }));
+    }
+    const { 'cluster.attach': attach, 'cluster.detach': detach }: Partial<Actions> = baseAction(action);
+    const moves = (node: string, from: string, to: string): Difference => ({ field: this.host(node) ?? keyText(node), old: from, new: to });
+    if (detach) return detach.nodes.map((node) => moves(node, `${this.node(node)?.role ?? 'member'} in ${detach.cluster}`, 'pool'));
+    return attach && 'explicit' in attach.placement ? attach.placement.explicit.nodes.map(({ node, role }) => moves(node, 'pool', `${role} in ${attach.cluster}`)) : [];
+  }
+
+  /** The bundle that begins with these bytes (base64); null unless a publisher of the site signed it. Throws if they are malformed. */
+  async bundle(beginning: string): Promise<VerifiedBundle | null> {
+    const bytes = unbase64(beginning);
+    const envelope = parseEnvelope(bytes.subarray(4, 4 + new DataView(bytes.buffer, bytes.byteOffset).getUint32(0)));
+    for (const [key, publisher] of envelope.type === BUNDLE ? this.trust.publishers : [])
+      for (const { sig } of envelope.signatures) {
+        if (!(await verify('ed25519', key, BUNDLE, envelope.payload, sig))) continue;
+        const { driver, version } = JSON.parse(text(envelope.payload)) as VerifiedBundle;
+        return { digest: base64url(await digest(envelope)), driver, version, publisher };
+      }
+    return null;
+  }
+
+  /** The bundles of earlier orders, for doors of 0.2.0 and before, which serve no manifests. */
+  orderedBundles(): VerifiedBundle[] {
+    const trusted = Object.entries(this.fold.bundles).filter(([, origin]) => !this.isHeld(origin));
+    return trusted.map(([bundle, { driver, version }]) => ({ digest: bundle, driver, version, publisher: null }));
+  }
+}
+
+function withDefaults(key: string, values: Values): Values {
+  // Only the maintenance policy is set field by field. Thresholds without `critical` are never critical.
+  return values.size === 0 || key === MAINTENANCE_POLICY ? new Map([...(DEFAULTS.get(key) ?? []), ...values]) : values;
+}

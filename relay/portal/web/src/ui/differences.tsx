@@ -1,0 +1,31 @@
+// The old and the new values of what an intent changes.
+
+import { utc } from '../signed/sentence.ts';
+import type { Difference } from '../signed/site.ts';
+import { visible } from '../signed/strict.ts';
+
+function Value({ field, value }: { field: string; value: string | undefined }) {
+  if (!value) return <i class="faint">{value === undefined ? 'not set' : 'empty'}</i>;
+  return <>{field === 'until_ms' && /^\d{13}$/.test(value) ? utc(Number(value)) : visible(value)}</>;
+}
+
+export function Differences({ rows }: { rows: readonly Difference[] }) {
+  if (rows.length === 0) return null;
+  return (
+    <table class="flow changes">
+      <caption class="lbl">Changes, by the site's signed history</caption>
+      <thead>
+        <tr><th scope="col">Name</th><th scope="col">Old</th><th scope="col">New</th></tr>
+      </thead>
+      <tbody>
+        {rows.map(({ field, old, new: next }) => (
+          <tr key={field}>
+            <td>{visible(field)}</td>
+            <td class="muted"><Value field={field} value={old} /></td>
+            <td class="strong"><Value field={field} value={next} /></td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}
