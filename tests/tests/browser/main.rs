@@ -7,6 +7,7 @@ mod ceiling;
 mod day;
 mod hostile;
 mod layout;
+mod lying_door;
 mod maintenance;
 mod preflight;
 mod proxy;

@@ -58,7 +58,7 @@ fn check_views(f: &Fixture, name: &str) -> Result<()> {
 }
 
 fn as_owner(f: &mut Fixture) -> Result<()> {
-    let (_portal, url) = terminal::portal(f, &f.site.dir.join("portal.log"))?;
+    let (_portal, url) = terminal::portal(f, &f.site.dir.join("portal.log"), &[])?;
     f.browser.go(&url)?;
     f.browser.click(SOON, "nav a", "Maintenance")?;
     f.browser.click(SOON, "button", "Edit healing policy")?;
@@ -72,13 +72,15 @@ fn as_owner(f: &mut Fixture) -> Result<()> {
 
     f.browser.click(SOON, "button", "Edit maintenance policy")?;
     fill(f, 1, "sundays")?;
-    f.browser.shows(SOON, "maintenance window to sundays")?;
+    f.browser.shows(SOON, "set window=sundays in the policy")?;
     f.browser.click(SOON, "button", "Sign and set the policy")?;
     f.browser.shows(SOON, "Invalid maintenance window")?;
     fill(f, 1, WINDOW)?;
     f.browser.click(SOON, "dialog label", "consent of somebody")?;
     f.browser.click(SOON, "button", "Plan again")?;
-    f.browser.shows(SOON, &format!("{WINDOW}; on-site consent"))?;
+    f.browser.shows(SOON, &format!("set consent=true, set window={WINDOW} in"))?;
+    let row = f.browser.text_of(&f.browser.find(SOON, ".changes tr", "consent")?)?;
+    ensure!(row.split_whitespace().eq(["consent", "false", "true"]), "old and new are not shown: {row}");
     check_views(f, "policy")?;
     let policy = json!({"window": WINDOW, "consent": true, "consent_until": null, "drain_upgrades": true});
     sign(f, "Sign and set the policy", ("/maintenance", policy))

@@ -31,8 +31,8 @@ fn the_pages_of_a_terminal() {
 }
 
 /// Starts `qb portal`, which signs without asking. Returns it, and its address with the token.
-pub(super) fn portal(f: &Fixture, log: &Path) -> Result<(Process, String)> {
-    let portal = f.site.qb.start(&["-y", "-o", "json", "portal", "--no-browser"], log)?;
+pub(super) fn portal(f: &Fixture, log: &Path, flags: &[&str]) -> Result<(Process, String)> {
+    let portal = f.site.qb.start(&[flags, &["-y", "-o", "json", "portal", "--no-browser"]].concat(), log)?;
     let url = eventually(SOON, "the portal says where it is", || {
         let said = std::fs::read_to_string(log)?;
         let line = said.lines().find(|l| l.starts_with('{')).context("it has not said it")?;
@@ -46,7 +46,7 @@ fn signed_at_the_terminal(f: &mut Fixture) -> Result<()> {
     // A terminal brings the bundle; the page makes the cluster of it.
     f.site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
     let log = f.site.dir.join("portal.log");
-    let (_portal, url) = portal(f, &log)?;
+    let (_portal, url) = portal(f, &log, &[])?;
     let (origin, token) = url.split_once("/#token=").context("the address has its token")?;
     let address: SocketAddr = origin.strip_prefix("http://").context("it is plain")?.parse()?;
     ensure!(address.ip().is_loopback(), "{address}");

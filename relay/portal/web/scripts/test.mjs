@@ -5,8 +5,8 @@ import { readdirSync, rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const out = `${root}node_modules/.cache/test`;
 const which = process.argv[2] ?? '.test.ts';
+const out = `${root}node_modules/.cache/test${which}`;
 rmSync(out, { recursive: true, force: true });
 const files = readdirSync(`${root}test`).filter((f) => f.endsWith(which));
 await build({

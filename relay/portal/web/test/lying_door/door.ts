@@ -1,0 +1,52 @@
+// Stands in for `fetch`: records the answers of a real site, replays them with one altered, and captures what is to be signed.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { request } from 'node:http';
+import { text as read } from 'node:stream/consumers';
+import type { AuditExport } from '../../src/api/schema.ts';
+import { unbase64 } from '../../src/signed/bytes.ts';
+import { type Intent, parseIntent } from '../../src/signed/intent.ts';
+
+const setting = (name: string): string => process.env[name] ?? assert.fail(`${name} is not set: run this by tests/tests/browser/lying_door.rs`);
+export const BASE = '/v1/sites/lyon';
+
+export interface Answer {
+  status: number;
+  body: string;
+}
+
+/** Runs `qb` as the site's founder. Throws if it fails. */
+export const qb = (...args: string[]): string => execFileSync(setting('QB_PROGRAM'), [...args, '-y'], { encoding: 'utf8', stdio: 'pipe' });
+
+const forward = (method: string, path: string, body?: string): Promise<Answer> =>
+  new Promise((resolve, reject) => {
+    const options = { socketPath: setting('QB_SOCKET'), method, path, agent: false, headers: { 'Content-Type': 'application/json' } };
+    request(options, (answer) => resolve(read(answer).then((all) => ({ status: answer.statusCode ?? 0, body: all })))).on('error', reject).end(body);
+  });
+
+export const door = {
+  /** By path below the site, or by `plan` and the action. */
+  recorded: new Map<string, Answer>(),
+  altered: new Map<string, Answer>(),
+  requested: new Set<string>(),
+  signed: [] as Intent[],
+};
+
+export const honest = <T>(key: string): T => JSON.parse((door.recorded.get(key) ?? assert.fail(`${key} was not requested`)).body);
+export const alter = (key: string, body: unknown, status = 200): void => void door.altered.set(key, { status, body: JSON.stringify(body) });
+
+globalThis.fetch = (async (target: string, { method, body }: { method: string; body?: string }) => {
+  if (target === '/v1/sign') {
+    door.signed.push(parseIntent(unbase64(JSON.parse(body ?? '').payload)));
+    throw new Error('captured');
+  }
+  const [path = '', query] = target.split('?');
+  const key = body === undefined ? path.slice(BASE.length) : `plan ${JSON.stringify(JSON.parse(JSON.parse(body).payload).action)}`;
+  door.requested.add(key);
+  if (!door.recorded.has(key)) door.recorded.set(key, await forward(method, key === '/audit' ? `${path}?from=1&limit=500` : target, body));
+  const answer = (door.altered.get(key) ?? door.recorded.get(key)) as Answer;
+  const json = JSON.parse(answer.body);
+  if (key === '/audit' && answer.status === 200) json.records = (json as AuditExport).records.filter(({ index }) => index >= Number(new URLSearchParams(query).get('from')));
+  return { ok: answer.status < 300, status: answer.status, json: async () => json };
+}) as unknown as typeof fetch;
