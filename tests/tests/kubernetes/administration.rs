@@ -196,7 +196,5 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 
 #[test]
 fn a_running_cluster_is_administered() -> Result<()> {
-    let lab = Lab::create("t-admin")?;
-    let hosts = super::ready::two_machines(&lab)?;
-    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    super::ready::on_machines("t-admin", 2, story)
 }

@@ -176,7 +176,5 @@ fn across_an_upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
 
 #[test]
 fn a_cluster_comes_back_from_before_its_upgrade() -> Result<()> {
-    let lab = Lab::create("t-yesterday")?;
-    let hosts = super::ready::two_machines(&lab)?;
-    across_an_upgrade(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    super::ready::on_machines("t-yesterday", 2, across_an_upgrade)
 }

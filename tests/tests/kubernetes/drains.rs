@@ -1,6 +1,6 @@
 //! Drains that would never end, or end too early, on a cluster of two machines.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use qb_tests::lab::{Host, Lab};
 
 use super::shell::{comes_back, run, until};
@@ -59,7 +59,7 @@ fn replacements(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
 fn detach(first: &Host) -> Result<()> {
     let order = "app cache '' '{name: data, emptyDir: {}}'; pod web >/tmp/web; qb cluster detach main h2 -y --no-wait";
     run(first, "a detach is ordered", &with_apps(order))?;
-    let named = r#"qb cluster show main >/tmp/shown; grep "h2, which cannot leave: .*emptyDir data: .*default/$(pod cache)" /tmp/shown
+    let named = r#"qb cluster show main >/tmp/shown; grep "h2, which cannot leave the cluster: .*emptyDir data: .*default/$(pod cache)" /tmp/shown
         grep 'qb cluster detach main h2 --delete-emptydir-data' /tmp/shown; test -z "$(cordon)""#;
     until(first, "the pod is named, and the cordon lifted", &with_apps(named))?;
     let remedy =
@@ -70,14 +70,11 @@ fn detach(first: &Host) -> Result<()> {
 
 #[test]
 fn a_drain_evicts_each_pod_once_or_none() -> Result<()> {
-    let lab = Lab::create("t-drain")?;
-    let hosts = super::ready::two_machines(&lab)?;
-    let [first, second] = hosts.as_slice() else { unreachable!("two hosts") };
-    let story = || {
+    super::ready::on_machines("t-drain", 2, |lab, hosts| {
+        let [first, second] = hosts else { unreachable!("two hosts") };
         blocked(first)?;
         tolerant(first)?;
-        replacements(&lab, first, second)?;
+        replacements(lab, first, second)?;
         detach(first)
-    };
-    story().map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    })
 }

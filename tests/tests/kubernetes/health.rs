@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::lab::{Host, Lab};
+use qb_tests::lab::Host;
 use serde_json::Value;
 
 use super::events::{certificate, wait_healthy};
@@ -100,7 +100,5 @@ fn story(hosts: &[Host]) -> Result<()> {
 
 #[test]
 fn faults_are_reported_while_they_last() -> Result<()> {
-    let lab = Lab::create("t-health")?;
-    let hosts = super::ready::two_machines(&lab)?;
-    story(&hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    super::ready::on_machines("t-health", 2, |_, hosts| story(hosts))
 }

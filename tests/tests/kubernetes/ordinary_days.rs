@@ -20,7 +20,7 @@ fn each_stage_leaves_the_cluster_as_it_was() -> Result<()> {
     ]
     .concat();
     let chosen = qb_tests::stages::chosen(&stages)?;
-    super::ready::on_three_machines("t-days", |lab, hosts| {
+    super::ready::on_machines("t-days", 3, |lab, hosts| {
         for (name, stage) in chosen {
             let begun = Instant::now();
             stage(lab, hosts).with_context(|| format!("stage {name}"))?;

@@ -19,22 +19,23 @@ pub(super) fn two_machines(lab: &Lab) -> Result<Vec<Host>> {
     cluster(lab, 2, up::two_machines)
 }
 
-/// The same with so many hosts, all but the first of them workers.
-pub(super) fn with_workers(lab: &Lab, hosts: u8) -> Result<Vec<Host>> {
-    cluster(lab, hosts, up::with_workers)
-}
-
-/// Runs `test` on such a cluster of three in the laboratory `name`. With `QB_LAB_REUSE=NAME`, it runs on the hosts of that
-/// laboratory instead, as an earlier run with `QB_LAB_KEEP=1` left them.
-pub(super) fn on_three_machines(name: &str, test: impl FnOnce(&Lab, &[Host]) -> Result<()>) -> Result<()> {
+/// Runs `test` on such a cluster of `count` hosts in the laboratory `name`. With `QB_LAB_REUSE=NAME`, it runs on the first hosts of
+/// that laboratory instead, as an earlier run with `QB_LAB_KEEP=1` left them.
+pub(super) fn on_machines(
+    name: &str,
+    count: u8,
+    test: impl FnOnce(&Lab, &[Host]) -> Result<()>,
+) -> Result<()> {
     if let Ok(kept) = std::env::var("QB_LAB_REUSE") {
         let lab = Lab::open(&kept)?;
         let hosts = lab.hosts();
-        ensure!(hosts.len() == 3, "the laboratory {kept} has {} hosts instead of 3", hosts.len());
-        return test(&lab, &hosts);
+        let count = usize::from(count);
+        ensure!(hosts.len() >= count, "the laboratory {kept} has {} hosts instead of {count}", hosts.len());
+        return test(&lab, &hosts[..count]);
     }
     let lab = Lab::create(name)?;
-    test(&lab, &with_workers(&lab, 3)?).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    let hosts = if count == 2 { two_machines(&lab) } else { cluster(&lab, count, up::with_workers) }?;
+    test(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
 }
 
 fn cluster(lab: &Lab, count: u8, make: fn(&Lab, &[Host]) -> Result<()>) -> Result<Vec<Host>> {

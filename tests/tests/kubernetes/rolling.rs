@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
 use qb_tests::lab::{Host, Lab, State};
 
@@ -262,8 +262,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 
 #[test]
 fn a_site_under_load_is_administered() -> Result<()> {
-    let lab = Lab::create("t-roll")?;
     let count = std::env::var("QB_HOSTS").map_or(Ok(5), |hosts| hosts.parse::<u8>())?.max(3);
-    let hosts = super::ready::with_workers(&lab, count)?;
-    story(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    super::ready::on_machines("t-roll", count, story)
 }

@@ -24,7 +24,8 @@ pub(super) fn install(host: &Host, packages: &Packages, names: &[&str]) -> Resul
 }
 
 pub(super) fn qb(host: &Host, args: &[&str]) -> Result<Ran> {
-    host.exec_within(ENTER, &[&["qb"], args].concat())
+    // `qb up` also builds and pushes a bundle.
+    host.exec_within(ENTER * 2, &[&["qb"], args].concat())
 }
 
 /// A pod on `node` resolves a name by the cluster's own DNS, and reaches the Service behind it.

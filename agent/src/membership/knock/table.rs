@@ -74,7 +74,7 @@ impl KnockTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qb_model::{Digest, facts::Facts};
+    use qb_model::Digest;
 
     fn knock(node: u16, last: u64) -> Waiting {
         let mut id = [0; 32];

@@ -165,5 +165,5 @@ fn no_step_harms_workloads_or_data() -> Result<()> {
         std::env::var("QB_SEED").map_or(Ok(1), |text| text.parse()).context("the seed must be a number")?;
     let count = std::env::var("QB_STEPS").map_or(Ok(steps::ACTIONS.len()), |text| text.parse());
     let count = count.context("the count of steps must be a number")?;
-    super::ready::on_three_machines("t-harm", |lab, hosts| story(lab, hosts, seed, count))
+    super::ready::on_machines("t-harm", 3, |lab, hosts| story(lab, hosts, seed, count))
 }
