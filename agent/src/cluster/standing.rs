@@ -171,7 +171,7 @@ pub async fn run(node: Arc<Node>) {
                 Ok(()) => sent.extend_from_slice(parts),
                 Err(error) => {
                     (is_refused, failure) =
-                        (matches!(error, RemoteError::Refused(_)), Some(error.to_string()))
+                        (matches!(error, RemoteError::Refused(_)), Some(error.to_string()));
                 }
             }
         }
