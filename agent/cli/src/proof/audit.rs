@@ -149,7 +149,7 @@ impl Session<'_> {
                 known.extend(site.nodes.keys());
             }
             Err(error) => {
-                self.ctx.out.trace(&format!("cannot read the members from the log: {}", error.text))
+                self.ctx.out.trace(&format!("cannot read the members from the log: {}", error.text));
             }
         }
         Ok(known)

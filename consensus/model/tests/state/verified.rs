@@ -179,7 +179,6 @@ fn the_fold_equals_the_state_after_every_event() {
     start.must("olga", policy(|p| p.owners_needed = 2), &[OLGA, OTTO]);
     let at_start = folded(&start);
     for seed in 0..12 {
-        println!("seed {seed}");
         let (mut site, mut known, mut random) = (start.clone(), at_start.clone(), Random::new(seed));
         for count in 0..60 {
             step(&mut site, &mut random);
