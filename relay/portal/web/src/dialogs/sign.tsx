@@ -237,7 +237,8 @@ export function SignDialog({ title, icon, change: typed, blocked, command, left,
     setTurn(turn + 1);
     reload();
   };
-  const refusal = progress?.step === 'failed' ? progress.problem.type : progress?.step === 'answered' ? progress.view.reason : problem?.type;
+  const refusal = progress?.step === 'failed' ? progress.problem.type : progress?.step === 'answered' ? progress.view.reason : (problem ?? rejected)?.type;
+  const offersWhole = whole !== null && !wantsWhole && UNKNOWN_ORDER.includes(refusal ?? '');
   const button = made ? `Sign and ${verb(made.intent.action)}` : 'Sign';
   return (
     <Frame title={shown.current.title} icon={icon} note="Nothing changes until you sign">
@@ -250,15 +251,15 @@ export function SignDialog({ title, icon, change: typed, blocked, command, left,
         <div class={planning ? 'r dimmed' : 'r'} aria-busy={planning}>
           {warn}
           {progress && made ? <Outcome progress={progress} made={made} follow={shown.current.follow} /> : null}
-          {whole && !wantsWhole && UNKNOWN_ORDER.includes(refusal ?? '') ? (
+          {offersWhole ? (
             <div class="fld">
               <p class="bottom">A site with older or unreachable agents cannot change single values. You can sign the whole set instead: the other values come from its signed history.</p>
               <button type="button" class="btn" onClick={() => { setWantsWhole(true); retry(); }}>Plan the whole set</button>
             </div>
           ) : null}
           {made ? <Differences rows={made.site.difference(made.intent.action)} /> : null}
-          <div class="row between">
-            <span class="lbl">Plan, as this door reports it</span>
+          <div class="row wrap between">
+            <span class="lbl">This door's plan</span>
             {made ? <span class="faint">computed {age(now.value - made.at)} ago at audit entry {made.plan.head.index}</span> : null}
           </div>
           {problem ? <ProblemCard problem={problem} retry={retry} /> : null}

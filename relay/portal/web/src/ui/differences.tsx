@@ -3,6 +3,7 @@
 import { utc } from '../signed/sentence.ts';
 import type { Difference } from '../signed/site.ts';
 import { visible } from '../signed/strict.ts';
+import { byName } from '../state/format.ts';
 
 function Value({ field, value }: { field: string; value: string | undefined }) {
   if (!value) return <i class="faint">{value === undefined ? 'not set' : 'empty'}</i>;
@@ -18,7 +19,7 @@ export function Differences({ rows }: { rows: readonly Difference[] }) {
         <tr><th scope="col">Name</th><th scope="col">Old</th><th scope="col">New</th></tr>
       </thead>
       <tbody>
-        {rows.map(({ field, old, new: next }) => (
+        {[...rows].sort((a, b) => byName({ name: a.field }, { name: b.field })).map(({ field, old, new: next }) => (
           <tr key={field}>
             <td>{visible(field)}</td>
             <td class="muted"><Value field={field} value={old} /></td>
