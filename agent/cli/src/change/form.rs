@@ -144,6 +144,10 @@ impl Session<'_> {
             owners::prepare(&mut intent, &site.trust)?;
         }
         revocation::prepare(&mut intent, &site.trust);
+        // The site cannot check the anchor of a very late revocation, and only the anchor proves this node's name.
+        if matches!(&intent.action, Action::NodeRevoke { node, .. } if site.newly_named.contains(node)) {
+            intent.note = None;
+        }
         Ok(intent)
     }
 }

@@ -332,6 +332,11 @@ impl Snapshot {
         let time = checkpoint.map_or(head.log_time, |signed| signed.log_time.max(head.log_time));
         // A checkpoint from before a reset of the site's time lies in the future.
         site.expire(time.min(now()));
+        let named = site
+            .nodes
+            .values()
+            .filter(|new| confirmed.nodes.get(&new.id).is_none_or(|old| old.name != new.name));
+        let newly_named = named.map(|node| node.id).collect();
         let relays = confirmed.trust.relays().keys().map(|key| NodeId(key.0));
         Self {
             anchor: Head {
@@ -343,6 +348,7 @@ impl Snapshot {
             site,
             voters: checkpoint.iter().flat_map(|signed| signed.voters.nodes.iter().copied()).collect(),
             time,
+            newly_named,
             incomplete: None,
             warning: None,
             confirmed: confirmed.nodes.keys().copied().chain(relays).collect(),

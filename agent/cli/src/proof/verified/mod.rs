@@ -39,6 +39,8 @@ pub struct Snapshot {
     pub incomplete: Option<String>,
     /// What the signer should know about the door's checkpoint, as a sentence.
     pub warning: Option<String>,
+    /// Members that got their present name after the checkpoint.
+    pub newly_named: BTreeSet<NodeId>,
     anchor: Head,
     /// The members and relays that a checkpoint covers.
     confirmed: BTreeSet<NodeId>,
