@@ -77,7 +77,7 @@ impl Lie {
             }
             _ if route != self.route => {}
             Change::Fail(status, code) => {
-                *answer = Message::problem(*status, code, "The proxy hides this route.")
+                *answer = Message::problem(*status, code, "The proxy hides this route.");
             }
             Change::Damage => {
                 let middle = answer.body.len() / 2;
@@ -103,7 +103,7 @@ impl Lie {
                 let name = last.replace("~1", "/").replace("~0", "~");
                 match (change, document.pointer_mut(parent)?, last.parse::<usize>()) {
                     (Change::Set(value), Value::Object(fields), _) => {
-                        drop(fields.insert(name, value.clone()))
+                        drop(fields.insert(name, value.clone()));
                     }
                     (Change::Drop, Value::Object(fields), _) => drop(fields.remove(&name)),
                     (Change::Drop, Value::Array(list), Ok(at)) if at < list.len() => drop(list.remove(at)),
