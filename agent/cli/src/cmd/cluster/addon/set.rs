@@ -215,7 +215,7 @@ pub(in crate::cmd) async fn prepare(
             }
             // An option that a new version lacks can be reset, too.
             (None, Some(option)) if before.contains_key(option) => {
-                drop(changes.insert(option.to_owned(), None))
+                changes.insert(option.to_owned(), None);
             }
             (None, Some(option)) => drop(changes.insert(set.read(option, None).map_err(wrong)?.0, None)),
             (None, None) => return Err(wrong(format!("{word:?} is neither NAME=VALUE nor NAME-"))),
