@@ -174,7 +174,7 @@ mod tests {
             r#"qb_node_report_age_seconds{node="lyon-1"} 0.001"#,
         ];
         assert_eq!(lines(api, "qb_node_"), expected);
-        let age = r#"qb_node_report_age_seconds{site="lyon",node="lyon-1",fingerprint="",cluster=""} 0.001"#;
+        let age = r#"qb_node_report_age_seconds{site="lyon",node="lyon-1",fingerprint="eb6p-x112-rg3z-pv89",cluster=""} 0.001"#;
         assert_eq!(lines(port, "qb_node_report"), [age]);
     }
 }
