@@ -569,6 +569,8 @@ export interface components {
             error: string | null;
             /** @description The manifest to sign, as text, when the bundle is built. */
             manifest: string | null;
+            /** @description The node's signature of that manifest, as base64. Left out before release 0.3.0. */
+            manifest_signature?: string | null;
             /** @description The node. */
             node: string;
             /** @description What to do about that. */
@@ -1009,6 +1011,13 @@ export interface components {
              * @description When the order ends.
              */
             until: number;
+        };
+        /** @description The signed manifest of a bundle, or of the copy of a backup. */
+        ManifestView: {
+            /** @description Digest of the manifest. */
+            digest: string;
+            /** @description The first bytes of the file, which hold the manifest and its signature, as base64. */
+            head: string;
         };
         /** @description A member of a cluster. */
         MemberView: {
@@ -1844,7 +1853,10 @@ export interface components {
              * @description Raft term.
              */
             term: number;
-            /** @description `provisional` until there are two owner keys of different classes or a recovery key; then `settled`. */
+            /**
+             * @description `provisional` until there are two owner keys of different classes or a recovery key; then `settled`.
+             *     Keys of browsers and pipelines do not count.
+             */
             trust: string;
             /**
              * Format: int32
@@ -2034,6 +2046,8 @@ export interface components {
         UpkeepView: {
             /** @description The backups of the cluster's etcd on this node, newest first. */
             backups: components["schemas"]["BackupView"][];
+            /** @description The node's signature of their times and digests, as base64. Left out before release 0.3.0. */
+            backups_signature?: string | null;
             /** @description The Kubernetes certificate that expires first; empty if the certificates cannot be read. */
             certificate: string;
             /**
@@ -2116,7 +2130,10 @@ export interface components {
         WorkloadsView: {
             /** @description Failures, the most severe first; at most 200. */
             failures: components["schemas"]["FailureView"][];
-            /** @description Whether this door serves log lines. Voters and the cluster's control plane nodes do; relays do not. */
+            /**
+             * @description Whether log lines are included: for operators and owners, at voters and the cluster's control plane nodes. Never
+             *     for a pipeline's key or through a relay.
+             */
             logs: boolean;
             /** @description The namespaces that have pods. */
             namespaces: components["schemas"]["NamespaceView"][];
@@ -2222,6 +2239,7 @@ export type LoginChallenge = components['schemas']['LoginChallenge'];
 export type LoginView = components['schemas']['LoginView'];
 export type MaintenancePolicyView = components['schemas']['MaintenancePolicyView'];
 export type MaintenanceView = components['schemas']['MaintenanceView'];
+export type ManifestView = components['schemas']['ManifestView'];
 export type MemberView = components['schemas']['MemberView'];
 export type NamespaceView = components['schemas']['NamespaceView'];
 export type NodeRole = components['schemas']['NodeRole'];

@@ -103,6 +103,7 @@ export interface Actions {
   'admin.role': { admin: string; role: Role };
   'key.add': { admin: string; key: NewKey };
   'key.revoke': { admin: string; key: string; reason: RevokeReason };
+  'key.review': { key: string };
   'policy.set': { policy: Policy };
   'publisher.add': { publisher: string; key: string };
   'publisher.remove': { key: string };
@@ -170,6 +171,7 @@ const FORMS: Record<ActionName, Form> = {
   'admin.role': obj({ 'admin': NAMED.Name, 'role': RoleForm }),
   'key.add': obj({ 'admin': NAMED.Name, 'key': NewKeyForm }),
   'key.revoke': obj({ 'admin': NAMED.Name, 'key': NAMED.PublicKey, 'reason': RevokeReasonForm }),
+  'key.review': obj({ 'key': NAMED.PublicKey }),
   'policy.set': obj({ 'policy': PolicyForm }),
   'publisher.add': obj({ 'publisher': NAMED.Name, 'key': NAMED.PublicKey }),
   'publisher.remove': obj({ 'key': NAMED.PublicKey }),
@@ -193,40 +195,40 @@ const FORMS: Record<ActionName, Form> = {
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
 export const ON_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
-export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
+export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
 export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'time.assert', 'time.reset', 'token.revoke'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
-  'clock-off': { warning: 2, critical: 300, unit: "seconds between the machine's clock and those of the voters" },
-  'conntrack-nearly-full': { warning: 75, critical: 95, unit: "percent of the conntrack table in use" },
-  'disk-fills-up': { warning: 100, critical: null, unit: "percent of the disk that will be in use in four hours" },
   'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },
+  'volume-nearly-full': { warning: 90, critical: 95, unit: "percent of a file system in use" },
+  'disk-fills-up': { warning: 100, critical: null, unit: "percent of the disk that will be in use in four hours" },
+  'inodes-nearly-used': { warning: 90, critical: 95, unit: "percent of a file system's inodes in use" },
   'disk-read-only': { warning: 1, critical: 1, unit: "file systems that are read-only" },
   'disk-slow': { warning: 100, critical: 1000, unit: "milliseconds that a sync of qb's log takes, as a median" },
-  'inodes-nearly-used': { warning: 90, critical: 95, unit: "percent of a file system's inodes in use" },
   'kernel-errors': { warning: 1, critical: null, unit: "errors in the kernel log within an hour" },
   'memory-low': { warning: 95, critical: null, unit: "percent of the memory in use" },
-  'network-errors': { warning: 1, critical: null, unit: "percent of a network card's packets with errors" },
   'out-of-memory': { warning: 1, critical: null, unit: "out-of-memory kills within 15 min" },
-  'setting-not-applied': { warning: 1, critical: null, unit: "settings that the node cannot apply" },
+  'conntrack-nearly-full': { warning: 75, critical: 95, unit: "percent of the conntrack table in use" },
+  'clock-off': { warning: 2, critical: 300, unit: "seconds between the machine's clock and those of the voters" },
   'unit-failed': { warning: 1, critical: null, unit: "failed systemd services and mounts" },
-  'volume-nearly-full': { warning: 90, critical: 95, unit: "percent of a file system in use" },
-  'backup-failed': { warning: 1, critical: null, unit: "backups that cannot be taken, read back or copied" },
-  'cluster-upgrade-halted': { warning: 1, critical: null, unit: "upgrades of Kubernetes that failed on a node" },
-  'kubelet-certificate-ends': { warning: 95, critical: 99, unit: "percent of the certificate's lifetime elapsed" },
-  'network-policies-stale': { warning: 1, critical: null, unit: "clusters whose network policies the node cannot update" },
-  'options-not-applied': { warning: 1, critical: null, unit: "clusters whose options the node cannot apply" },
-  'store-elections': { warning: 5, critical: null, unit: "changes of etcd's leader within 15 min" },
+  'network-errors': { warning: 1, critical: null, unit: "percent of a network card's packets with errors" },
   'store-nearly-full': { warning: 80, critical: 95, unit: "percent of etcd's quota in use" },
   'store-slow': { warning: 100, critical: 500, unit: "milliseconds that a sync of etcd's log takes on average" },
-  'stray-manifest': { warning: 1, critical: null, unit: "extra files that define a pod of the control plane" },
-  'alert-channel-fails': { warning: 1, critical: null, unit: "channels that alerts cannot be sent to" },
-  'backup-target-fails': { warning: 1, critical: null, unit: "targets that backups cannot be copied to" },
+  'store-elections': { warning: 5, critical: null, unit: "changes of etcd's leader within 15 min" },
+  'kubelet-certificate-ends': { warning: 95, critical: 99, unit: "percent of the certificate's lifetime elapsed" },
+  'voters-too-few': { warning: 1, critical: null, unit: "missing voters, where three are needed" },
+  'relay-unreachable': { warning: 1, critical: null, unit: "relays that no node can reach" },
   'bundle-missing': { warning: 1, critical: null, unit: "bundles that no node has" },
   'knock-unanswered': { warning: 24, critical: null, unit: "hours for which a machine has waited for authorization" },
+  'backup-failed': { warning: 1, critical: null, unit: "backups that cannot be taken, read back or copied" },
+  'backup-target-fails': { warning: 1, critical: null, unit: "targets that backups cannot be copied to" },
+  'alert-channel-fails': { warning: 1, critical: null, unit: "channels that alerts cannot be sent to" },
+  'network-policies-stale': { warning: 1, critical: null, unit: "clusters whose network policies the node cannot update" },
   'maintenance-stuck': { warning: 1, critical: null, unit: "orders for maintenance that failed on the node, or are stuck at one step for half an hour" },
-  'relay-unreachable': { warning: 1, critical: null, unit: "relays that no node can reach" },
-  'voters-too-few': { warning: 1, critical: null, unit: "missing voters, where three are needed" },
+  'options-not-applied': { warning: 1, critical: null, unit: "clusters whose options the node cannot apply" },
+  'cluster-upgrade-halted': { warning: 1, critical: null, unit: "upgrades of Kubernetes that failed on a node" },
+  'stray-manifest': { warning: 1, critical: null, unit: "extra files that define a pod of the control plane" },
+  'setting-not-applied': { warning: 1, critical: null, unit: "settings that the node cannot apply" },
 };
 
 export const templates = (words: Words) => ({
@@ -246,6 +248,7 @@ export const templates = (words: Words) => ({
   'backup.target.remove': (a: Actions['backup.target.remove']) => `stop copying backups to ${a.name}`,
   'backup.delete': (a: Actions['backup.delete']) => `delete the site's copies of the backup of cluster ${a.cluster} from ${words.Millis(a.taken_ms)}`,
   'admin.role': (a: Actions['admin.role']) => `give admin ${a.admin} the role ${a.role}`,
+  'key.review': (a: Actions['key.review']) => `close the review of compromised key ${words.PublicKey(a.key)}`,
   'publisher.add': (a: Actions['publisher.add']) => `accept bundles of publisher ${a.publisher} (key ${words.PublicKey(a.key)})`,
   'publisher.remove': (a: Actions['publisher.remove']) => `refuse bundles of publisher key ${words.PublicKey(a.key)}`,
   'bundle.floor': (a: Actions['bundle.floor']) => (a.version === null ? '' : a.version) === '' ? `allow any version of ${a.driver} for new cluster members` : `require ${a.driver} ${(a.version === null ? '' : a.version)} or newer for new cluster members`,
