@@ -266,7 +266,7 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
     let open = matches!(requested, Placement::Auto { .. } | Placement::Named { .. });
     let change = if open && !args.auto {
         check_pool_size(&requested, &nodes)?;
-        let draft = change_of(requested.clone());
+        let draft = Change { expect: Vec::new(), ..change_of(requested.clone()) };
         let author = session.author().await?;
         let plan = session.plan(&session.draft(&draft, &author, &site.anchor())?).await?;
         let proposed = resolved(&plan, &nodes, &requested)?;
