@@ -67,6 +67,13 @@ impl Lie {
         Self { route: route.to_owned(), pointer: pointer.to_owned(), change: Change::Set(value) }
     }
 
+    /// Whether it alters a text of a view that also occurs in `signed`. Such lies are the most likely to succeed.
+    pub(super) fn concerns(&self, views: &BTreeMap<&str, Value>, signed: &str) -> bool {
+        let text = views.get(self.route.as_str()).and_then(|view| view.pointer(&self.pointer)?.as_str());
+        let is_signed = |part: &str| !part.is_empty() && signed.contains(&format!("\"{part}\""));
+        self.change != Change::Drop && text.is_some_and(|text| text.split('=').any(is_signed))
+    }
+
     pub(super) fn apply(&self, route: &str, answer: &mut Message) {
         match &self.change {
             Change::Exchange(one, other) => {

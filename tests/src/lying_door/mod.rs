@@ -103,14 +103,16 @@ impl Exception<'_> {
 }
 
 impl Case<'_> {
-    fn choose(&self, lies: Vec<Lie>) -> Vec<Lie> {
+    /// Takes half of a sample from the likely lies.
+    fn choose(&self, lies: Vec<Lie>, is_likely: impl Fn(&Lie) -> bool) -> Vec<Lie> {
         let Some(count) = self.sample else { return lies };
         let is_fixed = |lie: &Lie| self.always.iter().any(|pattern| matches(pattern, &lie.to_string()));
         let (mut chosen, others): (Vec<_>, Vec<_>) = lies.into_iter().partition(is_fixed);
         let seed = std::env::var("QB_SEED").unwrap_or_default();
         let mut others = Vec::from_iter(others.into_iter().enumerate());
         others.sort_by_cached_key(|(at, _)| Sha256::digest(format!("{seed} {} {at}", self.name)).to_vec());
-        chosen.extend(others.into_iter().take(count).map(|(_, lie)| lie));
+        let likely = Vec::from_iter(others.extract_if(.., |(_, lie)| is_likely(lie)).take(count.div_ceil(2)));
+        chosen.extend(likely.into_iter().chain(others).take(count).map(|(_, lie)| lie));
         chosen
     }
 
@@ -152,9 +154,12 @@ impl Proxy {
         let honest = run_with(None)?;
         let recorded = self.state().recorded.clone();
         let answers = recorded.iter().map(|((route, _), answer)| (route.as_str(), answer.body.as_slice()));
-        let mut lies = lies::all(&Vec::from_iter(answers), case.examples);
+        let mut lies = lies::all(&Vec::from_iter(answers.clone()), case.examples);
         lies.extend(lies::refusals());
-        let lies = case.choose(lies);
+        let views =
+            answers.filter_map(|(route, body)| Some((route, serde_json::from_slice(body).ok()?))).collect();
+        let actions = String::from_iter(honest.iter().map(|payload| payload["action"].to_string()));
+        let lies = case.choose(lies, |lie| lie.concerns(&views, &actions));
         let mut faults = Vec::new();
         let mut signs_again = honest.is_empty();
         for lie in &lies {

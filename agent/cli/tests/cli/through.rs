@@ -353,7 +353,7 @@ fn a_key_that_a_browser_made_is_compared_and_added() {
 #[test]
 fn s30_a_machine_that_a_relay_shows_is_let_in_by_what_its_own_console_shows() {
     let far = Far::new();
-    for named in [&["--waiting"][..], &["lyon-r1-01"]] {
+    for named in [&["--waiting"][..], &["lyon-r1-02"]] {
         let ran = far.far(Mode::Site, &[&["node", "authorize"], named, &["-y"]].concat());
         assert_eq!(ran.code, 3, "{ran:?}");
         assert!(ran.err.contains("the relay could show a wrong one"), "{}", ran.err);

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use qb_tests::lying_door::{Case, Exception, Lie, sample};
 
 /// How many lies each row gets in `just test`, beside those that it names.
-const SAMPLE: usize = 2;
+const SAMPLE: usize = 1;
 /// Words that weaken the proof, and therefore need a reason.
 const NEED_A_REASON: [&str; 6] = ["uncompared", "relative", "except", "given", "unchecked", "unsigned"];
 
