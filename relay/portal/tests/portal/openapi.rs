@@ -168,7 +168,7 @@ fn schemas_are_what_is_sent() {
 
 /// Fields that an answer may lack: those that are left out where they say nothing, and those that an older release did not
 /// send. Whoever adds a field that every door sends marks it `#[schema(required)]`, also where it may be null.
-const MAY_BE_MISSING: [&str; 15] = [
+const MAY_BE_MISSING: [&str; 16] = [
     "AddonView.bundle",
     "AddonView.kubernetes",
     "AddonView.values",
@@ -184,6 +184,7 @@ const MAY_BE_MISSING: [&str; 15] = [
     "NodeView.executor",
     "NodeView.let_in_as",
     "SiteView.agent_upgrade",
+    "UpkeepView.backups_signature",
 ];
 
 #[test]

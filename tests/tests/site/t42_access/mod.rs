@@ -194,7 +194,7 @@ fn connect(taken: &mut Taken, relay: &Relay, owner: &Caller) -> Result<()> {
 }
 
 fn check_all(taken: &mut Taken) -> Result<()> {
-    let relay = Relay::open(&taken.site.dir.join("r"), 18_642, &Binaries::find()?)?;
+    let mut relay = Relay::open(&taken.site.dir.join("r"), 18_642, &Binaries::find()?)?;
     let admins = ROLES.into_iter().flat_map(|(role, _)| CLASSES.map(|class| Kind::Admin(role, class)));
     let kinds = [Kind::OrgOwner, Kind::Recovery, Kind::Removed, Kind::Stranger, Kind::OtherOrg]
         .into_iter()
@@ -203,9 +203,14 @@ fn check_all(taken: &mut Taken) -> Result<()> {
         kinds.zip(30..).map(|(kind, number)| Caller::new(kind, number)).collect::<Result<Vec<_>>>()?;
     callers.iter().try_for_each(|caller| introduce(taken, &relay, caller))?;
     connect(taken, &relay, &callers[0])?;
-    let results = [routes::mismatches(taken, &relay, &callers), orders::mismatches(taken, &relay, &callers)];
-    let wrong: Vec<String> =
-        results.into_iter().flat_map(|result| result.unwrap_or_else(|e| vec![format!("{e:#}")])).collect();
+    let mut wrong = routes::mismatches(taken, &relay, &callers)?;
+    let cases = orders::cases(taken, &callers)?;
+    // Site and relay take turns: while they are connected, the relay would read all views after each intent.
+    relay.kill();
+    wrong.extend(orders::at_site(taken, &cases)?);
+    taken.site.kill();
+    relay.start()?;
+    wrong.extend(orders::at_relay(taken, &relay, &cases)?);
     ensure!(wrong.is_empty(), "{} answers differ from docs/security.md:\n{}", wrong.len(), wrong.join("\n"));
     Ok(())
 }

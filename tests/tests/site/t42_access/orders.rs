@@ -3,7 +3,9 @@
 //! Each intent names an unknown trust head. A site checks that right after the signer's rights, so an allowed order is
 //! rejected as `stale_trust` and changes nothing. All are sent in an owner's session, which must not add any right.
 
-use anyhow::{Context as _, Result};
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
 use qb_model::Digest;
 use qb_model::action::{Action, descriptions};
 use qb_model::dsse::Purpose;
@@ -12,7 +14,7 @@ use qb_tests::http::Answer;
 use qb_tests::relay::{Door, Relay};
 use serde_json::{Value, json};
 
-use super::{Caller, Taken, documented, expected_for};
+use super::{Caller, Kind, Taken, documented, expected_for};
 
 /// The example of each order under its name in the table, and those on keys again for the caller's own keys.
 fn examples(taken: &Taken, caller: &Caller) -> Result<Vec<(String, Action)>> {
@@ -44,26 +46,26 @@ fn verdict(answer: &Answer) -> String {
     }
 }
 
-pub(super) fn mismatches(taken: &mut Taken, relay: &Relay, callers: &[Caller]) -> Result<Vec<String>> {
-    let (table, head) = (documented("orders")?, taken.site.head()?);
-    let names: Vec<String> = examples(taken, &callers[0])?.into_iter().map(|(name, _)| name).collect();
-    let mut wrong: Vec<String> = names
-        .iter()
-        .filter(|name| !table.contains_key(*name))
-        .map(|name| format!("{name} has no row"))
-        .collect();
-    wrong.extend(
-        table.keys().filter(|name| !names.contains(name)).map(|name| format!("{name} is not an order")),
-    );
+/// A signed order, and the answer that the manual gives its signer.
+pub(super) struct Case {
+    name: String,
+    envelope: Vec<u8>,
+    expected: &'static str,
+}
 
-    let (machine, outbox) =
-        (Door::of(&taken.site.agents[0]).log_in(&taken.mira)?, relay.log_in(&taken.mira)?);
-    let (waiting, queueing) = (taken.site.path("/intents?wait=20s"), taken.site.path("/intents"));
-    for caller in callers {
+/// Has every caller sign every order.
+pub(super) fn cases(taken: &mut Taken, callers: &[Caller]) -> Result<Vec<Case>> {
+    let (table, head) = (documented("orders")?, taken.site.head()?);
+    let names: BTreeSet<String> = examples(taken, &callers[0])?.into_iter().map(|(name, _)| name).collect();
+    let listed: BTreeSet<String> = table.keys().cloned().collect();
+    let unmatched = Vec::from_iter(names.symmetric_difference(&listed));
+    ensure!(unmatched.is_empty(), "only in the registry or only in docs/security.md: {unmatched:?}");
+    let mut all = Vec::new();
+    // To the site, the owner of the org is one more owner.
+    for caller in callers.iter().filter(|caller| caller.kind != Kind::OrgOwner) {
         for (turn, (name, action)) in examples(taken, caller)?.into_iter().enumerate() {
-            let Some(row) = table.get(&name) else { continue };
             let expected = match caller.kind.admin() {
-                Some((role, class)) => expected_for(row, role, Some(class))?,
+                Some((role, class)) => expected_for(&table[&name], role, Some(class))?,
                 None => "unsigned",
             };
             let mut intent = caller.admin.intent(taken.id, &head, action)?;
@@ -72,19 +74,45 @@ pub(super) fn mismatches(taken: &mut Taken, relay: &Relay, callers: &[Caller]) -
                 intent.anchor = Anchor::founding(taken.id);
             }
             let envelope = caller.sign(Purpose::Intent, intent.to_payload(), turn);
-            let at_machine = verdict(&machine.post(&waiting, &envelope)?);
-            let over_link = verdict(&taken.relay.request("POST", &waiting, &envelope)?);
-            // The relay decides only whether it enters the outbox. From there it takes the link.
-            let queued = outbox.post(&queueing, &envelope)?;
-            let at_relay = if queued.status < 300 { "allowed".to_owned() } else { verdict(&queued) };
-            let got = [at_machine, over_link, at_relay];
-            if got != [expected; 3] {
-                wrong.push(format!(
-                    "{name}, {:?} at machine, link and relay: {got:?}, expected {expected}",
-                    caller.kind
-                ));
-            }
+            all.push(Case { name: format!("{name}, {:?}", caller.kind), envelope, expected });
         }
     }
+    Ok(all)
+}
+
+/// Sends the cases from four threads, so that waits for the disk overlap.
+fn mismatches(cases: &[Case], place: &str, send: impl Fn(&[u8]) -> Result<String> + Sync) -> Vec<String> {
+    let check = &|case: &Case| {
+        let got = send(&case.envelope).unwrap_or_else(|error| format!("{error:#}"));
+        (got != case.expected).then(|| format!("{} {place}: {got}, expected {}", case.name, case.expected))
+    };
+    std::thread::scope(|scope| {
+        let parts = cases.chunks(cases.len().div_ceil(4));
+        let threads: Vec<_> =
+            parts.map(|part| scope.spawn(move || Vec::from_iter(part.iter().filter_map(check)))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("a sender panicked")).collect()
+    })
+}
+
+/// The wrong answers at a machine's door and over a link. Each of the two gets half of the cases first, since a site
+/// answers a logged intent from its record the second time.
+pub(super) fn at_site(taken: &Taken, cases: &[Case]) -> Result<Vec<String>> {
+    let (door, link) = (Door::of(&taken.site.agents[0]).log_in(&taken.mira)?, &taken.relay);
+    let path = taken.site.path("/intents?wait=20s");
+    let at_door =
+        |part: &[Case]| mismatches(part, "at the machine", |body| Ok(verdict(&door.post(&path, body)?)));
+    let (first, second) = cases.split_at(cases.len() / 2);
+    let mut wrong = at_door(first);
+    wrong.extend(mismatches(cases, "over a link", |body| Ok(verdict(&link.request("POST", &path, body)?))));
+    wrong.extend(at_door(second));
     Ok(wrong)
+}
+
+/// The wrong answers at a relay, which decides only whether an intent enters its outbox. From there it takes the link.
+pub(super) fn at_relay(taken: &Taken, relay: &Relay, cases: &[Case]) -> Result<Vec<String>> {
+    let (door, path) = (relay.log_in(&taken.mira)?, taken.site.path("/intents"));
+    Ok(mismatches(cases, "at the relay", |body| {
+        let answer = door.post(&path, body)?;
+        Ok(if answer.status < 300 { "allowed".to_owned() } else { verdict(&answer) })
+    }))
 }
