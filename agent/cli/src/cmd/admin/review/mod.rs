@@ -168,7 +168,7 @@ impl ReviewArgs {
 }
 
 const NEXT: &str =
-    "To apply these decisions and end the alert: qb admin revert [--from RECORD] [--keep ITEM]";
+    "Narrow this with --from or --keep if needed. To apply it and end the alert: qb admin revert";
 
 /// `qb admin review`.
 pub(super) async fn list(session: &Session<'_>, args: &ReviewArgs) -> Result<(), CliError> {
