@@ -59,8 +59,8 @@ fn verdict(answer: &Answer) -> String {
         "not_found" if detail.contains("only at a relay") => "relay only",
         "unavailable" if detail.contains("never sent through a relay") => "on site only",
         "" if answer.status < 300 => "allowed",
-        "not_found" | "unavailable" | "bad_field" | "content_type" | "not_a_tunnel" | "no_login"
-        | "connected" | "audit_complete" => "allowed",
+        "not_found" | "unavailable" | "bad_field" | "envelope" | "content_type" | "not_a_tunnel"
+        | "no_login" | "connected" | "audit_complete" => "allowed",
         other => other,
     };
     word.to_owned()
