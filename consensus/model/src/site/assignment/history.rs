@@ -109,9 +109,14 @@ impl Object {
         let mut floors = BTreeMap::new();
         for field in all {
             let mut floor = self.floors.get(field).or(self.floors.get(WHOLE)).cloned().unwrap_or_default();
-            let source = sources.iter().rfind(|(_, action)| {
+            let mut setters = sources.iter().filter(|(_, action)| {
                 action.named_fields().is_empty() || action.named_fields().iter().any(|name| name == field)
             });
+            let source = setters.next_back();
+            // Those that it overrides are recorded too, so that they cannot be presented after it.
+            for (earlier, _) in setters.filter(|_| fields::is_divisible(last)) {
+                floor.advance(*earlier);
+            }
             let is_justified = match source {
                 // Erasing a node cannot be undone, so here a lower anchor is enough to refuse.
                 Some((new, Action::HealSet(policy))) if policy.replaces() && new.anchor < floor.highest.0 => {
