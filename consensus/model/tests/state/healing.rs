@@ -114,11 +114,12 @@ fn a_machine_on_probation_replaces_no_worker() {
     site.must("olga", revoke(107), &[OLGA]);
     site.must("opal", authorize(&[108]), &[OPAL_BROWSER]);
     site.hello(108);
-    step(&mut site, 61, &[103, 107]).unwrap();
+    // The voter is in the pool, too. It stays silent, so that 108 is the only candidate.
+    step(&mut site, 61, &[101, 103, 107]).unwrap();
     site.report(108, |_| {});
-    let seen = after(&mut site, 1, &[103, 107]);
+    let seen = after(&mut site, 1, &[101, 103, 107]);
     assert!(seen.cases[0].next.as_ref().is_err_and(|why| why.contains("probation")), "{seen:?}");
     assert!(is_refused(&mut site, 101, 103, Remedy::Replace(node(108))));
     site.must("olga", authorize(&[108]), &[OLGA]);
-    assert!(step(&mut site, 1, &[103, 107]).unwrap().starts_with("healing replaces A with"));
+    assert!(step(&mut site, 1, &[101, 103, 107]).unwrap().starts_with("healing replaces A with"));
 }

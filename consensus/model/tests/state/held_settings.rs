@@ -108,7 +108,7 @@ fn drains_add_ons_labels_and_removals_are_held_too() {
         "backup target far: *",
         "policy for drains: force",
         "add-on shell of cluster blue: *",
-        "labels of n102 in cluster blue: a",
+        "labels of host-102.plant in cluster blue: a",
     ];
     assert_eq!(held(&site), expected);
     assert_eq!(site.state.drain_policy().unwrap().0.force, Some(false));
