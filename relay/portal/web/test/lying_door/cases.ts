@@ -28,7 +28,7 @@ const undone = (action: Action, { site }: Verified): FormInput => undoOf(action,
 function editLabels(d: SiteData, { site }: Verified): FormInput {
   const node = listed(d, 'node-2');
   const from = site.values(labelsKey(node.id));
-  return { kind: 'label', node, edited: { from, text: [...from].map((pair) => pair.join('=')).join('\n').replace('old=1', 'new=2') } };
+  return { kind: 'label', node, edited: { from, text: [...from, ['new', '2']].map((pair) => pair.join('=')).join('\n').replace('old=1', '') } };
 }
 
 export const ALERT = { rule: 'disk-nearly-full', subject: 'node-1' };

@@ -47,6 +47,8 @@ globalThis.fetch = (async (target: string, { method, body }: { method: string; b
   if (!door.recorded.has(key)) door.recorded.set(key, await forward(method, key === '/audit' ? `${path}?from=1&limit=500` : target, body));
   const answer = (door.altered.get(key) ?? door.recorded.get(key)) as Answer;
   const json = JSON.parse(answer.body);
+  // A door that lies does not warn of what it has caused.
+  if (body !== undefined && door.altered.size > 0 && !door.altered.has(key)) json.rejected = null;
   if (key === '/audit' && answer.status === 200) json.records = (json as AuditExport).records.filter(({ index }) => index >= Number(new URLSearchParams(query).get('from')));
   return { ok: answer.status < 300, status: answer.status, json: async () => json };
 }) as unknown as typeof fetch;
