@@ -229,15 +229,15 @@ async fn found_site(
     command: &str,
 ) -> Result<(), CliError> {
     let id = session.site.config.id;
-    if site.founded || site.head.index != 0 || site.head.hash != id.0 {
+    if site.head.index != 0 || site.head.hash != id.0 {
         let text = "The machine reports that the site has a history, but its signed log is empty.";
         return Err(
             CliError::refused(text).remedy("connect to another machine with --door; to check all: qb doctor")
         );
     }
-    // A machine that is not a member yet does not know whether the site was founded. This computer may know it.
+    // A machine that is not a member yet has no log, and may not know that the site was founded.
     let memory = Memory::load(&session.ctx.paths.memory(&session.site.name))?;
-    if memory.head.is_some_and(|head| head.index > 0) {
+    if site.founded || memory.head.is_some_and(|head| head.index > 0) {
         let text = format!(
             "{} is founded already, but you are connected to a machine that is not a member. Founding it again would create a second site.",
             session.site.name
