@@ -83,7 +83,7 @@ async fn newest(session: &Session<'_>) -> Result<Bytes, CliError> {
     loop {
         let taken = session.api.backup().await?;
         // Verified before anything is written, since a node could return anything.
-        let signed = verify(session.site.config.id, &taken)?.attested.index;
+        let signed = verify(session.site.config.id, &taken)?.state.chain_head().0;
         if signed >= head.index || session.ctx.globals.no_wait {
             return Ok(taken);
         }
