@@ -30,7 +30,7 @@ export const create: Form<'create'> = (input, { site, bundles, observed, edit })
   const taken = clusters.some((c) => c.name === name && c.isExact);
   const asked = capabilities(bundle?.driver).networks ? readSettings(networks) : {};
   const settings = typeof asked === 'string' ? undefined : chosen(asked);
-  const blocked = !bundle ? 'Choose a bundle from a trusted publisher.' : !isName(name) ? 'A name has 1 to 63 lower case letters, digits and -.' : taken ? `There is already a cluster ${name}.` : typeof asked === 'string' ? `${asked}.` : null;
+  const blocked = usable.length === 0 ? 'The site has no bundle from a trusted publisher.' : !bundle ? 'Choose a bundle.' : !isName(name) ? 'A name has 1 to 63 lower case letters, digits and -.' : taken ? `There is already a cluster ${name}.` : typeof asked === 'string' ? `${asked}.` : null;
   const change: Change | null = bundle && blocked === null ? { action: { 'cluster.create': { cluster: name, driver: bundle.driver, version: bundle.version, bundle: bundle.digest, ...(settings && { settings }) } } } : null;
   return {
     title: 'Create a cluster',

@@ -33,6 +33,9 @@ const RETRY_MS = 3_000;
 /** A form stays with the site that it verified when it opened, so its anchor is the state that the person saw. */
 function FormDialog({ d, input }: { d: SiteData; input: FormInput }) {
   const observed = useLive(d.nodes);
+  // The form that creates a cluster takes over no value, and follows new bundles and clusters. The door's lists say when.
+  const follows = input.kind === 'create';
+  const listed = JSON.stringify([useLive(follows ? d.bundles : undefined), useLive(follows ? d.clusters : undefined)?.length]);
   const [opened] = useState(Date.now());
   const [planned, setPlanned] = useState<string[]>([]);
   const [state, setState] = useState<Verified | null>(null);
@@ -45,7 +48,8 @@ function FormDialog({ d, input }: { d: SiteData; input: FormInput }) {
       (next) => isCurrent && setState(next),
       (e: unknown) => {
         if (!isCurrent) return;
-        setState(null);
+        // It also verifies again after its own intent, whose outcome must stay on the screen.
+        if (!follows) setState(null);
         setFailure(asProblem(e));
         setTimeout(() => isCurrent && reload(), RETRY_MS);
       },
@@ -53,7 +57,7 @@ function FormDialog({ d, input }: { d: SiteData; input: FormInput }) {
     return () => {
       isCurrent = false;
     };
-  }, [turn]);
+  }, [turn, listed]);
   if (state && observed) {
     const edit = (typed: Partial<FormInput>): void => {
       dialog.value = { ...dialog.peek(), ...typed } as FormInput;
