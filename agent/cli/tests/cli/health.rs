@@ -169,6 +169,8 @@ fn the_most_harmful_is_told_first_and_each_fault_once() {
         alert("backup-late", "prod", "warning"),
         alert("certificates-expire", &one, "critical"),
         alert("disk-nearly-full", "elsewhere", "critical"),
+        // `qb up` names the site after its first machine.
+        alert("voters-too-few", &one, "warning"),
         AlertView { resolved: Some(NOW), ..alert("preflight-fails", "prod", "warning") },
     ];
     let (_, text) = health(&[], &alerts, |prod| {

@@ -63,6 +63,19 @@ impl Rule {
             .chain([Self::KeyCompromised])
     }
 
+    /// Whether its subject is the site, which may have the same name as a node or a cluster.
+    pub fn is_about_site(self) -> bool {
+        match self {
+            Self::Measured(metric) => metric.row().scope == super::metrics::Scope::Site,
+            Self::SiteLeader
+            | Self::AgentUpgradeHalted
+            | Self::RecoveryKeysChange
+            | Self::OwnersReplaced
+            | Self::KeyCompromised => true,
+            _ => false,
+        }
+    }
+
     const FIXED: [Self; 13] = [
         Self::NodeSilent,
         Self::DiskNearlyFull,

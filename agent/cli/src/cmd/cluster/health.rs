@@ -172,6 +172,7 @@ pub fn assess(cluster: &ClusterView, site: &[WaitingOn], alerts: &[AlertView]) -
         alert.resolved.is_none()
             && alert.silenced.is_none()
             && !COVERED.contains(&alert.rule.as_str())
+            && !qb_model::alerts::Rule::all().any(|rule| rule.is_about_site() && rule.word() == alert.rule)
             && (alert.subject == cluster.name.as_str() || cluster.members.iter().any(member))
     };
     let kubernetes = cluster.kubernetes.as_ref();
