@@ -74,6 +74,12 @@ impl Lie {
         self.change != Change::Drop && text.is_some_and(|text| text.split('=').any(is_signed))
     }
 
+    /// Its route, field and kind of change, without the values that differ from site to site.
+    pub(super) fn place(&self) -> String {
+        let route = self.route.split('?').next().unwrap_or_default();
+        format!("{route} {} {:?}", self.pointer, std::mem::discriminant(&self.change))
+    }
+
     pub(super) fn apply(&self, route: &str, answer: &mut Message) {
         match &self.change {
             Change::Exchange(one, other) => {

@@ -107,12 +107,13 @@ impl Case<'_> {
     fn choose(&self, lies: Vec<Lie>, is_likely: impl Fn(&Lie) -> bool) -> Vec<Lie> {
         let Some(count) = self.sample else { return lies };
         let is_fixed = |lie: &Lie| self.always.iter().any(|pattern| matches(pattern, &lie.to_string()));
-        let (mut chosen, others): (Vec<_>, Vec<_>) = lies.into_iter().partition(is_fixed);
+        let (mut chosen, mut others): (Vec<_>, Vec<_>) = lies.into_iter().partition(is_fixed);
         let seed = std::env::var("QB_SEED").unwrap_or_default();
-        let mut others = Vec::from_iter(others.into_iter().enumerate());
-        others.sort_by_cached_key(|(at, _)| Sha256::digest(format!("{seed} {} {at}", self.name)).to_vec());
-        let likely = Vec::from_iter(others.extract_if(.., |(_, lie)| is_likely(lie)).take(count.div_ceil(2)));
-        chosen.extend(likely.into_iter().chain(others).take(count).map(|(_, lie)| lie));
+        others.sort_by_cached_key(|lie| {
+            Sha256::digest(format!("{seed} {} {}", self.name, lie.place())).to_vec()
+        });
+        let likely = Vec::from_iter(others.extract_if(.., |lie| is_likely(lie)).take(count.div_ceil(2)));
+        chosen.extend(likely.into_iter().chain(others).take(count));
         chosen
     }
 
