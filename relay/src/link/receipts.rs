@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use qb_model::outcome::Outcome;
-use qb_model::statement::{Receipt, Signed, SignedBytes, Statement as _};
+use qb_model::statement::{Receipt, Signed};
 
 use crate::clock::now;
 use crate::limits::RECEIPTS_SITE;
+use crate::outbox::receipt::{outcome_of, read_receipt};
 use crate::outbox::undelivered;
 use crate::relay::Relay;
 use crate::site::{Incident, LiveSite};
@@ -32,20 +32,4 @@ pub(crate) async fn store_receipt(
     tracing::debug!(site = %site.name, intent = %digest, node = %receipt.value().node, "stored a receipt");
     site.outbox_changed();
     Ok(())
-}
-
-/// The outcome and its record, which must be the same in all receipts of an intent.
-fn outcome_of(receipt: &Receipt) -> (Outcome, u64) {
-    match receipt.outcome.clone() {
-        Outcome::Duplicate { first, index } => (*first, index),
-        outcome => (outcome, receipt.index),
-    }
-}
-
-/// Reads a stored receipt.
-pub(crate) fn read_receipt(bytes: Option<&[u8]>) -> Option<Receipt> {
-    let signed = SignedBytes::from_bytes(Receipt::PURPOSE, bytes?, Receipt::MAX).ok()?;
-    let receipt = signed.open::<Receipt>().ok()?.into_value();
-    let (outcome, index) = outcome_of(&receipt);
-    Some(Receipt { outcome, index, ..receipt })
 }

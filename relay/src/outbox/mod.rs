@@ -5,6 +5,7 @@
 //! it is sent once to each gateway that connects again.
 
 mod order;
+pub(crate) mod receipt;
 pub(crate) mod undelivered;
 pub(crate) mod view;
 

@@ -9,7 +9,7 @@ use qb_model::trust::revocation;
 use qb_portal::view::AlertView;
 
 use super::view::{describe, parse};
-use crate::link::receipts::read_receipt;
+use crate::outbox::receipt::read_receipt;
 use crate::site::{LiveSite, alerts};
 use crate::store::{Item, Store, StoreError};
 

@@ -15,7 +15,7 @@ use qb_model::{Digest, HostName, Millis, NodeId};
 use qb_portal::view::{IntentState, IntentView, Says};
 
 use crate::clock::format_duration;
-use crate::link::receipts::read_receipt;
+use crate::outbox::receipt::read_receipt;
 use crate::site::LiveSite;
 use crate::store::Item;
 
