@@ -122,12 +122,13 @@ pub fn api(site: Arc<dyn Site>, door: DoorConfig) -> Router {
 /// own content security policy. `pages` must have no fallback route: the API answers unknown paths.
 pub fn api_with_pages(site: Arc<dyn Site>, door: DoorConfig, pages: Router) -> Router {
     let door = Door::new(site, door, || Bytes::from(openapi::document().to_string()));
-    let rules = from_fn_with_state(Arc::clone(&door), authorize::api);
+    let rules = from_fn_with_state((Arc::clone(&door), ROUTES), authorize::api);
+    let public = from_fn_with_state(authorize::PublicPaths(PUBLIC_PATHS), authorize::public);
     let origin = from_fn_with_state(Arc::clone(&door), guard::origin);
     let outermost = from_fn_with_state(Arc::clone(&door), guard::door);
     let api = routes().route_layer(rules).route_layer(origin);
     api.with_state(door)
-        .merge(pages.layer(from_fn(guard::page)).layer(from_fn(authorize::public)))
+        .merge(pages.layer(from_fn(guard::page)).layer(public))
         .fallback(guard::no_route)
         .method_not_allowed_fallback(guard::no_method)
         .layer(outermost)

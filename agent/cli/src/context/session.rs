@@ -13,7 +13,7 @@ use crate::door::Door;
 use crate::error::CliError;
 use crate::local::keyfile::Kind;
 use crate::local::memory::Memory;
-use crate::proof::verified::Snapshot;
+use crate::proof::snapshot::Snapshot;
 
 use super::{Ctx, CurrentSite, Key};
 

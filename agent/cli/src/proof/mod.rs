@@ -3,4 +3,5 @@
 pub mod attestation;
 pub mod audit;
 pub mod receipt;
+pub mod snapshot;
 pub mod verified;

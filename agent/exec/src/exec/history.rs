@@ -5,6 +5,7 @@ use std::io;
 use qb_drivers::RelPath;
 use qb_drivers::host_step::NetworkMember;
 use qb_model::action::Action;
+use qb_model::agent_order::AgentGrounds;
 use qb_model::assignment::history::{History, HistoryError, Owner, Position};
 use qb_model::assignment::{Assignment, AssignmentError, Citation, Grounds};
 use qb_model::ids::Name;
@@ -113,6 +114,18 @@ impl Exec {
             }
             Ok(history.is_revoked(&order.node))
         })
+    }
+
+    /// Checks that the intent behind a verified upgrade of the agent is not backdated.
+    pub(super) fn check_agent_order(
+        &self,
+        cites: Citation,
+        grounds: &AgentGrounds,
+    ) -> Result<(), AssignmentError> {
+        let proof = TrustGrounds { charter: grounds.charter.clone(), trust_log: grounds.trust_log.clone() };
+        let trust = self.admins(&proof).map_err(|e| AssignmentError::Trust(e.to_string()))?;
+        let cited = CitedIntent { envelope: grounds.upgrade.0.clone(), cites, at: grounds.upgrade.1 };
+        cited.open(self, &trust).map(drop).map_err(|why| AssignmentError::Intent { what: "ordering", why })
     }
 
     fn check_order<T>(

@@ -31,11 +31,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use qb_drivers::{PathError, RelPath};
 use qb_model::agent_order::{self, AgentFloor, AgentGrounds, AgentOrder, VerifiedAgentOrder};
-use qb_model::assignment::{self, Assignment, AssignmentError, Grounds, VerifiedAssignment};
+use qb_model::assignment::{self, Assignment, Grounds, VerifiedAssignment};
 use qb_model::ids::{Generation, NodeId, SealKey, SiteId};
 use qb_model::statement::{SealKeyRecord, SignedBytes};
 
-use crate::access::{CitedIntent, TrustGrounds};
 use crate::cluster_dir::CLUSTERS;
 use crate::dir::Dir;
 use crate::jobs::runner::Runner;
@@ -234,15 +233,12 @@ impl Exec {
         let mut floor = self.0.floor();
         let trust_head = floor.for_verification(site, node).trust_head;
         let lowest = AgentFloor { site, node, generation, trust_head };
-        let cited =
-            CitedIntent { envelope: grounds.upgrade.0.clone(), cites: order.cites, at: grounds.upgrade.1 };
+        let cites = order.cites;
         let verified = agent_order::verify_agent_order(order, grounds, &lowest)?;
         floor.record_trust_log(&self.0.root, site, verified.trust_head())?;
         floor.record_node(&self.0.root, node)?;
         drop(floor);
-        let proof = TrustGrounds { charter: grounds.charter.clone(), trust_log: grounds.trust_log.clone() };
-        let trust = self.admins(&proof).map_err(|e| AssignmentError::Trust(e.to_string()))?;
-        cited.open(self, &trust).map_err(|why| AssignmentError::Intent { what: "ordering", why })?;
+        self.check_agent_order(cites, grounds)?;
         Ok(verified)
     }
 

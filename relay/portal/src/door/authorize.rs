@@ -15,16 +15,19 @@ use crate::access::{LOG_READERS, Reach, Route, Who};
 use crate::error::code;
 use crate::handlers::extract::{RequestContext, parse};
 use crate::handlers::orgs::orgs;
-use crate::router::{PUBLIC_PATHS, ROUTES};
 use crate::site::{Answer, LoginOk};
 use crate::view::{OrgRole, Problem};
 
 const USE_SITE: &str = "use a door of the site: qb --door https://ADDRESS:8443";
 
 /// The layer around the API. Only it creates the [`RequestContext`] through which handlers reach a site.
-pub(crate) async fn api(State(door): State<Arc<Door>>, request: Request, next: Next) -> Answer<Response> {
+pub(crate) async fn api(
+    State((door, routes)): State<(Arc<Door>, &'static [Route])>,
+    request: Request,
+    next: Next,
+) -> Answer<Response> {
     let (mut parts, body) = request.into_parts();
-    let route = route_of(&parts)?;
+    let route = route_of(routes, &parts)?;
     let access = &door.config.access;
     #[cfg(mutant)]
     let access = if *access == Access::Link && qb_model::mutant::planted("link-is-local") {
@@ -67,11 +70,11 @@ pub(crate) async fn api(State(door): State<Arc<Door>>, request: Request, next: N
 }
 
 /// The table's row for a request. `HEAD` runs the handler of `GET`, so it has the same rule.
-fn route_of(parts: &Parts) -> Answer<&'static Route> {
+fn route_of(routes: &'static [Route], parts: &Parts) -> Answer<&'static Route> {
     let path = parts.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let method = if parts.method == Method::HEAD { "get" } else { parts.method.as_str() };
     let found =
-        ROUTES.iter().find(|route| Some(route.path) == path && route.method.eq_ignore_ascii_case(method));
+        routes.iter().find(|route| Some(route.path) == path && route.method.eq_ignore_ascii_case(method));
     found.ok_or_else(|| Problem::method_not_allowed(parts.method.as_str(), parts.uri.path()))
 }
 
@@ -111,10 +114,18 @@ fn select_site(login: &LoginOk, context: &mut RequestContext) -> Answer<()> {
     Ok(())
 }
 
+/// The paths that need no session.
+#[derive(Clone, Copy)]
+pub(crate) struct PublicPaths(pub(crate) &'static [&'static str]);
+
 /// The layer around routes that a program adds beside the API: it serves only those that are declared public.
-pub(crate) async fn public(request: Request, next: Next) -> Answer<Response> {
+pub(crate) async fn public(
+    State(declared): State<PublicPaths>,
+    request: Request,
+    next: Next,
+) -> Answer<Response> {
     let path = request.extensions().get::<MatchedPath>();
-    let is_declared = path.is_some_and(|path| PUBLIC_PATHS.contains(&path.as_str()));
+    let is_declared = path.is_some_and(|path| declared.0.contains(&path.as_str()));
     #[cfg(mutant)]
     let is_declared = is_declared || qb_model::mutant::planted("routes-without-rule");
     if !is_declared {

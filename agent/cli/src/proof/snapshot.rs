@@ -1,0 +1,80 @@
+//! The verified site that a command reads, and that its intent is anchored at.
+
+use std::collections::BTreeSet;
+
+use qb_model::action::Action;
+use qb_model::fields::{self, ObjectId};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::{Millis, NodeId};
+use qb_portal::view::Head;
+
+use crate::error::CliError;
+use crate::sentence::Hosts;
+use crate::text::clean;
+
+/// The verified site at one moment.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub(super) site: VerifiedSite,
+    /// The voters of the door's checkpoint; empty if it has none.
+    pub voters: BTreeSet<NodeId>,
+    /// The time of the checkpoint, or of the last record if that is later.
+    pub time: Millis,
+    /// Why records are missing that the site is known to have, as a sentence.
+    pub incomplete: Option<String>,
+    /// What the signer should know about the door's checkpoint, as a sentence.
+    pub warning: Option<String>,
+    /// Members that got their present name after the checkpoint.
+    pub newly_named: BTreeSet<NodeId>,
+    pub(super) anchor: Head,
+    /// The members and relays that a checkpoint covers.
+    pub(super) confirmed: BTreeSet<NodeId>,
+}
+
+impl std::ops::Deref for Snapshot {
+    type Target = VerifiedSite;
+    fn deref(&self) -> &VerifiedSite {
+        &self.site
+    }
+}
+
+impl Snapshot {
+    /// The names of members and of revoked nodes.
+    pub fn hosts(&self) -> Hosts {
+        self.nodes.values().map(|node| (node.id, node.name.clone())).chain(self.revoked.clone()).collect()
+    }
+
+    /// The head that an intent names if it was built from this snapshot.
+    pub fn anchor(&self) -> Head {
+        self.anchor.clone()
+    }
+
+    /// What an action changes, old and new, as indented lines that are safe to print.
+    pub fn difference_lines(&self, action: &Action) -> Vec<String> {
+        self.difference(action).iter().map(|line| format!("  {}", clean(line))).collect()
+    }
+
+    /// A warning if this is the site's first order that release 0.2 cannot read.
+    pub fn level_warning(&self, action: &Action) -> Option<&'static str> {
+        (self.level < fields::LEVEL && qb_model::action::level(action).0 >= fields::LEVEL).then_some(
+            "This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.",
+        )
+    }
+
+    /// Checks that an action does not replace a value that this computer may not know.
+    ///
+    /// # Errors
+    /// Records are missing, and the action sets a standing object.
+    pub fn check_complete_for(&self, action: &Action) -> Result<(), CliError> {
+        match (&self.incomplete, ObjectId::of(action)) {
+            (Some(why), Some(object)) if !fields::removes(action) => {
+                let object = object.describe(&self.site);
+                Err(CliError::unreachable(format!(
+                    "Cannot verify the {object}, so nothing was signed. {why}"
+                ))
+                .remedy("try again when the site is online, or connect to one of its machines with --door"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
