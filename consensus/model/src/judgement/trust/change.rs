@@ -11,13 +11,19 @@ use crate::judgement::trust::state::{Former, Members};
 use crate::judgement::trust::{
     Admin, AdminKey, EpochRoot, KeyUse, Publisher, Relay, TrustEntry, TrustState, is_own, required,
 };
-use crate::orders::action::{Action, NewKey, Policy, RevokeReason, Role};
+use crate::orders::action::{Action, NewKey, Policy, RevokeReason, Role, apply_order};
 use crate::orders::intent::ObjectRef;
 use crate::orders::outcome::{Reason, refuse};
 use crate::signing::key::check_public_key;
 
 /// Finds uses of a key that the trust state does not know: nodes and join tokens.
 pub(super) type Elsewhere<'a> = &'a dyn Fn(&PublicKey) -> Option<KeyUse>;
+
+/// What the `trust` of an order's declaration can read besides its fields.
+struct Context<'a> {
+    log_time: Millis,
+    elsewhere: Elsewhere<'a>,
+}
 
 impl TrustState {
     /// Applies an action on trust. On a refusal nothing has changed.
@@ -36,8 +42,10 @@ impl TrustState {
     ) -> Result<Generation, Reason> {
         let action = &verified.intent().action;
         let class = required(action);
+        let undeclared =
+            || Reason::Malformed { what: format!("{} does not change the trust log", class.name) };
         if !class.trust {
-            return Err(Reason::Malformed { what: format!("{} does not change the trust log", class.name) });
+            return Err(undeclared());
         }
         self.has_room(verified)?;
         let root = self.begins(action, verified.digest())?;
@@ -47,7 +55,8 @@ impl TrustState {
         if class.own && !class.removal && verified.role() < Role::Owner {
             next.count_own_key(verified.author())?;
         }
-        let subject = next.change(action, log_time, elsewhere)?;
+        let changed = apply_order!(trust: action, &mut next, Context { log_time, elsewhere });
+        let subject = changed.ok_or_else(undeclared)??.cloned();
         next.keeps_an_owner()?;
         self.members = next;
         self.root = root.or(self.root);
@@ -123,87 +132,53 @@ impl TrustState {
 }
 
 impl Members {
-    /// Makes the change and returns the admin that it changed, if it is one.
-    fn change(
-        &mut self,
-        action: &Action,
-        log_time: Millis,
-        elsewhere: Elsewhere<'_>,
-    ) -> Result<Option<Name>, Reason> {
-        match action {
-            Action::AdminAdd { admin, name, role, keys } => {
-                self.admin_add(admin, name, *role, keys, elsewhere)?;
-                Ok(Some(admin.clone()))
-            }
-            Action::AdminRemove { admin, reason } => {
-                self.admin_remove(admin, *reason)?;
-                Ok(Some(admin.clone()))
-            }
-            Action::AdminRole { admin, role } => {
-                let entry = self.admin(admin)?;
-                if entry.role == *role {
-                    return Err(Reason::NoChange { what: format!("the role of admin {admin}") });
-                }
-                entry.role = *role;
-                entry.generation = entry.generation.next();
-                Ok(Some(admin.clone()))
-            }
-            Action::KeyAdd { admin, key } => {
-                self.key_add(admin, key, elsewhere)?;
-                Ok(Some(admin.clone()))
-            }
-            Action::KeyRevoke { admin, key, reason } => {
-                self.key_revoke(admin, key, *reason)?;
-                Ok(Some(admin.clone()))
-            }
-            Action::PolicySet { policy } => self.policy_set(policy).map(|()| None),
-            Action::RecoverySet { recovery } => {
-                self.recovery_set(recovery.as_ref(), log_time, elsewhere)?;
-                Ok(None)
-            }
-            Action::TimeAssert { .. } | Action::TimeReset { .. } => {
-                self.restart_delay(log_time);
-                Ok(None)
-            }
-            Action::PublisherAdd { publisher, key } => {
-                self.usable(key, KeyUse::Publisher, elsewhere)?;
-                cap("publishers", self.publishers.len(), PUBLISHERS)?;
-                self.publishers.insert(*key, Publisher { name: publisher.clone() });
-                Ok(None)
-            }
-            Action::PublisherRemove { key } => {
-                self.publishers.remove(key).ok_or(Reason::UnknownPublisher { key: *key })?;
-                self.retire(*key, KeyUse::Publisher, RevokeReason::Retired);
-                Ok(None)
-            }
-            Action::BundleFloor { driver, version } => {
-                self.set_floor(driver, version.as_ref())?;
-                Ok(None)
-            }
-            Action::RelayAdd { url, key } => {
-                self.usable(key, KeyUse::Relay, elsewhere)?;
-                cap("relays", self.relays.len(), RELAYS)?;
-                self.relays.insert(*key, Relay { url: url.clone(), org: None });
-                Ok(None)
-            }
-            Action::RelayRemove { key } => {
-                self.relays.remove(key).ok_or(Reason::UnknownRelay { key: *key })?;
-                self.retire(*key, KeyUse::Relay, RevokeReason::Retired);
-                Ok(None)
-            }
-            Action::RelayRegister { org, key } => {
-                let relay = self.relays.get_mut(key).ok_or(Reason::UnknownRelay { key: *key })?;
-                if relay.org.replace(org.clone()).as_ref() == Some(org) {
-                    return Err(Reason::NoChange { what: format!("the org at relay {key}") });
-                }
-                Ok(None)
-            }
-            // A new epoch changes no rights.
-            Action::SiteRecover { .. } | Action::SiteRestore { .. } => Ok(None),
-            other => {
-                Err(Reason::Malformed { what: format!("{} does not change the trust log", other.name()) })
-            }
+    fn set_role(&mut self, admin: &Name, role: Role) -> Result<(), Reason> {
+        let entry = self.admin(admin)?;
+        if entry.role == role {
+            return Err(Reason::NoChange { what: format!("the role of admin {admin}") });
         }
+        entry.role = role;
+        entry.generation = entry.generation.next();
+        Ok(())
+    }
+
+    fn publisher_add(
+        &mut self,
+        publisher: &Name,
+        key: &PublicKey,
+        elsewhere: Elsewhere<'_>,
+    ) -> Result<(), Reason> {
+        self.usable(key, KeyUse::Publisher, elsewhere)?;
+        cap("publishers", self.publishers.len(), PUBLISHERS)?;
+        self.publishers.insert(*key, Publisher { name: publisher.clone() });
+        Ok(())
+    }
+
+    fn publisher_remove(&mut self, key: &PublicKey) -> Result<(), Reason> {
+        self.publishers.remove(key).ok_or(Reason::UnknownPublisher { key: *key })?;
+        self.retire(*key, KeyUse::Publisher, RevokeReason::Retired);
+        Ok(())
+    }
+
+    fn relay_add(&mut self, url: &str, key: &PublicKey, elsewhere: Elsewhere<'_>) -> Result<(), Reason> {
+        self.usable(key, KeyUse::Relay, elsewhere)?;
+        cap("relays", self.relays.len(), RELAYS)?;
+        self.relays.insert(*key, Relay { url: url.to_owned(), org: None });
+        Ok(())
+    }
+
+    fn relay_remove(&mut self, key: &PublicKey) -> Result<(), Reason> {
+        self.relays.remove(key).ok_or(Reason::UnknownRelay { key: *key })?;
+        self.retire(*key, KeyUse::Relay, RevokeReason::Retired);
+        Ok(())
+    }
+
+    fn relay_register(&mut self, org: &Name, key: &PublicKey) -> Result<(), Reason> {
+        let relay = self.relays.get_mut(key).ok_or(Reason::UnknownRelay { key: *key })?;
+        if relay.org.replace(org.clone()).as_ref() == Some(org) {
+            return Err(Reason::NoChange { what: format!("the org at relay {key}") });
+        }
+        Ok(())
     }
 
     fn admin(&mut self, admin: &Name) -> Result<&mut Admin, Reason> {

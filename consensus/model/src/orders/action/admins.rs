@@ -25,6 +25,7 @@ orders! {
     sentence: |_| addition(admin, name, *role, keys),
     validate: validate::keys(keys, ADMIN_KEYS),
     level: automation_level(keys),
+    trust: |trust, with| trust.admin_add(admin, name, *role, keys, with.elsewhere).map(|()| Some(admin)),
 
     /// Removes an admin and all their keys.
     "admin.remove" => AdminRemove {
@@ -36,6 +37,7 @@ orders! {
     rights: TRUST.removal().urgent(),
     example: {"admin": "vera", "reason": "retired"},
     sentence: |_| format!("remove admin {admin} and all their keys{}", holding(*reason, "them")),
+    trust: |trust, _| trust.admin_remove(admin, *reason).map(|()| Some(admin)),
 
     /// Changes an admin's role.
     "admin.role" => AdminRole {
@@ -47,6 +49,7 @@ orders! {
     rights: TRUST,
     example: {"admin": "vera", "role": "operator"},
     sentence: "give admin {admin} the role {role}",
+    trust: |trust, _| trust.set_role(admin, *role).map(|()| Some(admin)),
 
     /// Adds a key to an admin.
     "key.add" => KeyAdd {
@@ -60,6 +63,7 @@ orders! {
     sentence: |_| format!("add key {} to admin {admin}", fingerprint(&key.key.0)),
     validate: validate::key("keys:", &key.key),
     level: automation_level(from_ref(key)),
+    trust: |trust, with| trust.key_add(admin, key, with.elsewhere).map(|()| Some(admin)),
 
     /// Removes a key of an admin.
     "key.revoke" => KeyRevoke {
@@ -73,6 +77,7 @@ orders! {
     rights: TRUST.own_keys().removal().urgent(),
     example: {"admin": "opal", "key": example_key(4), "reason": "compromised"},
     sentence: |_| format!("revoke key {} of admin {admin}{}", fingerprint(&key.0), holding(*reason, "it")),
+    trust: |trust, _| trust.key_revoke(admin, key, *reason).map(|()| Some(admin)),
 }
 
 payload! {

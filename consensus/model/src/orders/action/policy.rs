@@ -17,6 +17,7 @@ orders! {
     sentence: |_| sentence(policy),
     validate: check(policy),
     level: newest_named(policy),
+    trust: |trust, _| trust.policy_set(policy).map(|()| None),
 }
 
 payload! {

@@ -14,6 +14,7 @@ orders! {
     example: {"recovery": {"keys": [example_key(200), example_key(201)], "threshold": 2}},
     sentence: |_| keys_sentence(recovery.as_ref()),
     validate: recovery.iter().try_for_each(validate::recovery),
+    trust: |trust, with| trust.recovery_set(recovery.as_ref(), with.log_time, with.elsewhere).map(|()| None),
 
     /// Continues without a majority of the voters: one member starts a new epoch from its log.
     "site.recover" => SiteRecover {
@@ -35,6 +36,7 @@ orders! {
     },
     sentence: |names| recovery_sentence(node, survivors, fenced, *force, names),
     validate: check_survivors(node, survivors, fenced),
+    trust: |_, _| Ok(None),
 
     /// Restores the site from a backup: one node starts a new epoch from it.
     "site.restore" => SiteRestore {
@@ -52,6 +54,7 @@ orders! {
     rights: TRUST.cited(),
     example: {"backup": example_digest(12), "epoch": 1, "force": true, "host": "n101", "node": example_key(101)},
     sentence: |_| restore_sentence(host, backup, *force),
+    trust: |_, _| Ok(None),
 
     /// Lets a restored site change its machines again, after an owner has reviewed it.
     "site.resume" => SiteResume {

@@ -14,6 +14,7 @@ orders! {
     example: {"key": example_key(31), "url": "https://relay.example"},
     sentence: "trust relay {url} (key {key})",
     validate: validate::url("url", url).and_then(|()| validate::key("key:", key)),
+    trust: |trust, with| trust.relay_add(url, key, with.elsewhere).map(|()| None),
 
     /// Stops trusting a relay's key.
     "relay.remove" => RelayRemove {
@@ -23,6 +24,7 @@ orders! {
     rights: TRUST.removal().urgent(),
     example: {"key": example_key(31)},
     sentence: "stop trusting relay key {key}",
+    trust: |trust, _| trust.relay_remove(key).map(|()| None),
 
     /// Ties the site to an org of a relay.
     "relay.register" => RelayRegister {
@@ -34,4 +36,5 @@ orders! {
     rights: TRUST,
     example: {"key": example_key(31), "org": "acme"},
     sentence: "register the site with org {org} of relay key {key}",
+    trust: |trust, _| trust.relay_register(org, key).map(|()| None),
 }

@@ -11,6 +11,7 @@ orders! {
     rights: TRUST.removal(),
     example: {"seen_ms": 1_800_000_000_000_u64},
     sentence: "set the site's time forward to the time of this signature",
+    trust: |trust, with| { trust.restart_delay(with.log_time); Ok(None) },
 
     /// Sets the site's time back to the time of the signature. Intents that were signed earlier are refused.
     "time.reset" => TimeReset {
@@ -20,6 +21,7 @@ orders! {
     rights: TRUST.removal(),
     example: {"seen_ms": 1_800_000_000_000_u64},
     sentence: "set the site's time back to the time of this signature; what was signed before it is refused",
+    trust: |trust, with| { trust.restart_delay(with.log_time); Ok(None) },
 }
 
 impl Action {

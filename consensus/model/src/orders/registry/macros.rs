@@ -19,6 +19,7 @@ macro_rules! orders {
         $(to_fields: $to_fields:expr, from_fields: |$values:ident| $from_fields:expr,)?
         $(while_held: $while_held:expr,)?
         $(weakens: $weakens:expr,)?
+        $(trust: |$members:pat_param, $entry:pat_param| $trust:expr,)?
     )+) => {
         $(
             #[allow(non_upper_case_globals, unused_variables)]
@@ -48,7 +49,8 @@ macro_rules! orders {
         macro_rules! variants {
             ($file:ident $files:tt $found:tt) => {
                 register!($files $found $(
-                    { $(#[doc = $doc])+ $file $name $variant $body; $body $(|$site, $intent| $apply)? }
+                    { $(#[doc = $doc])+ $file $name $variant $body; $body $(|$site, $intent| $apply)?;
+                      $(|$members, $entry| $trust)? }
                 )+);
             };
         }
@@ -76,7 +78,8 @@ macro_rules! register {
     ($({
         $(#[$doc:meta])+ $file:ident $name:literal $variant:ident
         $({ $($(#[$attribute:meta])* $field:ident: $type:ty $(= $bounds:expr)?,)+ })? $(($whole:ident: $payload:ty))?;
-        $body:tt $(|$site:pat_param, $intent:pat_param| $apply:expr)?
+        $body:tt $(|$site:pat_param, $intent:pat_param| $apply:expr)?;
+        $(|$members:pat_param, $entry:pat_param| $trust:expr)?
     })+) => {
         /// What an intent orders. It is only ever encoded as JSON, so the order of the variants does not matter.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,8 +101,17 @@ macro_rules! register {
             }
         }
 
-        /// Runs an order's `apply`, if it has one. The state machine expands this, so its methods stay private.
+        /// Runs an order's `trust` or `apply`, if it has one. The states expand this, so their methods stay private.
         macro_rules! apply_order {
+            (trust: $action:expr, $state:expr, $context:expr) => {
+                match $action {
+                    $($(#[allow(unused_variables)] fields!(pattern $variant $body) => {
+                        let ($members, $entry) = ($state, $context);
+                        Some($trust)
+                    })?)+
+                    _ => None,
+                }
+            };
             ($action:expr, $state:expr, $accepted:expr) => {
                 match $action {
                     $($(#[allow(unused_variables)] fields!(pattern $variant $body) => {
