@@ -26,13 +26,15 @@
 //! on every replica (ordered maps only); nothing unsigned changes what is desired; whatever comes
 //! from outside is bounded before it is decoded; no input makes it panic.
 
+// First, so that the other modules see its macros.
+#[macro_use]
+pub mod orders;
+
 pub mod alerts;
 pub mod basics;
 pub mod judgement;
 #[cfg(mutant)]
 pub mod mutant;
-#[macro_use]
-pub mod orders;
 pub mod plan;
 pub mod preflight;
 pub mod proofs;
