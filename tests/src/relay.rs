@@ -150,6 +150,19 @@ impl Relay {
         Ok(self.process.as_ref().context("the relay does not run")?.id())
     }
 
+    /// Waits until it has copied this audit record. Without the last one, `qb` changes no setting of an offline site.
+    ///
+    /// # Errors
+    /// The record does not reach its database in time.
+    pub fn await_audit_copy(&self, number: u64) -> Result<()> {
+        let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
+        let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
+        eventually(START_LIMIT, "the relay has a copy of the audit log", || {
+            let row = [format!("audit{number:020}")];
+            Ok(database.query_row("SELECT 1 FROM views WHERE part = ?1", row, |_| Ok(()))?)
+        })
+    }
+
     /// The last lines of its log.
     pub fn tail(&self, lines: usize) -> String {
         process::tail(&self.log, lines)

@@ -117,6 +117,7 @@ pub(super) fn strangers(smoke: &mut Smoke) -> Result<()> {
 /// With the whole site away an order waits at the relay, says so, and is carried out once.
 pub(super) fn waits(smoke: &mut Smoke) -> Result<()> {
     let before = smoke.site.head()?;
+    smoke.relay.as_ref().context("there is no relay")?.await_audit_copy(before.index)?;
     smoke.site.kill();
     let ran =
         smoke.through(&["node", "label", "node-4", "late=yes", "-y", "--wait=1s"])?.ended(RELAY_SAYS)?;

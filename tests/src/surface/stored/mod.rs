@@ -138,6 +138,7 @@ impl Maker {
 
     /// Packs everything: while nothing runs, and once more when the voter is gone and another one went on.
     fn end(&mut self) -> Result<()> {
+        self.relay.await_audit_copy(self.site.head()?.index)?;
         self.site.stop()?;
         // It waits at the relay, and on the computer that signed it.
         let url = self.relay.url();
