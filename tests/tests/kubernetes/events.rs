@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::lab::{Host, Kind, Lab, MACHINE, address};
+use qb_tests::views::Alert;
 
 use super::up::{self, MAIN};
 
@@ -66,9 +67,11 @@ pub(super) fn certificate(host: &Host, days: u32) -> Result<String> {
 /// Waits until no alert fires, and the cluster is called well.
 pub(super) fn wait_healthy(host: &Host) -> Result<()> {
     host.eventually(REPAIR, "nothing is wrong", |host| {
-        let said = host.ok(&["qb", "alert", "list"])?;
-        let said = said.stdout + &said.stderr;
-        ensure!(said.contains("There are no alerts."), "{said}");
+        let listed = host.ok(&["qb", "alert", "list", "-o", "json"])?.json()?;
+        let mut alerts: Vec<Alert> = serde_json::from_value(listed)?;
+        // Workers join by a token and have no vote, so a site of three has this alert after 15 minutes.
+        alerts.retain(|alert| alert.resolved.is_none() && alert.rule != "voters-too-few");
+        ensure!(alerts.is_empty(), "{alerts:?}");
         host.ok(&["qb", "cluster", "health", MAIN]).map(drop)
     })
 }

@@ -14,6 +14,10 @@ use super::up::{self, MAIN, qb};
 const SOURCES: [&str; 3] =
     [include_str!("ready.rs"), include_str!("up.rs"), include_str!("../../src/kubernetes/mirror.rs")];
 
+/// Ends the maintenance orders of earlier runs, since tests expect theirs to be named from `m1` on.
+const HALT_MAINTENANCE: &str =
+    "for m in $(qb node maintenance --no-headers | cut -d' ' -f1 | sort -u); do qb node halt $m -y; done";
+
 /// A healthy cluster of `qb up`, with the control plane on h1 and the worker h2. Both can fake their clocks.
 pub(super) fn two_machines(lab: &Lab) -> Result<Vec<Host>> {
     cluster(lab, 2, up::two_machines)
@@ -31,6 +35,7 @@ pub(super) fn on_machines(
         let hosts = lab.hosts();
         let count = usize::from(count);
         ensure!(hosts.len() >= count, "the laboratory {kept} has {} hosts instead of {count}", hosts.len());
+        hosts[0].shell(HALT_MAINTENANCE)?;
         return test(&lab, &hosts[..count]);
     }
     let lab = Lab::create(name)?;
