@@ -52,7 +52,11 @@ pub(super) fn bundles(mixed: &mut Mixed) -> Result<()> {
         }
         Ok(())
     })?;
-    mixed.order(&["cluster", "create", NAMED, "--driver", "kubeadm", "--version", "1.36.2", "-y"])?;
+    let mut create = vec!["cluster", "create", NAMED, "--driver", "kubeadm", "--version", "1.36.2", "-y"];
+    // A machine of the first release serves only the bundles that it stores, so `qb` cannot verify this one there.
+    let named = format!("--bundle={digest}");
+    create.extend(mixed.release.is_first().then_some(named.as_str()));
+    mixed.order(&create)?;
     mixed.settled()?;
     // Held: the bundle holds nothing that could be installed.
     let members = ["node-4", "node-5"];
