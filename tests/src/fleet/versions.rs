@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 
-use super::{AGENT, EXEC, Fleet, LATE};
+use super::{AGENT, EXEC, FAR, Fleet, LATE, RELAY};
 use crate::lab::Host;
 use crate::releases::Release;
 
@@ -20,6 +20,19 @@ impl Fleet {
             ["bundle", "build", "--driver", "agent", "--version", version, "--from", &from, "-o", &path];
         self.run(&args)?.ended(0)?;
         Ok(path)
+    }
+
+    /// Installs a release's package of the relay.
+    ///
+    /// # Errors
+    /// The relay does not run afterwards, or has another version.
+    pub fn upgrade_relay(&self, release: &Release) -> Result<()> {
+        let host = self.lab.host(FAR);
+        self.install(&host, &release.packages.deb("qb-relay")?)?;
+        host.is_active(RELAY)?;
+        let said = host.ok(&["qb-relay", "--version"])?.stdout;
+        ensure!(said.trim().ends_with(&release.version), "the relay is {said}");
+        Ok(())
     }
 
     /// Brings the agents of all these hosts to a release, the first of them before all others, as an owner does who has

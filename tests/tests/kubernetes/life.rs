@@ -207,6 +207,10 @@ fn kubectl(life: &mut Life) -> Result<()> {
     Ok(())
 }
 
+/// Directories that new agents add to a member of a cluster, and that must go when it leaves.
+const OF_NODE_SERVICES: [&str; 4] =
+    ["/var/lib/qb/exec/services", "/var/lib/qb/balancer", "/run/qb/balancer", "/run/qb/network"];
+
 /// Agents of an older release become this tree's, while the pods that they do not carry answer every request. What
 /// comes after this stage is ordered of a cluster that the old one made.
 fn agents(life: &mut Life) -> Result<()> {
@@ -222,6 +226,7 @@ fn agents(life: &mut Life) -> Result<()> {
     };
     let (before, pictures) = (kubelets(life)?, pictures(&life.nodes)?);
 
+    life.fleet.upgrade_relay(&new)?;
     life.fleet.upgrade_to(&new, &life.nodes)?;
 
     life.wait_healthy()?;
@@ -236,6 +241,7 @@ fn agents(life: &mut Life) -> Result<()> {
         let now = life.host(*host).picture()?;
         let own = |line: &&String| {
             ["qb ", "file f 644 /usr/", "file f 755 /usr/"].iter().any(|w| line.starts_with(w))
+                && !OF_NODE_SERVICES.iter().any(|path| line.contains(path))
         };
         let kept = life.before.get_mut(host).context("a picture")?;
         kept.extend(now.difference(old).filter(own).cloned());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use qb_tests::fleet::{FAR, Fleet, LATE, RELAY};
+use qb_tests::fleet::{Fleet, LATE};
 use qb_tests::lab::{Host, Kind};
 use qb_tests::releases::{self, Release, Upgrade};
 use qb_tests::wait::eventually;
@@ -136,11 +136,7 @@ fn over_the_mesh(up: &mut Hosts) -> Result<()> {
 
 /// The relay's new package goes on with the sites of the old one, under the same key.
 fn relay(up: &mut Hosts) -> Result<()> {
-    let host = up.fleet.lab.host(FAR);
-    up.fleet.install(&host, &up.new.packages.deb("qb-relay")?)?;
-    host.is_active(RELAY)?;
-    let said = host.ok(&["qb-relay", "--version"])?.stdout;
-    ensure!(said.trim().ends_with(&up.new.version), "the relay is {said}");
+    up.fleet.upgrade_relay(&up.new)?;
     eventually(LATE, "an order goes through the relay", || {
         up.fleet.far(&["node", "label", "h4", "after=relay", "-y"])?.ended(0)
     })?;
