@@ -1,6 +1,6 @@
 //! Orders that delete what qb otherwise keeps: choices for drains, copies of backups, and named objects of add-ons.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use qb_tests::lab::{Host, Lab};
 
 use super::drains::with_apps;
@@ -11,6 +11,7 @@ type Stage = fn(&Lab, &[Host]) -> Result<()>;
 pub(super) const STAGES: &[(&str, Stage)] = &[
     ("choices-timeout", timeout),
     ("choices-detach", detach),
+    ("backup-names", backup_names),
     ("choices-backup", backup),
     ("choices-addon", addon),
 ];
@@ -46,10 +47,10 @@ fn detach(_: &Lab, hosts: &[Host]) -> Result<()> {
     let order = "app scratch '' '{name: tmp, emptyDir: {}}'; bare; qb cluster detach main h2 -y --no-wait";
     run(first, "a detach is ordered", &script(order))?;
     let both =
-        "qb cluster show main | grep 'without a controller: default/bare.*emptyDir data: .*default/scratch-'";
+        "qb cluster show main | grep 'default/bare has no controller.*default/scratch-.* uses an emptyDir'";
     until(first, "both pods block it", both)?;
     run(first, "a policy", "qb node drain-policy --force -y")?;
-    let one = "qb cluster show main | grep 'blocked by pods with emptyDir data'";
+    let one = "qb cluster show main | grep 'cannot drain h2: [^;]* uses an emptyDir volume'";
     until(first, "the policy counts", one)?;
     let remedy = "remedy=$(qb cluster show main | grep -om1 'qb cluster detach main h2 --delete-emptydir-data --force')
         k get pod bare; qb node drain-policy --reset -y; $remedy -y
@@ -73,6 +74,20 @@ fn copied(first: &Host) -> Result<String> {
     );
     until(first, "it is copied", &everywhere)?;
     Ok(first.shell(&format!("{newest} newest"))?.stdout.trim().to_owned())
+}
+
+/// Both lists print the same id, and a restore finds that backup by each of its names.
+fn backup_names(_: &Lab, hosts: &[Host]) -> Result<()> {
+    let copy = copied(&hosts[0])?;
+    let shown = hosts[0].shell("qb cluster show main -o json")?.json()?;
+    let snapshot = shown["members"][0]["upkeep"]["backups"][0]["digest"].as_str().context("no backup")?;
+    let script = format!(
+        r#"id=$(qb backup list main --no-headers | grep -owE '[0-9a-f]{{8}}' | head -1); qb cluster show main | grep -w $id
+        for name in $id {copy} {snapshot} latest $(date -u +%FT%TZ); do
+            fails 0 "Backup $id was taken" qb cluster restore main $name --plan
+        done"#
+    );
+    run(&hosts[0], "a restore accepts each name", &script)
 }
 
 fn backup(_: &Lab, hosts: &[Host]) -> Result<()> {

@@ -51,12 +51,12 @@ END
 
 const PLANS: &str = r#"for order in 'node drain' 'node reboot' 'node update' 'cluster detach main'; do
         plan $order h2
-        has '^! h2  .*blocked by pods without a controller: plans/bare$'
-        has 'never allows an eviction: plans/free-.* (budget free)'; has 'not checked: '
+        has '^! h2  cannot be drained: pod plans/bare has no controller$'
+        has 'plans/free-.* (budget free) .* never allows an eviction'; has 'not checked: '
     done
-    has 'blocked by pods with emptyDir data: plans/free-'; lacks 'would lose'
+    has 'cannot be drained: pod plans/free-.* uses an emptyDir'; lacks 'would lose'
     plan cluster detach main h2 --force --delete-emptydir-data
-    has 'plans/free-.* would lose its emptyDir data'; has 'plans/bare has no controller'; lacks 'blocked by pods with'
+    has 'plans/free-.* would lose its emptyDir data'; has 'plans/bare has no controller'; lacks 'has no controller$'; lacks 'uses an emptyDir'
     plan node drain h2 h3; has 'plans/free-.* nowhere to go: cordoned (h1)$'
     k taint node h3 plans:NoSchedule; plan node drain h2; k taint node h3 plans-
     has 'plans/free-.* nowhere to go: cordoned (h1), taint plans (h3)$'

@@ -32,7 +32,7 @@ fn blocked(first: &Host) -> Result<()> {
     )?;
     let script = r#"app web ''; app db ''; before=$(pod web); k create pdb db --selector=app=db --min-available=1
         k wait pdb/db --for=jsonpath={.status.expectedPods}=1
-        fails 1 "never allows an eviction: default/$(pod db) (budget db); add replicas" qb node drain h2 -y
+        fails 1 "default/$(pod db) (budget db) has a disruption budget that never allows an eviction; add replicas" qb node drain h2 -y
         test "$(pod web)" = "$before"; test -z "$(cordon)"
         qb node halt m1 -y; k delete pdb/db deployment/db"#;
     run(first, "a blocked drain evicts nothing", &with_apps(script))
@@ -59,7 +59,7 @@ fn replacements(lab: &Lab, first: &Host, second: &Host) -> Result<()> {
 fn detach(first: &Host) -> Result<()> {
     let order = "app cache '' '{name: data, emptyDir: {}}'; pod web >/tmp/web; qb cluster detach main h2 -y --no-wait";
     run(first, "a detach is ordered", &with_apps(order))?;
-    let named = r#"qb cluster show main >/tmp/shown; grep "h2, which cannot leave the cluster: .*emptyDir data: .*default/$(pod cache)" /tmp/shown
+    let named = r#"qb cluster show main >/tmp/shown; grep "cannot drain h2: .*default/$(pod cache).* uses an emptyDir" /tmp/shown
         grep 'qb cluster detach main h2 --delete-emptydir-data' /tmp/shown; test -z "$(cordon)""#;
     until(first, "the pod is named, and the cordon lifted", &with_apps(named))?;
     let remedy =
