@@ -3,7 +3,10 @@
 use async_trait::async_trait;
 use axum::extract::Request;
 use axum::http::StatusCode;
-use qb_model::action::Role;
+use qb_model::action::{Action, Role};
+use qb_model::envelope::Envelope;
+use qb_model::intent::Intent;
+use qb_model::key::{KeyId, verify_kind};
 use qb_model::trust::KeyUse;
 use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::access::Keys;
@@ -16,11 +19,39 @@ use crate::clock::{millis, now};
 use crate::limits::{INVITATION_LIFE, INVITATIONS_ORG};
 use crate::relay::Relay;
 use crate::site::LiveSite;
+use crate::site::trust::VerifiedSite;
 use crate::store::{KeyChange, OrgRow};
 
-/// Refuses a key of an org that the org's own sites know only as removed, expired, or a browser's or pipeline's. Sites of
-/// other orgs are ignored, because any site can list any key.
-pub(super) fn check_org_key(relay: &Relay, org: &Name, key: &PublicKey) -> Answer<()> {
+/// Whether the key has signed a site's charter or trust log, or an owner of the org has added it there. Any member of the org
+/// can register a site that merely lists the key.
+fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
+    // Every key in a charter has signed it.
+    if site.charter.body().founders.iter().flat_map(|founder| &founder.keys).any(|own| own.key == *key) {
+        return true;
+    }
+    let adds_key = |payload: &[u8]| match Intent::parse(payload).map(|intent| intent.action) {
+        Ok(Action::AdminAdd { keys, .. }) => keys.iter().any(|new| new.key == *key),
+        Ok(Action::KeyAdd { key: new, .. }) => new.key == *key,
+        _ => false,
+    };
+    for envelope in site.trust.log().iter().filter_map(|entry| Envelope::parse(&entry.envelope).ok()) {
+        for line in envelope.signatures() {
+            let Ok(id) = line.keyid.parse::<KeyId>() else { continue };
+            if id.key == *key
+                || (org.role_of(&id.key) == Some(OrgRole::Owner) && adds_key(envelope.payload()))
+            {
+                // An honest site stores only valid signatures, so one check is enough.
+                return verify_kind(id.kind, envelope.purpose(), envelope.payload(), &id.key, &line.sig);
+            }
+        }
+    }
+    false
+}
+
+/// Refuses a key of an org that the org's own sites know only as removed, expired, or a browser's or pipeline's. Only sites
+/// that pass [`is_key_of_site`] count against it, because any site can list any key.
+pub(super) fn check_org_key(relay: &Relay, row: &OrgRow, key: &PublicKey) -> Answer<()> {
+    let org = &row.name;
     let sites =
         relay.all_sites().into_iter().filter(|site| site.scope().org() == org).map(|site| site.verified());
     let known: Vec<_> = sites.filter(|site| site.trust.key_use(key) == Some(KeyUse::Admin)).collect();
@@ -30,7 +61,7 @@ pub(super) fn check_org_key(relay: &Relay, org: &Name, key: &PublicKey) -> Answe
     if qb_model::mutant::planted("org-keys-last") {
         return Ok(());
     }
-    if known.is_empty() || current.any(|who| who.class.is_full()) {
+    if current.any(|who| who.class.is_full()) || !known.iter().any(|site| is_key_of_site(site, row, key)) {
         return Ok(());
     }
     let detail = format!(
@@ -43,7 +74,7 @@ pub(super) fn check_org_key(relay: &Relay, org: &Name, key: &PublicKey) -> Answe
 impl RelayDoor {
     fn org_view(&self, by: &PublicKey, org: OrgRow) -> Option<OrgView> {
         let role = org.role_of(by)?;
-        let sees_all = role == OrgRole::Owner && check_org_key(&self.relay, &org.name, by).is_ok();
+        let sees_all = role == OrgRole::Owner && check_org_key(&self.relay, &org, by).is_ok();
         let mut sites = if sees_all { self.relay.all_sites() } else { self.relay.sites_of(by) };
         sites.retain(|site| *site.scope().org() == org.name);
         sites.sort_by(|a, b| a.name.cmp(&b.name));
@@ -73,18 +104,19 @@ impl Orgs for RelayDoor {
     async fn require_role(&self, by: PublicKey, org: &Name, need: OrgRole) -> Answer<()> {
         let unknown =
             || Problem::not_found::<&str>("accessible org named", org.as_str(), &[], "qb relay org list");
-        let role = self.relay.store.org(org).await?.and_then(|org| org.role_of(&by)).ok_or_else(unknown)?;
+        let row = self.relay.store.org(org).await?.ok_or_else(unknown)?;
+        let role = row.role_of(&by).ok_or_else(unknown)?;
         match (need, role) {
             (OrgRole::Member, _) => Ok(()),
             (OrgRole::Owner, OrgRole::Member) => Err(Problem::role("Changing an org", "member", "owner")),
-            (OrgRole::Owner, OrgRole::Owner) => check_org_key(&self.relay, org, &by),
+            (OrgRole::Owner, OrgRole::Owner) => check_org_key(&self.relay, &row, &by),
         }
     }
 
     async fn require_site_owner(&self, by: PublicKey, site: &str) -> Answer<SiteId> {
         let mut owned = self.relay.store.orgs(Some(by)).await?;
         owned.retain(|org| {
-            org.role_of(&by) == Some(OrgRole::Owner) && check_org_key(&self.relay, &org.name, &by).is_ok()
+            org.role_of(&by) == Some(OrgRole::Owner) && check_org_key(&self.relay, org, &by).is_ok()
         });
         let is_of_own_org = |site: &LiveSite| owned.iter().any(|org| org.name == *site.scope().org());
         let mut known = self.relay.all_sites();

@@ -153,8 +153,8 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     if let Some(newer) = newer {
         owners = authorize(&newer, &intent, relay.public, now())?.1;
     }
-    owners.retain(|key| check_org_key(relay, &org, key).is_ok());
     let known = relay.store.org(&org).await?;
+    owners.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
     let may = match &known {
         Some(org) => owners.iter().any(|owner| org.role_of(owner).is_some()),
         // A name that somebody is invited to is taken.

@@ -111,6 +111,29 @@ async fn an_owners_browser_key_removes_no_site_even_as_a_key_of_the_org() {
 }
 
 #[tokio::test]
+async fn a_member_cannot_suspend_an_owner_by_listing_the_key_in_a_site() {
+    let world = World::new().await;
+    world.site(1, "plant", "acme").await;
+    let owner = Client::log_in(&world, 1, OLGA).await;
+    let invitation = owner.post("/v1/orgs/acme/invitations", r#"{"role":"member"}"#).await.json();
+    let token = invitation["link"].as_str().unwrap().split('#').nth(1).unwrap();
+    let join = serde_json::json!({ "token": token, "key": public(2, OLGA) });
+    assert_eq!(
+        Client::stranger(&world.authority).post("/v1/invitations", join.to_string()).await.status,
+        200
+    );
+
+    let mill = FakeSite::founded(2, "mill", &world.url, world.key);
+    add_owner(&mill, "victim", public(1, OLGA), KeyClass::Browser);
+    assert_eq!(world.register(&mill, "acme").await.status, 201);
+    // Afterwards only the member's site lists the owner's key.
+    assert_eq!(owner.delete("/v1/register/plant").await.status, 204);
+    let owner = Client::log_in(&world, 1, OLGA).await;
+    assert_eq!(owner.delete("/v1/orgs/acme/invitations").await.status, 204);
+    assert_eq!(owner.delete("/v1/register/mill").await.status, 204);
+}
+
+#[tokio::test]
 async fn an_owner_whose_removal_waits_moves_no_site_not_even_through_a_new_admin() {
     let world = World::new().await;
     let plant = FakeSite::founded(1, "plant", &world.url, world.key);
