@@ -12,8 +12,8 @@ use qb_model::outcome::Outcome;
 use qb_model::trust::replay_log;
 
 use crate::support::{
-    HOUR, OLGA, OPAL, OTTO, VERA, World, add, key, label, name, new_key, policy, public, rejection, remove,
-    sign,
+    HOUR, NOW, OLGA, OPAL, OTTO, VERA, World, add, key, label, name, new_key, policy, public, rejection,
+    remove, sign,
 };
 
 const OSKAR: u8 = 70;
@@ -300,9 +300,11 @@ fn generations_of_admins_only_grow() {
 }
 
 #[test]
-fn the_key_of_a_browser_or_a_pipeline_does_not_settle_a_site() {
+fn a_key_that_is_restricted_or_expires_does_not_settle_a_site() {
     let mut world = World::staffed();
-    for key in [new_key(61, KeyClass::Browser), new_key(62, KeyClass::Automation)] {
+    let expires_ms = Some(Millis(NOW + HOUR));
+    let expiring = NewKey { expires_ms, ..new_key(63, KeyClass::Hardware) };
+    for key in [new_key(61, KeyClass::Browser), new_key(62, KeyClass::Automation), expiring] {
         world.must("olga", Action::KeyAdd { admin: name("olga"), key }, &[OLGA]);
         assert!(world.trust.is_provisional());
     }

@@ -305,11 +305,12 @@ impl TrustState {
     }
 
     /// Whether the loss of one key could leave the site without an owner: true until two owner keys of different
-    /// classes or a recovery key exist. Keys of browsers and pipelines do not count: they cannot replace a key.
+    /// classes or a recovery key exist. Keys of browsers and pipelines do not count, since they cannot replace a key.
+    /// Nor do keys that expire.
     pub fn is_provisional(&self) -> bool {
         let owners = self.members.admins.values().filter(|a| a.role == Role::Owner);
         let classes: std::collections::BTreeSet<KeyClass> =
-            owners.flat_map(|a| a.keys.values()).map(|k| k.class).filter(|class| class.is_full()).collect();
+            owners.flat_map(|a| a.keys.values()).filter(|k| k.is_lasting()).map(|k| k.class).collect();
         let next = self.members.next_recovery.as_ref().map(|next| next.recovery.is_some());
         let keeps_recovery = next.unwrap_or(self.members.recovery.is_some());
         !keeps_recovery && classes.len() < 2
