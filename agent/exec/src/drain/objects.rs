@@ -3,19 +3,10 @@
 use std::collections::BTreeMap;
 
 use qb_model::ids::Millis;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::kube_api::parts;
 use crate::policies::objects::Selector;
-
-/// Declares parts of objects. The API leaves out what is empty.
-macro_rules! parts {
-    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
-        #[derive(Debug, Default, Deserialize)]
-        #[serde(default, rename_all = "camelCase")]
-        pub(crate) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
-    )*};
-}
 
 parts! {
     Metadata {

@@ -27,6 +27,16 @@ pub(crate) const VERSION: &str = "/version";
 pub(crate) const KUBELETS: &str = "system:nodes";
 const JSON: &str = "application/json";
 
+/// Declares the parts of objects that a module reads. Every field has a default, since the API leaves out what is empty.
+macro_rules! parts {
+    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
+        #[derive(Debug, Default, PartialEq, serde::Deserialize)]
+        #[serde(default, rename_all = "camelCase")]
+        pub(crate) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
+    )*};
+}
+pub(crate) use parts;
+
 /// Why work with the API failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {

@@ -5,19 +5,12 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::kube_api::parts;
+
 pub(super) type Labels = BTreeMap<String, String>;
 pub(super) type Pod = Object<PodSpec>;
 pub(super) type Policy = Object<PolicySpec>;
 pub(super) type Namespace = Object<NamespaceSpec>;
-
-/// Declares parts of objects. The API leaves out what is empty.
-macro_rules! parts {
-    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
-        #[derive(Debug, Default, PartialEq, Deserialize)]
-        #[serde(default, rename_all = "camelCase")]
-        pub(crate) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
-    )*};
-}
 
 parts! {
     Metadata { name: String, namespace: String, labels: Labels, }

@@ -6,19 +6,16 @@ use qb_model::inspection::Warning;
 use serde::Deserialize;
 
 use super::table::Condition;
+use crate::kube_api::parts;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Meta {
-    pub(super) name: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Amounts {
-    cpu: String,
-    memory: String,
-    pods: String,
+parts! {
+    Meta { name: String, }
+    Amounts { cpu: String, memory: String, pods: String, }
+    NodeStatus { conditions: Vec<Condition>, allocatable: Amounts, }
+    Container { resources: Resources, }
+    Resources { requests: Amounts, }
+    PodStatus { init_container_statuses: Vec<ContainerStatus>, container_statuses: Vec<ContainerStatus>, }
+    ContainerStatus { name: String, ready: bool, }
 }
 
 impl Amounts {
@@ -50,13 +47,6 @@ pub(super) struct Node {
     status: NodeStatus,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NodeStatus {
-    conditions: Vec<Condition>,
-    allocatable: Amounts,
-}
-
 impl Node {
     /// Adds what it offers to pods, and returns the conditions under which it takes none or evicts them.
     pub(super) fn judge(&self, allocatable: &mut Capacity) -> Option<Trouble> {
@@ -78,31 +68,6 @@ pub(super) struct Pod {
 #[derive(Deserialize)]
 struct PodSpec {
     containers: Vec<Container>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Container {
-    resources: Resources,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Resources {
-    requests: Amounts,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct PodStatus {
-    init_container_statuses: Vec<ContainerStatus>,
-    container_statuses: Vec<ContainerStatus>,
-}
-
-#[derive(Deserialize)]
-struct ContainerStatus {
-    name: String,
-    ready: bool,
 }
 
 impl Pod {

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::kube_api::{ListMeta, null_as_default};
+use crate::kube_api::{ListMeta, null_as_default, parts};
 
 /// A page of a list.
 #[derive(Debug, Default, Deserialize)]
@@ -30,37 +30,11 @@ struct Row {
     object: Object,
 }
 
-/// What is read of an object itself.
-#[derive(Debug, Default, Deserialize)]
-pub(super) struct Object {
-    #[serde(default)]
-    pub(super) metadata: ObjectMetadata,
-    #[serde(default)]
-    pub(super) status: ObjectStatus,
-}
-
-#[derive(Debug, Default, Deserialize)]
-pub(super) struct ObjectMetadata {
-    #[serde(default)]
-    pub(super) namespace: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-pub(super) struct ObjectStatus {
-    #[serde(default)]
-    pub(super) conditions: Vec<Condition>,
-}
-
-/// What Kubernetes says of an object.
-#[derive(Debug, Deserialize)]
-pub(super) struct Condition {
-    #[serde(rename = "type", default)]
-    pub(super) kind: String,
-    /// `True`, `False` or `Unknown`.
-    #[serde(default)]
-    pub(super) status: String,
-    #[serde(default)]
-    pub(super) message: String,
+parts! {
+    Object { metadata: ObjectMetadata, status: ObjectStatus, }
+    ObjectMetadata { namespace: String, }
+    ObjectStatus { conditions: Vec<Condition>, }
+    Condition { #[serde(rename = "type")] kind: String, status: String, message: String, }
 }
 
 impl AsRef<ListMeta> for Table {

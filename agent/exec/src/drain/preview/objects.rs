@@ -2,23 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
-
+use crate::kube_api::parts;
 use crate::policies::objects::Selector;
 use crate::watch::objects::quantity;
 
 type Texts = BTreeMap<String, String>;
 /// Thousandths of each resource, by its name.
 pub(super) type Amounts<'a> = BTreeMap<&'a str, i128>;
-
-/// Declares parts of objects. The API leaves out what is empty.
-macro_rules! parts {
-    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
-        #[derive(Debug, Default, Deserialize)]
-        #[serde(default, rename_all = "camelCase")]
-        pub(super) struct $name { $($(#[$attribute])* pub(super) $field: $kind,)* }
-    )*};
-}
 
 parts! {
     Metadata { name: String, namespace: String, labels: Texts, }
