@@ -5,8 +5,6 @@ use std::time::Duration;
 
 /// `/healthz`.
 pub const HEALTHZ: &str = "/healthz";
-/// The API document.
-pub const OPENAPI: &str = "/v1/openapi.json";
 /// Login: GET reads the challenge, POST sends the signed login, DELETE ends the session.
 pub const LOGIN: &str = "/v1/login";
 /// The sites that a door serves.

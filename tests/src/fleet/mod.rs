@@ -150,14 +150,6 @@ impl Fleet {
         Ok(serde_json::from_value(self.far(&[args, &["-o", "json"]].concat())?.ended(0)?.json()?)?)
     }
 
-    /// A document as a node's own door shows it.
-    ///
-    /// # Errors
-    /// It shows none.
-    pub fn near_json<T: DeserializeOwned>(&self, host: u8, args: &[&str]) -> Result<T> {
-        Ok(serde_json::from_value(self.near(host, &[args, &["-o", "json"]].concat())?.ended(0)?.json()?)?)
-    }
-
     /// A document from a host's own socket, as root of that host reads it.
     ///
     /// # Errors
