@@ -50,7 +50,9 @@ impl Published {
         if is_signed || is_rewriting || self.write_key > own.read_keys {
             own.read_keys = own.read_keys.max(self.read_keys);
         }
-        if applied.is_none() || (is_signed && self.write_key == Self::wanted_key(&self.options)) {
+        let is_ordered =
+            self.write_key == Self::wanted_key(&self.options) && (self.write_key > 0 || was_signed(ENCRYPT));
+        if applied.is_none() || (is_signed && is_ordered) {
             own.write_key = self.write_key;
         }
         if is_signed {
@@ -61,6 +63,39 @@ impl Published {
             own.managed.extend(reset.map(str::to_owned).chain(self.options.keys().cloned()));
         }
         own
+    }
+
+    /// What a control plane node publishes after this, given what it has `applied` itself. Only an intent that names
+    /// `encrypt-secrets` ends encryption: the options of a new site say nothing about the store of an adopted backup.
+    #[must_use]
+    pub fn step(
+        &self,
+        options: &Options,
+        was_signed: impl Fn(&str) -> bool,
+        applied: Option<&Self>,
+        is_applied: bool,
+    ) -> Self {
+        let own = applied.cloned().unwrap_or_default();
+        let mut next = self.with_keys_of(&own, options).next(options, is_applied);
+        if Self::wanted_key(options) == 0 && !was_signed(ENCRYPT) {
+            next.write_key = applied.unwrap_or(self).write_key;
+        }
+        next
+    }
+
+    /// The names of the options that the store has and nobody signed in this site. Their values are not returned, since
+    /// whoever may write the ConfigMap chooses them.
+    pub fn unsigned(&self, signed: Option<&Options>, was_signed: impl Fn(&str) -> bool) -> Vec<&'static str> {
+        let is_unsigned = |name: &&str| match signed {
+            None => self.options.contains_key(*name),
+            Some(signed) => {
+                *name == ENCRYPT
+                    && self.write_key > 0
+                    && Self::wanted_key(signed) == 0
+                    && !was_signed(ENCRYPT)
+            }
+        };
+        OPTIONS.iter().map(|row| row.name).filter(is_unsigned).collect()
     }
 
     /// Adds what a control plane node has `applied`, which a restored or overwritten ConfigMap lacks. If that node writes
@@ -165,6 +200,37 @@ mod tests {
                 assert_eq!(map.for_node(Some(&signed), |_| true, None, false), map, "a node that joins");
             }
             assert_eq!(applied.write_key, Published::wanted_key(&signed));
+        }
+    }
+
+    #[test]
+    fn an_adopted_store_stays_encrypted_until_an_intent_names_the_option() {
+        let restored = published("audit-log=on encrypt-secrets=on secrets-key=2", 2, 2);
+        assert_eq!(restored.unsigned(None, |_| false), ["audit-log", ENCRYPT, KEY]);
+        let cases: [(&str, u32, &[&str]); 3] = [
+            ("kubelet.maxPods=50", 2, &[ENCRYPT]),
+            ("encrypt-secrets=on secrets-key=2", 2, &[]),
+            ("encrypt-secrets=off", 0, &[]),
+        ];
+        for (text, key, unsigned) in cases {
+            let signed = options(text);
+            let was_signed = |name: &str| signed.contains_key(name);
+            for mut applied in [None, Some(restored.for_node(None, |_| false, None, false))] {
+                let mut map = restored.clone();
+                for _ in 0..2 {
+                    map = map.step(&signed, was_signed, applied.as_ref(), true);
+                    let own = map.for_node(Some(&signed), was_signed, applied.as_ref(), false);
+                    assert_eq!((map.write_key, own.write_key, &own.options), (key, key, &signed), "{text}");
+                    applied = Some(own);
+                }
+                assert_eq!(map.unsigned(Some(&signed), was_signed), unsigned, "{text}");
+                let forged = Published { write_key: 0, ..map };
+                assert_eq!(
+                    forged.for_node(Some(&signed), was_signed, applied.as_ref(), false).write_key,
+                    key,
+                    "{text}"
+                );
+            }
         }
     }
 

@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use qb_drivers::kubeadm::API_SERVER_PORT;
 use qb_drivers::options::{Options, Published};
+use qb_model::alerts::Metric;
 use qb_model::assignment::history::{Object, Owner};
 use qb_model::fields::{self, ObjectId};
 use qb_model::ids::Name;
@@ -119,7 +120,9 @@ pub(crate) async fn run(ticker: Ticker) {
         let Some(cluster) = clusters.iter().find(|cluster| exec.is_kubernetes(cluster)) else {
             continue;
         };
+        let has_alert = exec.0.watched.lock().get(cluster).is_some_and(|own| own.unsigned_options.is_some());
         if is_hurried
+            || has_alert
             || exec.stored_options(cluster).is_some()
             || matches!(signed_options(&exec.0, cluster), Ok(Some(_)))
         {
@@ -158,6 +161,12 @@ impl Exec {
         let (map, published) = read_published(&mut api).await?.unwrap_or_default();
         let (signed, record) = signed_options(&self.0, cluster)?.unzip();
         let was_signed = |name: &str| record.as_ref().is_some_and(|record| record.was_named(name));
+        if control.is_some() {
+            let names = published.unsigned(signed.as_ref(), was_signed).join(", ");
+            let detail = format!("{names}; set them with `qb cluster set {cluster}`");
+            self.0.watched.lock().entry(cluster.clone()).or_default().unsigned_options =
+                (!names.is_empty()).then(|| Metric::OptionsUnsigned.at(1, detail));
+        }
         let applied = self.stored_options(cluster);
         let wanted = published.for_node(
             signed.as_ref(),

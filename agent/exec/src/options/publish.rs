@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use qb_drivers::options::{self, Options, Published, WORKLOADS};
+use qb_model::assignment::history::Object;
 use qb_model::ids::Name;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -37,13 +38,13 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
     let until = Instant::now() + PATIENCE;
     loop {
         // Read in each round, since nodes no longer confirm options that newer ones have replaced.
-        let (wanted, _) = signed_options(inner, cluster)?.ok_or_else(|| {
+        let (wanted, record) = signed_options(inner, cluster)?.ok_or_else(|| {
             StepError::new("this node has not received the signed options yet", "it is tried again")
         })?;
         options::check(&wanted, minor)
             .map_err(|text| StepError::new(text, format!("qb cluster set {cluster}")))?;
         // This node's own API server restarts on the way.
-        let waits = match advance(&node, &wanted, minor).await {
+        let waits = match advance(&node, &wanted, &record, minor).await {
             Ok(None) => return Ok(()),
             Ok(Some(waits)) => waits,
             Err(error) => error.to_string(),
@@ -59,14 +60,21 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
 }
 
 /// Takes the next step. Returns what is waited for; none if all is done.
-async fn advance(node: &ControlPlane, wanted: &Options, minor: u32) -> Result<Option<String>, ApiError> {
+async fn advance(
+    node: &ControlPlane,
+    wanted: &Options,
+    record: &Object,
+    minor: u32,
+) -> Result<Option<String>, ApiError> {
     let api = &mut connect(node).await?;
     let path = ConfigMaps.within(MAP.0).named(MAP.1);
-    let applied = stored(&node.dir)?.unwrap_or_default();
+    let applied = stored(&node.dir)?;
+    let step = |from: &Published, is_applied: bool| {
+        from.step(wanted, |name| record.was_named(name), applied.as_ref(), is_applied)
+    };
     let Some((map, published)) = read_published(api).await? else {
         let_nodes_read(api).await?;
-        let first =
-            json!(Published::default().with_keys_of(&applied, wanted).next(wanted, false)).to_string();
+        let first = json!(step(&Published::default(), false)).to_string();
         let map = json!({"metadata": {"name": MAP.1}, "data": {"published": first, "secrets": "0"}});
         api.create(&ConfigMaps.within(MAP.0), &map).await?;
         return Ok(Some("the nodes have not read the new options yet".to_owned()));
@@ -79,7 +87,7 @@ async fn advance(node: &ControlPlane, wanted: &Options, minor: u32) -> Result<Op
             all.iter().filter(|node| !has_applied(node, &published)).map(name_of).take(5).collect();
         (!late.is_empty()).then(|| format!("not applied yet on {}", late.join(", ")))
     };
-    let next = published.with_keys_of(&applied, wanted).next(wanted, late(&control).is_none());
+    let next = step(&published, late(&control).is_none());
     if next != published {
         let mut data = json!({"published": json!(next).to_string()});
         if next.write_key != published.write_key {

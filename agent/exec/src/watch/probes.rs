@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
@@ -13,7 +12,7 @@ use qb_model::board::{Measure, PLANNED_RESTART, REBOOT_MS, SETTLE_MS, STORE};
 use qb_model::ids::Name;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::API_SERVER;
 use super::identity::connect_for_probe;
@@ -102,13 +101,11 @@ async fn runtime() -> Result<(), String> {
 impl Exec {
     /// Starts asking. It ends with this executor.
     pub(super) fn start_probes(&self) {
-        let inner = Arc::downgrade(&self.0);
-        tokio::spawn(async move {
+        self.spawn_loop(|ticker| async move {
             let mut api = None;
             for turn in 0_u32.. {
-                sleep(PROBE_EVERY).await;
+                let Some(exec) = ticker.next_tick(PROBE_EVERY).await else { return };
                 api = api.filter(|_| turn % CONNECT_EVERY != 0);
-                let Some(exec) = inner.upgrade().map(Self) else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 exec.0.watched.lock().retain(|cluster, _| clusters.contains(cluster));
                 for cluster in clusters.iter().filter(|cluster| exec.is_kubernetes(cluster)) {
@@ -209,6 +206,7 @@ impl Exec {
                     .iter()
                     .chain(&observed.of_policies)
                     .chain(&observed.of_options)
+                    .chain(&observed.unsigned_options)
                     .chain(&observed.figures.measures)
                     .cloned(),
             );

@@ -200,6 +200,10 @@ table! {
         "cannot apply a setting: DETAIL",
         "The node retries every minute.",
         "qb node logs NAME qb-host-settings";
+    OptionsUnsigned "options-not-signed", Kubernetes, Node, from 1, critical None, hold 300, "clusters with options that nobody signed in this site",
+        "has a cluster with unsigned options: DETAIL",
+        "etcd has options that were not signed in this site, as after a backup was adopted. They are not applied, but encrypted Secrets stay encrypted. Set the ones that you want, and encrypt-secrets to on or off.",
+        "qb cluster list";
 }
 
 impl Metric {

@@ -59,6 +59,11 @@ pub(super) fn adopt(ctx: &Ctx, args: &AdoptArgs) -> Result<(), CliError> {
         services: backup.services,
     };
     let command = adopted.create_command(&backup.cluster);
+    ctx.out.print_err(&format!(
+        "Warning: the backup's options, such as audit-log and pod-security, are not restored. Encrypted Secrets stay \
+         encrypted. Set the options again: qb cluster set {} NAME=VALUE",
+        backup.cluster
+    ));
     if ctx.out.documents() {
         let next = serde_json::json!({"v": 1, "cluster": backup.cluster, "create": command});
         return ctx.out.document(&next);
