@@ -120,7 +120,8 @@ impl VerifiedSite {
             history.iter().rposition(|(action, is_held)| !is_held && action.named_fields().is_empty());
         history.drain(..accepted.unwrap_or(0));
         let Some(Reversal::Fields(held)) = fields::reversal(&history) else { return Vec::new() };
-        let changed = held.into_iter().filter(|one| one.old != one.new).map(|one| one.field);
+        // Also a field that is back at its earlier value: the key's owner may have set what the thief then reset.
+        let changed = held.into_iter().map(|one| one.field);
         changed.filter(|field| !action.named_fields().contains(field)).collect()
     }
 

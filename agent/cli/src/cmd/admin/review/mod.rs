@@ -21,7 +21,7 @@ use crate::out::Out;
 use crate::out::table::{Column, Table};
 use crate::proof::audit;
 use crate::sentence::short_key;
-use crate::text::clean;
+use crate::text::{clean, plural};
 
 use findings::{Decision, Finding, Review, Scope};
 
@@ -119,6 +119,21 @@ impl Report {
         format!("Changes signed with {keys} that are still in effect:\n{list}{gap}")
     }
 
+    /// What the revocation alone has not undone; none if nothing is left to revert.
+    fn warning(&self) -> Option<String> {
+        let open =
+            Vec::from_iter(self.changes.iter().filter(|row| matches!(row.decision, "revert" | "undecided")));
+        let options = if open.iter().any(|row| row.item.starts_with("option/")) {
+            " A cluster with nodes of release 0.2 may still run with the key's options, even without encryption."
+        } else {
+            ""
+        };
+        (!open.is_empty()).then(|| {
+            let changes = plural(open.len(), "change");
+            format!("Warning: the revocation does not undo {changes} of the key.{options} An owner must run: qb admin revert")
+        })
+    }
+
     fn print(&self, out: &Out) -> Result<(), CliError> {
         match out.format {
             Format::Json | Format::Yaml => out.document(self),
@@ -191,16 +206,19 @@ pub(super) async fn list(session: &Session<'_>, args: &ReviewArgs) -> Result<(),
     Ok(())
 }
 
-/// Shows the review on stderr. The revocation has succeeded, so a failure here does not fail the command.
+/// Shows the review on stderr, and its warning even with `--quiet`. The revocation has succeeded, so
+/// a failure here does not fail the command.
 pub(super) async fn show_after_revocation(session: &Session<'_>) {
     let out = &session.ctx.out;
-    if out.quiet || out.documents() {
-        return;
-    }
     match ReviewArgs::default().report(session).await {
         Ok(report) if report.keys.is_empty() => out.hint("To see what the key changed: qb admin review"),
-        Ok(report) => out.hint(&(report.text(out) + NEXT)),
-        Err(error) => out.hint(&format!(
+        Ok(report) => {
+            out.hint(&(report.text(out) + NEXT));
+            if let Some(warning) = report.warning() {
+                out.print_err(&warning);
+            }
+        }
+        Err(error) => out.print_err(&format!(
             "The changes of the key cannot be listed: {} An owner types: qb admin review",
             error.text
         )),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use qb_drivers::options::{AUDIT, ENCRYPT};
 use qb_model::action::Action;
 use qb_model::fields::{self, Changes, ObjectId, Reversal};
 use qb_model::proofs::verified::{Origin, VerifiedObject, VerifiedSite};
@@ -34,8 +35,8 @@ fn of_object(site: &VerifiedSite, scope: &Scope, id: &ObjectId, object: &Verifie
             let origin = origins.get(&field.field).copied().unwrap_or(&last.origin);
             Finding::new(format!("{item}/{}", field.field), origin, change, decision)
         };
-        let mut found: Vec<Finding> =
-            changed.into_iter().filter(|field| field.old != field.new).map(finding).collect();
+        let changed = changed.into_iter().map(|field| with_strongest_option(&history, field));
+        let mut found: Vec<Finding> = changed.filter(|field| field.old != field.new).map(finding).collect();
         // Without earlier values, a field that the key reset looks as if it had never been set.
         found.extend(unknown_resets(scope, object, &item));
         return found;
@@ -66,6 +67,31 @@ fn of_object(site: &VerifiedSite, scope: &Scope, id: &ObjectId, object: &Verifie
     vec![Finding::new(item, &last.origin, sentence::of(&last.action, site), decision)]
 }
 
+/// Makes the reversal of an option return to the strongest value that the stolen keys gave it, if they lowered that again.
+/// The key's owner may have turned on what the thief turned off.
+fn with_strongest_option(history: &[(&Action, bool)], reversal: fields::Difference) -> fields::Difference {
+    let (mut value, mut target) = (None, reversal.new.clone());
+    let name = &reversal.field;
+    for &(action, is_stolen) in history {
+        let sets_it =
+            action.named_fields().contains(name) || fields::changed(value.as_ref(), action).contains(name);
+        value = fields::merge(value.as_ref(), action);
+        if !sets_it || !matches!(action.inner(), Action::ClusterConfigure(_)) {
+            continue;
+        }
+        let set = value.as_ref().and_then(|value| fields::values(value).remove(name));
+        let is_above = |other: Option<String>| {
+            fields::weakens(action, &fields::Difference { field: name.clone(), old: set.clone(), new: other })
+        };
+        if !is_stolen {
+            target.clone_from(&reversal.new);
+        } else if is_above(target.clone()) && is_above(reversal.old.clone()) {
+            target = set;
+        }
+    }
+    fields::Difference { new: target, ..reversal }
+}
+
 /// A change that somebody else has replaced with an order that `qb` builds from the value before.
 fn carried_over(
     site: &VerifiedSite,
@@ -86,14 +112,18 @@ fn carried_over(
 
 /// The fields that a stolen key reset last, in an object whose earlier values are unknown.
 fn unknown_resets(scope: &Scope, object: &VerifiedObject, item: &str) -> Vec<Finding> {
-    let orders = object.history.iter().filter(|_| object.is_partial);
-    let named: BTreeMap<&String, &Origin> = orders
-        .flat_map(|order| order.action.named_fields().iter().map(move |field| (field, &order.origin)))
-        .collect();
+    let mut named = BTreeMap::<&str, &Origin>::new();
+    for order in object.history.iter().filter(|_| object.is_partial) {
+        named.extend(order.action.named_fields().iter().map(|field| (field.as_str(), &order.origin)));
+        // A whole set resets these without naming them.
+        if matches!(order.action, Action::ClusterConfigure(_)) {
+            named.extend([AUDIT, ENCRYPT].map(|field| (field, &order.origin)));
+        }
+    }
     let changed = field_origins(object);
     let hidden =
         named.into_iter().filter(|(field, origin)| scope.is_stolen(origin) && !changed.contains_key(*field));
-    let finding = |(field, origin): (&String, &Origin)| {
+    let finding = |(field, origin): (&str, &Origin)| {
         Finding::new(
             format!("{item}/{field}"),
             origin,
