@@ -14,7 +14,7 @@ crate::basics::words::messages! {
     not_started() "waits for its agent to start the next step";
     step(n, total, title, stage) "is at step {n} of {total}, {title} ({stage} stage)";
     step_failed(stage, attempts, cause) "cannot {stage}: {cause} ({attempts})";
-    for_step(host, step) "waits for {host}: {step}";
+    for_step(host, n, total, title, stage) "waits for {host}: step {n} of {total}, {title} ({stage} stage)";
     for_node(host, reason) "waits for {host}, which {reason}";
     for_report(host) "waits for {host} to report its progress";
     for_removal(host) "waits until {host} has left the control plane";
@@ -22,7 +22,7 @@ crate::basics::words::messages! {
     leave_order(cluster) "waits for its order to leave {cluster}";
     removal_queued(host, cluster) "waits for {host} to remove it from {cluster}";
     removal(host, progress) "is being removed by {host}: {progress}";
-    removal_failed(cause) "cannot leave the cluster: {cause}";
+    removal_failed(cause) "is still in the cluster: {cause}";
     removal_turn(host) "waits for {host}: control plane nodes change one at a time";
     removal_quorum(host, n, total) "waits for {host} to come back: etcd would have no quorum, with {n} of {total} members reachable";
     no_remover(cluster) "waits until a control plane node of {cluster} is reachable";

@@ -12,7 +12,7 @@ mod upgrading;
 pub use health::{STARTING, is_restoring, kubernetes, unhealthy_units};
 pub use planned::Planned;
 
-use crate::basics::ids::{Digest, Millis, Name};
+use crate::basics::ids::{Digest, Millis, Name, NodeId};
 use crate::basics::words::{count, span};
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
@@ -159,7 +159,7 @@ fn restoring(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -
         return Some(held(state, name, &restore.cites.digest, restore.since));
     }
     if let Some(silent) = silence(board, state.node(&restore.node)?, now) {
-        return Some(on_node(name, silent));
+        return Some(on_node(name, board, &restore.node, silent));
     }
     let cause = match restore.phase {
         RestorePhase::Restoring => upgrading::at_work(board, state.node(&restore.node)?),
@@ -177,14 +177,14 @@ pub fn of_cluster(state: &SiteState, board: &Board, cluster: &Cluster, now: Mill
     let leaving = state
         .members(&cluster.name)
         .filter(|n| matches!(n.phase, NodePhase::Detaching { .. }))
-        .filter_map(|n| of_node(state, board, n, now));
+        .filter_map(|n| Some((n.node, of_node(state, board, n, now)?)));
     let revoked = cluster.releases.iter().filter(|(_, release)| release.revoked);
-    let revoked = revoked.filter_map(|(node, _)| leaving::of(state, board, cluster, node, now));
-    let mut waits: Vec<WaitingOn> = leaving.chain(revoked).collect();
+    let revoked = revoked.filter_map(|(id, _)| Some((*id, leaving::of(state, board, cluster, id, now)?)));
+    let mut waits: Vec<_> = leaving.chain(revoked).collect();
     // Show what a person must do before what continues by itself.
-    waits.sort_by_key(|w| w.clears != Clears::Person);
-    if let Some(first) = waits.first().cloned() {
-        return Some(WaitingOn { more: (waits.len() - 1) as u32, ..on_node(name, first) });
+    waits.sort_by_key(|(_, w)| w.clears != Clears::Person);
+    if let Some((node, first)) = waits.first().cloned() {
+        return Some(WaitingOn { more: (waits.len() - 1) as u32, ..on_node(name, board, &node, first) });
     }
     let cause = without_control_plane(state, cluster)
         .or_else(|| restoring(state, board, cluster, now))
@@ -225,9 +225,10 @@ fn of_unit(board: &Board, node: &NodeRecord, unit: &Unit) -> WaitingOn {
 }
 
 /// The cause of a node, worded for a cluster or another node that waits for it.
-fn on_node(subject: &str, cause: WaitingOn) -> WaitingOn {
-    let text = match cause.text.strip_prefix("is at ") {
-        Some(step) => text::for_step(&cause.subject, step),
+fn on_node(subject: &str, board: &Board, node: &NodeId, cause: WaitingOn) -> WaitingOn {
+    let work = board.get(node).and_then(|entry| entry.report.work.as_ref());
+    let text = match work.filter(|_| cause.code == "step.running") {
+        Some(work) => text::for_step(&cause.subject, work.step, work.steps, &work.title, work.stage.word()),
         None => text::for_node(&cause.subject, &cause.text),
     };
     WaitingOn { subject: subject.to_owned(), text, ..cause }

@@ -30,23 +30,19 @@ pub(super) fn of(
         return lost;
     }
     let absent = attach.nodes.iter().filter_map(|n| state.node(n)).find(|n| !n.present());
-    if let Some(cause) = absent.and_then(|n| of_node(state, board, n, now)) {
-        return on_node(name, cause);
+    let cause_of = |n: &NodeRecord| Some((n.node, of_node(state, board, n, now)?));
+    if let Some((node, cause)) = absent.and_then(cause_of) {
+        return on_node(name, board, &node, cause);
     }
     if attach.checked.is_none() {
         return preflight(cluster, attach, cluster.since);
     }
-    let mut waits = attach
-        .nodes
-        .iter()
-        .filter_map(|n| state.node(n))
-        .filter_map(|n| of_node(state, board, n, now))
-        .collect::<Vec<_>>();
+    let mut waits: Vec<_> = attach.nodes.iter().filter_map(|n| cause_of(state.node(n)?)).collect();
     // Failures first, then the one that the others wait for.
-    waits.sort_by_key(|w| (w.code != "step.failed", w.code == "node.turn"));
+    waits.sort_by_key(|(_, w)| (w.code != "step.failed", w.code == "node.turn"));
     let more = waits.len().saturating_sub(1) as u32;
     match waits.into_iter().next() {
-        Some(first) => WaitingOn { more, ..on_node(name, first) },
+        Some((node, first)) => WaitingOn { more, ..on_node(name, board, &node, first) },
         None => WaitingOn::itself("attach.settle", name, text::last_node(), cluster.since),
     }
 }
@@ -99,7 +95,7 @@ pub(super) fn turn(
         .find(|n| n.node != node.node && blocks(cluster, n, node));
     let cause = other.map(|n| {
         let cause = working(board, n).or_else(|| silence(board, n, now));
-        cause.map_or_else(|| text::for_report(&n.host), |cause| on_node(host, cause).text)
+        cause.map_or_else(|| text::for_report(&n.host), |cause| on_node(host, board, &n.node, cause).text)
     });
     let cause = cause.or_else(|| leaving::before(cluster, node));
     let ordered = node.assignment.as_ref().is_some_and(|a| done(node) < Some(a.stage));

@@ -62,7 +62,7 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     }
     let person = |host: &str, text| check_agent("upgrade.unwell", name, text, upgrade.since, host);
     Some(match cluster_upgrade::wait(state, board, cluster, now) {
-        Some(Wait::Works(id)) => on_node(name, at_work(board, node(&id)?)),
+        Some(Wait::Works(id)) => on_node(name, board, &id, at_work(board, node(&id)?)),
         Some(Wait::Images(id)) => images(board, (&id, &host(&id)), name, upgrade),
         Some(Wait::Unwell(id)) => person(&host(&id), text::until_healthy(host(&id))),
         Some(Wait::Quorum(id, silent)) => person(silent.as_str(), text::upgrade_quorum(&silent, host(&id))),
