@@ -26,7 +26,7 @@ fn audited_cluster(state: &SiteState, me: &NodeId) -> Option<Name> {
     let phase = &state.node(me)?.phase;
     let cluster =
         phase.cluster().filter(|_| phase.serves() && phase.role() == Some(NodeRole::ControlPlane))?;
-    let all = state.options_in_force(cluster)?;
+    let all = crate::site::held_options::in_force(state, cluster)?;
     all.options.iter().any(|option| option.key == AUDIT && option.value == "on").then(|| cluster.clone())
 }
 

@@ -18,6 +18,7 @@ use super::role_bindings::TURN;
 use crate::context::events;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
+use crate::site::held_options;
 
 /// Names a [`StandingUpdate`] without its envelopes, so that it is cheap to compare after each entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +45,13 @@ impl Part {
     /// None if no intent has set the object.
     fn object(state: &SiteState, id: ObjectId) -> Option<Self> {
         let sources = state.sources(&id);
-        (!sources.is_empty()).then(|| Self::Object { held: state.held_fields(&id), sources, id })
+        let mut held = state.held_fields(&id);
+        if !held.is_empty()
+            && let Some(cluster) = state.clusters().keys().find(|name| ObjectId::options(name) == id)
+        {
+            held = held_options::names(state, cluster);
+        }
+        (!sources.is_empty()).then_some(Self::Object { id, sources, held })
     }
 
     /// None if this node's state lacks one of the intents.

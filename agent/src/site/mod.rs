@@ -6,6 +6,7 @@
 //! | `screening` `rejections` | the leader's check before anything enters the log, and its limit on refused intents |
 //! | `addons` | the versions of add-ons of the catalogue, and whether they fit their cluster |
 //! | `settings` | the leader's checks of concurrent changes to a setting |
+//! | `held_options` | the options of a cluster that a compromised key changed |
 //! | `state_machine` | applies log entries to the state and publishes it |
 //! | `leader` | the leader's loop: runs the planner and carries out its decisions |
 //! | `seats` | who votes: the leader's autopilot, and each node's own seat |
@@ -19,6 +20,7 @@ pub mod addons;
 pub mod attestation;
 pub mod clocks;
 pub mod epochs;
+pub mod held_options;
 pub mod leader;
 pub mod node_commands;
 pub mod proposals;

@@ -32,7 +32,8 @@ const THEFT: &str = r#"
     qb backup schedule --daily 30 -y
 
     ana() { qb --key ana "$@" -y; }
-    ana cluster set prod kubelet.maxPods=200 audit-log- --no-wait
+    ana cluster set prod profiling=off --no-wait
+    ana cluster set prod kubelet.maxPods=200 audit-log- profiling- --no-wait
     manifest altered; ana cluster addon set prod policies -f addon.yaml
     manifest miner; ana cluster addon set prod miner -f addon.yaml
     ana cluster grant prod vera --role cluster-admin
@@ -47,7 +48,10 @@ const THEFT: &str = r#"
     qb --key eve node label node-1 by=eve -y
     qb node label node-1 rack=r1 -y
 
-    fails 0 'option/prod/kubelet.maxPods' qb admin revoke-key ana "$(qb key export-public ana)" --compromised -y"#;
+    qb admin revoke-key ana "$(qb key export-public ana)" --compromised -y 2>revoked; cat revoked >&2
+    grep -q option/prod/kubelet.maxPods revoked; grep -q '^Warning: .* qb admin revert' revoked
+    fails 0 'On hold.*audit-log, kubelet.maxPods' qb cluster show prod
+    fails 0 'audit-log  *on .held' qb cluster options prod"#;
 
 const REVERT: &str = r#"
     fails 2 'matches nothing' qb admin revert --keep option/prod/kubelet.maxpods --confirm lyon
@@ -58,8 +62,9 @@ const REVERT: &str = r#"
     revert
     fails 0 'No compromised key' revert
     qb site export -o site.yaml; cat site.yaml >&2
-    for text in 'encrypt-secrets: .*on' 'audit-log: .*on' 'maxPods: .*200' 'rack: .*r1'; do grep -q "$text" site.yaml; done
+    for text in 'encrypt-secrets: .*on' 'audit-log: .*on' 'profiling: .*off' 'maxPods: .*200' 'rack: .*r1'; do grep -q "$text" site.yaml; done
     test -z "$(grep -w -e miner -e altered -e eve -e rogue site.yaml)"
+    test -z "$(qb cluster show prod | grep 'On hold')"
     fails 0 ops qb alert channel list
     fails 0 30 qb backup schedule
     test -z "$(qb backup target list -o name)"
@@ -91,7 +96,8 @@ fn stolen_key(site: &mut Site) -> Result<()> {
     let changes = review(site, &[])?;
     let items: Vec<&str> = changes.iter().filter_map(|change| change["item"].as_str()).collect();
     let expected = "admin/eve role/vera token/ node/rogue option/prod/audit-log option/prod/kubelet.maxPods addon/prod/miner \
-        addon/prod/policies grant/prod/vera channel/ops target/loot schedule/daily label/node-1/by order/node.rename";
+        addon/prod/policies grant/prod/vera channel/ops target/loot schedule/daily label/node-1/by \
+        option/prod/profiling order/node.rename";
     let missing =
         Vec::from_iter(expected.split(' ').filter(|name| !items.iter().any(|item| item.starts_with(name))));
     ensure!(
@@ -139,7 +145,7 @@ fn offline_removal(linked: &mut Linked, door: &Door) -> Result<()> {
         labels.push(queue(admin.sign(&admin.intent(id, &head, label)?)?)?);
     }
     let remove = format!(
-        "fails 5 'The relay says' qb --door {relay} admin remove ana --confirm ana --no-wait
+        "fails 5 'waits at the relay' qb --door {relay} admin remove ana --confirm ana --no-wait
         fails 0 'expires in 36[45] d' qb --door {relay} intent list -o json"
     );
     shell(site, &remove)?;

@@ -109,6 +109,7 @@ pub(crate) fn cluster(name: &Name, driver: &Name, version: &Version, bundle: Dig
     ClusterView {
         v: 1,
         options: Vec::new(),
+        options_held: Vec::new(),
         options_wait: None,
         grants: Vec::new(),
         name: name.clone(),

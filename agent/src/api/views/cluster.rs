@@ -81,11 +81,11 @@ impl SiteData<'_> {
             upgrade: upgrades::of_cluster(self.state, cluster),
             addons: addons::addons(self.state, self.board, cluster),
             stages: self.stages(cluster),
-            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now)
-                .map(|wait| self.with_cause_of_cluster(wait, cluster)),
+            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now),
             kubernetes: why::kubernetes(self.state, self.board, cluster, self.now)
                 .map(|health| kubernetes(&cluster.name, health)),
             options: self.options(cluster),
+            options_held: crate::site::held_options::names(self.state, &cluster.name),
             options_wait: self.options_wait(cluster),
             grants: self.grants(cluster),
         }
@@ -109,8 +109,7 @@ impl SiteData<'_> {
             unwell,
             labels: addons::labels(self.state, record),
             taints: addons::taints(self.state, record),
-            waiting_on: why::of_node(self.state, self.board, record, self.now)
-                .map(|wait| self.with_cause_of_node(wait, &record.node)),
+            waiting_on: why::of_node(self.state, self.board, record, self.now),
             upkeep: self.upkeep(record),
         }
     }

@@ -15,6 +15,7 @@ use qb_portal::view::{
 use super::SiteData;
 use crate::cluster::maintenance::check_window;
 use crate::context::text::clean_line;
+use crate::site::held_options;
 
 impl SiteData<'_> {
     /// The site's policies for maintenance and healing, and what healing would do now.
@@ -120,7 +121,7 @@ impl SiteData<'_> {
     }
 
     pub(super) fn options(&self, cluster: &Cluster) -> Vec<String> {
-        let all = self.state.options_in_force(&cluster.name).into_iter().flat_map(|set| set.options);
+        let all = held_options::in_force(self.state, &cluster.name).into_iter().flat_map(|set| set.options);
         all.map(|option| format!("{}={}", option.key, option.value)).collect()
     }
 

@@ -26,7 +26,8 @@ fn after_theft(level: u32, honest: &[Action], stolen: &[Action]) -> Site {
 }
 
 fn in_force(site: &Site) -> String {
-    text(&Action::ClusterConfigure(site.state.options_in_force(&name("blue")).unwrap()))
+    let held = site.state.held_options(&name("blue"));
+    text(&Action::ClusterConfigure(site.state.options_in_force(&name("blue"), &held).unwrap()))
 }
 
 fn held(site: &Site) -> Vec<String> {
@@ -65,6 +66,38 @@ fn held_options_fail_closed_until_somebody_names_or_releases_them() {
     let intent = site.state.held_settings()[0].cites.digest;
     site.must("olga", Action::IntentRelease { intent }, &[OLGA]);
     assert_eq!(in_force(&site), text(&stolen));
+}
+
+#[test]
+fn options_fail_closed_alike_at_every_level() {
+    let protected = "kubelet-certificates=on pod-security=baseline profiling=off";
+    let cases: [(&[&str], &[&str], &str); 5] = [
+        (&["encrypt-secrets=on"], &["encrypt-secrets=off"], "encrypt-secrets=on"),
+        // A harmless last set does not hide the one before it.
+        (
+            &["audit-log=on registry.proxy=ours"],
+            &["registry.mirror=x registry.proxy=ours", "a=1 registry.mirror=x registry.proxy=ours"],
+            "a=1 audit-log=on registry.proxy=ours",
+        ),
+        (&[], &["encrypt-secrets=on", "registry.mirror=x"], "encrypt-secrets=on"),
+        (&[protected], &["pod-security=privileged"], protected),
+        (&[], &["pod-security=restricted"], "pod-security=restricted"),
+    ];
+    let sets = |texts: &[&str]| Vec::from_iter(texts.iter().map(|one| options(one)));
+    let found = [2, 3].map(|level| {
+        cases.map(|(honest, stolen, _)| in_force(&after_theft(level, &sets(honest), &sets(stolen))))
+    });
+    assert_eq!(found, [cases.map(|case| case.2); 2]);
+}
+
+#[test]
+fn without_audit_records_an_older_set_is_held_whole() {
+    let site = after_theft(2, &[options("registry.mirror=ours")], &[options("a=1 registry.mirror=ours")]);
+    assert_eq!(site.state.held_options(&name("blue")), ["a"]);
+    assert_eq!(
+        site.state.without_history().held_options(&name("blue")),
+        ["a", "audit-log", "encrypt-secrets", "registry.mirror"]
+    );
 }
 
 #[test]

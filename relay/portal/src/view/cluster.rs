@@ -250,6 +250,9 @@ pub struct ClusterView {
     #[serde(default)]
     #[schema(required)]
     pub options: Vec<String>,
+    /// The options that a compromised key changed. `options` has the values that apply during the hold. Left out if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub options_held: Vec<String>,
     /// Why the options are not applied yet; none once all nodes have them.
     #[serde(default)]
     #[schema(required)]

@@ -336,6 +336,7 @@ fn cluster_view() -> ClusterView {
     ClusterView {
         v: 1,
         options: Vec::new(),
+        options_held: Vec::new(),
         options_wait: None,
         grants: Vec::new(),
         name: "clus100".parse().unwrap(),

@@ -127,6 +127,16 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
             if site.head.index >= accepted_at && !setting::includes(&signed, &changes) {
                 return Err(setting::replaced(&site, &object).remedy(&list));
             }
+            // One OpenID option on hold suspends the others, so waiting would not help.
+            let held =
+                Vec::from_iter(now.options_held.iter().filter(|name| !changes.contains_key(*name)).cloned());
+            let in_force = site.value(&object).map(|value| fields::values(&fields::while_held(value, &held)));
+            if site.head.index >= accepted_at && !setting::includes(&in_force.unwrap_or_default(), &changes) {
+                let held = clean(&held.join(", "));
+                let text =
+                    format!("The change is stored, but suspended while these options are on hold: {held}.");
+                return Err(CliError::failed(text).remedy("qb admin review"));
+            }
         }
         let is_done = is_set && now.options_wait.is_none();
         Ok((
@@ -139,11 +149,20 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
     until_done(session, TIME_LIMIT, &list, observe).await
 }
 
+/// A line that names the options on hold; none if there are none.
+pub(super) fn held_note(cluster: &ClusterView) -> Option<String> {
+    let names = clean(&cluster.options_held.join(", "));
+    (!names.is_empty())
+        .then(|| format!("On hold, because a compromised key changed them: {names}. Run `qb admin review`."))
+}
+
 /// A row of the list.
 #[derive(Serialize)]
 struct Shown {
     name: &'static str,
     value: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    held: bool,
     takes: String,
     meaning: &'static str,
 }
@@ -155,6 +174,7 @@ pub(super) async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), C
         let rows = OPTIONS.map(|row| Shown {
             name: row.name,
             value: set.remove(row.name),
+            held: cluster.options_held.iter().any(|held| held == row.name),
             takes: row.takes(),
             meaning: row.meaning,
         });
@@ -165,7 +185,7 @@ pub(super) async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), C
             Column::cut("MEANING", 1),
         ]);
         for row in &rows {
-            let value = clean(row.value.as_deref().unwrap_or("-"));
+            let value = clean(row.value.as_deref().unwrap_or("-")) + if row.held { " (held)" } else { "" };
             table.row([
                 row.name.to_owned().into(),
                 value.into(),
@@ -173,11 +193,13 @@ pub(super) async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), C
                 row.meaning.to_owned().into(),
             ]);
         }
-        let footer = cluster
+        let wait = cluster
             .options_wait
             .as_deref()
             .map(|wait| format!("Not yet applied on all nodes: {}.", clean(wait)));
-        let lines = cluster.options.iter().chain(&footer).map(|line| clean(line)).collect();
+        let notes = Vec::from_iter(held_note(&cluster).into_iter().chain(wait));
+        let lines = cluster.options.iter().chain(&notes).map(|line| clean(line)).collect();
+        let footer = (!notes.is_empty()).then(|| notes.join("\n"));
         let items = rows.into_iter().map(|row| (row.name.to_owned(), row)).collect();
         Ok(Listing { items, text: session.ctx.out.render(&table), footer, lines })
     })

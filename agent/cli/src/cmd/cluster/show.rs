@@ -179,9 +179,13 @@ pub fn labels_and_addons(cluster: &ClusterView, clock: &Clock, paint: &Paint) ->
     if !out.is_empty() {
         out.insert_str(0, "\nLabels and taints managed by qb:\n");
     }
+    let held = super::options::held_note(cluster);
     if !cluster.options.is_empty() {
         out.push_str(&format!("\nOptions: {}\n", clean(&cluster.options.join(", "))));
+    } else if held.is_some() {
+        out.push_str("\nOptions: none\n");
     }
+    out.extend(held.map(|note| format!("  {note}\n")));
     out.extend(
         cluster.options_wait.iter().map(|wait| format!("  not yet applied on all nodes: {}\n", clean(wait))),
     );

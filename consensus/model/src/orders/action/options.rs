@@ -52,10 +52,17 @@ pub(crate) fn options_key(cluster: &Name) -> String {
     format!("options of {cluster}")
 }
 
-/// Turns encryption and the audit log on, and suspends the options that let somebody into the cluster.
+/// Turns protections on, and suspends the options that let somebody into the cluster.
 fn restrict(options: &mut Values, held: &str) {
     match held {
-        "audit-log" | "encrypt-secrets" => drop(options.insert(held.to_owned(), "on".to_owned())),
+        "audit-log" | "encrypt-secrets" | "kubelet-certificates" => {
+            options.insert(held.to_owned(), "on".to_owned());
+        }
+        "profiling" => drop(options.insert(held.to_owned(), "off".to_owned())),
+        // `restricted` would refuse most pods of a cluster that never had it.
+        "pod-security" if options.get(held).is_none_or(|level| level != "restricted") => {
+            options.insert(held.to_owned(), "baseline".to_owned());
+        }
         "registry.mirror" | "registry.proxy" => drop(options.remove(held)),
         // They only work together: without its prefix, a group of the provider could be `system:masters`.
         _ if held.starts_with(OIDC) => options.retain(|name, _| !name.starts_with(OIDC)),

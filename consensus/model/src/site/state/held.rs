@@ -7,10 +7,14 @@
 use std::collections::BTreeSet;
 
 use super::SiteState;
-use super::origins::in_order;
+use super::origins::{action_in, in_order};
 use crate::basics::ids::{Name, PublicKey};
+use crate::judgement::chain::AuditKind;
 use crate::orders::action::{Action, Standing};
 use crate::orders::fields::{self, ObjectId, WHOLE};
+use crate::orders::outcome::Outcome;
+use crate::signing::envelope::Envelope;
+use crate::signing::key::KeyId;
 use crate::site::assignment::Citation;
 
 /// What one intent of a compromised key changed in one object, and nobody has changed or released since.
@@ -63,6 +67,59 @@ impl SiteState {
     /// The fields of an object that are on hold, as [`fields::while_held`] takes them.
     pub fn held_fields(&self, object: &ObjectId) -> Vec<String> {
         self.held_changes(object).into_iter().map(|(field, _)| field).collect()
+    }
+
+    /// The names of a cluster's options that are on hold, sorted. For a set that was stored below level 3 they come from
+    /// the audit records, which is slow; if those are gone, all its options, encryption and the audit log are on hold.
+    /// `apply` never uses this, so replicas of older releases decide alike.
+    pub fn held_options(&self, cluster: &Name) -> Vec<String> {
+        let object = ObjectId::options(cluster);
+        let mut held = BTreeSet::from_iter(self.held_fields(&object));
+        let origins = self.origins_of(&object);
+        if held.remove(WHOLE) {
+            let changed =
+                origins.rest.and_then(|set| self.stolen_options(cluster, set)).unwrap_or_else(|| {
+                    let present = self.value_of(&object).as_ref().map(fields::values).unwrap_or_default();
+                    present.into_keys().chain(["audit-log", "encrypt-secrets"].map(str::to_owned)).collect()
+                });
+            held.extend(changed.into_iter().filter(|name| !origins.changed.contains_key(name)));
+        }
+        held.into_iter().collect()
+    }
+
+    /// The options that compromised keys changed with the whole set `last` and the sets directly before it. None if the
+    /// audit records do not show that.
+    fn stolen_options(&self, cluster: &Name, last: Citation) -> Option<Vec<String>> {
+        let (object, created) = (ObjectId::options(cluster), self.clusters.get(cluster)?.created);
+        let (mut newer, mut changed) = (action_in(&self.intents.get(&last.digest)?.envelope)?, Vec::new());
+        for record in self.audit().iter().rev().skip_while(|record| record.index >= last.index) {
+            if !matches!(record.kind, AuditKind::Intent | AuditKind::Approval)
+                || !matches!(record.outcome, Some(Outcome::Accepted { .. }))
+            {
+                continue;
+            }
+            if record.digest == created.digest {
+                changed.extend(fields::changed(None, &newer));
+                return Some(changed);
+            }
+            let older = action_in(&record.body)?;
+            let is_options = ObjectId::of(&older).as_ref() == Some(&object);
+            if matches!(older, Action::SiteRestore { .. }) || (is_options && !older.named_fields().is_empty())
+            {
+                return None;
+            }
+            if is_options {
+                changed.extend(fields::changed(Some(&older), &newer));
+                let envelope = Envelope::parse(&record.body).ok()?;
+                let mut keys =
+                    envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+                if !keys.any(|id| self.trust.is_compromised(&id.key)) {
+                    return Some(changed);
+                }
+                newer = older;
+            }
+        }
+        None
     }
 
     /// A value with the restrictions for its held fields; none if no field is on hold.

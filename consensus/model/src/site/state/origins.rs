@@ -61,7 +61,7 @@ impl Origins {
     }
 }
 
-fn action_in(envelope: &[u8]) -> Option<Action> {
+pub(super) fn action_in(envelope: &[u8]) -> Option<Action> {
     Some(Intent::parse(Envelope::parse(envelope).ok()?.payload()).ok()?.action)
 }
 

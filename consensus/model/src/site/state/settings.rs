@@ -6,7 +6,7 @@ use crate::orders::action::{
     Action, Channel, ClusterOptions, DrainChoices, DrainKind, DrainOptions, HealingPolicy, Maintenance,
     MaintenancePolicy, RoleGrant, Schedule, Silence, Standing, Target, Thresholds,
 };
-use crate::orders::fields::ObjectId;
+use crate::orders::fields::{self, ObjectId};
 use crate::site::assignment::{Assignment, Citation};
 
 /// Iterates over the standing orders that match a pattern: `$value`, with the intent that set it.
@@ -30,13 +30,13 @@ impl SiteState {
         select!(self.in_force(), Standing::Options(options) if options.cluster == *cluster => options).next()
     }
 
-    /// The options that a cluster runs with: those that were signed, restricted where they are on hold. A restored site
-    /// has them before it is resumed, too.
-    pub fn options_in_force(&self, cluster: &Name) -> Option<ClusterOptions> {
+    /// The options that a cluster runs with: those that were signed, restricted where they are `held`
+    /// ([`Self::held_options`]). A restored site has them before it is resumed, too.
+    pub fn options_in_force(&self, cluster: &Name, held: &[String]) -> Option<ClusterOptions> {
         let (signed, _) =
             select!(self.trusted(), Standing::Options(set) if set.cluster == *cluster => set).next()?;
-        match self.restricted(&Action::ClusterConfigure(signed.clone())) {
-            Some(Action::ClusterConfigure(restricted)) => Some(restricted),
+        match fields::while_held(&Action::ClusterConfigure(signed.clone()), held) {
+            Action::ClusterConfigure(restricted) => Some(restricted),
             _ => Some(signed.clone()),
         }
     }

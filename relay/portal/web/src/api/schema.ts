@@ -471,6 +471,8 @@ export interface components {
             name: string;
             /** @description The options that are set, each as `NAME=VALUE`. */
             options: string[];
+            /** @description The options that a compromised key changed. `options` has the values that apply during the hold. Left out if empty. */
+            options_held?: string[];
             /** @description Why the options are not applied yet; none once all nodes have them. */
             options_wait: string | null;
             /** @description True if the driver runs stand-in processes and not Kubernetes. */

@@ -61,9 +61,14 @@ export function Overview({ c }: { c: ClusterView }) {
             <dd><Link to={sitePath('clusters', c.name, 'upkeep')}>{Number.isFinite(backup) ? `${age(now.value - backup)} ago` : 'none yet'}</Link></dd>
           </dl>
         </Card>
-        {c.options?.length || c.options_wait ? (
+        {c.options?.length || c.options_held?.length || c.options_wait ? (
           <Card title="Options" note={c.options_wait ? `Not yet applied on all nodes: ${c.options_wait}` : null}>
             <Rows heads={['Option', 'Value']} none="No options are set." rows={c.options.map((o) => [o.slice(0, o.indexOf('=')), o.slice(o.indexOf('=') + 1)])} />
+            {c.options_held?.length ? (
+              <p class="pad">
+                On hold, because a compromised key changed them: {c.options_held.join(', ')}. Run <code>qb admin review</code>.
+              </p>
+            ) : null}
           </Card>
         ) : null}
         {c.grants?.length ? (
