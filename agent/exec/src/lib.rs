@@ -151,7 +151,7 @@ pub use network::Peers;
 pub use nodes::NodesRequest;
 pub use nodes::membership::{JoinedMember, Membership};
 pub use policies::standby::run_network_standby;
-pub use progress::{StageDone, StageError, StepProgress, StepState};
+pub use progress::{StageDone, StageError, StepProgress, StepState, remedy_without_retry};
 pub use questions::QuestionRequest;
 pub use seal::{SealContext, SealError, SealSecret, SealedSecret};
 pub use settings::SettingRequest;

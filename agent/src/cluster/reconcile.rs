@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_drivers::kubeadm::upkeep::upgrade_request;
-use qb_exec::{BackupRequest, StageError, StepProgress, StepState, Supplies};
+use qb_exec::{BackupRequest, StageError, StepProgress, StepState, Supplies, remedy_without_retry};
 use qb_model::assignment::{Assignment, NodeResult, Stage};
 use qb_model::board::{StepState as Shown, Work};
 use qb_model::limits::UPGRADE_WHY_BYTES;
 use qb_model::plan::cluster_upgrade;
 use qb_model::state::{NodePhase, SiteState};
 use qb_model::strict::is_plain_text;
+use qb_model::waiting::NODE_LOGS;
 use qb_model::{Digest, Millis};
 use tokio::sync::watch;
 
@@ -289,10 +290,7 @@ async fn show_and_pause(reconciler: &Reconciler, order: &Assignment, tries: u32,
 /// The executor has logged all of it.
 fn plain_reason(error: &StageError) -> String {
     // Steps promise another try, which does not happen after a rollback. The cluster's view names the log.
-    let remedy = error
-        .remedy
-        .split("; ")
-        .filter(|part| !part.is_empty() && !part.contains("tried again") && !part.contains("logs NODE"));
+    let remedy = remedy_without_retry(&error.remedy).filter(|part| !part.contains(NODE_LOGS));
     let text =
         remedy.fold(format!("{}: {}", error.title, error.text), |text, part| format!("{text}; {part}"));
     let plain =

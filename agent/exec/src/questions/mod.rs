@@ -20,6 +20,7 @@ use crate::clock;
 use crate::exec::Exec;
 use crate::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::jobs::runner::Task;
+use crate::progress::remedy_without_retry;
 
 /// Time limit of the helper.
 const LIMIT: Duration = Duration::from_secs(45);
@@ -65,9 +66,7 @@ impl Exec {
         match self.0.run_job(task).await {
             Ok(Outcome::Answered(reply)) => Ok(reply),
             Ok(_) => Err("the helper sent no answer".to_owned()),
-            Err(error) => {
-                Err(format!("{}; {}", error.text, error.remedy.trim_end_matches("; the step is tried again")))
-            }
+            Err(e) => Err(remedy_without_retry(&e.remedy).fold(e.text, |text, part| text + "; " + part)),
         }
     }
 }

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::Millis;
 
+/// How a machine's remedy refers to its own logs. [`WaitingOn::about_machine`] fills in the name.
+pub const NODE_LOGS: &str = "qb node logs NODE";
+
 /// What ends a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -75,10 +78,9 @@ impl WaitingOn {
     /// machine from afar: then the name takes the place of `NODE`.
     #[must_use]
     pub fn about_machine(self, host: &str) -> Self {
-        const LOGS: &str = "qb node logs NODE";
-        match self.command.as_ref().filter(|command| command.contains(LOGS)) {
+        match self.command.as_ref().filter(|command| command.contains(NODE_LOGS)) {
             Some(command) => {
-                Self { command: Some(command.replace(LOGS, &format!("qb node logs {host}"))), ..self }
+                Self { command: Some(command.replace(NODE_LOGS, &format!("qb node logs {host}"))), ..self }
             }
             None => Self { host: Some(host.to_owned()), ..self },
         }
