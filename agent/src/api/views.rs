@@ -5,7 +5,6 @@
 //! | `site` | `qb site status` |
 //! | `node` | `qb node list`, `qb node show` |
 //! | `cluster` | `qb cluster list`, `qb cluster show` |
-//! | `leaving` | why a node cannot leave its cluster, in both |
 //! | `maintenance` | maintenance, healing, options and grants |
 //! | `admins` | `qb admin list`, `qb token list` |
 
@@ -13,7 +12,6 @@ pub(super) use cluster::trouble;
 
 mod admins;
 mod cluster;
-mod leaving;
 mod maintenance;
 mod node;
 mod site;

@@ -54,6 +54,9 @@ pub fn clean_report(mut report: NodeReport) -> NodeReport {
     for outcome in &mut report.keeping {
         (outcome.text, outcome.remedy) = (clean_line(&outcome.text), clean_line(&outcome.remedy));
     }
+    for text in report.releasing.iter_mut().flat_map(|one| [&mut one.title, &mut one.text, &mut one.remedy]) {
+        *text = clean_line(text);
+    }
     if let Some(work) = &mut report.work {
         work.title = clean_cause(&work.title, MAX_STEP);
         if let Some((error, remedy)) = &mut work.error {

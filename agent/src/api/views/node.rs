@@ -84,8 +84,7 @@ impl SiteData<'_> {
             agent_upgrade: upgrades::of_node(self.state, &record.node),
             waiting_on: self
                 .under_maintenance(record)
-                .or_else(|| why::of_node(self.state, self.board, record, self.now))
-                .map(|wait| self.with_cause_of_node(wait, &record.node)),
+                .or_else(|| why::of_node(self.state, self.board, record, self.now)),
             maintenance: self.maintenance(record),
             ..NodeView::new(record.node, record.host.clone(), state, record.since)
         }
