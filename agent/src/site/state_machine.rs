@@ -73,6 +73,11 @@ fn may_judge(now: Millis, log: Millis) -> bool {
     clock::wrong(now, Known { charter: log, log }).is_none()
 }
 
+/// An event's text for the journal, preceded by its subject unless it begins with that name.
+fn log_line(subject: &str, text: &str) -> String {
+    if text.split(' ').next() == Some(subject) { text.to_owned() } else { format!("{subject}: {text}") }
+}
+
 impl Machine for SiteMachine {
     fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, MachineError> {
         let (applied, events) = self.state.apply(index, command).map_err(|e| MachineError(e.to_string()))?;
@@ -81,7 +86,7 @@ impl Machine for SiteMachine {
             // The journal shows only the sentence; the fields are for searching it by cluster or intent.
             let subject_of = |kind: &str| (event.kind == kind).then_some(event.subject.as_str());
             let (kind, cluster, intent) = (event.kind, subject_of("cluster"), subject_of("intent"));
-            tracing::info!(index, kind, cluster, intent, "{}: {}", event.subject, event.text);
+            tracing::info!(index, kind, cluster, intent, "{}", log_line(&event.subject, &event.text));
             self.with.events.publish(event.at, event.kind, &event.subject, event.text);
         }
         postcard::to_stdvec(&applied).map_err(|e| MachineError(format!("outcome: {e}")))
@@ -151,6 +156,12 @@ impl Machine for SiteMachine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_line_names_its_subject_once() {
+        assert_eq!(log_line("h1", "h1 joined cluster shop"), "h1 joined cluster shop");
+        assert_eq!(log_line("h1", "h10 left shop"), "h1: h10 left shop");
+    }
 
     #[test]
     fn a_clock_that_cannot_be_right_judges_nobody() {
