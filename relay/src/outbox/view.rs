@@ -1,5 +1,5 @@
 //! Views of intents at the relay. An intent is done if a receipt of the site proves it. Every other state is marked as
-//! unverified. `qb` recognizes the prefix "the relay says", and adds it where it is missing.
+//! unverified, by the field `says`.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +115,7 @@ fn describe_delivery(site: &LiveSite, view: &mut IntentView, item: &Item, now: u
             format!("queued {} ago, expires in {left}", age(item.queued))
         }
     };
-    view.detail = Some(format!("the relay says: {text}{result}"));
+    view.detail = Some(format!("{text}{result}"));
     view.remedy = Some(match view.reason {
         Some(_) => "sign it again".to_owned(),
         None => format!("to withdraw it: qb intent withdraw {}", view.digest),

@@ -107,7 +107,7 @@ async fn t13_without_a_receipt_it_is_the_relays_word() {
     })
     .await;
     assert_eq!(view.state, IntentState::Unknown);
-    assert!(view.detail.unwrap().starts_with("the relay says: handed to gateway host-101"));
+    assert!(view.detail.unwrap().starts_with("handed to gateway host-101"));
     // The gateway's own "done" changes nothing, in the list neither.
     let all: Vec<IntentView> = olga.get("/v1/sites/plant/intents").await.read();
     assert!(!all.is_empty());

@@ -30,10 +30,7 @@ async fn t20_an_intent_for_a_dark_site_waits_and_is_applied_once() {
     let olga = Client::log_in(&world, 1, OLGA).await;
     let view = olga.submit("plant", site.sign("olga", site.label("r1"), OLGA), "0s").await;
     assert_eq!(view.state, IntentState::Held);
-    assert!(
-        view.detail.as_ref().unwrap().starts_with("the relay says: queued 0 s ago, expires in"),
-        "{view:?}"
-    );
+    assert!(view.detail.as_ref().unwrap().starts_with("queued 0 s ago, expires in"), "{view:?}");
     assert_eq!(view.waiting_on.as_ref().unwrap().code, "relay.link");
     // The outbox outlives the relay.
     world.restart().await;

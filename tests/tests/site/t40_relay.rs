@@ -232,7 +232,7 @@ fn site_away(linked: &mut Linked, door: &Door) -> Result<()> {
         ensure!(answer.text("state") == "held", "{}", answer.json());
         Ok(answer)
     })?;
-    ensure!(answer.text("detail").starts_with("the relay says: queued"), "{}", answer.json());
+    ensure!(answer.text("detail").starts_with("queued"), "{}", answer.json());
     linked.site.start()?;
     let digest = answer.text("digest");
     eventually(SOON, "the receipt", || {

@@ -189,7 +189,7 @@ fn a_relay_with_another_key_gets_no_login() {
 fn s33_without_a_verified_receipt_it_is_the_relays_word() {
     let far = Far::new();
     let cases: [(Mode, i32, &[&str]); 5] = [
-        (Mode::Queued, 5, &["The relay says: waits at the relay for 2 min: lyon is offline; expires "]),
+        (Mode::Queued, 5, &["The intent waits at the relay for 2 min: lyon is offline; expires "]),
         (Mode::Lies, 5, &["the relay says done, but no node of the site has confirmed it"]),
         (
             Mode::Forges,

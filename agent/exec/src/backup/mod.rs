@@ -17,13 +17,14 @@ pub use export::{ExportError, ExportRequest};
 use std::time::Duration;
 
 use qb_drivers::kubeadm::upkeep;
-use qb_model::ids::{Digest, Name};
+use qb_model::ids::{Digest, Millis, Name};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::exec::Exec;
+use crate::exec::control_loop::Reconciler;
 use crate::exec::problems::BACKING_UP;
 use crate::jobs::order::{BackupJob, HostJob, Lane, Work};
 use crate::jobs::runner::Task;
@@ -103,35 +104,48 @@ impl Exec {
         stop: &CancellationToken,
     ) -> Result<(), StepError> {
         self.0.check_not_held()?;
-        let task = Task {
-            lane: Lane::Backup,
-            title: BACKING_UP,
-            job: HostJob::new(cluster.clone(), Work::Backup(backup)),
-            limit: TIME_LIMIT,
-        };
+        let job = HostJob::new(cluster.clone(), Work::Backup(backup));
+        let task = Task { lane: Lane::Backup, title: BACKING_UP, job, limit: TIME_LIMIT };
         self.0.runner.run(self.0.helpers()?, task, stop, |_| ()).await.map(drop)
     }
+}
 
-    /// Takes the scheduled backup of a control plane node if it is due.
-    pub(crate) async fn back_up_if_due(&self, node: &ControlPlane) {
-        let cluster = &node.cluster;
-        let (now, next) = (clock::now(), self.0.problems().next_backup.get(cluster).copied());
+/// Takes the scheduled backup of a control plane node if it is due.
+pub(crate) struct ScheduledBackup<'a>(pub(crate) &'a ControlPlane);
+
+impl Reconciler for ScheduledBackup<'_> {
+    /// The backups (none if unreadable, or in the pause after a failure), the milliseconds between two, and the time.
+    type Observed = (Option<Vec<upkeep::BackupRecord>>, u64, Millis);
+    type Plan = Option<BackupJob>;
+    /// Whether a backup was taken.
+    type Outcome = bool;
+    type Error = StepError;
+
+    async fn observe(&mut self, exec: &Exec) -> Result<Self::Observed, StepError> {
+        let (records, problems) = (on_host::records(&self.0.dir).ok(), exec.0.problems());
+        let may_retry = problems.next_backup.get(&self.0.cluster).is_none_or(|next| Instant::now() >= *next);
+        let every_ms = problems.backup_every.get(&self.0.cluster).copied().unwrap_or(upkeep::BACKUP_EVERY_MS);
+        Ok((records.filter(|_| may_retry), every_ms, clock::now()))
+    }
+
+    fn decide((records, every_ms, now): Self::Observed) -> Option<BackupJob> {
         // Requested backups do not count: a week of daily ones is kept, however many were requested.
-        let every_ms =
-            self.0.problems().backup_every.get(cluster).copied().unwrap_or(upkeep::BACKUP_EVERY_MS);
-        let due = on_host::records(&node.dir).is_ok_and(|all| {
-            upkeep::is_backup_due(all.iter().filter(|r| r.asked.is_none()).map(|r| r.taken), every_ms, now)
-        });
-        if !due || next.is_some_and(|next| Instant::now() < next) {
-            return;
-        }
-        let backup = BackupJob { taken: now, asked: None };
-        let done = self.run_backup(cluster, backup, &CancellationToken::new()).await;
-        self.0.record_result(cluster, BACKING_UP, &done);
-        let mut problems = self.0.problems();
-        match done {
-            Ok(()) => problems.next_backup.remove(cluster),
-            Err(_) => problems.next_backup.insert(cluster.clone(), Instant::now() + RETRY_PAUSE),
+        let scheduled = records?.into_iter().filter(|r| r.asked.is_none()).map(|r| r.taken);
+        upkeep::is_backup_due(scheduled, every_ms, now).then_some(BackupJob { taken: now, asked: None })
+    }
+
+    async fn act(&mut self, exec: &Exec, due: Option<BackupJob>) -> Result<bool, StepError> {
+        let Some(backup) = due else { return Ok(false) };
+        exec.run_backup(&self.0.cluster, backup, &CancellationToken::new()).await.map(|()| true)
+    }
+
+    fn report(&mut self, exec: &Exec, result: &Result<bool, StepError>) {
+        let cluster = &self.0.cluster;
+        match result {
+            Ok(false) => return,
+            Ok(true) => exec.0.problems().next_backup.remove(cluster),
+            Err(_) => exec.0.problems().next_backup.insert(cluster.clone(), Instant::now() + RETRY_PAUSE),
         };
+        exec.0.record_result(cluster, BACKING_UP, &result.clone().map(drop));
     }
 }

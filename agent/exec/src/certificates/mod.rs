@@ -10,18 +10,17 @@
 pub(crate) mod expiry;
 pub(crate) mod on_host;
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use qb_drivers::StepAction;
 use qb_drivers::host_step::HostAction;
 use qb_drivers::kubeadm::upkeep::{self, Certificates, Expiry};
-use qb_drivers::{Step, StepAction};
 use qb_model::ids::Millis;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::exec::Exec;
+use crate::exec::control_loop::Reconciler;
 use crate::exec::problems::RENEWING;
 use crate::jobs::order::{HostJob, Lane, Work, time_limit};
 use crate::jobs::runner::Task;
@@ -33,7 +32,7 @@ const TURN: Duration = Duration::from_secs(15 * 60);
 
 /// What to do about certificates now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Renewal {
+pub(crate) enum Renewal {
     NotDue,
     /// Renew if the other control plane nodes are healthy: it is this node's turn.
     InTurn,
@@ -64,69 +63,63 @@ fn renewal_due(
     }
 }
 
-impl Exec {
-    /// Renews the certificates of a control plane node if that is due.
-    pub(crate) async fn renew_certificates_if_due(&self, node: &ControlPlane) {
-        let (expiries, started) = (expiry::read(&node.root), on_host::started(&node.dir));
-        let own = match node.own_member() {
-            Ok(own) => own,
-            Err(error) => return self.0.record_result(&node.cluster, RENEWING, &Err(error)),
-        };
-        let due = renewal_due(expiries.as_deref(), started, own.slot, clock::now());
-        if due == Renewal::NotDue {
-            return;
-        }
-        // An order of this node changes the same parts and goes first.
-        let Ok(_running) = Arc::clone(&self.0.running).try_lock_owned() else { return };
-        let server = format!("{}:{}", own.address, qb_drivers::kubeadm::API_SERVER_PORT);
-        let done = self.renew_certificates(node, &server, due).await;
-        if done.is_ok() {
-            tracing::info!(cluster = %node.cluster, "the certificates of the control plane were renewed");
-        }
-        self.0.record_result(&node.cluster, RENEWING, &done);
+/// Renews the certificates of a control plane node if that is due.
+pub(crate) struct Renew<'a>(pub(crate) &'a ControlPlane);
+
+impl Reconciler for Renew<'_> {
+    type Observed = (Result<Vec<Expiry>, StepError>, Option<bool>, u16, Millis);
+    type Plan = Renewal;
+    /// Whether they were renewed.
+    type Outcome = bool;
+    type Error = StepError;
+
+    async fn observe(&mut self, _: &Exec) -> Result<Self::Observed, StepError> {
+        let node = self.0;
+        Ok((expiry::read(&node.root), on_host::started(&node.dir), node.own_member()?.slot, clock::now()))
     }
 
-    async fn renew_certificates(
-        &self,
-        node: &ControlPlane,
-        server: &str,
-        due: Renewal,
-    ) -> Result<(), StepError> {
-        self.0.check_not_held()?;
-        let steps = upkeep::renewal(&running_version(&node.root)?, server);
+    fn decide((expiries, started, slot, now): Self::Observed) -> Renewal {
+        renewal_due(expiries.as_deref(), started, slot, now)
+    }
+
+    async fn act(&mut self, exec: &Exec, due: Renewal) -> Result<bool, StepError> {
+        // An order of this node changes the same parts and goes first.
+        let lock = (due != Renewal::NotDue).then(|| exec.0.running.try_lock());
+        let Some(Ok(_running)) = lock else { return Ok(false) };
+        exec.0.check_not_held()?;
+        let node = self.0;
+        let server = format!("{}:{}", node.own_member()?.address, qb_drivers::kubeadm::API_SERVER_PORT);
+        let steps = upkeep::renewal(&running_version(&node.root)?, &server);
         let steps = steps.map_err(|e| StepError::new(e.to_string(), "it is tried again"))?;
         let start = Instant::now();
-        for action in steps.iter().filter_map(|step| host_action(step, due)) {
+        for step in &steps {
+            let StepAction::Host { host: action } = &step.action else { continue };
+            if due == Renewal::AtOnce && matches!(action, HostAction::OthersHealthy) {
+                continue;
+            }
             if start.elapsed() > TURN {
                 return Err(StepError::new(
                     "this node's time slot for renewing certificates has ended",
                     "the renewal continues in its next time slot",
                 ));
             }
-            let task = Task {
-                lane: Lane::Order,
-                title: RENEWING,
-                job: HostJob::new(node.cluster.clone(), Work::Step(action.clone())),
-                limit: time_limit(action),
-            };
-            let stop = CancellationToken::new();
-            let step = self.0.runner.run(self.0.helpers()?, task, &stop, |_| ());
+            let job = HostJob::new(node.cluster.clone(), Work::Step(action.clone()));
+            let task = Task { lane: Lane::Order, title: RENEWING, job, limit: time_limit(action) };
+            let step = exec.0.run_job(task);
             if matches!(action, HostAction::RestartPart { .. }) {
-                self.planned_restart(&node.cluster, step).await?;
+                exec.planned_restart(&node.cluster, step).await?;
             } else {
                 step.await?;
             }
         }
-        Ok(())
+        tracing::info!(cluster = %node.cluster, "the certificates of the control plane were renewed");
+        Ok(true)
     }
-}
 
-/// The action of a step. A renewal that cannot wait skips the check of the other nodes.
-fn host_action(step: &Step, due: Renewal) -> Option<&HostAction> {
-    match &step.action {
-        StepAction::Host { host: HostAction::OthersHealthy } if due == Renewal::AtOnce => None,
-        StepAction::Host { host } => Some(host),
-        _ => None,
+    fn report(&mut self, exec: &Exec, result: &Result<bool, StepError>) {
+        if *result != Ok(false) {
+            exec.0.record_result(&self.0.cluster, RENEWING, &result.clone().map(drop));
+        }
     }
 }
 

@@ -199,8 +199,8 @@ async fn a_drain_that_cannot_end_evicts_nothing_and_leaves_the_cordon_as_it_was(
         let Status::TakenBack(report) = site.drain(BLOCKED_MS).await else { panic!("it goes on") };
         assert_eq!(
             report.text(),
-            "the drain is blocked by pods without a controller: shop/shell-1; pods whose disruption budget never allows \
-             an eviction: shop/db-0 (budget db); to delete the pods without a controller, order it with --force, and add \
+            "cannot drain h2: pod shop/shell-1 has no controller; pod shop/db-0 (budget db) has a disruption budget \
+             that never allows an eviction; to delete the pods without a controller, order it with --force, and add \
              replicas or relax the budget (or order it with --on-timeout delete)"
         );
         assert_eq!(site.cluster().changes, changes);
@@ -266,7 +266,7 @@ async fn a_detach_keeps_empty_dir_data_and_says_how_to_discard_it() {
     let mut site = Fixture::new(vec![pod("web", 1), patched(pod("cache", 1), &empty_dir())], vec![]).await;
     site.cluster().node["status"]["nodeInfo"]["kubeletVersion"] = "v1.20.2".into();
     let StepError { text, remedy } = site.detach(1).await.unwrap_err();
-    assert_eq!(text, "the drain is blocked by pods with emptyDir data: shop/cache-1");
+    assert_eq!(text, "cannot drain h2: pod shop/cache-1 uses an emptyDir volume");
     assert!(remedy.contains("`qb cluster detach main h2 --delete-emptydir-data`"), "{remedy}");
     assert_eq!(site.cluster().changes, ["unschedulable=true"]);
 

@@ -145,14 +145,11 @@ pub(super) fn find(node: &str, pods: &[&Pod], budgets: &[Budget], options: &Opti
         (true, false) => (String::new(), format!("to delete the data, {command}")),
         (false, false) => (String::new(), format!("to delete pods and data, {command}")),
     };
-    let report = Report::new("the drain is blocked by")
-        .with("pods without a controller", unmanaged, &for_unmanaged)
-        .with(
-            "pods whose disruption budget never allows an eviction",
-            guarded,
-            &options.or_delete("add replicas or relax the budget"),
-        )
-        .with("pods under several disruption budgets", ambiguous, "keep one budget for each pod")
-        .with("pods with emptyDir data", with_data, &discard);
+    let relax = options.or_delete("add replicas or relax the budget");
+    let report = Report::blocked(node)
+        .with("has no controller", unmanaged, &for_unmanaged)
+        .with("has a disruption budget that never allows an eviction", guarded, &relax)
+        .with("has several disruption budgets", ambiguous, "keep one budget for each pod")
+        .with("uses an emptyDir volume", with_data, &discard);
     (!report.is_empty()).then_some(report)
 }

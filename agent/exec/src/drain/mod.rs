@@ -140,17 +140,10 @@ impl Exec {
         };
         report(StepState::Applying, "");
         let done = self.drain_and_remove(&verified, stop, |line| report(StepState::Applying, line)).await;
-        match done {
-            Ok(()) => {
-                report(StepState::Done, "");
-                Ok(())
-            }
-            Err(error) => {
-                report(StepState::Failed, &error.text);
-                let StepError { text, remedy } = error;
-                Err(StageError { step: 1, title: title.clone(), text, remedy, returned: false })
-            }
-        }
+        done.inspect(|()| report(StepState::Done, "")).map_err(|error| {
+            report(StepState::Failed, &error.text);
+            StageError::of_one_step(&title, error)
+        })
     }
 
     async fn drain_and_remove(

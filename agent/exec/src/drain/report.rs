@@ -14,12 +14,20 @@ pub(crate) struct Report {
     opening: String,
     groups: Vec<(String, Vec<String>)>,
     remedies: Vec<String>,
+    /// Whether each heading is what is said of one pod, such as "has no controller".
+    #[serde(default)]
+    is_about_pods: bool,
 }
 
 impl Report {
     /// `opening` is the start of a sentence that each group completes.
     pub(super) fn new(opening: impl Into<String>) -> Self {
-        Self { opening: opening.into(), groups: Vec::new(), remedies: Vec::new() }
+        Self { opening: opening.into(), groups: Vec::new(), remedies: Vec::new(), is_about_pods: false }
+    }
+
+    /// A report of the pods that block the drain of a node.
+    pub(super) fn blocked(node: &str) -> Self {
+        Self { is_about_pods: true, ..Self::new(format!("cannot drain {node}:")) }
     }
 
     /// Adds a group, unless it has no names. The remedy may be empty.
@@ -80,10 +88,14 @@ impl Report {
     fn render(&self, shown: &[usize]) -> String {
         let group = |((heading, names), shown): (&(String, Vec<String>), &usize)| {
             let (listed, rest) = names.split_at(names.len().min(*shown));
-            match (listed.join(", "), rest.len()) {
-                (listed, 0) => format!("{heading}: {listed}"),
-                (listed, rest) if listed.is_empty() => format!("{heading} ({rest})"),
-                (listed, rest) => format!("{heading}: {listed} and {rest} more"),
+            let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+            match (self.is_about_pods, listed, names.len()) {
+                (true, [], 1) => format!("a pod {heading}"),
+                (true, [], all) => format!("each of {all} pods {heading}"),
+                (true, [one], 1) => format!("pod {one} {heading}"),
+                (true, ..) => format!("each of the pods {}{more} {heading}", listed.join(", ")),
+                (false, [], all) => format!("{heading} ({all})"),
+                (false, ..) => format!("{heading}: {}{more}", listed.join(", ")),
             }
         };
         format!("{} {}", self.opening, Vec::from_iter(self.groups.iter().zip(shown).map(group)).join("; "))

@@ -197,7 +197,7 @@ fn every_cause_and_remedy_fits_into_a_report_however_many_pods_block() {
         let report = blockers::find("h2", &pods, &seen.budgets, &Options::DETACH).unwrap();
         for text in [report.cause(), report.text()] {
             assert!(text.len() <= RELEASING_BYTES, "{text}");
-            for cause in ["without a controller", "never allows", "several", "with emptyDir"] {
+            for cause in ["no controller", "never allows", "several", "an emptyDir"] {
                 assert!(text.contains(cause), "{text}");
             }
         }
@@ -207,7 +207,7 @@ fn every_cause_and_remedy_fits_into_a_report_however_many_pods_block() {
         match count {
             1 => assert!(named == 4 && cause.contains("shop/b-0 (budget b)"), "{cause}"),
             250 => assert!(named >= 3 && cause.contains("and 249 more"), "{cause}"),
-            _ => assert!(cause.contains("budgets (3)"), "{cause}"),
+            _ => assert!(cause.contains("each of 3 pods has several"), "{cause}"),
         }
     }
 }

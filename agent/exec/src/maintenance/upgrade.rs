@@ -108,7 +108,7 @@ impl Exec {
             match replacements? {
                 Replacements::Ready => {}
                 Replacements::Waiting(text) => return Err(StepError::new(text, "")),
-                Replacements::TimedOut(text) => tracing::warn!("the upgrade goes on, although {text}"),
+                Replacements::TimedOut(text) => tracing::warn!("the upgrade continues, although {text}"),
             }
         } else if !record.was_cordoned {
             // Release 0.2.0 has drained this node.

@@ -25,7 +25,6 @@ use qb_drivers::host_step::NetworkMember;
 use qb_model::assignment::Member;
 use qb_model::ids::Name;
 use serde::{Deserialize, Serialize};
-use tokio_util::sync::CancellationToken;
 
 use crate::exec::{Exec, Inner, NodeError};
 use crate::jobs::order::{HostJob, Lane, Work};
@@ -115,8 +114,7 @@ impl Exec {
         let inner = Arc::downgrade(&self.0);
         tokio::spawn(async move {
             loop {
-                let Some(inner) = inner.upgrade() else { return };
-                let exec = Exec(inner);
+                let Some(exec) = inner.upgrade().map(Exec) else { return };
                 if !exec.is_kubernetes(&cluster) {
                     exec.0.reported_peers().remove(&cluster);
                     return;
@@ -138,11 +136,6 @@ impl Exec {
 /// Updates a pod network: to these members, or to those that are stored if none were reported yet.
 async fn update(inner: &Inner, cluster: &Name, peers: Option<Vec<NetworkMember>>) -> Result<(), StepError> {
     inner.check_not_held()?;
-    let task = Task {
-        lane: Lane::Peers,
-        title: "pod network",
-        job: HostJob::new(cluster.clone(), peers.map_or(Work::Restore, Work::Peers)),
-        limit: TIME_LIMIT,
-    };
-    inner.runner.run(inner.helpers()?, task, &CancellationToken::new(), |_| ()).await.map(drop)
+    let job = HostJob::new(cluster.clone(), peers.map_or(Work::Restore, Work::Peers));
+    inner.run_job(Task { lane: Lane::Peers, title: "pod network", job, limit: TIME_LIMIT }).await.map(drop)
 }

@@ -9,8 +9,8 @@ use qb_drivers::kubeadm::upkeep::{BackupRecord, is_turn};
 use qb_model::board::{Backup, Upkeep};
 use qb_model::ids::{Millis, Name};
 
-use crate::backup;
-use crate::certificates::expiry;
+use crate::backup::{self, ScheduledBackup};
+use crate::certificates::{Renew, expiry};
 use crate::exec::Exec;
 use crate::exec::control_loop::{Reconciler, Ticker};
 use crate::jobs::order::{HostJob, Lane, Work};
@@ -51,9 +51,9 @@ pub(crate) async fn run(ticker: Ticker) {
     while let Some(exec) = ticker.next_tick(CHECK_EVERY).await {
         for cluster in exec.clusters().unwrap_or_default() {
             let Some(node) = ControlPlane::find(&exec.0, &cluster) else { continue };
-            exec.renew_certificates_if_due(&node).await;
+            _ = exec.reconcile(Renew(&node)).await;
             _ = exec.reconcile(Defragment(&node)).await;
-            exec.back_up_if_due(&node).await;
+            _ = exec.reconcile(ScheduledBackup(&node)).await;
         }
     }
 }

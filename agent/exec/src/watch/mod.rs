@@ -83,18 +83,14 @@ struct Reader {
 impl Exec {
     /// Starts reading. It ends with this executor.
     pub(crate) fn start_watch(&self) {
-        if self.0.helpers().is_err() {
-            // Without helpers there are no clusters of the driver `kubeadm`.
-            return;
-        }
         self.start_probes();
-        let (inner, read_now) = (Arc::downgrade(&self.0), Arc::clone(&self.0.read_now));
-        tokio::spawn(async move {
+        let read_now = Arc::clone(&self.0.read_now);
+        self.spawn_loop(|ticker| async move {
             let (mut readers, mut pause) = (BTreeMap::<Name, Reader>::new(), READ_EVERY);
             loop {
                 // Either is a reason to read.
                 let _ = timeout(pause, read_now.notified()).await;
-                let Some(exec) = inner.upgrade().map(Self) else { return };
+                let Some(exec) = ticker.exec() else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 readers.retain(|cluster, _| clusters.contains(cluster));
                 pause = READ_EVERY;

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use qb_model::ids::Name;
-use tokio::time::sleep;
 
 use crate::exec::Exec;
 use crate::kube_api::{ApiError, Resource};
@@ -31,18 +30,11 @@ const LIMIT: Duration = Duration::from_secs(10);
 impl Exec {
     /// Starts to maintain the workloads of clusters whose control plane node this is. It ends with this executor.
     pub(crate) fn start_workloads(&self) {
-        if self.0.helpers().is_err() {
-            // Without helpers there are no clusters of the driver `kubeadm`.
-            return;
-        }
-        let inner = std::sync::Arc::downgrade(&self.0);
-        tokio::spawn(async move {
+        self.spawn_loop(|ticker| async move {
             // By cluster, the bundle tree with which this node was compared: an upgrade selects another one.
             let mut settled: BTreeMap<Name, String> = BTreeMap::new();
             for turn in 1_u32.. {
-                sleep(EVERY).await;
-                let Some(inner) = inner.upgrade() else { return };
-                let exec = Self(inner);
+                let Some(exec) = ticker.next_tick(EVERY).await else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 // A node that left and came back is new.
                 settled.retain(|cluster, _| clusters.contains(cluster));

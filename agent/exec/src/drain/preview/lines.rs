@@ -78,8 +78,7 @@ impl Lines {
             self.losses.push(line("is not ready, so its pods would be deleted whatever their budgets say"));
         } else if let Some(report) = blockers::find(node, pods, &cluster.budgets, options) {
             for (heading, names) in report.groups() {
-                let texts =
-                    names.iter().map(|name| format!("the drain would be blocked by {heading}: {name}"));
+                let texts = names.iter().map(|name| format!("cannot be drained: pod {name} {heading}"));
                 self.blockers.extend(texts.map(|text| line(&text)));
             }
             self.blockers.push(line(&format!("remedy: {}", report.remedy().replace(CLUSTER, cluster_name))));

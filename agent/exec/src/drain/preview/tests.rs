@@ -182,11 +182,8 @@ fn the_options_decide_what_blocks_and_what_is_lost() {
     pods[1]["metadata"]["annotations"] = json!({MIRROR: "1"});
     let mut nodes = nodes(["a", "b"]);
     let blocked = warnings("a", &Options::DETACH, &nodes, &pods, &[]);
-    let causes = ["without a controller", "with emptyDir data"];
-    assert_eq!(
-        blocked[..2],
-        causes.map(|why| format!("! a  the drain would be blocked by pods {why}: shop/bare"))
-    );
+    let causes = ["has no controller", "uses an emptyDir volume"];
+    assert_eq!(blocked[..2], causes.map(|why| format!("! a  cannot be drained: pod shop/bare {why}")));
     assert!(blocked.len() == 3 && blocked[2].contains("--delete-emptydir-data"), "{blocked:?}");
     assert!(warnings("a", &Options::UPGRADE, &nodes, &pods, &[]).is_empty());
 
@@ -205,7 +202,7 @@ fn budgets_that_would_block_or_hold_the_drain_are_named() {
     let of = |nodes: &[Value], budget| warnings("a", &Options::MAINTENANCE, nodes, &pods, &[budget]);
     let two = nodes(["a", "b"]);
     assert!(of(&two, budget(2, 1, 2)).is_empty());
-    assert!(of(&two, budget(2, 2, 2))[1].ends_with("never allows an eviction: shop/q (budget web)"));
+    assert!(of(&two, budget(2, 2, 2))[1].contains("shop/q (budget web) has a disruption budget that never"));
     assert_eq!(
         of(&two, budget(3, 2, 2)),
         ["! a  the drain would wait for budget shop/web: it allows no eviction now"]
