@@ -237,7 +237,7 @@ fn what_is_signed_in_one_sentence() {
         taints: taints_after([&["gpu:NoSchedule"], &[]]),
     };
     let said = |action| sentence::of(action, &sentence::Hosts::new());
-    assert_eq!(said(&set), "set add-on dns of cluster c1 (1 line)");
+    assert_eq!(said(&set), "set add-on dns of cluster c1");
     assert_eq!(said(&gone), "remove add-on dns of cluster c1 and everything that it created");
     assert_eq!(
         said(&label),

@@ -18,7 +18,7 @@ orders! {
         "addon": "hello", "cluster": "blue", "manifest": ["apiVersion: v1", "kind: Namespace",
         "metadata: {name: \"hello\"}"]
     },
-    sentence: |_| format!("set add-on {addon} of cluster {cluster} ({})", counted(manifest.len(), "line")),
+    sentence: |_| format!("set add-on {addon} of cluster {cluster}"),
     validate: check_manifest(manifest),
     requires: |site| check_room(cluster, addon, &site.addons()),
     stores: Change::Addon(cluster.clone(), addon.clone(), Some(manifest.len())),

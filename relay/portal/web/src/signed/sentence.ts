@@ -134,7 +134,7 @@ export function sentence(action: Action, names: Names): string {
       a.labels.length === 0 && a.taints.length === 0
         ? `remove the labels and taints that qb set on ${a.host} in cluster ${a.cluster}`
         : `set ${marks(a.labels, a.taints)} on ${a.host} in cluster ${a.cluster}, replacing those that qb set before`,
-    'cluster.addon.set': (a) => `set add-on ${a.addon} of cluster ${a.cluster} (${count(a.manifest.length, 'line')})`,
+    'cluster.addon.set': (a) => `set add-on ${a.addon} of cluster ${a.cluster}`,
     'site.recover': (a) => {
       const last = a.survivors.find((s) => s.node === a.node)?.index ?? 0;
       const without = a.fenced.length > 0 ? ` without ${hosts(a.fenced)}; what only they have in their logs is lost` : '';
