@@ -66,6 +66,18 @@ fn one_member_carries_the_site_on() {
 }
 
 #[test]
+fn a_site_is_recovered_or_restored_after_a_month_without_a_majority() {
+    for action in [recover(1, FIRST, &[]), restore(1, FIRST)] {
+        let mut site = Site::with_pool(2);
+        site.now = site.now.plus(30 * 24 * 3_600_000);
+        let mut intent = site.intent("olga", action);
+        assert_eq!(begin(&site, &intent, OLGA).map(|next| next.epoch()), Ok(1));
+        intent.anchor.hash = Digest([9; 32]);
+        assert_eq!(begin(&site, &intent, OLGA).err().map(code).as_deref(), Some("anchor_unknown"));
+    }
+}
+
+#[test]
 fn s65_what_was_issued_before_is_refused() {
     let mut site = Site::with_pool(2);
     let before = site.intent("opal", create("blue"));

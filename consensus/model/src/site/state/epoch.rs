@@ -4,6 +4,7 @@
 use super::nodes::{NodePhase, NodeRecord};
 use super::{Seat, SiteState};
 use crate::basics::ids::{Generation, Millis, NodeId};
+use crate::judgement::chain::Head;
 use crate::judgement::judge::{LoggedError, Refusal, Verdict, verify_authority};
 use crate::judgement::trust::TrustState;
 use crate::orders::action::Action;
@@ -66,7 +67,7 @@ impl SiteState {
     /// # Errors
     /// The intent is refused, or does not start an epoch.
     pub fn begin_epoch(&self, envelope: &[u8], now: Millis) -> Result<Self, EpochError> {
-        let verified = match self.judge_at(envelope, now) {
+        let verified = match self.with_anchors_paused_until(now).judge_at(envelope, now) {
             Verdict::Pass(verified) => verified,
             Verdict::Refused(refusal) => return Err(refusal.into()),
             Verdict::Rejected { reason, .. } | Verdict::Hold { reason, .. } => return Err(reason.into()),
@@ -99,6 +100,17 @@ impl SiteState {
         next.record(&verified, Outcome::Accepted { generation }, &mut Vec::new());
         next.sweep_intents();
         Ok(next)
+    }
+
+    /// A copy for judging, in which anchors have not aged since the log stopped. A site without a majority gets no newer
+    /// head, so otherwise it could not be recovered, nor its backup restored, after the policy's `anchor_max_age_ms`.
+    fn with_anchors_paused_until(&self, now: Millis) -> Self {
+        let (mut copy, outage_ms) = (self.clone(), now.since(self.log_time));
+        copy.anchors.forget();
+        for head in self.anchors.iter() {
+            copy.anchors.push(Head { log_time: head.log_time.plus(outage_ms), ..*head });
+        }
+        copy
     }
 
     /// Leaves one seat, that of this node. All other nodes need new ones.
