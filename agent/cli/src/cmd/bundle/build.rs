@@ -6,7 +6,7 @@ use clap::builder::ArgPredicate;
 use qb_drivers::agent::{AGENT, PROGRAM_BYTES, PROGRAMS, Programs, build_agent_bundle};
 use qb_drivers::build_rehearsal_bundle;
 use qb_drivers::bundle::{Unsigned, manifest_digest};
-use qb_model::basics::driver::{KUBEADM, REHEARSAL};
+use qb_model::basics::driver::capabilities;
 use qb_model::dsse::SecretKey;
 use qb_model::{Digest, Name, Version};
 
@@ -140,7 +140,7 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     if let Some(addon) = &args.addon {
         return super::addon::build_file(ctx, addon, &args).await;
     }
-    if args.driver.as_str() == KUBEADM {
+    if capabilities(args.driver.as_str()).kubernetes {
         return build_kubernetes(ctx, args).await;
     }
     let exact = |version: ReleaseVersion| match version {
@@ -272,7 +272,7 @@ pub fn build(
         return Err(CliError::usage("Give a folder with the agent's two programs.")
             .remedy("qb bundle build --driver agent --version VERSION --from DIR"));
     }
-    if driver.as_str() != REHEARSAL {
+    if !capabilities(driver.as_str()).simulated {
         return Err(CliError::usage(format!("qb cannot build a bundle for driver {driver}."))
             .remedy("get the bundle from its publisher, then: qb bundle push FILE"));
     }

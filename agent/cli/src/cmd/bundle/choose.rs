@@ -65,7 +65,8 @@ pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chos
     let bundles = signed::bundles(session, wanted).await?;
     let digest = args.bundle.as_deref().map(|id| resolve(&bundles, id)).transpose()?;
     let driver: Name = driver(args, &bundles, &nodes, can_ask).parse()?;
-    if args.driver.is_none() && args.bundle.is_none() && capabilities(driver.as_str()).simulated {
+    let can = capabilities(driver.as_str());
+    if args.driver.is_none() && args.bundle.is_none() && can.simulated {
         ctx.out.hint(&format!(
             "Cluster {} is a rehearsal: its nodes run stand-ins instead of Kubernetes.{}",
             args.cluster,
@@ -79,25 +80,19 @@ pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chos
     if let Some(bundle) = newest_match(&bundles, &driver, digest, args.version.as_ref()) {
         return Ok(Chosen { bundle: bundle.clone(), confirm: Confirm::YesNo });
     }
-    let is_built =
-        args.bundle.is_none() && (driver.as_str() == REHEARSAL || driver.as_str() == KUBEADM && can_ask);
-    if ctx.globals.plan.is_some() && is_built {
+    if args.bundle.is_some() || !(can.simulated || can.kubernetes && can_ask) {
+        return Err(CliError::failed(format!("The site has no such bundle for driver {driver}."))
+            .remedy("qb bundle list shows its bundles; to send one: qb bundle push FILE"));
+    }
+    if ctx.globals.plan.is_some() {
         let text = format!("Cannot plan this yet: the site has no bundle for driver {driver}.");
         return Err(CliError::failed(text).remedy("leave out --plan: then a bundle is built and sent"));
     }
-    match driver.as_str() {
-        REHEARSAL if is_built => {
-            let version = args.version.clone().map_or_else(|| REHEARSAL_VERSION.parse(), Ok)?;
-            let bundle = build_and_push(session, &driver, &version).await?;
-            Ok(Chosen { bundle, confirm: Confirm::YesNo })
-        }
-        KUBEADM if is_built => {
-            let bundle = offer::offer(session, args, &nodes).await?;
-            Ok(Chosen { bundle, confirm: Confirm::Done })
-        }
-        _ => Err(CliError::failed(format!("The site has no such bundle for driver {driver}."))
-            .remedy("qb bundle list shows its bundles; to send one: qb bundle push FILE")),
+    if can.kubernetes {
+        return Ok(Chosen { bundle: offer::offer(session, args, &nodes).await?, confirm: Confirm::Done });
     }
+    let version = args.version.clone().map_or_else(|| REHEARSAL_VERSION.parse(), Ok)?;
+    Ok(Chosen { bundle: build_and_push(session, &driver, &version).await?, confirm: Confirm::YesNo })
 }
 
 /// The digest that the value of `--bundle` stands for.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use qb_drivers::bundle::{ArtifactKind, Manifest, manifest_digest, parse_manifest};
 use qb_drivers::catalogue::{Catalogue, Download as Pinned};
 use qb_drivers::kubeadm::images::VERSION_FILE;
-use qb_model::basics::driver::KUBEADM;
+use qb_model::basics::driver::{KUBEADM, capabilities};
 use qb_model::document::{Document as _, Download};
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
@@ -88,7 +88,11 @@ pub(in crate::cmd) async fn build(
     let bundles = super::signed::bundles(session, wanted).await?;
     let fits = |bundle: &&BundleView| match digest {
         Some(digest) => bundle.digest == digest,
-        None => bundle.name.as_str() == KUBEADM && bundle.version == *version && bundle.publisher.is_some(),
+        None => {
+            capabilities(bundle.name.as_str()).kubernetes
+                && bundle.version == *version
+                && bundle.publisher.is_some()
+        }
     };
     let found = bundles.iter().find(fits).cloned();
     let view = found.ok_or_else(|| CliError::failed("The site stored the bundle and does not list it."))?;
@@ -173,7 +177,7 @@ fn check(
         )
     };
     let manifest = parse_manifest(text.as_bytes()).map_err(|e| refused(&e.to_string()))?;
-    if manifest.driver.as_str() != KUBEADM || manifest.version != *version {
+    if !capabilities(manifest.driver.as_str()).kubernetes || manifest.version != *version {
         return Err(refused(&format!("{} {}", manifest.driver, manifest.version)));
     }
     if qb_release::architecture(&manifest.arch).ok() != Some(arch) {
