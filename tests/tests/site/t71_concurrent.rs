@@ -37,7 +37,7 @@ struct Race {
     shows: (&'static str, &'static [&'static str]),
 }
 
-const RACES: [Race; 16] = [
+const RACES: [Race; 18] = [
     Race {
         command: "cluster set prod",
         arguments: ["encrypt-secrets=on", "kubelet.maxPods=120"],
@@ -103,6 +103,18 @@ const RACES: [Race; 16] = [
         arguments: ["--warning 72", "--warning 73"],
         exit: REFUSED,
         shows: ("alert rules", &[r#""warning":72"#]),
+    },
+    Race {
+        command: "policy set",
+        arguments: ["--anchor-max-age 2h", "--cosigned node.revoke"],
+        exit: 0,
+        shows: ("policy show", &[r#""anchor_max_age_ms":7200000"#, r#""cosigned":["node.revoke"]"#]),
+    },
+    Race {
+        command: "policy set",
+        arguments: ["--anchor-max-age 3h", "--anchor-max-age 4h"],
+        exit: REFUSED,
+        shows: ("policy show", &[r#""anchor_max_age_ms":10800000"#]),
     },
     Race {
         command: "heal set",

@@ -1,6 +1,7 @@
 //! `qb policy`: the rules that owners set for a site.
 
 use qb_model::action::{Action, Eligible, Policy};
+use qb_model::fields::ObjectId;
 
 use crate::args::values;
 use crate::change::Change;
@@ -10,6 +11,7 @@ use crate::proof::audit;
 use crate::text::{clean, names, span};
 
 use super::node::find::find_member;
+use super::setting;
 
 /// The verbs of `qb policy`.
 #[derive(Debug, clap::Subcommand)]
@@ -70,16 +72,36 @@ pub async fn run(session: &mut Session<'_>, verb: PolicyCommand) -> Result<(), C
     match verb {
         PolicyCommand::Show if ctx.out.documents() => ctx.out.document(&policy),
         PolicyCommand::Show => ctx.out.print(&policy_page(&policy)),
-        PolicyCommand::Set(args) => {
-            let nodes = super::checked::nodes(session).await?;
-            let changed = with_changes(policy, &args, |name| find_member(&nodes, name).map(|n| n.id))?;
-            let change = Change::new(Action::PolicySet { policy: changed }, command_line(&args));
-            if let Some(view) = session.change(&change).await? {
-                session.finish(&view, "the policy is set", Some("qb policy show"))?;
-            }
-            Ok(())
+        PolicyCommand::Set(args) => set(session, &args).await,
+    }
+}
+
+/// Signs the whole policy. If somebody changes only other settings meanwhile, it is signed again on top of those.
+async fn set(session: &mut Session<'_>, args: &PolicySetArgs) -> Result<(), CliError> {
+    loop {
+        let (before, nodes) = (session.verified().await?, super::checked::nodes(session).await?);
+        let old = before.trust.policy();
+        let policy = with_changes(old.clone(), args, |name| find_member(&nodes, name).map(|n| n.id))?;
+        let error = match session.change(&Change::new(Action::PolicySet { policy }, command_line(args))).await
+        {
+            Ok(Some(view)) => return session.finish(&view, "the policy is set", Some("qb policy show")),
+            Ok(None) => return Ok(()),
+            Err(error) => error,
+        };
+        let after = setting::after_conflict(session, &before, &ObjectId::Policy, &error).await?;
+        if differs_in_typed(old, after.trust.policy(), args) {
+            return Err(error);
         }
     }
+}
+
+/// Whether two policies differ in a setting of the command line.
+fn differs_in_typed(old: &Policy, new: &Policy, args: &PolicySetArgs) -> bool {
+    (args.owners_needed.is_some() && old.owners_needed != new.owners_needed)
+        || (args.anchor_max_age.is_some() && old.anchor_max_age_ms != new.anchor_max_age_ms)
+        || (!args.voters.is_empty() && old.voters != new.voters)
+        || (!args.browser_actions.is_empty() && old.browser_actions != new.browser_actions)
+        || (!args.cosigned.is_empty() && old.cosigned != new.cosigned)
 }
 
 /// The command line that makes the same change.
