@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use qb_model::action::Action;
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
+use qb_model::fields::{difference, is_divisible};
 use qb_model::intent::Intent;
 use qb_model::{Name, PublicKey, SiteId};
 use qb_notify::Window;
@@ -101,6 +102,21 @@ pub fn question(intent: &Intent, author: &Author, site: &Name, verified: &Snapsh
     )
 }
 
+/// Refuses a whole set that repeats values which are on hold, since it would put them in force without showing them.
+fn check_held(site: &Snapshot, action: &Action) -> Answer<()> {
+    if !is_divisible(action) || !action.named_fields().is_empty() {
+        return Ok(());
+    }
+    let changed = difference(site.current(action), Some(action));
+    let mut held = site.held_fields_besides(action);
+    held.retain(|field| changed.iter().all(|one| one.field != *field));
+    if held.is_empty() {
+        return Ok(());
+    }
+    let detail = format!("This would also sign {}, which a compromised key set.", clean(&held.join(", ")));
+    Err(Problem::refused("payload", detail, "qb admin review"))
+}
+
 impl Portal {
     /// The signer's public key. Decrypts the key if that has not happened yet.
     pub(super) async fn public(&self) -> Answer<PublicKey> {
@@ -161,6 +177,10 @@ pub(super) async fn sign(State(portal): State<Arc<Portal>>, request: Request) ->
     let intent = check(&payload, current.config.id, &portal.author.admin.admin, form.approves)?;
     let turn = Arc::clone(&portal.turn).try_lock_owned().map_err(|_| Problem::busy("questions", 1))?;
     let verified = portal.verified(&intent.action).await.map_err(problem)?;
+    // An intent that is approved is printed in full.
+    if !form.approves {
+        check_held(&verified, &intent.action)?;
+    }
     let asked = question(&intent, &portal.author, &current.name, &verified, &portal.ctx.out.clock());
     let asking = Arc::clone(&portal);
     // The question stays open until it is answered, even if the page disconnects.

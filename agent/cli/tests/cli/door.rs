@@ -95,6 +95,18 @@ impl Lab {
         qb(self.folder.path(), args)
     }
 
+    /// Runs a command line whose words are separated by white space.
+    pub(crate) fn line(&self, line: &str) -> Ran {
+        self.qb(&Vec::from_iter(line.split_whitespace()))
+    }
+
+    /// The same for a command that must succeed.
+    pub(crate) fn ok(&self, line: &str) -> Ran {
+        let ran = self.line(line);
+        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+        ran
+    }
+
     /// The names of the actions that were sent.
     pub(crate) fn sent(&self) -> Vec<&'static str> {
         self.site.lock().intents.iter().map(|(i, _)| i.action.name()).collect()

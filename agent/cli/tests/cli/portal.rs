@@ -17,6 +17,7 @@ use qb_model::document::{Document as _, Login};
 use qb_model::dsse::{SecretKey, Signer as _};
 use qb_model::envelope::Envelope;
 use qb_model::intent::{Anchor, Intent};
+use qb_model::standing::Schedule;
 use qb_model::{Digest, Millis, Nonce, SiteId};
 use qb_portal::view::IntentView;
 use serde_json::{Value, json};
@@ -168,6 +169,25 @@ fn s56_without_the_token_not_even_a_read() {
     let page = web.call(web.request(Method::GET, "/").body(Body::empty()).unwrap());
     assert_ne!(page.0, StatusCode::UNAUTHORIZED);
     assert!(Web::new(true).portal.token() != token, "another one each time");
+}
+
+#[test]
+fn a_whole_set_that_repeats_a_held_value_is_not_signed() {
+    let web = Web::new(true);
+    web.lab.ok("key new stolen --no-passphrase");
+    let key = web.lab.ok("key export-public stolen").out;
+    web.lab.ok("node authorize --waiting -y");
+    web.lab.ok(&format!("admin add-key mira {key} -y --confirm mira"));
+    web.lab.ok("--key stolen backup schedule --daily 1 -y --confirm lyon");
+    web.lab.ok(&format!("admin revoke-key mira {key} --compromised -y --confirm mira"));
+    let sign = |daily| {
+        let action = Action::BackupSchedule(Schedule { daily, hourly: 5, ..Schedule::default() });
+        web.sign(web.site(), &Intent { action, ..web.intent() }.to_payload())
+    };
+    let (_, refused) = sign(1);
+    assert!(refused.contains("daily, which a compromised key set"), "{refused}");
+    assert!(web.asked.lock().unwrap().is_empty());
+    assert_eq!(sign(9).0, StatusCode::OK);
 }
 
 /// A host, further headers, and the status that they get.
