@@ -115,5 +115,9 @@ fn story(site: &mut Site) -> Result<()> {
         ensure!(fs::read_to_string(&saved)? == now.to_string(), "{name} is another backup");
         fs::remove_file(&saved)?;
     }
+    // Orders about a copy need its verified manifest, also after its cluster and its signer are gone.
+    let id = row.split_whitespace().last().context("no id")?;
+    let unconfirmed = site.qb.run(&["--door", &door, "backup", "delete", "latest"])?.ended(2)?;
+    ensure!(unconfirmed.stderr.contains(&format!("--confirm {id}")), "{}", unconfirmed.stderr);
     Ok(())
 }

@@ -29,6 +29,10 @@ pub(crate) struct State {
     pub(crate) nodes: Vec<NodeView>,
     pub(crate) clusters: Vec<ClusterView>,
     pub(crate) bundles: Vec<BundleView>,
+    /// The copies of backups that it lists.
+    pub(crate) copies: Vec<StoredBackupView>,
+    /// Lists no manifests, like a door of 0.2.0.
+    pub(crate) lacks_manifests: bool,
     pub(crate) publishers: Vec<PublicKey>,
     pub(crate) files: std::collections::BTreeMap<Digest, Vec<u8>>,
     pub(crate) intents: Vec<(Intent, IntentView)>,
@@ -222,7 +226,13 @@ impl Site for FakeSite {
     async fn bundles(&self) -> Answer<Vec<BundleView>> {
         Ok(self.lock().bundles.clone())
     }
+    async fn backups(&self) -> Answer<Vec<StoredBackupView>> {
+        Ok(self.lock().copies.clone())
+    }
     async fn manifests(&self) -> Answer<Vec<ManifestView>> {
+        if self.lock().lacks_manifests {
+            return Err(not_found("route", "manifests"));
+        }
         let view = |(digest, file): (&Digest, &Vec<u8>)| {
             let head = &file[..file.len().min(qb_drivers::bundle::HEAD_BYTES)];
             ManifestView { digest: *digest, head: STANDARD.encode(head) }

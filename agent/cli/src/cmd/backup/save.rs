@@ -5,12 +5,14 @@ use std::io::{self, BufWriter, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use qb_drivers::bundle::{Contents, HEAD_BYTES, VerifiedHead, claimed_keys};
-use qb_model::{Digest, Name};
+use qb_model::Name;
 use qb_portal::view::StoredBackupView;
 
+use crate::cmd::bundle::signed;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::byte_bar::ByteBar;
+use crate::sentence::Hosts;
 use crate::text::{Clock, clean};
 
 use super::id::{self, Backup};
@@ -49,6 +51,10 @@ pub(super) async fn save(session: &Session<'_>, which: &str, cluster: Option<&Na
     let mut all = id::all(&session.api.clusters().await?, &copies);
     all.retain(|backup| cluster.is_none_or(|cluster| backup.cluster == *cluster));
     let backup = choose(&copies, &all, which, &ctx.out.clock())?;
+    // Anybody can encrypt a backup to the owners, and its cluster's keys are trusted when it is adopted. So unless the
+    // digest was typed, only a node's signature proves that this is the backup that was asked for.
+    let is_typed = which == backup.digest.to_string();
+    let signers = if is_typed { None } else { Some(session.verified().await?.hosts()) };
     let to =
         ctx.file().map_or_else(|| PathBuf::from(format!("{}.backup", backup.cluster)), Path::to_path_buf);
     let beside = |end: &str| {
@@ -60,7 +66,7 @@ pub(super) async fn save(session: &Session<'_>, which: &str, cluster: Option<&Na
     let mut bar = ByteBar::new(&ctx.out, format!("backup of {}", backup.cluster), backup.size);
     let downloaded = session.api.bundle_file(&backup.digest, &bundle, |count| bar.add(count)).await;
     drop(bar);
-    let taken = downloaded.and_then(|()| unwrap(&bundle, &backup.digest, &part));
+    let taken = downloaded.and_then(|()| unwrap(&bundle, backup, signers.as_ref(), &part));
     // The download is of no use by itself.
     let _ = std::fs::remove_file(&bundle);
     if taken.is_err() {
@@ -71,8 +77,14 @@ pub(super) async fn save(session: &Session<'_>, which: &str, cluster: Option<&Na
     report(session, backup, &to)
 }
 
-/// Writes the only file of the bundle to `to`, and verifies all of it.
-fn unwrap(bundle: &Path, digest: &Digest, to: &Path) -> Result<(), CliError> {
+/// Writes the only file of the bundle to `to`, and verifies all of it. If `signers` are given, one of them must have
+/// signed the listed cluster and time.
+fn unwrap(
+    bundle: &Path,
+    listed: &StoredBackupView,
+    signers: Option<&Hosts>,
+    to: &Path,
+) -> Result<(), CliError> {
     let fail = |e: io::Error| CliError::file("read", bundle, &e);
     let wrong = |e: &dyn std::fmt::Display| CliError::refused(sentence(&e.to_string()));
     let mut file = File::open(bundle).map_err(fail)?;
@@ -80,7 +92,20 @@ fn unwrap(bundle: &Path, digest: &Digest, to: &Path) -> Result<(), CliError> {
     (&mut file).take(HEAD_BYTES as u64).read_to_end(&mut beginning).map_err(fail)?;
     let keys = claimed_keys(&beginning).map_err(|e| wrong(&e))?;
     let head = VerifiedHead::verify(&beginning, &keys).map_err(|e| wrong(&e))?;
-    head.is(digest).map_err(|e| wrong(&e))?;
+    head.is(&listed.digest).map_err(|e| wrong(&e))?;
+    if let Some(nodes) = signers
+        && signed::backup_of(nodes, &listed.digest, &beginning)?
+            != Some((listed.cluster.clone(), listed.taken))
+    {
+        let text = format!(
+            "No node of the site has signed this copy as backup {} of {}. Nothing was saved.",
+            id::of(&listed.cluster, listed.taken),
+            listed.cluster
+        );
+        return Err(CliError::refused(text).remedy(
+            "connect to another machine with --door; to save a copy that you trust, give its whole digest",
+        ));
+    }
     let mut contents =
         Contents::new(&head, Box::new(|to: &mut [u8], at: u64| crate::local::system::read_at(&file, to, at)));
     let mut backup = contents.artifact(0).ok_or_else(|| wrong(&"the bundle is empty"))?;

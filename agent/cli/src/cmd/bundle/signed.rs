@@ -8,13 +8,14 @@ use base64::engine::general_purpose::STANDARD;
 use qb_drivers::addon_sets;
 use qb_drivers::bundle::{HEAD_BYTES, claimed_keys, peek, signed_by};
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::{Digest, NodeId, Version};
+use qb_model::{Digest, Millis, Name, NodeId, Version};
 use qb_portal::paths;
 use qb_portal::view::{BundleView, ManifestView, StoredBackupView};
 
 use crate::cmd::checked;
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::sentence::Hosts;
 use crate::text::begins;
 
 /// What the user typed about a bundle. At doors before 0.3.0 each manifest takes a download, so only these are read.
@@ -129,19 +130,37 @@ pub(in crate::cmd) async fn bundles(
     Ok(all)
 }
 
+/// The cluster and time of the copy with this digest that begins with `head`. None if it is not a backup that a present or
+/// former node of the site has signed.
+///
+/// # Errors
+/// The head is damaged, or belongs to another file.
+pub(in crate::cmd) fn backup_of(
+    nodes: &Hosts,
+    digest: &Digest,
+    head: &[u8],
+) -> Result<Option<(Name, Millis)>, CliError> {
+    let signer = claimed_keys(head).and_then(|keys| signed_by(head, &keys)).map_err(|_| unproved(digest))?;
+    let (_, manifest) = peek(head).ok().filter(|(own, _)| own == digest).ok_or_else(|| unproved(digest))?;
+    let is_backup = manifest.driver.as_str() == qb_backup::DRIVER && nodes.contains_key(&NodeId(signer.0));
+    Ok(is_backup.then_some((manifest.name, manifest.created_ms)))
+}
+
 /// The copies of backups that a present or former node of the site has signed, with the cluster and time that it signed.
 ///
 /// # Errors
-/// The door cannot list them.
+/// The door cannot list them, or lists one that it cannot prove.
 pub(in crate::cmd) async fn backups(session: &Session<'_>) -> Result<Vec<StoredBackupView>, CliError> {
     let (nodes, listed) = (session.verified().await?.hosts(), session.api.backups().await?);
-    let (heads, mut all) = (heads(session).await?, Vec::new());
+    let (mut heads, mut all) = (heads(session).await.unwrap_or_default(), Vec::new());
     for copy in listed {
-        let head = heads.get(&copy.digest).ok_or_else(|| unproved(&copy.digest))?;
-        let read = claimed_keys(head).and_then(|keys| Ok((signed_by(head, &keys)?, peek(head)?.1)));
-        let (signer, manifest) = read.map_err(|_| unproved(&copy.digest))?;
-        if manifest.driver.as_str() == qb_backup::DRIVER && nodes.contains_key(&NodeId(signer.0)) {
-            all.push(StoredBackupView { cluster: manifest.name, taken: manifest.created_ms, ..copy });
+        let head = match heads.remove(&copy.digest) {
+            Some(head) => head,
+            // Doors before 0.3.0 list no manifests.
+            None => session.api.bundle_beginning(&copy.digest, HEAD_BYTES).await?,
+        };
+        if let Some((cluster, taken)) = backup_of(&nodes, &copy.digest, &head)? {
+            all.push(StoredBackupView { cluster, taken, ..copy });
         }
     }
     Ok(all)
