@@ -1,6 +1,6 @@
 //! The ways to alter an answer. Values stay plausible, because a client refuses nonsense before it could sign it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::{Value, json};
@@ -78,6 +78,31 @@ impl Lie {
     pub(super) fn place(&self) -> String {
         let route = self.route.split('?').next().unwrap_or_default();
         format!("{route} {} {:?}", self.pointer, std::mem::discriminant(&self.change))
+    }
+
+    /// Its route and pointer, with `*` for positions in lists and for the name of a cluster.
+    fn field(&self) -> String {
+        let route = self.route.split('?').next().unwrap_or_default();
+        let is_cluster = route.strip_prefix("GET /clusters/").is_some_and(|name| !name.contains('/'));
+        let parts =
+            self.pointer.split('/').map(|part| if part.parse::<usize>().is_ok() { "*" } else { part });
+        format!("{} {}", if is_cluster { "GET /clusters/*" } else { route }, Vec::from_iter(parts).join("/"))
+    }
+
+    /// Its field and change, which decide whether the answer can still be parsed.
+    pub(super) fn shape(&self) -> String {
+        format!("{} {:?}", self.field(), self.change)
+    }
+
+    /// Its field and kind of change; `None` if it affects other entries of a list as well.
+    pub(super) fn column(&self) -> Option<String> {
+        let field = self.field();
+        let is_local = match self.change {
+            Change::Set(_) | Change::Append(_) => true,
+            Change::Drop => !field.ends_with('*'),
+            _ => false,
+        };
+        is_local.then(|| format!("{field} {:?}", std::mem::discriminant(&self.change)))
     }
 
     pub(super) fn apply(&self, route: &str, answer: &mut Message) {
@@ -223,6 +248,7 @@ impl<'a> Vocabulary<'a> {
                 let others = self.others(name, value).filter_map(Value::as_str);
                 let other = others.min_by_key(|other| other.len().abs_diff(text.len()));
                 let id = other.filter(|id| id.len() == text.len() && ID_BYTES.contains(&id.len()));
+                let id = id.filter(|id| !id.contains(' '));
                 let mut changes = vec![Change::Set(similar(text).into())];
                 changes.extend(other.map(|other| Change::Set(other.into())));
                 changes.extend(id.map(|id| Change::Exchange(text.clone(), id.to_owned())));
@@ -249,6 +275,15 @@ impl<'a> Vocabulary<'a> {
         let label = own.values().all(Value::is_string).then(|| ("added", json!("1")));
         missing.map(|(field, value)| (field.as_str(), value.clone())).chain(label).collect()
     }
+}
+
+/// Removes exchanges of two ids that an earlier lie exchanges, too.
+pub(super) fn dedup(lies: &mut Vec<Lie>) {
+    let mut pairs = BTreeSet::new();
+    lies.retain(|lie| match &lie.change {
+        Change::Exchange(one, other) => pairs.insert(BTreeSet::from([one.clone(), other.clone()])),
+        _ => true,
+    });
 }
 
 /// False refusals of a signed intent, after which a client may sign another one.
@@ -281,7 +316,13 @@ pub(super) fn all(answers: &[(&str, &[u8])], examples: &[Value]) -> Vec<Lie> {
             continue;
         };
         walk(document, "", route, &mut |value, pointer, name| {
-            vocabulary.changes(name, value).into_iter().for_each(|change| add(pointer, change));
+            let mut changes = vocabulary.changes(name, value);
+            // Neighbours that are altered in one run move in opposite directions, so that their order can change.
+            let position = pointer.rsplit('/').find_map(|part| part.parse::<usize>().ok());
+            if value.is_number() && position.is_some_and(|at| at % 2 == 1) {
+                changes.reverse();
+            }
+            changes.into_iter().for_each(|change| add(pointer, change));
             if !pointer.is_empty() && !value.is_null() {
                 add(pointer, Change::Drop);
             }
@@ -305,13 +346,13 @@ mod tests {
         let (a, b) = ("a".repeat(43), "b".repeat(43));
         let honest = json!([{"id": a, "x/y": "on"}, {"id": b}]);
         let body = honest.to_string().into_bytes();
-        let told = Vec::from_iter(all(&[("GET /nodes", &body)], &[]).iter().map(|lie| {
+        let altered = Vec::from_iter(all(&[("GET /nodes", &body)], &[]).iter().map(|lie| {
             let mut answer = Message::problem(200, "", "");
             answer.body.clone_from(&body);
             lie.apply("GET /nodes", &mut answer);
             serde_json::from_slice::<Value>(&answer.body).expect("it stays JSON")
         }));
-        assert!(!told.contains(&honest));
+        assert!(!altered.contains(&honest));
         for expected in [
             json!([{"id": b, "x/y": "on"}, {"id": b}]),
             json!([{"id": b, "x/y": "on"}, {"id": a}]),
@@ -322,8 +363,8 @@ mod tests {
             json!([{"id": b}]),
             json!([{"id": a, "x/y": "on"}, {"id": b}, {"id": similar(&b)}]),
         ] {
-            assert!(told.contains(&expected), "{expected}");
+            assert!(altered.contains(&expected), "{expected}");
         }
-        assert!(told.iter().any(|answer| answer["status"] == 404));
+        assert!(altered.iter().any(|answer| answer["status"] == 404));
     }
 }

@@ -1,6 +1,6 @@
 //! Checks that a door cannot choose what gets signed.
 //!
-//! A command or a form runs once behind a proxy that records the door's answers, and then once for each lie about them.
+//! A command or a form runs once behind a proxy that records the door's answers, and then again with each lie about them.
 //! It must sign the same as in the first run, or nothing. The proxy refuses what is signed instead of forwarding it, so
 //! the site does not change and the recorded answers stay valid.
 //!
@@ -17,6 +17,7 @@
 
 mod lies;
 mod proxy;
+mod runs;
 mod signed;
 mod wire;
 
@@ -26,6 +27,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use lies::Lie;
 pub use proxy::Proxy;
+pub use runs::{Counts, Ending};
 pub use wire::Address;
 
 /// The text of the error with which the proxy answers a signed request.
@@ -40,6 +42,8 @@ pub struct Case<'a> {
     pub sample: Option<usize>,
     /// Patterns of [`Lie`]s that are part of every sample.
     pub always: Vec<&'a str>,
+    /// Patterns of [`Lie`]s that are left out, unless `always` names them.
+    pub omitted: Vec<&'a str>,
     /// Patterns of JSON pointers into the payload whose values differ in every run.
     pub uncompared: Vec<&'a str>,
     /// The same for times that are compared as minutes after `issued_ms`.
@@ -72,13 +76,20 @@ pub struct Report {
     pub honest: Vec<Value>,
     /// The number of lies.
     pub tried: usize,
+    /// Their effects.
+    pub counts: Counts,
     /// One line for each lie that changed what was signed, or made the run fail.
     pub faults: Vec<String>,
 }
 
-/// The size of a sample: `usual`, unless `QB_LIES` is another number or `all`.
+/// The size of a sample: `usual`, unless `QB_LIES` is another number, `all` or `each`.
 pub fn sample(usual: usize) -> Option<usize> {
     std::env::var("QB_LIES").map_or(Some(usual), |lies| lies.parse().ok())
+}
+
+/// Whether `QB_LIES` is `each`: every lie gets a run of its own, also where the result is known from another run.
+pub fn is_exhaustive() -> bool {
+    std::env::var("QB_LIES").is_ok_and(|lies| lies == "each")
 }
 
 /// Whether a name begins with one of the comma-separated texts in `QB_COMMANDS`. Without that variable, all names do.
@@ -90,6 +101,11 @@ fn matches(pattern: &str, text: &str) -> bool {
     let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(text) = text.strip_prefix(prefix) else { return false };
     (0..=text.len()).filter_map(|at| text.get(at..)).any(|suffix| matches(rest, suffix))
+}
+
+fn is_among(patterns: &[&str], lie: &Lie) -> bool {
+    let text = lie.to_string();
+    patterns.iter().any(|pattern| matches(pattern, &text))
 }
 
 impl Exception<'_> {
@@ -105,9 +121,11 @@ impl Exception<'_> {
 impl Case<'_> {
     /// Takes half of a sample from the likely lies.
     fn choose(&self, lies: Vec<Lie>, is_likely: impl Fn(&Lie) -> bool) -> Vec<Lie> {
-        let Some(count) = self.sample else { return lies };
-        let is_fixed = |lie: &Lie| self.always.iter().any(|pattern| matches(pattern, &lie.to_string()));
-        let (mut chosen, mut others): (Vec<_>, Vec<_>) = lies.into_iter().partition(is_fixed);
+        let (mut chosen, mut others): (Vec<_>, Vec<_>) =
+            lies.into_iter().partition(|lie| is_among(&self.always, lie));
+        others.retain(|lie| !is_among(&self.omitted, lie));
+        lies::dedup(&mut others);
+        let Some(count) = self.sample else { return [chosen, others].concat() };
         let seed = std::env::var("QB_SEED").unwrap_or_default();
         others.sort_by_cached_key(|lie| {
             Sha256::digest(format!("{seed} {} {}", self.name, lie.place())).to_vec()
@@ -117,21 +135,23 @@ impl Case<'_> {
         chosen
     }
 
-    fn compare(&self, lie: &str, honest: &[Value], payloads: &[Value]) -> Result<()> {
-        let mut lines = Vec::new();
+    /// Returns whether the payloads are the honest ones. Fails if no exception allows a difference.
+    fn compare(&self, lie: &str, honest: &[Value], payloads: &[Value]) -> Result<bool> {
+        let (mut lines, mut is_same) = (Vec::new(), true);
         for (at, payload) in payloads.iter().enumerate() {
             let found =
                 signed::differences(self, honest.get(at).or(honest.last()).unwrap_or(&Value::Null), payload);
+            is_same &= found.is_empty();
             let wrong = found.iter().filter(|found| !self.exceptions.iter().any(|e| e.allows(lie, found)));
             lines.extend(wrong.map(|d| format!("{} = {} instead of {}", d.pointer, d.signed, d.honest)));
         }
         ensure!(lines.is_empty(), "signed {:.600}", lines.join(", "));
-        Ok(())
+        Ok(is_same)
     }
 }
 
 impl Proxy {
-    /// Calls `run` behind the honest door, and then once for each lie. It must begin in the same state each time.
+    /// Calls `run` behind the honest door, and then with the lies. It must begin in the same state each time.
     ///
     /// # Errors
     /// The honest run failed.
@@ -147,35 +167,48 @@ impl Proxy {
     }
 
     fn try_lies(&self, case: &Case<'_>, run: &mut dyn FnMut() -> Result<()>) -> Result<Report> {
-        let mut run_with = |lie: Option<&Lie>| {
-            self.state().lie = lie.cloned();
-            self.state().signed.clear();
-            run().map(|()| self.signed())
+        let mut run_with = |lies: &[Lie]| {
+            let mut state = self.state();
+            (state.lies, state.signed, state.ending) = (lies.to_vec(), Vec::new(), Ending::Other);
+            drop(state);
+            run()?;
+            let state = self.state();
+            Ok((state.signed.clone(), state.ending))
         };
-        let honest = run_with(None)?;
-        let recorded = self.state().recorded.clone();
+        let honest = run_with(&[])?;
+        let mut recorded = self.state().recorded.clone();
+        recorded.retain(|(route, _), _| !route.ends_with(proxy::LOGIN));
         let answers = recorded.iter().map(|((route, _), answer)| (route.as_str(), answer.body.as_slice()));
         let mut lies = lies::all(&Vec::from_iter(answers.clone()), case.examples);
         lies.extend(lies::refusals());
         let views =
             answers.filter_map(|(route, body)| Some((route, serde_json::from_slice(body).ok()?))).collect();
-        let actions = String::from_iter(honest.iter().map(|payload| payload["action"].to_string()));
-        let lies = case.choose(lies, |lie| lie.concerns(&views, &actions));
-        let mut faults = Vec::new();
-        let mut signs_again = honest.is_empty();
-        for lie in &lies {
-            let payloads = run_with(Some(lie));
-            signs_again = honest.is_empty() || !self.signed().is_empty();
-            if let Err(fault) =
-                payloads.and_then(|payloads| case.compare(&lie.to_string(), &honest, &payloads))
-            {
-                faults.push(format!("{}: {lie}: {fault:#}", case.name));
-            }
+        let actions = String::from_iter(honest.0.iter().map(|payload| payload["action"].to_string()));
+        let is_likely = |lie: &Lie| lie.concerns(&views, &actions);
+        let is_reduced = case.sample.is_none() && !is_exhaustive();
+        let is_alone = |lie: &Lie| !is_reduced || is_likely(lie) || is_among(&case.always, lie);
+        let mut unparsable = std::mem::take(&mut self.state().unparsable);
+        let mut runs = runs::Runs {
+            case,
+            honest: &honest,
+            run: &mut run_with,
+            unparsable: is_reduced.then_some(&mut unparsable),
+            counts: Counts::default(),
+            faults: Vec::new(),
+        };
+        for group in runs::groups(case.choose(lies, is_likely), is_alone) {
+            runs.try_group(group);
         }
-        // A client that has stopped signing altogether would pass with every lie.
-        if !signs_again && run_with(None)?.is_empty() {
+        let runs::Runs { counts, mut faults, .. } = runs;
+        self.state().unparsable = unparsable;
+        // A client that has stopped signing altogether would pass with every further lie.
+        if counts.tried() > 1
+            && !honest.0.is_empty()
+            && self.signed().is_empty()
+            && run_with(&[])?.0.is_empty()
+        {
             faults.push(format!("{}: after the lies, nothing is signed behind the honest door", case.name));
         }
-        Ok(Report { honest, tried: lies.len(), faults })
+        Ok(Report { honest: honest.0, tried: counts.tried(), counts, faults })
     }
 }

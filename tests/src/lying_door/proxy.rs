@@ -1,6 +1,6 @@
-//! The server between a client and a door: it records answers, replays them with one lie, and captures what is signed.
+//! The server between a client and a door: it records answers, replays them with lies, and captures what is signed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -10,8 +10,11 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::lies::{Lie, SUBMIT};
-use super::wire::{Address, Connection, Message, splice};
-use super::{CAPTURED, signed};
+use super::wire::{Address, Connection, Message, Stream, splice};
+use super::{CAPTURED, Ending, signed};
+
+/// The path of logins. A check replays its first one, because a door limits their rate.
+pub(super) const LOGIN: &str = "/v1/login";
 
 /// Identifies a request: its route, and the part of its body that does not differ from run to run.
 type RequestKey = (String, String);
@@ -23,8 +26,14 @@ pub(super) struct State {
     pub(super) recorded: BTreeMap<RequestKey, Message>,
     /// Changes that count as part of the honest answers.
     pub(super) given: Vec<Lie>,
-    pub(super) lie: Option<Lie>,
+    pub(super) lies: Vec<Lie>,
     pub(super) signed: Vec<Value>,
+    pub(super) ending: Ending,
+    /// The shapes of the lies that made an answer unparsable in any check.
+    pub(super) unparsable: BTreeSet<String>,
+    /// Connections that carry another protocol.
+    links: Vec<Box<dyn Stream>>,
+    refuses_links: bool,
     is_stopped: bool,
 }
 
@@ -69,6 +78,21 @@ impl Proxy {
         let mut state = self.state();
         let payload = signed::payload(file).filter(|payload| !state.signed.contains(payload));
         state.signed.extend(payload);
+    }
+
+    /// Records how the current run ended.
+    pub fn set_ending(&self, ending: Ending) {
+        self.state().ending = ending;
+    }
+
+    /// Closes the links of sites and refuses new ones, so that a relay behind the proxy sees its sites as offline.
+    pub fn cut_links(&self) {
+        let mut state = self.state();
+        state.refuses_links = true;
+        for link in &state.links {
+            // It may be closed already.
+            let _ = link.close();
+        }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -118,15 +142,18 @@ impl State {
     fn answer(&mut self, key: &RequestKey, request: &Message) -> Option<Message> {
         if let Some(recorded) = self.recorded.get(key) {
             let mut answer = recorded.clone();
-            self.lie.iter().for_each(|lie| lie.apply(&key.0, &mut answer));
+            self.lies.iter().for_each(|lie| lie.apply(&key.0, &mut answer));
             return Some(answer);
         }
+        if key.0.ends_with(LOGIN) {
+            return None;
+        }
         // A publisher's key has signed this bundle, and the honest run did not send it.
-        let is_new_bundle = key.0 == "POST /bundles" && self.lie.is_some();
+        let is_new_bundle = key.0 == "POST /bundles" && !self.lies.is_empty();
         let payload = if is_new_bundle { json!({"bundle": key.1}) } else { signed::payload(&request.body)? };
         self.signed.push(payload);
         let mut answer = Message::problem(422, "captured", CAPTURED);
-        self.lie.iter().for_each(|lie| lie.apply(SUBMIT, &mut answer));
+        self.lies.iter().for_each(|lie| lie.apply(SUBMIT, &mut answer));
         Some(answer)
     }
 
@@ -134,7 +161,7 @@ impl State {
     fn record(&mut self, key: &RequestKey, answer: &mut Message) {
         self.given.iter().for_each(|given| given.apply(&key.0, answer));
         self.recorded.insert(key.clone(), answer.clone());
-        self.lie.iter().for_each(|lie| lie.apply(&key.0, answer));
+        self.lies.iter().for_each(|lie| lie.apply(&key.0, answer));
     }
 }
 
@@ -148,10 +175,22 @@ impl Shared {
             let mut request = Message::read_head(client)?;
             request.read_body(client)?;
             if request.header("upgrade").is_some() {
-                return splice(client, &request, self.door.connect()?);
+                let mut state = self.state();
+                if state.refuses_links {
+                    return Ok(());
+                }
+                let door = self.door.connect()?;
+                state.links.push(client.get_ref().duplicate()?);
+                drop(state);
+                return splice(client, &request, door);
             }
-            let route = route(&request).filter(|_| self.state().is_checking);
-            let key = route.map(|route| (route, body_key(&request.body)));
+            let key = if !self.state().is_checking {
+                None
+            } else if request.start.ends_with(LOGIN) {
+                Some((request.start.clone(), String::new()))
+            } else {
+                route(&request).map(|route| (route, body_key(&request.body)))
+            };
             if let Some(key) = &key {
                 let known = self.state().answer(key, &request);
                 if let Some(answer) = known {

@@ -1,10 +1,13 @@
 //! Runs every command that changes a site behind a door that lies. The commands are in `commands.txt`.
 
+mod files;
+mod portal;
 mod table;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -13,7 +16,7 @@ use qb_model::attest::{Attestation, verify};
 use qb_tests::binaries::Binaries;
 use qb_tests::command::{Qb, Ran};
 use qb_tests::kubernetes::sham_folder;
-use qb_tests::lying_door::{Address, Case, Proxy, is_chosen};
+use qb_tests::lying_door::{Address, Case, Counts, Ending, Proxy, is_chosen};
 use qb_tests::relay::Relay;
 use qb_tests::signing::now;
 use qb_tests::site::Site;
@@ -24,8 +27,10 @@ use serde_json::Value;
 use super::{GROWN, made, or_logs, t29_backups};
 use table::Step;
 
-/// Folders in which `qb` remembers something from one run to the next.
-const REMEMBERED: [&str; 3] = ["known", "intents", "out"];
+/// The relay's own port, and that of the proxy at which agents and `qb` reach it.
+const RELAY_PORTS: [u16; 2] = [18_546, 18_547];
+/// How `qb` reports an answer that it cannot parse. If the text changes, the test only takes longer.
+const UNPARSABLE: &str = "Cannot read the site's answer to ";
 /// The highest exit code of an orderly end.
 const LAST_EXIT_CODE: i32 = 7;
 
@@ -63,46 +68,91 @@ fn no_answer_of_a_door_changes_what_is_signed() -> Result<()> {
 
 fn run_table(site: &mut Site) -> Result<Vec<String>> {
     let steps = table::read()?;
-    let is_wanted = |step: &Step| step.word == "qb" && is_chosen(&step.text);
+    // `qb portal` signs the intent of the row before it.
+    let before_portal =
+        steps.windows(2).find(|pair| pair[1].text.starts_with("portal =>") && is_chosen("portal"));
+    let is_needed = |step: &Step| before_portal.is_some_and(|pair| pair[0].number == step.number);
+    let is_wanted = |step: &Step| step.word == "qb" && (is_chosen(&step.text) || is_needed(step));
     let last = steps.iter().rposition(is_wanted).context("no row begins with a text of QB_COMMANDS")?;
     if steps.iter().any(|step| step.word == "qb" && !is_wanted(step)) {
         skipped("QB_COMMANDS leaves out some commands");
     }
     let binaries = Binaries::find()?.with_relay()?;
-    let relay = Relay::open(&site.dir, 18_546, &binaries)?;
+    let [own, public] = RELAY_PORTS.map(|port| Address::Tcp((Ipv4Addr::LOCALHOST, port).into()));
+    let relay_proxy = Proxy::start(&public, own)?;
+    let relay = Relay::open_behind(&site.dir, RELAY_PORTS[0], RELAY_PORTS[1], &binaries)?;
     sham_folder(&site.dir.join("k8s"), 1_000)?;
     let mut files = small_release::publish(&site.dir.join("catalogue"))?;
     let image = format!("a.example/app:1@sha256:{}", small_release::image(&mut files, "/a.example/app", "1"));
     let environment = vec![
         format!("PATH={}:/usr/bin:/bin", binaries.dir.display()),
+        // This spares each run the search for the time zone.
+        "TZ=UTC0".to_owned(),
         // A lie can make a command download a release.
         format!("QB_MIRROR={}", small_release::serve(files)?),
     ];
     let values = [("relay", relay.url()), ("relay-key", relay.key.to_string()), ("image", image)];
     let values = values.map(|(name, value)| (name.to_owned(), value)).to_vec();
     site.start()?;
-    let mut runner = Runner { site, environment, values, common: Vec::new(), faults: Vec::new(), tried: 0 };
+    let mut proxies = Vec::new();
+    for agent in &site.agents {
+        let socket = agent.socket();
+        let proxy =
+            Proxy::start(&Address::Unix(socket.with_extension("proxy")), Address::Unix(socket.clone()))?;
+        proxies.push((socket, proxy));
+    }
+    let mut runner = Runner {
+        site,
+        relay,
+        relay_proxy,
+        proxies,
+        environment,
+        values,
+        common: Vec::new(),
+        examples: Vec::new(),
+        last_signed: Value::Null,
+        faults: Vec::new(),
+    };
+    let (started, mut rows, mut total) = (Instant::now(), 0, Counts::default());
     for step in steps[..=last].iter().filter(|step| step.word != "qb" || is_wanted(step)) {
-        let (begun, tried, faults) = (Instant::now(), runner.tried, runner.faults.len());
-        if let Err(error) = runner.step(step) {
-            runner.faults.push(format!("commands.txt, line {}: {error:#}", step.number));
+        let (begun, faults) = (Instant::now(), runner.faults.len());
+        let result =
+            if step.word == "qb" { runner.row(step).map(Some) } else { runner.step(step).map(|()| None) };
+        match result {
+            Ok(Some(counts)) => {
+                rows += 1;
+                total += counts;
+                println!(
+                    "{:5.1} s {counts}  line {}: {:.60}",
+                    begun.elapsed().as_secs_f32(),
+                    step.number,
+                    step.text
+                );
+            }
+            Ok(None) => {}
+            Err(error) => runner.faults.push(format!("commands.txt, line {}: {error:#}", step.number)),
         }
-        let (seconds, lies) = (begun.elapsed().as_secs_f32(), runner.tried - tried);
-        println!("{seconds:6.1} s {lies:5} lies  {} {:.80}", step.word, step.text);
         runner.faults[faults..].iter().for_each(|fault| println!("FAULT {fault}"));
     }
-    println!("{} lies in all", runner.tried);
+    println!("{rows} rows in {} s, {total}", started.elapsed().as_secs());
     Ok(runner.faults)
 }
 
 struct Runner<'a> {
     site: &'a mut Site,
+    relay: Relay,
+    relay_proxy: Proxy,
+    /// Each agent's socket, and the proxy in front of it.
+    proxies: Vec<(PathBuf, Proxy)>,
     environment: Vec<String>,
     values: Vec<(String, String)>,
     /// Details that apply to every row.
     common: Vec<Step>,
     faults: Vec<String>,
-    tried: usize,
+    /// Views that supply plausible values; empty after the site has changed.
+    examples: Vec<Value>,
+    /// What the previous row signed behind the honest door.
+    last_signed: Value,
 }
 
 impl Runner<'_> {
@@ -115,13 +165,10 @@ impl Runner<'_> {
     }
 
     fn step(&mut self, written: &Step) -> Result<()> {
-        let mut step = written.expanded(&self.values);
-        if step.word == "qb" {
-            step.details.extend_from_slice(&self.common);
-        }
+        let step = written.expanded(&self.values);
+        self.examples.clear();
         let text = step.text.as_str();
         match step.word.as_str() {
-            "qb" => self.row(written.row()?.0, &step)?,
             "common" => self.common.clone_from(&step.details),
             "do" => drop(self.shell(text)?.ended(0)?),
             "until" => drop(eventually(GROWN, "the condition holds", || self.shell(text)?.ended(0))?),
@@ -144,37 +191,67 @@ impl Runner<'_> {
                 ensure!(signed.chain_head.to_string() == self.site.head()?.hash, "they signed an older one");
                 Ok(())
             })?,
+            "copied" => self.relay.await_audit_copy(self.site.head()?.index)?,
+            "offline" => self.relay_proxy.cut_links(),
             "unchecked" | "unsigned" => {}
             other => bail!("there is no step {other}"),
         }
         Ok(())
     }
 
-    fn row(&mut self, name: &str, step: &Step) -> Result<()> {
-        let (arguments, expected) = step.row()?;
-        let socket = self.site.dir.join("proxy.sock");
-        let proxy = Proxy::start(&Address::Unix(socket.clone()), Address::Unix(self.site.door()?))?;
-        // A site that is not founded has only some of these.
-        let examples = ["/nodes", "/clusters", "/bundles", "/admins"].map(|leaf| self.site.get(leaf).ok());
-        let examples: Vec<Value> = examples.into_iter().flatten().collect();
-        let saved = save(&self.site.dir)?;
-        let known = if step.has("first-use") { &saved[..1] } else { &saved[..] };
-        let script = format!("exec qb --door 'unix:{}' -y {arguments}", socket.display());
+    fn row(&mut self, written: &Step) -> Result<Counts> {
+        let mut step = written.expanded(&self.values);
+        step.details.extend_from_slice(&self.common);
+        let (name, (arguments, expected)) = (written.row()?.0, step.row()?);
+        if self.examples.is_empty() {
+            // A site that is not founded has only some of these.
+            let views =
+                ["/nodes", "/clusters", "/bundles", "/admins"].map(|leaf| self.site.get::<Value>(leaf));
+            self.examples.extend(views.into_iter().flatten());
+        }
+        let (proxy, door) = if step.has("relay") {
+            (&self.relay_proxy, format!("relay:{}", self.relay.url()))
+        } else {
+            let socket = self.site.door()?;
+            let (_, proxy) = self.proxies.iter().find(|(own, _)| *own == socket).context("no such agent")?;
+            (proxy, format!("unix:{}", socket.with_extension("proxy").display()))
+        };
+        let (dir, known) = (&self.site.dir, self.site.dir.join(files::KNOWN));
+        let mut saved = files::save(dir)?;
+        let mut initial = saved.clone();
+        initial.retain(|path, _| !(step.has("first-use") && path.starts_with(&known)));
+        files::restore(dir, &initial)?;
         let mut honest = None;
-        let report = proxy.check(&Case { examples: &examples, ..step.case(name)? }, || {
-            restore(&self.site.dir, known)?;
-            let ran = self.shell(&script)?;
+        let report = proxy.check(&Case { examples: &self.examples, ..step.case(name)? }, || {
+            let ran = match arguments {
+                "portal" => {
+                    portal::sign(&self.site.qb, &door, self.last_signed.clone(), &dir.join("portal.log"))
+                }
+                _ => self.shell(&format!("exec qb --door '{door}' -y {arguments}")),
+            };
+            let (changed, ran) = (files::restore(dir, &initial)?, ran?);
             ensure!(ran.code <= LAST_EXIT_CODE, "qb ended with {}: {}", ran.code, ran.stderr);
-            let written = save(&self.site.dir)?.into_iter().filter(|file| !known.contains(file));
-            written.for_each(|(_, bytes)| proxy.capture(&bytes));
-            honest.get_or_insert(ran);
+            let (cache, outputs): (Vec<_>, Vec<_>) =
+                changed.into_iter().partition(|(path, _)| path.starts_with(&known));
+            outputs.iter().for_each(|(_, bytes)| proxy.capture(bytes));
+            proxy.capture(ran.stdout.as_bytes());
+            proxy.set_ending(match ran.code {
+                0 => Ending::Success,
+                _ if ran.stderr.contains(UNPARSABLE) => Ending::Unparsable,
+                _ => Ending::Other,
+            });
+            honest.get_or_insert((ran, cache));
             Ok(())
         })?;
-        restore(&self.site.dir, &saved)?;
-        let honest = honest.context("the command did not run")?;
+        let (honest, cache) = honest.context("the command did not run")?;
+        // The next row need not verify the same records again.
+        if !step.has("first-use") {
+            saved.extend(cache);
+        }
+        files::restore(dir, &saved)?;
         let signed =
             report.honest.first().map_or_else(|| "nothing".to_owned(), |payload| orders(&payload["action"]));
-        self.tried += report.tried;
+        self.last_signed = report.honest.first().cloned().unwrap_or_default();
         if signed != expected || (report.honest.is_empty() && honest.code != 0) {
             self.faults.push(format!(
                 "{name}: signs {signed} behind the honest door: {}",
@@ -182,7 +259,7 @@ impl Runner<'_> {
             ));
         }
         self.faults.extend(report.faults);
-        Ok(())
+        Ok(report.counts)
     }
 }
 
@@ -193,24 +270,4 @@ fn orders(action: &Value) -> String {
         Some((name, _)) => name.clone(),
         None => "document".to_owned(),
     }
-}
-
-/// The files that a run of `qb` may change, beginning with its configuration.
-fn save(dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    let mut paths = vec![dir.join("config.toml")];
-    for folder in REMEMBERED.map(|name| dir.join(name)) {
-        fs::create_dir_all(&folder)?;
-        for entry in fs::read_dir(folder)? {
-            paths.push(entry?.path());
-        }
-    }
-    paths.into_iter().map(|path| Ok((path.clone(), fs::read(path)?))).collect()
-}
-
-fn restore(dir: &Path, files: &[(PathBuf, Vec<u8>)]) -> Result<()> {
-    for folder in REMEMBERED.map(|name| dir.join(name)) {
-        fs::remove_dir_all(&folder)?;
-        fs::create_dir(&folder)?;
-    }
-    Ok(files.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))?)
 }

@@ -1,10 +1,19 @@
 //! Reads `commands.txt`, whose first lines describe its format.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use qb_tests::lying_door::{Case, Exception, Lie, sample};
+use qb_tests::lying_door::{Case, Exception, Lie, is_exhaustive, sample};
 
 /// How many lies each row gets in `just test`, beside those that it names.
 const SAMPLE: usize = 1;
+/// Lies about the answers that one verifier reads for all commands. Only rows with `verifier` get all of them.
+const VERIFIER: [&str; 2] = ["GET /attestation *", "GET /audit?*"];
+/// The other rows get these: the verifier then fails, or goes on without a checkpoint or with fewer records.
+const VERIFIER_RESULTS: [&str; 4] = [
+    "GET /attestation : fail with unavailable",
+    "GET /audit?* : fail with unavailable",
+    "GET /audit?* /records/0: drop",
+    "GET /audit?* /records/0/record: set *",
+];
 /// Words that weaken the proof, and therefore need a reason.
 const NEED_A_REASON: [&str; 6] = ["uncompared", "relative", "except", "given", "unchecked", "unsigned"];
 
@@ -54,13 +63,20 @@ impl Step {
 
     pub(super) fn case<'a>(&'a self, name: &'a str) -> Result<Case<'a>> {
         let mut case = Case { name, sample: sample(SAMPLE), ..Case::default() };
+        if case.sample == Some(SAMPLE) {
+            // These make qb wait for seconds.
+            case.omitted.extend(VERIFIER.into_iter().chain(["POST /intents *"]));
+        } else if !self.has("verifier") && !is_exhaustive() {
+            case.omitted.extend(VERIFIER);
+            case.always.extend(VERIFIER_RESULTS);
+        }
         for Step { number, word, text, .. } in &self.details {
             match (word.as_str(), Vec::from_iter(text.split(" => ")).as_slice()) {
                 ("always", _) => case.always.push(text),
                 ("uncompared", _) => case.uncompared.extend(text.split(' ')),
                 ("relative", _) => case.relative.push(text),
                 ("approval", _) => case.is_approval = true,
-                ("first-use", _) => {}
+                ("first-use" | "verifier" | "relay", _) => {}
                 ("except", [lies, pointers, among @ ..]) => {
                     let among = Vec::from_iter(among.iter().flat_map(|texts| texts.split(' ')));
                     for lies in lies.split(" | ") {
