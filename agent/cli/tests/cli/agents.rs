@@ -150,6 +150,13 @@ fn the_first_wave_is_named_before_anybody_signs() {
     let error = first_wave(&args(&["x.qbb", "--first-zone", "rack-9"]), &nodes).unwrap_err();
     assert_eq!(error.text, "No node is in zone rack-9.");
     assert!(first_wave(&args(&["x.qbb", "--first", "paris"]), &nodes).is_err());
+
+    nodes[0].labels = vec!["zone=rack-2".into()];
+    assert_eq!(first_wave(&zone, &nodes).unwrap(), [nodes[3].id], "some nodes have no label");
+    for node in &mut nodes[1..] {
+        node.labels = vec!["zone=rack-1".into()];
+    }
+    assert_eq!(first_wave(&zone, &nodes).unwrap(), [nodes[0].id], "signed labels overrule reports");
 }
 
 #[test]

@@ -28,7 +28,10 @@ const AGENT_BYTES: u64 = 48 << 20;
 #[command(after_help = "Examples:
   qb agent upgrade agent-0.2.0.qbb --first lyon-r1-01 --plan
   qb agent upgrade agent-0.2.0.qbb --first lyon-r1-01,lyon-r2-01 --batch 3
-  qb agent upgrade 3f9a51c2 --first-zone r3")]
+  qb agent upgrade 3f9a51c2 --first-zone r3
+
+Machines report their zones, and qb cannot verify that. If every node has a label zone=ZONE
+(qb node label), --first-zone selects by these signed labels instead.")]
 pub struct UpgradeArgs {
     /// The bundle: a file, which is sent to the site, or an id in `qb bundle list`
     #[arg(value_name = "FILE|DIGEST", allow_hyphen_values = true)]
@@ -76,6 +79,16 @@ pub fn find_bundle(bundles: &[BundleView], text: &str) -> Result<BundleView, Cli
     find::find_bundle(bundles, text, qb_drivers::agent::AGENT, other)
 }
 
+/// The value of a node's label `zone`.
+fn zone_label(node: &NodeView) -> Option<&str> {
+    node.labels.iter().find_map(|label| label.strip_prefix("zone="))
+}
+
+/// Whether signed labels say who is in this zone. Otherwise the machines' reports do, which a door can alter.
+fn is_labelled(zone: &str, nodes: &[NodeView]) -> bool {
+    nodes.iter().all(|n| zone_label(n).is_some()) && nodes.iter().any(|n| zone_label(n) == Some(zone))
+}
+
 /// The nodes to upgrade first: the named ones, or all of a zone.
 ///
 /// # Errors
@@ -83,7 +96,11 @@ pub fn find_bundle(bundles: &[BundleView], text: &str) -> Result<BundleView, Cli
 pub fn first_wave(args: &UpgradeArgs, nodes: &[NodeView]) -> Result<Vec<NodeId>, CliError> {
     let mut first: Vec<NodeId> = match &args.first_zone {
         Some(zone) => {
-            let there = |n: &&NodeView| n.facts.as_ref().is_some_and(|f| f.zone == *zone);
+            let by_label = is_labelled(zone, nodes);
+            let there = |n: &&NodeView| {
+                let own = if by_label { zone_label(n) } else { n.facts.as_ref().map(|f| f.zone.as_str()) };
+                own == Some(zone.as_str())
+            };
             let all: Vec<NodeId> = nodes.iter().filter(there).map(|n| n.id).collect();
             if all.is_empty() {
                 return Err(CliError::usage(format!("No node is in zone {}.", clean(zone)))
@@ -130,6 +147,10 @@ pub(super) async fn upgrade(session: &mut Session<'_>, args: &UpgradeArgs) -> Re
     let names: Vec<&str> = first.iter().filter_map(|n| hosts.get(n)).map(|h| h.as_str()).collect();
     let command =
         format!("qb agent upgrade {} --first {} --batch {}", chosen.digest, names.join(","), args.batch);
+    if let Some(zone) = &args.first_zone {
+        let source = if is_labelled(zone, &nodes) { "by their labels" } else { "as reported, not verified" };
+        checked::show_selection(session, &format!("Nodes in zone {} ({source})", clean(zone)), names);
+    }
     let (bundle, version, batch) = (chosen.digest, chosen.version, args.batch);
     let mut change = Change::new(Action::AgentUpgrade { bundle, version, first, batch }, command);
     change.hosts = hosts;

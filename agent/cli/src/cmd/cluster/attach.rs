@@ -156,6 +156,25 @@ pub fn resolved(plan: &PlanView, nodes: &[NodeView], requested: &Placement) -> R
     Ok(Placement::Explicit { nodes: placed })
 }
 
+/// Checks a proposal against the signed log: its nodes are in no cluster, and none on probation joins the control plane.
+fn check_candidates(site: &VerifiedSite, proposed: &Placement) -> Result<(), CliError> {
+    let Placement::Explicit { nodes: placed } = proposed else { return Ok(()) };
+    for (role, node) in placed.iter().filter_map(|new| Some((new.role, site.nodes.get(&new.node)?))) {
+        let why = match &node.cluster {
+            Some(cluster) if site.is_exact() => format!("it belongs to {cluster}"),
+            _ if node.probation && role == NodeRole::ControlPlane => {
+                "it is on probation and can only be a worker".to_owned()
+            }
+            _ => continue,
+        };
+        let text = format!("The site proposes {}, but the signed log shows that {why}.", node.name);
+        return Err(
+            CliError::failed(text).remedy("repeat the command, or connect to another machine with --door")
+        );
+    }
+    Ok(())
+}
+
 /// Checks that a proposal has as many control plane nodes as the request implies. The door may only choose which ones.
 fn check_roles(
     site: &VerifiedSite,
@@ -266,20 +285,24 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
     let open = matches!(requested, Placement::Auto { .. } | Placement::Named { .. });
     let change = if open && !args.auto {
         check_pool_size(&requested, &nodes)?;
-        let draft = Change { expect: Vec::new(), ..change_of(requested.clone()) };
+        let draft = change_of(requested.clone());
         let author = session.author().await?;
         let plan = session.plan(&session.draft(&draft, &author, &site.anchor())?).await?;
         let proposed = resolved(&plan, &nodes, &requested)?;
+        check_candidates(&site, &proposed)?;
         check_roles(&site, &nodes, &args, &proposed)?;
         change_of(proposed)
     } else {
         change_of(requested)
     };
     if let Action::ClusterAttach { placement: Placement::Explicit { nodes: placed }, .. } = &change.action {
-        let control = placed.iter().filter(|new| new.role == NodeRole::ControlPlane);
-        let control = Vec::from_iter(control.filter_map(|new| Some(hosts.get(&new.node)?.as_str())));
-        if open && (1..placed.len()).contains(&control.len()) {
-            session.ctx.out.hint(&format!("The site proposes {} for the control plane.", control.join(", ")));
+        // A plan lists the nodes itself.
+        if open && session.ctx.globals.plan.is_none() {
+            for (role, title) in [(NodeRole::ControlPlane, "Control plane"), (NodeRole::Worker, "Workers")] {
+                let with_role = placed.iter().filter(|new| new.role == role);
+                let names = with_role.filter_map(|new| Some(hosts.get(&new.node)?.as_str())).collect();
+                checked::show_selection(session, title, names);
+            }
         }
         let limited = nodes.iter().filter(|node| node.probation && placed.iter().any(|p| p.node == node.id));
         let limited = limited.map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ");

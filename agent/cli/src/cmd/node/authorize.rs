@@ -26,6 +26,8 @@ use super::find::find;
 
 /// The largest number of nodes in one intent.
 const MAX_COUNT: usize = 400;
+/// The length of two groups of a fingerprint, such as `k7mq-2v9d`.
+const SHORT_FINGERPRINT: usize = 9;
 /// How long to wait until the site is founded.
 const FOUNDING: Duration = Duration::from_secs(60);
 
@@ -86,6 +88,11 @@ fn names_a_key(text: &str) -> bool {
     (text.len() == 19 && text.split('-').all(is_group)) || text.parse::<NodeId>().is_ok()
 }
 
+/// Whether a text is the beginning of a node's fingerprint, and too long to be so by chance.
+fn begins_fingerprint(node: &NodeView, text: &str) -> bool {
+    text.len() >= SHORT_FINGERPRINT && node.fingerprint.starts_with(text)
+}
+
 /// The machines to authorize: the named ones, or all that wait.
 ///
 /// # Errors
@@ -119,6 +126,12 @@ pub fn choose<'a>(
             (Some(only), None) => only,
             _ => find(nodes, name)?,
         };
+        if let Some(other) = nodes.iter().find(|other| other.id != node.id && begins_fingerprint(other, name))
+        {
+            let text =
+                format!("{name} matches the name of one machine and the fingerprint of {}.", other.name);
+            return Err(CliError::usage(text).remedy("type the whole fingerprint that `qb-agent id` prints"));
+        }
         if node.state != NodeState::Waiting && !has_restriction(node) {
             let word = marks::node_word(node.state);
             return Err(CliError::failed(format!(
@@ -173,7 +186,9 @@ pub async fn run(session: &mut Session<'_>, args: AuthorizeArgs) -> Result<(), C
         return authorize(session, &chosen, Confirm::YesNo, &command).await;
     }
     let site = session.api.site().await?;
-    found_site(session, &site, &nodes, &chosen, &command).await
+    let by_key =
+        names.iter().any(|name| names_a_key(name) || chosen.iter().any(|n| begins_fingerprint(n, name)));
+    found_site(session, &site, &nodes, &chosen, by_key, &command).await
 }
 
 async fn authorize(
@@ -221,11 +236,13 @@ fn remember(session: &Session<'_>, nodes: &[&NodeView]) -> Result<(), CliError> 
     session.remember(|m| m.nodes.extend(ids))
 }
 
+/// Founds the site and authorizes the other chosen machines. If the user named machines `by_key`, no other key is signed.
 async fn found_site(
     session: &mut Session<'_>,
     site: &SiteView,
     all: &[NodeView],
     chosen: &[&NodeView],
+    by_key: bool,
     command: &str,
 ) -> Result<(), CliError> {
     let id = session.site.config.id;
@@ -261,6 +278,15 @@ async fn found_site(
         })?
     };
     if chosen.iter().all(|node| node.id != first.id) {
+        if by_key {
+            let text = format!(
+                "A site is founded on the machine that you are connected to, but you did not name {}. Nothing was signed.",
+                first.name
+            );
+            return Err(CliError::refused(text).remedy(
+                "add the fingerprint that `qb-agent id` prints on it, or connect to a named machine with --door",
+            ));
+        }
         session.ctx.out.print_err(&format!(
             "The site is founded on {}, which you are connected to. Compare its fingerprint too: {}",
             first.name, first.fingerprint

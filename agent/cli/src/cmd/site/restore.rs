@@ -6,7 +6,7 @@ use qb_model::Name;
 use qb_model::action::Action;
 use qb_model::backup::{Backup, MAX_BYTES};
 use qb_model::state::SiteState;
-use qb_portal::view::RestoreView;
+use qb_portal::view::{Head, RestoreView};
 
 use crate::change::Change;
 use crate::change::author::Author;
@@ -20,6 +20,9 @@ use crate::sentence;
 use crate::text::{clean, names};
 
 use super::backup::{SEAL, contents, verify};
+
+/// Most epochs by which a restore may be ahead of its backup. Epochs are finite, and a door must not use them up.
+const MAX_EPOCH_STEP: u64 = 100;
 
 /// `qb site restore`.
 #[derive(Debug, clap::Args)]
@@ -70,15 +73,7 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
             "The backup that the machine received differs from the one that was sent.",
         ));
     }
-    // The machine may be new, and others may know a later epoch: the backup can only rule answers out.
-    if view.epoch <= backup.state.epoch() || backup.state.tombstones().contains_key(&view.node) {
-        let text =
-            "The machine is revoked in the backup, or names an epoch that is over. Nothing was signed.";
-        return Err(CliError::refused(text).remedy("connect to another machine with --door"));
-    }
-    if let Some(known) = backup.state.node(&view.node) {
-        view.host = known.host.clone();
-    }
+    check_answer(&mut view, &backup.state)?;
     print_backup(ctx, &view, &backup);
     if ctx.globals.plan.is_some() {
         return Ok(());
@@ -103,7 +98,8 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     let mut intent = session.draft(&change, &author, &view.head)?;
     crate::change::owners::prepare(&mut intent, backup.state.trust())?;
     let key = qb_model::words::fingerprint(&view.node.0);
-    let what = format!("{} (machine key {key})", sentence::of(&change.action, &change.hosts));
+    let what =
+        format!("{} (machine key {key}, epoch {})", sentence::of(&change.action, &change.hosts), view.epoch);
     session.confirm(&author, &what, &change.confirm)?;
     let done = session.sign_and_send(&intent).await?;
     session.finish(&done, &format!("{} continues the site in epoch {}", view.host, view.epoch), None)?;
@@ -111,9 +107,44 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Replaces what the backup determines in a machine's answer. The machine may be new, and others may know a later epoch,
+/// so key and epoch can only be checked.
+///
+/// # Errors
+/// The machine is revoked in the backup, or its epoch cannot follow that of the backup.
+pub fn check_answer(view: &mut RestoreView, backup: &SiteState) -> Result<(), CliError> {
+    let refuse = |why: &str| {
+        Err(CliError::refused(format!("{why} Nothing was signed."))
+            .remedy("connect to another machine with --door"))
+    };
+    if backup.tombstones().contains_key(&view.node) {
+        return refuse("This machine is revoked in the backup.");
+    }
+    if !(1..=MAX_EPOCH_STEP).contains(&view.epoch.saturating_sub(backup.epoch())) {
+        return refuse(&format!(
+            "This machine proposes epoch {}, but the backup is of epoch {}.",
+            view.epoch,
+            backup.epoch()
+        ));
+    }
+    if let Some(known) = backup.node(&view.node) {
+        view.host = known.host.clone();
+    }
+    // Only a machine with a state can have a newer history, and restoring over one needs --force.
+    if view.held_by.is_empty() {
+        let (index, hash) = backup.chain_head();
+        view.head = Head { index, hash, trust: backup.trust().head(), log_time: backup.log_time() };
+    }
+    Ok(())
+}
+
 fn print_backup(ctx: &Ctx, view: &RestoreView, backup: &Backup) {
     let clock = ctx.out.clock();
-    ctx.out.print_err(&format!("backup of {}: {}", clock.moment(view.taken), contents(&backup.state)));
+    ctx.out.print_err(&format!(
+        "backup of {}: {}",
+        clock.moment(backup.attested.log_time),
+        contents(&backup.state)
+    ));
     for line in &view.changes {
         ctx.out.print_err(&clean(line));
     }
