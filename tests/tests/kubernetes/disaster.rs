@@ -117,7 +117,9 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         third.shell("ls /var/lib/qb/exec/adopted")?.stdout.trim().is_empty(),
         "the opened backup is left"
     );
-    Ok(())
+    let other = "qb cluster set main kubelet.maxPods=100 -y; k create secret generic new --from-literal=a=1
+        for name in ledger new; do stored $name | grep -aq secretbox:v1:qb-1:; done";
+    super::shell::run(third, "another option does not end the encryption", other)
 }
 
 #[test]
