@@ -90,7 +90,8 @@ async fn what_another_org_says_about_a_key_neither_locks_it_out_nor_promotes_it(
         (Client::log_in(&world, own.base, OLGA).await, Client::log_in(&world, own.base, VERA).await);
     assert_eq!(olga.post(&downloads, "").await.code(), "bad_field");
     assert_eq!(vera.post(&downloads, "").await.code(), "role");
-    assert!(vera.tunnel(own.name.as_str()).await.is_ok());
+    // A link is up before the relay has verified its roster.
+    eventually("the tunnel opens", || async { vera.tunnel(own.name.as_str()).await.ok() }).await;
 }
 
 #[tokio::test]
