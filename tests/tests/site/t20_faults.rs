@@ -77,7 +77,7 @@ fn quorum_lost(site: &mut Site) -> Result<()> {
 
 #[test]
 fn a_voter_whose_log_is_gone_never_votes_under_its_old_number() {
-    let mut fixture = authorized(38).expect("a site starts");
+    let mut fixture = authorized(202).expect("a site starts");
     let result = log_lost(&mut fixture.site);
     or_logs(&fixture, result);
 }

@@ -19,7 +19,7 @@ fn apart(net: u8) -> Result<Fixture> {
 
 #[test]
 fn a_cluster_lives_by_executors_that_are_killed() {
-    let mut fixture = apart(34).and_then(started).and_then(pooled).expect("a site starts");
+    let mut fixture = apart(199).and_then(started).and_then(pooled).expect("a site starts");
     let result = killed(&mut fixture.site);
     or_logs(&fixture, result);
 }
@@ -61,7 +61,7 @@ fn killed(site: &mut Site) -> Result<()> {
 
 #[test]
 fn an_agent_starts_without_its_executor_and_knocks_when_it_is_there() {
-    let mut fixture = apart(35).expect("a site is made");
+    let mut fixture = apart(201).expect("a site is made");
     let result = late(&mut fixture.site);
     or_logs(&fixture, result);
 }
