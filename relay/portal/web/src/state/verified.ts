@@ -6,7 +6,7 @@
 import { ApiError, asProblem, get } from '../api/client.ts';
 import type { AuditExport } from '../api/schema.ts';
 import type { Attested } from '../signed/attest.ts';
-import { base64url, unbase64, unbase64url } from '../signed/bytes.ts';
+import { base64url, sha256, unbase64, unbase64url, utf8 } from '../signed/bytes.ts';
 import { Chain, nextHead, readRecord, type SavedChain, Trimmed } from '../signed/chain.ts';
 import { applyEntry, emptyFold, type Fold } from '../signed/fold.ts';
 import { type VerifiedBundle, VerifiedSite } from '../signed/site.ts';
@@ -30,20 +30,26 @@ interface Saved {
 /** The only store under `qb portal`: another program may have had its port, and written to its origin's storage. */
 const inMemory = new WeakMap<SiteData, string>();
 
+/** Stored in front of the JSON. Damage that leaves valid JSON would otherwise block signing, or be signed. */
+const checksum = async (json: string): Promise<string> => base64url(await sha256(utf8(json)));
+
 async function readSaved(d: SiteData, checkpoint: Attested): Promise<{ index: number; chain: Chain; fold: Fold } | null> {
   const stored = inMemory.get(d) ?? (terminal.peek() ? null : localStorage.getItem(STORED + checkpoint.site));
+  const [sum, json = ''] = (stored ?? '').split('\n');
+  if (sum !== (await checksum(json))) return null;
   try {
-    const saved = JSON.parse(stored ?? 'null') as Saved | null;
+    const saved = JSON.parse(json) as Saved;
     // A recovery or a restore can drop the end of the chain.
-    return saved?.epoch === checkpoint.epoch ? { ...saved, chain: await Chain.resume(checkpoint.site, saved.chain) } : null;
+    return saved.epoch === checkpoint.epoch ? { ...saved, chain: await Chain.resume(checkpoint.site, saved.chain) } : null;
   } catch {
-    // A damaged copy is replaced by verifying from the charter.
+    // An unreadable copy is replaced by verifying from the charter.
     return null;
   }
 }
 
-function save(d: SiteData, { site, epoch, index }: Attested, chain: Chain, fold: Fold): void {
-  const saved = JSON.stringify({ epoch, index, chain: chain.save(), fold } satisfies Saved);
+async function save(d: SiteData, { site, epoch, index }: Attested, chain: Chain, fold: Fold): Promise<void> {
+  const json = JSON.stringify({ epoch, index, chain: chain.save(), fold } satisfies Saved);
+  const saved = `${await checksum(json)}\n${json}`;
   inMemory.set(d, saved);
   if (terminal.peek()) return;
   // Browsers give an origin about 5 MB. Checkpoints and pins must always fit.
@@ -70,7 +76,7 @@ async function withHistory(d: SiteData, checkpoint: Attested): Promise<VerifiedS
       applyEntry(fold, await chain.step(unbase64(record)), chain.trust);
       if (base64url(chain.head) !== checkpoint.chain_head) continue;
       isAttested = true;
-      save(d, checkpoint, chain, fold);
+      await save(d, checkpoint, chain, fold);
     }
     chain.entries.length = 0;
     if (page.head === base64url(chain.head)) break;
