@@ -14,7 +14,7 @@ use qb_model::attest::{Attestation, KeySignature, Proof, SignedBody};
 use qb_model::command::{Command, Found};
 use qb_model::dsse::{Purpose, SecretKey, Signer as _};
 use qb_model::envelope::Envelope;
-use qb_model::intent::{Anchor, Intent};
+use qb_model::intent::{Anchor, Expect, Intent};
 use qb_model::key::Signature;
 use qb_model::state::{Applied, SiteState};
 use qb_model::statement::{Checkpoint, Statement as _};
@@ -54,7 +54,11 @@ impl Site {
             expires_ms: now().plus(600_000),
             anchor: Anchor { index, hash },
             after: None,
-            expect: vec![],
+            expect: Vec::from_iter(
+                qb_model::trust::required(&action)
+                    .names_trust
+                    .then(|| Expect::Trust { hash: self.state.trust().head() }),
+            ),
             action,
             note: None,
         };
@@ -276,4 +280,22 @@ fn several_runs_at_once_share_the_cache() {
     let codes = ["b=1", "c=1", "d=1"].map(start).map(|mut run| run.wait().unwrap().code());
     assert_eq!((codes, door.site().labels().as_str()), ([Some(0); 3], "a=1 b=1 c=1 d=1"));
     assert_ne!(door.verify()[0], 1);
+}
+
+#[test]
+fn a_later_step_of_apply_overwrites_nothing_that_changed_after_the_plan() {
+    for (rival, code, labels) in [("a=2", 3, "a=2"), ("a=1 b=2", 0, "a=3 b=2")] {
+        let door = Door::new();
+        let first = made::waiting_node(0);
+        let nodes = vec![AuthorizedNode { node: first.id, host: first.name, knock: Digest([1; 32]) }];
+        let envelope = door.site().sign(Action::NodeAuthorize { nodes });
+        door.site().apply(&Command::Intent(envelope));
+        let file = door.folder.path().join("site.yaml");
+        std::fs::write(&file, "nodes: {lyon-r1-00: {labels: {z: '1'}}, lyon-r1-01: {labels: {a: '3'}}}")
+            .unwrap();
+        door.site().rival = Some(rival);
+        let ran = qb(door.folder.path(), &["apply", "-f", file.to_str().unwrap(), "-y"]);
+        let all = door.site().labels();
+        assert!(ran.code == code && all.contains("z=1") && all.contains(labels), "{all}: {ran:?}");
+    }
 }

@@ -67,6 +67,19 @@ impl Step {
         changes.iter().map(line).collect()
     }
 
+    /// Whether it replaces the same values, manifests included, in two descriptions of the site.
+    pub(super) fn replaces_the_same(&self, one: &SiteFile, other: &SiteFile) -> bool {
+        let words = Vec::from_iter(self.arguments.iter().map(String::as_str));
+        let addon = |site: &SiteFile| {
+            let ["cluster", "addon", "set", cluster, name, ..] = words[..] else { return None };
+            let spec = site.clusters.get(cluster)?.addons.get(name)?;
+            // A manifest replaces all of an add-on of the catalogue.
+            let chosen = (!self.manifest.is_empty()).then(|| (spec.version.clone(), spec.options.clone()));
+            Some((spec.manifest.clone(), chosen))
+        };
+        self.differences(one) == self.differences(other) && addon(one) == addon(other)
+    }
+
     /// As people would type it.
     pub(super) fn text(&self) -> String {
         clean(&self.arguments.iter().fold("qb".to_owned(), |all, word| format!("{all} {}", quoted(word))))

@@ -116,9 +116,27 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
             ctx.out
                 .hint(&format!("Stopped after {done} of {changes}. Run the same command again to continue."));
         };
+        if done > 0 {
+            check_unchanged(&session, &step, &is).await.inspect_err(stopped)?;
+        }
         carry_out(&mut session, command, step.manifest).await.inspect_err(stopped)?;
     }
     Ok(Exit::Done)
+}
+
+/// Refuses a step if the values that it replaces differ from those of the plan. The step is then anchored at what was
+/// compared here, so the site itself refuses it after any later change.
+async fn check_unchanged(session: &Session<'_>, step: &Step, planned: &SiteFile) -> Result<(), CliError> {
+    let now = export::describe(session, &export::members(session).await?).await?;
+    if step.replaces_the_same(planned, &now) {
+        return Ok(());
+    }
+    let text = format!(
+        "`{}` was not signed, because it would overwrite a change that was made after the plan.",
+        step.text()
+    );
+    let error = CliError::refused(text).remedy("to see the new difference, repeat the command with --plan");
+    Err(CliError { reason: Some("conflict".to_owned()), ..error })
 }
 
 /// Names every machine as [`super::node::find::name_of`] does. The beginning of a name is not enough: files outlive machines.
