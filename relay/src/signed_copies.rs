@@ -1,6 +1,8 @@
 //! Keeps copies of a site's audit records and bundle manifests. Clients build their intents from these signed documents, so
 //! they need them while the site is offline, too. The clients verify them; the relay only stores them.
 
+use std::time::Duration;
+
 use qb_model::SiteId;
 use qb_portal::limits::AUDIT_RECORDS;
 use qb_portal::view::{AuditExport, BundleView, Head, ManifestView, Problem};
@@ -12,11 +14,12 @@ use crate::site::LiveSite;
 use crate::site::views::ViewKind;
 use crate::store::Store;
 
+/// How long the outcome of an intent waits for the copy of its record.
+const COPY_WAIT: Duration = Duration::from_secs(2);
+
 /// Updates the copies of one site.
 #[derive(Default)]
 pub(crate) struct Copier {
-    /// Bytes that may be added before the audit's size is checked again. The check reads all its rows.
-    unchecked_room: usize,
     /// The bundles whose manifests are stored.
     bundles: Option<Vec<BundleView>>,
 }
@@ -24,17 +27,57 @@ pub(crate) struct Copier {
 impl Copier {
     /// Fetches what is new. Call it after the views were read. What fails is tried again at the next call.
     pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) {
-        let results = [self.copy_audit(store, site).await, self.copy_manifests(store, site).await];
+        let head = site.views.get::<Head>(ViewKind::Head).map_or(u64::MAX, |(head, _)| head.index);
+        let audit = site.views.audit.lock().await.copy(store, site, head).await;
+        let results = [audit, self.copy_manifests(store, site).await];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::debug!(site = %site.name, "cannot copy the site's signed documents: {}", problem.detail);
         }
     }
 
-    async fn copy_audit(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
-        let Some((head, _)) = site.views.get::<Head>(ViewKind::Head) else { return Ok(()) };
+    async fn copy_manifests(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
+        let bundles = site.views.get::<Vec<BundleView>>(ViewKind::Bundles).map(|(bundles, _)| bundles);
+        if bundles != self.bundles {
+            let all = fetch_manifests(site).await?;
+            store.put_manifests(site.id(), &all).await?;
+            // A member that holds one may have been too slow to answer.
+            self.bundles =
+                bundles.filter(|listed| listed.iter().all(|b| all.iter().any(|m| m.digest == b.digest)));
+        }
+        Ok(())
+    }
+}
+
+/// Copies the audit up to a record before a client learns of it, so that the client can build on its own change even if
+/// the site goes offline at once. A failure is only logged: the client must still get its outcome.
+pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
+    let copy = async {
+        let mut copier = site.views.audit.lock().await;
+        match store.last_audit_record(site.id(), record).await? {
+            Some(last) if last.number == record => Ok(()),
+            _ => copier.copy(store, site, u64::MAX).await,
+        }
+    };
+    if !matches!(tokio::time::timeout(COPY_WAIT, Box::pin(copy)).await, Ok(Ok(()))) {
+        tracing::debug!(site = %site.name, record, "the audit record of an outcome is not copied yet");
+    }
+}
+
+/// Updates the copy of one site's audit records.
+#[derive(Default)]
+pub(crate) struct AuditCopier {
+    /// Bytes that may be added before the audit's size is checked again. The check reads all its rows.
+    unchecked_room: usize,
+}
+
+impl AuditCopier {
+    /// Continues from the last copied record whose number is at most `known`.
+    async fn copy(&mut self, store: &Store, site: &LiveSite, known: u64) -> Answer<()> {
         // A restored site can have fewer records than the copy.
-        let mut last = store.last_audit_record(site.id(), head.index).await?;
-        for _ in 0..AUDIT_COPY_PAGES {
+        let mut last = store.last_audit_record(site.id(), known).await?;
+        // Another instance may be filling an empty copy at the same time.
+        let is_empty = last.is_none() && store.last_audit_record(site.id(), u64::MAX).await?.is_none();
+        for page in 0..AUDIT_COPY_PAGES {
             let from = last.as_ref().map_or(1, |record| record.number);
             let AuditExport { mut records, head, .. } = fetch_audit(site, from, AUDIT_RECORDS).await?;
             let Some(first) = records.first() else { return Ok(()) };
@@ -45,6 +88,7 @@ impl Copier {
                     last = None;
                     continue;
                 }
+                None if is_empty && page == 0 => {}
                 None => store.trim_audit(site.id(), 0).await?,
             }
             let Some(newest) = records.last().cloned() else { return Ok(()) };
@@ -64,18 +108,6 @@ impl Copier {
         if self.unchecked_room == 0 {
             store.trim_audit(site, AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
             self.unchecked_room = ANSWER_BYTES;
-        }
-        Ok(())
-    }
-
-    async fn copy_manifests(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
-        let bundles = site.views.get::<Vec<BundleView>>(ViewKind::Bundles).map(|(bundles, _)| bundles);
-        if bundles != self.bundles {
-            let all = fetch_manifests(site).await?;
-            store.put_manifests(site.id(), &all).await?;
-            // A member that holds one may have been too slow to answer.
-            self.bundles =
-                bundles.filter(|listed| listed.iter().all(|b| all.iter().any(|m| m.digest == b.digest)));
         }
         Ok(())
     }

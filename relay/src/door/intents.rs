@@ -174,6 +174,9 @@ async fn wait_for_receipt(
         None => find(relay, site, key).await,
     };
     let Some(item) = found? else { return Ok(None) };
+    if let Some(record) = read_receipt(item.receipt.as_deref()).map(|receipt| receipt.index) {
+        crate::signed_copies::copy_through(&relay.store, site, record).await;
+    }
     let Some(view) = view::from_outbox(site, &item, now()) else { return Ok(None) };
     if view.state != IntentState::Doing {
         return Ok(Some(view));

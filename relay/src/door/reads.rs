@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use qb_model::attest::Attestation;
+use qb_model::attest::{Attestation, Proof};
 use qb_model::words::{fingerprint, words};
 use qb_model::{NodeId, PublicKey};
 use qb_portal::Answer;
@@ -184,12 +184,32 @@ pub(super) fn admins(site: &LiveSite) -> Vec<AdminView> {
 }
 
 /// The signed checkpoint, current or as last read. Readers verify it themselves and see its age from the signed time.
+///
+/// While the site is offline it comes with the relay's own trust log if that is longer, so that clients can remove an
+/// administrator whose audit record was not copied any more.
 pub(super) async fn attestation(site: &LiveSite) -> Answer<Attestation> {
-    let Seen { mut value, stale } = view::<Attestation>(site, ViewKind::Attestation).await?;
-    if stale.is_some() {
-        value.why = Some("the relay has no link to the site".to_owned());
-    }
-    Ok(value)
+    let stored = match view::<Attestation>(site, ViewKind::Attestation).await {
+        Ok(Seen { value, stale: None }) => return Ok(value),
+        Ok(Seen { value, .. }) => Some(value),
+        Err(problem) if problem.code == qb_portal::error::code::UNAVAILABLE && !site.is_unfounded() => None,
+        Err(problem) => return Err(problem),
+    };
+    let verified = site.verified();
+    let own = Attestation::from(&Proof {
+        charter: verified.charter.envelope().to_vec(),
+        trust: verified.trust.log().to_vec(),
+        founding: None,
+        roster: Vec::new(),
+        voters: Vec::new(),
+        checkpoint: None,
+        why: None,
+    });
+    let value = match stored {
+        Some(stored) if own.trust.starts_with(&stored.trust) => Attestation { trust: own.trust, ..stored },
+        Some(stored) => stored,
+        None => own,
+    };
+    Ok(Attestation { why: Some("the relay has no link to the site".to_owned()), ..value })
 }
 
 /// The charter's envelope.

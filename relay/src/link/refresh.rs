@@ -28,13 +28,13 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
             continue;
         }
         let new = Box::pin(read_all(&site)).await;
-        Box::pin(copier.refresh(&relay.store, &site)).await;
-        Box::pin(crate::notify::read_channels(&relay, &site, &mut channels)).await;
         if !new.is_empty()
             && let Err(error) = relay.store.put_views(site.id(), new).await
         {
             tracing::warn!(site = %site.name, %error, "cannot store the site's views");
         }
+        Box::pin(copier.refresh(&relay.store, &site)).await;
+        Box::pin(crate::notify::read_channels(&relay, &site, &mut channels)).await;
     }
 }
 

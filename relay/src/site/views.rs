@@ -93,6 +93,8 @@ impl ViewKind {
 pub(crate) struct StoredViews {
     views: Mutex<BTreeMap<ViewKind, (Bytes, u64)>>,
     refresh: Notify,
+    /// Locked while audit records are copied.
+    pub(crate) audit: tokio::sync::Mutex<crate::signed_copies::AuditCopier>,
 }
 
 impl StoredViews {

@@ -36,6 +36,11 @@ async fn t60_a_dark_site_shows_its_last_state_and_since_when() {
     })
     .await;
     assert!(proof["why"].is_null() && proof["founding"].is_string(), "{proof}");
+    // The relay reads the audit after it has stored all views.
+    eventually("the views are stored", || async {
+        (agent.door.audit_reads.load(std::sync::atomic::Ordering::SeqCst) > 0).then_some(())
+    })
+    .await;
     drop(agent);
     let dark = |alerts: &[AlertView]| alerts.iter().any(|a| a.rule == "site-dark");
     eventually("the alarm", || async {

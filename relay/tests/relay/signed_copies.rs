@@ -1,14 +1,16 @@
 //! The audit records and manifests of a site that is offline.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use qb_model::Digest;
 use qb_portal::view::{AuditExport, ManifestView};
+use qb_relay::Timing;
 
 use crate::agent::FakeAgent;
 use crate::client::{Client, eventually};
 use crate::site::{FakeSite, OLGA};
-use crate::world::World;
+use crate::world::{World, timing};
 
 fn heads(site: &FakeSite) -> Vec<Digest> {
     site.lock().audit().iter().map(|record| record.head).collect()
@@ -53,6 +55,19 @@ async fn the_copy_follows_the_site_and_outlasts_link_and_restart() {
     plant.must(plant.label("r3"));
     let agent = FakeAgent::with(&plant, (101, 2), &world.url, plant.relay, true).up().await;
     copied(&agent).await;
+    drop(agent);
+    world.restart().await;
+    assert_eq!(page(&world, "from=1").await.0, heads(&plant));
+}
+
+#[tokio::test]
+async fn a_change_is_copied_before_its_outcome_is_returned() {
+    let mut world = World::with(Timing { refresh: Duration::from_secs(30), ..timing() }).await;
+    let plant = world.site(1, "plant", "acme").await;
+    let olga = Client::log_in(&world, 1, OLGA).await;
+    let agent = FakeAgent::start(&plant, 101, &world.url).up().await;
+    let sent = olga.submit("plant", plant.sign("olga", plant.label("r1"), OLGA), "10s").await;
+    assert!(sent.receipt.is_some(), "{sent:?}");
     drop(agent);
     world.restart().await;
     assert_eq!(page(&world, "from=1").await.0, heads(&plant));
