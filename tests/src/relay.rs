@@ -150,7 +150,7 @@ impl Relay {
         Ok(self.process.as_ref().context("the relay does not run")?.id())
     }
 
-    /// Waits until it has copied this audit record. Without the last one, `qb` changes no setting of an offline site.
+    /// Waits until it has copied this audit record. Records of changes at the site's own doors are copied with a delay.
     ///
     /// # Errors
     /// The record does not reach its database in time.
@@ -161,6 +161,18 @@ impl Relay {
             let row = [format!("audit{number:020}")];
             Ok(database.query_row("SELECT 1 FROM views WHERE part = ?1", row, |_| Ok(()))?)
         })
+    }
+
+    /// Restarts it as if the site had gone offline before it read any view, or any audit record after this one.
+    ///
+    /// # Errors
+    /// Its database cannot be changed, or it does not come up.
+    pub fn restart_with_records(&mut self, last: u64) -> Result<()> {
+        self.kill();
+        let kept = [0, last].map(|number| format!("audit{number:020}"));
+        rusqlite::Connection::open(self.state.join("relay.sqlite"))?
+            .execute("DELETE FROM views WHERE part NOT BETWEEN ?1 AND ?2", kept)?;
+        self.start()
     }
 
     /// The last lines of its log.

@@ -117,11 +117,12 @@ pub(super) fn strangers(smoke: &mut Smoke) -> Result<()> {
 /// With the whole site away an order waits at the relay, says so, and is carried out once.
 pub(super) fn waits(smoke: &mut Smoke) -> Result<()> {
     let before = smoke.site.head()?;
+    // The order expects the generation of node-4, which rose when it left its cluster.
     smoke.relay.as_ref().context("there is no relay")?.await_audit_copy(before.index)?;
     smoke.site.kill();
     let ran =
         smoke.through(&["node", "label", "node-4", "late=yes", "-y", "--wait=1s"])?.ended(RELAY_SAYS)?;
-    ensure!(ran.stderr.contains("The relay says"), "qb says {}", ran.stderr);
+    ensure!(ran.stderr.contains("waits at the relay"), "qb says {}", ran.stderr);
     smoke.site.start()?;
     eventually(LATE, "the order arrives", || {
         let labels = smoke.node("node-4")?.labels;

@@ -15,6 +15,7 @@ mod t35_service;
 mod t40_relay;
 mod t41_orgs;
 mod t42_access;
+mod t43_offline;
 mod t45_hostile;
 mod t45_schedules;
 mod t50_monitoring;

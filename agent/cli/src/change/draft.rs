@@ -23,7 +23,7 @@ fn new_id(now: Millis) -> Result<IntentId, CliError> {
 }
 
 /// The expectations of an intent, sorted by the object's text. Removals expect no generation.
-fn expectations(action: &Action, looked: &[(ObjectRef, Generation)], head: &Head) -> Vec<Expect> {
+fn expectations(action: &Action, generations: &[(ObjectRef, Generation)], head: &Head) -> Vec<Expect> {
     let class = required(action);
     let mut all: Vec<Expect> = Vec::new();
     if !class.removal {
@@ -31,7 +31,7 @@ fn expectations(action: &Action, looked: &[(ObjectRef, Generation)], head: &Head
             object: object.clone(),
             generation: *generation,
         };
-        all.extend(looked.iter().map(generation));
+        all.extend(generations.iter().map(generation));
     }
     if class.names_trust {
         all.push(Expect::Trust { hash: head.trust });
@@ -41,11 +41,22 @@ fn expectations(action: &Action, looked: &[(ObjectRef, Generation)], head: &Head
 }
 
 impl Session<'_> {
-    /// The intent of a change, ready to be signed.
+    /// The intent of a change that expects no generations, ready to be signed.
     ///
     /// # Errors
     /// The change exceeds a limit of the format.
     pub fn draft(&self, change: &Change, author: &Author, head: &Head) -> Result<Intent, CliError> {
+        self.draft_expecting(&change.action, &[], author, head)
+    }
+
+    /// The intent of an action that holds only while objects have these generations.
+    pub(super) fn draft_expecting(
+        &self,
+        action: &Action,
+        generations: &[(ObjectRef, Generation)],
+        author: &Author,
+        head: &Head,
+    ) -> Result<Intent, CliError> {
         let issued_ms = now();
         let intent = Intent {
             v: 1,
@@ -56,8 +67,8 @@ impl Session<'_> {
             expires_ms: issued_ms.plus(LIFE_MS),
             anchor: Anchor { index: head.index, hash: head.hash },
             after: None,
-            expect: expectations(&change.action, &change.expect, head),
-            action: change.action.clone(),
+            expect: expectations(action, generations, head),
+            action: action.clone(),
             note: None,
         };
         intent.check().map_err(|e| CliError::usage(sentence(&e.to_string())))?;

@@ -14,6 +14,7 @@ use super::author::Author;
 use super::{Change, code, is_conflict, owners};
 use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
+use crate::proof::snapshot::label_guard;
 use crate::proof::verified::{Need, Snapshot};
 
 /// How often a whole object is built again while others change other fields of it.
@@ -91,7 +92,7 @@ impl Session<'_> {
         author: &Author,
         site: &Snapshot,
     ) -> Result<Intent, CliError> {
-        let intent = self.anchored(change.clone(), author, site)?;
+        let intent = self.anchored(&change.action, &change.expect, author, site)?;
         if change.action.named_fields().is_empty() || site.level >= fields::LEVEL {
             return Ok(intent);
         }
@@ -102,6 +103,8 @@ impl Session<'_> {
         // Ask before signing: a relay keeps an intent that the site cannot read until it expires.
         let is_readable = match self.plan(&intent).await {
             Ok(plan) => !plan.rejected.is_some_and(|no| self.needs_whole(site, &intent.action, &no.code)),
+            // The whole object could undo a missing record, so only the fields can be signed.
+            Err(error) if error.exit == Exit::Unreachable && site.incomplete.is_some() => true,
             Err(error) => !self.at_relay() && !matches!(error.exit, Exit::Usage | Exit::Refused),
         };
         if is_readable { Ok(intent) } else { self.whole_intent(change, author, site) }
@@ -118,28 +121,28 @@ impl Session<'_> {
         }
         let action = fields::whole(site.current(&change.action), &change.action)
             .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-        // Older agents notice a concurrent change of labels by the generation.
-        let object = match &action {
-            Action::NodeLabel { node, .. } => Some(ObjectRef::Node(*node)),
-            Action::ClusterLabel { cluster, .. } => Some(ObjectRef::Cluster(cluster.clone())),
-            _ => None,
-        };
-        let expect = Vec::from_iter(object.map(|object| (object, qb_model::Generation(0))));
-        self.anchored(Change { action, expect, ..change.clone() }, author, site)
+        site.check_complete_for(&action)?;
+        self.anchored(&action, label_guard(&action).as_slice(), author, site)
     }
 
     /// The intent with the anchor, the generations and the lifetime that follow from the verified site.
-    fn anchored(&self, mut change: Change, author: &Author, site: &Snapshot) -> Result<Intent, CliError> {
-        let has_generations = site.incomplete.is_none() && change.action.named_fields().is_empty();
-        change.expect.retain_mut(|(object, expected)| {
+    fn anchored(
+        &self,
+        action: &Action,
+        expect: &[ObjectRef],
+        author: &Author,
+        site: &Snapshot,
+    ) -> Result<Intent, CliError> {
+        let has_generations =
+            label_guard(action).is_some() || (site.incomplete.is_none() && action.named_fields().is_empty());
+        let generations = Vec::from_iter(expect.iter().filter_map(|object| {
             let verified = match object {
-                ObjectRef::Admin(_) => Some(site.generation(object).unwrap_or_default()),
-                _ => site.generation(object).filter(|_| has_generations),
+                ObjectRef::Admin(_) => site.generation(object).unwrap_or_default(),
+                _ => site.generation(object).filter(|_| has_generations)?,
             };
-            *expected = verified.unwrap_or_default();
-            verified.is_some()
-        });
-        let mut intent = self.draft(&change, author, &site.anchor())?;
+            Some((object.clone(), verified))
+        }));
+        let mut intent = self.draft_expecting(action, &generations, author, &site.anchor())?;
         if author.admin.role == qb_model::action::Role::Owner && author.has_other_owners {
             owners::prepare(&mut intent, &site.trust)?;
         }

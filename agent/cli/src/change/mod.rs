@@ -14,15 +14,14 @@ pub mod plan;
 pub mod relay;
 pub mod submit;
 
-use qb_model::Generation;
 use qb_model::action::Action;
 use qb_model::care::Task;
 use qb_model::intent::ObjectRef;
-use qb_model::trust::required;
+use qb_model::trust::{required, revocation};
 use qb_portal::view::IntentView;
 
 use crate::context::session::Session;
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 use crate::proof::attestation;
 use crate::sentence::{self, Hosts};
 
@@ -33,8 +32,8 @@ use confirm::Confirm;
 pub struct Change {
     /// The action.
     pub action: Action,
-    /// Objects that must not have changed since. The generations that are signed are the verified ones.
-    pub expect: Vec<(ObjectRef, Generation)>,
+    /// Objects that must not have changed since they were verified.
+    pub expect: Vec<ObjectRef>,
     /// Names for keys in the action that are not the site's nodes.
     pub hosts: Hosts,
     /// How the user confirms the change.
@@ -103,8 +102,16 @@ impl Session<'_> {
             return Ok(None);
         }
         if self.ctx.globals.expect.is_some() || change.shows_plan() {
-            let plan = self.plan(&intent).await?;
-            self.check_plan(&plan, change)?;
+            // A revocation must be able to wait at the relay of an offline site, which makes no plans.
+            let is_optional = self.at_relay()
+                && self.ctx.globals.expect.is_none()
+                && revocation::takes_rights(&change.action, &site.trust);
+            match self.plan(&intent).await {
+                Err(error) if is_optional && error.exit == Exit::Unreachable => {
+                    self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text));
+                }
+                plan => self.check_plan(&plan?, change)?,
+            }
         } else if matches!(change.action.base(), Action::ClusterAddonRemove { .. }) {
             // The plan says what stays. A site that is out of reach has none, and still takes the order through its relay.
             match self.plan(&intent).await {

@@ -110,7 +110,7 @@ impl Session<'_> {
             let code = view.waiting_on.as_ref().map(|w| w.code.clone());
             if printed.as_ref() != Some(&code) {
                 self.ctx.out.hint(&format!(
-                    "The relay says: {}.  Ctrl-C stops waiting; the intent stays there.",
+                    "The intent {}.  Ctrl-C stops waiting; the intent stays there.",
                     clean(&location)
                 ));
                 printed = Some(code);
@@ -143,10 +143,8 @@ fn expired(view: &IntentView) -> Option<CliError> {
 /// The error after the time to wait, if no node has confirmed the intent.
 fn unconfirmed(view: &IntentView, location: &str) -> CliError {
     let text = match &view.detail {
-        Some(detail) if detail.starts_with("the relay says ") && view.waiting_on.is_none() => {
-            format!("Sent, and {detail}.")
-        }
-        _ => format!("Sent. The relay says: {location}."),
+        Some(detail) if view.waiting_on.is_none() => format!("Sent, but not confirmed: {detail}."),
+        _ => format!("Sent. The intent {location}."),
     };
     CliError::still_going(text).remedy(format!("qb intent show {} --watch", view.digest))
 }

@@ -12,7 +12,7 @@ use qb_model::{HostName, Millis, Name, NodeId};
 use qb_portal::view::{AddonState, AddonView, ClusterView, NodeState, NodeView};
 
 use crate::context::session::Session;
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 
 fn assignments(pairs: &[Label]) -> Vec<String> {
     pairs.iter().map(|pair| format!("{}={}", pair.key, pair.value)).collect()
@@ -24,7 +24,15 @@ fn assignments(pairs: &[Label]) -> Vec<String> {
 /// door's: select by [`VerifiedSite::members`].
 pub(super) async fn nodes(session: &Session<'_>) -> Result<Vec<NodeView>, CliError> {
     let site = session.verified().await?;
-    Ok(verify_nodes(&site, session.api.nodes().await?))
+    let shown = match session.api.nodes().await {
+        // The site went offline before the relay read its nodes. The members are known without that.
+        Err(error) if error.exit == Exit::Unreachable && session.at_relay() => {
+            session.ctx.out.hint(&format!("The states of the nodes are unknown. {}", error.text));
+            Vec::new()
+        }
+        shown => shown?,
+    };
+    Ok(verify_nodes(&site, shown))
 }
 
 fn verify_nodes(site: &VerifiedSite, shown: Vec<NodeView>) -> Vec<NodeView> {
@@ -53,6 +61,17 @@ fn verify_nodes(site: &VerifiedSite, shown: Vec<NodeView>) -> Vec<NodeView> {
     }
     all.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     all
+}
+
+/// Prints the nodes that `qb` selected for an intent, all of them: its sentence names only three. Whoever is asked sees
+/// them even with `--quiet`.
+pub(super) fn show_selection(session: &Session<'_>, title: &str, mut names: Vec<&str>) {
+    if names.is_empty() {
+        return;
+    }
+    names.sort_unstable();
+    let (ctx, line) = (session.ctx, format!("{title}: {}", names.join(", ")));
+    if ctx.can_prompt() && !ctx.globals.yes { ctx.out.print_err(&line) } else { ctx.out.hint(&line) }
 }
 
 /// A cluster with verified driver, version, settings, options, add-ons and last upgrade. Its members are those that the

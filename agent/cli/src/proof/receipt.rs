@@ -80,9 +80,13 @@ pub fn only_proven(mut view: IntentView, proof: Result<&Receipt, &ReceiptError>)
                 let word = serde_json::to_string(&view.state).unwrap_or_default();
                 view.detail = Some(format!("the relay says {}, but {why}", word.trim_matches('"')));
                 view.state = IntentState::Unknown;
-            } else if !view.detail.as_deref().is_some_and(|d| d.starts_with("the relay says")) {
-                let detail = view.detail.take().unwrap_or_else(|| "no details".to_owned());
-                view.detail = Some(format!("the relay says: {detail}"));
+            } else {
+                // Relays up to 0.2.0 mark their details with this prefix.
+                const OLD_MARK: &str = "the relay says: ";
+                const MARK: &str = " (not verified here)";
+                let detail = view.detail.as_deref().unwrap_or("no details");
+                view.detail =
+                    Some(detail.trim_start_matches(OLD_MARK).trim_end_matches(MARK).to_owned() + MARK);
             }
             (view.index, view.generation, view.at) = (None, None, None);
             view.says = Some(Says::Relay);
@@ -111,7 +115,7 @@ pub fn location(view: &IntentView, site: &str, expires: Option<Millis>, clock: &
         Some("relay.link") => format!("{site} is offline"),
         Some("relay.delivery") => format!("it is on its way to {site}"),
         Some("relay.receipt") => "a node of the site has received it, but not confirmed it yet".to_owned(),
-        _ => view.detail.as_deref().unwrap_or("the reason is unknown").replace("the relay says: ", ""),
+        _ => view.detail.as_deref().unwrap_or("the reason is unknown").to_owned(),
     };
     let ends = expires.map(|at| format!("; expires {}", clock.time(at))).unwrap_or_default();
     format!("waits at the relay{}: {why}{ends}", since.unwrap_or_default())

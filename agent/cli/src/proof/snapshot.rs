@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use qb_model::action::Action;
 use qb_model::fields::{self, ObjectId};
+use qb_model::intent::ObjectRef;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{Millis, NodeId};
 use qb_portal::view::Head;
@@ -27,8 +28,19 @@ pub struct Snapshot {
     /// Members that got their present name after the checkpoint.
     pub newly_named: BTreeSet<NodeId>,
     pub(super) anchor: Head,
+    /// Whether it was read at a relay, whose copy of an offline site can lack the last records.
+    pub(super) is_from_relay: bool,
     /// The members and relays that a checkpoint covers.
     pub(super) confirmed: BTreeSet<NodeId>,
+}
+
+/// The object by whose generation sites of every release notice that a whole set of labels is outdated.
+pub(crate) fn label_guard(action: &Action) -> Option<ObjectRef> {
+    match action {
+        Action::NodeLabel { node, .. } => Some(ObjectRef::Node(*node)),
+        Action::ClusterLabel { cluster, .. } => Some(ObjectRef::Cluster(cluster.clone())),
+        _ => None,
+    }
 }
 
 impl std::ops::Deref for Snapshot {
@@ -61,11 +73,28 @@ impl Snapshot {
         )
     }
 
+    /// Whether an action holds only typed values, or the site is sure to refuse it if its other values are outdated.
+    fn tolerates_missing_records(&self, action: &Action) -> bool {
+        if let Some(object) = label_guard(action) {
+            return self.generation(&object).is_some();
+        }
+        let is_typed = !action.named_fields().is_empty()
+            || matches!(
+                action,
+                Action::ClusterGrant(_) | Action::AlertSilence(_) | Action::AlertAcknowledge(_)
+            );
+        // Below this level the leader may be of release 0.2, which does not check for changes after the anchor.
+        is_typed || (self.level >= fields::LEVEL && self.anchor.hash == self.head.hash)
+    }
+
     /// Checks that an action does not replace a value that this computer may not know.
     ///
     /// # Errors
-    /// Records are missing, and the action sets a standing object.
+    /// Records are missing, and the action could undo one of them unnoticed.
     pub fn check_complete_for(&self, action: &Action) -> Result<(), CliError> {
+        if self.is_from_relay && self.tolerates_missing_records(action) {
+            return Ok(());
+        }
         match (&self.incomplete, ObjectId::of(action)) {
             (Some(why), Some(object)) if !fields::removes(action) => {
                 let object = object.describe(&self.site);

@@ -7,7 +7,7 @@ use qb_model::action::{Action, KeyClass, NewKey, RevokeReason, Role};
 use qb_model::intent::ObjectRef;
 use qb_model::trust::Admin;
 use qb_model::words::fingerprint;
-use qb_model::{Generation, Name, PublicKey};
+use qb_model::{Name, PublicKey};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
@@ -83,8 +83,7 @@ fn key_of(name: &Name, admin: &Admin, text: &str) -> Result<PublicKey, CliError>
 /// # Errors
 /// The administrator or the key does not exist.
 pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Change, CliError> {
-    let at =
-        |name: &Name| known(admins, name).map(|admin| (ObjectRef::Admin(name.clone()), admin.generation));
+    let at = |name: &Name| known(admins, name).map(|_| ObjectRef::Admin(name.clone()));
     let new_key = |key: PublicKey, c: ClassArg, life: Option<Duration>| {
         let life = life.map(|life| u64::try_from(life.as_millis()).unwrap_or(u64::MAX));
         NewKey { key, class: class(c), expires_ms: life.map(|ms| now().plus(ms)) }
@@ -104,11 +103,10 @@ pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Chan
             );
             let mut change =
                 Change::new(Action::AdminAdd { admin: admin.clone(), name, role: role(r), keys }, command);
-            let before = admins.get(&admin).map_or(Generation(0), |a| a.generation);
             // An id can be used again after its removal. Only the site knows the generation of a removed
             // administrator.
-            if before != Generation(0) {
-                change.expect.push((ObjectRef::Admin(admin), before));
+            if admins.contains_key(&admin) {
+                change.expect.push(ObjectRef::Admin(admin));
             }
             change
         }
@@ -120,18 +118,18 @@ pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Chan
             change
         }
         AdminCommand::Role { admin, role: r } => {
-            let before = at(&admin)?;
+            let object = at(&admin)?;
             let command = format!("qb admin role {admin} {}", sentence::role(role(r)));
             let mut change = Change::new(Action::AdminRole { admin, role: role(r) }, command);
-            change.expect.push(before);
+            change.expect.push(object);
             change
         }
         AdminCommand::AddKey { admin, key, class: c, expires } => {
-            let before = at(&admin)?;
+            let object = at(&admin)?;
             let command =
                 format!("qb admin add-key {admin} {key} --class {}{}", class_word(class(c)), ends(expires));
             let mut change = Change::new(Action::KeyAdd { admin, key: new_key(key, c, expires) }, command);
-            change.expect.push(before);
+            change.expect.push(object);
             change
         }
         AdminCommand::RevokeKey { admin, key, compromised } => {

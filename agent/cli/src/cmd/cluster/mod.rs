@@ -17,8 +17,8 @@ pub mod show;
 pub mod upgrade;
 pub mod workloads;
 
+use qb_model::Name;
 use qb_model::intent::ObjectRef;
-use qb_model::{Generation, Name};
 
 use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
@@ -266,7 +266,7 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
     }
 }
 
-/// The expectation that a cluster has not changed since it was read. The verified generation is filled in on signing.
-pub fn expectation(cluster: &Name) -> (ObjectRef, Generation) {
-    (ObjectRef::Cluster(cluster.clone()), Generation(0))
+/// The expectation that a cluster has not changed since it was read.
+pub fn expectation(cluster: &Name) -> ObjectRef {
+    ObjectRef::Cluster(cluster.clone())
 }

@@ -44,7 +44,7 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RenameArgs) -> Result<
     }
     let command = format!("qb node rename {typed} {name}");
     let mut change = Change::new(Action::NodeRename { node: node.id, name: name.clone() }, command);
-    change.expect.push((ObjectRef::Node(node.id), node.generation));
+    change.expect.push(ObjectRef::Node(node.id));
     change.hosts.insert(node.id, node.name.clone());
     session.set(&change, &format!("{} was renamed to {name}", node.name)).await.map(drop)
 }

@@ -31,7 +31,12 @@ pub fn find(tokens: impl Iterator<Item = PublicKey>, text: &str) -> Result<Publi
 
 pub(super) async fn revoke(ctx: &Ctx, text: &str) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
-    let token = find(session.verified().await?.tokens.keys().copied(), text)?;
+    let site = session.verified().await?;
+    let token = match text.parse::<PublicKey>() {
+        // The record of its creation may be among the missing ones.
+        Ok(key) if site.incomplete.is_some() => key,
+        _ => find(site.tokens.keys().copied(), text)?,
+    };
     let change = Change::new(Action::TokenRevoke { token }, format!("qb token revoke {token}"));
     let what = sentence::of(&change.action, &change.hosts);
     if let Some(view) = session.change(&change).await? {

@@ -129,7 +129,7 @@ impl Source<'_> {
         let cached = cached.unwrap_or_else(|| Cache::empty(&charter));
         let (epoch, before) = (cached.site.trust.epoch(), (cached.site.head, cached.site.is_exact()));
         let trusted = cached.site.trust.clone();
-        let seen = Memory::load(&known)?.head.map_or(0, |head| head.index);
+        let seen = Memory::load(&known)?.head;
         let document = self.client.get_bounded(&paths::attestation(&self.id()), ATTESTATION_BYTES).await;
         let (checkpoint, warning) = attestation::check_for_signing(self, &document)?;
         let door_trust = || trust_in(document.as_ref().ok(), &charter);
@@ -161,7 +161,7 @@ impl Source<'_> {
         let floor = match need {
             Need::Record(index) => index,
             _ if is_new_epoch || need == Need::Survivor => 0,
-            _ => seen,
+            _ => seen.as_ref().map_or(0, |head| head.index),
         };
         if need == Need::Survivor {
             progress.awaited = None;
@@ -174,6 +174,11 @@ impl Source<'_> {
             tokio::time::sleep(PAUSE).await;
             read = self.read(&mut progress).await;
         }
+        // A relay learns of changes of trust before it copies their records.
+        let is_from_relay = self.client.door().relay().is_some();
+        let last_of_trust =
+            document.as_ref().ok().filter(|_| is_from_relay).and_then(|document| document.trust.last());
+        let floor = floor.max(last_of_trust.map_or(0, |entry| entry.index));
         let incomplete = self.missing(&progress, read, floor, checkpoint.is_some()).await?;
 
         let Progress { confirmed, latest, .. } = progress;
@@ -188,9 +193,9 @@ impl Source<'_> {
         }
         let mut snapshot = Snapshot::new(latest, &confirmed.site, checkpoint.as_ref());
         if incomplete.is_some() {
-            self.keep_manageable(&mut snapshot, confirmed.site, door_trust()).await?;
+            self.keep_manageable(&mut snapshot, confirmed.site, door_trust(), seen).await?;
         }
-        Ok(Snapshot { incomplete, warning, ..snapshot })
+        Ok(Snapshot { incomplete, warning, is_from_relay, ..snapshot })
     }
 
     fn id(&self) -> String {
@@ -199,6 +204,16 @@ impl Source<'_> {
 
     async fn door_head(&self) -> Result<Head, CliError> {
         self.client.get(&paths::head(&self.id())).await
+    }
+
+    /// Whether the door says that the site has no record after this one. A relay that never read the head cannot say so.
+    async fn ends_by(&self, record: u64) -> Result<bool, CliError> {
+        match self.door_head().await {
+            Err(error) if error.exit == Exit::Unreachable && self.client.door().relay().is_some() => {
+                Ok(false)
+            }
+            head => Ok(head?.index <= record),
+        }
     }
 
     /// Applies the door's records. The first one is known already, which shows whether the door has the same history.
@@ -283,7 +298,7 @@ impl Source<'_> {
             }
             // A relay of 0.2.0 has no records while the site is offline.
             Err(Stop::Unavailable(error)) if is_relay && error.exit == Exit::Unreachable => {
-                self.door_head().await?.index <= have
+                self.ends_by(have).await?
             }
             Err(Stop::Invalid(error) | Stop::Unavailable(error)) => return Err(error),
             Err(Stop::Trimmed) if has_checkpoint && !is_relay => {
@@ -296,7 +311,7 @@ impl Source<'_> {
                 return Err(invalid("it does not lead to the head that the voters signed"));
             }
             // The door lags behind the cache.
-            Err(Stop::Shorter) if self.door_head().await?.index <= have => true,
+            Err(Stop::Shorter) if self.ends_by(have).await? => true,
             Err(Stop::Shorter) if is_relay => false,
             Err(Stop::Shorter) => return Err(invalid("the door withholds records that it has")),
             Ok(()) => true,
@@ -311,12 +326,22 @@ impl Source<'_> {
         snapshot: &mut Snapshot,
         confirmed: VerifiedSite,
         door_trust: Option<TrustState>,
+        seen: Option<SeenHead>,
     ) -> Result<(), CliError> {
         // The site would refuse so old an anchor. A wrong one from the door can only make it refuse, too, but then
         // nothing vouches for the records after the checkpoint.
         if now().since(snapshot.head.log_time) > snapshot.trust.policy().anchor_max_age_ms / 2 {
-            snapshot.anchor = self.door_head().await?;
-            snapshot.site = confirmed;
+            let newer = match (self.door_head().await, seen) {
+                (Ok(head), _) => Some(head),
+                (Err(_), Some(SeenHead { index, hash })) if index > snapshot.head.index => {
+                    Some(Head { index, hash, ..snapshot.anchor() })
+                }
+                (Err(error), _) if snapshot.head.index == 0 => return Err(error),
+                (Err(_), _) => None,
+            };
+            if let Some(head) = newer {
+                (snapshot.anchor, snapshot.site) = (head, confirmed);
+            }
         }
         if let Some(newer) = door_trust.filter(|trust| trust.contains(&snapshot.trust.head())) {
             snapshot.site.trust = newer;
@@ -351,6 +376,7 @@ impl Snapshot {
             newly_named,
             incomplete: None,
             warning: None,
+            is_from_relay: false,
             confirmed: confirmed.nodes.keys().copied().chain(relays).collect(),
         }
     }

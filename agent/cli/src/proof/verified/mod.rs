@@ -20,6 +20,8 @@ pub(crate) use load::{Need, Source};
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(15);
 /// Pause between two requests while `qb` waits for a door.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Pause between two downloads of the signed state. Voters sign at most one a second.
+const STATE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Source<'_> {
     /// Waits until a checkpoint covers everyone to whom an action seals a secret. The anchor is not enough here: a secret
@@ -87,7 +89,7 @@ impl Session<'_> {
             }
             site = self.pin(Need::Members).await?;
             if !site.is_exact() {
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                tokio::time::sleep(STATE_PAUSE).await;
             }
         }
         Ok(site)
@@ -96,7 +98,7 @@ impl Session<'_> {
     pub(crate) async fn pin(&self, need: Need) -> Result<Arc<Snapshot>, CliError> {
         let site = Arc::new(self.source().load(need).await?);
         if let Some(why) = &site.incomplete {
-            self.ctx.out.hint(&format!("{why} Names of nodes and clusters may be outdated."));
+            self.ctx.out.hint(&format!("{why} Names and old values may be outdated."));
         }
         *self.pinned.lock().await = Some(Arc::clone(&site));
         Ok(site)

@@ -1,0 +1,63 @@
+//! Orders for a site that went offline before its relay had copied everything.
+
+use anyhow::Result;
+use qb_tests::wait::eventually;
+
+use super::SOON;
+use super::t40_relay::Linked;
+use super::t72_people::shell;
+
+/// Runs a script in which `far` is `qb` at the relay, and `queued` expects that an order waits there.
+fn run(linked: &Linked, script: &str) -> Result<()> {
+    let tools = format!(
+        r#"far() {{ qb --door relay:{} "$@"; }}
+        queued() {{ fails 5 'waits at the relay' far "$@" -y --no-wait; }}"#,
+        linked.relay.url()
+    );
+    shell(&linked.site, &format!("{tools}\n{script}"))
+}
+
+fn orders_wait(linked: &mut Linked) -> Result<()> {
+    let copied = linked.site.head()?.index;
+    linked.relay.await_audit_copy(copied)?;
+    run(
+        linked,
+        r#"qb node label node-1 missed=yes -y
+        qb key new ana --no-passphrase
+        qb admin add ana --role operator --public-key="$(qb key export-public ana)" -y"#,
+    )?;
+    eventually(SOON, "the relay has the trust log", || run(linked, "far admin list -o name | grep -x ana"))?;
+    linked.site.kill();
+
+    linked.relay.restart_with_records(copied)?;
+    run(
+        linked,
+        "rm -f known/lyon.verified
+        queued node label node-1 overwrites=yes
+        queued node label node-2 late=yes
+        queued node policy --consent on
+        queued node revoke node-3 --confirm node-3
+        fails 4 'Cannot verify the' far policy set --cosigned node.revoke -y",
+    )?;
+    linked.relay.restart_with_records(0)?;
+    run(linked, "queued admin remove ana --confirm ana")?;
+
+    linked.site.start()?;
+    eventually(SOON * 3, "the orders are applied, except the one that would undo a missing record", || {
+        run(
+            linked,
+            r#"test "$(qb admin list -o name)" = mira
+            far intent list -o json | grep stale_generation
+            qb site export -o site.yaml; grep late: site.yaml; grep missed: site.yaml
+            qb node policy -o json | grep 'consent": *true'
+            qb audit list -o json | grep 'revoke.*node-3'"#,
+        )
+    })
+}
+
+#[test]
+fn t43_orders_wait_at_a_relay_that_lacks_the_last_records() {
+    let (mut linked, _) = Linked::founded(197, |_| {}).expect("a site starts");
+    let result = orders_wait(&mut linked);
+    linked.or_logs(result);
+}
