@@ -28,7 +28,7 @@ impl Copier {
     /// Fetches what is new. Call it after the views were read. What fails is tried again at the next call.
     pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) {
         let head = site.views.get::<Head>(ViewKind::Head).map_or(u64::MAX, |(head, _)| head.index);
-        let audit = site.views.audit.lock().await.copy(store, site, head).await;
+        let audit = copy_audit(&mut *site.views.audit_room.lock().await, store, site, head).await;
         let results = [audit, self.copy_manifests(store, site).await];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::debug!(site = %site.name, "cannot copy the site's signed documents: {}", problem.detail);
@@ -52,10 +52,10 @@ impl Copier {
 /// the site goes offline at once. A failure is only logged: the client must still get its outcome.
 pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
     let copy = async {
-        let mut copier = site.views.audit.lock().await;
+        let mut room = site.views.audit_room.lock().await;
         match store.last_audit_record(site.id(), record).await? {
             Some(last) if last.number == record => Ok(()),
-            _ => copier.copy(store, site, u64::MAX).await,
+            _ => copy_audit(&mut room, store, site, u64::MAX).await,
         }
     };
     if !matches!(tokio::time::timeout(COPY_WAIT, Box::pin(copy)).await, Ok(Ok(()))) {
@@ -63,54 +63,45 @@ pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
     }
 }
 
-/// Updates the copy of one site's audit records.
-#[derive(Default)]
-pub(crate) struct AuditCopier {
-    /// Bytes that may be added before the audit's size is checked again. The check reads all its rows.
-    unchecked_room: usize,
+/// Continues from the last copied record whose number is at most `known`.
+async fn copy_audit(room: &mut usize, store: &Store, site: &LiveSite, known: u64) -> Answer<()> {
+    // A restored site can have fewer records than the copy.
+    let mut last = store.last_audit_record(site.id(), known).await?;
+    // Another instance may be filling an empty copy at the same time.
+    let is_empty = last.is_none() && store.last_audit_record(site.id(), u64::MAX).await?.is_none();
+    for page in 0..AUDIT_COPY_PAGES {
+        let from = last.as_ref().map_or(1, |record| record.number);
+        let AuditExport { mut records, head, .. } = fetch_audit(site, from, AUDIT_RECORDS).await?;
+        let Some(first) = records.first() else { return Ok(()) };
+        match &last {
+            Some(known) if known.head == first.head => drop(records.remove(0)),
+            // The site was restored to another history, or has deleted records that the copy lacks.
+            Some(_) => {
+                last = None;
+                continue;
+            }
+            None if is_empty && page == 0 => {}
+            None => store.trim_audit(site.id(), 0).await?,
+        }
+        let Some(newest) = records.last().cloned() else { return Ok(()) };
+        let added = store.put_audit(site.id(), records).await?;
+        limit_size(room, store, site.id(), added).await?;
+        if newest.head == head {
+            return Ok(());
+        }
+        last = Some(newest);
+    }
+    site.views.refresh_soon();
+    Ok(())
 }
 
-impl AuditCopier {
-    /// Continues from the last copied record whose number is at most `known`.
-    async fn copy(&mut self, store: &Store, site: &LiveSite, known: u64) -> Answer<()> {
-        // A restored site can have fewer records than the copy.
-        let mut last = store.last_audit_record(site.id(), known).await?;
-        // Another instance may be filling an empty copy at the same time.
-        let is_empty = last.is_none() && store.last_audit_record(site.id(), u64::MAX).await?.is_none();
-        for page in 0..AUDIT_COPY_PAGES {
-            let from = last.as_ref().map_or(1, |record| record.number);
-            let AuditExport { mut records, head, .. } = fetch_audit(site, from, AUDIT_RECORDS).await?;
-            let Some(first) = records.first() else { return Ok(()) };
-            match &last {
-                Some(known) if known.head == first.head => drop(records.remove(0)),
-                // The site was restored to another history, or has deleted records that the copy lacks.
-                Some(_) => {
-                    last = None;
-                    continue;
-                }
-                None if is_empty && page == 0 => {}
-                None => store.trim_audit(site.id(), 0).await?,
-            }
-            let Some(newest) = records.last().cloned() else { return Ok(()) };
-            let added = store.put_audit(site.id(), records).await?;
-            self.limit_size(store, site.id(), added).await?;
-            if newest.head == head {
-                return Ok(());
-            }
-            last = Some(newest);
-        }
-        site.views.refresh_soon();
-        Ok(())
+async fn limit_size(room: &mut usize, store: &Store, site: SiteId, added: usize) -> Answer<()> {
+    *room = room.saturating_sub(added);
+    if *room == 0 {
+        store.trim_audit(site, AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
+        *room = ANSWER_BYTES;
     }
-
-    async fn limit_size(&mut self, store: &Store, site: SiteId, added: usize) -> Answer<()> {
-        self.unchecked_room = self.unchecked_room.saturating_sub(added);
-        if self.unchecked_room == 0 {
-            store.trim_audit(site, AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
-            self.unchecked_room = ANSWER_BYTES;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {

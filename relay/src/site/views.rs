@@ -93,8 +93,9 @@ impl ViewKind {
 pub(crate) struct StoredViews {
     views: Mutex<BTreeMap<ViewKind, (Bytes, u64)>>,
     refresh: Notify,
-    /// Locked while audit records are copied.
-    pub(crate) audit: tokio::sync::Mutex<crate::signed_copies::AuditCopier>,
+    /// Bytes of audit records that may be copied before their total size is checked again, which reads all rows. Locked
+    /// while records are copied.
+    pub(crate) audit_room: tokio::sync::Mutex<usize>,
 }
 
 impl StoredViews {
