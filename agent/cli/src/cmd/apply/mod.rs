@@ -111,23 +111,63 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
     {
         return Err(CliError::failed("Nothing was signed or sent.").remedy("--yes signs without asking"));
     }
-    for (done, (step, command)) in steps.into_iter().zip(commands).enumerate() {
+    carry_out_all(ctx, &mut session, steps.into_iter().zip(commands).collect(), is).await?;
+    Ok(Exit::Done)
+}
+
+/// Runs the confirmed steps, which were planned for the site as it `is`.
+async fn carry_out_all(
+    ctx: &Ctx,
+    session: &mut Session<'_>,
+    steps: Vec<(Step, Option<Command>)>,
+    mut is: SiteFile,
+) -> Result<(), CliError> {
+    let changes = plural(steps.len(), "change");
+    // The cluster whose add-ons the previous step may have set, such as its pod network.
+    let mut with_addons = None;
+    for (done, (step, command)) in steps.into_iter().enumerate() {
         let stopped = |_: &CliError| {
             ctx.out
                 .hint(&format!("Stopped after {done} of {changes}. Run the same command again to continue."));
         };
         if done > 0 {
-            check_unchanged(&session, &step, &is).await.inspect_err(stopped)?;
+            check_unchanged(session, &step, &mut is, with_addons).await.inspect_err(stopped)?;
         }
-        carry_out(&mut session, command, step.manifest).await.inspect_err(stopped)?;
+        with_addons = match &command {
+            Some(Command::Cluster(ClusterCommand::Create(args))) => Some(args.cluster.clone()),
+            Some(Command::Cluster(ClusterCommand::Upgrade(args))) => Some(args.cluster.clone()),
+            _ => None,
+        };
+        carry_out(session, command, step.manifest).await.inspect_err(stopped)?;
     }
-    Ok(Exit::Done)
+    Ok(())
 }
 
 /// Refuses a step if the values that it replaces differ from those of the plan. The step is then anchored at what was
 /// compared here, so the site itself refuses it after any later change.
-async fn check_unchanged(session: &Session<'_>, step: &Step, planned: &SiteFile) -> Result<(), CliError> {
+/// Add-ons that this key has set in the cluster `with_addons` become part of the plan first.
+async fn check_unchanged(
+    session: &mut Session<'_>,
+    step: &Step,
+    planned: &mut SiteFile,
+    with_addons: Option<qb_model::Name>,
+) -> Result<(), CliError> {
+    let key = session.key()?.public;
     let now = export::describe(session, &export::members(session).await?).await?;
+    if let Some(cluster) = with_addons {
+        let site = session.verified().await?;
+        for (name, (_, origin)) in site.addons(&cluster) {
+            let spec = now.clusters.get(cluster.as_str()).and_then(|now| now.addons.get(name.as_str()));
+            if let Some(spec) = spec.filter(|_| origin.keys.contains(&key)) {
+                planned
+                    .clusters
+                    .entry(cluster.to_string())
+                    .or_default()
+                    .addons
+                    .insert(name.to_string(), spec.clone());
+            }
+        }
+    }
     if step.replaces_the_same(planned, &now) {
         return Ok(());
     }
