@@ -219,7 +219,7 @@ simulate SEEDS="1000" SCHEDULES="10000":
 # Every changing command and form behind a door that alters each field in turn; COMMANDS chooses some: 'cluster set,apply'
 [group('test')]
 test-lying-door COMMANDS="": build
-    QB_LIES=all QB_COMMANDS='{{ COMMANDS }}' .ci/cargo-test {{ all }} --test site -- lying_door --nocapture
+    QB_LIES="${QB_LIES:-all}" QB_COMMANDS='{{ COMMANDS }}' .ci/cargo-test {{ all }} --test site -- lying_door --nocapture
     @[ -n '{{ COMMANDS }}' ] || { .ci/setup browser; QB_LIES=all .ci/cargo-test {{ all }} --test cli --test browser -- lying_door --nocapture; }
 
 # Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`

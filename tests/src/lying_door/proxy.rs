@@ -171,9 +171,11 @@ impl Shared {
     }
 
     fn serve(&self, client: &mut Connection) -> Result<()> {
-        loop {
+        let mut is_last = false;
+        while !is_last {
             let mut request = Message::read_head(client)?;
             request.read_body(client)?;
+            is_last = request.header("connection") == Some("close");
             if request.header("upgrade").is_some() {
                 let mut state = self.state();
                 if state.refuses_links {
@@ -215,5 +217,6 @@ impl Shared {
             }
             client.get_mut().write_all(&answer.as_answer())?;
         }
+        Ok(())
     }
 }

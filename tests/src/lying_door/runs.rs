@@ -5,7 +5,7 @@
 //! - One run alters a field in all entries of a list. Unless it ends exactly as the honest run did, each entry gets a
 //!   run of its own. So does every text that occurs in what is signed.
 //! - If a change of a field has made an answer unparsable, that change is not tried again: one parser reads a route
-//!   for all commands.
+//!   for all commands. What a command does after such an error is checked with a truncated answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -151,7 +151,9 @@ impl Runs<'_> {
     fn count(&mut self, lie: &Lie, (payloads, ending): &Outcome) -> Result<()> {
         if payloads.is_empty() {
             self.counts.nothing += 1;
-            if let (Ending::Unparsable, Some(known)) = (ending, &mut self.unparsable) {
+            if let (Ending::Unparsable, Some(known)) = (ending, &mut self.unparsable)
+                && lie.column().is_some()
+            {
                 known.insert(lie.shape());
             }
         } else if self.case.compare(&lie.to_string(), &self.honest.0, payloads)? {
@@ -178,7 +180,7 @@ mod tests {
             let mut answer = Message::problem(200, "", "");
             answer.body.clone_from(&body);
             lies.iter().for_each(|lie| lie.apply("GET /nodes", &mut answer));
-            Ok(client(&serde_json::from_slice(&answer.body)?))
+            Ok(client(&serde_json::from_slice(&answer.body).unwrap_or_default()))
         };
         let mut unparsable = BTreeSet::new();
         let mut runs = Runs {
