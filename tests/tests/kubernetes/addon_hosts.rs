@@ -1,5 +1,5 @@
-//! What add-ons need of hosts and leave there. Stand-ins with the names of Calico and Longhorn do to a host what their sources
-//! do, so the catalogue's own declarations are tested.
+//! What add-ons need of hosts and leave there. Stand-ins with the names of Calico, Cilium and Longhorn do to a host what their
+//! sources do, so the catalogue's own declarations are tested.
 
 use anyhow::{Result, bail};
 use qb_tests::kubernetes::AddonMirror;
@@ -9,43 +9,55 @@ use super::shell::{run, until};
 
 type Stage = fn(&Lab, &[Host]) -> Result<()>;
 
-pub(super) const STAGES: &[(&str, Stage)] = &[("addon-hosts", install_leave_and_join)];
+pub(super) const STAGES: &[(&str, Stage)] =
+    &[("addon-hosts", install_leave_and_join), ("addon-cilium", cilium)];
 
-/// Replaces plugins, and adds routes, a link, rules and directories. The plugins still work: they only grow by a line.
-const CALICO: &str = r#"meaning = "does to a host what Calico does"
-release = [{ version = "1.0.0", kubernetes = "1.20-", images = ["stand-in.example/calico:v1.0.0"] }]
+/// The set of an add-on `NAME` whose pods run `SCRIPT` on each host.
+const ON_EACH_HOST: &str = r#"meaning = "does to a host what NAME does"
+release = [{ version = "1.0.0", kubernetes = "1.20-", images = ["stand-in.example/NAME:v1.0.0"] }]
 
 [[objects]]
 yaml = '''
 - apiVersion: apps/v1
   kind: DaemonSet
-  metadata: {name: calico, namespace: kube-system}
+  metadata: {name: NAME, namespace: kube-system}
   spec:
-    selector: {matchLabels: {app: calico}}
+    selector: {matchLabels: {app: NAME}}
     template:
-      metadata: {labels: {app: calico}}
+      metadata: {labels: {app: NAME}}
       spec:
         hostNetwork: true
         tolerations: [{operator: Exists}]
         volumes: [{name: host, hostPath: {path: /}}]
-        containers: [{name: node, image: "stand-in.example/calico:v1.0.0"}]
+        containers: [{name: node, image: "stand-in.example/NAME:v1.0.0"}]
         initContainers:
         - name: install
-          image: stand-in.example/calico:v1.0.0
+          image: stand-in.example/NAME:v1.0.0
           securityContext: {privileged: true}
           volumeMounts: [{name: host, mountPath: /host}]
           command: [busybox, chroot, /host, /bin/sh, -exc]
           args:
           - |
-            PATH=/usr/sbin:/usr/bin; mkdir -p /var/lib/calico /var/log/calico/cni; cd /opt/cni/bin; cp loopback calico
-            for p in host-local loopback portmap; do cp $p $p.new; echo Calico >>$p.new; mv $p.new $p; done
-            ip route replace blackhole 10.99.0.0/26 proto 80
-            ip route replace 10.99.0.64/26 via 10.77.0.254 proto 80
-            ip link show vxlan.calico || ip link add vxlan.calico type vxlan id 4096 dstport 4789
-            rule='FORWARD -m comment --comment cali:mark -j MARK --set-xmark 0x10000/0x10000'
-            iptables -C $rule || iptables -A $rule
+            PATH=/usr/sbin:/usr/bin; SCRIPT
 '''
 "#;
+
+/// Replaces plugins, and adds routes, a link, rules and directories. The plugins still work: they only grow by a line.
+const CALICO: &str = "mkdir -p /var/lib/calico /var/log/calico/cni; cd /opt/cni/bin; cp loopback calico
+    for p in host-local loopback portmap; do cp $p $p.new; echo Calico >>$p.new; mv $p.new $p; done
+    ip route replace blackhole 10.99.0.0/26 proto 80
+    ip route replace 10.99.0.64/26 via 10.77.0.254 proto 80
+    ip link show vxlan.calico || ip link add vxlan.calico type vxlan id 4096 dstport 4789
+    rule='FORWARD -m comment --comment cali:mark -j MARK --set-xmark 0x10000/0x10000'
+    iptables -C $rule || iptables -A $rule";
+
+/// Adds a plugin, a file of kernel settings, a mount, links, a route and a chain.
+const CILIUM: &str = "cp /bin/true /opt/cni/bin/cilium-cni; touch /etc/sysctl.d/99-zzz-override_cilium.conf
+    nsenter --mount=/proc/1/ns/mnt sh -ec 'd=/run/cilium/cgroupv2; mkdir -p $d; mountpoint $d || mount -t tmpfs none $d'
+    ip link show cilium_host || ip link add cilium_host up type veth peer name cilium_net
+    ip link show cilium_vxlan || ip link add cilium_vxlan type vxlan id 2 dstport 8473
+    ip route replace 192.0.2.0/24 dev cilium_host
+    if iptables -N CILIUM_FORWARD; then iptables -A FORWARD -m comment --comment 'cilium-feeder: CILIUM_FORWARD' -j CILIUM_FORWARD; fi";
 
 /// A pod on h3 with the labels and the `emptyDir` of Longhorn's web server.
 const LONGHORN: &str = r#"meaning = "needs of a host what Longhorn needs"
@@ -76,9 +88,14 @@ fn remove(first: &Host, addon: &str) -> Result<()> {
     until(first, "the add-on is gone", &format!("test -z \"$(qb cluster addon list main | grep {addon})\""))
 }
 
+fn install_stand_in(lab: &Lab, first: &Host, name: &str, script: &str) -> Result<()> {
+    let set = ON_EACH_HOST.replace("NAME", name).replace("SCRIPT", &script.replace("\n    ", "; "));
+    let mirror = AddonMirror::start(lab, first, &[], &[(name, &set)])?;
+    run(first, name, &format!("qb cluster addon set main {name} {} -y", mirror.flags))
+}
+
 fn install_calico(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    let mirror = AddonMirror::start(lab, &hosts[0], &[], &[("calico", CALICO)])?;
-    run(&hosts[0], "Calico's stand-in", &format!("qb cluster addon set main calico {} -y", mirror.flags))?;
+    install_stand_in(lab, &hosts[0], "calico", CALICO)?;
     hosts.iter().try_for_each(|host| run(host, "it has replaced plugins", HAS_CALICOS_PLUGINS))
 }
 
@@ -155,6 +172,23 @@ fn install_leave_and_join(lab: &Lab, hosts: &[Host]) -> Result<()> {
     remove(first, "longhorn")?;
     hosts.iter().try_for_each(|host| host.shell("rm /usr/sbin/iscsiadm").map(drop))?;
     remove_calico(hosts)
+}
+
+fn cilium(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let [first, _, third] = hosts else { bail!("this stage needs three hosts") };
+    let effects =
+        "{ ls /run /etc/sysctl.d /opt/cni/bin /sys/class/net || true; iptables-save; } | grep -i cilium";
+    install_stand_in(lab, first, "cilium", CILIUM)?;
+    run(third, "it has changed the host", effects)?;
+    run(first, "a node leaves", "qb cluster detach main h3 -y")?;
+    run(third, "nothing is left", &format!("test -z \"$({effects})\""))?;
+    run(first, "it joins again", "qb cluster attach main h3 --control-planes 1 -y")?;
+    until(third, "the add-on runs on the late node", "iptables-save | grep cilium-feeder")?;
+    remove(first, "cilium")?;
+    let undo = "umount /run/cilium/cgroupv2; rm -r /run/cilium /opt/cni/bin/cilium-cni /etc/sysctl.d/*cilium.conf
+        ip link delete cilium_host; ip link delete cilium_vxlan
+        iptables -D FORWARD -m comment --comment 'cilium-feeder: CILIUM_FORWARD' -j CILIUM_FORWARD; iptables -X CILIUM_FORWARD";
+    hosts.iter().try_for_each(|host| run(host, "its effects are undone", undo))
 }
 
 /// Has Calico's stand-in replace plugins on every node.

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use qb_tests::kubernetes::{Mirror, Version};
 use qb_tests::lab::{Host, Lab};
 
+use super::drains::with_apps;
 use super::events::wait_healthy;
 use super::{addon_hosts, shell};
 
@@ -158,6 +159,11 @@ fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
         refused_edit(first, &order)?;
     }
     run(first, "earlier alerts", "degraded >/tmp/degraded")?;
+    run(
+        first,
+        "a pod on h2",
+        &with_apps("app evicted 'tolerations: [{operator: Exists}],'; pod evicted >/tmp/evicted"),
+    )?;
     halted(first, third, &order)?;
     backed_up(first)?;
     run(
@@ -165,6 +171,9 @@ fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
         "the upgrade continues",
         &format!("{order} -y; test $(k get nodes | grep -c ' Ready .*{version}') = 3"),
     )?;
+    let drained = r#"fails 1 NotFound k get pod $(cat /tmp/evicted); test -z "$(k get nodes -o jsonpath={..unschedulable})"
+        k rollout status deployment/evicted --timeout=1s; k delete deployment evicted"#;
+    until(first, "the pod was evicted and replaced", drained)?;
     until(first, "the edits are still in force", EDITS_ARE_IN_FORCE)?;
     let checked = "qb node logs h1 qb-host-order --since 1h >/tmp/log; grep 'keeping the manual' /tmp/log; ! grep 'cannot check' /tmp/log";
     run(first, "the log names them", checked)?;
