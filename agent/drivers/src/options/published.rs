@@ -89,8 +89,7 @@ impl Published {
         let is_unsigned = |name: &&str| match signed {
             None => self.options.contains_key(*name),
             Some(signed) => {
-                *name == ENCRYPT
-                    && self.write_key > 0
+                matches!((*name, self.write_key), (ENCRYPT, 1..) | (KEY, 2..))
                     && Self::wanted_key(signed) == 0
                     && !was_signed(ENCRYPT)
             }
@@ -208,7 +207,7 @@ mod tests {
         let restored = published("audit-log=on encrypt-secrets=on secrets-key=2", 2, 2);
         assert_eq!(restored.unsigned(None, |_| false), ["audit-log", ENCRYPT, KEY]);
         let cases: [(&str, u32, &[&str]); 3] = [
-            ("kubelet.maxPods=50", 2, &[ENCRYPT]),
+            ("kubelet.maxPods=50", 2, &[ENCRYPT, KEY]),
             ("encrypt-secrets=on secrets-key=2", 2, &[]),
             ("encrypt-secrets=off", 0, &[]),
         ];
