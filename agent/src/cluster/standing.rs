@@ -34,6 +34,7 @@ enum Part {
         held: Vec<String>,
     },
     Revocation(Citation),
+    PresentAddresses(Name, Vec<String>),
     Members {
         cluster: Name,
         addresses: BTreeMap<u16, String>,
@@ -73,6 +74,7 @@ impl Part {
                 }
             }
             Self::Revocation(cites) => StandingUpdate::Revocation(cited(state, cites)?),
+            Self::PresentAddresses(name, all) => StandingUpdate::PresentAddresses(name.clone(), all.clone()),
             Self::Members { cluster, addresses, order } => StandingUpdate::Members {
                 cluster: cluster.clone(),
                 addresses: addresses.clone(),
@@ -112,6 +114,10 @@ fn wanted(state: &SiteState, me: &NodeId) -> (Scope, Vec<Part>) {
         let joined = state.members(name).filter(|member| member.phase.serves());
         let addresses = joined.filter_map(|member| member.slot.zip(member.address.clone())).collect();
         parts.push(Part::Members { cluster: name.clone(), addresses, order });
+        if state.feature_level() >= 3 && prepared.is_some_and(NodePhase::serves) {
+            let all = state.members(name).filter_map(|member| member.address.clone()).collect();
+            parts.push(Part::PresentAddresses(name.clone(), all));
+        }
         parts.extend(
             [ObjectId::options(name)].into_iter().chain(of_cluster).filter_map(|id| Part::object(state, id)),
         );
