@@ -106,6 +106,7 @@ FAULTS = {
     "any-healing-policy": ("rules", "site::assignment::history::tests", 0),
     "heal-control-plane": ("rules", "site::assignment::history::tests", 0),
     "any-member-address": ("rules", "site::assignment::history::tests", 0),
+    "unsigned-member-address": ("rules", "site::assignment::history::tests", 0),
     # Who may use which route
     "routes-any-role": ("portal", "access::", 0),
     "routes-any-key": ("portal", "access::", 0),
