@@ -102,6 +102,8 @@ pub mod kind {
     pub const ADDON_REMOVAL: u8 = 60;
     /// Ask a control plane node what drains would meet: [`qb_exec::DrainPreview`], answered by lines of a plan.
     pub const DRAIN_PLAN: u8 = 65;
+    /// Get a member's signature of its own address.
+    pub const ADDRESS: u8 = 66;
     /// Get the list of a bundle's chunks that a node has (control lane), or the bytes of a chunk (lane
     /// `/qb/blob/1`): [`super::BlobRequest`], answered by [`super::BlobAnswer`].
     pub const BLOB: u8 = 100;

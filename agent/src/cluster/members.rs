@@ -5,26 +5,33 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_exec::Peers;
+use futures::future::join_all;
+use qb_exec::{Peers, RemoteExec, StandingUpdate};
 use qb_model::NodeId;
 use qb_model::action::NodeRole;
 use qb_model::assignment::Member;
 use qb_model::basics::driver::capabilities;
 use qb_model::state::{Cluster, NodePhase, SiteState};
+use qb_model::statement::Observation;
 
 use super::balancer::{ApiServers, Backends};
+use super::grounds::{cited, of_trust};
 use crate::context::node::Node;
+use crate::messages::kind;
 
 /// Port of an API server.
 const API_PORT: u16 = 6443;
 /// Pause before the list is sent again to an executor that did not accept it.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How long a member may take to send its signature. The routes to the others wait meanwhile.
+const SIGNATURE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Sends the members for as long as the agent runs.
 pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
     let Some(exec) = node.exec.get() else { return };
     let (mut state, mut link) = (node.state.clone(), exec.link());
     let mut sent: Option<(Peers, bool)> = None;
+    let mut unsigned = Vec::new();
     loop {
         let site = node.site();
         let backends = backends(&site, &node.id());
@@ -38,6 +45,15 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
         let now = peers(&site, &node.id()).map(|peers| (peers, serves));
         let mut retry = false;
         if sent != now {
+            if let (Some((peers, _)), Some(exec)) =
+                (&now, exec.remote().filter(|_| site.feature_level() >= 3))
+            {
+                let before =
+                    std::mem::replace(&mut unsigned, send_signatures(&node, &site, exec, peers).await);
+                for why in unsigned.iter().filter(|why| !before.contains(*why)) {
+                    tracing::warn!(cluster = %peers.cluster, "{why}");
+                }
+            }
             retry = match &now {
                 Some((peers, _)) => match exec.peers(peers.clone()).await {
                     Ok(()) => false,
@@ -48,9 +64,8 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
                 },
                 None => false,
             };
-            if !retry {
-                sent = now;
-            }
+            // A refused list may have been applied in part.
+            sent = now.filter(|_| !retry);
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
@@ -63,6 +78,43 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
             () = node.cancel.cancelled() => return,
         }
     }
+}
+
+/// This node's signature of its own address, for the executors of other members.
+pub fn sign_address(node: &Node) -> String {
+    Observation::address(&node.config.address.to_string()).sign(node.enrolment.site, &node.identity.key)
+}
+
+/// Asks members for the signatures that the executor lacks, and passes them on. Returns a sentence for each failure.
+async fn send_signatures(node: &Node, state: &SiteState, exec: &RemoteExec, peers: &Peers) -> Vec<String> {
+    // An executor that fails here either needs no signatures or refuses the list as well, which is retried.
+    let unsigned = exec.unsigned_peers(peers.clone()).await.unwrap_or_default();
+    let members = Vec::from_iter(peers.members.iter().filter(|member| unsigned.contains(&member.node)));
+    let requests = Vec::from_iter(
+        members
+            .iter()
+            .map(|member| node.request::<(), String>(member.node, kind::ADDRESS, &(), SIGNATURE_DEADLINE)),
+    );
+    let (signatures, mut failures) = (join_all(requests).await, Vec::new());
+    for (member, signature) in members.into_iter().zip(signatures) {
+        let order = state.node(&member.node).and_then(|record| cited(state, &record.phase.cites()?));
+        let sent = match (signature, order) {
+            (Ok(signature), Some(order)) => {
+                let (cluster, address) = (peers.cluster.clone(), member.address.clone());
+                let update = StandingUpdate::SignedAddress { cluster, address, signature, order };
+                exec.record_standing(of_trust(state), vec![update]).await.map_err(|e| e.to_string())
+            }
+            (Err(error), _) => Err(error.to_string()),
+            (_, None) => Err("the intent that attached it is missing from this node's state".to_owned()),
+        };
+        if let Err(why) = sent {
+            failures.push(format!(
+                "the pods of {} are unreachable until its agent has signed its address: {why}",
+                member.host
+            ));
+        }
+    }
+    failures
 }
 
 /// The cluster of a node, if its driver is kubeadm.

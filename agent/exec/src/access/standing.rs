@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use qb_model::action::Action;
+use qb_model::action::{Action, Placement};
 use qb_model::assignment::Citation;
 use qb_model::assignment::history::{HistoryError, Owner};
 use qb_model::envelope::Envelope;
 use qb_model::fields::ObjectId;
-use qb_model::ids::Name;
+use qb_model::ids::{Name, NodeId};
 use qb_model::key::{KeyId, verify_kind};
+use qb_model::statement::Observation;
 use qb_model::trust::TrustState;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,19 @@ pub enum StandingUpdate {
         addresses: BTreeMap<u16, String>,
         /// The newest intent that attaches, detaches or resets one of them.
         order: Option<CitedIntent>,
+    },
+    /// The addresses of all members, once this node has joined and every agent of the site can sign its own.
+    PresentAddresses(Name, Vec<String>),
+    /// The address of a member that came or moved later.
+    SignedAddress {
+        /// The cluster.
+        cluster: Name,
+        /// The IP address.
+        address: String,
+        /// The member's signature of [`Observation::address`].
+        signature: String,
+        /// The intent that attached, detaches or restores that member.
+        order: CitedIntent,
     },
 }
 
@@ -96,6 +110,28 @@ impl Exec {
                     })
                 })
             }
+            StandingUpdate::PresentAddresses(cluster, addresses) => {
+                let healing = self.0.with_history(Owner::Machine, trust, |history| Ok(history.healing()))?;
+                self.0.with_history(Owner::Cluster(cluster), trust, |history| {
+                    history.allow_present(addresses, healing);
+                    Ok(())
+                })
+            }
+            StandingUpdate::SignedAddress { cluster, address, signature, order } => {
+                let (_, action) = order.open(self, trust)?;
+                // The agent has this node's key, so that one proves nothing.
+                Observation::address(address)
+                    .signer(trust.site(), signature)
+                    .filter(|signer| self.node().is_some_and(|own| own != *signer))
+                    .filter(|signer| changes_members(&action, cluster) && covers(&action, signer))
+                    .ok_or_else(|| {
+                        format!("the address {address} is not signed by another member of {cluster}")
+                    })?;
+                self.0.with_history(Owner::Cluster(cluster), trust, |history| {
+                    history.allow_signed(address);
+                    Ok(())
+                })
+            }
             StandingUpdate::Members { cluster, addresses, order } => {
                 let order = order.as_ref().map(|intent| intent.open(self, trust)).transpose()?;
                 let order = order
@@ -141,6 +177,20 @@ fn changes_members(action: &Action, of: &Name) -> bool {
         Action::ClusterAttach { cluster, .. }
         | Action::ClusterDetach { cluster, .. }
         | Action::ClusterRestore { cluster, .. } => cluster == of,
+        _ => false,
+    }
+}
+
+/// Whether an order about members names this node, or leaves the choice of nodes to the leader.
+fn covers(action: &Action, member: &NodeId) -> bool {
+    match action.base() {
+        Action::ClusterAttach { placement: Placement::Auto { .. }, .. } => true,
+        Action::ClusterAttach { placement: Placement::Explicit { nodes }, .. } => {
+            nodes.iter().any(|placed| placed.node == *member)
+        }
+        Action::ClusterAttach { placement: Placement::Named { nodes, .. }, .. }
+        | Action::ClusterDetach { nodes, .. } => nodes.contains(member),
+        Action::ClusterRestore { node, others, .. } => node == member || others.contains(member),
         _ => false,
     }
 }

@@ -71,14 +71,15 @@ impl Inner {
         Ok(result)
     }
 
-    /// Replaces the addresses that the agent reports with the recorded ones. Returns whether any of them differed.
+    /// Replaces the addresses that the agent reports with the recorded ones, and leaves out members whose address lacks
+    /// a required signature. Returns whether it changed anything.
     pub(crate) fn correct_addresses(
         &self,
         cluster: &Name,
-        members: &mut [NetworkMember],
+        members: &mut Vec<NetworkMember>,
     ) -> Result<bool, String> {
         let (history, mut differed) = (self.history(Owner::Cluster(cluster))?, false);
-        for member in members {
+        for member in members.iter_mut() {
             if let Some(recorded) =
                 history.address(member.slot).filter(|recorded| **recorded != member.address)
             {
@@ -86,7 +87,9 @@ impl Inner {
                 differed = true;
             }
         }
-        Ok(differed)
+        let reported = members.len();
+        members.retain(|member| history.allows(&member.address));
+        Ok(differed || members.len() < reported)
     }
 }
 

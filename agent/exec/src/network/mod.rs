@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use qb_drivers::host_step::NetworkMember;
 use qb_model::assignment::Member;
-use qb_model::ids::Name;
+use qb_model::assignment::history::Owner;
+use qb_model::ids::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::exec::{Exec, Inner, NodeError};
@@ -53,7 +54,7 @@ impl Exec {
     ///
     /// # Errors
     /// There are too many members, one has no IP address, or two have the same slot. Also if an address differs from
-    /// the recorded one: that member keeps its address then, and the others are updated.
+    /// the recorded one or lacks a signature: that member keeps its address or gets no route, and the others are updated.
     pub fn peers(&self, peers: &Peers) -> Result<(), String> {
         if peers.members.len() > MEMBERS {
             return Err(format!(
@@ -92,11 +93,18 @@ impl Exec {
         }
         if differed {
             return Err(
-                "a member's address has changed: give it back, or detach the node and attach it again"
+                "a member's address has changed or is not signed yet: check its agent, give the address back, or detach the node and attach it again"
                     .to_owned(),
             );
         }
         Ok(())
+    }
+
+    /// The other members that get no route until they have signed their address.
+    pub(crate) fn unsigned_peers(&self, peers: &Peers) -> Result<Vec<NodeId>, String> {
+        let (history, me) = (self.0.history(Owner::Cluster(&peers.cluster))?, self.node());
+        let unsigned = peers.members.iter().filter(|m| Some(m.node) != me && !history.allows(&m.address));
+        Ok(unsigned.map(|member| member.node).collect())
     }
 
     /// Restores the pod networks of all clusters on this machine: a reboot removes them from the kernel.

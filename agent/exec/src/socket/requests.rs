@@ -17,7 +17,7 @@ use std::time::Duration;
 use qb_backup::Description;
 use qb_model::audit_log::AuditLogHead;
 use qb_model::board::{MaintenanceProgress, Measure, Upkeep};
-use qb_model::ids::{Millis, Name, Version};
+use qb_model::ids::{Millis, Name, NodeId, Version};
 use qb_model::inspection::{ServiceLog, Workloads};
 use qb_model::preflight::survey::Privileged;
 use qb_model::question::Reply;
@@ -253,6 +253,9 @@ requests! {
     /// Records standing orders, revocations and members, so that older ones are refused from now on.
     Standing(grounds: TrustGrounds, updates: Vec<StandingUpdate>), pub fn record_standing, SILENCE
         => call.verify(move |exec| exec.record_standing(&grounds, &updates)).await?;
+    /// The members that get no route until they have signed their address.
+    UnsignedPeers(peers: Peers) -> UnsignedPeers(Vec<NodeId>), pub fn unsigned_peers, ANSWER_LIMIT
+        => exec.unsigned_peers(&peers).map_err(refused)?;
 }
 
 #[cfg(test)]

@@ -152,6 +152,8 @@ pub(crate) enum Response {
     MissingNodes(std::collections::BTreeMap<String, String>),
     /// What was observed after a setting was applied.
     Observed(String),
+    /// Members whose addresses lack a signature.
+    UnsignedPeers(Vec<NodeId>),
 }
 
 /// What an executor reports about itself.

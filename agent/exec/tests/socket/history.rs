@@ -1,13 +1,14 @@
 //! Intents that are validly signed, and that the executor knows to be outdated.
 
 use qb_exec::{
-    BindingsRequest, CitedIntent, LabelsRequest, Order, RemoteError, StandingUpdate, TrustGrounds,
+    BindingsRequest, CitedIntent, LabelsRequest, Order, Peers, RemoteError, StandingUpdate, TrustGrounds,
 };
 use qb_model::action::{Action, NodeRole, RevokeMode};
 use qb_model::assignment::Stage;
 use qb_model::dsse::Signer as _;
 use qb_model::fields;
 use qb_model::ids::SealKey;
+use qb_model::statement::Observation;
 use serde_json::{Value, json};
 
 use crate::orders::carry_out;
@@ -173,4 +174,40 @@ async fn a_revoked_node_gets_no_join_secret() {
     );
     record(&program, &site, StandingUpdate::Revocation(site.cited(1, 20, revoke))).await.unwrap();
     assert_fails(program.remote.mint_join(site.mint(seal)).await, "the node was revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_address_needs_the_signature_of_another_member() {
+    let site = Signed::new(179, 1);
+    let (temp, program, _) = prepared(&site, 1).await;
+    // This file marks a cluster as having a pod network. Without helpers, nothing is set up.
+    std::fs::write(temp.path().join("exec/clusters/blue/network.json"), "{}").unwrap();
+    let order = site.assignment(1, Stage::Join, 2);
+    let (envelope, at) = site.grounds(Stage::Join).order;
+    let attach = CitedIntent { envelope, cites: order.cites, at };
+    let peers = Peers { cluster: order.cluster, members: order.members };
+    let (own, new) = ("127.0.179.1", "127.0.179.2");
+    program.remote.peers(peers.clone()).await.unwrap();
+    for address in [own, new] {
+        let present = StandingUpdate::PresentAddresses(peers.cluster.clone(), vec![address.to_owned()]);
+        record(&program, &site, present).await.unwrap();
+    }
+    let signed = |n: u8, address: &str, order: &CitedIntent| StandingUpdate::SignedAddress {
+        cluster: peers.cluster.clone(),
+        address: new.to_owned(),
+        signature: Observation::address(address).sign(site.id(), &key(100 + n)),
+        order: order.clone(),
+    };
+    let other =
+        site.cited(1, 20, Action::ClusterDetach { cluster: "red".parse().unwrap(), nodes: vec![node(3)] });
+    // By this node, by a stranger, by a member of another cluster, and for another address.
+    for forged in
+        [signed(1, new, &attach), signed(3, new, &attach), signed(3, new, &other), signed(2, own, &attach)]
+    {
+        assert_fails(record(&program, &site, forged).await, "not signed by another member");
+    }
+    assert_eq!(program.remote.unsigned_peers(peers.clone()).await.unwrap(), [node(2)]);
+    assert_fails(program.remote.peers(peers.clone()).await, "not signed yet");
+    record(&program, &site, signed(2, new, &attach)).await.unwrap();
+    program.remote.peers(peers).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Observations that a node signs, because an administrator may build on them what they sign.
+//! Observations that a node signs, because administrators or executors rely on them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -30,6 +30,11 @@ impl Observation {
     /// The manifest of a bundle that a node has built from its own downloads.
     pub fn manifest(text: &str) -> Self {
         Self(Digest(Sha256::new_with_prefix("qb/built/1\0").chain_update(text).finalize().into()))
+    }
+
+    /// The node's own IP address, to which other members route the traffic for its pods.
+    pub fn address(address: &str) -> Self {
+        Self(Digest(Sha256::new_with_prefix("qb/address/1\0").chain_update(address).finalize().into()))
     }
 
     /// Signs it with a node's key, and returns the signed report as base64.

@@ -163,6 +163,11 @@ pub struct History {
     addresses: BTreeMap<u16, String>,
     /// The policy for healing under which they were recorded.
     addresses_under: Option<Digest>,
+    /// The addresses to which pods' traffic may be routed. None allows all: below feature level 3, members may be too
+    /// old to sign theirs.
+    allowed: Option<BTreeSet<String>>,
+    /// The policy for healing under which unsigned addresses were last offered.
+    allowed_under: Option<(Digest, bool)>,
 }
 
 impl History {
@@ -311,6 +316,32 @@ impl History {
         for (slot, address) in addresses {
             self.addresses.entry(*slot).or_insert_with(|| address.clone());
         }
+    }
+
+    /// Allows the addresses of the present members without signatures, and requires one for any other from now on. Later
+    /// calls count only if `healing` may have attached a member, which no intent names.
+    pub fn allow_present(&mut self, addresses: &[String], healing: Option<(Digest, bool)>) {
+        let counts =
+            self.allowed.is_none() || healing != self.allowed_under || matches!(healing, Some((_, true)));
+        #[cfg(mutant)]
+        let counts = counts || crate::mutant::planted("unsigned-member-address");
+        if counts {
+            let allowed = self.allowed.get_or_insert_with(|| self.addresses.values().cloned().collect());
+            allowed.extend(addresses.iter().cloned());
+            self.allowed_under = healing;
+        }
+    }
+
+    /// Allows an address whose signature by a member was verified.
+    pub fn allow_signed(&mut self, address: &str) {
+        if let Some(allowed) = &mut self.allowed {
+            allowed.insert(address.to_owned());
+        }
+    }
+
+    /// Whether pods' traffic may be routed to this address.
+    pub fn allows(&self, address: &str) -> bool {
+        self.allowed.as_ref().is_none_or(|allowed| allowed.contains(address))
     }
 
     /// The recorded address of the member in a slot.

@@ -159,3 +159,15 @@ fn an_address_changes_only_with_a_new_order_about_the_members() {
         assert_eq!(history.address(1).unwrap(), expected);
     }
 }
+
+#[test]
+fn an_unsigned_address_is_allowed_only_at_first_and_for_healing() {
+    let mut history = History::default();
+    assert!(history.allows("b"));
+    let (on, off) = (Some((at(7).digest, true)), Some((at(8).digest, false)));
+    let offers = [("a", None), ("b", None), ("c", on), ("d", on), ("e", off), ("f", off)];
+    for (address, policy) in offers {
+        history.allow_present(&[address.to_owned()], policy);
+    }
+    assert_eq!(offers.map(|(address, _)| history.allows(address)), [true, false, true, true, true, false]);
+}
