@@ -46,7 +46,8 @@ const KUBELET_CHECKS: u32 = 4;
 const KUBELET_PORT: u16 = 10248;
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// The remedy after the old manifests were put back. Its wording is fixed: executors of other releases compare it.
-pub(super) const PUT_BACK: &str = "the previous options were restored; correct them with `qb cluster set`";
+pub(super) const PUT_BACK: &str =
+    "the options of before are in force again; correct them with `qb cluster set`";
 
 /// A file that is to change.
 pub(super) struct Change {
