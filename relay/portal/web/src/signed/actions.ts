@@ -229,6 +229,7 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'cluster-upgrade-halted': { warning: 1, critical: null, unit: "upgrades of Kubernetes that failed on a node" },
   'stray-manifest': { warning: 1, critical: null, unit: "extra files that define a pod of the control plane" },
   'setting-not-applied': { warning: 1, critical: null, unit: "settings that the node cannot apply" },
+  'options-not-signed': { warning: 1, critical: null, unit: "clusters with options that nobody signed in this site" },
 };
 
 export const templates = (words: Words) => ({
