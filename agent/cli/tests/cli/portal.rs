@@ -16,7 +16,7 @@ use qb_model::action::Action;
 use qb_model::document::{Document as _, Login};
 use qb_model::dsse::{SecretKey, Signer as _};
 use qb_model::envelope::Envelope;
-use qb_model::intent::{Anchor, Intent};
+use qb_model::intent::{Anchor, Expect, Intent};
 use qb_model::standing::Schedule;
 use qb_model::{Digest, Millis, Nonce, SiteId};
 use qb_portal::view::IntentView;
@@ -182,7 +182,8 @@ fn a_whole_set_that_repeats_a_held_value_is_not_signed() {
     web.lab.ok(&format!("admin revoke-key mira {key} --compromised -y --confirm mira"));
     let sign = |daily| {
         let action = Action::BackupSchedule(Schedule { daily, hourly: 5, ..Schedule::default() });
-        web.sign(web.site(), &Intent { action, ..web.intent() }.to_payload())
+        let expect = vec![Expect::Trust { hash: web.site().0 }];
+        web.sign(web.site(), &Intent { action, expect, ..web.intent() }.to_payload())
     };
     let (_, refused) = sign(1);
     assert!(refused.contains("daily, which a compromised key set"), "{refused}");
