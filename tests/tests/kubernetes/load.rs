@@ -15,7 +15,8 @@ const PORT: u16 = 30_080;
 /// Time from one request to the next.
 const PACE: Duration = Duration::from_millis(50);
 
-/// Two replicas on workers, as Kubernetes' manual has them: with a budget, a probe, and a moment to finish requests.
+/// Two replicas on workers, as Kubernetes' manual has them: with a budget, a probe, and time to finish requests.
+/// On two busy cores, a node can still send requests to a pod six seconds after its eviction.
 pub(super) const SHOP: &str = r#"k apply -f - <<END
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2, selector: {matchLabels: {app: web}},
   template: {metadata: {labels: {app: web}}, spec: {volumes: [{name: www, emptyDir: {}}],
@@ -23,7 +24,7 @@ pub(super) const SHOP: &str = r#"k apply -f - <<END
       {key: kubernetes.io/hostname, operator: NotIn, values: [h1]}]}]}}},
     containers: [{name: web, image: "$(image)", volumeMounts: [{name: www, mountPath: /www}],
       readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1},
-      command: [sh, -c, "echo served >/www/index.html; trap 'busybox sleep 5; exit' TERM; busybox httpd -f -p 8080 -h /www & wait"]}]}}}}
+      command: [sh, -c, "echo served >/www/index.html; trap 'busybox sleep 15; exit' TERM; busybox httpd -f -p 8080 -h /www & wait"]}]}}}}
 END
 k create service nodeport web --tcp=8080:8080 --node-port=30080
 k create pdb web --selector=app=web --min-available=1; k rollout status deployment/web --timeout=200s"#;
