@@ -35,6 +35,7 @@ mod ready;
 mod restart;
 mod rolling;
 mod shell;
+mod signed_addresses;
 mod signed_options;
 mod slow;
 mod unfit;

@@ -4,12 +4,16 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 
-use super::{addon_hosts, addon_manifests, by_hand, drain_choices, drain_plans, members, signed_options};
+use super::{
+    addon_hosts, addon_manifests, by_hand, drain_choices, drain_plans, members, signed_addresses,
+    signed_options,
+};
 
 #[test]
 fn each_stage_leaves_the_cluster_as_it_was() -> Result<()> {
-    // The upgrade comes last, since it cannot be undone.
+    // The first stage needs a site below feature level 3. The upgrade comes last, since it cannot be undone.
     let stages = [
+        signed_addresses::STAGES,
         addon_manifests::STAGES,
         drain_plans::STAGES,
         drain_choices::STAGES,
