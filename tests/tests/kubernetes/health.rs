@@ -94,6 +94,9 @@ fn story(hosts: &[Host]) -> Result<()> {
         .iter()
         .filter(|fault| inject(hosts, fault).inspect_err(|e| eprintln!("{:>26}: {e:#}", fault.0)).is_err());
     let missed: Vec<_> = missed.map(|fault| fault.0).collect();
+    // On a kept cluster, this pod would block the drains of later tests.
+    hosts[0]
+        .shell(&format!("{TOOLS}k delete --ignore-not-found --now pod/far $(seq -f configmap/big-%g 25)"))?;
     ensure!(missed.is_empty(), "not told rightly: {missed:?}");
     Ok(())
 }

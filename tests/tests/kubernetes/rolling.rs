@@ -256,6 +256,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         stage(&site).inspect_err(|e| eprintln!("{name} FAILED: {e:#}")).is_err().then(|| name.to_string())
     };
     let failed: Vec<String> = qb_tests::stages::chosen(&STAGES)?.into_iter().filter_map(run_stage).collect();
+    run(first, "the Service is deleted", "k delete --ignore-not-found deployment/web service/web pdb/web")?;
     ensure!(failed.is_empty(), "these stages failed: {failed:?}");
     Ok(())
 }
