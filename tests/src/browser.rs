@@ -258,7 +258,7 @@ impl Browser {
         self.go(url)?;
         self.click(SOON, "button", "Make a key for this browser")?;
         self.shows(SOON, "not added yet")?;
-        let shown = self.find(SOON, "code", "qb admin add-key")?;
+        let shown = self.find(SOON, "code", " admin add-key ")?;
         let command = self.text_of(&shown)?;
         let print = self.find(SOON, ".words6", "")?;
         let print = self.text_of(&print)?;

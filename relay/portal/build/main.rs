@@ -60,8 +60,8 @@ fn table(dist: &Path) -> io::Result<String> {
     let mut table = String::from("&[\n");
     let mut bytes = 0;
     for path in files {
-        // The library for charts comes only when one is shown.
-        if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("chart.")) {
+        // Charts, forms and some pages are loaded only when they are shown.
+        if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("lazy.")) {
             bytes += fs::metadata(&path)?.len();
         }
         let name = path.strip_prefix(dist).map_err(io::Error::other)?;

@@ -46,9 +46,9 @@ pub fn has_pages() -> bool {
     index().is_some()
 }
 
-/// Bytes of the files that a first visit loads, as stored: all but the library for charts.
+/// Bytes of the files that a first visit loads, as stored: all but the scripts that are loaded on demand.
 pub fn stored_bytes() -> usize {
-    FILES.iter().filter(|(name, _)| !name.starts_with("assets/chart.")).map(|(_, bytes)| bytes.len()).sum()
+    FILES.iter().filter(|(name, _)| !name.starts_with("assets/lazy.")).map(|(_, bytes)| bytes.len()).sum()
 }
 
 /// Paths of all files as browsers request them, sorted.

@@ -56,7 +56,7 @@ fn in_a_browser(f: &mut Fixture) -> Result<()> {
         let is_refused = eventually(SOON, "the page has verified the site", || {
             let text = f.browser.text()?;
             let is_refused = text.contains("answers do not verify");
-            ensure!(is_refused || text.contains("qb heal set"), "{text}");
+            ensure!(is_refused || text.contains("qb --site lyon heal set"), "{text}");
             Ok(is_refused)
         })?;
         if is_refused {

@@ -101,5 +101,5 @@ fn in_a_browser(f: &mut Fixture) -> Result<()> {
     sign(f, "Sign and resume", ("/healing/paused", json!(false)))?;
     f.browser.click(SOON, "button", "Edit healing policy")?;
     f.browser.shows(SOON, "A browser key may not sign this")?;
-    f.browser.shows(SOON, "qb heal set --budget 1 --cordon-after 1h --replace-after 30m")
+    f.browser.shows(SOON, "qb --site lyon heal set --budget 1 --cordon-after 1h --replace-after 30m")
 }

@@ -1,9 +1,10 @@
 // Builds the portal into ../dist: one page, and assets whose names hold their hash. Script and style
 // are stored compressed: `NAME.gz` is served as `NAME` with `Content-Encoding: gzip`.
-// `--watch` builds again on every change. Fails when the whole is over its budget.
+// `--watch` builds again on every change. Fails when a first visit is over its budget.
 import { build, context } from 'esbuild';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { basename } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
@@ -25,6 +26,23 @@ function hashed(name, ext, bytes, compress = false) {
   return file;
 }
 
+/** Writes the scripts. Those that only `import()` reaches are named `lazy`, and are not part of a first visit. */
+function scripts({ metafile, outputFiles }) {
+  const { outputs } = metafile;
+  const main = Object.keys(outputs).find((path) => outputs[path].entryPoint?.endsWith('main.tsx'));
+  const eager = new Set([main]);
+  for (const path of eager) for (const used of outputs[path].imports) if (used.kind !== 'dynamic-import') eager.add(used.path);
+  const files = new Map();
+  const fileOf = (path) => {
+    if (files.has(path)) return files.get(path);
+    let { text } = outputFiles.find((file) => basename(file.path) === basename(path));
+    for (const used of outputs[path].imports) text = text.replaceAll(basename(used.path), fileOf(used.path));
+    files.set(path, hashed(eager.has(path) ? 'app' : 'lazy', 'js', Buffer.from(text), true));
+    return files.get(path);
+  };
+  return { js: fileOf(main), preloads: [...eager].slice(1).map((path) => `<link rel="modulepreload" href="/assets/${fileOf(path)}">`).join('') };
+}
+
 async function write(result) {
   // The folder itself is in the tree, so that cargo can watch it.
   rmSync(`${dist}/assets`, { recursive: true, force: true });
@@ -35,16 +53,12 @@ async function write(result) {
   const sheet = readFileSync(`${root}node_modules/uplot/dist/uPlot.min.css`, 'utf8') + readFileSync(`${root}src/app.css`, 'utf8').replace('{{inter}}', inter).replace('{{mono}}', mono);
   const minified = await build({ stdin: { contents: sheet, loader: 'css' }, minify: true, write: false, external: ['*.woff2'], bundle: true });
   const css = hashed('app', 'css', minified.outputFiles[0].contents, true);
-  // The library for charts is loaded by the one page that draws with it, and is no part of a first visit.
-  const library = await build({ ...options, entryPoints: ['uplot'], absWorkingDir: root, external: [] });
-  const chart = hashed('chart', 'js', library.outputFiles[0].contents, true);
-  const js = hashed('app', 'js', Buffer.from(result.outputFiles[0].text.replace('import("uplot")', `import("./${chart}")`)), true);
-  const names = { inter, mono, icon, css, js };
+  const names = { inter, mono, icon, css, ...scripts(result) };
   const page = readFileSync(`${root}src/index.html`, 'utf8').replace(/\{\{(\w+)\}\}/g, (_, n) => names[n]).replace(/\n\s+/g, '\n');
   writeFileSync(`${dist}/index.html`, page);
   const files = ['index.html', ...readdirSync(`${dist}/assets`).map((f) => `assets/${f}`)];
   const sizes = files.map((f) => [f, statSync(`${dist}/${f}`).size]);
-  const total = sizes.filter(([f]) => !f.includes(chart)).reduce((sum, [, size]) => sum + size, 0);
+  const total = sizes.filter(([f]) => !f.startsWith('assets/lazy.')).reduce((sum, [, size]) => sum + size, 0);
   for (const [f, size] of sizes) console.log(`${String(size).padStart(7)}  ${f}`);
   console.log(`${String(total).padStart(7)}  at a first visit, of ${BUDGET}`);
   if (total > BUDGET && !process.argv.includes("--plain")) throw new Error(`dist has ${total} bytes, its budget is ${BUDGET}`);
@@ -53,7 +67,9 @@ async function write(result) {
 const options = {
   entryPoints: [`${root}src/main.tsx`],
   bundle: true,
-  external: ['uplot'],
+  splitting: true,
+  outdir: dist,
+  metafile: true,
   format: 'esm',
   target: 'es2022',
   jsx: 'transform',

@@ -102,8 +102,8 @@ test('whoever logged out stays out until they log in', async () => {
 
 test('one lasting owner key: what its loss means depends on recovery keys', () => {
   const shown = (recoverable: boolean | null): string => render(createElement(LastKey, { recoverable }));
-  assert.match(shown(true), /only recovery keys can change who may sign\.<.*qb recovery show/);
-  assert.match(shown(null), /if the site has any.*qb recovery show/);
+  assert.match(shown(true), /only recovery keys can change who may sign\.<.*qb --site lyon recovery show/);
+  assert.match(shown(null), /if the site has any.*qb --site lyon recovery show/);
   assert.match(shown(false), /nobody can change who may sign/);
   assert.doesNotMatch(shown(false), /recovery/);
 });

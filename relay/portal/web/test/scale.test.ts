@@ -94,9 +94,9 @@ test('the page of a node says what it may not do yet, and which command ends tha
     d.nodes.value.value = [{ ...first, ...more }];
     return render(createElement(NodePage, { name: first.name }));
   };
-  assert.doesNotMatch(pageOf({}), /qb node authorize/);
-  assert.match(pageOf({ probation: true }), /On probation.*qb node authorize dc-0000/s);
-  assert.match(pageOf({ no_vote: true }), /No vote.*qb node authorize dc-0000/s);
+  assert.doesNotMatch(pageOf({}), /qb --site lyon node authorize/);
+  assert.match(pageOf({ probation: true }), /On probation.*qb --site lyon node authorize dc-0000/s);
+  assert.match(pageOf({ no_vote: true }), /No vote.*qb --site lyon node authorize dc-0000/s);
   assert.match(pageOf({ quarantine: ['web', 'web-2'] }), /web and web-2 have the same key/);
   assert.match(pageOf({ let_in_as: 'spare' }), /Authorized as.*spare/s);
   data.value = null;

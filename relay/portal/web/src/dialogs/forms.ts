@@ -1,6 +1,6 @@
 // The table of all forms that sign.
 
-import type { Dialog, FormInput } from '../state/app.ts';
+import type { FormInput } from '../state/app.ts';
 import type { SiteData } from '../state/data.ts';
 import { loadBundles, loadVerified } from '../state/verified.ts';
 import { acknowledge, silence, threshold, unsilence } from './alerts.tsx';
@@ -15,8 +15,6 @@ export const FORMS: { [K in FormKind]: Form<K> } = { acknowledge, attach, author
 
 /** The forms that resolve no name and take over no value. */
 const WITHOUT_HISTORY: readonly FormKind[] = ['acknowledge', 'authorize', 'create', 'pause-healing', 'silence', 'unsilence'];
-
-export const isForm = (open: Dialog): open is FormInput => Object.hasOwn(FORMS, open.kind);
 
 export async function loadForm(d: SiteData, kind: FormKind): Promise<Verified> {
   const site = await loadVerified(d);

@@ -1,7 +1,7 @@
 // Attaching nodes to a cluster, and detaching them.
 
 import type { VerifiedNode } from '../signed/fold.ts';
-import { sitePath } from '../state/app.ts';
+import { route, sitePath } from '../state/app.ts';
 import { diskPercent } from '../state/filter.ts';
 import { byName, plural, size } from '../state/format.ts';
 import type { NodeRole, Placement, PlacedNode } from '../signed/intent.ts';
@@ -127,7 +127,7 @@ export const detach: Form<'detach'> = ({ cluster, nodes: these, confirmation: ty
       <div class="why bad note">
         <span class="t-bad"><Icon name="octagon-x" /></span>
         <div class="grow">
-          <b>Workloads on {these.length === 1 ? these[0]?.name : plural(these.length, 'node')} will stop.</b> <span class="muted">Each host is restored to its state before the attach.{silent.length > 0 ? ` Unreachable hosts are cleaned up when they return: ${silent.map((m) => m.name).join(', ')}.` : ''}</span>
+          <b>Workloads on {these.length === 1 ? these[0]?.name : plural(these.length, 'node')} at site {route.value.site} will stop.</b> <span class="muted">Each host is restored to its state before the attach.{silent.length > 0 ? ` Unreachable hosts are cleaned up when they return: ${silent.map((m) => m.name).join(', ')}.` : ''}</span>
         </div>
       </div>
     ),

@@ -10,6 +10,8 @@ import { visible } from '../signed/strict.ts';
 import { Empty, Link, Loading, PageHead, Remedy, Since, Stale, Status, Time, type Tone } from '../ui/parts.tsx';
 import { Segmented } from '../ui/controls.tsx';
 import { isMember } from '../state/filter.ts';
+import { isOutdated } from '../state/freshness.ts';
+import { withSite } from '../state/commands.ts';
 
 /** What each alert means, and what helps: written by the tests of qb-model from its table of alerts. */
 const RULES: Record<string, string[]> = rules;
@@ -29,7 +31,7 @@ export function AlertRow({ a, isNode }: { a: AlertView; isNode: boolean }) {
       <h3>
         <Status tone={alertTone(a)}>{a.resolved !== null ? 'resolved' : a.silenced ? 'silenced' : a.severity}</Status>
         <span class="grow">
-          {isNode ? <Link to={sitePath('nodes', a.subject)}>{a.subject}</Link> : visible(a.subject)} {visible(a.text)}
+          {isNode ? <Link to={sitePath('nodes', a.subject)}>{a.subject}</Link> : visible(a.subject)} {withSite(visible(a.text))}
         </span>
         <span class="chip o">{LAYERS[a.layer] ?? visible(a.layer)}</span>
         <code class="chip o hide-s">{visible(a.rule)}</code>
@@ -82,7 +84,9 @@ export function AlertsPage() {
           <Segmented label="Layer" options={['', ...layers]} value={layer} set={(l) => setQuery('layer', l)} text={layerText} />
         </div>
       ) : null}
-      {firing.length === 0 ? (
+      {firing.length === 0 && isOutdated() ? (
+        <Empty title="Alerts are unknown, because the site cannot be reached" />
+      ) : firing.length === 0 ? (
         <Empty title="Nothing is firing">
           <p class="muted">{plural(members, 'node')} and {plural(clusters.length, 'cluster')} are monitored.{over[0] ? <> The last alert was resolved <Time at={Math.max(...over.map((a) => a.resolved ?? 0))} />.</> : ''}</p>
         </Empty>

@@ -14,7 +14,7 @@ import { sentence } from '../signed/sentence.ts';
 import { fingerprint } from '../signed/names.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from '../ui/icons.tsx';
-import { Cmd, Copy, Empty, Ident, PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
+import { Cmd, Copy, Empty, Ident, InlineCmd, PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
 import { Bytes } from '../ui/bytes.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
 
@@ -147,7 +147,7 @@ export function AuditPage() {
         </span>
         <Cmd>{`qb audit verify`}</Cmd>
       </section>
-      <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere. <code>qb audit verify</code> also checks that enough owners signed.</p>
+      <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere. <InlineCmd>qb audit verify</InlineCmd> also checks that enough owners signed.</p>
       <div class="row wrap filters">
         <Filter label="Filter" hint="by:mira action:attach object:clus100" value={filter} set={(text) => setQuery('where', text)} />
         <Segmented label="Entries shown" options={Object.keys(SHOWN)} value={show} set={(id) => setQuery('show', id === 'orders' ? null : id)} text={(id) => SHOWN[id]} />

@@ -5,10 +5,10 @@ import { useEffect } from 'preact/hooks';
 import type { ClusterView, IntentView, MemberView, NodeView } from '../api/schema.ts';
 import { dialog, narrow, now, route, say, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
-import { age, plural, shortId, spelled, spent } from '../state/format.ts';
+import { age, plural, shortId, spent } from '../state/format.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon } from '../ui/icons.tsx';
-import { Chip, clusterTone, Cmd, Empty, Findings, Ident, isHeard, Link, Loading, PageHead, Rehearsal, Remedy, roleWord, Stale, Status, Time, Why, type Tone } from '../ui/parts.tsx';
+import { Chip, clusterTone, Cmd, Empty, Findings, Ident, isHeard, Link, Loading, Observed, PageHead, Rehearsal, Remedy, roleWord, Stale, Status, Time, type Tone, Why } from '../ui/parts.tsx';
 import { Overview } from './overview.tsx';
 import { Upkeep } from './upkeep.tsx';
 import { Workloads } from './workloads.tsx';
@@ -19,6 +19,8 @@ import { joinStarts, tracks, type Track } from '../state/timeline.ts';
 import { Timeline } from '../ui/timeline.tsx';
 import { Tabs } from '../ui/controls.tsx';
 import { TableCard } from '../ui/card.tsx';
+import { isOutdated } from '../state/freshness.ts';
+import { hasJoined, tolerance } from '../state/health.ts';
 
 const BUSY = new Set(['preflight', 'initializing', 'upgrading', 'deleting']);
 const shown = signal<string | null>(null);
@@ -197,7 +199,7 @@ function Members({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
               <td class="nowrap">{roleWord(m.role)}</td>
               <td class="nowrap">{n?.facts?.zone}</td>
               <td>
-                <Status tone={tone}>{m.unwell.length > 0 ? 'unhealthy' : m.waiting_on ? 'waiting' : 'healthy'}</Status>
+                <Observed tone={tone}>{m.unwell.length > 0 ? 'unhealthy' : m.waiting_on?.code === 'node.silent' ? 'silent' : m.waiting_on ? 'waiting' : 'healthy'}</Observed>
                 <div class="sub2">{m.unwell.join(', ') || m.waiting_on?.text || visible(m.upkeep?.trouble ?? '')}</div>
               </td>
               <td>{m.done === 'none' ? '' : m.done}</td>
@@ -218,15 +220,14 @@ function Topology({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
     const zone = nodes.find((n) => n.id === m.node)?.facts?.zone || 'no zone';
     zones.set(zone, [...(zones.get(zone) ?? []), m]);
   }
-  const cp = c.members.filter((m) => m.role === 'control-plane').length;
-  const may = Math.max(0, Math.ceil(cp / 2) - 1);
+  const { tone, text, spare } = tolerance(c, isOutdated());
   const largest = Math.max(0, ...[...zones.values()].map((list) => list.filter((m) => m.role === 'control-plane').length));
   return (
     <section class="card">
       <div class="cb">
         <p class="row wrap">
-          <Status tone={may > 0 ? 'ok' : 'act'}>{may > 0 ? `Survives the loss of ${spelled(may)} control plane ${may === 1 ? 'node' : 'nodes'}` : 'Cannot survive the loss of a control plane node'}</Status>
-          <span class="muted">{largest <= may && may > 0 ? 'It also survives the loss of any one zone.' : zones.size > 0 && cp > 0 ? 'Losing one zone can stop the control plane.' : ''}</span>
+          <Status tone={tone}>{text}</Status>
+          {tone === 'ok' || tone === 'act' ? <span class="muted">{largest <= spare ? 'It also survives the loss of any one zone.' : 'Losing one zone can stop the control plane.'}</span> : null}
         </p>
         <div class="zones">
           {[...zones].sort().map(([zone, list]) => (
@@ -247,7 +248,7 @@ function Topology({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
 }
 
 function Access({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
-  const made = c.members.filter((m) => m.role === 'control-plane' && (m.done === 'initialize' || m.done === 'join'));
+  const made = c.members.filter((m) => m.role === 'control-plane' && hasJoined(m));
   const up = made.filter((m) => nodes.some((n) => n.id === m.node && isHeard(n))).length;
   const ready = c.endpoint !== null;
   return (
@@ -273,7 +274,7 @@ function Access({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
             </>
           ) : null}
           <dt>State</dt>
-          <dd>{ready ? `${up} of ${plural(made.length, 'control plane node')} reporting` : 'Ready when the API server answers.'}</dd>
+          <dd>{isOutdated() ? 'unknown' : ready ? `${up} of ${plural(made.length, 'control plane node')} reporting` : 'Ready when the API server answers.'}</dd>
         </dl>
         <p class="muted gap">This page never shows a kubeconfig. Create one in a terminal, where its key stays.</p>
         {ready && !c.rehearsal ? (
@@ -298,7 +299,7 @@ export function ClusterPage({ name }: { name: string }) {
   const nodes = useLive(d?.nodes, busy) ?? [];
   const state = c?.state;
   useEffect(() => {
-    if (state === 'ready') say(`${name} is ready`);
+    if (state === 'ready' && !isOutdated()) say(`${name} is ready`);
   }, [name, state]);
   if (!d) return null;
   if (!list) return <Loading resource={d.clusters} what="this cluster" />;
@@ -332,7 +333,7 @@ export function ClusterPage({ name }: { name: string }) {
         title={c.name}
         status={
           <>
-            <Status tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Status>
+            <Observed tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Observed>
             {c.rehearsal ? <Rehearsal /> : null}
           </>
         }

@@ -5,15 +5,15 @@ import { dialog, narrow, now, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
 import { age, plural } from '../state/format.ts';
 import { Icon } from '../ui/icons.tsx';
-import { clusterTone, Cmd, Empty, Link, Loading, PageHead, Rehearsal, Stale, Status } from '../ui/parts.tsx';
+import { clusterTone, Cmd, Empty, Link, Loading, Observed, PageHead, Rehearsal, Stale } from '../ui/parts.tsx';
 import { TableCard } from '../ui/card.tsx';
+import { isOutdated, lastReached } from '../state/freshness.ts';
+import { controlPlane } from '../state/health.ts';
 
-export const controlPlanes = (c: ClusterView): [number, number] => {
-  const all = c.members.filter((m) => m.role === 'control-plane');
-  return [all.filter((m) => m.done === 'initialize' || m.done === 'join').length, all.length];
-};
-
-const whyOf = (c: ClusterView): string => (c.waiting_on ? `${c.waiting_on.text} · ${age(now.value - c.waiting_on.since)}` : `for ${age(now.value - c.since)}`);
+function whyOf(c: ClusterView): string {
+  if (lastReached.value !== null) return `last known ${age(now.value - lastReached.value)} ago`;
+  return c.waiting_on ? `${c.waiting_on.text} · ${age(now.value - c.waiting_on.since)}` : `for ${age(now.value - c.since)}`;
+}
 
 export function ClustersPage() {
   const d = data.value;
@@ -46,7 +46,7 @@ export function ClustersPage() {
               <li key={c.name} data-row>
                 <div class="row between">
                   <Link to={sitePath('clusters', c.name)} class="nm">{c.name}</Link>
-                  <Status tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Status>
+                  <Observed tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Observed>
                 </div>
                 <div class="sub2">{c.driver} {c.version} · {plural(c.members.length, 'node')}</div>
                 <div class="sub2">{whyOf(c)}</div>
@@ -70,19 +70,20 @@ export function ClustersPage() {
           </thead>
           <tbody>
             {list.map((c) => {
-              const [up, of] = controlPlanes(c);
+              const { joined, down } = controlPlane(c);
+              const of = c.members.filter((m) => m.role === 'control-plane').length;
               return (
                 <tr key={c.name} data-row>
                   <td>
                     <Link to={sitePath('clusters', c.name)} class="nm">{c.name}</Link>
                   </td>
                   <td>
-                    <Status tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Status>
+                    <Observed tone={clusterTone(c.state, c.waiting_on)}>{c.state}</Observed>
                     <div class="sub2 clip" title={whyOf(c)}>{whyOf(c)}</div>
                   </td>
                   <td>{c.rehearsal ? <Rehearsal /> : c.driver}</td>
                   <td>{c.version}</td>
-                  <td class="num">{of > 0 ? `${up} of ${of}` : ''}</td>
+                  <td class="num">{of === 0 ? '' : isOutdated() ? of : `${joined - down.length} of ${of}`}</td>
                   <td class="num">{c.members.length - of || ''}</td>
                   <td class="mono">{c.endpoint ?? <span class="faint">not yet</span>}</td>
                 </tr>

@@ -16,7 +16,7 @@ import { sentence } from '../signed/sentence.ts';
 import { visible } from '../signed/strict.ts';
 import { Bytes } from '../ui/bytes.tsx';
 import { Differences } from '../ui/differences.tsx';
-import { Chip, Cmd, Empty, Link, Loading, PageHead, ProblemCard, Remedy, Stale, Status, Time, type Tone } from '../ui/parts.tsx';
+import { Cmd, Empty, InlineCmd, Link, Loading, PageHead, ProblemCard, Remedy, Stale, Status, Time, type Tone } from '../ui/parts.tsx';
 import { EventRow } from './site.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
 
@@ -141,8 +141,8 @@ export function EventsPage() {
           <p class="muted">{plural(all.length, 'event')} without the filter.</p>
           {filter || kind ? <button type="button" class="btn" onClick={() => { setQuery('object', null); setQuery('kind', null); }}>Clear filter</button> : null}
         </Empty>
-      ) : <section class="card"><ul>{list.slice(0, 300).map((e) => <EventRow key={e.seq} event={e} />)}</ul>{list.length > 300 ? <p class="pad faint">and {list.length - 300} more: <code>qb events</code></p> : null}</section>}
-      <p class="gap"><Chip tone="o">qb events --watch</Chip></p>
+      ) : <section class="card"><ul>{list.slice(0, 300).map((e) => <EventRow key={e.seq} event={e} />)}</ul>{list.length > 300 ? <p class="pad faint">and {list.length - 300} more: <InlineCmd>qb events</InlineCmd></p> : null}</section>}
+      <p class="gap"><InlineCmd>qb events --watch</InlineCmd></p>
     </>
   );
 }

@@ -7,7 +7,7 @@ import { diskPercent, diskOf, loadPercent, memoryPercent } from '../state/filter
 import { age, duration, plural, size } from '../state/format.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon } from '../ui/icons.tsx';
-import { Chip, Cmd, Copy, Empty, Ident, isHeard, Link, Loading, Meter, nodeTone, PageHead, Rehearsal, ReportAge, roleWord, Stale, Status, Why } from '../ui/parts.tsx';
+import { Chip, Cmd, Copy, Empty, Ident, isHeard, Link, Loading, Meter, nodeTone, Observed, PageHead, Rehearsal, ReportAge, roleWord, Stale, Status, Why } from '../ui/parts.tsx';
 import { NodeCharts } from '../ui/lasthour.tsx';
 import { Card } from '../ui/card.tsx';
 import { AlertRow } from './alerts.tsx';
@@ -15,6 +15,7 @@ import { Services } from './workloads.tsx';
 import { EventRow } from './site.tsx';
 import { nodeWord } from './nodetable.tsx';
 import { Tabs } from '../ui/controls.tsx';
+import { withSite } from '../state/commands.ts';
 
 const TABS = [
   ['now', 'Now'],
@@ -25,7 +26,7 @@ const TABS = [
 
 /** What a member may not do yet and why, and the name under which it was authorized if it has another one now. */
 function limits(n: NodeView): [string, string][] {
-  const authorize = `qb node authorize ${n.name}`;
+  const authorize = withSite(`qb node authorize ${n.name}`);
   const rows: [string, string][] = [];
   for (const m of n.maintenance ?? []) if (m.state !== 'done') rows.push([`Maintenance ${m.name}`, `${m.task}: ${m.state} ${m.text}`]);
   if (n.let_in_as) rows.push(['Authorized as', n.let_in_as]);
@@ -168,7 +169,7 @@ export function NodePage({ name }: { name: string }) {
         title={n.name}
         status={
           <>
-            <Status tone={nodeTone(n)}>{nodeWord(n)}</Status>
+            <Observed tone={nodeTone(n)}>{nodeWord(n)}</Observed>
             {n.rehearsal ? <Rehearsal /> : null}
           </>
         }

@@ -11,6 +11,7 @@ import { Icon } from '../ui/icons.tsx';
 import { Cmd, Empty, isOld, Link, Loading, nodeTone, PageHead, Stale, Status } from '../ui/parts.tsx';
 import { NodeTable, selected } from './nodetable.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
+import { isOutdated } from '../state/freshness.ts';
 
 const STATES: Record<string, string> = { '': 'All', waiting: 'Waiting', pool: 'Pool', attached: 'Attached', trouble: 'Unhealthy' };
 
@@ -27,7 +28,7 @@ function Section({ title, status, note, list, children, waiting }: { title: stri
       <section class="card">
         {folded ? (
           <p class="pad row">
-            <span class="grow muted">{plural(list.length, 'node')}, {list.filter((n) => nodeTone(n) === 'ok').length} healthy</span>
+            <span class="grow muted">{plural(list.length, 'node')}, {isOutdated() ? 'state unknown' : `${list.filter((n) => nodeTone(n) === 'ok').length} healthy`}</span>
             <button type="button" class="btn sm" onClick={() => setQuery('open', '1', false)}>Show all {list.length}</button>
           </p>
         ) : (

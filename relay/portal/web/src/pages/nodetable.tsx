@@ -10,9 +10,10 @@ import { cameByRelay, diskPercent, loadPercent, memoryPercent, orderOf, type Ord
 import { age, size } from '../state/format.ts';
 import { holdOrder } from '../state/hold.ts';
 import { visible } from '../signed/strict.ts';
-import { Check, Ident, Link, Meter, nodeTone, Rehearsal, ReportAge, roleWord, Status } from '../ui/parts.tsx';
+import { Check, Ident, Link, Meter, nodeTone, Observed, Rehearsal, ReportAge, roleWord } from '../ui/parts.tsx';
 import { Gap, useRows } from '../ui/window.tsx';
 import { withSelected } from '../ui/controls.tsx';
+import { isOutdated, lastReached } from '../state/freshness.ts';
 
 /** Selected nodes by id. */
 export const selected = signal<ReadonlySet<string>>(new Set());
@@ -36,6 +37,7 @@ export function nodeWord(n: NodeView): string {
 
 /** The second line of a row: its role, or why. */
 export function why(n: NodeView): string {
+  if (lastReached.value !== null) return `last known ${age(now.value - lastReached.value)} ago`;
   const w = n.waiting_on;
   if (w) return `${visible(w.text)} · ${age(now.value - w.since)}`;
   if (n.state === 'pool' && n.probation) return 'on probation: can only be a worker';
@@ -45,7 +47,7 @@ export function why(n: NodeView): string {
 
 const address = (n: NodeView): string => n.facts?.addresses[0] ?? '';
 
-const meter = (value: number | null, label: string) => (value === null ? <span class="faint">not known</span> : <Meter part={value} whole={100} label={label} />);
+const meter = (value: number | null, label: string) => (value === null || isOutdated() ? <span class="faint">not known</span> : <Meter part={value} whole={100} label={label} />);
 
 interface RowProps {
   n: NodeView;
@@ -68,7 +70,7 @@ function Row({ n, list, at }: RowProps) {
         <div class="sub2 mono">{visible(address(n))}</div>
       </td>
       <td>
-        <Status tone={nodeTone(n)}>{nodeWord(n)}</Status> {n.rehearsal ? <Rehearsal /> : null}
+        <Observed tone={nodeTone(n)}>{nodeWord(n)}</Observed> {n.rehearsal ? <Rehearsal /> : null}
         <div class="sub2 clip" title={why(n)}>{why(n)}</div>
       </td>
       <td class="nowrap">{visible(n.facts?.zone ?? '')}</td>
@@ -94,7 +96,7 @@ function Card({ n, list }: { n: NodeView; list: readonly NodeView[] }) {
             {n.name}
           </Link>
         </span>
-        <Status tone={nodeTone(n)}>{nodeWord(n)}</Status>
+        <Observed tone={nodeTone(n)}>{nodeWord(n)}</Observed>
       </div>
       <div class="sub2">
         {waiting

@@ -7,7 +7,8 @@ import { age, plural, size } from '../state/format.ts';
 import { assess } from '../state/health.ts';
 import { clusterOf } from '../state/orders.ts';
 import { Card, Rows } from '../ui/card.tsx';
-import { Link, Meter, Remedy, Status, Time, isOld } from '../ui/parts.tsx';
+import { InlineCmd, isOld, Link, Meter, Remedy, Status, Time } from '../ui/parts.tsx';
+import { isOutdated } from '../state/freshness.ts';
 
 const TONES = { healthy: 'ok', unhealthy: 'bad', changing: 'busy', unknown: 'idle' } as const;
 
@@ -22,7 +23,7 @@ function Requested({ label, part, whole, show }: { label: string; part: number; 
 
 export function Overview({ c }: { c: ClusterView }) {
   const d = data.value;
-  const unreached = useLive(d?.site)?.waiting_on.some((w) => w.code === 'relay.stale') || (d ? isOld(d.clusters as never) : false);
+  const unreached = isOutdated() || (d ? isOld(d.clusters as never) : false);
   const health = assess(c, useLive(d?.alerts) ?? [], unreached);
   const changes = (useLive(d?.intents) ?? []).filter((i) => clusterOf(i) === c.name).slice(0, 5);
   const k = c.kubernetes?.nodes ? c.kubernetes : null;
@@ -33,7 +34,7 @@ export function Overview({ c }: { c: ClusterView }) {
   return (
     <div class="two">
       <div>
-        <Card title="Health" note={k ? `${k.nodes_ready} of ${k.nodes} nodes ready, ${k.pods_ready} of ${k.pods} pods healthy, ${age(now.value - k.read)} ago` : null}>
+        <Card title="Health" note={k && !unreached ? `${k.nodes_ready} of ${k.nodes} nodes ready, ${k.pods_ready} of ${k.pods} pods healthy, ${age(now.value - k.read)} ago` : null}>
           <p class="pad strong"><Status tone={TONES[health.state]}>{c.name} {health.text}.</Status></p>
           <ul class={unreached ? 'old' : ''}>
             {health.problems.map((p) => (
@@ -66,7 +67,7 @@ export function Overview({ c }: { c: ClusterView }) {
             <Rows heads={['Option', 'Value']} none="No options are set." rows={c.options.map((o) => [o.slice(0, o.indexOf('=')), o.slice(o.indexOf('=') + 1)])} />
             {c.options_held?.length ? (
               <p class="pad">
-                On hold, because a compromised key changed them: {c.options_held.join(', ')}. Run <code>qb admin review</code>.
+                On hold, because a compromised key changed them: {c.options_held.join(', ')}. Run <InlineCmd>qb admin review</InlineCmd>.
               </p>
             ) : null}
           </Card>

@@ -6,6 +6,7 @@ import { dialog } from '../state/app.ts';
 import { data, useLive, usePart } from '../state/data.ts';
 import { Card, Rows } from '../ui/card.tsx';
 import { Chip, Loading, Time } from '../ui/parts.tsx';
+import { withSite } from '../state/commands.ts';
 
 function Channels() {
   const [all, resource] = usePart<ChannelView[]>('alerts/channels', 15_000);
@@ -14,7 +15,7 @@ function Channels() {
     <Card title="Channels">
       <Rows
         heads={['Channel', 'To', 'Minimum severity', 'Last message']}
-        none="No notification channel is configured. An owner can add one with qb alert channel add."
+        none={withSite('No notification channel is configured. An owner can add one with qb alert channel add.')}
         rows={all.map((c) => [c.name, c.to.join(', ') || `${c.kind} at ${c.url}`, c.severity, c.error ? <span class="t-bad">{c.error}</span> : c.sent === null ? 'none yet' : <Time at={c.sent} />])}
       />
     </Card>

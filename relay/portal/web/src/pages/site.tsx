@@ -6,13 +6,16 @@ import { age, plural, shortId } from '../state/format.ts';
 import type { Event, NodeView, SiteView, WaitingOn } from '../api/schema.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from '../ui/icons.tsx';
-import { Chip, Link, Loading, PageHead, Remedy, Since, Stale, Status, Time } from '../ui/parts.tsx';
+import { Chip, InlineCmd, Link, Loading, PageHead, Remedy, Since, Stale, Status, Time } from '../ui/parts.tsx';
 import { Mesh, MeshLegend } from '../ui/mesh.tsx';
 import { SiteCharts } from '../ui/lasthour.tsx';
 import { proofWords } from '../state/proof.ts';
 import { through } from '../state/session.ts';
-import { offline, siteTone } from './sites.tsx';
+import { siteTone } from './sites.tsx';
 import { isMember } from '../state/filter.ts';
+import { isOutdated, lastReached } from '../state/freshness.ts';
+import { withSite } from '../state/commands.ts';
+import { majority } from '../state/health.ts';
 
 const SILENT = 5_000;
 
@@ -28,7 +31,7 @@ function Figures({ site, nodes }: { site: SiteView; nodes: NodeView[] }) {
   const states = [...byState].sort((a, b) => (a[0] === 'ready' ? -1 : b[0] === 'ready' ? 1 : 0));
   const leader = site.voters.find((v) => v.leader);
   const connected = site.voters.filter((v) => v.connected).length;
-  const stale = d ? now.value - d.site.at.value > 15_000 : false;
+  const spare = Math.min(site.may_fail, connected - majority(site.voters.length));
   const cell = (dt: string, big: string, small: string) => (
     <div>
       <dt>{dt}</dt>
@@ -37,10 +40,21 @@ function Figures({ site, nodes }: { site: SiteView; nodes: NodeView[] }) {
       </dd>
     </div>
   );
+  if (lastReached.value !== null)
+    return (
+      <dl class="stats old">
+        {cell('Last contact', age(now.value - lastReached.value), 'ago')}
+        {cell('Nodes reporting', 'unknown', `of ${members.length}`)}
+        {cell('Voters connected', 'unknown', `of ${site.voters.length}`)}
+        {cell('Leader', 'unknown', leader ? `was ${leader.host}` : '')}
+        {cell('Clusters', String(clusters.length), 'state unknown')}
+        {cell('Free in pool', 'unknown', `was ${pool.length}`)}
+      </dl>
+    );
   return (
-    <dl class={stale ? 'stats old' : 'stats'}>
+    <dl class="stats">
       {cell('Nodes reporting', String(reporting.length), `of ${members.length}`)}
-      {cell('Voters', String(site.voters.length), site.voters.length === 0 ? 'not founded' : site.may_fail === 0 ? 'no fault tolerance' : `tolerates ${plural(site.may_fail, 'failure')}`)}
+      {cell('Voters', String(site.voters.length), site.voters.length === 0 ? 'not founded' : spare <= 0 ? 'no fault tolerance' : `tolerates ${plural(spare, 'failure')}`)}
       {cell('Leader', leader?.host ?? (site.founded ? 'none' : ''), leader ? `term ${site.term}` : site.founded ? 'nothing can be changed' : 'not founded')}
       {cell('Voters connected', `${connected}`, `of ${site.voters.length}, seen from ${site.door.host}`)}
       {cell('Clusters', states[0] ? `${states[0][1]} ${states[0][0]}` : '0', states.slice(1).map(([s, n]) => `${n} ${s}`).join(', '))}
@@ -63,7 +77,7 @@ function Needs({ site }: { site: SiteView }) {
         <span class={w.code === 'step.failed' || w.code === 'node.silent' ? 't-bad' : 't-act'}>
           <Icon name={w.code === 'step.failed' || w.code === 'node.silent' ? 'octagon-x' : 'dia'} />
         </span>
-        {w.subject} {visible(w.text)}
+        {w.subject} {withSite(visible(w.text))}
       </h3>
       <p>
         Started <Since at={w.since} /> ago
@@ -78,7 +92,7 @@ function Needs({ site }: { site: SiteView }) {
         {waits.length > 0 ? <Chip tone="act">{others.length + (knocks.length > 0 ? 1 : 0)}</Chip> : null}
       </div>
       {waits.length === 0 ? (
-        <p class="pad muted">{offline(site) ? 'Nothing needed your attention when the site was last reachable.' : 'Nothing needs your attention.'} Last checked {d ? age(now.value - d.site.at.value) : ''} ago.</p>
+        <p class="pad muted">{isOutdated() ? 'The site cannot be reached. Check its power and its network connection.' : `Nothing needs your attention. Last checked ${d ? age(now.value - d.site.at.value) : ''} ago.`}</p>
       ) : (
         <ul>
           {knocks.length > 0 ? (
@@ -133,7 +147,7 @@ function Attest({ site }: { site: SiteView }) {
     <p class="sub2 attest">
       {relay ? (
         <>
-          <b>not verified: the relay itself delivered this page.</b> What you sign is checked on every machine. To verify what you read here, run <code>qb site verify</code>
+          <b>not verified: the relay itself delivered this page.</b> What you sign is checked on every machine. To verify what you read here, run <InlineCmd>qb site verify</InlineCmd>
           {words ? <> · by this page's own code: {words}</> : null}
         </>
       ) : (
@@ -151,7 +165,7 @@ export function SitePage() {
   useLive(d?.clusters);
   if (!d) return null;
   if (!site) return <Loading resource={d.site} what="the site" />;
-  const [tone, word] = siteTone(site);
+  const [tone, word] = siteTone(site, isOutdated());
   const events = d.events.value.filter((e, at, all) => e.text !== all[at - 1]?.text || e.subject !== all[at - 1]?.subject).slice(0, 20);
   return (
     <>

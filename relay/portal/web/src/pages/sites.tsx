@@ -1,21 +1,21 @@
 // All sites behind this door: is anything wrong anywhere?
 
 import { useEffect } from 'preact/hooks';
-import type { SiteView, WaitingOn } from '../api/schema.ts';
+import type { SiteView } from '../api/schema.ts';
 import { go, now, route, setQuery } from '../state/app.ts';
 import { sites, useLive } from '../state/data.ts';
 import { age, byName, plural } from '../state/format.ts';
 import { Icon } from '../ui/icons.tsx';
-import { Cmd, Empty, Link, Loading, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
+import { Cmd, Empty, isOld, Link, Loading, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
+import { offline } from '../state/freshness.ts';
 
 export const needs = (site: SiteView): number => site.waiting_on.filter((w) => w.clears === 'person').length;
 
-/** Why a relay shows an old state: it has no connection to the site. */
-export const offline = (site: SiteView): WaitingOn | undefined => site.waiting_on.find((w) => w.code === 'relay.stale');
-
-export function siteTone(site: SiteView): [Tone, string] {
+/** `isStale`: the door has not answered since it sent this view. */
+export function siteTone(site: SiteView, isStale: boolean): [Tone, string] {
   const dark = offline(site);
   if (dark) return ['bad', `not connected, last seen ${age(now.value - dark.since)} ago`];
+  if (isStale) return ['idle', 'unknown'];
   if (!site.founded) return ['act', 'not founded yet'];
   if (site.leader === null) return ['bad', 'no leader'];
   const n = needs(site);
@@ -34,7 +34,7 @@ export function SitesPage() {
     if (list?.length === 1 && history.state !== 'stay') go(`/${(list[0] as SiteView).name}`, true);
   }, [list]);
   const line = (route.value.query.get('where') ?? '').toLowerCase();
-  const rows = (list ?? []).filter((s) => s.name.includes(line)).sort((a, b) => RANK[siteTone(a)[0]] - RANK[siteTone(b)[0]] || byName(a, b));
+  const rows = (list ?? []).filter((s) => s.name.includes(line)).sort((a, b) => RANK[siteTone(a, false)[0]] - RANK[siteTone(b, false)[0]] || byName(a, b));
   return (
     <main class="main wide" id="main" tabIndex={-1}>
       <PageHead title="Sites" sub="Sites with problems first, then by name" />
@@ -59,7 +59,7 @@ export function SitesPage() {
         <section class="card">
           <ul class="rows">
             {rows.map((s) => {
-              const [tone, word] = siteTone(s);
+              const [tone, word] = siteTone(s, isOld(sites));
               return (
                 <li key={s.id} data-row>
                   <Link to={`/${s.name}`} class="nm grow">

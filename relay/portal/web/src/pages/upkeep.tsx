@@ -5,7 +5,8 @@ import type { BackupTargetsView, ClusterView, StoredBackupView } from '../api/sc
 import { data, useLive, usePart } from '../state/data.ts';
 import { backupId, size, thousands } from '../state/format.ts';
 import { Card, Rows } from '../ui/card.tsx';
-import { Cmd, Loading, Status, Time } from '../ui/parts.tsx';
+import { Cmd, Loading, Observed, Status, Time } from '../ui/parts.tsx';
+import { withSite } from '../state/commands.ts';
 
 function BackupId({ cluster, taken }: { cluster: string; taken: number }) {
   const [id, setId] = useState('');
@@ -33,7 +34,7 @@ function Backups({ cluster }: { cluster: string }) {
       <Card title="Off-site copies">
         <Rows
           heads={['Target', 'Address', 'Newest copy']}
-          none="No backup target is configured. An owner can add one with qb backup target add."
+          none={withSite('No backup target is configured. An owner can add one with qb backup target add.')}
           rows={outside.targets.map((t) => {
             const newest = t.copies.find((copy) => copy.cluster === cluster);
             return [t.name, t.url, t.error ? <span class="t-bad">{t.error}</span> : newest ? <Status tone="ok"><Time at={newest.taken} /></Status> : 'none reported'];
@@ -53,10 +54,10 @@ function Addons({ c }: { c: ClusterView }) {
       <>
         {a.name} {a.version}
         {(a.values ?? []).map((value) => <div key={value} class="muted mono">{value}</div>)}
-        {a.text ? <div class="muted">{[a.text, a.remedy].filter(Boolean).join('; ')}</div> : null}
+        {a.text ? <div class="muted">{withSite([a.text, a.remedy].filter(Boolean).join('; '))}</div> : null}
       </>
     );
-    return [what, <span class="nowrap"><Status tone={tone}>{a.removed && a.state !== 'failed' ? 'removing' : word}</Status></span>];
+    return [what, <span class="nowrap"><Observed tone={tone}>{a.removed && a.state !== 'failed' ? 'removing' : word}</Observed></span>];
   });
   return (
     <Card title="Add-ons">

@@ -5,7 +5,7 @@ import { now } from '../state/app.ts';
 import { usePart } from '../state/data.ts';
 import { age, plural } from '../state/format.ts';
 import { Card, LogLines, Rows } from '../ui/card.tsx';
-import { Loading, Remedy, Stale, Status, Time } from '../ui/parts.tsx';
+import { Loading, Observed, Remedy, Stale, Status, Time } from '../ui/parts.tsx';
 
 export function Workloads({ cluster }: { cluster: string }) {
   const [view, resource] = usePart<WorkloadsView>(`clusters/${cluster}/workloads`, 15_000);
@@ -27,7 +27,7 @@ export function Workloads({ cluster }: { cluster: string }) {
         {view.failures.length === 0 ? <p class="pad muted">Nothing is failing.</p> : view.logs ? null : <p class="pad muted">Logs are shown only to operators and owners, in the portal of a voter.</p>}
       </Card>
       <Card title="Namespaces">
-        <Rows heads={['Name', 'Healthy pods', 'Restarts']} none="There are no pods." rows={spaces.map((s) => [s.name, <Status tone={s.pods_ready < s.pods ? 'act' : 'ok'}>{s.pods_ready} of {s.pods}</Status>, s.restarts])} />
+        <Rows heads={['Name', 'Healthy pods', 'Restarts']} none="There are no pods." rows={spaces.map((s) => [s.name, <Observed tone={s.pods_ready < s.pods ? 'act' : 'ok'}>{s.pods_ready} of {s.pods}</Observed>, s.restarts])} />
       </Card>
       <Card title="Warning events">
         <Rows

@@ -1,7 +1,7 @@
 // Whether a cluster works, and what is wrong, the most harmful first: as `qb cluster health` tells it.
 
 import type { AlertView, ClusterView, MemberView } from '../api/schema.ts';
-import { plural } from './format.ts';
+import { plural, spelled } from './format.ts';
 
 export interface Health {
   state: 'healthy' | 'unhealthy' | 'changing' | 'unknown';
@@ -14,6 +14,28 @@ const [CONTROL_PLANE, CLUSTER, LATER, WORKLOAD] = [0, 1, 2, 3];
 /** Alerts that only repeat what the cluster's own view says. */
 const COVERED = ['cluster-degraded', 'node-silent', 'step-failed'];
 const isSilent = (m: MemberView): boolean => m.waiting_on?.code === 'node.silent';
+
+export const hasJoined = (m: MemberView): boolean => ['initialize', 'join', 'upgrade', 'restore'].includes(m.done);
+
+export const majority = (members: number): number => Math.floor(members / 2) + 1;
+
+/** The control plane nodes that have joined, and the hosts among them that are silent or unhealthy. */
+export function controlPlane(c: ClusterView): { joined: number; down: string[] } {
+  const joined = c.members.filter((m) => m.role === 'control-plane' && hasJoined(m));
+  return { joined: joined.length, down: joined.filter((m) => isSilent(m) || m.unwell.length > 0).map((m) => m.host) };
+}
+
+/** How many more control plane nodes may fail, given those that have failed already. */
+export function tolerance(c: ClusterView, unreached: boolean): { tone: 'ok' | 'act' | 'bad' | 'idle'; text: string; spare: number } {
+  const { joined, down } = controlPlane(c);
+  if (unreached) return { tone: 'idle', text: 'Fault tolerance is unknown, because the site cannot be reached', spare: 0 };
+  if (joined === 0) return { tone: 'idle', text: 'No control plane node has joined yet', spare: 0 };
+  const spare = joined - down.length - majority(joined);
+  const cause = down.length > 0 ? `: ${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} silent or unhealthy` : '';
+  if (spare < 0) return { tone: 'bad', text: `The control plane has no healthy majority${cause}`, spare };
+  if (spare === 0) return { tone: 'act', text: `Cannot survive the loss of a control plane node${cause}`, spare };
+  return { tone: cause ? 'act' : 'ok', text: `Survives the loss of ${spelled(spare)} control plane ${spare === 1 ? 'node' : 'nodes'}${cause}`, spare };
+}
 
 /** `unreached`: what is shown is from before the site was last reached. */
 export function assess(c: ClusterView, alerts: readonly AlertView[], unreached: boolean): Health {

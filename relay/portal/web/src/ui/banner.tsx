@@ -12,6 +12,7 @@ import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from './icons.tsx';
 import { Cmd, Link, Since, Time } from './parts.tsx';
 import { isMember } from '../state/filter.ts';
+import { isOutdated } from '../state/freshness.ts';
 
 /** Where an agent's door listens. */
 const DOOR_PORT = 8443;
@@ -32,7 +33,7 @@ function notices(d: SiteData): Notice[] {
 
 function leaderless(d: SiteData): Notice | null {
   const site = d.site.value.value;
-  if (!site?.founded || site.leader !== null || site.voters.length === 0) return null;
+  if (isOutdated() || !site?.founded || site.leader !== null || site.voters.length === 0) return null;
   const alive = site.voters.filter((v) => v.connected).length;
   const silent = site.voters.filter((v) => !v.connected).map((v) => v.host);
   return {

@@ -9,6 +9,7 @@ import { age, byName } from '../state/format.ts';
 import { list } from '../signed/sentence.ts';
 import { nodeTone } from './parts.tsx';
 import { isMember } from '../state/filter.ts';
+import { isOutdated } from '../state/freshness.ts';
 
 const HEX = 'M0-9 7.8-4.5v9L0 9-7.8 4.5v-9Z';
 const CROWN = 'M-3.6 2.4v-4.6l2.2 2 1.4-3 1.4 3 2.2-2v4.6Z';
@@ -27,6 +28,7 @@ export const MeshLegend = () => (
 function Mark({ node }: { node: NodeView }) {
   const tone = nodeTone(node);
   if (tone === 'bad') return <path class="m-bad" d="M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5" />;
+  if (tone === 'idle') return <circle class="m-idle" r="6.5" />;
   if (node.roles.includes('leader'))
     return (
       <>
@@ -147,7 +149,7 @@ function Boxes({ zones, members, knocking, leader, site, label }: { zones: strin
       ))}
       {out > 0 ? <Relays site={site} width={width} placed={placed} hovered={hovered} /> : null}
       {lead
-        ? links.map(({ v, to }) => (to ? <path key={v.node} class={`${v.connected ? 'm-link' : 'm-link gone'}${hovered === v.node || hovered === leader?.id ? ' on' : ''}`} d={curve(lead, to)} /> : null))
+        ? links.map(({ v, to }) => (to ? <path key={v.node} class={`${isOutdated() ? 'm-link out standby' : v.connected ? 'm-link' : 'm-link gone'}${hovered === v.node || hovered === leader?.id ? ' on' : ''}`} d={curve(lead, to)} /> : null))
         : null}
       {[...placed.values()].map((p) => (
         <Box key={p.node.id} drawn={p} h={h} rows={rows} on={hovered === p.node.id} />
@@ -196,7 +198,7 @@ function Box({ drawn, h, rows, on }: { drawn: Drawn; h: number; rows: boolean; o
   const waiting = node.state === 'waiting';
   const tall = waiting ? 44 : h;
   const small = rows && !waiting;
-  const said = line(node, now.value);
+  const said = isOutdated() ? 'state unknown' : line(node, now.value);
   const room = Math.floor((w - 40) / 7.1);
   const name = node.name.length > room ? `${node.name.slice(0, room - 1)}…` : node.name;
   const to = sitePath('nodes', node.name);
@@ -277,7 +279,7 @@ function Grid({ zones, members, label }: { zones: string[]; members: NodeView[];
   const columns = slim ? 1 : Math.min(zones.length, 4);
   const zw = (width - 16 * (columns - 1)) / columns;
   // Nothing of this moves with the time: it is laid anew only when the nodes change.
-  const laid = useMemo(() => layGrid(zones, members, width, columns), [members, width, columns]);
+  const laid = useMemo(() => layGrid(zones, members, width, columns), [members, width, columns, isOutdated()]);
   const [at, setAt] = useState<Spot | null>(null);
   const find = (e: MouseEvent): Spot | null => {
     const box = (e.currentTarget as SVGElement).getBoundingClientRect();
@@ -304,7 +306,7 @@ function Grid({ zones, members, label }: { zones: string[]; members: NodeView[];
           <g key={f.zone}>
             <rect class="m-zone" x={f.x} y={f.y} width={zw} height={f.h} rx="12" />
             <text class="m" x={f.x + 14} y={f.y + 20}>{f.zone}</text>
-            <text class="f" x={f.x + zw - 12} y={f.y + 20} text-anchor="end">{`${f.nodes.filter((n) => nodeTone(n) === 'ok').length} of ${f.nodes.length}`}</text>
+            <text class="f" x={f.x + zw - 12} y={f.y + 20} text-anchor="end">{isOutdated() ? f.nodes.length : `${f.nodes.filter((n) => nodeTone(n) === 'ok').length} of ${f.nodes.length}`}</text>
           </g>
         ))}
         {[...laid.paths].map(([key, d]) => (
@@ -341,7 +343,7 @@ const LinkTable = ({ members, site }: { members: NodeView[]; site: SiteView }) =
               <td>{n.name}</td>
               <td>{zoneOf(n)}</td>
               <td>{n.roles.join(', ')}</td>
-              <td>{voter ? (voter.connected ? 'connected' : 'not connected') : ''}</td>
+              <td>{voter ? (isOutdated() ? 'unknown' : voter.connected ? 'connected' : 'not connected') : ''}</td>
               {site.relays.map((r) => (
                 <td key={r.key}>{r.links.some((l) => l.node === n.id) ? 'linked' : ''}</td>
               ))}

@@ -10,6 +10,8 @@ import type { ClusterState, Finding, NodeView, Problem, WaitingOn } from '../api
 import { groups, sha256, unbase64url } from '../signed/bytes.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from './icons.tsx';
+import { withSite } from '../state/commands.ts';
+import { CURRENT_MS, isOutdated, lastReached } from '../state/freshness.ts';
 
 export type Tone = 'ok' | 'busy' | 'act' | 'bad' | 'idle' | 'reh';
 
@@ -22,6 +24,10 @@ export const Status = ({ tone, children }: { tone: Tone; children: ComponentChil
     {children}
   </span>
 );
+
+/** A state that the site observes. While the site cannot be reached, it is grey and in the past tense. */
+export const Observed = ({ tone, children }: { tone: Tone; children: ComponentChildren }) =>
+  isOutdated() ? <Status tone="idle">was {children}</Status> : <Status tone={tone}>{children}</Status>;
 
 export const Chip = ({ tone, icon, children }: { tone?: Tone | 'o'; icon?: boolean; children: ComponentChildren }) => (
   <span class={`chip ${tone ?? ''}`}>
@@ -40,6 +46,7 @@ export function clusterTone(state: ClusterState, waits: WaitingOn | null): Tone 
 }
 
 export function nodeTone(node: NodeView): Tone {
+  if (isOutdated()) return 'idle';
   const waits = node.waiting_on;
   if (waits && ['node.silent', 'step.failed', 'unit.unwell'].includes(waits.code)) return 'bad';
   if (node.state === 'waiting' || waits?.clears === 'person') return 'act';
@@ -68,13 +75,16 @@ export function Copy({ text, label }: { text: string; label: string }) {
   );
 }
 
-/** A command, whole, with the machine to type it on. */
+/** A command inside a sentence. */
+export const InlineCmd = ({ children }: { children: string }) => <code>{withSite(children)}</code>;
+
+/** A command, whole, with its site and the machine to type it on. */
 export const Cmd = ({ children, on }: { children: string; on?: string | null | undefined }) => (
   <div class="cmdbox">
     {on ? <div class="sub2">On {on}</div> : null}
     <span class="cmd">
-      <code>{visible(children)}</code>
-      <Copy text={children} label={`Copy command ${children}`} />
+      <code>{visible(withSite(children))}</code>
+      <Copy text={withSite(children)} label={`Copy command ${withSite(children)}`} />
     </span>
   </div>
 );
@@ -83,7 +93,7 @@ export const Cmd = ({ children, on }: { children: string; on?: string | null | u
 export function Remedy({ children, on }: { children: string; on?: string | null | undefined }) {
   const at = /^on ([a-z0-9.-]+): (.*)$/s.exec(children);
   if (at) return <Cmd on={at[1]}>{at[2] as string}</Cmd>;
-  return /^(sudo |qb[ -]|systemctl|journalctl|kubectl|firewall-cmd|chmod)/.test(children) ? <Cmd on={on}>{children}</Cmd> : <p class="muted">{children}</p>;
+  return /^(sudo |qb[ -]|systemctl|journalctl|kubectl|firewall-cmd|chmod)/.test(children) ? <Cmd on={on}>{children}</Cmd> : <p class="muted">{withSite(children)}</p>;
 }
 
 export const Time = ({ at }: { at: number }) => (
@@ -100,17 +110,17 @@ export const Since = ({ at }: { at: number }) => (
 );
 
 /** Whether a node has reported in the last 15 s: older figures are none of now. */
-export const isHeard = (node: NodeView): boolean => node.report_age_ms !== null && node.report_age_ms < 15_000;
+export const isHeard = (node: NodeView): boolean => !isOutdated() && node.report_age_ms !== null && node.report_age_ms < CURRENT_MS;
 
 /** The age of a report: grey when older than 15 s. */
 export function ReportAge({ node, fetched }: { node: NodeView; fetched: number }) {
   if (node.report_age_ms === null) return <span class="faint">no report</span>;
-  const old = node.report_age_ms + Math.max(0, now.value - fetched);
-  return <span class={old > 15_000 ? 'old' : ''}>{old < 10_000 ? duration(Math.round(old / 100) * 100) : age(old)}</span>;
+  const old = Math.max(node.report_age_ms + Math.max(0, now.value - fetched), now.value - (lastReached.value ?? now.value));
+  return <span class={old > CURRENT_MS ? 'old' : ''}>{old < 10_000 ? duration(Math.round(old / 100) * 100) : age(old)}</span>;
 }
 
 /** Whether a list is too old to be shown as new. */
-export const isOld = (resource: Resource<unknown>): boolean => resource.at.value > 0 && now.value - resource.at.value > 15_000;
+export const isOld = (resource: Resource<unknown>): boolean => resource.at.value > 0 && now.value - resource.at.value > CURRENT_MS;
 
 export function Meter({ part, whole, label }: { part: number; whole: number; label: string }) {
   const value = percent(part, whole);
@@ -138,10 +148,10 @@ export function Why({ waits }: { waits: WaitingOn }) {
       </span>
       <div class="grow">
         <b>
-          {waits.subject} {visible(waits.text)}.
+          {waits.subject} {withSite(visible(waits.text))}.
         </b>{' '}
         <span class="muted">
-          Started <Since at={waits.since} /> ago.{waits.clears === 'itself' ? ' No action is needed.' : ''}
+          Started <Since at={waits.since} /> ago.{waits.clears === 'itself' && tone !== 'bad' && !isOutdated() ? ' No action is needed.' : ''}
           {waits.more > 0 ? ` ${plural(waits.more, 'more cause')}.` : ''}
         </span>
         {waits.command ? <Remedy on={waits.host}>{waits.command}</Remedy> : null}
@@ -158,7 +168,7 @@ export function ProblemCard({ problem, retry }: { problem: Problem; retry?: () =
         <Icon name="octagon-x" />
       </span>
       <div class="grow">
-        <b>{problem.title}.</b> <span class="muted">{visible(problem.detail)}</span>
+        <b>{problem.title}.</b> <span class="muted">{withSite(visible(problem.detail))}</span>
         {problem.remedy ? <Remedy>{problem.remedy}</Remedy> : null}
       </div>
       {retry ? (
@@ -210,7 +220,7 @@ function FindingItem({ f, pair }: { f: Finding; pair: string | null }) {
         </span>
         <button type="button" class="chip o mono" aria-expanded={open} onClick={() => setOpen(!open)}>{f.code}</button>
       </h3>
-      <p>{visible(f.text)}</p>
+      <p>{withSite(visible(f.text))}</p>
       <Remedy>{f.remedy}</Remedy>
       {open ? <Cmd>{`qb preflight explain ${f.code}`}</Cmd> : null}
     </li>

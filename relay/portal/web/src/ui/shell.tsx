@@ -18,21 +18,11 @@ import { onKey } from './keyboard.ts';
 import { Bar, pageItems, Side } from './menu.tsx';
 import { Ident, Link } from './parts.tsx';
 import { Dialogs } from '../dialogs/dialogs.tsx';
-import { offline, SitesPage } from '../pages/sites.tsx';
-import { SitePage } from '../pages/site.tsx';
-import { NodesPage } from '../pages/nodes.tsx';
-import { NodePage } from '../pages/node.tsx';
-import { ClustersPage } from '../pages/clusters.tsx';
-import { ClusterPage } from '../pages/cluster.tsx';
-import { PreflightPage } from '../pages/preflight.tsx';
-import { AlertsPage } from '../pages/alerts.tsx';
-import { MaintenancePage } from '../pages/maintenance.tsx';
-import { EventsPage, IntentsPage } from '../pages/lists.tsx';
-import { AuditPage } from '../pages/audit.tsx';
-import { AddPage } from '../pages/add.tsx';
-import { BundlesPage, KeysPage, MorePage, PolicyPage } from '../pages/setup.tsx';
+import { SitesPage } from '../pages/sites.tsx';
 import { LoginPage } from '../pages/login.tsx';
 import { AnswerPage } from '../pages/otherdoor.tsx';
+import { offline } from '../state/freshness.ts';
+import { Page } from './page.tsx';
 
 // One site at a time: its lists and its stream begin and end with it.
 effect(() => {
@@ -155,35 +145,6 @@ function Top() {
       {door.value === 'out' || door.value === 'unknown' ? null : <KeyChip />}
     </header>
   );
-}
-
-function Page() {
-  const { page, object } = route.value;
-  switch (page) {
-    case 'site': return <SitePage />;
-    case 'nodes': return object ? <NodePage name={object} /> : <NodesPage />;
-    case 'clusters': return object ? <ClusterPage name={object} /> : <ClustersPage />;
-    case 'preflight': return <PreflightPage />;
-    case 'alerts': return <AlertsPage />;
-    case 'maintenance': return <MaintenancePage />;
-    case 'intents': return <IntentsPage />;
-    case 'audit': return <AuditPage />;
-    case 'events': return <EventsPage />;
-    case 'add': return <AddPage />;
-    case 'bundles': return <BundlesPage />;
-    case 'keys': return <KeysPage />;
-    case 'policy': return <PolicyPage />;
-    case 'more': return <MorePage />;
-    default:
-      return (
-        <section class="card">
-          <div class="empty">
-            <h2>There is no page {page}</h2>
-            <Link to={sitePath()} class="btn">Go to the site</Link>
-          </div>
-        </section>
-      );
-  }
 }
 
 function Site() {

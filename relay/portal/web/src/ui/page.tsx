@@ -1,0 +1,44 @@
+// The page of a site that the route names.
+
+import { route, sitePath } from '../state/app.ts';
+import { SitePage } from '../pages/site.tsx';
+import { NodesPage } from '../pages/nodes.tsx';
+import { NodePage } from '../pages/node.tsx';
+import { ClustersPage } from '../pages/clusters.tsx';
+import { ClusterPage } from '../pages/cluster.tsx';
+import { AlertsPage } from '../pages/alerts.tsx';
+import { MaintenancePage } from '../pages/maintenance.tsx';
+import { EventsPage, IntentsPage } from '../pages/lists.tsx';
+import { AddPage } from '../pages/add.tsx';
+import { BundlesPage, KeysPage, MorePage, PolicyPage } from '../pages/setup.tsx';
+import { Lazy } from './lazy.tsx';
+import { Link } from './parts.tsx';
+
+export function Page() {
+  const { page, object } = route.value;
+  switch (page) {
+    case 'site': return <SitePage />;
+    case 'nodes': return object ? <NodePage name={object} /> : <NodesPage />;
+    case 'clusters': return object ? <ClusterPage name={object} /> : <ClustersPage />;
+    case 'preflight': return <Lazy>{({ PreflightPage }) => <PreflightPage />}</Lazy>;
+    case 'alerts': return <AlertsPage />;
+    case 'maintenance': return <MaintenancePage />;
+    case 'intents': return <IntentsPage />;
+    case 'audit': return <Lazy>{({ AuditPage }) => <AuditPage />}</Lazy>;
+    case 'events': return <EventsPage />;
+    case 'add': return <AddPage />;
+    case 'bundles': return <BundlesPage />;
+    case 'keys': return <KeysPage />;
+    case 'policy': return <PolicyPage />;
+    case 'more': return <MorePage />;
+    default:
+      return (
+        <section class="card">
+          <div class="empty">
+            <h2>There is no page {page}</h2>
+            <Link to={sitePath()} class="btn">Go to the site</Link>
+          </div>
+        </section>
+      );
+  }
+}

@@ -1,0 +1,86 @@
+// What the pages of a site say when it cannot be reached, and which site their commands name.
+
+import './window.ts';
+import assert from 'node:assert/strict';
+import test from 'node:test';
+import { createElement } from 'preact';
+import { render } from 'preact-render-to-string';
+import type { ClusterView, NodeView, SiteView } from '../src/api/schema.ts';
+import { dialog, now, route } from '../src/state/app.ts';
+import { withSite } from '../src/state/commands.ts';
+import { data, SiteData } from '../src/state/data.ts';
+import { tolerance } from '../src/state/health.ts';
+import { Dialogs } from '../src/dialogs/dialogs.tsx';
+import { Page } from '../src/ui/page.tsx';
+
+const KEY = 'A'.repeat(43);
+const HOSTS = ['h1', 'h2', 'h3'];
+const SILENT = { code: 'node.silent', text: 'does not report' };
+const PATHS = ['site', 'nodes', 'nodes/h1', 'clusters', 'alerts', ...['overview', 'nodes', 'topology', 'access'].map((tab) => `clusters/prod/${tab}`)];
+
+function cluster(silent: string[] = [], done = 'join'): ClusterView {
+  const members = HOSTS.map((host) => ({ node: host, host, role: 'control-plane', done, unwell: [], work: null, waiting_on: silent.includes(host) ? SILENT : null }));
+  return { name: 'prod', state: 'ready', since: 0, bundle: KEY, endpoint: 'h1:6443', members, stages: [], addons: [], kubernetes: { troubles: [] }, waiting_on: null } as unknown as ClusterView;
+}
+
+/** A healthy site, as a door showed it `fetchedAgo` milliseconds ago. */
+function show(fetchedAgo: number, waits: object[]): void {
+  const d = new SiteData('lyon');
+  const voters = HOSTS.map((host) => ({ node: host, host, connected: true, leader: host === 'h1' }));
+  d.site.value.value = { id: KEY, name: 'lyon', founded: true, door: { host: 'h1' }, head: { index: 0, hash: KEY }, voters, leader: 'h1', may_fail: 1, relays: [], counts: {}, waiting_on: waits } as unknown as SiteView;
+  d.site.at.value = now.value - fetchedAgo;
+  const node = { state: 'attached', cluster: 'prod', role: 'control-plane', since: 0, words: '', fingerprint: '', roles: ['voter'], labels: [], quarantine: [], maintenance: [], facts: null, report_age_ms: 400, waiting_on: null };
+  d.nodes.value.value = HOSTS.map((name) => ({ ...node, id: name, name }) as unknown as NodeView);
+  d.clusters.value.value = [cluster()];
+  d.alerts.value.value = [];
+  d.bundles.value.value = [];
+  d.admins.value.value = [];
+  data.value = d;
+}
+
+function html(path: string): string {
+  const [page = '', object = null, tab = null] = path.split('/');
+  route.value = { ...route.value, page, object, tab };
+  // The mesh's legend is the same in every state.
+  return render(createElement(Page, {})).replace(/<span class="legend.*?<\/span>/, '');
+}
+
+test('no page shows a site that cannot be reached as healthy', () => {
+  const healthy = (): string[] => PATHS.filter((path) => /t-ok|m-vote|3 of 3|3 <small>of 3|1 ready|Survives|Nothing (is firing|needs)|>connected<|<h2>Now</.test(html(path)));
+  show(0, []);
+  assert.deepEqual(healthy(), PATHS);
+  show(0, [{ code: 'relay.stale', since: now.value - 180_000, clears: 'itself' }]);
+  assert.deepEqual(healthy(), [], 'the relay has no connection to the site');
+  show(180_000, []);
+  assert.deepEqual(healthy(), [], 'the door does not answer');
+});
+
+test('fault tolerance counts the control plane nodes that work, and names the others', () => {
+  assert.deepEqual([[], ['h2'], ['h2', 'h3']].map((silent) => tolerance(cluster(silent), false).tone), ['ok', 'act', 'bad']);
+  assert.match(tolerance(cluster(['h2', 'h3']), false).text, /no healthy majority: h2, h3 are/);
+  assert.equal(tolerance(cluster([], 'upgrade'), false).tone, 'ok');
+  assert.equal(tolerance(cluster([], 'prepare'), false).tone, 'idle');
+});
+
+test('every command on a page names its site, and so does a destructive dialog', () => {
+  show(0, []);
+  const pages = [...PATHS, 'clusters/prod/upkeep', 'events', 'bundles', 'keys', 'policy', 'add'].map(html).join();
+  assert.match(pages, /qb --site lyon kubectl prod -- get nodes/);
+  assert.deepEqual(pages.match(/<code>qb (?!--site lyon |release )[^<]*/g), null);
+  dialog.value = { kind: 'delete', cluster: 'prod' };
+  assert.match(render(createElement(Dialogs, {})), /Delete prod at site lyon.*Copy command qb --site lyon cluster delete prod/);
+});
+
+test('the site is added to commands in sentences, once, and to nothing else', () => {
+  for (const marked of [
+    'qb @agent list, or qb @agent stop',
+    "push the add-on's bundle (`qb @bundle push FILE`), or the site's",
+    "qb @alert silence --reason 'see qb node list --site x'",
+    'qb @node list, then qb node list --site nice',
+    'qb --site nice node list; qb cluster list --all-sites; qb fleet status; qb site create NAME',
+    'qb keeps retrying; restart the qb agent; qb-agent enroll FILE; du /var/lib/qb backup',
+  ])
+    assert.equal(withSite(marked.replaceAll('@', ''), 'lyon'), marked.replaceAll('@', '--site lyon '));
+  assert.equal(withSite('qb site status', 'x; reboot'), 'qb --site SITE site status');
+  assert.equal(withSite('qb site status', null), 'qb site status');
+});
