@@ -325,7 +325,10 @@ pub(super) fn without_leader(node: &Node, since: Option<Millis>) -> Alert {
     let raft = node.raft();
     let answer = reachable_voters(node, &raft);
     let since = since.unwrap_or_else(|| node.site_now());
-    Alert::without_leader(node.site().name(), (answer, raft.voters.len()), since)
+    let (state, connected) = (node.site(), node.connected());
+    let unreachable = raft.voters.values().filter(|voter| **voter != node.id() && !connected.contains(voter));
+    let hosts = unreachable.filter_map(|voter| Some(&state.node(voter)?.host)).collect();
+    Alert::without_leader(state.name(), (answer, raft.voters.len()), since).with_unreachable(hosts)
 }
 
 #[cfg(test)]

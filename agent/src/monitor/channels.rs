@@ -56,7 +56,7 @@ fn firing(alert: Alert, state: &SiteState, now: Millis) -> Firing {
         notice: Notice {
             rule: rule.word().to_owned(),
             severity: severity.word().to_owned(),
-            remedy: rule.remedy(&subject),
+            remedy: qb_model::alerts::with_site(&rule.remedy(&subject), state.name()),
             subject,
             text,
             since,

@@ -142,6 +142,7 @@ fn leaderless(site: &mut Site) -> Result<()> {
     }
     let alert = fires(site, door, "site-leader", "lyon")?;
     ensure!(alert.severity == "critical" && alert.text.contains("1 of 3 voters reachable"), "{alert:?}");
+    ensure!(voters[1..].iter().all(|dead| alert.text.contains(dead.as_str())), "{alert:?}");
     for voter in &voters[1..] {
         site.start_one(voter)?;
     }

@@ -9,6 +9,7 @@
 //! fires on failing readings and resolves on healthy ones that last, so that it does not flap at a threshold.
 
 mod backups;
+mod commands;
 mod measured;
 mod memory;
 mod metrics;
@@ -21,12 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::basics::ids::{Millis, Name, NodeId};
-use crate::basics::words::count;
+use crate::basics::ids::{HostName, Millis, Name, NodeId};
+use crate::basics::words::{count, listed};
 use crate::reports::board::Board;
 use crate::reports::history::History;
 use crate::site::state::SiteState;
 
+pub use commands::with_site;
 pub use measured::{noteworthy, try_rule};
 pub use memory::{AlertChange, AlertList, AlertListVersion};
 pub use metrics::Metric;
@@ -140,6 +142,16 @@ impl Alert {
             since,
             resolved: None,
         }
+    }
+
+    /// Adds the names of the machines that do not answer. Without a leader, they have no alerts of their own.
+    #[must_use]
+    pub fn with_unreachable(mut self, mut hosts: Vec<&HostName>) -> Self {
+        hosts.sort();
+        if !hosts.is_empty() {
+            self.text += &format!("; no answer from {}", listed(hosts, 7));
+        }
+        self
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
 use crate::basics::driver::capabilities;
 use crate::basics::ids::Millis;
 use crate::basics::limits::{DAY_MS, RECOVERY_DELAY_MS};
-use crate::basics::words::{abridged, count, fingerprint, span};
+use crate::basics::words::{abridged, count, fingerprint, listed, span};
 use crate::orders::action::NodeRole;
 use crate::plan::why::{self, SILENT_MS};
 use crate::reports::board::REBOOT_MS;
@@ -299,7 +299,12 @@ impl Evaluator<'_> {
         let bad: Vec<_> = bad.into_iter().filter(|(n, _)| !follows(n)).collect();
         // Name a cause in the control plane before one in a worker.
         if let Some((node, cause)) = bad.iter().max_by_key(|(n, _)| control(n)) {
-            let text = and_more(text::degraded(format_args!("{} {}", node.host, cause.text)), bad.len() - 1);
+            let mut text = text::degraded(format_args!("{} {}", node.host, cause.text));
+            let mut others = Vec::from_iter(bad.iter().map(|(n, _)| *n).filter(|n| n.node != node.node));
+            others.sort_by_key(|n| (!control(n), n.host.clone()));
+            if !others.is_empty() {
+                text += &format!("; also affected: {}", listed(others.iter().map(|n| &n.host), 4));
+            }
             let since = bad.iter().map(|(_, t)| t.since).min().unwrap_or(self.now);
             return failing(severity, &text, since);
         }

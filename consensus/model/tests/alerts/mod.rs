@@ -407,7 +407,7 @@ fn a_unit_that_is_started_again_at_once_is_no_alert_and_one_that_falls_again_is(
 fn a_cluster_names_its_silent_control_plane() {
     let mut watch = Watch::new();
     watch.pass(9_000, &[102, 103]);
-    let want = "critical kubernetes cluster-degraded: blue is degraded: host-102.plant is silent: no report for 9 s, and 1 more";
+    let want = "critical kubernetes cluster-degraded: blue is degraded: host-102.plant is silent: no report for 9 s; also affected: host-103.plant";
     assert!(watch.list().contains(&want.to_owned()), "{:?}", watch.list());
 }
 
@@ -481,7 +481,8 @@ fn a_cluster_without_dns_is_told_once_and_not_for_every_node() {
         }
         watch.kept.list()[0].text.clone()
     };
-    let each = "is degraded: host-102.plant is unhealthy (pod network without DNS), and 1 more";
+    let each =
+        "is degraded: host-102.plant is unhealthy (pod network without DNS); also affected: host-103.plant";
     assert_eq!(say(true, POD_NETWORK_WITHOUT_DNS), each);
     assert_eq!(say(false, POD_NETWORK_WITHOUT_DNS), format!("is degraded: {DNS}: no pod"));
     assert!(
