@@ -19,6 +19,8 @@
 //! | `site` | implements `qb_portal::Site`: one function for each route |
 //! | `prometheus` | the metrics port |
 //! | `export` | remote write, and the stream to a SIEM |
+//! | `fleet_report` | the signed report for the fleet |
+//! | `fleet_sync` | takes the fleet log from a relay, and answers with results and the report |
 //! | `services` | the parts of the agent that answer requests |
 //! | `peers` | answers the requests of other members |
 //! | `member_knocks` | asks other members for the machines that knock there |
@@ -28,6 +30,8 @@ pub mod addons;
 pub mod audit;
 mod drain_plan;
 mod export;
+pub mod fleet_report;
+mod fleet_sync;
 mod inspection;
 pub mod intents;
 pub mod member_knocks;

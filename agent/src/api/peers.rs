@@ -14,7 +14,7 @@ use qb_model::{NodeId, wire};
 use tokio_util::task::TaskTracker;
 
 use crate::api::services::Services;
-use crate::api::{addon_removal, drain_plan, inspection};
+use crate::api::{addon_removal, drain_plan, fleet_report, inspection};
 use crate::cluster::drain::{self, Drainer};
 use crate::cluster::join_secrets::{self, JoinSecrets};
 use crate::cluster::tunnel;
@@ -205,6 +205,7 @@ impl PeerRequests {
         match kind {
             kind::EPOCH => answer(body, &epochs::answer(&self.with.epochs, from, read(body)?)),
             kind::STATE => answer(body, &epochs::serve(&self.with.epochs, read(body)?).await),
+            kind::FLEET_REPORT => answer(body, &fleet_report::sign(&self.with, read(body)?).await?),
             kind::RUN => {
                 let run: String = read(body)?;
                 answer(body, &self.with.preflight.runs.find(&run))

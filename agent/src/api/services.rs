@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::fleet_report::LastReport;
 use super::member_knocks::MemberKnocks;
 use crate::cluster::backup_targets::BackupTargets;
 use crate::cluster::balancer::ApiServers;
@@ -43,6 +44,8 @@ pub struct Services {
     pub alerts: Arc<Alerts>,
     /// The reports of the last hour.
     pub history: Arc<Recorder>,
+    /// The last report for the fleet.
+    pub fleet_report: Arc<LastReport>,
     /// Links to relays.
     pub uplinks: Arc<Uplinks>,
     /// Tunnels to API servers.

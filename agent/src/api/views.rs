@@ -6,12 +6,14 @@
 //! | `node` | `qb node list`, `qb node show` |
 //! | `cluster` | `qb cluster list`, `qb cluster show` |
 //! | `maintenance` | maintenance, healing, options and grants |
+//! | `fleet` | `qb fleet status` |
 //! | `admins` | `qb admin list`, `qb token list` |
 
 pub(super) use cluster::trouble;
 
 mod admins;
 mod cluster;
+mod fleet;
 mod maintenance;
 mod node;
 mod site;

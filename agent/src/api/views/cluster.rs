@@ -49,25 +49,11 @@ impl SiteData<'_> {
         let mut members: Vec<MemberView> =
             self.state.members(&cluster.name).map(|n| self.member(n)).collect();
         members.sort_by(|a, b| (a.role, &a.host).cmp(&(b.role, &b.host)));
-        let degraded = why::Planned::new(self.state, self.board, cluster, self.now).is_degraded();
-        let state = match cluster.phase {
-            ClusterPhase::Empty => ClusterState::Empty,
-            ClusterPhase::Preflight => ClusterState::Preflight,
-            ClusterPhase::Initializing => ClusterState::Initializing,
-            ClusterPhase::Ready if cluster.upgrades() => ClusterState::Upgrading,
-            // Clients of earlier releases cannot read a new state.
-            ClusterPhase::Ready if why::is_restoring(self.state, self.board, cluster, self.now) => {
-                ClusterState::Initializing
-            }
-            ClusterPhase::Ready if degraded || cluster.restores() => ClusterState::Degraded,
-            ClusterPhase::Ready => ClusterState::Ready,
-            ClusterPhase::Deleting => ClusterState::Deleting,
-        };
         let serves = matches!(cluster.phase, ClusterPhase::Ready);
         ClusterView {
             v: 1,
             name: cluster.name.clone(),
-            state,
+            state: self.cluster_state(cluster),
             since: cluster.since,
             generation: self.state.generation(&qb_model::intent::ObjectRef::Cluster(cluster.name.clone())),
             driver: cluster.driver.clone(),
@@ -88,6 +74,23 @@ impl SiteData<'_> {
             options_held: crate::site::held_options::names(self.state, &cluster.name),
             options_wait: self.options_wait(cluster),
             grants: self.grants(cluster),
+        }
+    }
+
+    pub(super) fn cluster_state(&self, cluster: &Cluster) -> ClusterState {
+        let degraded = why::Planned::new(self.state, self.board, cluster, self.now).is_degraded();
+        match cluster.phase {
+            ClusterPhase::Empty => ClusterState::Empty,
+            ClusterPhase::Preflight => ClusterState::Preflight,
+            ClusterPhase::Initializing => ClusterState::Initializing,
+            ClusterPhase::Ready if cluster.upgrades() => ClusterState::Upgrading,
+            // Clients of earlier releases cannot read a new state.
+            ClusterPhase::Ready if why::is_restoring(self.state, self.board, cluster, self.now) => {
+                ClusterState::Initializing
+            }
+            ClusterPhase::Ready if degraded || cluster.restores() => ClusterState::Degraded,
+            ClusterPhase::Ready => ClusterState::Ready,
+            ClusterPhase::Deleting => ClusterState::Deleting,
         }
     }
 

@@ -4,5 +4,7 @@ mod chains;
 mod golden;
 mod heads;
 mod memory;
+mod reports;
 mod site;
 mod state_hash;
+mod summary;

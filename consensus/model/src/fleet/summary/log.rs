@@ -1,0 +1,30 @@
+//! Reads what the summary needs from a verified fleet log.
+
+use super::{LogFacts, OrderFacts};
+use crate::basics::ids::Millis;
+use crate::fleet::entry::{Body, Change};
+use crate::fleet::log::{FleetLog, OrderState};
+
+impl LogFacts {
+    /// The facts of a log at the time `now`. Every change of roles counts as a removal, since it may lower one.
+    pub fn new(log: &FleetLog, now: Millis) -> Self {
+        let mut facts = Self::default();
+        for signed in log.entries() {
+            facts.digests.push(signed.digest());
+            let (seq, body) = (signed.entry().seq, &signed.entry().body);
+            let state = log.orders().get(&seq);
+            match body {
+                Body::Recover { .. }
+                | Body::People(Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Roles { .. }) => {
+                    facts.removals.push((seq, body.sentence()));
+                }
+                Body::Order(order) if now < order.expires_ms && state != Some(&OrderState::Withdrawn) => {
+                    let paused = state == Some(&OrderState::Paused);
+                    facts.orders.push(OrderFacts { seq, text: body.sentence(), paused });
+                }
+                _ => {}
+            }
+        }
+        facts
+    }
+}

@@ -1,0 +1,128 @@
+//! Decides why one site needs attention.
+
+use super::{Health, LogFacts, Now, Problem, SiteInput, SiteSummary, components};
+use crate::basics::words::{listed, span};
+use crate::fleet::report::{OrderProgress, REPORT_STALE_MS, SiteReport};
+
+/// How far the time of a report may be ahead of the reader's clock, in milliseconds. Beyond that, its age is unknown.
+const AHEAD_MS: u64 = 300_000;
+
+fn problem(health: Health, code: &str, text: impl Into<String>, command: impl Into<String>) -> Problem {
+    Problem { health, code: code.to_owned(), text: text.into(), command: command.into() }
+}
+
+impl SiteSummary {
+    /// Finds the problems of a site.
+    pub fn new(log: &LogFacts, input: SiteInput, now: Now<'_>) -> Self {
+        let site = input.name.as_str();
+        let mut problems = Vec::from_iter(contact(&input, now));
+        let stale = !problems.is_empty();
+        let report = input.report.ok().flatten();
+        if let Some(report) = &report {
+            problems.extend(position(log, report, site));
+            let mut reported = reported(log, report, site, now);
+            if stale {
+                reported.iter_mut().for_each(|old| old.text.insert_str(0, "last known: "));
+            }
+            problems.extend(reported);
+        }
+        problems.sort_by_key(|problem| problem.health);
+        let health = problems.first().map_or(Health::Ok, |worst| worst.health);
+        Self { id: input.id, name: input.name, health, stale, problems, report }
+    }
+}
+
+/// Why there is no current report.
+fn contact(input: &SiteInput, now: Now<'_>) -> Option<Problem> {
+    let age = |report: &SiteReport| span(now.time.since(report.at));
+    let (health, code, text) = match &input.report {
+        Err(why) => (Health::Unverified, "fleet-unverified", why.clone()),
+        Ok(None) => (
+            Health::Pending,
+            "fleet-no-report",
+            "has not reported yet; a new site waits for its machines".to_owned(),
+        ),
+        Ok(Some(report)) if !input.connected => {
+            let text = format!("has no link to the relay; its last report is {} old", age(report));
+            (Health::Offline, "fleet-offline", text)
+        }
+        Ok(Some(report)) if now.time.since(report.at) > REPORT_STALE_MS => {
+            (Health::Offline, "fleet-stale", format!("has not reported for {}", age(report)))
+        }
+        Ok(Some(report)) if report.at.since(now.time) > AHEAD_MS => {
+            let text = format!("its clock is {} ahead of this computer's", span(report.at.since(now.time)));
+            (Health::Warning, "fleet-clock", text)
+        }
+        Ok(Some(_)) => return None,
+    };
+    Some(problem(health, code, text, format!("qb site status --site {}", input.name)))
+}
+
+/// What is wrong with the site's position in the fleet log.
+fn position(log: &LogFacts, report: &SiteReport, site: &str) -> Option<Problem> {
+    let join = format!("qb fleet join {site}");
+    let Some(position) = report.fleet.as_ref().filter(|at| log.digests.first() == Some(&at.id)) else {
+        return Some(problem(Health::Warning, "fleet-left", "has left the fleet", join));
+    };
+    match usize::try_from(position.seq).ok().and_then(|seq| log.digests.get(seq)) {
+        None => {
+            let text = format!("has entry {} of the fleet log, which the relay does not show", position.seq);
+            Some(problem(Health::Unverified, "fleet-ahead", text, "qb fleet audit"))
+        }
+        Some(digest) if *digest != position.head => {
+            let text = format!("has a different entry {} of the fleet log: the log has forked", position.seq);
+            Some(problem(Health::Unverified, "fleet-fork", text, join))
+        }
+        Some(_) => {
+            let open = log.unconfirmed(Some(report));
+            let text = format!("has not confirmed: {}", listed(open.iter().map(|(_, text)| text), 2));
+            let command = format!("qb admin list --site {site}");
+            (!open.is_empty()).then(|| problem(Health::Critical, "fleet-removal", text, command))
+        }
+    }
+}
+
+/// The problems that the site itself reports. Old backups and expiring certificates are among its alerts.
+fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for alert in &report.alerts {
+        let health = if alert.critical { Health::Critical } else { Health::Warning };
+        let text = format!("{} {}", alert.subject, alert.text);
+        all.push(problem(health, &alert.rule, text, format!("qb alert list --site {site}")));
+    }
+    for order in report.fleet.iter().flat_map(|at| &at.orders) {
+        if order.state == OrderProgress::Failed && log.orders.iter().any(|open| open.seq == order.seq) {
+            let text = format!("order {} failed: {}", order.seq, order.detail);
+            all.push(problem(
+                Health::Critical,
+                "fleet-order",
+                text,
+                format!("qb fleet order show {}", order.seq),
+            ));
+        }
+    }
+    // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
+    if report.alerts.is_empty() {
+        if report.nodes_down > 0 {
+            let text = format!("{} of {} nodes do not answer", report.nodes_down, report.node_count);
+            all.push(problem(Health::Warning, "fleet-nodes", text, format!("qb node list --site {site}")));
+        }
+        for cluster in report.clusters.iter().filter(|cluster| cluster.state == "degraded") {
+            let command = format!("qb cluster show {} --site {site}", cluster.name);
+            all.push(problem(
+                Health::Warning,
+                "fleet-cluster",
+                format!("{} is degraded", cluster.name),
+                command,
+            ));
+        }
+    }
+    for (component, version, end) in components(report) {
+        if let Some(end) = end.filter(|end| end.as_str() < now.date) {
+            let text = format!("support for {component} {version} ended on {end}");
+            all.push(problem(Health::Warning, "fleet-support", text, "qb fleet status --versions"));
+        }
+    }
+    all.dedup();
+    all
+}
