@@ -12,6 +12,7 @@
 //! | `args` | the flags of every command, and arguments that several commands share |
 //! | `cmd` | the commands with their arguments and help: `cmd/node/rename.rs` is `qb node rename`, and `cmd/node/mod.rs` registers it |
 //! | `change` | the path of every change of a site, from the signer to the outcome |
+//! | `fleet` | the connection to a fleet: its verified log, orders for many sites, their reports |
 //! | `follow` | `--watch`, and connecting again after an agent restarted |
 //! | `prompt` | questions on the terminal, passphrases |
 //! | `context` | flags, configuration and keys of one run, and the connection to a site |
@@ -41,6 +42,7 @@ pub mod cmd;
 pub mod context;
 pub mod door;
 pub mod error;
+pub mod fleet;
 pub mod follow;
 pub mod interrupt;
 pub mod local;

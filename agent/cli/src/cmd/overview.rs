@@ -8,12 +8,15 @@ use crate::out::paint::{Paint, Tone};
 use crate::out::{marks, waiting};
 use crate::text::{Clock, clean};
 
-use super::site::status::voters;
+use super::site::status::{self, voters};
 
 /// The state of the site in six lines.
 pub fn lines(site: &SiteView, clusters: &[ClusterView], clock: &Clock, paint: &Paint) -> Vec<String> {
     let c = &site.counts;
-    let tone = if site.founded { Tone::Good } else { Tone::You };
+    let tone = match status::tone(site) {
+        Tone::Busy => Tone::Good,
+        other => other,
+    };
     let mut lines = vec![
         format!("{} {}  {}", paint.marked(tone), site.name, voters(site)),
         format!(
@@ -37,6 +40,9 @@ pub fn lines(site: &SiteView, clusters: &[ClusterView], clock: &Clock, paint: &P
 
 /// Three likely next commands.
 pub fn next(site: &SiteView, clusters: &[ClusterView]) -> Vec<String> {
+    if waiting::stale(site).is_some() {
+        return ["qb site status", "qb alert list", "qb doctor"].map(String::from).into();
+    }
     let mut next = Vec::new();
     if site.counts.waiting > 0 {
         next.push("qb node authorize --waiting".to_owned());
@@ -64,6 +70,9 @@ pub fn next(site: &SiteView, clusters: &[ClusterView]) -> Vec<String> {
 /// # Errors
 /// The site cannot be reached.
 pub async fn overview(ctx: &Ctx) -> Result<Exit, CliError> {
+    if ctx.has_fleet() && ctx.globals.site.is_none() && ctx.config.current.is_none() {
+        return super::fleet::status::run(ctx, Default::default()).await;
+    }
     if ctx.config.site.is_empty() {
         ctx.out.print("This computer knows no site yet.\n\nNext\n  qb site create NAME        create a site\n  qb site use FILE           add a site from its enrolment file\n  qb --help                  everything else\n")?;
         return Ok(Exit::Done);

@@ -153,7 +153,7 @@ pub fn run(out: &Out, verb: &ReleaseCommand) -> Result<(), CliError> {
         Format::Name => {
             return out.print(&views.iter().map(|r| format!("{}\n", r.version)).collect::<String>());
         }
-        Format::Table | Format::Wide => out.print(&out.render(&table(&views, &out.paint)))?,
+        Format::Table | Format::Wide | Format::Csv => out.print(&out.render(&table(&views, &out.paint)))?,
     }
     if let Some(default) = views.iter().find(|release| release.default) {
         out.hint(&format!(

@@ -11,6 +11,7 @@ use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::redraw::Redraw;
+use crate::out::waiting;
 
 use super::reconnect::{MAX_OUTAGE, reconnect};
 
@@ -47,7 +48,7 @@ pub fn print_once<T: Serialize>(ctx: &Ctx, shown: &Listing<T>, list: bool) -> Re
         Format::Name => {
             ctx.out.print(&shown.items.iter().map(|(name, _)| format!("{name}\n")).collect::<String>())?;
         }
-        Format::Table | Format::Wide => ctx.out.print(&shown.text)?,
+        Format::Table | Format::Wide | Format::Csv => ctx.out.print(&ctx.out.with_site(&shown.text))?,
     }
     if let Some(footer) = &shown.footer {
         ctx.out.hint(footer);
@@ -65,7 +66,7 @@ where
     F: AsyncFn(&Session<'_>) -> Result<Listing<T>, CliError>,
 {
     let ctx = session.ctx;
-    let mut shown = fetch(session).await?;
+    let mut shown = fetch_with_age(session, &fetch).await?;
     if !ctx.globals.watch {
         return print_once(ctx, &shown, list);
     }
@@ -77,12 +78,27 @@ where
                 let mut lines: Vec<String> = shown.text.lines().map(str::to_owned).collect();
                 lines.extend(shown.footer.clone());
                 lines.push("Updated live. Ctrl-C stops.".to_owned());
-                redraw.draw(&lines);
+                redraw.draw(&Vec::from_iter(lines.iter().map(|line| ctx.out.with_site(line))));
             }
             _ => print_changes(ctx, &shown, &mut before)?,
         }
         shown = fetch_next(session, &fetch).await?;
     }
+}
+
+/// Fetches a listing. If a relay only has old data, the footer says so instead of drawing conclusions from it.
+async fn fetch_with_age<T, F>(session: &Session<'_>, fetch: &F) -> Result<Listing<T>, CliError>
+where
+    F: AsyncFn(&Session<'_>) -> Result<Listing<T>, CliError>,
+{
+    let stale = if session.at_relay() { waiting::stale(&session.api.site().await?).cloned() } else { None };
+    session.ctx.out.set_stale(stale.clone());
+    let mut listing = fetch(session).await?;
+    if let Some(stale) = stale {
+        let note = format!("{} {}.", session.site.name, waiting::short(&stale));
+        listing.footer = (!listing.text.contains(&note)).then_some(note);
+    }
+    Ok(listing)
 }
 
 /// Waits a moment and fetches the listing again.
@@ -93,7 +109,7 @@ where
     let last_answer = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        match fetch(session).await {
+        match fetch_with_age(session, fetch).await {
             Ok(shown) => return Ok(shown),
             Err(error) => reconnect(session, error, last_answer, MAX_OUTAGE).await?,
         }

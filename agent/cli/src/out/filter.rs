@@ -262,7 +262,17 @@ impl<T> RowFilter<T> {
 
     /// Removes rows that do not match, and sorts the others.
     pub fn apply(&self, rows: &mut Vec<T>) {
+        self.retain(rows);
+        self.sort(rows);
+    }
+
+    /// Removes rows that do not match.
+    pub fn retain(&self, rows: &mut Vec<T>) {
         rows.retain(|row| self.matches(row));
+    }
+
+    /// Sorts rows, if `--sort` was given.
+    pub fn sort(&self, rows: &mut [T]) {
         if let Some((field, back)) = self.sort {
             rows.sort_by(|a, b| {
                 let order = order(&(field.get)(a), &(field.get)(b));

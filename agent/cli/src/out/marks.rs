@@ -5,9 +5,11 @@ use qb_model::waiting::{Clears, WaitingOn};
 use qb_portal::view::{ClusterState, ClusterView, IntentState, NodeState, NodeView};
 
 use super::paint::Tone;
+use super::waiting::STALE;
 
 fn of_wait(waiting: &WaitingOn) -> Tone {
     match waiting.clears {
+        _ if waiting.code == STALE => Tone::Unknown,
         Clears::Itself => Tone::Busy,
         Clears::Person => Tone::You,
         Clears::Never => Tone::Broken,
@@ -49,6 +51,9 @@ pub fn is_restoring(cluster: &ClusterView) -> bool {
 pub fn cluster(cluster: &ClusterView) -> (Tone, &'static str) {
     let tone = cluster.waiting_on.as_ref().map(of_wait);
     match cluster.state {
+        _ if cluster.waiting_on.as_ref().is_some_and(|waits| waits.code == STALE) => {
+            (Tone::Unknown, "unknown")
+        }
         _ if is_restoring(cluster) => (tone.unwrap_or(Tone::Busy), "restoring"),
         ClusterState::Empty => (tone.unwrap_or(Tone::Unknown), "empty"),
         ClusterState::Preflight => (tone.unwrap_or(Tone::Busy), "preflight"),

@@ -9,6 +9,7 @@ pub mod paint;
 pub mod plan;
 pub mod progress;
 pub mod redraw;
+pub mod scope;
 pub mod status_line;
 pub mod table;
 pub mod waiting;
@@ -16,6 +17,7 @@ pub mod waiting;
 pub use crate::text;
 
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::{Arc, Mutex};
 
 use serde::Serialize;
 use text::Clock;
@@ -47,6 +49,7 @@ pub struct Out {
     pub heads: bool,
     /// Whether times are printed in UTC.
     pub utc: bool,
+    scope: Arc<Mutex<scope::Scope>>,
 }
 
 /// A document as YAML, with the same fields in the same order as in JSON.
@@ -76,6 +79,7 @@ impl Out {
             verbose: globals.verbose,
             heads: !globals.no_headers,
             utc: globals.utc,
+            scope: Arc::default(),
         }
     }
 
@@ -94,6 +98,10 @@ impl Out {
     /// # Errors
     /// The stream is closed.
     pub fn print(&self, text: &str) -> Result<(), CliError> {
+        if let Some(captured) = &mut self.scope().captured {
+            captured.text.extend([text, "\n"]);
+            return Ok(());
+        }
         let mut out = std::io::stdout().lock();
         let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
         let wrote = write!(out, "{text}{end}").and_then(|()| out.flush());
@@ -110,6 +118,10 @@ impl Out {
     /// # Errors
     /// The stream is closed.
     pub fn document<T: Serialize + ?Sized>(&self, document: &T) -> Result<(), CliError> {
+        if let Some(captured) = &mut self.scope().captured {
+            captured.documents.push(serde_json::to_value(document).map_err(CliError::json)?);
+            return Ok(());
+        }
         if self.format == Format::Yaml {
             return self.print(&yaml(document)?);
         }
@@ -129,9 +141,20 @@ impl Out {
         self.print(&text.map_err(CliError::json)?)
     }
 
-    /// Formats a table for stdout.
+    /// Formats a table for stdout. While output is [captured](Self::capturing), it is collected instead.
     pub fn render(&self, table: &Table) -> String {
-        table.render(&self.paint, self.heads, self.width)
+        let mut table = table.map_text(|text| self.with_site(text));
+        if self.stale().is_some() {
+            table.mark_stale(&self.paint);
+        }
+        if let Some(captured) = &mut self.scope().captured {
+            captured.table = Some(table);
+            return String::new();
+        }
+        match self.format {
+            Format::Csv => table.to_csv(self.heads),
+            _ => table.render(&self.paint, self.heads, self.width),
+        }
     }
 
     /// Prints a hint to stderr, except with `--quiet`, JSON or YAML.
@@ -144,7 +167,7 @@ impl Out {
     /// Prints a line to stderr.
     pub fn print_err(&self, text: &str) {
         // If stderr is closed, there is nowhere left to report that.
-        let _ = writeln!(std::io::stderr(), "{text}");
+        let _ = writeln!(std::io::stderr(), "{}", self.with_site(text));
     }
 
     /// Prints a line to stderr with `--verbose`. It must not contain secrets.

@@ -57,7 +57,23 @@ impl Cell {
     pub fn state(tone: Tone, word: &str, paint: &Paint) -> Self {
         Self { text: format!("{} {}", paint.mark(tone), clean(word)), tone: Some(tone) }
     }
+
+    /// The text without the symbol of a state.
+    fn word(&self) -> &str {
+        self.tone.and(self.text.split_once(' ')).map_or(&self.text, |(_, word)| word)
+    }
 }
+
+/// A field of CSV as in RFC 4180. A text that a spreadsheet would run as a formula gets an apostrophe, since machines
+/// choose some of these texts.
+fn csv_field(text: &str) -> String {
+    let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) { "'" } else { "" };
+    match text.contains([',', ';', '"']) {
+        true => format!("\"{guard}{}\"", text.replace('"', "\"\"")),
+        false => format!("{guard}{text}"),
+    }
+}
+
 /// The narrowest width of a shortened column. Below that it is left out.
 const NARROWEST: usize = 10;
 /// The head of the column that says why something waits, and the width that it keeps while other columns can go.
@@ -91,6 +107,37 @@ impl Table {
     /// Whether there is no row.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
+    }
+
+    /// Adds the rows of one site's table, with the site's name as the first column.
+    pub fn append_site(&mut self, site: &str, table: Self) {
+        self.columns = [Column::new("SITE")].into_iter().chain(table.columns).collect();
+        for mut row in table.rows {
+            row.insert(0, site.into());
+            self.rows.push(row);
+        }
+    }
+
+    /// A copy in which `change` was applied to the text of each cell.
+    pub(super) fn map_text(&self, change: impl Fn(&str) -> String) -> Self {
+        let cell = |cell: &Cell| Cell { text: change(&cell.text), tone: cell.tone };
+        let rows = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+        Self { columns: self.columns.clone(), rows }
+    }
+
+    /// Marks healthy states as last known.
+    pub(super) fn mark_stale(&mut self, paint: &Paint) {
+        for cell in self.rows.iter_mut().flatten().filter(|cell| cell.tone == Some(Tone::Good)) {
+            *cell = Cell::state(Tone::Unknown, &format!("{} (last known)", cell.word()), paint);
+        }
+    }
+
+    /// The table as CSV, with all columns and without symbols.
+    pub fn to_csv(&self, heads: bool) -> String {
+        let head = heads.then(|| Vec::from_iter(self.columns.iter().map(|column| Cell::from(column.head))));
+        let line =
+            |row: &Vec<Cell>| Vec::from_iter(row.iter().map(|cell| csv_field(cell.word()))).join(",") + "\n";
+        head.iter().chain(&self.rows).map(line).collect()
     }
 
     /// The table as text. Columns that are empty in every row are left out.
@@ -174,6 +221,17 @@ fn total(widths: &[usize]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn csv_is_quoted_and_holds_no_formula() {
+        let mut table = Table::new(["STATE", "OS", "WHY"].map(Column::new));
+        table.row([Cell::state(Tone::Good, "ready", &Paint::PLAIN), "=1+1".into(), "a, \"b\"".into()]);
+        let mut all = Table::default();
+        all.append_site("lyon", table);
+        assert_eq!(all.to_csv(true), "SITE,STATE,OS,WHY\nlyon,ready,'=1+1,\"a, \"\"b\"\"\"\n");
+        all.mark_stale(&Paint::PLAIN);
+        assert!(all.render(&Paint::PLAIN, false, None).starts_with("lyon  ○ ready (last known)"));
+    }
 
     #[test]
     fn a_cause_is_whole_at_every_width() {

@@ -1,8 +1,17 @@
 //! `waiting_on` as text: what something waits for, since when, and what ends the wait.
 
 use qb_model::waiting::{Clears, WaitingOn};
+use qb_portal::view::SiteView;
 
 use crate::text::{Clock, clean, plural};
+
+/// The code with which a relay says that it shows a site as it was last known.
+pub const STALE: &str = "relay.stale";
+
+/// Why the view of a founded site is old; none if it is current.
+pub fn stale(site: &SiteView) -> Option<&WaitingOn> {
+    site.waiting_on.iter().find(|waiting| site.founded && waiting.code == STALE)
+}
 
 /// `lyon-r2-03 waits for an administrator to authorize it. 2 min.`
 pub fn sentence(waiting: &WaitingOn, clock: &Clock) -> String {
@@ -19,6 +28,7 @@ pub fn remedy(waiting: &WaitingOn) -> Option<String> {
         (Some(_), None) => None,
     };
     match waiting.clears {
+        _ if waiting.code == STALE => Some("Check that its machines run and can reach the relay.".to_owned()),
         Clears::Itself => Some("This resolves itself.".to_owned()),
         Clears::Person => command,
         Clears::Never => Some(

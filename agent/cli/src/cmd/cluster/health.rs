@@ -11,10 +11,9 @@ use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::paint::{Paint, Tone};
 use crate::out::waiting;
+use crate::out::waiting::STALE;
 use crate::text::{Clock, clean, plural};
 
-/// What a relay says of a site that is not connected to it.
-const STALE: &str = "relay.stale";
 /// Alerts that say what members and Kubernetes say themselves.
 const COVERED: [&str; 3] = ["cluster-degraded", "node-silent", "step-failed"];
 

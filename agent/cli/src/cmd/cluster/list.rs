@@ -65,6 +65,9 @@ pub(super) async fn list(session: &mut Session<'_>, rows: &FilterArgs) -> Result
     let wanted = filter::RowFilter::read(rows, filter::CLUSTERS)?;
     print_or_watch(session, true, async |session| {
         let mut clusters = session.api.clusters().await?;
+        for cluster in &mut clusters {
+            cluster.waiting_on = ctx.out.stale().or(cluster.waiting_on.take());
+        }
         let all = clusters.len();
         wanted.apply(&mut clusters);
         let table = table(&clusters, ctx.out.format == Format::Wide, &ctx.out.clock(), &ctx.out.paint);

@@ -20,7 +20,8 @@ use super::list::{driver, line};
 pub(super) async fn show_one(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
     let ctx = session.ctx;
     print_or_watch(session, false, async |session| {
-        let cluster = session.api.cluster(name).await?;
+        let mut cluster = session.api.cluster(name).await?;
+        cluster.waiting_on = ctx.out.stale().or(cluster.waiting_on);
         let text = page(&cluster, &ctx.out.clock(), &ctx.out.paint);
         let lines = vec![line(&cluster)];
         Ok(Listing { items: vec![(cluster.name.to_string(), cluster)], text, footer: None, lines })

@@ -3,7 +3,7 @@
 use qb_portal::view::SiteView;
 
 use crate::context::session::Session;
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::paint::{Paint, Tone};
 use crate::out::waiting;
@@ -15,18 +15,36 @@ pub(super) async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     print_or_watch(session, false, async |session| {
         let site = session.api.site().await?;
         let (tone, proof) = attestation::status_line(session, &site).await?;
+        ctx.out.set_stale(waiting::stale(&site).cloned());
+        let tone = if tone == Tone::Good && ctx.out.stale().is_some() { Tone::Unknown } else { tone };
         let text = page(&site, &ctx.out.clock(), &ctx.out.paint)
             + &format!("  {:<9} {} {}\n", "proof", ctx.out.paint.marked(tone), clean(&proof));
         let lines = vec![text.replace('\n', "; ")];
         Ok(Listing { items: vec![(site.name.to_string(), site)], text, footer: None, lines })
     })
-    .await
+    .await?;
+    // The page has given the reason.
+    ctx.out.stale().map_or(Ok(()), |_| Err(CliError { exit: Exit::Unreachable, ..CliError::failed("") }))
+}
+
+/// The tone of the site as a whole.
+pub fn tone(site: &SiteView) -> Tone {
+    match (site.founded, site.leader, site.waiting_on.is_empty()) {
+        (false, ..) => Tone::You,
+        _ if waiting::stale(site).is_some() => Tone::Broken,
+        (true, None, _) => Tone::Broken,
+        (true, Some(_), true) => Tone::Good,
+        (true, Some(_), false) => Tone::Busy,
+    }
 }
 
 /// How many voters answer, and how many more may fail.
 pub fn voters(site: &SiteView) -> String {
     if !site.founded {
         return "not founded yet".to_owned();
+    }
+    if waiting::stale(site).is_some() {
+        return "offline; what follows is its last known state".to_owned();
     }
     let answer = site.voters.iter().filter(|v| v.connected || v.node == site.door.node).count();
     let leader =
@@ -36,12 +54,6 @@ pub fn voters(site: &SiteView) -> String {
 
 /// The output of `qb site status`.
 pub fn page(site: &SiteView, clock: &Clock, paint: &Paint) -> String {
-    let tone = match (site.founded, site.leader, site.waiting_on.is_empty()) {
-        (false, ..) => Tone::You,
-        (true, None, _) => Tone::Broken,
-        (true, Some(_), true) => Tone::Good,
-        (true, Some(_), false) => Tone::Busy,
-    };
     let c = &site.counts;
     let nodes = plural((c.waiting + c.pool + c.attached + c.detaching) as usize, "machine");
     let trust = if site.trust == "provisional" {
@@ -50,7 +62,7 @@ pub fn page(site: &SiteView, clock: &Clock, paint: &Paint) -> String {
         site.trust.as_str()
     };
     let state = format!("{}, hash {}", count(site.head.index), short_hash(&site.head.hash.0));
-    let mut out = format!("{} {}  {}\n", paint.marked(tone), site.name, voters(site));
+    let mut out = format!("{} {}  {}\n", paint.marked(tone(site)), site.name, voters(site));
     let mut row = |name: &str, text: String| out.push_str(&format!("  {name:<9} {}\n", clean(&text)));
     row("id", site.id.short());
     row("words", site.words.clone());

@@ -140,7 +140,7 @@ impl Report {
             Format::Name => {
                 out.print(&self.changes.iter().map(|row| clean(&row.item) + "\n").collect::<String>())
             }
-            Format::Table | Format::Wide => out.print(&self.text(out)),
+            Format::Table | Format::Wide | Format::Csv => out.print(&self.text(out)),
         }
     }
 }

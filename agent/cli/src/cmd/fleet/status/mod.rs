@@ -1,0 +1,91 @@
+//! `qb fleet status`.
+
+mod tables;
+
+use qb_model::fleet::summary::{Health, LogFacts, Now, SiteInput, SiteSummary, Summary};
+use qb_model::{Digest, Name};
+
+use crate::args::Format;
+use crate::args::filter::FilterArgs;
+use crate::context::Ctx;
+use crate::error::{CliError, Exit};
+use crate::out::filter::{RowFilter, hidden_rows};
+
+/// The arguments of `qb fleet status`.
+#[derive(Debug, Default, clap::Args)]
+#[command(after_help = "Examples:
+  qb fleet status
+  qb fleet status --versions --sites region=south
+  qb fleet status --where 'health:offline,critical backup>2d' -o csv
+
+Each row comes from a report that a voter of the site has signed, and is verified on this computer.")]
+pub struct StatusArgs {
+    /// Show only the sites that contain each of these words in their name, labels, versions or problems
+    #[arg(value_name = "WORD")]
+    search: Vec<String>,
+    #[command(flatten)]
+    rows: FilterArgs,
+    /// List the versions of Kubernetes, agents, systems and add-ons, with their end of support
+    #[arg(long, conflicts_with = "problems")]
+    versions: bool,
+    /// List every problem, with the command that shows more
+    #[arg(long)]
+    problems: bool,
+    /// End with exit code 1 if a listed site is unverified, offline or critical
+    #[arg(long)]
+    check: bool,
+}
+
+/// The output of `-o json`.
+#[derive(serde::Serialize)]
+struct Document<'a> {
+    v: u8,
+    fleet: Digest,
+    name: &'a Name,
+    #[serde(flatten)]
+    summary: &'a Summary,
+}
+
+/// Runs `qb fleet status`.
+///
+/// # Errors
+/// The filter is invalid, or the relay cannot be reached.
+pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
+    let terms = Vec::from_iter(args.search.into_iter().chain(args.rows.filter)).join(" ");
+    let filter = RowFilter::read(&FilterArgs { filter: Some(terms), sort: args.rows.sort }, tables::FIELDS)?;
+    let mut fleet = ctx.fleet().await?;
+    let inputs = fleet.selected_reports().await?;
+    let seq = |site: &SiteInput| Some(site.report.as_ref().ok()?.as_ref()?.fleet.as_ref()?.seq);
+    // The log may have grown since it was fetched.
+    if inputs.iter().filter_map(seq).max() > Some(fleet.log.head().seq) {
+        fleet.refresh().await?;
+    }
+    let (out, clock, total) = (&ctx.out, ctx.out.clock(), inputs.len());
+    let (log, date) = (LogFacts::new(&fleet.log, clock.now), clock.day());
+    let now = Now { time: clock.now, date: &date };
+    let mut sites = inputs.into_iter().map(|site| SiteSummary::new(&log, site, now)).collect();
+    filter.retain(&mut sites);
+    let mut summary = Summary::new(&log, sites);
+    filter.sort(&mut summary.sites);
+
+    let name = &fleet.config.name;
+    match out.format {
+        Format::Json | Format::Yaml => {
+            out.document(&Document { v: 1, fleet: fleet.config.id, name, summary: &summary })?;
+        }
+        Format::Name => {
+            out.print(&String::from_iter(summary.sites.iter().map(|site| format!("{}\n", site.name))))?
+        }
+        _ if args.versions => out.print(&out.render(&tables::versions(&summary, out)))?,
+        _ if args.problems => out.print(&out.render(&tables::problems(&summary, out)))?,
+        Format::Csv => out.print(&out.render(&tables::sites(&summary, out)))?,
+        Format::Table | Format::Wide => out.print(&tables::page(name, &summary, out))?,
+    }
+    if fleet.log.sites().is_empty() {
+        out.hint("The fleet has no site yet.  Next: qb fleet join SITE");
+    } else if let Some(hidden) = hidden_rows(summary.sites.len(), total, "site") {
+        out.hint(&hidden);
+    }
+    let fails = args.check && summary.sites.iter().any(|site| site.health <= Health::Critical);
+    Ok(if fails { Exit::Failed } else { Exit::Done })
+}

@@ -1,0 +1,148 @@
+//! Fetches the reports of all sites of a fleet, and verifies them.
+//!
+//! The voters of each site are verified once and cached, so a report costs one signature check. The cache also keeps a
+//! relay from going back to former voters, and from passing a site off as one that has never reported.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use qb_model::action::Label;
+use qb_model::fleet::report::{ReportError, ReportProof, Reporters, SignedReport, SiteReport};
+use qb_model::fleet::summary::SiteInput;
+use qb_model::{Digest, SiteId};
+use qb_portal::view::{FleetProofView, FleetProofsRequest, FleetReportsView, FleetSiteView};
+
+use super::FleetSession;
+use crate::error::CliError;
+use crate::local::config::Paths;
+use crate::local::files;
+use crate::text::now;
+
+/// The most sites in one request for proofs.
+const PROOFS_PER_REQUEST: usize = 200;
+/// The largest cache in bytes, enough for 100,000 sites.
+const CACHE_BYTES: u64 = 64 << 20;
+
+/// The verified voters of each site, with the relay's digest of their proof.
+type Cache = BTreeMap<SiteId, (Option<Digest>, Reporters)>;
+
+/// The file that caches the voters of a fleet's sites.
+pub fn cache_file(paths: &Paths, fleet: &Digest) -> PathBuf {
+    paths.cache().join(format!("fleet-{}.reports", fleet.short()))
+}
+
+/// Maps items on all processors, and keeps their order.
+fn in_parallel<T: Sync, R: Send>(items: &[T], map: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let (chunks, map) = (items.chunks(items.len().div_ceil(threads).max(64)), &map);
+    std::thread::scope(|scope| {
+        let running =
+            Vec::from_iter(chunks.map(|chunk| scope.spawn(move || Vec::from_iter(chunk.iter().map(map)))));
+        let done = running.into_iter().map(|thread| thread.join());
+        done.flat_map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
+fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, ReportError> {
+    serde_json::from_str(text).map_err(|error| ReportError::Malformed(error.to_string()))
+}
+
+/// Verifies the report that the relay has of a site, against the voters that are known.
+fn verify(text: Option<&str>, voters: Option<&Reporters>) -> Result<Option<SiteReport>, String> {
+    match (text, voters) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => {
+            Err("the relay returns no report, although the site has reported before".to_owned())
+        }
+        (Some(_), None) => Err("the relay returns no proof of the site's voters".to_owned()),
+        (Some(text), Some(voters)) => {
+            let report = parse::<SignedReport>(text).and_then(|signed| signed.verify(voters));
+            report.map(Some).map_err(|error| error.to_string())
+        }
+    }
+}
+
+impl FleetSession<'_> {
+    /// Every site of the fleet log by name, with its verified report or the reason why there is none.
+    ///
+    /// # Errors
+    /// The relay cannot be reached, or the cache cannot be written.
+    pub async fn reports(&self) -> Result<Vec<SiteInput>, CliError> {
+        let answer: FleetReportsView = self.client.get(&self.path("/reports")).await?;
+        let listed = answer.sites.into_iter().filter(|view| self.log.sites().contains_key(&view.site));
+        let views: BTreeMap<SiteId, FleetSiteView> = listed.map(|view| (view.site, view)).collect();
+        let (cache, refused) = self.voters(&views).await?;
+        let mut sites = in_parallel(&Vec::from_iter(self.log.sites().values()), |listed| {
+            let (id, view) = (listed.site, views.get(&listed.site));
+            let report = match refused.get(&id) {
+                Some(why) => Err(why.clone()),
+                None => {
+                    verify(view.and_then(|view| view.report.as_deref()), cache.get(&id).map(|known| &known.1))
+                }
+            };
+            let connected = view.is_some_and(|view| view.disconnected_ms.is_none());
+            SiteInput { id, name: listed.name.clone(), connected, report }
+        });
+        sites.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(sites)
+    }
+
+    /// The same for the sites that `--sites` selects and at which this person has a role. Labels are those that a site
+    /// has signed, else those in the fleet log.
+    ///
+    /// # Errors
+    /// See [`Self::reports`].
+    pub async fn selected_reports(&self) -> Result<Vec<SiteInput>, CliError> {
+        let (mut sites, people) = (self.reports().await?, self.log.people());
+        let reader = people.signatory(&self.key.public, now());
+        sites.retain(|site| {
+            let position = site.report.iter().flatten().find_map(|report| report.fleet.as_ref());
+            let labels: Vec<Label> = match position {
+                Some(at) => at.labels.clone().into_iter().map(|(key, value)| Label { key, value }).collect(),
+                None => {
+                    self.log.sites().get(&site.id).map(|listed| listed.labels.clone()).unwrap_or_default()
+                }
+            };
+            reader.as_ref().is_none_or(|reader| people.role_at(&reader.admin, &labels).is_some())
+                && self.ctx.globals.sites.as_ref().is_none_or(|selector| selector.matches(&labels))
+        });
+        Ok(sites)
+    }
+
+    /// Brings the cache up to date. Also returns why proofs were refused.
+    async fn voters(
+        &self,
+        views: &BTreeMap<SiteId, FleetSiteView>,
+    ) -> Result<(Cache, BTreeMap<SiteId, String>), CliError> {
+        let path = cache_file(&self.ctx.paths, &self.config.id);
+        // A missing or damaged cache is rebuilt.
+        let bytes = files::read(&path, CACHE_BYTES).unwrap_or_default();
+        let mut cache: Cache = serde_json::from_slice(&bytes).unwrap_or_default();
+        let is_new = |view: &&FleetSiteView| {
+            view.report.is_some() && cache.get(&view.site).is_none_or(|(digest, _)| *digest != view.proof)
+        };
+        let wanted: Vec<SiteId> = views.values().filter(is_new).map(|view| view.site).collect();
+        let mut refused = BTreeMap::new();
+        for sites in wanted.chunks(PROOFS_PER_REQUEST) {
+            let request = FleetProofsRequest { sites: sites.to_vec() };
+            let proofs: Vec<FleetProofView> = self.client.post(&self.path("/proofs"), &request).await?;
+            let verified = in_parallel(&proofs, |one| parse::<ReportProof>(&one.proof)?.verify(one.site));
+            for (site, voters) in proofs.iter().map(|one| one.site).zip(verified) {
+                let Some(view) = views.get(&site) else { continue };
+                let why = match voters {
+                    Ok(new) if cache.get(&site).is_none_or(|(_, known)| new.may_replace(known)) => {
+                        cache.insert(site, (view.proof, new));
+                        continue;
+                    }
+                    Ok(_) => "the relay shows older voters than this computer has verified".to_owned(),
+                    Err(error) => error.to_string(),
+                };
+                refused.insert(site, why);
+            }
+        }
+        if wanted.len() > refused.len() {
+            files::write(&path, &serde_json::to_vec(&cache).map_err(CliError::json)?, 0o600, false)?;
+        }
+        Ok((cache, refused))
+    }
+}

@@ -1,0 +1,62 @@
+//! One view of many sites, also while they are down.
+
+use anyhow::{Result, ensure};
+
+use super::Fleet;
+
+/// Runs each line by itself, and reports all that fail.
+fn check_each(fleet: &Fleet, lines: &str) -> Result<()> {
+    let failed = Vec::from_iter(lines.lines().filter_map(|line| Some(fleet.shell(line).err()?.to_string())));
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn the_view_covers_all_sites_and_shows_old_data_as_old() {
+    Fleet::test(125, |f| {
+        f.join("lyon", 3, &["region=south"])?;
+        f.join("oslo", 1, &["region=north"])?;
+        f.soon(
+            "fails 0 '3 of 3 voters' qb --site lyon site status; fails 0 '^lyon .*3 of 3' qb fleet status",
+        )?;
+        let healthy = check_each(
+            f,
+            r#"test "$(qb fleet status --sites region=north -o name)" = oslo
+            test "$(qb fleet status south -o name)" = lyon
+            test "$(qb fleet status --where 'nodes>1' -o name)" = lyon
+            fails 0 '^oslo,[a-z]*,1 of 1,.*region=north' qb fleet status -o csv
+            fails 0 '^agent .* 2  lyon.* oslo' qb fleet status --versions
+            fails 0 '"node_count": 3' qb fleet status -o json
+            fails 0 '^oslo  *node-1 ' qb node list --all-sites; test "$(grep -c node- said)" = 4
+            test "$(qb node list --sites region=north -o name)" = oslo/node-1
+            fails 0 '"site": "oslo"' qb node list --all-sites -o json
+            fails 0 '^lyon,node-3,pool' qb node list --all-sites -o csv
+            fails 2 'no field' qb node list --all-sites --where colour:red
+            for noun in admin agent alert 'alert channel' audit backup 'backup target' bundle cluster intent preflight relay site token; do qb $noun list --all-sites; done
+            fails 0 'qb --site oslo cluster create' qb --site oslo node list"#,
+        );
+
+        f.shell("qb --site oslo cluster create shop --driver rehearsal -y")?;
+        f.soon("fails 0 '^oslo  *shop ' qb cluster list --all-sites; qb node list --all-sites")?;
+        f.site("oslo")?.kill();
+        f.site("lyon")?.agent("node-2")?.kill();
+        f.site("lyon")?.agent("node-3")?.kill();
+        f.soon("fails 0 '^oslo .*offline' qb fleet status")?;
+        let offline = check_each(
+            f,
+            r#"fails 1 '^oslo .*offline *? of 1' qb fleet status --check
+            fails 4 'oslo  offline' qb --site oslo site status; ! grep -E '✓|voters answer|resolves itself' said
+            fails 0 'shop  *○ unknown' qb --site oslo cluster list
+            fails 0 'shop  *○ unknown' qb --site oslo cluster show shop
+            fails 0 '○ pool' qb --site oslo node list
+            fails 0 'is shown as it was' qb --site oslo alert list; ! grep 'no alerts' said
+            fails 0 '✗ oslo  offline' qb --site oslo
+            fails 0 '"stale": true' qb node list --sites region=north -o json
+            fails 4 'oslo is missing from the list' qb token list --sites region=north"#,
+        );
+        let named = f.soon("fails 0 'no answer from node-2, node-3' qb fleet status --problems");
+        let failed = Vec::from_iter([healthy, offline, named].into_iter().filter_map(Result::err));
+        ensure!(failed.is_empty(), "{failed:?}");
+        Ok(())
+    });
+}
