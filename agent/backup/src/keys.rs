@@ -87,5 +87,7 @@ pub fn recipients(trust: &TrustState, now: Millis) -> Vec<PublicKey> {
     }
     let owners = trust.admins().values().filter(|admin| admin.role == Role::Owner);
     let keys = owners.flat_map(|owner| &owner.keys);
-    keys.filter(|(_, key)| key.class == KeyClass::Cli && key.is_live(now)).map(|(key, _)| *key).collect()
+    let keys = keys.filter(|(_, key)| key.class == KeyClass::Cli && key.is_live(now)).map(|(key, _)| key);
+    // A site that has only its fleet's owners must survive the loss of their keys, too.
+    trust.fleet_recovery(now).into_iter().flat_map(|recovery| &recovery.keys).chain(keys).copied().collect()
 }

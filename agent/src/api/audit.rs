@@ -6,6 +6,7 @@ use qb_model::action::{Action, Placement};
 use qb_model::assignment::{NodeResult, Stage};
 use qb_model::chain::{AuditKind, AuditRecord};
 use qb_model::dsse::Purpose;
+use qb_model::fleet::entry::{SignedEntry, site_name};
 use qb_model::outcome::Outcome;
 use qb_model::state::SiteState;
 use qb_model::statement::{NodeCommand, SignedBytes, Statement as _};
@@ -67,6 +68,10 @@ pub fn view(state: &SiteState, record: &AuditRecord) -> AuditView {
             None => (String::new(), "an intent that this agent cannot read".to_owned()),
         },
         AuditKind::Recovery => ("recovery keys".to_owned(), intents::recovery_of(record).unwrap_or_default()),
+        AuditKind::Fleet => match SignedEntry::parse(&record.body) {
+            Ok(signed) => (site_name(&signed.entry().by).to_string(), signed.entry().body.sentence()),
+            Err(_) => (String::new(), "a fleet entry that this agent cannot read".to_owned()),
+        },
         AuditKind::NodeCommand => of_command(state, record),
         AuditKind::TokenEntry => of_entry(state, record),
         AuditKind::Tick => ("site".to_owned(), "the site's time was advanced".to_owned()),

@@ -19,8 +19,9 @@
 //! | `reports` | what nodes report, and who is gone |
 //! | `plan` | what the leader orders next, and why something waits |
 //! | `alerts` | what is wrong at a site |
+//! | `fleet` | the people, orders and reports of many sites |
 //!
-//! A folder imports from those above it only.
+//! A folder imports from those above it only. `fleet` has files at several heights.
 //!
 //! Invariants: no IO, clock, randomness, threads or environment; the same bytes give the same state
 //! on every replica (ordered maps only); nothing unsigned changes what is desired; whatever comes
@@ -32,6 +33,7 @@ pub mod orders;
 
 pub mod alerts;
 pub mod basics;
+pub mod fleet;
 pub mod judgement;
 #[cfg(mutant)]
 pub mod mutant;

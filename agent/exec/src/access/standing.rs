@@ -200,7 +200,8 @@ fn is_signed_by_compromised_key(intent: &CitedIntent, trust: &TrustState) -> boo
         envelope.signatures().iter().any(|line| {
             line.keyid.parse::<KeyId>().is_ok_and(|id| {
                 trust.is_compromised(&id.key)
-                    && verify_kind(id.kind, envelope.purpose(), envelope.payload(), &id.key, &line.sig)
+                    && (verify_kind(id.kind, envelope.purpose(), envelope.payload(), &id.key, &line.sig)
+                        || qb_model::fleet::derive::is_signed_by(&envelope, id))
             })
         })
     })

@@ -282,3 +282,18 @@ pub const ADDONS_SITE: usize = 128;
 /// Removed add-ons that a cluster remembers, so that what they made goes also where nobody could delete it
 /// at once.
 pub const ADDONS_GONE: usize = 16;
+
+/// Bytes of the envelope of a derived intent, which also holds its fleet order and a step of the site's part.
+pub const DERIVED_BYTES: usize = 3 * ENVELOPE_BYTES;
+/// The longest life of a fleet order, in milliseconds.
+pub const FLEET_ORDER_MS: u64 = 366 * DAY_MS;
+/// How many entries may be appended to a fleet's log while a proposed one waits for signatures.
+pub const FLEET_PROPOSAL_ENTRIES: u64 = 1_024;
+/// Bytes of a fleet's people entries, which every site keeps in its trust log. Removals may exceed it.
+pub const FLEET_PEOPLE_BYTES: u64 = 1_536 * 1024;
+/// Bytes of one site's part of a fleet order.
+pub const FLEET_PART_BYTES: usize = 224 * 1024;
+/// Sites of one fleet.
+pub const FLEET_SITES: usize = 20_000;
+/// Channels of one fleet.
+pub const FLEET_CHANNELS: usize = 32;

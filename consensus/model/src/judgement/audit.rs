@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cited::Citation;
 use crate::basics::ids::{Digest, Generation, Millis, NodeId, PublicKey, SiteId};
+use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::judgement::chain::{AuditKind, AuditRecord, Head, tick_digest};
 use crate::judgement::judge::{LoggedError, Refusal, Verified, verify_author, verify_logged};
 use crate::judgement::token::{Entry, Terms, TokenError};
@@ -117,6 +118,9 @@ pub enum ChainFault {
     /// The node was not authorized then.
     #[error("node {0} was not authorized at that time")]
     NotAMember(NodeId),
+    /// It is not the next people entry of the site's fleet.
+    #[error("{0}")]
+    Fleet(#[from] FleetError),
 }
 
 /// Verifies records 1 to n of a site's audit chain: heads, digests, signatures under the trust log of
@@ -208,6 +212,10 @@ impl Walk {
             AuditKind::Intent | AuditKind::Approval if record.body.is_empty() => self.refused_bare(record)?,
             AuditKind::Intent | AuditKind::Approval => self.intent(record)?,
             AuditKind::Recovery => self.recovery(record)?,
+            AuditKind::Fleet => {
+                apply_fleet_record(&mut self.trust, record)?;
+                self.proof.accepted += 1;
+            }
             AuditKind::NodeCommand => self.command(record)?,
             AuditKind::TokenEntry => self.entry(record)?,
             AuditKind::Tick => {
@@ -357,6 +365,17 @@ impl Walk {
         self.proof.commands += 1;
         Ok(())
     }
+}
+
+/// Verifies a record of [`AuditKind::Fleet`] and applies it. On an error nothing has changed.
+pub(crate) fn apply_fleet_record(trust: &mut TrustState, record: &AuditRecord) -> Result<(), ChainFault> {
+    let signed = SignedEntry::parse(&record.body)?;
+    same_digest(record, signed.digest())?;
+    if record.outcome != Some(Outcome::Accepted { generation: Generation(trust.log().len() as u64 + 1) }) {
+        return Err(ChainFault::Outcome);
+    }
+    trust.apply_fleet(&signed, record.index, record.log_time)?;
+    Ok(())
 }
 
 /// Whether a record may turn the site's time back: it is judged under the trust of that time later.

@@ -153,6 +153,8 @@ pub enum AuditKind {
     TokenEntry,
     /// Recovery keys replaced the owners. Body: the envelope of the `trust-recover`.
     Recovery,
+    /// The people of the site's fleet changed. Body: the envelope of the fleet's entry.
+    Fleet,
 }
 
 /// One record of the audit chain.

@@ -9,6 +9,7 @@
 //! Rule for changing this file: it is consensus-critical. A change that alters one verdict needs a
 //! new feature level.
 
+mod derived;
 mod late;
 mod logged;
 mod stages;
@@ -212,6 +213,9 @@ pub enum Verdict {
 /// Which current admins' keys signed an envelope validly, one entry per key, sorted by key; and the
 /// envelope with only those signatures. Bad and unknown signatures are skipped, never fatal.
 pub fn signers_of(envelope: &Envelope, trust: &TrustState, log_time: Millis) -> (Vec<Signatory>, Envelope) {
+    if envelope.is_derived() {
+        return derived::signers_of(envelope, trust, log_time);
+    }
     let mut found = BTreeMap::new();
     for line in envelope.signatures() {
         let Ok(keyid) = line.keyid.parse::<KeyId>() else { continue };
@@ -298,7 +302,9 @@ fn signed(
         expires: intent.expires_ms,
         envelope: stripped.to_bytes(),
     };
-    Ok(Signed { intent, record, signers })
+    let signed = Signed { intent, record, signers };
+    derived::check(&stripped, &signed, trust)?;
+    Ok(signed)
 }
 
 /// Judges an envelope. Never panics, whatever the bytes. Revocations are treated like all other intents, since their
@@ -309,15 +315,32 @@ pub fn judge(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
 
 /// Judges an envelope. With `audit`, revocations are valid until they are delivered, if the feature level allows it.
 pub(crate) fn judge_with(ctx: &Context<'_>, audit: Option<&late::Audit>, envelope: &[u8]) -> Verdict {
-    let envelope = match read(envelope) {
-        Ok(envelope) => envelope,
-        Err(refusal) => return Verdict::Refused(refusal),
-    };
+    match read(envelope) {
+        #[cfg(mutant)]
+        Ok(envelope) if crate::mutant::planted("doors-take-derived") => judge_envelope(ctx, audit, &envelope),
+        Ok(envelope) if envelope.is_derived() => {
+            Verdict::Refused(derived::refusal("is run only by the site itself"))
+        }
+        Ok(envelope) => judge_envelope(ctx, audit, &envelope),
+        Err(refusal) => Verdict::Refused(refusal),
+    }
+}
+
+/// Judges a [derived intent](crate::fleet::derive) whose turn the caller has checked. It is never pending.
+pub fn judge_derived(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
+    match read(envelope) {
+        Ok(envelope) if envelope.is_derived() => judge_envelope(ctx, None, &envelope),
+        Ok(_) => Verdict::Refused(derived::refusal("is missing")),
+        Err(refusal) => Verdict::Refused(refusal),
+    }
+}
+
+fn judge_envelope(ctx: &Context<'_>, audit: Option<&late::Audit>, envelope: &Envelope) -> Verdict {
     let digest = envelope.digest();
     if let Some(entry) = ctx.replay.get(&digest) {
         return Verdict::Duplicate { digest, outcome: entry.outcome.clone(), index: entry.index };
     }
-    let mut signed = match signed(&envelope, digest, ctx.trust, ctx.log_time) {
+    let mut signed = match signed(envelope, digest, ctx.trust, ctx.log_time) {
         Ok(signed) => signed,
         Err(refusal) => return Verdict::Refused(refusal),
     };

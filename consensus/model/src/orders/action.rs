@@ -12,6 +12,7 @@ mod backups;
 mod channels;
 mod clusters;
 pub mod drain;
+mod fleet;
 mod grants;
 mod healing;
 mod intents;
@@ -36,7 +37,7 @@ pub use super::registry::rights::{ACTIONS, ActionClass, KeyRule, level, required
 // The documentation lists the orders in this sequence.
 register! {
     nodes, labels, ntp, tokens, clusters, upgrades, addons, options, grants, maintenance, drain, healing, alerts,
-    channels, backups, admins, review, policy, publishers, relays, intents, time, recovery, wrappers,
+    channels, backups, admins, review, policy, publishers, relays, fleet, intents, time, recovery, wrappers,
 }
 
 /// The stored value of a standing order. The order of the variants is a format: append new ones.

@@ -220,6 +220,24 @@ impl Intent {
         self.after.as_deref().unwrap_or_default()
     }
 
+    /// The sequence number of the fleet order that it was [derived](crate::fleet::derive) from.
+    pub fn fleet_order(&self) -> Option<u64> {
+        self.fleet_step().map(|(order, _)| order)
+    }
+
+    /// That order, and the step in it, counted from 0. A site accepts no other intent with such an anchor.
+    pub fn fleet_step(&self) -> Option<(u64, usize)> {
+        let note =
+            self.note.as_deref().filter(|_| self.anchor.index == 0 && self.anchor.hash != self.site.0)?;
+        let (order, step) = note.strip_prefix("fleet order ")?.split_once(", step ")?;
+        Some((order.parse().ok()?, step.parse::<usize>().ok()?.checked_sub(1)?))
+    }
+
+    /// The note that [`Self::fleet_step`] reads.
+    pub(crate) fn fleet_note(order: u64, step: usize) -> String {
+        format!("fleet order {order}, step {}", step.saturating_add(1))
+    }
+
     /// How long it lives, in milliseconds.
     pub fn lifetime(&self) -> u64 {
         self.expires_ms.since(self.issued_ms)

@@ -84,6 +84,12 @@ purposes! {
     Gossip = "gossip.v1",
     /// A publisher asks a node to download a release.
     Download = "download.v1+json",
+    /// An entry of a fleet's log.
+    FleetEntry = "fleet-entry.v1+json",
+    /// A site's result in a rollout.
+    FleetResult = "fleet-result.v1",
+    /// A site's report to its fleet.
+    SiteReport = "site-report.v1+json",
 }
 
 impl Purpose {

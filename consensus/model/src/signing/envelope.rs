@@ -5,7 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::Digest;
-use crate::basics::limits::{ENVELOPE_BYTES, KEYID_BYTES, PAYLOAD_BYTES, SIGNATURE_BYTES, SIGNATURES};
+use crate::basics::limits::{
+    DERIVED_BYTES, ENVELOPE_BYTES, KEYID_BYTES, PAYLOAD_BYTES, SIGNATURE_BYTES, SIGNATURES,
+};
 use crate::signing::dsse::{Purpose, Signer, digest_of};
 use crate::signing::key::{KeyId, KeyKind};
 use crate::signing::strict::{self, Rules, StrictError};
@@ -54,6 +56,42 @@ pub struct Envelope {
     purpose: Purpose,
     payload: Vec<u8>,
     signatures: Vec<EnvelopeSignature>,
+    derivation: Option<Box<Derivation>>,
+}
+
+/// What the envelope of a [derived intent](crate::fleet::derive) carries besides. Its signatures are over `order`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Derivation {
+    /// The payload of the fleet order.
+    pub(crate) order: Vec<u8>,
+    /// The proof of the site's part, as JSON; empty if the order has no parts.
+    pub(crate) part: Vec<u8>,
+    /// A join token's signatures for the nodes that the intent authorizes.
+    pub(crate) token_uses: Vec<Vec<u8>>,
+}
+
+/// What the bytes of such an envelope begin with.
+const DERIVED_START: &[u8] = br#"{"derived":"#;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WireDerivation {
+    order: String,
+    part: String,
+    token_uses: Vec<String>,
+}
+
+impl WireDerivation {
+    fn of(from: &Derivation) -> Self {
+        let token_uses = from.token_uses.iter().map(|bytes| STANDARD.encode(bytes)).collect();
+        Self { order: STANDARD.encode(&from.order), part: STANDARD.encode(&from.part), token_uses }
+    }
+
+    fn decode(self) -> Result<Box<Derivation>, EnvelopeError> {
+        let decode = |text: String| STANDARD.decode(text).map_err(|_| EnvelopeError::Base64("derived"));
+        let token_uses = self.token_uses.into_iter().map(decode).collect::<Result<_, _>>()?;
+        Ok(Box::new(Derivation { order: decode(self.order)?, part: decode(self.part)?, token_uses }))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +104,8 @@ struct WireSignature {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wire {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    derived: Option<WireDerivation>,
     payload: String,
     #[serde(rename = "payloadType")]
     payload_type: String,
@@ -82,7 +122,8 @@ impl Envelope {
     /// # Errors
     /// Anything that is not the exact form.
     pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
-        let rules = Rules { max_bytes: ENVELOPE_BYTES, null: false };
+        let is_derived = bytes.starts_with(DERIVED_START);
+        let rules = Rules { max_bytes: if is_derived { DERIVED_BYTES } else { ENVELOPE_BYTES }, null: false };
         let wire: Wire = strict::parse(bytes, rules, "an envelope")?;
         bound("signatures", wire.signatures.len(), 1, SIGNATURES)?;
         let purpose = Purpose::from_media_type(&wire.payload_type)
@@ -96,12 +137,30 @@ impl Envelope {
             bound("sig", sig.len(), 0, SIGNATURE_BYTES)?;
             signatures.push(EnvelopeSignature { keyid: line.keyid, sig });
         }
-        Ok(Self { purpose, payload, signatures })
+        if wire.derived.is_some() && !(is_derived && purpose == Purpose::Intent) {
+            return Err(StrictError::Form("an envelope").into());
+        }
+        let derivation = wire.derived.map(WireDerivation::decode).transpose()?;
+        Ok(Self { purpose, payload, signatures, derivation })
+    }
+
+    /// The envelope of a derived intent.
+    pub(crate) fn derived(payload: Vec<u8>, from: Derivation, signatures: Vec<EnvelopeSignature>) -> Self {
+        Self { purpose: Purpose::Intent, payload, signatures, derivation: Some(Box::new(from)) }
+    }
+
+    /// Whether it holds an intent that was derived from a fleet order. Doors must not accept one.
+    pub fn is_derived(&self) -> bool {
+        self.derivation.is_some()
+    }
+
+    pub(crate) fn derivation(&self) -> Option<&Derivation> {
+        self.derivation.as_deref()
     }
 
     /// Signs a payload with each of the signers.
     pub fn sign(purpose: Purpose, payload: Vec<u8>, signers: &[&dyn Signer]) -> Self {
-        let mut envelope = Self { purpose, payload, signatures: Vec::with_capacity(signers.len()) };
+        let mut envelope = Self { purpose, payload, signatures: Vec::new(), derivation: None };
         for signer in signers {
             envelope.approve(*signer);
         }
@@ -126,7 +185,10 @@ impl Envelope {
     /// # Errors
     /// The payloads or types differ.
     pub fn merge(&mut self, other: &Self) -> Result<(), EnvelopeError> {
-        if self.purpose != other.purpose || self.payload != other.payload {
+        if self.purpose != other.purpose
+            || self.payload != other.payload
+            || self.derivation != other.derivation
+        {
             return Err(EnvelopeError::OtherPayload);
         }
         for line in &other.signatures {
@@ -139,12 +201,18 @@ impl Envelope {
 
     /// The same payload with other signatures.
     pub(crate) fn with_signatures(&self, signatures: Vec<EnvelopeSignature>) -> Self {
-        Self { purpose: self.purpose, payload: self.payload.clone(), signatures }
+        Self {
+            purpose: self.purpose,
+            payload: self.payload.clone(),
+            signatures,
+            derivation: self.derivation.clone(),
+        }
     }
 
     /// The envelope as bytes: compact JSON.
     pub fn to_bytes(&self) -> Vec<u8> {
         let wire = Wire {
+            derived: self.derivation().map(WireDerivation::of),
             payload: STANDARD.encode(&self.payload),
             payload_type: self.purpose.media_type().to_owned(),
             signatures: self

@@ -52,6 +52,10 @@ pub struct Rules {
 /// # Errors
 /// The first rule that is broken, in order of the bytes; sizes first.
 pub fn check(bytes: &[u8], rules: Rules) -> Result<(), StrictError> {
+    check_to_depth(bytes, rules, JSON_DEPTH)
+}
+
+fn check_to_depth(bytes: &[u8], rules: Rules, max_depth: usize) -> Result<(), StrictError> {
     if bytes.len() > rules.max_bytes {
         return Err(StrictError::TooLarge { len: bytes.len(), max: rules.max_bytes });
     }
@@ -67,7 +71,7 @@ pub fn check(bytes: &[u8], rules: Rules) -> Result<(), StrictError> {
     }
     let mut budget = JSON_MEMBERS;
     let mut reader = serde_json::Deserializer::from_str(text);
-    let walk = Walk { depth: 0, budget: &mut budget, null: rules.null };
+    let walk = Walk { depth: 0, max_depth, budget: &mut budget, null: rules.null };
     walk.deserialize(&mut reader).and_then(|()| reader.end()).map_err(|e| StrictError::Json(e.to_string()))
 }
 
@@ -81,7 +85,17 @@ pub fn parse<T: DeserializeOwned + Serialize>(
     rules: Rules,
     form: &'static str,
 ) -> Result<T, StrictError> {
-    check(bytes, rules)?;
+    parse_to_depth(bytes, rules, JSON_DEPTH, form)
+}
+
+/// Like [`parse`], for a format that nests deeper than the others.
+pub(crate) fn parse_to_depth<T: DeserializeOwned + Serialize>(
+    bytes: &[u8],
+    rules: Rules,
+    max_depth: usize,
+    form: &'static str,
+) -> Result<T, StrictError> {
+    check_to_depth(bytes, rules, max_depth)?;
     let json = |e: serde_json::Error| StrictError::Json(e.to_string());
     let value: T = serde_json::from_slice(bytes).map_err(json)?;
     let received: serde_json::Value = serde_json::from_slice(bytes).map_err(json)?;
@@ -111,19 +125,20 @@ pub fn is_plain_text(text: &str) -> bool {
 /// Visits any JSON value and keeps nothing of it.
 struct Walk<'a> {
     depth: usize,
+    max_depth: usize,
     budget: &'a mut usize,
     null: bool,
 }
 
 impl Walk<'_> {
     fn deeper(&mut self) -> Walk<'_> {
-        Walk { depth: self.depth, budget: &mut *self.budget, null: self.null }
+        Walk { depth: self.depth, max_depth: self.max_depth, budget: &mut *self.budget, null: self.null }
     }
 
     fn enter<E: de::Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
-        if self.depth > JSON_DEPTH {
-            return Err(E::custom(format_args!("nesting is deeper than {JSON_DEPTH}")));
+        if self.depth > self.max_depth {
+            return Err(E::custom(format_args!("nesting is deeper than {}", self.max_depth)));
         }
         Ok(())
     }

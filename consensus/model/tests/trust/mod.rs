@@ -3,6 +3,7 @@
 mod chain;
 mod documents;
 mod downloads;
+mod fleet;
 mod forge;
 mod fuzz;
 mod golden;

@@ -13,7 +13,8 @@ const fn until(level: u32, name: &'static str, fields: usize) -> Grown {
 
 /// One row for each struct and level at which it had fewer fields than now. Names are serde's: two structs of one
 /// name that both grow need `#[serde(rename)]`, which changes no bytes.
-const GROWN: [Grown; 14] = [
+const GROWN: [Grown; 15] = [
+    until(2, "TrustState", 9),
     until(1, "SiteState", 26),
     until(2, "SiteState", 28),
     until(1, "Unit", 4),

@@ -2,11 +2,13 @@
 
 use super::{Context, Signed, late};
 use crate::basics::ids::{Digest, Generation, Millis, SiteId};
-use crate::basics::limits::{ISSUED_AHEAD_MS, LIFETIME_MANY_MS, LIFETIME_MAX_MS, LIFETIME_MIN_MS};
+use crate::basics::limits::{
+    FLEET_ORDER_MS, ISSUED_AHEAD_MS, LIFETIME_MANY_MS, LIFETIME_MAX_MS, LIFETIME_MIN_MS,
+};
 use crate::judgement::trust::{Shortfall, TrustState, authority, required, revocation, takes_many};
 use crate::orders::action::{Action, Role};
 use crate::orders::intent::{Anchor, Expect, Intent, ObjectRef};
-use crate::orders::outcome::Reason;
+use crate::orders::outcome::{Reason, refuse};
 
 /// Why the stages ended early.
 pub(super) enum Stop {
@@ -49,10 +51,17 @@ pub(super) fn stages(ctx: &Context<'_>, signed: &Signed, audit: Option<&late::Au
     if !lasting {
         check_label(ctx, signed)?;
     }
-    check_anchor(ctx, intent, lasting)?;
+    if !is_derived(ctx.trust, intent) {
+        check_anchor(ctx, intent, lasting)?;
+    }
     let role = match authority(ctx.trust, intent, &signed.signers) {
         Ok(authority) => authority.role,
         Err(Shortfall::Refused(reason)) => return Err(reason.into()),
+        Err(Shortfall::Pending { have, need }) if is_derived(ctx.trust, intent) => {
+            let text = format!("the site requires {need} signatures, and the fleet order has {have}");
+            return refuse("signatures", text, "order it at this site, or see `qb fleet policy`")
+                .map_err(Stop::Reject);
+        }
         Err(Shortfall::Pending { have, need }) => return Err(Stop::Pending { have, need }),
     };
     expectations(ctx, intent, lasting)?;
@@ -60,6 +69,11 @@ pub(super) fn stages(ctx: &Context<'_>, signed: &Signed, audit: Option<&late::Au
         return Err(Reason::Cancelled { by }.into());
     }
     Ok(role)
+}
+
+/// Whether a signed intent is a step of a fleet order. In a fleet, no other intent that says so gets this far.
+fn is_derived(trust: &TrustState, intent: &Intent) -> bool {
+    trust.fleet().is_some() && intent.fleet_order().is_some()
 }
 
 pub(super) fn check_site(site: SiteId, intent: &Intent) -> Result<(), Reason> {
@@ -82,8 +96,9 @@ pub(super) fn window(
     log_time: Millis,
     lasting: bool,
 ) -> Result<(), Stop> {
-    let many = takes_many(trust, required(&intent.action)) && trust.policy().owners_needed > 1;
+    let many = takes_many(trust, required(&intent.action)) && trust.owners_needed_by(&intent.by) > 1;
     let max_ms = if many { LIFETIME_MANY_MS } else { LIFETIME_MAX_MS };
+    let max_ms = if is_derived(trust, intent) { FLEET_ORDER_MS } else { max_ms };
     let ms = intent.lifetime();
     if !(LIFETIME_MIN_MS..=max_ms).contains(&ms) {
         return Err(Reason::Lifetime { ms, min_ms: LIFETIME_MIN_MS, max_ms }.into());
@@ -172,6 +187,10 @@ pub(super) fn check_trust_head(
     hash: &Digest,
     lasting: bool,
 ) -> Result<(), Reason> {
+    if is_derived(trust, intent) {
+        // It names a people entry, which was checked with its signatures.
+        return Ok(());
+    }
     let oldest =
         Millis(if lasting { 0 } else { intent.issued_ms.since(Millis(trust.policy().anchor_max_age_ms)) });
     if trust.is_recent(hash, oldest) { Ok(()) } else { Err(Reason::StaleTrust { hash: *hash }) }

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use crate::basics::ids::{Name, PublicKey};
+use crate::fleet::bootstrap;
 use crate::judgement::trust::{ActionClass, TrustState, required};
 use crate::orders::action::KeyRule;
 use crate::orders::action::{Action, KeyClass, Role};
 use crate::orders::intent::Intent;
-use crate::orders::outcome::Reason;
+use crate::orders::outcome::{Reason, refuse};
 
 /// A key that signed validly, and whose it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +65,7 @@ pub fn authority(trust: &TrustState, intent: &Intent, signers: &[Signatory]) -> 
         let (admin, have, need) = (intent.by.clone(), role, class.role);
         return Err(Shortfall::Refused(Reason::Role { admin, have, need }));
     }
+    check_limits(trust, intent).map_err(Shortfall::Refused)?;
     let counted: Vec<&Signatory> = signers.iter().filter(|s| counts(trust, intent, s)).collect();
     let ceiling = counted.iter().map(|s| ceiling(s.class)).max();
     #[cfg(mutant)]
@@ -73,7 +75,7 @@ pub fn authority(trust: &TrustState, intent: &Intent, signers: &[Signatory]) -> 
         let action = intent.action.name().to_owned();
         return Err(Shortfall::Refused(Reason::KeyClass { action, class }));
     }
-    let need = threshold(trust, &intent.action, class, own);
+    let need = threshold(trust, intent, class, own);
     let admins: BTreeSet<&Name> = counted.iter().map(|s| &s.admin).collect();
     let have = u8::try_from(admins.len()).unwrap_or(u8::MAX);
     #[cfg(mutant)]
@@ -81,12 +83,28 @@ pub fn authority(trust: &TrustState, intent: &Intent, signers: &[Signatory]) -> 
     if have < need { Err(Shortfall::Pending { have, need }) } else { Ok(Authority { role, have, need }) }
 }
 
-/// Whether a key that signed validly counts for what an intent orders: role and class suffice.
+/// Refuses what the site does not allow its fleet, or the founder of a bootstrap.
+fn check_limits(trust: &TrustState, intent: &Intent) -> Result<(), Reason> {
+    let (action, name) = (&intent.action, intent.action.name());
+    if trust.is_fleet_admin(&intent.by) && trust.fleet().is_some_and(|fleet| !fleet.limits.allows(action)) {
+        let text = format!("the site does not allow its fleet to sign {name}");
+        return refuse("fleet_limit", text, "ask one of the site's own owners: qb admin list");
+    }
+    if trust.bootstrap_name(&intent.by).is_some_and(|founder| !bootstrap::permits(founder, action)) {
+        let text = format!("the key that starts a site may not sign this {name}");
+        return refuse("bootstrap", text, "use a key of the site's fleet");
+    }
+    Ok(())
+}
+
+/// Whether a key that signed validly counts for what an intent orders: role and class suffice. The site's own admins
+/// and the fleet's people do not count for each other, since one person can be among both.
 pub(crate) fn counts(trust: &TrustState, intent: &Intent, signer: &Signatory) -> bool {
     let class = required(&intent.action);
     let lists = |action: &str| trust.policy().browser_actions.iter().any(|name| name == action);
     let listed = lists(class.name) || (class.keys == KeyRule::AsLabels && lists("node.label"));
     (signer.role >= class.role || (is_own(intent) && signer.admin == intent.by))
+        && trust.is_fleet_admin(&signer.admin) == trust.is_fleet_admin(&intent.by)
         && (listed || signer.class != KeyClass::Browser)
         && (class.is_automated() || signer.class != KeyClass::Automation)
 }
@@ -114,13 +132,14 @@ pub fn takes_many(trust: &TrustState, class: &ActionClass) -> bool {
 }
 
 /// How many admins must sign. A policy that asks for more owners is signed by as many.
-fn threshold(trust: &TrustState, action: &Action, class: &ActionClass, own: bool) -> u8 {
+fn threshold(trust: &TrustState, intent: &Intent, class: &ActionClass, own: bool) -> u8 {
     if own || !takes_many(trust, class) {
         return 1;
     }
-    match action {
-        Action::PolicySet { policy } => trust.policy().owners_needed.max(policy.owners_needed),
-        _ => trust.policy().owners_needed,
+    let needed = trust.owners_needed_by(&intent.by);
+    match &intent.action {
+        Action::PolicySet { policy } => needed.max(policy.owners_needed),
+        _ => needed,
     }
 }
 

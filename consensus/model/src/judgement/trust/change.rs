@@ -3,8 +3,8 @@
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey, Version};
 use crate::basics::limits::{
-    ADMIN_KEYS, ADMINS, OWN_ENTRY_BYTES, OWN_KEYS, PUBLISHERS, RELAYS, TRUST_BYTES, TRUST_ENTRIES,
-    TRUST_ENTRY_BYTES, VERSION_FLOORS,
+    ADMIN_KEYS, ADMINS, ENVELOPE_BYTES, OWN_ENTRY_BYTES, OWN_KEYS, PUBLISHERS, RELAYS, TRUST_BYTES,
+    TRUST_ENTRIES, TRUST_ENTRY_BYTES, VERSION_FLOORS,
 };
 use crate::judgement::judge::Verified;
 use crate::judgement::trust::state::{Former, Members};
@@ -48,8 +48,12 @@ impl TrustState {
             return Err(undeclared());
         }
         self.has_room(verified)?;
+        if verified.intent().fleet_order().is_some() && self.applied_at(&verified.digest()).is_some() {
+            return refuse("duplicate", "this step of the fleet order was applied before", "qb audit");
+        }
         let root = self.begins(action, verified.digest())?;
-        let mut next = self.members.clone();
+        let mut next = self.own_members();
+        let fleet = self.fleet_after(action, index, &mut next)?;
         // Setting the clock must not make new recovery keys valid early.
         next.settle_recovery(action.sets_time().map_or(log_time, |seen| seen.min(log_time)));
         if class.own && !class.removal && verified.role() < Role::Owner {
@@ -57,8 +61,8 @@ impl TrustState {
         }
         let changed = apply_order!(trust: action, &mut next, Context { log_time, elsewhere });
         let subject = changed.ok_or_else(undeclared)??.cloned();
-        next.keeps_an_owner()?;
-        self.members = next;
+        next.keeps_owners_with(fleet.as_deref(), action)?;
+        self.set_members(next, fleet);
         self.root = root.or(self.root);
         self.push(verified.digest(), index, log_time, verified.envelope().to_vec());
         if action.sets_time().is_some() {
@@ -74,6 +78,8 @@ impl TrustState {
         let (action, size) = (&verified.intent().action, verified.envelope().len());
         let own = is_own(verified.intent());
         let (most, share) = if own { (OWN_ENTRY_BYTES, 2) } else { (TRUST_ENTRY_BYTES, 1) };
+        // A derived intent carries its whole fleet order.
+        let most = if verified.intent().fleet_order().is_some() { ENVELOPE_BYTES } else { most };
         if size > most {
             return refuse(
                 "too_large",
@@ -181,11 +187,11 @@ impl Members {
         Ok(())
     }
 
-    fn admin(&mut self, admin: &Name) -> Result<&mut Admin, Reason> {
+    pub(super) fn admin(&mut self, admin: &Name) -> Result<&mut Admin, Reason> {
         self.admins.get_mut(admin).ok_or_else(|| Reason::UnknownAdmin { admin: admin.clone() })
     }
 
-    fn admin_add(
+    pub(super) fn admin_add(
         &mut self,
         admin: &Name,
         name: &str,
@@ -206,7 +212,7 @@ impl Members {
         Ok(())
     }
 
-    fn admin_remove(&mut self, admin: &Name, reason: RevokeReason) -> Result<(), Reason> {
+    pub(super) fn admin_remove(&mut self, admin: &Name, reason: RevokeReason) -> Result<(), Reason> {
         let entry = self.admins.remove(admin).ok_or_else(|| Reason::UnknownAdmin { admin: admin.clone() })?;
         for key in entry.keys.into_keys() {
             self.retire(key, KeyUse::Admin, reason);
@@ -215,7 +221,12 @@ impl Members {
         Ok(())
     }
 
-    fn key_add(&mut self, admin: &Name, key: &NewKey, elsewhere: Elsewhere<'_>) -> Result<(), Reason> {
+    pub(super) fn key_add(
+        &mut self,
+        admin: &Name,
+        key: &NewKey,
+        elsewhere: Elsewhere<'_>,
+    ) -> Result<(), Reason> {
         self.admin(admin)?;
         self.usable(&key.key, KeyUse::Admin, elsewhere)?;
         let entry = self.admin(admin)?;
@@ -225,7 +236,12 @@ impl Members {
         Ok(())
     }
 
-    fn key_revoke(&mut self, admin: &Name, key: &PublicKey, reason: RevokeReason) -> Result<(), Reason> {
+    pub(super) fn key_revoke(
+        &mut self,
+        admin: &Name,
+        key: &PublicKey,
+        reason: RevokeReason,
+    ) -> Result<(), Reason> {
         #[cfg(mutant)]
         if crate::mutant::planted("revoked-keys-sign") {
             return self.admin(admin).map(drop);
@@ -237,7 +253,7 @@ impl Members {
         Ok(())
     }
 
-    fn policy_set(&mut self, policy: &Policy) -> Result<(), Reason> {
+    pub(super) fn policy_set(&mut self, policy: &Policy) -> Result<(), Reason> {
         if self.policy == *policy {
             return Err(Reason::NoChange { what: "the policy".into() });
         }
@@ -264,7 +280,7 @@ impl Members {
     }
 
     /// Counts a key that an admin below the role owner adds to their own account.
-    fn count_own_key(&mut self, admin: &Name) -> Result<(), Reason> {
+    pub(super) fn count_own_key(&mut self, admin: &Name) -> Result<(), Reason> {
         let made = self.own_keys.entry(admin.clone()).or_default();
         if *made >= OWN_KEYS {
             return refuse(

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Millis};
+use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::judgement::judge::{LoggedError, verify_logged};
 use crate::judgement::trust::{RecoverError, Recovered, TrustState};
 use crate::orders::action::Action;
@@ -21,7 +22,7 @@ const DOMAIN: &[u8] = b"qb/trust/1\0";
 pub struct TrustEntry {
     /// The head before it: the site's digest for the first.
     pub parent: Digest,
-    /// The intent, or the `trust-recover`.
+    /// The intent, the `trust-recover`, or the fleet's people entry.
     pub digest: Digest,
     /// Its record in the audit chain.
     pub index: u64,
@@ -82,6 +83,9 @@ pub enum TrustFault {
     /// The action breaks a rule under the trust of that time.
     #[error("{0}")]
     Refused(#[from] Reason),
+    /// It is not the next people entry of the site's fleet.
+    #[error("{0}")]
+    Fleet(#[from] FleetError),
 }
 
 /// Derives the trust state from a charter and a log, verifying every entry under the state before it.
@@ -113,7 +117,19 @@ pub fn step(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault
     let back = last.is_some_and(|(_, time)| entry.log_time < time);
     // The log does not have the keys of nodes and tokens. They were compared when the entry was applied.
     let elsewhere = &|_: &_| None;
-    if is_recovery(&entry.envelope) {
+    let purpose = Envelope::parse(&entry.envelope).map(|envelope| envelope.purpose());
+    if purpose == Ok(Purpose::FleetEntry) {
+        let signed = SignedEntry::parse(&entry.envelope)?;
+        if signed.digest() != entry.digest {
+            return Err(TrustFault::Digest);
+        }
+        if back {
+            return Err(TrustFault::Order);
+        }
+        trust.apply_fleet(&signed, entry.index, entry.log_time)?;
+        return Ok(());
+    }
+    if purpose == Ok(Purpose::TrustRecover) {
         let recovered = Recovered::verify(trust, &entry.envelope, entry.log_time)?;
         if recovered.digest() != entry.digest {
             return Err(TrustFault::Digest);
@@ -136,11 +152,6 @@ pub fn step(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault
     }
     trust.apply(&verified, entry.index, entry.log_time, elsewhere)?;
     Ok(())
-}
-
-/// Whether an entry is of recovery keys, not of admins.
-fn is_recovery(envelope: &[u8]) -> bool {
-    Envelope::parse(envelope).is_ok_and(|e| e.purpose() == Purpose::TrustRecover)
 }
 
 /// Whether an entry of the log may turn the site's time back.

@@ -9,6 +9,8 @@
 //! | `change.rs` | what each action does to them, and the rules after the change |
 //! | `recovery.rs` | recovery keys: owners replace them with a delay, they replace the owners at once |
 //! | `revocation.rs` | which orders take rights away, and how long they stay valid |
+//! | `people.rs` | a fleet's people, and who may append what to its log |
+//! | `membership.rs` | the site's fleet, and the admins that follow from it |
 //! | `log.rs` | an entry, its hash, and the replay of a whole log from the charter |
 //!
 //! Invariants: every change is an entry with its envelope; the head commits to all entries; a key
@@ -17,6 +19,8 @@
 mod authority;
 mod change;
 mod log;
+mod membership;
+mod people;
 mod recovery;
 pub mod revocation;
 mod state;
@@ -25,5 +29,7 @@ pub use crate::orders::action::{ACTIONS, ActionClass, KeyRule, KeyUse, required,
 pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
 pub(crate) use authority::{counts, is_own};
 pub use log::{TrustEntry, TrustError, TrustFault, may_turn_time, next_trust_head, replay_log, step};
+pub use membership::Membership;
+pub use people::{Chain, People};
 pub use recovery::{RecoverError, Recovered};
 pub use state::{Admin, AdminKey, EpochRoot, NextRecovery, Publisher, Relay, TrustState};

@@ -128,7 +128,7 @@ impl TrustState {
         *head == self.head || after.any(|(at, e)| e.parent == *head && (e.log_time >= oldest || at < clocked))
     }
 
-    /// Replaces the owners. Returns the keys of former owners that no new owner has, by admin.
+    /// Replaces the owners, and leaves the fleet. Returns the keys of former owners that no new owner has, by admin.
     ///
     /// # Errors
     /// A key is weak, revoked, or has another use. Nothing has changed then.
@@ -139,10 +139,12 @@ impl TrustState {
         log_time: Millis,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, Reason> {
-        let mut next = self.members.clone();
+        let mut next = self.own_members();
         next.settle_recovery(log_time);
-        let gone = next.replace_owners(&recovered.body, elsewhere)?;
-        self.members = next;
+        let gone =
+            next.replace_owners(&recovered.body.owners, recovered.body.recovery.as_ref(), elsewhere)?;
+        // A thief of an owner's key may have joined a fleet in order to stay.
+        self.set_members(next, None);
         self.push(recovered.digest, index, log_time, recovered.envelope.clone());
         self.recovered = self.log.len() as u64;
         Ok(gone)
@@ -208,18 +210,17 @@ impl Members {
     }
 
     /// Makes these the only owners. Keys of former owners that no new owner has count as compromised.
-    fn replace_owners(
+    pub(super) fn replace_owners(
         &mut self,
-        body: &TrustRecover,
+        owners: &[Founder],
+        recovery: Option<&Recovery>,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, Reason> {
-        let kept: BTreeSet<PublicKey> = body.owners.iter().flat_map(|o| &o.keys).map(|k| k.key).collect();
+        let kept: BTreeSet<PublicKey> = owners.iter().flat_map(|o| &o.keys).map(|k| k.key).collect();
         let replaced: Vec<Name> = self
             .admins
             .iter()
-            .filter(|(name, admin)| {
-                admin.role == Role::Owner || body.owners.iter().any(|o| o.admin == **name)
-            })
+            .filter(|(name, admin)| admin.role == Role::Owner || owners.iter().any(|o| o.admin == **name))
             .map(|(name, _)| name.clone())
             .collect();
         let mut gone = Vec::new();
@@ -232,15 +233,15 @@ impl Members {
             self.gone.insert(name.clone(), admin.generation.next());
             gone.push((name, lost));
         }
-        for owner in &body.owners {
+        for owner in owners {
             self.put_owner(owner, elsewhere)?;
         }
         self.next_recovery = None;
         let held: BTreeSet<PublicKey> = self.recovery.iter().flat_map(|r| r.keys.clone()).collect();
-        for key in body.recovery.iter().flat_map(|r| &r.keys).filter(|key| !held.contains(*key)) {
+        for key in recovery.iter().flat_map(|r| &r.keys).filter(|key| !held.contains(*key)) {
             self.usable(key, KeyUse::Recovery, elsewhere)?;
         }
-        self.put_recovery(body.recovery.clone());
+        self.put_recovery(recovery.cloned());
         // The policy must not demand more owners than there are now.
         let lasting = self.admins.values().filter(|a| a.is_lasting_owner()).count();
         let lasting = u8::try_from(lasting).unwrap_or(u8::MAX);

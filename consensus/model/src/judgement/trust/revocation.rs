@@ -29,6 +29,7 @@ pub fn takes_rights(action: &Action, trust: &TrustState) -> bool {
         | Action::ClusterUngrant { .. }
         | Action::PublisherRemove { .. }
         | Action::RelayRemove { .. }
+        | Action::FleetLeave { .. }
         // A withdrawal must last as long as the revocation that it may withdraw.
         | Action::IntentCancel { .. } => true,
         _ => false,

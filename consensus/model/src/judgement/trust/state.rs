@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, SiteId, Version};
-use crate::judgement::trust::{Signatory, TrustEntry};
+use crate::judgement::trust::{Membership, Signatory, TrustEntry};
 use crate::orders::action::{KeyClass, KeyUse, NewKey, Policy, RevokeReason, Role};
 use crate::orders::charter::{Charter, Recovery};
 use crate::orders::intent::ObjectRef;
@@ -86,7 +86,7 @@ pub struct NextRecovery {
 
 /// Everything that actions on trust change. Apart from the log, so that a change can be tried on a
 /// copy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Members {
     pub(super) admins: BTreeMap<Name, Admin>,
     /// Generations of removed admins. A new admin of the same name continues counting from there.
@@ -133,6 +133,9 @@ pub struct TrustState {
     pub(super) recovered: u64,
     /// Entries up to the last one that set the site's time.
     pub(super) clocked: u64,
+    /// From feature level 3 on.
+    #[serde(default)]
+    pub(super) fleet: Option<Box<Membership>>,
 }
 
 impl TrustState {
@@ -168,6 +171,7 @@ impl TrustState {
             root: None,
             recovered: 0,
             clocked: 0,
+            fleet: None,
         }
     }
 
@@ -181,7 +185,7 @@ impl TrustState {
         &self.charter
     }
 
-    /// All admins, by id.
+    /// All admins, by id: the site's own, and the people of its fleet who have a role here.
     pub fn admins(&self) -> &BTreeMap<Name, Admin> {
         &self.members.admins
     }
@@ -213,10 +217,7 @@ impl TrustState {
 
     /// The recovery keys that stand at this log time.
     pub fn recovery(&self, log_time: Millis) -> Option<&Recovery> {
-        match &self.members.next_recovery {
-            Some(next) if next.from <= log_time => next.recovery.as_ref(),
-            _ => self.members.recovery.as_ref(),
-        }
+        self.members.recovery_at(log_time)
     }
 
     /// The recovery keys that owners chose and that do not stand yet at this log time.
@@ -264,15 +265,16 @@ impl TrustState {
 
     /// The admin with this key, and the key, unless it has expired.
     pub fn signatory(&self, key: &PublicKey, log_time: Millis) -> Option<Signatory> {
-        self.members.admins.iter().find_map(|(admin, entry)| {
-            let found = entry.keys.get(key).filter(|k| k.is_live(log_time))?;
-            Some(Signatory { key: *key, class: found.class, admin: admin.clone(), role: entry.role })
-        })
+        self.members.signatory(key, log_time)
     }
 
     /// What this key is, or was, used for here.
     pub fn key_use(&self, key: &PublicKey) -> Option<KeyUse> {
-        self.members.key_use(key).or_else(|| self.members.former.get(key).map(|f| f.used_as))
+        let in_fleet = || self.fleet()?.keys.contains_key(key).then_some(KeyUse::Admin);
+        self.members
+            .key_use(key)
+            .or_else(|| self.members.former.get(key).map(|f| f.used_as))
+            .or_else(in_fleet)
     }
 
     /// Whether this key was revoked as compromised.
@@ -313,11 +315,25 @@ impl TrustState {
             owners.flat_map(|a| a.keys.values()).filter(|k| k.is_lasting()).map(|k| k.class).collect();
         let next = self.members.next_recovery.as_ref().map(|next| next.recovery.is_some());
         let keeps_recovery = next.unwrap_or(self.members.recovery.is_some());
-        !keeps_recovery && classes.len() < 2
+        !keeps_recovery && self.fleet_recovery(Millis(u64::MAX)).is_none() && classes.len() < 2
     }
 }
 
 impl Members {
+    pub(super) fn signatory(&self, key: &PublicKey, log_time: Millis) -> Option<Signatory> {
+        self.admins.iter().find_map(|(admin, entry)| {
+            let found = entry.keys.get(key).filter(|k| k.is_live(log_time))?;
+            Some(Signatory { key: *key, class: found.class, admin: admin.clone(), role: entry.role })
+        })
+    }
+
+    pub(super) fn recovery_at(&self, log_time: Millis) -> Option<&Recovery> {
+        match &self.next_recovery {
+            Some(next) if next.from <= log_time => next.recovery.as_ref(),
+            _ => self.recovery.as_ref(),
+        }
+    }
+
     /// The recovery keys that stand, and those that will.
     pub(super) fn recoveries(&self) -> impl Iterator<Item = &Recovery> {
         let next = self.next_recovery.as_ref().and_then(|next| next.recovery.as_ref());

@@ -122,7 +122,7 @@ fn labels_and_taints(fields: &Values) -> (Vec<Label>, Vec<Taint>) {
 }
 
 /// A label, by the rules of Kubernetes.
-pub(super) fn check_label(label: &Label) -> Result<(), ValueError> {
+pub(crate) fn check_label(label: &Label) -> Result<(), ValueError> {
     let alnum = |c: u8| c.is_ascii_alphanumeric();
     let part = |t: &str| {
         t.len() <= 63

@@ -24,7 +24,10 @@ pub fn role(open: &Pending) -> Role {
 pub fn missing(state: &SiteState, open: &Pending) -> Vec<Name> {
     let (role, signed) = (role(open), state.approvals(open));
     let able = state.trust().admins().iter().filter(|(name, a)| a.role >= role && !signed.contains(name));
-    able.map(|(name, _)| name.clone()).collect()
+    let is_of_fleet = |name: &Name| state.trust().is_fleet_admin(name);
+    able.filter(|(name, _)| is_of_fleet(name) == is_of_fleet(&open.by))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// Whose signature an open intent waits for, and the command that adds it.

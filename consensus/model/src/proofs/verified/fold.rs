@@ -2,7 +2,7 @@
 
 use super::{Origin, SignedOrder, VerifiedNode, VerifiedSite, VerifiedToken, VerifiedUpgrade};
 use crate::basics::ids::{Digest, Generation};
-use crate::judgement::audit::{ChainBreak, ChainFault};
+use crate::judgement::audit::{ChainBreak, ChainFault, apply_fleet_record};
 use crate::judgement::chain::{AuditKind, AuditRecord, tick_digest};
 use crate::judgement::judge::{Verified, verify_author, verify_logged};
 use crate::judgement::token::{Entry, Terms};
@@ -80,6 +80,10 @@ impl VerifiedSite {
                 check_digest(record, recovered.digest())?;
                 self.check_not_replayed(record)?;
                 self.trust.recover(&recovered, record.index, at, &|_| None)?;
+                self.drop_orphans();
+            }
+            (AuditKind::Fleet, _) => {
+                apply_fleet_record(&mut self.trust, record)?;
                 self.drop_orphans();
             }
             (AuditKind::NodeCommand, None) => {

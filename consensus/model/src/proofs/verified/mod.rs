@@ -39,6 +39,7 @@ use crate::orders::charter::Charter;
 use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
 use crate::orders::sentence::NodeNames;
+use crate::signing::dsse::Purpose;
 use crate::signing::envelope::Envelope;
 use crate::signing::key::KeyId;
 
@@ -130,6 +131,10 @@ impl VerifiedSite {
         let mut branch =
             self.trust.log().iter().skip(common).filter_map(|entry| Envelope::parse(&entry.envelope).ok());
         branch.any(|envelope| {
+            // A restored site receives the fleet's entries again, also those of people who have left since.
+            if envelope.purpose() == Purpose::FleetEntry && seen.applied_at(&envelope.digest()).is_some() {
+                return false;
+            }
             let mut signers =
                 envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
             signers.any(|id| {

@@ -119,7 +119,9 @@ impl Object {
             }
             let is_justified = match source {
                 // Erasing a node cannot be undone, so here a lower anchor is enough to refuse.
-                Some((new, Action::HealSet(policy))) if policy.replaces() && new.anchor < floor.highest.0 => {
+                Some((new, Action::HealSet(policy)))
+                    if policy.replaces() && floor.was_signed_earlier(new) =>
+                {
                     false
                 }
                 Some((new, _)) => floor.advance(*new),

@@ -40,10 +40,10 @@ pub(super) fn findings(
     let mut is_complete = records.first().is_some_and(|first| first.index <= scope.from.max(1));
     let (mut trust, mut log, mut found) = (beginning(site)?, site.trust.log().iter().peekable(), Vec::new());
     for record in records {
-        let is_recovery =
-            record.kind == AuditKind::Recovery && site.trust.applied_at(&record.digest).is_some();
+        let is_other_document = matches!(record.kind, AuditKind::Recovery | AuditKind::Fleet)
+            && site.trust.applied_at(&record.digest).is_some();
         if record.index < scope.from
-            || is_recovery
+            || is_other_document
             || !matches!(record.outcome, Some(Outcome::Accepted { .. }))
         {
             continue;

@@ -72,7 +72,7 @@ pub(super) fn findings(site: &VerifiedSite, scope: &mut Scope) -> Result<Vec<Fin
             }
         }
         step(&mut trust, entry).map_err(invalid)?;
-        if order.is_none() {
+        if trust.last_recovery().is_some_and(|last| last.index == entry.index) {
             // Recovery keys have chosen the owners and the next recovery keys.
             changed.remove("recovery");
             for (name, owner) in trust.admins().iter().filter(|(_, admin)| admin.role == Role::Owner) {
@@ -94,6 +94,7 @@ pub(super) fn item_name(action: &Action) -> Option<String> {
     let print = |key: &PublicKey| qb_model::words::fingerprint(&key.0);
     Some(match action {
         Action::AdminAdd { admin, .. } | Action::AdminRemove { admin, .. } => format!("admin/{admin}"),
+        Action::FleetJoin { .. } | Action::FleetLeave { .. } => "fleet".to_owned(),
         Action::AdminRole { admin, .. } => format!("role/{admin}"),
         Action::KeyAdd { admin, key } => format!("key/{admin}/{}", print(&key.key)),
         Action::KeyRevoke { admin, key, .. } => format!("key/{admin}/{}", print(key)),
@@ -171,6 +172,15 @@ fn decide(action: &Action, earlier: Option<Action>, now: &TrustState, scope: &Sc
             now.admins().get(admin)?.keys.get(&key.key)?;
             Decision::revert(Action::KeyRevoke { admin: admin.clone(), key: key.key, reason })
         }
+        Action::FleetJoin { fleet, .. } => {
+            now.fleet()?;
+            if now.admins().keys().any(|admin| now.is_fleet_admin(admin) && is_reviewer(admin)) {
+                manual("qb fleet leave, or check the site's labels and limits")
+            } else {
+                Decision::revert(Action::FleetLeave { fleet: *fleet })
+            }
+        }
+        Action::FleetLeave { .. } => manual("qb fleet join"),
         Action::PublisherAdd { key, .. } => Decision::revert(Action::PublisherRemove { key: *key }),
         Action::RelayAdd { .. } if scope.at_relay => {
             manual("qb relay remove, unless you are connected through this relay")

@@ -16,13 +16,16 @@ pub struct Position {
     pub(super) anchor: u64,
     pub(super) issued: Millis,
     pub(super) expires: Millis,
+    /// The fleet order and the step that it was derived from. Such an intent has no anchor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) step: Option<(u64, usize)>,
 }
 
 impl Position {
     /// The position of an intent whose signatures and digest were verified.
     pub fn of(intent: &Intent, cites: &Citation) -> Self {
         let (anchor, issued, expires) = (intent.anchor.index, intent.issued_ms, intent.expires_ms);
-        Self { digest: cites.digest, index: cites.index, anchor, issued, expires }
+        Self { digest: cites.digest, index: cites.index, anchor, issued, expires, step: intent.fleet_step() }
     }
 }
 
@@ -34,6 +37,9 @@ pub(super) struct IntentFloor {
     pub(super) highest: (u64, Millis),
     /// Earlier intents that [`Self::expired_before`] does not rule out.
     replaced: Vec<Position>,
+    /// The newest derived intent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    derived: Option<Position>,
 }
 
 impl IntentFloor {
@@ -41,6 +47,25 @@ impl IntentFloor {
     /// wait at a relay. Times alone do not, since the site's clock can be set back.
     fn expired_before((anchor, issued): (u64, Millis), other: &Position) -> bool {
         other.anchor < anchor && other.expires.plus(ISSUED_AHEAD_MS) < issued
+    }
+
+    /// Whether it comes from the newest fleet step or an earlier one. Digests do not tell, since an agent can derive a
+    /// step again with other values. Sequence numbers alone do not, since they start again in another fleet.
+    fn is_derived_again(&self, new: &Position) -> bool {
+        #[cfg(mutant)]
+        if crate::mutant::planted("older-fleet-step-again") {
+            return false;
+        }
+        new.step.is_some()
+            && self.derived.is_some_and(|last| new.step <= last.step && new.issued <= last.issued)
+    }
+
+    /// Whether its signers may not have known the newest accepted intent.
+    pub(super) fn was_signed_earlier(&self, new: &Position) -> bool {
+        match new.step {
+            Some(_) => new.issued < self.highest.1,
+            None => new.anchor < self.highest.0 || self.derived.is_some_and(|last| new.expires < last.issued),
+        }
     }
 
     pub(super) fn is_current(&self, intent: &Position) -> bool {
@@ -54,6 +79,7 @@ impl IntentFloor {
         }
         let is_older = self.current.is_some_and(|current| new.index < current.index)
             || self.replaced.iter().any(|old| old.digest == new.digest)
+            || self.is_derived_again(&new)
             || Self::expired_before(self.highest, &new);
         #[cfg(mutant)]
         let is_older = is_older && !crate::mutant::planted("older-intent-again");
@@ -62,7 +88,12 @@ impl IntentFloor {
         }
         self.end();
         self.current = Some(new);
-        self.highest = self.highest.max((new.anchor, new.issued));
+        if new.step.is_some() {
+            self.derived = Some(new);
+            self.replaced.retain(|old| old.step.is_none() || old.step > new.step || old.issued > new.issued);
+        } else {
+            self.highest = self.highest.max((new.anchor, new.issued));
+        }
         self.replaced.retain(|old| !Self::expired_before(self.highest, old));
         true
     }

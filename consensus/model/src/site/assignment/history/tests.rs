@@ -12,7 +12,14 @@ fn prod() -> Name {
 /// The intent at index `n`. All of these are valid during the same hour.
 fn at(n: u8) -> Position {
     let index = u64::from(n);
-    Position { digest: Digest([n; 32]), index, anchor: index - 1, issued: Millis(0), expires: Millis(HOUR) }
+    Position {
+        digest: Digest([n; 32]),
+        index,
+        anchor: index - 1,
+        issued: Millis(0),
+        expires: Millis(HOUR),
+        step: None,
+    }
 }
 
 /// The same intent, from an agent that lies about its index.
@@ -36,6 +43,20 @@ fn change(like: &Action, name: &str, value: Option<&str>) -> Action {
 
 fn healing(replaces: bool) -> Action {
     Action::HealSet(HealingPolicy { budget: 1, cordon_after_s: 5, replace_after_s: replaces.then_some(5) })
+}
+
+#[test]
+fn a_fleet_step_is_not_accepted_again_under_another_digest() {
+    let derived =
+        |n, order, issued| Position { anchor: 0, issued: Millis(issued), step: Some((order, 0)), ..at(n) };
+    let mut history = History::default();
+    let mut accepts = |position, value: &str| history.accept(&[(position, whole(&[("a", value)]))]).is_ok();
+    assert!(accepts(at(2), "local") && accepts(derived(3, 7, 70), "7") && accepts(derived(4, 9, 90), "9"));
+    assert!(!accepts(derived(5, 7, 70), "7") && !accepts(derived(6, 8, 80), "skipped"));
+    assert!(!accepts(derived(7, 9, 90), "other values"));
+    assert!(accepts(derived(8, 10, 89), "10"), "its signer's clock is behind");
+    assert!(accepts(at(9), "local") && !accepts(derived(10, 10, 89), "10"));
+    assert!(accepts(derived(11, 1, 100), "1"), "it comes from another fleet");
 }
 
 #[test]

@@ -1,0 +1,258 @@
+//! A fleet's people, derived from the chain of its people entries by the rules that a site has for its admins.
+
+mod chain;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+pub use chain::Chain;
+
+use super::state::Members;
+use super::{Admin, NextRecovery, Signatory};
+use crate::basics::ids::{Digest, Millis, Name, PublicKey};
+use crate::basics::limits::{FLEET_PEOPLE_BYTES, OWN_ENTRY_BYTES, TRUST_ENTRY_BYTES};
+use crate::fleet::entry::{Binding, Body, Change, FleetError, SignedEntry};
+use crate::fleet::selector::Selector;
+use crate::orders::action::{FleetHead, Label, Policy, Recovery, RevokeReason, Role};
+use crate::orders::charter::Founder;
+use crate::orders::outcome::Reason;
+use crate::orders::validate::ensure;
+use crate::signing::envelope::Envelope;
+use crate::signing::key::KeyKind;
+
+/// About the bytes that one signature adds to an envelope.
+const SIGNATURE_LINE_BYTES: usize = 192;
+
+/// Who may do what in a fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct People {
+    fleet: Digest,
+    name: Name,
+    head: FleetHead,
+    /// The latest time in any people entry. An entry that claims an earlier one is judged at this time.
+    time: Millis,
+    pub(super) members: Members,
+    roles: BTreeMap<Name, Vec<Binding>>,
+    /// The digests of all people entries, and of the proposals in them.
+    applied: BTreeSet<Digest>,
+    /// The sequence number of the last recovery. What was proposed before it is void.
+    recovered: u64,
+    /// An estimate of what the entries take in a site's trust log.
+    bytes: u64,
+}
+
+impl People {
+    /// The people after the first entry.
+    ///
+    /// # Errors
+    /// It does not create a fleet, or a key of a founder has not signed it.
+    pub fn found(first: &SignedEntry) -> Result<Self, FleetError> {
+        let entry = first.entry();
+        let Body::Found(founding) = &entry.body else {
+            return Err(FleetError::malformed("the first entry does not create a fleet"));
+        };
+        check_size(first, TRUST_ENTRY_BYTES)?;
+        let mut people = Self {
+            fleet: first.digest(),
+            name: founding.name.clone(),
+            head: first.head(),
+            time: entry.issued_ms,
+            members: Members::default(),
+            roles: BTreeMap::new(),
+            applied: [first.digest()].into(),
+            recovered: 0,
+            bytes: 0,
+        };
+        people.replace_owners(&founding.founders, founding.recovery.as_ref())?;
+        ensure(people.roles.contains_key(&entry.by), "by", "is not a founder")?;
+        let signed = first.signatures(&|key| people.kind_of(key, entry.issued_ms));
+        for founder in &founding.founders {
+            if !founder.keys.iter().all(|new| signed.iter().any(|one| one.key == new.key)) {
+                return Err(FleetError::Unsigned(founder.admin.clone()));
+            }
+        }
+        Ok(people)
+    }
+
+    /// The people after the next people entry. The entries between the two are not needed.
+    ///
+    /// # Errors
+    /// It does not follow, its signers may not make this change, or the change breaks a rule.
+    pub fn after(&self, signed: &SignedEntry) -> Result<Self, FleetError> {
+        self.authorize(signed)?;
+        self.changed_by(signed)
+    }
+
+    /// Like [`Self::after`], whoever has signed.
+    pub(crate) fn changed_by(&self, signed: &SignedEntry) -> Result<Self, FleetError> {
+        let entry = signed.entry();
+        let mut next = Self { head: signed.head(), time: self.time.max(entry.issued_ms), ..self.clone() };
+        next.members.settle_recovery(next.time);
+        next.applied.extend([signed.digest(), signed.proposal()]);
+        match &entry.body {
+            Body::People(change) => {
+                next.take_room(signed, change)?;
+                next.change(change)?;
+                next.members.keeps_an_owner()?;
+            }
+            Body::Recover { owners, recovery } => {
+                check_size(signed, TRUST_ENTRY_BYTES)?;
+                next.replace_owners(owners, recovery.as_ref())?;
+                next.recovered = entry.seq;
+            }
+            _ => return Err(FleetError::malformed("it does not change the fleet's people")),
+        }
+        Ok(next)
+    }
+
+    /// Removals always have room. People who add their own keys may use half of it.
+    fn take_room(&mut self, signed: &SignedEntry, change: &Change) -> Result<(), FleetError> {
+        let by = &signed.entry().by;
+        let is_own = is_own(change, by);
+        let size = check_size(signed, if is_own { OWN_ENTRY_BYTES } else { TRUST_ENTRY_BYTES })?;
+        self.bytes += (size + SIGNATURE_LINE_BYTES * usize::from(self.owners_needed())) as u64;
+        if matches!(change, Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Recovery { .. }) {
+            return Ok(());
+        }
+        if is_own && self.admins().get(by).is_some_and(|admin| admin.role < Role::Owner) {
+            self.members.count_own_key(by)?;
+        }
+        let max = if is_own { FLEET_PEOPLE_BYTES / 2 } else { FLEET_PEOPLE_BYTES };
+        if self.bytes > max {
+            return Err(Reason::Cap { what: "bytes of changes to the fleet's people".into(), max }.into());
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, change: &Change) -> Result<(), Reason> {
+        match change {
+            Change::Add { admin, name, roles, keys } => {
+                self.roles.insert(admin.clone(), roles.clone());
+                self.members.admin_add(admin, name, role_everywhere(roles), keys, &|_| None)
+            }
+            Change::Remove { admin, reason } => {
+                self.roles.remove(admin);
+                self.members.admin_remove(admin, *reason)
+            }
+            Change::Roles { admin, roles } => {
+                let person = self.members.admin(admin)?;
+                (person.role, person.generation) = (role_everywhere(roles), person.generation.next());
+                if self.roles.insert(admin.clone(), roles.clone()).as_ref() == Some(roles) {
+                    return Err(Reason::NoChange { what: format!("the role of {admin}") });
+                }
+                Ok(())
+            }
+            Change::KeyAdd { admin, key } => self.members.key_add(admin, key, &|_| None),
+            Change::KeyRevoke { admin, key, reason } => self.members.key_revoke(admin, key, *reason),
+            Change::Policy { owners_needed } => {
+                self.members.policy_set(&Policy { owners_needed: *owners_needed, ..Policy::default() })
+            }
+            Change::Recovery { recovery } => {
+                self.members.recovery_set(recovery.as_ref(), self.time, &|_| None)
+            }
+        }
+    }
+
+    fn replace_owners(&mut self, owners: &[Founder], recovery: Option<&Recovery>) -> Result<(), Reason> {
+        // A thief could otherwise stay as the owner of a selector that matches every site.
+        for (name, roles) in &self.roles {
+            if roles.iter().any(|binding| binding.role == Role::Owner) {
+                self.members.admin(name)?.role = Role::Owner;
+            }
+        }
+        for (name, _) in self.members.replace_owners(owners, recovery, &|_| None)? {
+            self.roles.remove(&name);
+        }
+        let everywhere = Binding { role: Role::Owner, sites: Selector::all() };
+        self.roles.extend(owners.iter().map(|owner| (owner.admin.clone(), vec![everywhere.clone()])));
+        Ok(())
+    }
+
+    /// The fleet's id.
+    pub fn fleet(&self) -> Digest {
+        self.fleet
+    }
+
+    /// The fleet's name.
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// The last people entry.
+    pub fn head(&self) -> FleetHead {
+        self.head
+    }
+
+    /// Whether the people entry with this digest was applied.
+    pub fn contains(&self, digest: &Digest) -> bool {
+        self.applied.contains(digest)
+    }
+
+    /// Everybody, with the role that they have at all sites; viewer if they have none there.
+    pub fn admins(&self) -> &BTreeMap<Name, Admin> {
+        &self.members.admins
+    }
+
+    /// A person's roles; empty for a stranger.
+    pub fn roles(&self, person: &Name) -> &[Binding] {
+        self.roles.get(person).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// A person's role at a site with these labels, before that site's limits.
+    pub fn role_at(&self, person: &Name, labels: &[Label]) -> Option<Role> {
+        self.roles(person).iter().filter(|one| one.sites.matches(labels)).map(|one| one.role).max()
+    }
+
+    /// The person with this key, with the role of [`Self::admins`], unless the key has expired.
+    pub fn signatory(&self, key: &PublicKey, now: Millis) -> Option<Signatory> {
+        self.members.signatory(key, now)
+    }
+
+    fn kind_of(&self, key: &PublicKey, now: Millis) -> Option<KeyKind> {
+        self.signatory(key, now).map(|who| KeyKind::of(who.class))
+    }
+
+    /// How many owners must sign what needs a quorum.
+    pub fn owners_needed(&self) -> u8 {
+        self.members.policy.owners_needed
+    }
+
+    /// The recovery keys that are valid at this time.
+    pub fn recovery(&self, now: Millis) -> Option<&Recovery> {
+        self.members.recovery_at(now)
+    }
+
+    /// The recovery keys that owners chose and that are not valid yet.
+    pub fn next_recovery(&self, now: Millis) -> Option<&NextRecovery> {
+        self.members.next_recovery.as_ref().filter(|next| next.from > now)
+    }
+
+    /// The keys that were revoked as compromised, sorted.
+    pub fn compromised_keys(&self) -> impl Iterator<Item = &PublicKey> {
+        let former = self.members.former.iter();
+        former.filter(|(_, former)| former.reason == RevokeReason::Compromised).map(|(key, _)| key)
+    }
+
+    /// The envelope of the next entry with only the signatures that are valid, so that padding is not stored.
+    pub fn without_padding(&self, signed: &SignedEntry) -> Envelope {
+        let lines = self.valid_signatures(signed).into_iter().map(|one| one.line);
+        signed.envelope().with_signatures(lines.collect())
+    }
+}
+
+/// Whether people change their own keys, which they may do alone.
+fn is_own(change: &Change, by: &Name) -> bool {
+    matches!(change, Change::KeyAdd { admin, .. } | Change::KeyRevoke { admin, .. } if admin == by)
+}
+
+fn role_everywhere(roles: &[Binding]) -> Role {
+    roles.iter().filter(|one| one.sites.is_all()).map(|one| one.role).max().unwrap_or(Role::Viewer)
+}
+
+/// The size of the payload in base64. Signatures are left out, since whoever carries an entry can change them.
+fn check_size(signed: &SignedEntry, max: usize) -> Result<usize, FleetError> {
+    let size = signed.envelope().payload().len().div_ceil(3) * 4;
+    ensure(size <= max, "a change of people", format_args!("has {size} bytes, allowed are {max}"))?;
+    Ok(size)
+}
