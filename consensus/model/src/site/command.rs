@@ -7,7 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, RaftId};
-use crate::orders::action::PlacedNode;
+use crate::fleet::queue::Observed;
+use crate::fleet::sync::Offer;
+use crate::orders::action::{Holder, PlacedNode};
+use crate::orders::statement::SignedBytes;
 use crate::preflight::Finding;
 use crate::site::assignment::Stage;
 
@@ -47,6 +50,38 @@ pub enum Command {
     Recover(Vec<u8>),
     /// All agents know this feature level: it is the site's from now on. Not known to release 0.1.0.
     Level(u32),
+    /// Follows the fleet's log and runs its orders. From feature level 3 on.
+    Fleet(FleetCommand),
+}
+
+/// Body of [`Command::Fleet`]. Orders are named by their sequence number. The order of the variants is a format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FleetCommand {
+    /// What the relay delivered.
+    Offer(Offer),
+    /// Runs a step. Each replica derives the intent from the order and its own state.
+    Step {
+        /// The order.
+        order: u64,
+        /// The number of the step, from 0.
+        step: usize,
+        /// The holders of the secret, for a step that seals one again.
+        holders: Vec<Holder>,
+    },
+    /// What the leader observed.
+    Observe {
+        /// The order.
+        order: u64,
+        /// The observation.
+        observed: Observed,
+    },
+    /// Closes an order that has ended, for example because it expired.
+    Close {
+        /// The order.
+        order: u64,
+    },
+    /// A node's signature of the site's result in a rollout.
+    Result(SignedBytes),
 }
 
 /// Body of [`Command::Found`].
@@ -174,6 +209,7 @@ impl Command {
             Self::TokenUse(b) => body(12, b),
             Self::Recover(b) => body(13, b),
             Self::Level(b) => body(14, b),
+            Self::Fleet(b) => body(15, b),
             Self::Quarantine(b) => body(20, b),
         }?;
         if bytes.len() > MAX_COMMAND { Err(CommandError::TooLarge(bytes.len())) } else { Ok(bytes) }
@@ -211,6 +247,7 @@ impl Command {
             12 => read(kind, body).map(Self::TokenUse),
             13 => read(kind, body).map(Self::Recover),
             14 => read(kind, body).map(Self::Level),
+            15 => read(kind, body).map(Self::Fleet),
             20 => read(kind, body).map(Self::Quarantine),
             _ => Err(CommandError::Unknown { kind, version: *version }),
         }
@@ -259,6 +296,11 @@ mod tests {
             (Command::TokenUse(vec![9, 8]), &[12, 0, 1, 2, 9, 8]),
             (Command::Recover(vec![9, 8]), &[13, 0, 1, 2, 9, 8]),
             (Command::Level(300), &[14, 0, 1, 0xac, 2]),
+            (Command::Fleet(FleetCommand::Offer(Offer::default())), &[15, 0, 1, 0, 0, 0, 0, 0]),
+            (
+                Command::Fleet(FleetCommand::Step { order: 7, step: 2, holders: vec![] }),
+                &[15, 0, 1, 1, 7, 2, 0],
+            ),
         ] {
             assert_eq!(command.encode().unwrap(), want);
             assert_eq!(Command::decode(want).unwrap(), command);

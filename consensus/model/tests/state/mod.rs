@@ -7,6 +7,7 @@ mod clusters;
 mod drain_choices;
 mod epochs;
 mod fields;
+mod fleet_orders;
 mod forks;
 mod foundations;
 mod healing;

@@ -92,6 +92,7 @@ impl SiteState {
             Command::Quarantine(found) => self.apply_quarantine(&found, &mut events),
             Command::Recover(envelope) => self.apply_recovery(&envelope, &mut events),
             Command::Level(level) => done(self.raise_level(level)),
+            Command::Fleet(command) => done(self.apply_fleet(&command, &mut events)),
         };
         if !beginning {
             self.replay.prune(self.log_time);
@@ -100,6 +101,7 @@ impl SiteState {
             self.prune_origins();
             self.prune_healing();
             self.review(trust, &mut events);
+            self.follow_membership();
         }
         if self.feature_level > FEATURE_LEVEL {
             let level = self.feature_level;

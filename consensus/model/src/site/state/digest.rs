@@ -54,10 +54,15 @@ impl SiteState {
             standing,
             healing,
             origins,
+            fleet,
         } = self;
         let head = (format, site, name, charter, founded, feature_level, log_time, issued_floor, observing);
         let body = (nodes, tombstones, clusters, generations, intents, seats, agents, tokens);
         let all = (head, (ticks, applied, trust, replay, pending, chain, chained), body);
+        if fleet.is_some() {
+            return hash_plain(*feature_level, &(all, standing, healing, origins, fleet), Hashing(hash))
+                .unwrap_or(Digest([0; 32]));
+        }
         if !origins.is_empty() {
             return hash_plain(*feature_level, &(all, standing, healing, origins), Hashing(hash))
                 .unwrap_or(Digest([0; 32]));

@@ -78,21 +78,28 @@ impl SiteState {
     /// The same as if the site were at this feature level: what a leader does before the site rises to it.
     pub fn judge_at_level(&self, envelope: &[u8], at: Millis, feature_level: u32) -> Verdict {
         let whole = self.with_kept(envelope);
+        let envelope = whole.as_deref().unwrap_or(envelope);
+        self.with_context(at, feature_level, |context| judge_with(context, Some(self.audit()), envelope))
+    }
+
+    /// Calls `judge` with the context of this state at log time `at` and this feature level.
+    pub(super) fn with_context(
+        &self,
+        at: Millis,
+        feature_level: u32,
+        judge: impl FnOnce(&Context<'_>) -> Verdict,
+    ) -> Verdict {
         let generation = |object: &ObjectRef| self.generations.get(object).copied();
-        judge_with(
-            &Context {
-                site: self.site,
-                trust: &self.trust,
-                replay: &self.replay,
-                anchors: &self.anchors,
-                feature_level,
-                log_time: self.log_time.max(at),
-                issued_floor: self.issued_floor,
-                generation: &generation,
-            },
-            Some(self.audit()),
-            whole.as_deref().unwrap_or(envelope),
-        )
+        judge(&Context {
+            site: self.site,
+            trust: &self.trust,
+            replay: &self.replay,
+            anchors: &self.anchors,
+            feature_level,
+            log_time: self.log_time.max(at),
+            issued_floor: self.issued_floor,
+            generation: &generation,
+        })
     }
 
     pub(super) fn apply_intent(&mut self, envelope: &[u8], events: &mut Vec<StateEvent>) -> Applied {
@@ -174,7 +181,7 @@ impl SiteState {
         Citation { digest: record.digest, index: self.chained + 1 }
     }
 
-    fn carry_out(&mut self, verified: &Verified) -> Result<Generation, Reason> {
+    pub(super) fn carry_out(&mut self, verified: &Verified) -> Result<Generation, Reason> {
         let action = &verified.intent().action;
         if matches!(action, Action::SiteRecover { .. } | Action::SiteRestore { .. }) {
             // A majority committed this entry, so the site needs no recovery.
@@ -184,7 +191,8 @@ impl SiteState {
                 "qb site status",
             );
         }
-        if self.feature_level >= fields::LEVEL {
+        // A fleet order has no anchor at this site, so it overwrites what it names.
+        if self.feature_level >= fields::LEVEL && verified.intent().fleet_order().is_none() {
             self.check_conflict(verified.intent())?;
         }
         if required(action).trust {

@@ -18,6 +18,7 @@ mod cluster_upgrade;
 mod digest;
 mod effects;
 mod epoch;
+mod fleet;
 mod healing;
 mod held;
 mod intents;
@@ -52,6 +53,7 @@ pub use apply::{Applied, ApplyError, StateEvent};
 pub use cluster::{Attach, Cluster, ClusterPhase, SecretOffer, StageTimes};
 pub use cluster_upgrade::{ClusterUpgrade, MemberUpgrade};
 pub use epoch::EpochError;
+pub(crate) use fleet::{Decision, Turn};
 pub use healing::{HealingNode, HealingStep, Remedy};
 pub use held::HeldSetting;
 pub use nodes::{NodePhase, NodeRecord, Quarantine, Tombstone};
@@ -68,6 +70,7 @@ use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, Ra
 use crate::basics::limits::FEATURE_LEVEL;
 use crate::basics::shared::{CopyOnWrite, Sequence, SharedMap};
 use crate::basics::wire;
+use crate::fleet::queue::Queue;
 use crate::judgement::chain::{AnchorRing, AuditRecord};
 use crate::judgement::replay::ReplayTable;
 use crate::judgement::trust::TrustState;
@@ -144,6 +147,9 @@ pub struct SiteState {
     /// Which intents changed the fields of standing objects. From feature level 3 on.
     #[serde(default)]
     origins: SharedMap<ObjectId, origins::Origins>,
+    /// The orders of the site's fleet. From feature level 3 on.
+    #[serde(default)]
+    fleet: Option<Arc<Queue>>,
 }
 
 /// Format of the serialized state at feature level 1.
@@ -231,6 +237,7 @@ impl SiteState {
             standing: BTreeMap::new(),
             healing: BTreeMap::new(),
             origins: SharedMap::default(),
+            fleet: None,
             audit: audit::Audit::default(),
         })
     }

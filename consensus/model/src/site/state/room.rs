@@ -21,8 +21,8 @@ use crate::preflight::Finding;
 
 /// An outcome: a reason with its code.
 const OUTCOME_BYTES: usize = REASON_BYTES + REMEDY_BYTES + 40;
-/// Bytes of a snapshot when all tables of the state are full. Results of nodes add some megabytes, for which readers
-/// of snapshots must leave room.
+/// Bytes of a snapshot when all tables of the state are full. Results of nodes and open fleet orders add some
+/// megabytes, for which readers of snapshots must leave room.
 pub const STATE_BYTES: usize = ORDERED_BYTES
     + AUDIT_BYTES
     + REFUSED_BYTES

@@ -1,0 +1,130 @@
+//! How steps of different orders relate: which must keep their sequence, and which make others unnecessary.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Step, addon};
+use crate::basics::ids::Name;
+use crate::orders::action::{Action, required};
+use crate::orders::fields::{self, ObjectId};
+
+/// What a step changes. The queue stores it, so that it can compare steps without parsing their orders.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Footprint {
+    subject: String,
+    /// The fields of the subject; empty for all.
+    fields: Vec<String>,
+    /// Steps replace each other only if they have the same value here. None for a step that is never replaced.
+    variant: Option<String>,
+    /// The cluster that it needs.
+    cluster: Option<Name>,
+    kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum Kind {
+    Plain,
+    Removal,
+    /// It creates or deletes its cluster.
+    Lifecycle,
+    /// Nodes work on it after it is accepted.
+    LongRunning,
+    /// It changes the site's labels, and so which later orders are meant.
+    Relabeling,
+}
+
+impl Footprint {
+    pub(crate) fn of(step: &Step) -> Self {
+        let action = step.sample();
+        let (subject, variant) = match step {
+            Step::LabelNode { host, .. } => (format!("labels of {host}"), Some(String::new())),
+            _ => subject(action.inner()),
+        };
+        let mut fields = action.named_fields().to_vec();
+        if let Step::UpdateAddon { manifest, reset, if_installed, .. } = step {
+            let given = addon::split(manifest).into_iter().flat_map(|(_, values)| values.into_keys());
+            let whole = ["(release)"].into_iter().chain((!if_installed).then_some("(installation)"));
+            fields.extend(given.chain(whole).map(str::to_owned).chain(reset.iter().cloned()));
+        }
+        let kind = match action.inner() {
+            Action::FleetLabel { .. } => Kind::Relabeling,
+            Action::ClusterCreate { .. } | Action::ClusterDelete { .. } => Kind::Lifecycle,
+            Action::ClusterAttach { .. } | Action::ClusterUpgrade { .. } | Action::AgentUpgrade { .. } => {
+                Kind::LongRunning
+            }
+            Action::NodeMaintain(order) if order.every_days == 0 => Kind::LongRunning,
+            other if required(other).removal || fields::removes(other) => Kind::Removal,
+            _ => Kind::Plain,
+        };
+        Self { subject, fields, variant, cluster: cluster(action.inner()).cloned(), kind }
+    }
+
+    pub(crate) fn is_long_running(&self) -> bool {
+        self.kind == Kind::LongRunning
+    }
+
+    pub(crate) fn relabels(&self) -> bool {
+        self.kind == Kind::Relabeling
+    }
+
+    /// Whether nothing is left of `earlier` after this step.
+    pub(crate) fn replaces(&self, earlier: &Self) -> bool {
+        let has_all_fields = self.fields.is_empty()
+            || (!earlier.fields.is_empty() && earlier.fields.iter().all(|field| self.fields.contains(field)));
+        let is_same_variant = self.variant.is_some() && self.variant == earlier.variant;
+        self.subject == earlier.subject && has_all_fields && is_same_variant
+    }
+
+    /// Whether this step must not overtake `earlier`. A removal overtakes everything.
+    pub(crate) fn depends_on(&self, earlier: &Self) -> bool {
+        let shares_field = self.fields.is_empty()
+            || earlier.fields.is_empty()
+            || earlier.fields.iter().any(|field| self.fields.contains(field));
+        let shares_lifecycle =
+            self.cluster == earlier.cluster && [self.kind, earlier.kind].contains(&Kind::Lifecycle);
+        self.kind != Kind::Removal
+            && (earlier.relabels() || shares_lifecycle || (self.subject == earlier.subject && shares_field))
+    }
+}
+
+/// The subject and the variant of an action without wrappers.
+fn subject(action: &Action) -> (String, Option<String>) {
+    let replaceable = |subject: String| (subject, Some(String::new()));
+    if let Some(object) = ObjectId::of(action) {
+        return replaceable(object.to_string());
+    }
+    match action {
+        // No minor version can be left out.
+        Action::ClusterUpgrade { cluster, version, .. } => {
+            let minor = Vec::from_iter(version.as_str().split('.').take(2)).join(".");
+            (format!("cluster {cluster}"), Some(minor))
+        }
+        Action::ClusterAttach { cluster, .. } | Action::ClusterDetach { cluster, .. } => {
+            (format!("cluster {cluster}"), None)
+        }
+        Action::ClusterBackup { cluster } => replaceable(format!("backup of {cluster}")),
+        Action::AgentUpgrade { .. } => replaceable("agents".to_owned()),
+        Action::PublisherAdd { key, .. }
+        | Action::PublisherRemove { key }
+        | Action::RelayAdd { key, .. }
+        | Action::RelayRemove { key }
+        | Action::TokenMint { token: key, .. }
+        | Action::TokenRevoke { token: key } => replaceable(format!("key {key}")),
+        other => (other.name().to_owned(), None),
+    }
+}
+
+fn cluster(action: &Action) -> Option<&Name> {
+    match action {
+        Action::ClusterCreate { cluster, .. }
+        | Action::ClusterDelete { cluster }
+        | Action::ClusterAttach { cluster, .. }
+        | Action::ClusterDetach { cluster, .. }
+        | Action::ClusterUpgrade { cluster, .. }
+        | Action::ClusterBackup { cluster }
+        | Action::ClusterLabel { cluster, .. }
+        | Action::ClusterAddonSet { cluster, .. } => Some(cluster),
+        Action::ClusterConfigure(options) => Some(&options.cluster),
+        Action::ClusterGrant(grant) => Some(&grant.cluster),
+        _ => None,
+    }
+}

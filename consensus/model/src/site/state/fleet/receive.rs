@@ -1,0 +1,175 @@
+//! Verifies and stores what the relay offers: entries of the fleet log, parts, and results of other sites.
+
+use std::sync::Arc;
+
+use super::NO_FLEET;
+use crate::basics::ids::{Generation, Name};
+use crate::fleet::entry::{Body, SignedEntry};
+use crate::fleet::parts::PartProof;
+use crate::fleet::queue::{OpenOrder, Progress};
+use crate::fleet::rollout::SiteResult;
+use crate::fleet::step::Order;
+use crate::fleet::sync::Offer;
+use crate::judgement::chain::AuditKind;
+use crate::orders::outcome::Outcome;
+use crate::orders::statement::SignedBytes;
+use crate::site::state::{SiteState, StateEvent};
+
+impl SiteState {
+    /// Stores what is valid and new. It fails if nothing is, so that a relay cannot fill the log.
+    pub(super) fn receive_offer(
+        &mut self,
+        offer: &Offer,
+        events: &mut Vec<StateEvent>,
+    ) -> Result<(), String> {
+        let (mut has_changed, mut refusal) = (false, None);
+        for envelope in &offer.entries {
+            match self.receive_entry(envelope, events) {
+                Ok(is_new) => has_changed |= is_new,
+                Err(why) => {
+                    refusal = Some(why);
+                    break;
+                }
+            }
+        }
+        // Parts and results of orders that are not open are expected, and an invalid one counts as missing.
+        for (seq, proof) in &offer.parts {
+            has_changed |= self.receive_part(*seq, proof, events).is_some();
+        }
+        for signed in &offer.results {
+            has_changed |= self.receive_result(signed).is_some();
+        }
+        let (queue, is_behind) = (self.queue_mut()?, offer.more || refusal.is_some());
+        if has_changed || (queue.is_behind && !is_behind) {
+            queue.is_behind = is_behind;
+            return Ok(());
+        }
+        Err(refusal.unwrap_or_else(|| Offer::NOTHING_NEW.to_owned()))
+    }
+
+    /// Returns false for an entry that the site is past.
+    fn receive_entry(&mut self, envelope: &[u8], events: &mut Vec<StateEvent>) -> Result<bool, String> {
+        let entry = SignedEntry::parse(envelope).map_err(|e| e.to_string())?;
+        let (membership, seq) = (self.trust.fleet().ok_or(NO_FLEET)?, entry.head().seq);
+        let Some(people) = membership.active() else {
+            // Up to the head at which it joined, a site follows only the people entries.
+            if membership.people.as_ref().is_some_and(|people| seq <= people.head().seq) {
+                return Ok(false);
+            }
+            return self.receive_people(&entry, events).map(|()| true);
+        };
+        let mut chain = self.fleet.as_ref().ok_or(NO_FLEET)?.chain.clone();
+        if seq <= chain.head().seq {
+            return Ok(false);
+        }
+        chain.advance(people, &entry).map_err(|e| e.to_string())?;
+        let entry = SignedEntry::from_envelope(people.without_padding(&entry)).map_err(|e| e.to_string())?;
+        let by = &entry.entry().by;
+        match &entry.entry().body {
+            body if body.is_people() => self.receive_people(&entry, events)?,
+            Body::Order(order) => self.receive_order(&entry, order, events)?,
+            Body::Pause { order } if self.may_control(by, *order) => self.order_mut(*order)?.is_paused = true,
+            Body::Resume { order, max_failures } if self.may_control(by, *order) => {
+                let open = self.order_mut(*order)?;
+                (open.is_paused, open.max_failures) = (false, max_failures.unwrap_or(open.max_failures));
+            }
+            Body::Withdraw { order } if self.may_control(by, *order) => {
+                let rest = if self.open_order(*order)?.has_started() { " after it had started" } else { "" };
+                self.close_order(*order, Progress::Skipped, &format!("withdrawn by {by}{rest}"), events)?;
+            }
+            _ => {}
+        }
+        self.queue_mut()?.chain = chain;
+        Ok(true)
+    }
+
+    /// Whether this order is open, and a person may pause, resume and withdraw it.
+    fn may_control(&self, by: &Name, seq: u64) -> bool {
+        let entry = self.open_order(seq).ok().and_then(|order| SignedEntry::parse(&order.envelope).ok());
+        let people = self.trust.fleet().and_then(|membership| membership.active());
+        people.zip(entry).is_some_and(|(people, order)| people.may_control(by, order.entry()))
+    }
+
+    fn receive_people(&mut self, entry: &SignedEntry, events: &mut Vec<StateEvent>) -> Result<(), String> {
+        let mut trust = self.trust.clone();
+        let compromised =
+            trust.apply_fleet(entry, self.chained + 1, self.log_time).map_err(|e| e.to_string())?;
+        self.trust = trust;
+        for (admin, keys) in &compromised {
+            self.hold(admin, keys);
+        }
+        // One offer can remove a person and add another of the same name, who must not inherit grants.
+        self.prune_standing();
+        let outcome = Outcome::Accepted { generation: Generation(self.trust.log().len() as u64) };
+        let stored = self.trust.log().last().map(|last| last.envelope.clone()).unwrap_or_default();
+        self.chain_up(AuditKind::Fleet, entry.digest(), Some(outcome), stored);
+        let text = format!("by {}: {}", entry.entry().by, entry.entry().body.sentence());
+        events.push(self.event("intent", &format!("fleet entry {}", entry.head().seq), text));
+        Ok(())
+    }
+
+    fn receive_order(
+        &mut self,
+        entry: &SignedEntry,
+        order: &Order,
+        events: &mut Vec<StateEvent>,
+    ) -> Result<(), String> {
+        let mut new = OpenOrder::new(entry, order);
+        if !self.is_selected(&new) && !self.open_orders().any(OpenOrder::may_relabel) {
+            return Ok(());
+        }
+        if order.parts.is_none() {
+            new.fill(order, None);
+        }
+        let seq = new.seq;
+        let series =
+            self.open_orders().filter(|earlier| earlier.series.is_some() && earlier.series == new.series);
+        for earlier in Vec::from_iter(series.map(|earlier| earlier.seq)) {
+            if self.may_control(&new.by, earlier) {
+                self.order_mut(earlier)?.successors.insert(seq);
+            }
+        }
+        self.queue_mut()?.open.insert(seq, Arc::new(new));
+        self.fail_if_overfull(seq, events)
+    }
+
+    fn fail_if_overfull(&mut self, seq: u64, events: &mut Vec<StateEvent>) -> Result<(), String> {
+        if !self.queue_mut()?.is_overfull() {
+            return Ok(());
+        }
+        let why = "the site has too many open fleet orders; withdraw some, then sign this one again";
+        self.close_order(seq, Progress::Failed, why, events)
+    }
+
+    /// Returns none unless the part is valid and new.
+    fn receive_part(&mut self, seq: u64, proof: &PartProof, events: &mut Vec<StateEvent>) -> Option<()> {
+        let entry =
+            SignedEntry::parse(&self.open_order(seq).ok().filter(|open| open.lacks_part)?.envelope).ok()?;
+        let order = entry.order()?;
+        let Some(part) = proof.open(&order.parts?, &self.site).ok()? else {
+            return self.queue_mut().ok()?.open.remove(&seq).map(drop);
+        };
+        if let Some(rollout) = &order.rollout
+            && !part.wave.as_ref().is_some_and(|member| rollout.includes(self.site, member))
+        {
+            return self.close_order(seq, Progress::Failed, "the site is in none of its waves", events).ok();
+        }
+        let open = self.order_mut(seq).ok()?;
+        open.bytes += postcard::to_stdvec(proof).ok()?.len();
+        open.part = Some(proof.clone());
+        open.fill(order, Some(&part));
+        self.fail_if_overfull(seq, events).ok()
+    }
+
+    /// Returns none unless the result is valid, new and of use to this site.
+    fn receive_result(&mut self, signed: &SignedBytes) -> Option<()> {
+        let claimed = SiteResult::peek(signed)?;
+        let order = self.order_mut(claimed.seq).ok()?;
+        let own = order.wave.as_mut()?;
+        if !own.tally.lacks(&claimed) || (claimed.healthy && claimed.member.wave >= own.member.wave) {
+            return None;
+        }
+        let result = own.rollout.verify(&order.digest, signed)?;
+        own.tally.add(&result).then_some(())
+    }
+}

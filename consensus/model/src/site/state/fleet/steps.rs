@@ -1,0 +1,245 @@
+//! Completes a step with the site's own values, and judges the intent that results.
+
+use crate::basics::driver::capabilities;
+use crate::basics::ids::{Digest, HostName, Millis, Name, PublicKey};
+use crate::fleet::derive::derive;
+use crate::fleet::queue::{OpenOrder, Progress};
+use crate::fleet::step::{Choice, MaintenanceStep, Step, is_mergeable};
+use crate::judgement::judge::{Refusal, Verdict, Verified, judge_derived};
+use crate::judgement::token::Entry;
+use crate::orders::action::{Action, AuthorizedNode, Holder, NodeRole, PlacedNode};
+use crate::orders::fields::{self, ObjectId};
+use crate::orders::outcome::Reason;
+use crate::orders::statement::SignedBytes;
+use crate::site::state::{NodeRecord, SiteState};
+
+/// What becomes of a step whose turn it is.
+pub(crate) enum Decision {
+    /// It waits, for this reason.
+    Wait(String),
+    /// It concerns nothing at this site.
+    Omit,
+    /// It is validly signed, and the site already is as ordered.
+    Unchanged,
+    /// Its intent is recorded, whether it is accepted or rejected.
+    Settle { step: Box<Step>, verdict: Box<Verdict> },
+    /// Its order ends without an intent.
+    Close(Progress, String),
+}
+
+fn fail(why: impl std::fmt::Display) -> Decision {
+    Decision::Close(Progress::Failed, why.to_string())
+}
+
+impl SiteState {
+    /// Decides the step with this number at the site's time `now`. `holders` complete a [`Step::Reseal`].
+    pub(crate) fn decide_step(
+        &self,
+        order: &OpenOrder,
+        number: usize,
+        holders: &[Holder],
+        now: Millis,
+    ) -> Decision {
+        let parsed =
+            order.parse(self.site).and_then(|(entry, steps)| Some((entry, steps.into_iter().nth(number)?)));
+        let Some((entry, step)) = parsed else { return fail("the stored order cannot be read") };
+        let (action, token_uses) = match self.complete_step(&step, holders, now) {
+            Ok(completed) => completed,
+            Err(decision) => return decision,
+        };
+        let envelope = match derive(self.site, &entry, order.part.as_ref(), number, action, token_uses) {
+            Ok(envelope) => envelope.to_bytes(),
+            Err(why) => return fail(why),
+        };
+        let verdict = self.with_context(now, self.feature_level, |context| judge_derived(context, &envelope));
+        let without_intent = match &verdict {
+            Verdict::Refused(Refusal::Unsigned | Refusal::NotByAuthor(_)) => {
+                let why = format!("the key with which {} signed it is not valid at this site", order.by);
+                Some(Decision::Close(Progress::Skipped, why))
+            }
+            Verdict::Refused(Refusal::Busy(reason)) | Verdict::Hold { reason, .. } => {
+                Some(Decision::Wait(format!("waits: {reason}")))
+            }
+            Verdict::Refused(refusal) => Some(fail(refusal)),
+            Verdict::Pending { have, need, .. } => Some(fail(format!("it has {have} of {need} signatures"))),
+            Verdict::Pass(verified) => self.dry_run(verified),
+            Verdict::Rejected { .. } | Verdict::Duplicate { .. } => None,
+        };
+        without_intent
+            .unwrap_or_else(|| Decision::Settle { step: Box::new(step), verdict: Box::new(verdict) })
+    }
+
+    /// Finds out whether an intent would change nothing, or is only too early.
+    fn dry_run(&self, verified: &Verified) -> Option<Decision> {
+        if self.is_as_ordered(&verified.intent().action) {
+            return Some(Decision::Unchanged);
+        }
+        match self.clone().carry_out(verified).err()? {
+            Reason::NoChange { .. } => Some(Decision::Unchanged),
+            reason if matches!(reason.code(), "cluster_busy" | "agent_upgrade_running") => {
+                Some(Decision::Wait(format!("waits: {reason}")))
+            }
+            _ => None,
+        }
+    }
+
+    fn is_as_ordered(&self, action: &Action) -> bool {
+        match action.base() {
+            // Signing these again has an effect.
+            Action::NodeMaintain(_) | Action::AlertChannelTest { .. } => false,
+            // The version is not compared, since upgrades change it.
+            Action::ClusterCreate { cluster, driver, settings, .. } => {
+                self.cluster(cluster).is_some_and(|known| {
+                    known.deleting.is_none()
+                        && known.driver == *driver
+                        && known.settings.chosen() == *settings
+                })
+            }
+            Action::ClusterDelete { cluster } => {
+                self.cluster(cluster).is_none_or(|known| known.deleting.is_some())
+            }
+            Action::ClusterUpgrade { cluster, version, .. } => {
+                self.cluster(cluster).is_some_and(|known| known.version == *version)
+            }
+            Action::AgentUpgrade { version, .. } => self.agent_upgrade().is_some_and(|last| {
+                last.version == *version && self.nodes.keys().all(|node| last.is_done(node))
+            }),
+            Action::PublisherAdd { key, .. } => self.trust.publishers().contains_key(key),
+            Action::PublisherRemove { key } => !self.trust.publishers().contains_key(key),
+            Action::RelayAdd { key, url } => {
+                self.trust.relays().get(key).is_some_and(|relay| relay.url == *url)
+            }
+            Action::RelayRemove { key } => !self.trust.relays().contains_key(key),
+            Action::TokenRevoke { token } => !self.tokens.contains_key(token),
+            _ => ObjectId::of(action).is_some_and(|object| {
+                let old = self.value_of(&object);
+                fields::merge(old.as_ref(), action) == old
+                    && (old.is_none() || self.held_fields(&object).is_empty())
+            }),
+        }
+    }
+
+    /// Whether somebody has changed an add-on or an option of this order since. The site's health then says nothing
+    /// about the order.
+    pub(super) fn is_reverted(&self, order: &OpenOrder) -> bool {
+        let steps = order.parse(self.site).into_iter().flat_map(|(_, steps)| steps);
+        steps.filter_map(|step| self.complete_step(&step, &[], self.log_time).ok()).any(|(action, _)| {
+            matches!(action.inner(), Action::ClusterAddonSet { .. } | Action::ClusterConfigure(_))
+                && !self.is_as_ordered(&action)
+        })
+    }
+
+    /// The action of a step at this site, with the uses of a token that prove it.
+    fn complete_step(
+        &self,
+        step: &Step,
+        holders: &[Holder],
+        now: Millis,
+    ) -> Result<(Action, Vec<SignedBytes>), Decision> {
+        let (mut choice, mut token_uses) = (Choice::default(), Vec::new());
+        let named = self.members_named(&step.hosts())?;
+        let mut is_empty = false;
+        match step {
+            Step::Do(_) => {}
+            Step::UpgradeCluster(action) => {
+                if let Action::ClusterUpgrade { cluster, .. } = action.base() {
+                    choice.settings = self.cluster(cluster).and_then(|known| known.settings.chosen());
+                }
+            }
+            Step::UpgradeAgents { .. } => {
+                let importance = |node: &&NodeRecord| {
+                    (node.seat.is_some(), node.phase.role() == Some(NodeRole::ControlPlane))
+                };
+                choice.nodes.extend(self.nodes.values().min_by_key(importance).map(|node| node.node));
+            }
+            Step::UpdateAddon { cluster, addon, if_installed, .. } => {
+                choice.lines = self.addon_lines(cluster, addon)?;
+                is_empty = *if_installed && choice.lines.is_empty();
+            }
+            Step::Maintain(wanted) => {
+                choice.nodes.extend(
+                    self.nodes.values().filter(|node| self.maintains(wanted, node)).map(|node| node.node),
+                );
+                (choice.until, is_empty) = (wanted.until(now), choice.nodes.is_empty());
+            }
+            Step::Authorize { token, .. } => {
+                for node in named.iter().filter(|node| node.probation) {
+                    token_uses.push(self.token_use(node, token)?);
+                    choice.authorized.push(AuthorizedNode {
+                        node: node.node,
+                        host: node.host.clone(),
+                        knock: Digest([0; 32]),
+                    });
+                }
+                is_empty = token_uses.is_empty();
+            }
+            Step::LabelNode { .. } => choice.nodes.extend(named.iter().map(|node| node.node)),
+            Step::Attach { cluster, workers, .. } => {
+                for node in named.iter().filter(|node| node.phase.cluster() != Some(cluster)) {
+                    let role =
+                        if workers.contains(&node.host) { NodeRole::Worker } else { NodeRole::ControlPlane };
+                    choice.placed.push(PlacedNode { node: node.node, role });
+                }
+                is_empty = choice.placed.is_empty();
+            }
+            // The planner asks before the leader has sealed the secret.
+            Step::Reseal(_) if holders.is_empty() => return Ok((step.sample(), token_uses)),
+            Step::Reseal(_) => choice.holders = holders.to_vec(),
+        }
+        if is_empty { Err(Decision::Omit) } else { Ok((step.complete(choice), token_uses)) }
+    }
+
+    /// The members with these names, sorted by key.
+    fn members_named(&self, hosts: &[&HostName]) -> Result<Vec<&NodeRecord>, Decision> {
+        let found = Vec::from_iter(self.nodes.values().filter(|node| hosts.contains(&&node.host)));
+        let count = |host: &HostName| found.iter().filter(|node| node.host == *host).count();
+        if let Some(host) = hosts.iter().find(|host| count(host) > 1) {
+            return Err(Decision::Wait(format!(
+                "waits, because several members are named {host}: revoke or rename all but one"
+            )));
+        }
+        let missing = Vec::from_iter(hosts.iter().filter(|host| count(host) == 0).map(|host| host.as_str()));
+        if missing.is_empty() {
+            Ok(found)
+        } else {
+            Err(Decision::Wait(format!("waits for {} to join", missing.join(", "))))
+        }
+    }
+
+    /// The signature with which a token admitted a node.
+    fn token_use(&self, node: &NodeRecord, token: &PublicKey) -> Result<SignedBytes, Decision> {
+        let entry =
+            self.intents.get(&node.authorized.digest).and_then(|live| Entry::open(&live.envelope).ok());
+        // Authorizing also ends a quarantine, which a person must decide.
+        match entry.filter(|entry| entry.token() == *token && node.quarantine.is_none()) {
+            Some(entry) => Ok(entry.said().token_use.clone()),
+            None => Err(Decision::Wait(format!(
+                "waits, because {0} is quarantined or did not join with the site's token: qb --site {1} node authorize {0}",
+                node.host, self.name
+            ))),
+        }
+    }
+
+    /// The lines of an add-on whose values can be kept; empty if it is not installed.
+    fn addon_lines(&self, cluster: &Name, addon: &Name) -> Result<Vec<String>, Decision> {
+        let object = ObjectId::Addon(cluster.clone(), addon.clone());
+        let Some(Action::ClusterAddonSet { manifest, .. }) = self.value_of(&object) else {
+            return Ok(Vec::new());
+        };
+        if !self.held_fields(&object).is_empty() {
+            return Err(fail(format!("a compromised key set the {object}; set it at this site first")));
+        }
+        if !is_mergeable(&manifest) {
+            return Err(fail(format!("the values of the {object} cannot be kept; set it at this site")));
+        }
+        Ok(manifest)
+    }
+
+    fn maintains(&self, step: &MaintenanceStep, node: &NodeRecord) -> bool {
+        let cluster = node.phase.cluster().and_then(|name| self.cluster(name));
+        let has_pods = cluster.is_some_and(|cluster| capabilities(cluster.driver.as_str()).kubernetes);
+        (step.task.may_restart() || has_pods)
+            && (step.cluster.is_none() || step.cluster.as_ref() == node.phase.cluster())
+            && step.labels.iter().all(|label| node.labels.contains(label))
+    }
+}
