@@ -233,6 +233,18 @@ impl Agent {
         // Software and relays.
         tasks.spawn(bundles::maintain(services.bundles.clone()));
         tasks.spawn(uplink::run(self.uplink.clone()));
+        self.start_fleet();
+    }
+
+    /// Starts the tasks that run the orders of a fleet and download their bundles.
+    fn start_fleet(&self) {
+        let (services, node) = (&self.services, &self.services.node);
+        node.tasks.spawn(node.cancel.clone().run_until_cancelled_owned(crate::fleet::run(services.clone())));
+        node.tasks.spawn(bundles::fleet::run(
+            services.bundles.clone(),
+            services.uplinks.clone(),
+            self.uplink.way.clone(),
+        ));
     }
 
     /// Starts the background tasks that may only run once the agent is ready to serve.

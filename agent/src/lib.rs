@@ -22,6 +22,7 @@
 //! | `cluster` | this node's Kubernetes cluster: its orders, join secrets, draining, the way to the API servers |
 //! | `monitor` | reports, failure detection, alerts, history, preflight |
 //! | `software` | storage and exchange of bundles; the upgrade of the agent itself |
+//! | `fleet` | runs the orders of the site's fleet |
 //! | `uplink` | links to relays |
 //! | `api` | the API for people and relays, and the answers to requests of other members |
 //! | `messages` | the messages between members |
@@ -37,6 +38,7 @@ pub mod api;
 pub mod cluster;
 pub mod context;
 pub mod daemon;
+pub mod fleet;
 pub mod host;
 pub mod membership;
 pub mod messages;

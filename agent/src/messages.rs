@@ -104,6 +104,8 @@ pub mod kind {
     pub const DRAIN_PLAN: u8 = 65;
     /// Get a member's signature of its own address.
     pub const ADDRESS: u8 = 66;
+    /// Get a voter's signed report for the fleet: the log index to wait for, answered by the report and its proof.
+    pub const FLEET_REPORT: u8 = 70;
     /// Get the list of a bundle's chunks that a node has (control lane), or the bytes of a chunk (lane
     /// `/qb/blob/1`): [`super::BlobRequest`], answered by [`super::BlobAnswer`].
     pub const BLOB: u8 = 100;
@@ -131,6 +133,10 @@ pub enum Propose {
     Token(Vec<u8>),
     /// The envelope with which recovery keys replace the owners.
     Recover(Vec<u8>),
+    /// What a relay delivered for the site's fleet. From feature level 3 on, like the next one.
+    FleetOffer(qb_model::fleet::sync::Offer),
+    /// A node's signature of the site's result in a rollout.
+    FleetResult(qb_model::statement::SignedBytes),
 }
 
 /// The leader's answer to a proposal.

@@ -43,6 +43,10 @@ pub async fn submit(with: &Services, bytes: Vec<u8>, wait: Duration) -> Result<I
         let remedy = Some("send what `qb` signs, unchanged".to_owned());
         Problem { status: 400, ..refused("envelope".into(), e.to_string(), remedy) }
     })?;
+    if parsed.is_derived() {
+        let text = "this intent is derived from a fleet order, which the site runs by itself".to_owned();
+        return Err(refused("derived".into(), text, Some("qb fleet order list".into())));
+    }
     let digest = parsed.digest();
     let action = Intent::parse(parsed.payload()).map(|intent| intent.action);
     let restores = matches!(action, Ok(Action::SiteRestore { .. }));

@@ -66,6 +66,10 @@ impl Site for AgentSite {
             .map_err(|why| Problem::unavailable("A linearizable read", why, remedy))
     }
 
+    async fn fleet_sync(&self, body: Bytes) -> Answer<Bytes> {
+        super::fleet_sync::answer(&self.with, &body).await
+    }
+
     async fn sites(&self) -> Answer<Vec<SiteView>> {
         Ok(vec![self.site().await?])
     }

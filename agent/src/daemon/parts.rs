@@ -113,6 +113,7 @@ impl Agent {
             knocks: Arc::new(KnockListener::new(node.clone(), proposer.clone())),
             member_knocks: Arc::default(),
             api_servers: Arc::default(),
+            fleet_report: Arc::default(),
             proposer: proposer.clone(),
             clocks: clocks.clone(),
             preflight,

@@ -110,6 +110,13 @@ impl Clocks {
         state.attested(clocks).map_or(state.log_time(), |time| time.max(state.log_time()))
     }
 
+    /// Like [`Self::time`], but without an advance that is too small for a tick.
+    pub fn next_log_time(&self, state: &SiteState) -> Millis {
+        Some(self.time(state))
+            .filter(|time| time.since(state.log_time()) >= FRESH_MS)
+            .unwrap_or(state.log_time())
+    }
+
     /// The tick that has to enter the log before the next proposal; `None` if the site's time is recent
     /// enough. A tick is returned only once, because the caller proposes it.
     pub fn due_tick(&self, state: &SiteState) -> Option<Command> {

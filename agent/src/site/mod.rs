@@ -27,7 +27,7 @@ pub mod proposals;
 pub mod read_index;
 pub mod records;
 pub mod rejections;
-mod screening;
+pub(crate) mod screening;
 pub mod seats;
 pub mod settings;
 pub mod state_machine;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use qb_model::action::{Action, KeyClass};
-use qb_model::command::Command;
+use qb_model::command::{Command, FleetCommand};
 use qb_model::envelope::Envelope;
 use qb_model::intent::{Intent, ObjectRef};
 use qb_model::judge::{Record, Refusal, Verdict};
@@ -34,6 +34,17 @@ impl Proposer {
             Propose::Token(envelope) => self.screen_token(envelope, deadline).await,
             Propose::Recover(envelope) => self.screen_recovery(envelope, deadline).await,
             Propose::Intent(envelope) => self.screen_intent(envelope, deadline).await,
+            Propose::FleetOffer(offer) => self.screen_fleet(FleetCommand::Offer(offer), deadline).await,
+            Propose::FleetResult(signed) => self.screen_fleet(FleetCommand::Result(signed), deadline).await,
+        }
+    }
+
+    /// Logs a fleet command only if it has an effect. Outside a fleet none has, so older agents never meet one.
+    async fn screen_fleet(&self, command: FleetCommand, deadline: Duration) -> ProposeAnswer {
+        let checked = self.node.site().check_fleet(&command);
+        match checked {
+            Ok(()) => self.submit_local(Command::Fleet(command), deadline).await,
+            Err(why) => refused("fleet", why, None),
         }
     }
 
@@ -335,7 +346,7 @@ fn answered(digest: Digest, outcome: Outcome, index: u64) -> ProposeAnswer {
     ProposeAnswer::Applied(postcard::to_stdvec(&applied).unwrap_or_default())
 }
 
-fn disk_full(node: &Node) -> bool {
+pub(crate) fn disk_full(node: &Node) -> bool {
     node.consensus.get().is_some_and(qb_consensus::Consensus::disk_full)
 }
 
@@ -347,7 +358,7 @@ fn takes_away(action: &Action) -> bool {
 
 /// Refuses an intent that would do harm at the moment, because of which nodes answer or which add-ons a
 /// cluster has. Only the leader judges that, not the state. The refused intent is not logged, so the same bytes can be sent again later.
-fn harm(node: &Node, action: &Action) -> Option<Reason> {
+pub(crate) fn harm(node: &Node, action: &Action) -> Option<Reason> {
     let Action::ClusterDetach { cluster, nodes } = action.base() else {
         return super::addons::check(&node.site(), action).err();
     };

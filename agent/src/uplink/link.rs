@@ -18,6 +18,8 @@ use super::Uplink;
 use super::receipts::Receipts;
 use super::source::OwnState;
 use super::table::Uplinks;
+use crate::api::fleet_report;
+use crate::api::services::Services;
 use crate::api::site::AgentSite;
 use crate::context::events;
 use crate::context::node::Node;
@@ -67,6 +69,7 @@ impl Link {
             .spawn(connection.run(move |stream| drop(streams.try_send(stream)), ended.cancelled_owned()));
         let reporter = LinkReporter {
             node: node.clone(),
+            services: uplink.services.clone(),
             table: uplink.table.clone(),
             relay,
             number: uplink.table.next_number(),
@@ -88,6 +91,7 @@ impl Link {
 /// Sends news of the site to the relay, and publishes the state of the link at this node.
 struct LinkReporter {
     node: Arc<Node>,
+    services: Arc<Services>,
     table: Arc<Uplinks>,
     relay: PublicKey,
     number: u64,
@@ -103,6 +107,7 @@ impl LinkReporter {
             () = self.publish_state() => {}
             () = self.send_changes(), if !self.waits => {}
             () = self.send_events(), if !self.waits => {}
+            () = fleet_report::watch(&self.services, || self.handle.changed()), if !self.waits => {}
             () = stop.cancelled() => {}
         }
         self.table.record_link(&self.relay, self.number, None, false);

@@ -42,6 +42,10 @@ impl Source for OwnState {
     }
 
     fn roster_after(&self, index: u64) -> Vec<RosterEntry> {
+        if self.waits {
+            // A first machine that was reinstalled must not found its site again.
+            self.node.admission.record_relay_roster(index);
+        }
         roster_after(&self.node.site(), index)
     }
 

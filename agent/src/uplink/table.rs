@@ -127,7 +127,7 @@ impl Uplinks {
     }
 
     /// The other nodes that hold a link to a relay.
-    pub(super) fn others(&self, relay: &PublicKey, me: &NodeId) -> BTreeSet<NodeId> {
+    pub(crate) fn others(&self, relay: &PublicKey, me: &NodeId) -> BTreeSet<NodeId> {
         let inner = self.inner.lock();
         let holds = inner.holders.iter().filter(|(node, relays)| *node != me && relays.contains(relay));
         holds.map(|(node, _)| *node).collect()
