@@ -13,6 +13,7 @@ use super::selector::Selector;
 use super::step::{Footprint, Order, Part, Step};
 use crate::basics::ids::{Digest, Millis, Name, SiteId};
 use crate::basics::words::count;
+use crate::judgement::trust::Membership;
 use crate::orders::statement::SignedBytes;
 
 /// The most open orders. Further ones fail, so that the site can always follow the log.
@@ -23,6 +24,8 @@ pub const MAX_OPEN_BYTES: usize = 6 * 1024 * 1024;
 pub const MAX_CLOSED: usize = 64;
 /// How many of its own results a site keeps for the relay.
 const MAX_RESULTS: usize = 64;
+/// How many heads of the log a site remembers, to tell an earlier head from that of a fork.
+const RECENT_HEADS: usize = 32;
 /// The most bytes of a stored reason.
 const DETAIL_BYTES: usize = 400;
 
@@ -234,6 +237,8 @@ pub(crate) struct Queue {
     /// The audit index of the `fleet.join` that it belongs to.
     pub(crate) joined_at: u64,
     pub(crate) chain: Chain,
+    /// The digests of the last entries, oldest first.
+    recent: Vec<Digest>,
     /// Whether the relay has announced more than the site has.
     pub(crate) is_behind: bool,
     pub(crate) open: BTreeMap<u64, Arc<OpenOrder>>,
@@ -243,9 +248,44 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn new(site: SiteId, joined_at: u64, chain: Chain) -> Self {
-        let (open, closed, results) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
-        Self { site, joined_at, chain, is_behind: false, open, closed, results }
+    pub(crate) fn new(site: SiteId, member: &Membership) -> Self {
+        Self {
+            site,
+            joined_at: member.joined_at,
+            chain: Chain::at(member.joined),
+            recent: vec![member.joined.digest],
+            is_behind: false,
+            open: BTreeMap::new(),
+            closed: Vec::new(),
+            results: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn advance(&mut self, chain: Chain) {
+        if self.recent.len() >= RECENT_HEADS {
+            self.recent.remove(0);
+        }
+        self.recent.push(chain.head().digest);
+        self.chain = chain;
+    }
+
+    /// Continues after the site has joined its fleet again. Orders up to the head named there are void. The position
+    /// moves only if the site was behind that head, or on a fork.
+    pub(crate) fn rejoin(&mut self, member: &Membership) {
+        let joined = member.joined;
+        let unfinished =
+            self.open.values().filter(|order| order.lacks_part || order.pending().next().is_some());
+        for seq in Vec::from_iter(unfinished.map(|order| order.seq).filter(|seq| *seq <= joined.seq)) {
+            self.close(seq, Progress::Skipped, "the site has joined the fleet again since");
+        }
+        self.joined_at = member.joined_at;
+        let has_later_people = member.people.iter().any(|people| people.head().seq > joined.seq);
+        if !has_later_people && !self.recent.contains(&joined.digest) {
+            (self.chain, self.recent) = (Chain::at(joined), vec![joined.digest]);
+            self.open.retain(|seq, _| *seq <= joined.seq);
+            self.closed.retain(|status| status.seq <= joined.seq);
+            self.results.retain(|seq, _| *seq <= joined.seq);
+        }
     }
 
     pub(crate) fn order_mut(&mut self, seq: u64) -> Option<&mut OpenOrder> {

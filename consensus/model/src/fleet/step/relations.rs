@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Step, addon};
 use crate::basics::ids::Name;
-use crate::orders::action::{Action, required};
+use crate::orders::action::{Action, NewKey, required};
 use crate::orders::fields::{self, ObjectId};
 
 /// What a step changes. The queue stores it, so that it can compare steps without parsing their orders.
@@ -13,7 +13,7 @@ pub(crate) struct Footprint {
     subject: String,
     /// The fields of the subject; empty for all.
     fields: Vec<String>,
-    /// Steps replace each other only if they have the same value here. None for a step that is never replaced.
+    /// Steps replace each other only if they have the same value here. None if only a removal replaces it.
     variant: Option<String>,
     /// The cluster that it needs.
     cluster: Option<Name>,
@@ -71,7 +71,8 @@ impl Footprint {
         let has_all_fields = self.fields.is_empty()
             || (!earlier.fields.is_empty() && earlier.fields.iter().all(|field| self.fields.contains(field)));
         let is_same_variant = self.variant.is_some() && self.variant == earlier.variant;
-        self.subject == earlier.subject && has_all_fields && is_same_variant
+        let cancels = self.kind == Kind::Removal && earlier.kind != Kind::Removal;
+        self.subject == earlier.subject && has_all_fields && (is_same_variant || cancels)
     }
 
     /// Whether this step must not overtake `earlier`. A removal overtakes everything.
@@ -108,7 +109,12 @@ fn subject(action: &Action) -> (String, Option<String>) {
         | Action::RelayAdd { key, .. }
         | Action::RelayRemove { key }
         | Action::TokenMint { token: key, .. }
-        | Action::TokenRevoke { token: key } => replaceable(format!("key {key}")),
+        | Action::TokenRevoke { token: key }
+        | Action::KeyAdd { key: NewKey { key, .. }, .. }
+        | Action::KeyRevoke { key, .. } => (format!("key {key}"), None),
+        Action::AdminAdd { admin, .. }
+        | Action::AdminRole { admin, .. }
+        | Action::AdminRemove { admin, .. } => (format!("admin {admin}"), None),
         other => (other.name().to_owned(), None),
     }
 }

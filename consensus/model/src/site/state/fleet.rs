@@ -15,11 +15,9 @@ pub(crate) use steps::Decision;
 use super::SiteState;
 use super::apply::StateEvent;
 use crate::basics::ids::{Digest, NodeId};
-use crate::fleet::people::Chain;
 use crate::fleet::queue::{OpenOrder, OrderStatus, Progress, Queue};
 use crate::fleet::rollout::SiteResult;
 use crate::fleet::sync::{Want, WantedResults};
-use crate::judgement::trust::Membership;
 use crate::orders::action::FleetHead;
 use crate::orders::statement::SignedBytes;
 use crate::site::command::FleetCommand;
@@ -120,20 +118,13 @@ impl SiteState {
         Ok(self.queue_mut()?.order_mut(seq).ok_or(NOT_OPEN)?)
     }
 
-    /// Creates or drops the queue after the site has joined or left. Joining again keeps the orders unless the site
-    /// was behind or on a fork.
+    /// Creates, moves or drops the queue after the site has joined or left.
     pub(super) fn follow_membership(&mut self) {
-        let is_ahead =
-            |member: &Membership| member.people.iter().any(|people| people.head().seq > member.joined.seq);
         match (self.trust.fleet(), &mut self.fleet) {
             (None, queue) => *queue = None,
             (Some(member), Some(queue)) if queue.joined_at == member.joined_at => {}
-            (Some(member), Some(queue)) if queue.chain.head() == member.joined || is_ahead(member) => {
-                Arc::make_mut(queue).joined_at = member.joined_at;
-            }
-            (Some(member), queue) => {
-                *queue = Some(Arc::new(Queue::new(self.site, member.joined_at, Chain::at(member.joined))));
-            }
+            (Some(member), Some(queue)) => Arc::make_mut(queue).rejoin(member),
+            (Some(member), queue) => *queue = Some(Arc::new(Queue::new(self.site, member))),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Which orders a site runs, and in which sequence.
 
-use qb_model::action::{Action, FleetLimits, RevokeReason};
+use qb_model::action::{Action, FleetLimits, KeyClass, RevokeReason, Role};
 use qb_model::command::{Command, FleetCommand};
 use qb_model::fleet::entry::{Body, Change};
 use qb_model::fleet::queue::Progress::{Done, Failed, Running, Skipped, Waiting};
@@ -10,7 +10,7 @@ use qb_model::ids::{Digest, SiteId};
 
 use super::{ANN, BOB, DAY, Fleet, addon, label};
 use crate::support::site::{Site, create, remove_addon, set_addon, upgrade_cluster};
-use crate::support::{OLGA, key, name};
+use crate::support::{OLGA, add, key, name, new_key, remove};
 
 fn remove_bob() -> Body {
     Body::People(Change::Remove { admin: name(BOB.0), reason: RevokeReason::Retired })
@@ -180,6 +180,31 @@ fn a_recovered_site_runs_no_order_that_it_may_have_run_before() {
     f.sync();
     f.expect(before, Failed, "");
     assert_eq!(f.applied(), [after]);
+}
+
+#[test]
+fn removing_an_admin_cancels_a_waiting_addition() {
+    let mut f = Fleet::new();
+    let added = f.order(Step::Do(add("eve", Role::Viewer, vec![new_key(60, KeyClass::Cli)])));
+    f.append(ANN, Body::Pause { order: added });
+    let removed = f.order(Step::Do(remove("eve")));
+    f.sync();
+    f.expect(added, Skipped, "replaced");
+    f.expect(removed, Done, "nothing to change");
+}
+
+#[test]
+fn joining_again_at_an_earlier_head_repeats_nothing() {
+    let mut f = Fleet::new();
+    let paused = f.order(addon("a", "one"));
+    f.append(ANN, Body::Pause { order: paused });
+    let join = f.log.join(Vec::new(), FleetLimits::default());
+    let done = f.order(addon("b", "one"));
+    f.sync();
+    f.site.must("olga", join, &[OLGA]);
+    assert_eq!(f.offer(), None);
+    f.expect(paused, Skipped, "joined the fleet again");
+    f.expect(done, Done, "");
 }
 
 #[test]

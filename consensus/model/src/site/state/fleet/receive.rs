@@ -79,7 +79,7 @@ impl SiteState {
             }
             _ => {}
         }
-        self.queue_mut()?.chain = chain;
+        self.queue_mut()?.advance(chain);
         Ok(true)
     }
 

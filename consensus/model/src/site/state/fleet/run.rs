@@ -4,7 +4,7 @@ use super::Decision;
 use crate::basics::ids::Millis;
 use crate::basics::words::span;
 use crate::fleet::queue::{Observed, OpenOrder, Progress, Soak, StepState, stored};
-use crate::orders::action::Holder;
+use crate::orders::action::{Holder, Role};
 use crate::orders::outcome::Outcome;
 use crate::site::state::{Applied, SiteState, StateEvent};
 
@@ -45,7 +45,8 @@ impl SiteState {
                 Turn::Wait("waits for the rest of the fleet log".into())
             };
         };
-        let is_current = |one: &OpenOrder| now <= one.expires && member.role_of(&one.by).is_some();
+        let is_current =
+            |one: &OpenOrder| now <= one.expires && member.role_of(&one.by) >= Some(Role::Operator);
         let mut successors = self.open_orders().filter(|later| order.successors.contains(&later.seq));
         if let Some(later) =
             successors.find(|one| is_current(one) && self.is_selected(one) && one.obstacle().is_none())
@@ -68,7 +69,7 @@ impl SiteState {
             return skip(if now > order.expires {
                 "expired".into()
             } else {
-                format!("its author {} was removed, or has no role at this site", order.by)
+                format!("its author {} was removed, or may change nothing at this site", order.by)
             });
         }
         let obstacle = order.obstacle();
@@ -164,7 +165,8 @@ impl SiteState {
             None if self.is_reverted(&order) => {
                 (Progress::Failed, "the change was undone at the site".into())
             }
-            None => (Progress::Done, String::new()),
+            None if order.has_started() => (Progress::Done, String::new()),
+            None => (Progress::Done, "nothing to change".into()),
             Some(why) if lasted >= rollout.deadline_ms || soak.relapses > MAX_RELAPSES => {
                 (Progress::Failed, format!("the site is not healthy after the change: {why}"))
             }

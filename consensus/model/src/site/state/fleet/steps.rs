@@ -110,6 +110,9 @@ impl SiteState {
                 self.trust.relays().get(key).is_some_and(|relay| relay.url == *url)
             }
             Action::RelayRemove { key } => !self.trust.relays().contains_key(key),
+            Action::AdminRemove { admin, .. } => !self.trust.admins().contains_key(admin),
+            Action::KeyRevoke { key, .. } => self.trust.key_use(key).is_none(),
+            Action::NodeRevoke { node, .. } => !self.nodes.contains_key(node),
             Action::TokenRevoke { token } => !self.tokens.contains_key(token),
             _ => ObjectId::of(action).is_some_and(|object| {
                 let old = self.value_of(&object);
