@@ -4,9 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::wait::eventually;
 
-use super::SOON;
 use super::t40_relay::Linked;
 
 #[test]
@@ -70,14 +68,22 @@ fn story(linked: &Linked) -> Result<()> {
         }
     }
 
-    // That the relay refuses this address shows that it has verified the channel. The exit code tells who tried first.
-    qb(&format!("alert channel add ops webhook --url {} --relay --yes", webhook()?))?;
-    eventually(SOON, "the relay has tried the channel", || {
-        let listed = qb("alert channel list")?.stdout;
-        ensure!(
-            listed.contains(&linked.relay.url()) && listed.contains("the relay: it sends only to public"),
-            "{listed}"
-        );
-        Ok(())
-    })
+    let token = json("relay org metrics-token acme")?["token"].as_str().context("no token")?.to_owned();
+    let scrape = || linked.relay.door().with_token(token.clone()).exchange("GET", "/v1/metrics", &[]);
+    ensure!(scrape()?.status == 200, "the metrics token is refused");
+    qb("relay org metrics-token acme --revoke")?.ended(0)?;
+    ensure!(scrape()?.status == 401, "a revoked metrics token is accepted");
+
+    // The site can send to this address, and the relay refuses it. Every command says so, also at a door of the site.
+    let (add, at_site) =
+        (format!("add ops webhook --url {} --relay --yes", webhook()?), linked.site.agents[0].url());
+    for (at, verb, code) in
+        [(&at_site, add.as_str(), 1), (&at_site, "list", 0), (&door, "test ops --yes", 1), (&door, "list", 0)]
+    {
+        let line = format!("--door {at} alert channel {verb}");
+        let ran = linked.site.qb.run(&line.split(' ').collect::<Vec<_>>())?.ended(code)?;
+        let output = format!("{}{}", ran.stdout, ran.stderr);
+        ensure!(output.contains("the relay: it sends only to public"), "{line}: {output}");
+    }
+    Ok(())
 }

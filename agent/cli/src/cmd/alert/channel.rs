@@ -1,5 +1,7 @@
 //! `qb alert channel`.
 
+mod relayed;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,6 +14,7 @@ use qb_notify::{Kind, Sender};
 use qb_portal::view::ChannelView;
 use zeroize::Zeroizing;
 
+use self::relayed::{ChannelReader, ChannelState};
 use crate::args::values;
 use crate::change::Change;
 use crate::cmd::secret;
@@ -196,21 +199,28 @@ async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliErro
     Ok(Change { hosts, ..Change::new(Action::AlertChannelSet(channel), typed_command()) })
 }
 
-async fn await_test(session: &Session<'_>, name: &Name) -> Result<(), CliError> {
+async fn await_test(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
     let until = Instant::now() + session.ctx.globals.wait.unwrap_or(TEST);
+    let mut reader = ChannelReader::default();
     while Instant::now() < until {
         tokio::time::sleep(POLL).await;
-        let all = session.api.alert_channels().await?;
-        let Some(tried) = all.iter().find(|channel| channel.name == name.as_str() && !channel.testing) else {
+        let all = reader.read(session).await?;
+        let Some(tried) =
+            all.iter().find(|channel| channel.view.name == name.as_str() && !channel.view.testing)
+        else {
             continue;
         };
-        if let Some(error) = &tried.error {
+        if let Some(error) = &tried.view.error {
             let remedy = format!(
                 "the site keeps retrying; add it again with corrected settings, or: qb alert channel remove {name}"
             );
             return Err(
                 CliError::failed(format!("Cannot send to the channel: {}", clean(error))).remedy(remedy)
             );
+        }
+        if let Some(why) = &tried.unconfirmed {
+            return Err(CliError::still_going(format!("The site sent its test message, but {why}"))
+                .remedy("qb alert channel list"));
         }
         session.ctx.out.hint("The server accepted the test message. Check that it arrives.");
         return Ok(());
@@ -241,14 +251,16 @@ fn terms(channel: &ChannelView) -> String {
     clean(&parts.join(", "))
 }
 
-async fn list(session: &Session<'_>) -> Result<(), CliError> {
-    let (channels, out) = (session.api.alert_channels().await?, &session.ctx.out);
+async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
+    let (channels, out) = (ChannelReader::default().read(session).await?, &session.ctx.out);
     let mut text = String::new();
-    for channel in &channels {
-        let (tone, state) = match (&channel.error, channel.sent) {
-            (Some(error), _) => (Tone::Broken, clean(error)),
-            (None, Some(at)) => (Tone::Good, format!("last message {} ago", out.clock().ago(at))),
-            (None, None) => (Tone::Unknown, "nothing was sent yet".to_owned()),
+    for ChannelState { view: channel, unconfirmed } in &channels {
+        let (tone, state) = match (&channel.error, unconfirmed, channel.sent) {
+            (Some(error), ..) => (Tone::Broken, clean(error)),
+            (None, Some(why), _) => (Tone::Unknown, why.clone()),
+            (None, None, None) => (Tone::Unknown, "nothing was sent yet".to_owned()),
+            _ if channel.testing => (Tone::Unknown, "a test message is on its way".to_owned()),
+            (None, None, Some(at)) => (Tone::Good, format!("last message {} ago", out.clock().ago(at))),
         };
         let head = clean(&format!(
             "{}  {} at {}, from {}",
@@ -262,6 +274,9 @@ async fn list(session: &Session<'_>) -> Result<(), CliError> {
     let footer = channels
         .is_empty()
         .then(|| "No alert channel is configured.  Next: qb alert channel add --help".to_owned());
-    let items = channels.into_iter().map(|channel| (clean(&channel.name), channel)).collect();
+    let item = |ChannelState { view, unconfirmed }| {
+        (clean(&view.name), ChannelView { error: view.error.or(unconfirmed), ..view })
+    };
+    let items = channels.into_iter().map(item).collect();
     print_once(session.ctx, &Listing { items, text, footer, lines: Vec::new() }, true)
 }
