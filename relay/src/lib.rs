@@ -20,6 +20,7 @@
 //! | `link` | the connections of gateways: handshake, messages, requests, receipts |
 //! | `signed_copies` | audit records and manifests, kept for the time when a site is offline |
 //! | `outbox` | delivers intents until the site signs a receipt |
+//! | `fleet` | fleet logs: delivery to sites, results, reports, alerts, metrics |
 //! | `door` | the API for a session; registration, tunnels, downloads |
 //! | `packages` | the agent packages, with the site's enrolment file in them |
 //! | `scope` | a site and the org that it belongs to |
@@ -46,6 +47,7 @@ pub mod clock;
 pub mod config;
 mod counters;
 mod door;
+mod fleet;
 mod instances;
 pub mod key;
 mod limiter;

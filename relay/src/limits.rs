@@ -189,3 +189,47 @@ pub const ACME_RETRY: Duration = Duration::from_secs(120);
 pub const ACME_CHECK: Duration = Duration::from_secs(3_600);
 /// How long the authority may take to issue a certificate.
 pub const ACME_DEADLINE: Duration = Duration::from_secs(180);
+
+/// Fleets of an org.
+pub const FLEETS_ORG: usize = 16;
+/// MiB of a fleet's log and parts by default. Every instance keeps the log in memory.
+pub const FLEET_MIB: u64 = 512;
+/// MiB by which changes of people, pauses and withdrawals may exceed that quota. Removals always fit.
+pub const FLEET_RESERVE_MIB: u64 = 16;
+/// MiB of the bundles of an org by default: about ten releases of Kubernetes.
+pub const BUNDLE_MIB: u64 = 8_192;
+/// Bytes of an entry with its parts: 16 KiB for each of 2,000 sites.
+pub const FLEET_UPLOAD_BYTES: usize = 32 * 1024 * 1024;
+/// Such uploads that are read at the same time. Requests below [`FLEET_SMALL_BYTES`] do not count.
+pub const FLEET_UPLOADS: usize = 8;
+/// Those of one org.
+pub const FLEET_UPLOADS_ORG: usize = 2;
+/// Bytes of an entry without parts, as JSON.
+pub const FLEET_SMALL_BYTES: usize = 256 * 1024;
+/// A page of a fleet log ends with the entry that takes it over this many bytes.
+pub const FLEET_PAGE_BYTES: usize = 2 * 1024 * 1024;
+/// Entries of one author that wait for approvals.
+pub const PENDING_AUTHOR: usize = 16;
+/// Orders of a fleet whose parts are kept in memory.
+pub const CACHED_PARTS: usize = 8;
+/// Bytes of the proof for a site's reports. A usual one has 3 KiB; after a restore it includes the trust log.
+pub const PROOF_BYTES: usize = 1024 * 1024;
+/// Results of one response that are verified: more than a site has orders.
+pub const RESULTS_SITE: usize = 512;
+/// How long a site may take to receive and commit an offer.
+pub const SYNC: Duration = Duration::from_secs(90);
+/// First pause after an exchange with a site failed. It doubles up to [`SYNC_REST`].
+pub const SYNC_RETRY: Duration = Duration::from_millis(500);
+/// Longest pause between two exchanges with a site. Sites announce their changes, so this is only a fallback.
+pub const SYNC_REST: Duration = Duration::from_secs(300);
+/// Results that arrive within this time wake a waiting site once.
+pub const RESULTS_GATHER: Duration = Duration::from_millis(200);
+/// How far `?since=` reaches back, for writes that were not committed yet and for the clocks of other instances.
+pub const REPORTS_OVERLAP: Duration = Duration::from_secs(2);
+/// At rest, views of a fleet's sites are read this many times less often than [`REFRESH`], because they also report.
+pub const FLEET_REFRESH_FACTOR: u32 = 20;
+/// After a change, reads of views are spread over this time for each site of the fleet, since one order changes all.
+pub const FLEET_REFRESH_SPREAD: Duration = Duration::from_millis(15);
+/// Alerts are grouped until none was added for this fraction of [`DARK`]. That is one [`BEAT`], by which links that break
+/// together are noticed apart.
+pub const GROUP_DIVISOR: u32 = 6;

@@ -11,6 +11,7 @@ use qb_fetch::reqwest::Url;
 use qb_link::RosterEntry;
 use qb_model::action::Action;
 use qb_model::envelope::Envelope;
+use qb_model::intent::Intent;
 use qb_model::standing::Channel;
 use qb_model::{Digest, Millis, Name, SiteId};
 use qb_notify::{Firing, Hours, Ledger, LedgerInput, Message, Notice, Occasion, Sender};
@@ -55,8 +56,11 @@ struct Stored {
     silenced_until: Option<Millis>,
 }
 
-/// A ledger, and the intent that set its channel.
-type OwnLedger = (Digest, Ledger);
+/// Reads a ledger, which is stored with the digest of what set its channel. A channel that was set again begins a new one.
+pub(crate) fn ledger_of(stored: Option<&[u8]>, set: Digest) -> Ledger {
+    let stored = stored.and_then(|json| serde_json::from_slice::<(Digest, Ledger)>(json).ok());
+    stored.filter(|(of, _)| *of == set).map(|(_, ledger)| ledger).unwrap_or_default()
+}
 
 /// The channel that a gateway lists, if owners signed it and its secret is sealed to this relay.
 fn verified(site: &LiveSite, signed: &SignedChannelView) -> Option<(Name, Vec<u8>)> {
@@ -69,7 +73,7 @@ fn verified(site: &LiveSite, signed: &SignedChannelView) -> Option<(Name, Vec<u8
     let action = action.inspect_err(
         |error| tracing::warn!(site = %site.name, %error, "the signature of an alert channel is not valid"),
     );
-    let Ok(Action::AlertChannelSet(channel)) = action else { return None };
+    let Action::AlertChannelSet(channel) = action.ok()?.base().clone() else { return None };
     channel.senders.iter().find(|holder| holder.node.public_key() == site.relay())?;
     let (name, set) = (channel.name.clone(), Envelope::parse(&entry.envelope).ok()?.digest());
     let stored = Stored { channel, set, test: signed.test, silenced_until: signed.silenced_until };
@@ -96,16 +100,24 @@ pub(crate) async fn read_channels(relay: &Relay, site: &Arc<LiveSite>, last: &mu
     }
 }
 
-/// Adds to the site's list how the relay's own messages fare.
+/// Adds the relay's own attempts to the site's list. A channel that is sealed to the relay stays `testing` until the
+/// relay has tried it, too.
 pub(crate) async fn add_failures(
     relay: &Relay,
     site: &LiveSite,
     channels: &mut [ChannelView],
 ) -> Result<(), StoreError> {
-    for row in relay.store.channels(site.id()).await? {
-        let failure = row.ledger.and_then(|json| serde_json::from_slice::<OwnLedger>(&json).ok()?.1.error);
-        if let Some(channel) = channels.iter_mut().find(|channel| channel.name == row.name.as_str()) {
-            channel.error = channel.error.take().or(failure);
+    let rows = relay.store.channels(site.id()).await?;
+    for view in channels {
+        let Some(signed) = &view.for_relays else { continue };
+        let Ok(envelope) = Envelope::parse(signed.envelope.as_bytes()) else { continue };
+        let action = Intent::parse(envelope.payload()).map(|intent| intent.action);
+        let Ok(Action::AlertChannelSet(channel)) = action.as_ref().map(Action::base) else { continue };
+        if channel.senders.iter().any(|holder| holder.node.public_key() == relay.public) {
+            let row = rows.iter().find(|row| row.name == channel.name);
+            let ledger = ledger_of(row.and_then(|row| row.ledger.as_deref()), envelope.digest());
+            view.testing |= ledger.tried.is_none_or(|(_, test)| test != signed.test);
+            view.error = view.error.take().or(ledger.error);
         }
     }
     Ok(())
@@ -151,7 +163,10 @@ pub(crate) async fn run(relay: Arc<Relay>) {
 }
 
 /// At a shutdown, a message that is on its way has a moment to be noted, so that it is not sent again.
-async fn until_overdue(cancel: tokio_util::sync::CancellationToken, work: impl Future<Output = ()>) {
+pub(crate) async fn until_overdue(
+    cancel: tokio_util::sync::CancellationToken,
+    work: impl Future<Output = ()>,
+) {
     let overdue = async {
         cancel.cancelled().await;
         tokio::time::sleep(ASK).await;
@@ -182,9 +197,7 @@ async fn serve_channel(
     (alerts, complete): (&[AlertView], bool),
 ) -> Result<()> {
     let Stored { channel, set, test, silenced_until } = serde_json::from_slice(&row.channel)?;
-    let stored = row.ledger.as_deref().map(serde_json::from_slice::<OwnLedger>).transpose()?;
-    let (mut ledger, now) =
-        (stored.filter(|(of, _)| *of == set).unwrap_or((set, Ledger::default())).1, Millis(now()));
+    let (mut ledger, now) = (ledger_of(row.ledger.as_deref(), set), Millis(now()));
     let firing = |alert: &AlertView| {
         let AlertView { rule, subject, severity, text, remedy, since, .. } = alert.clone();
         let silenced = rule == "site-dark" && silenced_until.is_some_and(|until| now < until);
@@ -193,7 +206,7 @@ async fn serve_channel(
             subject,
             severity,
             text,
-            remedy: remedy.unwrap_or_default(),
+            remedy: qb_model::alerts::with_site(&remedy.unwrap_or_default(), &site.name),
             since,
             resolved: false,
         };
@@ -219,17 +232,28 @@ async fn serve_channel(
         if message.occasion != Occasion::Alerts {
             message.site = format!("{}, from its relay", site.name);
         }
-        let error = send(relay, site.id(), &channel, &message).await.err();
-        let error = error
-            .map(|error| format!("the relay: {:.300}", format!("{error:#}").replace(char::is_control, " ")));
-        let mut counts = relay.counters.lock();
-        *if error.is_some() { &mut counts.failed_messages } else { &mut counts.messages } += 1;
-        ledger.record(message, test, error);
+        send_and_record(relay, (site.id(), &channel), message, test, &mut ledger).await;
     } else if is_open(&ledger) || !alerts.is_empty() {
         return Ok(());
     }
     row.ledger = Some(serde_json::to_vec(&(set, &ledger))?);
     Ok(relay.store.put_ledger(site.id(), row, is_open(&ledger)).await?)
+}
+
+/// Sends a message on a channel whose secret is sealed for `site`, and records the result in the ledger.
+pub(crate) async fn send_and_record(
+    relay: &Relay,
+    (site, channel): (SiteId, &Channel),
+    message: Message,
+    test: Digest,
+    ledger: &mut Ledger,
+) {
+    let error = send(relay, site, channel, &message).await.err();
+    let error =
+        error.map(|error| format!("the relay: {:.300}", format!("{error:#}").replace(char::is_control, " ")));
+    let mut counts = relay.counters.lock();
+    *if error.is_some() { &mut counts.failed_messages } else { &mut counts.messages } += 1;
+    ledger.record(message, test, error);
 }
 
 async fn send(relay: &Relay, site: SiteId, channel: &Channel, message: &Message) -> Result<()> {

@@ -6,20 +6,22 @@ use std::sync::Arc;
 use anyhow::Result;
 use parking_lot::RwLock;
 use qb_link::noise::StaticKey;
+use qb_model::action::Role;
 use qb_model::dsse::SecretKey;
-use qb_model::{Name, PublicKey, SiteId};
+use qb_model::{Digest, Name, PublicKey, SiteId};
 use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
+use crate::fleet::Fleets;
 use crate::limiter::Limiters;
 use crate::packages::Packages;
 use crate::sessions::Sessions;
 use crate::site::LiveSite;
-use crate::store::Store;
-use crate::this_instance::Instance;
+use crate::store::{Store, StoreError};
+use crate::this_instance::{Instance, Note};
 use crate::tls::{Certificate, Validity};
 
 /// The registered sites, by their ids and by the keys of their administrators.
@@ -78,6 +80,7 @@ pub struct Relay {
     /// Locked while orgs or the set of sites change.
     pub(crate) registry: Mutex<()>,
     pub(crate) sites: RwLock<Sites>,
+    pub(crate) fleets: Fleets,
 }
 
 impl Relay {
@@ -190,14 +193,36 @@ impl Relay {
         self.sites.read().by_id.values().cloned().collect()
     }
 
+    /// Whether a key belongs to an administrator of a site now. A removal from its fleet counts before the site has it.
+    pub(crate) fn has_access(&self, site: &LiveSite, key: &PublicKey) -> bool {
+        site.signatory(key).is_some_and(|who| !self.fleets.has_revoked(site, &who, Role::Viewer))
+    }
+
     /// The sites where this key belongs to an administrator now.
     pub(crate) fn sites_of(&self, key: &PublicKey) -> Vec<Arc<LiveSite>> {
+        self.some_sites_of(key, usize::MAX, |_| true)
+    }
+
+    /// At most `limit` of them that pass a filter. This spares a check of every site for each request of a fleet's people.
+    pub(crate) fn some_sites_of(
+        &self,
+        key: &PublicKey,
+        limit: usize,
+        filter: impl Fn(&LiveSite) -> bool,
+    ) -> Vec<Arc<LiveSite>> {
         let sites = self.sites.read();
         let ids = sites.by_key.get(key).into_iter().flatten();
         ids.filter_map(|id| sites.by_id.get(id))
-            .filter(|site| site.signatory(key).is_some())
+            .filter(|site| filter(site) && self.has_access(site, key))
+            .take(limit)
             .cloned()
             .collect()
+    }
+
+    /// Takes over what was just stored of a fleet, here and at the other instances.
+    pub(crate) async fn fleet_changed(&self, fleet: Digest) -> Result<(), StoreError> {
+        self.instance.iter().for_each(|instance| instance.tell(Note::Fleets));
+        self.fleets.load(&self.store, fleet).await
     }
 
     /// The number of sites, of one org or in all.

@@ -15,16 +15,16 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::counters::Counters;
-use crate::door::{RelayDoor, downloads, invitations, line, observe, repository};
+use crate::door::{RelayDoor, bundles, downloads, invitations, line, observe, repository};
 use crate::limiter::Limiters;
-use crate::limits::{KEEP, REGISTERING, SWEEP};
+use crate::limits::{INSTANCE_CHECK, KEEP, REGISTERING, SWEEP};
 use crate::packages::{Packages, VendorPackages};
 use crate::relay::Relay;
 use crate::sessions::Sessions;
 use crate::store::{Server, Store, transfer};
 use crate::this_instance::Instance;
 use crate::tls::Certificate;
-use crate::{acme, clock, key, link, maintenance, notify, readiness};
+use crate::{acme, clock, fleet, key, link, maintenance, notify, readiness};
 
 impl Relay {
     /// Opens a relay's directory with its key, its database and all sites. Everything stored is verified again.
@@ -79,13 +79,17 @@ impl Relay {
             counters: Counters::default(),
             registry: Mutex::new(()),
             sites: RwLock::default(),
+            fleets: fleet::Fleets::default(),
             settings: RwLock::new(Arc::clone(&settings)),
         });
         relay.store.put_orgs(config.orgs.clone()).await?;
         if let Some((instance, joined)) = relay.instance.as_ref().zip(joined) {
             crate::instances::start(&relay, instance, joined);
         }
+        relay.fleets.load_changed(&relay.store).await?;
         relay.load_sites().await?;
+        relay.spawn(follow_fleets(Arc::clone(&relay)));
+        relay.spawn(fleet::alerts::run(Arc::clone(&relay)));
         relay.spawn(sweep(Arc::clone(&relay)));
         relay.spawn(notify::run(Arc::clone(&relay)));
         Ok(relay)
@@ -96,7 +100,7 @@ impl Relay {
         let access = Access::Network { origins: self.origins.clone(), hosts: self.hosts.clone() };
         let door = DoorConfig { access, server_key: self.public };
         let own = link::routes().merge(downloads::routes()).merge(repository::routes());
-        let own = own.merge(invitations::routes()).merge(readiness::routes());
+        let own = own.merge(invitations::routes()).merge(readiness::routes()).merge(bundles::routes());
         let own = own.with_state(Arc::clone(self));
         let own = own.merge(qb_portal::pages());
         let site = Arc::new(RelayDoor { relay: Arc::clone(self), session: None });
@@ -122,11 +126,24 @@ async fn open_store(settings: &Settings) -> Result<(Store, key::Seed, Option<Ser
     Ok((store, seed, Some(server)))
 }
 
-/// Deletes old intents, sessions and nonces.
+/// Loads what other instances have stored of fleets, or a request that was dropped after its write.
+async fn follow_fleets(relay: Arc<Relay>) {
+    loop {
+        // Notified or not.
+        let _ = tokio::time::timeout(INSTANCE_CHECK, relay.fleets.changed.notified()).await;
+        if let Err(error) = relay.fleets.load_changed(&relay.store).await {
+            tracing::warn!(%error, "cannot check for changes of fleets");
+        }
+    }
+}
+
+/// Deletes old intents, results, sessions and nonces.
 async fn sweep(relay: Arc<Relay>) {
     loop {
-        let intents = relay.store.forget_intents(clock::now().saturating_sub(clock::millis(KEEP))).await;
-        if let Err(error) = intents.and(relay.sessions.sweep().await) {
+        let before = clock::now().saturating_sub(clock::millis(KEEP));
+        let (intents, results) =
+            (relay.store.forget_intents(before).await, relay.store.forget_results(before).await);
+        if let Err(error) = intents.and(results).and(relay.sessions.sweep().await) {
             tracing::warn!(%error, "cannot delete what has expired");
         }
         tokio::time::sleep(SWEEP).await;

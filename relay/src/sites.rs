@@ -18,7 +18,7 @@ use crate::store::StoreError;
 use crate::this_instance::Note;
 
 impl Relay {
-    /// Starts to serve a site: delivers its intents and reads its views.
+    /// Starts to serve a site: delivers its intents and fleet entries, and reads its views.
     pub(crate) fn start_site(
         self: &Arc<Self>,
         scope: Scope,
@@ -37,6 +37,7 @@ impl Relay {
         self.index(&site);
         self.tasks.spawn(outbox::run(Arc::clone(self), Arc::clone(&site)));
         self.tasks.spawn(refresh::refresh_views(Arc::clone(self), Arc::clone(&site)));
+        self.tasks.spawn(crate::fleet::delivery::run(Arc::clone(self), Arc::clone(&site)));
         site
     }
 

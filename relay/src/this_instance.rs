@@ -36,6 +36,8 @@ pub(crate) enum Note {
     Sessions,
     /// A gateway sent an event.
     Event(SiteId, Event),
+    /// A fleet has a new entry or result, or was created or removed.
+    Fleets,
 }
 
 /// This instance.

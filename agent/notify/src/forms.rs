@@ -195,6 +195,7 @@ mod tests {
             ["unit-failed", "web-1", "critical", text, "look"].map(String::from);
         let alerts = vec![Notice { rule, subject, severity, text, remedy, since: Millis(0), resolved }];
         let message = Message {
+            list_command: "qb alert list".to_owned(),
             v: 1,
             site: "lyon".into(),
             at: Millis(1_000),

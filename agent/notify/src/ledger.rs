@@ -102,6 +102,7 @@ impl Ledger {
             occasion,
             firing: input.firing.len(),
             alerts,
+            list_command: format!("qb alert list --site {}", input.site),
         };
         if self.tested != Some(input.test) {
             return Some(message(Occasion::Test, Vec::new()));

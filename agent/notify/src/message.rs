@@ -68,6 +68,9 @@ pub struct Message {
     pub firing: usize,
     /// The most harmful first.
     pub alerts: Vec<Notice>,
+    /// The command that shows all alerts, for the end of a text.
+    #[serde(skip)]
+    pub list_command: String,
 }
 
 pub(crate) fn timestamp(at: Millis) -> jiff::Timestamp {
@@ -97,7 +100,8 @@ impl Message {
                 timestamp(alert.since).strftime("%F %R")
             )
         };
-        let all = format!("Alerts firing at {}: {}. To see all: qb alert list", self.site, self.firing);
+        let all =
+            format!("Alerts firing at {}: {}. To see all: {}", self.site, self.firing, self.list_command);
         self.alerts.iter().take(LISTED).map(paragraph).chain([all]).collect()
     }
 }

@@ -20,6 +20,7 @@
 //! | [`mux`] | streams inside one connection |
 //! | [`tunnel`] | an administrator's tunnel to an agent: Noise between `qb` and the node |
 //! | [`push`] | messages of the push stream, both directions |
+//! | [`fleet`] | the request that delivers a fleet log and collects reports |
 //! | [`ws`] | a WebSocket as a stream of bytes |
 //! | [`dial`] | connecting to a relay: address, proxy, TLS |
 //! | [`tcp`] | connecting to a host that has several addresses |
@@ -37,6 +38,7 @@
 pub mod backoff;
 pub mod certificate;
 pub mod dial;
+pub mod fleet;
 pub mod handshake;
 pub mod hello;
 pub mod limits;

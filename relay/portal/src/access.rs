@@ -35,6 +35,8 @@ pub enum Who {
     OrgOwnerOrSelf,
     /// An owner of the site that the path names, or of its org.
     SiteOrOrgOwner,
+    /// A person with at least this role in the fleet that the path names. Its recovery keys count as viewers.
+    Fleet(Role),
 }
 
 /// The classes of keys that a route accepts. Recovery keys have no class, and pass only [`Keys::Any`].

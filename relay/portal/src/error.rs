@@ -67,6 +67,10 @@ pub mod code {
         NOT_A_TUNNEL: &str = "not_a_tunnel", 426;
         /// The site refused the request and changed nothing.
         REFUSED: &str = "refused", 422;
+        /// The entry does not continue the head of the fleet log.
+        FLEET_HEAD: &str = "fleet_head", 409;
+        /// The entry breaks a rule of the fleet.
+        FLEET_ENTRY: &str = "fleet_entry", 422;
         /// A limit of connections, streams or uploads is reached. `Retry-After` says when to try again.
         BUSY: &str = "busy", 503;
         /// The door cannot answer this at the moment.

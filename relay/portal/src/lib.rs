@@ -16,7 +16,7 @@
 //! | [`access`] | the rules: roles, classes of keys, what a relay may request |
 //! | `handlers` | the handlers of the routes, and the checks of their input |
 //! | [`site`] | [`Site`]: the interface to the program that has the site's state |
-//! | `orgs` | [`Orgs`]: what only a relay has |
+//! | `orgs` `fleets` [`fleet_bundles`] | [`Orgs`], [`Fleets`]: what only a relay has |
 //! | [`view`] | the JSON documents |
 //! | [`error`] | the error codes, and constructors of [`view::Problem`] |
 //! | [`door`] | [`DoorConfig`], and the checks of each request |
@@ -43,6 +43,8 @@
 pub mod access;
 pub mod door;
 pub mod error;
+pub mod fleet_bundles;
+mod fleets;
 mod handlers;
 pub mod install;
 pub mod limits;
@@ -60,6 +62,7 @@ pub mod view;
 
 pub use access::KeyRights;
 pub use door::{Access, DoorConfig};
+pub use fleets::Fleets;
 pub use orgs::Orgs;
 pub use pages::{assets, has_pages, pages, stored_bytes};
 pub use router::{api, api_with_pages, guarded};

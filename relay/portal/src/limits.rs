@@ -20,6 +20,14 @@ pub const BUNDLE_BYTES: u64 = (2 << 30) + 256 * 1024;
 pub const BACKUP_BYTES: usize = qb_model::backup::MAX_BYTES;
 /// Longest time for the upload of a backup: 265 MiB at 10 Mbit/s.
 pub const BACKUP_DEADLINE: Duration = Duration::from_secs(225);
+/// Bytes of one delivery to a site of a fleet: entries with their parts, and the results of earlier waves.
+pub const FLEET_SYNC_BYTES: usize = 4 * 1024 * 1024;
+/// Longest time for such a delivery to arrive: 4 MiB at 512 kbit/s.
+pub const FLEET_SYNC_DEADLINE: Duration = Duration::from_secs(70);
+/// Sites in one request for proofs or registrations.
+pub const FLEET_BATCH: usize = 200;
+/// Bytes of a list of that many site ids.
+pub const FLEET_BATCH_BYTES: usize = 16 * 1024;
 /// Uploads at the same time: each needs one MiB of memory and writes to the disk.
 pub const UPLOADS: usize = 2;
 /// Bytes of one file of the web portal after decompression: five times the largest.

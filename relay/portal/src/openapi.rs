@@ -4,8 +4,8 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use crate::error::PROBLEM_TYPE;
-use crate::handlers::{events, login, meta, orgs, reads, tunnel, writes};
-use crate::{router, view};
+use crate::handlers::{events, fleets, login, meta, orgs, reads, tunnel, writes};
+use crate::{fleet_bundles, router, view};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -30,6 +30,25 @@ use crate::{router, view};
         orgs::join,
         orgs::set_role,
         orgs::remove_key,
+        orgs::create_metrics_token,
+        orgs::revoke_metrics_token,
+        orgs::org_metrics,
+        fleets::create_fleet,
+        fleets::list_fleets,
+        fleets::fleet_log,
+        fleets::append_entry,
+        fleets::fleet_parts,
+        fleets::pending_entries,
+        fleets::propose_entry,
+        fleets::discard_entry,
+        fleets::fleet_reports,
+        fleets::fleet_proofs,
+        fleets::fleet_channels,
+        fleets::register_charters,
+        fleet_bundles::list,
+        fleet_bundles::put,
+        fleet_bundles::remove,
+        fleets::sync_fleet,
         reads::sites,
         reads::site,
         reads::nodes,
@@ -120,14 +139,14 @@ fn complete(path: &str, method: &str, operation: &mut Map<String, Value>) {
             list.push(consistency);
         }
     }
-    if path.contains("{site}") {
-        let site = json!({
-            "name": "site", "in": "path", "required": true,
-            "description": "Name or id of the site.", "schema": { "type": "string" },
+    if let Some(name) = ["site", "fleet"].into_iter().find(|name| path.contains(&format!("{{{name}}}"))) {
+        let parameter = json!({
+            "name": name, "in": "path", "required": true,
+            "description": format!("Name or id of the {name}."), "schema": { "type": "string" },
         });
         let parameters = operation.entry("parameters").or_insert_with(|| json!([]));
         if let Some(list) = parameters.as_array_mut() {
-            list.insert(0, site);
+            list.insert(0, parameter);
         }
     }
     let route = router::ROUTES.iter().find(|route| (route.method, route.path) == (method, path));

@@ -5,12 +5,12 @@ use axum::extract::Request;
 use qb_model::{Name, PublicKey, SiteId};
 
 use crate::site::Answer;
-use crate::view::{InvitationView, JoinedView, OrgRole, OrgView, RegisteredView};
+use crate::view::{InvitationView, JoinedView, MetricsTokenView, OrgRole, OrgView, RegisteredView};
 
 /// Companies and their sites. `by` is the key of the request's session. An org that it does not belong to is answered like
 /// one that does not exist. The router calls the `require_` method that a route's rule names before it calls any other.
 #[async_trait]
-pub trait Orgs: Send + Sync {
+pub trait Orgs: crate::Fleets {
     /// Refuses a key that has no role in an org, or a lower one than `need`.
     async fn require_role(&self, by: PublicKey, org: &Name, need: OrgRole) -> Answer<()>;
 
@@ -34,6 +34,15 @@ pub trait Orgs: Send + Sync {
 
     /// Accepts an invitation. The request is passed whole, because no error may repeat a value of its body.
     async fn join(&self, request: Request) -> Answer<JoinedView>;
+
+    /// Creates the token for an org's metrics, in place of the previous one. It shows what `by` may see.
+    async fn create_metrics_token(&self, by: PublicKey, org: &Name) -> Answer<MetricsTokenView>;
+
+    /// Revokes the token for an org's metrics.
+    async fn revoke_metrics_token(&self, org: &Name) -> Answer<()>;
+
+    /// The metrics of the org that a token belongs to, in the text format of Prometheus.
+    async fn org_metrics(&self, token: &str) -> Answer<String>;
 
     /// Gives a key of an org another role, or with none removes it.
     async fn change_key(

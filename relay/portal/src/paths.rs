@@ -80,6 +80,50 @@ below_site! {
     recovery "recovery";
     /// The agent packages that the door offers.
     packages "packages";
+    /// The exchange between a relay and a site of a fleet: POST.
+    fleet_sync "fleet";
+}
+
+/// The fleets of the session's key; POST creates one.
+pub const FLEETS: &str = "/v1/fleets";
+
+macro_rules! below_fleet {
+    ($($(#[$doc:meta])* $name:ident $leaf:literal;)*) => {$(
+        $(#[$doc])*
+        pub fn $name(fleet: &str) -> String {
+            format!(concat!("{}/{}/", $leaf), FLEETS, segment(fleet))
+        }
+    )*};
+}
+
+below_fleet! {
+    /// Appends to a fleet log: POST.
+    fleet_append "log";
+    /// The entries that wait for approvals; POST adds one, or signatures to one.
+    fleet_pending "pending";
+    /// The latest reports of a fleet's sites.
+    fleet_reports "reports";
+    /// Membership proofs: POST.
+    fleet_proofs "proofs";
+    /// Registers sites that are not founded yet: POST.
+    fleet_sites "sites";
+    /// The state of a fleet's channels.
+    fleet_channels "channels";
+}
+
+/// A fleet log from a sequence number on.
+pub fn fleet_log(fleet: &str, from: u64) -> String {
+    format!("{}?from={from}", fleet_append(fleet))
+}
+
+/// The parts with this Merkle root.
+pub fn fleet_parts(fleet: &str, root: &str) -> String {
+    format!("{FLEETS}/{}/parts/{}", segment(fleet), segment(root))
+}
+
+/// An entry that waits for approvals: DELETE.
+pub fn fleet_pending_entry(fleet: &str, id: &str) -> String {
+    format!("{}/{}", fleet_pending(fleet), segment(id))
 }
 
 /// The enrolment file.

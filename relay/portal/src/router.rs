@@ -8,12 +8,12 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use qb_model::action::Role::{Operator, Owner, Viewer};
 
 use crate::access::Keys::{Any, Full, NotBrowser};
-use crate::access::Who::{Admin, Anybody, OrgOwner, OrgOwnerOrSelf, Session, SiteOrOrgOwner};
+use crate::access::Who::{Admin, Anybody, Fleet, OrgOwner, OrgOwnerOrSelf, Session, SiteOrOrgOwner};
 use crate::access::{LOG_READERS, Reach, Route};
 use crate::door::{Access, Door, DoorConfig, authorize, guard};
-use crate::handlers::{events, login, meta, orgs, reads, tunnel, writes};
-use crate::openapi;
+use crate::handlers::{events, fleets, login, meta, orgs, reads, tunnel, writes};
 use crate::site::Site;
+use crate::{fleet_bundles, openapi};
 
 /// One table makes the router and the rules, so that a route without a rule does not compile.
 macro_rules! table {
@@ -87,6 +87,25 @@ table! {
     post "/v1/orgs/{org}/keys/{key}" => orgs::set_role, OrgOwner, Door;
     delete "/v1/orgs/{org}/keys/{key}" => orgs::remove_key, OrgOwnerOrSelf, Door;
     delete "/v1/register/{site}" => orgs::unregister, SiteOrOrgOwner, Door;
+    post "/v1/orgs/{org}/metrics-token" => orgs::create_metrics_token, OrgOwner, Door;
+    delete "/v1/orgs/{org}/metrics-token" => orgs::revoke_metrics_token, OrgOwner, Door;
+    get "/v1/metrics" => orgs::org_metrics, Anybody, Door;
+    post "/v1/fleets" => fleets::create_fleet, Anybody, Door;
+    get "/v1/fleets" => fleets::list_fleets, Session, Door;
+    get "/v1/fleets/{fleet}/log" => fleets::fleet_log, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/log" => fleets::append_entry, Fleet(Viewer), Door;
+    get "/v1/fleets/{fleet}/parts/{digest}" => fleets::fleet_parts, Fleet(Viewer), Door;
+    get "/v1/fleets/{fleet}/pending" => fleets::pending_entries, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/pending" => fleets::propose_entry, Fleet(Viewer), Door;
+    delete "/v1/fleets/{fleet}/pending/{digest}" => fleets::discard_entry, Fleet(Viewer), Door;
+    get "/v1/fleets/{fleet}/reports" => fleets::fleet_reports, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/proofs" => fleets::fleet_proofs, Fleet(Viewer), Door;
+    get "/v1/fleets/{fleet}/channels" => fleets::fleet_channels, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/sites" => fleets::register_charters, Fleet(Operator), Door;
+    get "/v1/fleets/{fleet}/bundles" => fleet_bundles::list, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::put, Fleet(Operator), Door;
+    delete "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::remove, Fleet(Operator), Door;
+    post "/v1/sites/{site}/fleet" => fleets::sync_fleet, Admin(Owner, Full), Link;
 }
 
 /// The paths that programs may serve to anybody beside the API: pages, and a relay's link, probes and packages. A link
@@ -103,6 +122,7 @@ pub const PUBLIC_PATHS: &[&str] = &[
     "/join",
     "/packages/repository/{*path}",
     "/packages/{site}/SHA256SUMS",
+    "/packages/{site}/bundles/{file}",
     "/packages/qb-agent.deb",
     "/packages/qb-agent.rpm",
     "/packages/qb-agent.arm64.deb",

@@ -164,6 +164,12 @@ pub trait Site: Send + Sync + 'static {
     async fn state(&self) -> Answer<Upload> {
         Err(unsupported("Cannot read the signed state"))
     }
+    /// Applies what a relay delivers of the site's fleet, and answers with the site's position and report. The crate
+    /// `qb-link` has the encoding of both.
+    async fn fleet_sync(&self, body: Bytes) -> Answer<Bytes> {
+        let _ = body;
+        Err(unsupported("Cannot deliver fleet entries"))
+    }
     /// The file of a bundle that is stored at this door.
     async fn bundle_file(&self, digest: Digest) -> Answer<Upload> {
         Err(Problem::not_found::<&str>(

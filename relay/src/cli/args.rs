@@ -178,6 +178,13 @@ pub(super) enum Command {
         #[command(flatten)]
         target: Target,
     },
+    /// List fleets, and remove unused ones
+    Fleet {
+        #[command(subcommand)]
+        verb: FleetVerb,
+        #[command(flatten)]
+        target: Target,
+    },
     /// List and end sessions
     Session {
         #[command(subcommand)]
@@ -255,6 +262,21 @@ pub(super) enum SiteVerb {
         /// The site's whole id
         id: SiteId,
         /// Remove it even if it is connected
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum FleetVerb {
+    /// List the fleets with their size
+    List,
+    /// Delete a fleet's log, reports and bundles from the relay; its sites stay registered
+    Remove {
+        /// The fleet's whole id
+        #[arg(allow_hyphen_values = true)]
+        id: qb_model::Digest,
+        /// Remove it even if it has sites
         #[arg(long)]
         force: bool,
     },

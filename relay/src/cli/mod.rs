@@ -51,6 +51,7 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         Command::Reload(target) => operate::reload(&target),
         Command::Org { verb, target } => operate::org(&target, verb),
         Command::Invitation { verb, target } => operate::invitation(&target, verb),
+        Command::Fleet { verb, target } => operate::fleet(&target, verb),
         Command::Site { verb, target } => operate::site(&target, verb),
         Command::Session { verb, target } => operate::session(&target, verb),
         Command::Man { dir } => man(&dir).with_context(|| format!("cannot write to {}", dir.display())),

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use qb_portal::view::Problem;
 use serde_json::Value;
 
-use super::args::{InvitationVerb, OrgVerb, SessionVerb, SiteVerb, Target};
+use super::args::{FleetVerb, InvitationVerb, OrgVerb, SessionVerb, SiteVerb, Target};
 use super::print::{self, cell};
 
 /// How long a relay may take to answer. One that is starting answers when it has verified its sites.
@@ -130,6 +130,17 @@ pub(super) fn site(target: &Target, verb: SiteVerb) -> Result<()> {
         SiteVerb::Remove { id, force } => {
             change(target, Method::DELETE, &format!("/sites/{id}?force={force}"), |site| {
                 format!("The site {} of {} was removed.", cell(&site["name"]), cell(&site["org"]))
+            })
+        }
+    }
+}
+
+pub(super) fn fleet(target: &Target, verb: FleetVerb) -> Result<()> {
+    match verb {
+        FleetVerb::List => list(target, "/fleets", "org name sites entries bytes id"),
+        FleetVerb::Remove { id, force } => {
+            change(target, Method::DELETE, &format!("/fleets/{id}?force={force}"), |fleet| {
+                format!("The fleet {} of {} was removed.", cell(&fleet["name"]), cell(&fleet["org"]))
             })
         }
     }

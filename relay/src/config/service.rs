@@ -85,6 +85,10 @@ pub struct Quota {
     pub waiting_intents: usize,
     /// Connections through which its nodes download releases.
     pub downloads: usize,
+    /// MiB of the bundles of its fleets.
+    pub bundle_mib: u64,
+    /// MiB of the log and the parts of each of its fleets.
+    pub fleet_mib: u64,
 }
 
 impl Default for Quota {
@@ -96,6 +100,8 @@ impl Default for Quota {
             event_streams: limits::EVENT_STREAMS,
             waiting_intents: limits::OUTBOX_SITE,
             downloads: limits::LENT,
+            bundle_mib: limits::BUNDLE_MIB,
+            fleet_mib: limits::FLEET_MIB,
         }
     }
 }
@@ -110,6 +116,8 @@ pub struct QuotaChange {
     event_streams: Option<usize>,
     waiting_intents: Option<usize>,
     downloads: Option<usize>,
+    bundle_mib: Option<u64>,
+    fleet_mib: Option<u64>,
 }
 
 impl QuotaChange {
@@ -122,6 +130,8 @@ impl QuotaChange {
             event_streams: self.event_streams.unwrap_or(base.event_streams),
             waiting_intents: self.waiting_intents.unwrap_or(base.waiting_intents),
             downloads: self.downloads.unwrap_or(base.downloads),
+            bundle_mib: self.bundle_mib.unwrap_or(base.bundle_mib),
+            fleet_mib: self.fleet_mib.unwrap_or(base.fleet_mib),
         }
     }
 

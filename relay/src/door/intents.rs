@@ -136,6 +136,10 @@ fn check_signatures(site: &LiveSite, envelope: &[u8]) -> Answer<(Intent, qb_mode
         Err(LoggedError::Refused(refusal)) => return Err(no(refusal.code(), refusal.to_string(), None)),
     }
     let parsed = Envelope::parse(envelope).map_err(|e| no("envelope", e.to_string(), None))?;
+    if parsed.is_derived() {
+        let detail = "This intent is derived from a fleet order, and only the site itself may submit it.";
+        return Err(Problem::refused("envelope", detail, "qb fleet order list"));
+    }
     let intent = Intent::parse(parsed.payload()).map_err(|e| no("malformed", e.to_string(), None))?;
     Ok((intent, parsed.digest()))
 }

@@ -37,9 +37,7 @@ pub(crate) fn link(relay: &Relay, token: &str) -> String {
 /// Creates an invitation that expires at `expires`, in milliseconds since 1970, and returns its token.
 pub(crate) async fn create(relay: &Relay, org: &Name, role: OrgRole, expires: u64) -> Answer<String> {
     check_signup(relay)?;
-    let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(|_| Problem::internal("Reading the system's random source"))?;
-    let token = format!("qbi_{}", URL_SAFE_NO_PAD.encode(secret));
+    let token = new_token("qbi")?;
     relay.store.invite(org, role, hash(&token), (now(), expires)).await?;
     Ok(token)
 }
@@ -53,7 +51,15 @@ fn check_signup(relay: &Relay) -> Answer<()> {
     Ok(())
 }
 
-fn hash(token: &str) -> [u8; 32] {
+/// A random token. Its prefix says what it is for.
+pub(super) fn new_token(prefix: &str) -> Answer<String> {
+    let mut secret = [0; 32];
+    getrandom::fill(&mut secret).map_err(|_| Problem::internal("Reading the system's random source"))?;
+    Ok(format!("{prefix}_{}", URL_SAFE_NO_PAD.encode(secret)))
+}
+
+/// What is stored of a token.
+pub(super) fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token.trim()).into()
 }
 

@@ -1,6 +1,7 @@
 //! Logins at the relay. A login proves possession of a key and grants nothing else: each request is checked against the key's
 //! role and class in the site that it names.
 
+use qb_model::action::{KeyClass, Role};
 use qb_model::document::{self, Login};
 use qb_model::envelope::Envelope;
 use qb_model::key::{KeyId, KeyKind};
@@ -28,8 +29,8 @@ pub(super) fn verify(relay: &Relay, envelope: &[u8], expected: &LoginExpected) -
     Ok(LoginOk { admin, role, key })
 }
 
-/// The admin with the highest role among those who have this key. Any site can list any public key under a wrong class, so
-/// the signature says how it was made, and sites that disagree are skipped.
+/// The admin with the highest role among those who have this key, in sites and fleets. Any of them can list any public key under
+/// a wrong class, so the signature says how it was made, and sites that disagree are skipped.
 fn admin_of(relay: &Relay, id: KeyId) -> Option<Signatory> {
     let sites = relay.sites_of(&id.key);
     #[cfg(mutant)]
@@ -37,5 +38,15 @@ fn admin_of(relay: &Relay, id: KeyId) -> Option<Signatory> {
         return sites.first()?.signatory(&id.key);
     }
     let admins = sites.iter().filter_map(|site| site.signatory(&id.key));
-    admins.filter(|who| KeyKind::of(who.class) == id.kind).max_by_key(|who| who.role)
+    let fleets = relay.fleets.matching(|fleet| fleet.knows(&id.key));
+    let recovery = || {
+        Some(Signatory {
+            key: id.key,
+            class: KeyClass::Cli,
+            admin: "recovery".parse().ok()?,
+            role: Role::Viewer,
+        })
+    };
+    let people = fleets.iter().filter_map(|fleet| fleet.person(&id.key).or_else(recovery));
+    people.chain(admins).filter(|who| KeyKind::of(who.class) == id.kind).max_by_key(|who| who.role)
 }

@@ -12,11 +12,16 @@
 //! | `intents` | submitting intents, and their state |
 //! | `tunnel` | tunnels to clusters |
 //! | `register` | registration of sites |
+//! | `fleets` `fleet_entries` `fleet_register` `bundles` | what people of a fleet read, append, register and upload |
 //! | `downloads` | downloads of agent packages |
 //! | `repository` | the published folder: signed repositories and `install.sh` |
 //! | `line` | tunnels through which nodes download releases |
 
+pub(crate) mod bundles;
 pub(crate) mod downloads;
+mod fleet_entries;
+mod fleet_register;
+mod fleets;
 mod intents;
 pub(crate) mod invitations;
 pub(crate) mod line;
@@ -76,6 +81,18 @@ impl RelayDoor {
         site.ok_or_else(|| Problem::not_found::<&str>("site named", "", &[], "qb site list"))
     }
 
+    /// The site of a key that a path names.
+    fn site_of(&self, key: &PublicKey, text: &str) -> Answer<Arc<LiveSite>> {
+        let by_id = text.parse().ok().and_then(|id| self.relay.site(&id));
+        if let Some(site) = by_id.filter(|site| self.relay.has_access(site, key)) {
+            return Ok(site);
+        }
+        let named = self.relay.some_sites_of(key, usize::MAX, |site| site.name.as_str() == text);
+        // The error suggests similar names.
+        let sites = if named.is_empty() { self.relay.sites_of(key) } else { named };
+        find_site(&sites, text).cloned()
+    }
+
     fn key(&self) -> Option<&PublicKey> {
         self.session.as_ref().map(|session| &session.login.key)
     }
@@ -109,10 +126,7 @@ impl Site for RelayDoor {
     }
 
     fn scoped(&self, login: &LoginOk, site: Option<&str>) -> Answer<Option<Arc<dyn Site>>> {
-        let site = match site {
-            Some(text) => Some(Arc::clone(find_site(&self.relay.sites_of(&login.key), text)?)),
-            None => None,
-        };
+        let site = site.map(|text| self.site_of(&login.key, text)).transpose()?;
         if let Some(site) = &site {
             quota::request(&self.relay, site)?;
         }
@@ -383,12 +397,19 @@ impl Site for RelayDoor {
     }
 
     async fn verify_login(&self, envelope: Bytes, expected: LoginExpected) -> Answer<LoginOk> {
+        // Another instance may have created the key's fleet a moment ago.
+        if self.relay.instance.is_some()
+            && let Err(error) = self.relay.fleets.load_changed(&self.relay.store).await
+        {
+            tracing::warn!(%error, "cannot check for changes of fleets");
+        }
         login::verify(&self.relay, &envelope, &expected)
     }
 
-    /// Valid as long as the key belongs to an administrator of any site. Each request checks the site that it names.
+    /// Valid as long as the key belongs to an administrator of any site or fleet. Each request checks the one that it names.
     fn session_alive(&self, login: &LoginOk) -> bool {
-        !self.relay.sites_of(&login.key).is_empty()
+        !self.relay.some_sites_of(&login.key, 1, |_| true).is_empty()
+            || !self.relay.fleets.matching(|fleet| fleet.knows(&login.key)).is_empty()
     }
 }
 

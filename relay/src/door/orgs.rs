@@ -11,10 +11,12 @@ use qb_model::trust::KeyUse;
 use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::access::Keys;
 use qb_portal::error::code;
-use qb_portal::view::{InvitationView, JoinedView, OrgRole, OrgSiteView, OrgView, Problem, RegisteredView};
+use qb_portal::view::{
+    InvitationView, JoinedView, MetricsTokenView, OrgRole, OrgSiteView, OrgView, Problem, RegisteredView,
+};
 use qb_portal::{Answer, KeyRights, Orgs};
 
-use super::{RelayDoor, find_site, invitations, register};
+use super::{RelayDoor, find_site, invitations, quota, register};
 use crate::clock::{millis, now};
 use crate::limits::{INVITATION_LIFE, INVITATIONS_ORG};
 use crate::relay::Relay;
@@ -52,16 +54,24 @@ fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
 /// that pass [`is_key_of_site`] count against it, because any site can list any key.
 pub(super) fn check_org_key(relay: &Relay, row: &OrgRow, key: &PublicKey) -> Answer<()> {
     let org = &row.name;
-    let sites =
-        relay.all_sites().into_iter().filter(|site| site.scope().org() == org).map(|site| site.verified());
-    let known: Vec<_> = sites.filter(|site| site.trust.key_use(key) == Some(KeyUse::Admin)).collect();
-    let mut current =
-        known.iter().filter_map(|site| site.trust.signatory(key, Millis(now()).max(site.log_time())));
+    let mut known = relay.all_sites();
+    known.retain(|site| {
+        site.scope().org() == org && site.verified().trust.key_use(key) == Some(KeyUse::Admin)
+    });
+    let fleets = relay.fleets.matching(|fleet| fleet.org == *org);
+    let at_sites = known.iter().filter_map(|site| {
+        let verified = site.verified();
+        let who = verified.trust.signatory(key, Millis(now()).max(verified.log_time()));
+        who.filter(|who| !relay.fleets.has_revoked(site, who, Role::Viewer))
+    });
+    let mut current = fleets.iter().filter_map(|fleet| fleet.person(key)).chain(at_sites);
     #[cfg(mutant)]
     if qb_model::mutant::planted("org-keys-last") {
         return Ok(());
     }
-    if current.any(|who| who.class.is_full()) || !known.iter().any(|site| is_key_of_site(site, row, key)) {
+    if current.any(|who| who.class.is_full())
+        || !known.iter().any(|site| is_key_of_site(&site.verified(), row, key))
+    {
         return Ok(());
     }
     let detail = format!(
@@ -120,7 +130,7 @@ impl Orgs for RelayDoor {
         });
         let is_of_own_org = |site: &LiveSite| owned.iter().any(|org| org.name == *site.scope().org());
         let mut known = self.relay.all_sites();
-        known.retain(|site| is_of_own_org(site) || site.signatory(&by).is_some());
+        known.retain(|site| is_of_own_org(site) || self.relay.has_access(site, &by));
         let site = find_site(&known, site)?;
         if !is_of_own_org(site) {
             let who = site.signatory(&by).ok_or_else(|| Problem::session_ended("The key was revoked."))?;
@@ -175,6 +185,32 @@ impl Orgs for RelayDoor {
 
     async fn join(&self, request: Request) -> Answer<JoinedView> {
         invitations::accept(&self.relay, request).await
+    }
+
+    async fn create_metrics_token(&self, by: PublicKey, org: &Name) -> Answer<MetricsTokenView> {
+        let token = invitations::new_token("qbm")?;
+        self.relay.store.put_metrics_token(org, Some((invitations::hash(&token), by))).await?;
+        let url = format!("{}/v1/metrics", self.relay.settings().config.url.trim_end_matches('/'));
+        Ok(MetricsTokenView { v: 1, url, token })
+    }
+
+    async fn revoke_metrics_token(&self, org: &Name) -> Answer<()> {
+        Ok(self.relay.store.put_metrics_token(org, None).await?)
+    }
+
+    async fn org_metrics(&self, token: &str) -> Answer<String> {
+        let found = self.relay.store.metrics_token(invitations::hash(token)).await?;
+        let found = found.filter(|(org, key)| {
+            org.role_of(key) == Some(OrgRole::Owner) && check_org_key(&self.relay, org, key).is_ok()
+        });
+        let Some((org, key)) = found else {
+            let mut problem =
+                Problem::unauthorized("The metrics token is unknown, or its creator no longer owns the org.");
+            problem.remedy = Some("create a new one: qb relay org metrics-token ORG".to_owned());
+            return Err(problem);
+        };
+        quota::org_request(&self.relay, &org.name)?;
+        Ok(crate::fleet::metrics::of_org(&self.relay, &org.name, key).await?)
     }
 
     async fn change_key(

@@ -16,11 +16,16 @@ use crate::site::LiveSite;
 
 /// Counts a request to a site against the rate of its org.
 pub(super) fn request(relay: &Relay, site: &LiveSite) -> Answer<()> {
-    let scope = site.scope();
-    let (org, limit) = (scope.org(), relay.settings().quota(scope.org()).requests_per_second);
     site.requests.fetch_add(1, Ordering::Relaxed);
-    relay.limiters.org_requests.admit(org, Rate::per_second(limit), Instant::now()).map_err(|wait| {
+    org_request(relay, site.scope().org()).inspect_err(|_| {
         site.refused.fetch_add(1, Ordering::Relaxed);
+    })
+}
+
+/// Counts a request against the rate of an org.
+pub(super) fn org_request(relay: &Relay, org: &Name) -> Answer<()> {
+    let limit = relay.settings().quota(org).requests_per_second;
+    relay.limiters.org_requests.admit(org, Rate::per_second(limit), Instant::now()).map_err(|wait| {
         relay.counters.refused(Limit::OrgRequests);
         too_many(format!("The org {org} sent more than its quota of {limit} requests a second."), wait)
     })

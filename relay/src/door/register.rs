@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::extract::Request;
+use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
 use qb_model::action::{Action, Role};
 use qb_model::envelope::Envelope;
@@ -15,7 +16,7 @@ use qb_model::intent::Expect;
 use qb_model::judge::{Verified, verify_logged};
 use qb_model::key::KeyId;
 use qb_model::trust::TrustEntry;
-use qb_model::{Millis, Name, PublicKey};
+use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::view::{Problem, RegisteredView, Registration};
 
@@ -29,10 +30,46 @@ use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::LiveSite;
 use crate::site::trust::{VerifiedSite, VerifyError};
-use crate::store::NewSite;
+use crate::store::{NewSite, OrgRow};
 
-fn refused(detail: impl Into<String>, remedy: &str) -> Problem {
+pub(super) fn refused(detail: impl Into<String>, remedy: &str) -> Problem {
     Problem::refused("registration", detail, remedy)
+}
+
+/// Reads a body of at most `limit` bytes. `what` names it in errors.
+pub(super) async fn read_body(request: Request, what: &str, limit: usize) -> Answer<Bytes> {
+    let slow = |_| Problem::slow_body(what, REGISTER_DEADLINE.as_secs());
+    let body = Limited::new(request.into_body(), limit).collect();
+    let body = tokio::time::timeout(REGISTER_DEADLINE, body).await.map_err(slow)?;
+    Ok(body.map_err(|_| Problem::too_large(what, limit as u64))?.to_bytes())
+}
+
+/// Whether one of `keys` may register to an org, or found it. `known` is the org if it exists.
+pub(super) async fn may_register(
+    relay: &Relay,
+    org: &Name,
+    known: Option<&OrgRow>,
+    keys: &[PublicKey],
+) -> Answer<bool> {
+    Ok(match known {
+        Some(org) => keys.iter().any(|key| org.role_of(key).is_some()),
+        // A name that somebody is invited to is taken.
+        None if relay.settings().config.open => {
+            relay.store.invitations(now()).await?.iter().all(|(invited, _)| invited != org)
+        }
+        None => false,
+    })
+}
+
+/// Whether the log of one of an org's fleets lists a site. That takes the place of an invitation.
+async fn is_listed(relay: &Relay, org: &Name, site: SiteId) -> Answer<bool> {
+    if relay.instance.is_some() {
+        relay.fleets.load_changed(&relay.store).await?;
+    }
+    Ok(!relay
+        .fleets
+        .matching(|fleet| fleet.org == *org && fleet.log().sites().contains_key(&site))
+        .is_empty())
 }
 
 /// Verifies and keeps the registration of a request.
@@ -44,10 +81,7 @@ pub(super) async fn register(relay: &Arc<Relay>, request: Request) -> Answer<Reg
             Full::Total => Problem::busy("registrations", REGISTRATIONS),
             Full::Key => Problem::busy("registrations of this address", own),
         })?;
-    let slow = |_| Problem::slow_body("The registration", REGISTER_DEADLINE.as_secs());
-    let body = Limited::new(request.into_body(), REGISTER_BYTES).collect();
-    let body = tokio::time::timeout(REGISTER_DEADLINE, body).await.map_err(slow)?;
-    let body = body.map_err(|_| Problem::too_large("The registration", REGISTER_BYTES as u64))?.to_bytes();
+    let body = read_body(request, "The registration", REGISTER_BYTES).await?;
     let _turn =
         relay.registering.acquire().await.map_err(|_| Problem::internal("Verifying the registration"))?;
     let remedy = "send what `qb relay register` sends";
@@ -155,20 +189,13 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     }
     let known = relay.store.org(&org).await?;
     owners.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
-    let may = match &known {
-        Some(org) => owners.iter().any(|owner| org.role_of(owner).is_some()),
-        // A name that somebody is invited to is taken.
-        None if relay.settings().config.open => {
-            relay.store.invitations(now()).await?.iter().all(|(invited, _)| *invited != org)
-        }
-        None => false,
-    };
+    let is_member = may_register(relay, &org, known.as_ref(), &owners).await?;
     // The same words whether the org exists or not.
     let no_member = || {
         let detail = format!("No key that signed may register sites to the org {org} at this relay.");
         refused(detail, "ask an owner of the org or the relay's operator for an invitation")
     };
-    if !may || owners.is_empty() {
+    if owners.is_empty() || !(is_member || is_listed(relay, &org, site).await?) {
         return Err(no_member());
     }
     check_room(relay, &org, held.as_deref())?;
@@ -197,7 +224,8 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
         charter,
         registration: intent,
         trust,
-        signers: owners,
+        // The owners of a listed site do not become keys of the org.
+        signers: if is_member { owners } else { Vec::new() },
         now: now(),
     };
     if !relay.store.register(new).await? {
@@ -224,7 +252,7 @@ fn signers_of(entries: &[TrustEntry]) -> BTreeSet<PublicKey> {
 
 /// Refuses a site that is new to a full relay, or new to an org that has used up its quota. `held` is the site if the relay
 /// has it already.
-fn check_room(relay: &Relay, org: &Name, held: Option<&LiveSite>) -> Answer<()> {
+pub(super) fn check_room(relay: &Relay, org: &Name, held: Option<&LiveSite>) -> Answer<()> {
     if held.is_none() && relay.count(None) >= SITES {
         return Err(Problem::busy("sites", SITES));
     }
@@ -237,7 +265,7 @@ fn check_room(relay: &Relay, org: &Name, held: Option<&LiveSite>) -> Answer<()> 
 }
 
 /// Counts a new org against the address that creates it. Without this, new orgs would be a way around every quota.
-fn count_signup(relay: &Relay, from: Option<IpAddr>) -> Answer<()> {
+pub(super) fn count_signup(relay: &Relay, from: Option<IpAddr>) -> Answer<()> {
     let Some(from) = from else { return Ok(()) };
     let limit = relay.settings().service.per_address.signups_per_hour;
     relay.limiters.signups.admit(&from, Rate::per_hour(limit), Instant::now()).map_err(|wait| {

@@ -25,6 +25,8 @@ pub(crate) struct Limiters {
     pub(crate) handshakes: Slots<Option<IpAddr>>,
     /// Registrations that are being received, by [`limited_address`].
     pub(crate) registrations: Slots<Option<IpAddr>>,
+    /// Large fleet entries that are being received, by org.
+    pub(crate) fleet_uploads: Slots<Name>,
     pub(crate) key_tunnels: Slots<PublicKey>,
     pub(crate) org_tunnels: Slots<Name>,
     pub(crate) org_event_streams: Slots<Name>,

@@ -8,7 +8,7 @@ use qb_model::attest::Attestation;
 use tokio::time::{sleep, timeout};
 
 use crate::clock::now;
-use crate::limits::{ASK, REFRESH_MIN};
+use crate::limits::{ASK, FLEET_REFRESH_FACTOR, FLEET_REFRESH_SPREAD, REFRESH_MIN};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
@@ -22,7 +22,7 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
     loop {
         tokio::select! {
             () = site.stop.cancelled() => return,
-            _ = wait(&site, every) => {}
+            _ = wait(&relay, &site, every) => {}
         }
         if site.links.own_gateway().is_none() {
             continue;
@@ -39,9 +39,13 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
 }
 
 /// Waits for a change or the next interval. Several changes within a short time count as one.
-async fn wait(site: &LiveSite, every: Duration) {
-    if timeout(every, site.views.refresh_requested()).await.is_ok() {
-        sleep(REFRESH_MIN.min(every)).await;
+async fn wait(relay: &Relay, site: &LiveSite, every: Duration) {
+    let fleet = relay.fleets.of_site(site);
+    let rest = if fleet.is_some() { every * FLEET_REFRESH_FACTOR } else { every };
+    if timeout(rest, site.views.refresh_requested()).await.is_ok() {
+        let sites = fleet.map_or(0, |fleet| fleet.log().sites().len());
+        let place = sites as f64 * f64::from(site.id().0.0[0]) / 256.0;
+        sleep((REFRESH_MIN + FLEET_REFRESH_SPREAD.mul_f64(place)).min(every)).await;
     }
 }
 

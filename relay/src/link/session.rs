@@ -282,6 +282,7 @@ impl Session<'_> {
                 Ok(())
             }
             Push::Changed => {
+                self.site.fleet_news.notify_one();
                 self.site.views.refresh_soon();
                 Ok(())
             }

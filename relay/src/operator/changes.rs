@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
-use qb_model::{Name, PublicKey, SiteId};
+use qb_model::{Digest, Name, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::view::{OrgRole, Problem};
 use serde::Deserialize;
@@ -60,6 +60,14 @@ pub(super) async fn remove_key(
     let _registry = relay.registry.lock().await;
     if relay.settings().config.orgs.iter().any(|entry| entry.name == org && entry.keys.contains(&key)) {
         return Err(in_file(format!("This key of {org}")));
+    }
+    if let Some(fleet) = relay.fleets.matching(|fleet| fleet.org == org).first() {
+        let detail = format!("The org {org} still has the fleet {}.", fleet.name);
+        return Err(Problem::refused(
+            "not_empty",
+            detail,
+            format!("remove it first: qb-relay fleet remove {}", fleet.id),
+        ));
     }
     if !relay.store.remove_org_key(&org, key).await? {
         return Err(not_found(
@@ -141,6 +149,24 @@ pub(super) async fn remove_site(
     }
     relay.remove_site(site).await?;
     Ok(Json(json!({ "v": 1, "site": id, "name": name, "org": org })))
+}
+
+pub(super) async fn remove_fleet(
+    State(relay): State<Arc<Relay>>,
+    Path(id): Path<Digest>,
+    Query(Removal { force }): Query<Removal>,
+) -> Done {
+    let fleet = relay.fleets.get(id).ok_or_else(|| not_found("fleet", &id, "qb-relay fleet list"))?;
+    if !force
+        && relay.all_sites().iter().any(|site| relay.fleets.of_site(site).is_some_and(|own| own.id == id))
+    {
+        let detail = format!("The fleet {} of {} still has sites at this relay.", fleet.name, fleet.org);
+        return Err(Problem::refused("not_empty", detail, "to remove it anyway, add --force"));
+    }
+    relay.store.remove_fleet(id).await?;
+    relay.fleet_changed(id).await?;
+    tracing::info!(fleet = %id, org = %fleet.org, "the operator removed the fleet {}", fleet.name);
+    Ok(Json(json!({ "v": 1, "fleet": id, "name": fleet.name, "org": fleet.org })))
 }
 
 /// Ends the session with this id, or all sessions of this key.

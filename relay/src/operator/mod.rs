@@ -44,6 +44,8 @@ pub fn routes(relay: &Arc<Relay>, flags: Flags) -> Router {
         .route("/invitations/{org}", post(changes::invite).delete(changes::uninvite))
         .route("/sites", get(views::sites))
         .route("/sites/{site}", delete(changes::remove_site))
+        .route("/fleets", get(views::fleets))
+        .route("/fleets/{fleet}", delete(changes::remove_fleet))
         .route("/sessions", get(views::sessions))
         .route("/sessions/{id}", delete(changes::end_sessions))
         .layer(axum::Extension(flags))

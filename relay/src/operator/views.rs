@@ -226,3 +226,15 @@ pub(super) async fn status(State(relay): State<Arc<Relay>>) -> Answer<Json<Value
         "warnings": warnings.into_iter().flatten().collect::<Vec<_>>(),
     })))
 }
+
+pub(super) async fn fleets(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<Value>>> {
+    let mut rows = Vec::new();
+    for fleet in relay.fleets.matching(|_| true) {
+        let (log, bytes) = (fleet.log(), relay.store.fleet_bytes(fleet.id).await?);
+        rows.push(json!({
+            "v": 1, "id": fleet.id, "name": fleet.name, "org": fleet.org,
+            "sites": log.sites().len(), "entries": log.entries().len(), "bytes": bytes,
+        }));
+    }
+    Ok(Json(rows))
+}

@@ -20,6 +20,7 @@ use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judge::verify_author;
+use qb_model::key::KeyId;
 use qb_model::{Digest, Millis, PublicKey};
 use qb_portal::paths;
 use qb_portal::view::{IntentState, IntentView, Problem};
@@ -223,7 +224,9 @@ pub(crate) async fn refuse_if_revoked(relay: &Relay, site: &LiveSite, key: Publi
     let Some(signer) = site.signatory(&key) else { return Ok(()) };
     let (due, mut queue) = (relay.store.due(&site.scope(), now()).await?, Queue::new());
     in_order(relay, site, &due, &mut queue).await?;
-    if queue.values().any(|(_, waiting)| waiting.revokes(&signer.admin, key, &site.verified().trust)) {
+    if relay.fleets.has_revoked(site, &signer, signer.role)
+        || queue.values().any(|(_, waiting)| waiting.revokes(&signer.admin, key, &site.verified().trust))
+    {
         let detail = "An intent that takes this key's rights away waits for the site.";
         return Err(Problem::refused("revocation_waits", detail, "ask another owner: qb intent list"));
     }
@@ -269,6 +272,9 @@ async fn deliver(
 ) -> Result<Option<(Digest, u64)>, StoreError> {
     let scope = site.scope();
     let Some(item) = relay.store.item(&scope, digest).await? else { return Ok(None) };
+    if is_revoked_by_fleet(relay, site, &item.envelope) {
+        return Ok(None);
+    }
     let path = paths::submit(&site.id().to_string(), Duration::ZERO);
     let question = LinkRequest::post(path, "application/json", item.envelope.clone().into());
     relay.counters.lock().deliveries += 1;
@@ -293,6 +299,13 @@ async fn deliver(
         relay.store.expire(&scope, digest, now()).await?;
     }
     Ok(is_answered.then_some((digest, item.envelope.len() as u64)))
+}
+
+/// Whether the site's fleet has taken rights from a signer. The intent must not overtake that entry.
+fn is_revoked_by_fleet(relay: &Relay, site: &LiveSite, envelope: &[u8]) -> bool {
+    let Ok(envelope) = Envelope::parse(envelope) else { return false };
+    let keys = envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+    keys.filter_map(|id| site.signatory(&id.key)).any(|who| relay.fleets.has_revoked(site, &who, who.role))
 }
 
 fn describe_refusal(response: &request::LinkResponse) -> String {

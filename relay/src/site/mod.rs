@@ -28,9 +28,10 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use qb_link::{Hints, RosterEntry};
+use qb_model::fleet::bootstrap;
 use qb_model::trust::{Signatory, TrustEntry};
 use qb_model::{Name, NodeId, PublicKey, SiteId};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -74,6 +75,8 @@ pub(crate) struct LiveSite {
     /// Addresses of members, as a gateway reported them.
     hints: RwLock<Hints>,
     pub(crate) checkpoints: Checkpoints,
+    /// A node has announced a change, so the site may have a new position, result or report for its fleet.
+    pub(crate) fleet_news: Notify,
     /// Counts changes, for the outbox and for requests that wait.
     changes: watch::Sender<u64>,
     relay: PublicKey,
@@ -110,6 +113,7 @@ impl LiveSite {
             incidents: Incidents::default(),
             hints: RwLock::default(),
             checkpoints: Checkpoints::default(),
+            fleet_news: Notify::new(),
             changes: watch::Sender::new(0),
             relay,
             instance,
@@ -159,7 +163,9 @@ impl LiveSite {
     pub(crate) fn signatory(&self, key: &PublicKey) -> Option<Signatory> {
         let verified = self.verified();
         let at = qb_model::Millis(now()).max(verified.log_time());
-        verified.trust.signatory(key, at).filter(|_| self.is_served())
+        let who = verified.trust.signatory(key, at).filter(|_| self.is_served())?;
+        // The one-time founder's key travels with the machines.
+        (!bootstrap::is_founder(&verified.trust.admins().get(&who.admin)?.name)).then_some(who)
     }
 
     /// Addresses of members, as a gateway reported them last. A node verifies them with a handshake.

@@ -4,15 +4,18 @@
 //! | file | holds |
 //! |---|---|
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
-//! | `orgs` `sites` `outbox` `sessions` `channels` `signed_copies` | the queries |
+//! | `orgs` `sites` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
 //! | `instances` | the queries that only PostgreSQL gets |
 //! | `transfer` | export and import |
 
+pub(crate) mod bundles;
 mod channels;
+mod fleets;
 mod instances;
 mod orgs;
 mod outbox;
 mod postgres;
+mod reports;
 mod sessions;
 mod signed_copies;
 mod sites;
@@ -32,9 +35,11 @@ use tokio::sync::{mpsc, oneshot};
 use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
 
 pub(crate) use channels::ChannelRow;
+pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet};
 pub(crate) use orgs::{KeyChange, OrgRow};
 pub(crate) use outbox::{Due, Item, NewItem};
 pub(crate) use postgres::Server;
+pub(crate) use reports::NewReport;
 pub(crate) use sessions::SessionRow;
 pub(crate) use sites::{NewSite, Revision, SiteRow};
 use sql::Db;

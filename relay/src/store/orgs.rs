@@ -165,6 +165,34 @@ impl Store {
         .await
     }
 
+    /// Replaces or, with none, deletes the hash of an org's metrics token and the key that created it.
+    pub(crate) async fn put_metrics_token(
+        &self,
+        org: &Name,
+        token: Option<([u8; 32], PublicKey)>,
+    ) -> Result<(), StoreError> {
+        let org = org.clone();
+        let sql = "INSERT INTO metrics_tokens (org, hash, key) VALUES (?1, ?2, ?3)
+                   ON CONFLICT (org) DO UPDATE SET hash = ?2, key = ?3";
+        self.write(move |db| match token {
+            Some((hash, key)) => db.execute(sql, values![&org, hash, key]).map(drop),
+            None => db.execute("DELETE FROM metrics_tokens WHERE org = ?1", values![&org]).map(drop),
+        })
+        .await
+    }
+
+    /// The org of the metrics token with this hash, and the key that created it.
+    pub(crate) async fn metrics_token(
+        &self,
+        hash: [u8; 32],
+    ) -> Result<Option<(OrgRow, PublicKey)>, StoreError> {
+        self.read(move |db| {
+            let row = db.first("SELECT org, key FROM metrics_tokens WHERE hash = ?1", values![hash])?;
+            row.map(|row| Ok((with_members(db, row.text(0)?)?, PublicKey(row.id(1)?)))).transpose()
+        })
+        .await
+    }
+
     /// Stores an invitation by the hash of its token, and deletes those that have expired. Times are in milliseconds since
     /// 1970.
     pub(crate) async fn invite(

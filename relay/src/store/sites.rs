@@ -33,7 +33,7 @@ pub(crate) struct NewSite {
     pub(crate) charter: Vec<u8>,
     pub(crate) registration: Vec<u8>,
     pub(crate) trust: Vec<TrustEntry>,
-    /// Keys of the owners who signed; they found the org if there is none.
+    /// Keys of the owners who signed; they found the org if there is none. Empty if a fleet of the org admits the site.
     pub(crate) signers: Vec<PublicKey>,
     pub(crate) now: u64,
 }
@@ -89,6 +89,7 @@ impl Store {
         self.write(move |db| {
             db.exclusive()?;
             let role = match orgs::find(db, &site.org)? {
+                Some(_) if site.signers.is_empty() => OrgRole::Member,
                 Some(org) if site.signers.iter().all(|key| org.role_of(key).is_none()) => return Ok(false),
                 Some(_) => OrgRole::Member,
                 None => OrgRole::Owner,

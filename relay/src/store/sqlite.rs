@@ -12,11 +12,12 @@ use super::{FILE, Job, StoreError};
 use crate::limits::DATABASE_BATCH;
 
 /// The migrations of the database, in order. Never change a released one; add another instead.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("schema-1.sql"),
     include_str!("schema-2.sql"),
     include_str!("schema-3.sql"),
     include_str!("schema-4.sql"),
+    include_str!("schema-5.sql"),
 ];
 
 pub(super) struct Sqlite(rusqlite::Connection);
@@ -71,7 +72,7 @@ impl Sqlite {
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "FULL")?;
         connection.pragma_update(None, "foreign_keys", true)?;
-        connection.set_prepared_statement_cache_capacity(64);
+        connection.set_prepared_statement_cache_capacity(128);
         let mut db = Self(connection);
         for (at, step) in MIGRATIONS.iter().enumerate().skip(db.version()?) {
             let script = format!("{step}\nPRAGMA user_version = {};", at + 1);

@@ -9,15 +9,27 @@ use super::postgres::{Postgres, Server, version};
 use super::sql::{Db, Value};
 use super::sqlite::Sqlite;
 
-/// Tables and their columns, those first that others refer to. Sessions and what running instances hold are not copied.
-const TABLES: [(&str, &str); 3] = [
+/// Tables and their columns, those first that others refer to. Sessions, bundles and what running instances hold are not
+/// copied.
+const TABLES: [(&str, &str); 4] = [
     ("orgs", "name, made_ms"),
     ("org_keys", "org, key, from_file, role"),
     ("invitations", "hash, org, expires_ms, role"),
+    ("metrics_tokens", "org, hash, key"),
+];
+
+/// The same for tables that are copied fleet by fleet. The first column names the fleet.
+const OF_FLEETS: [(&str, &str); 6] = [
+    ("fleets", "id, org, made_ms, entries, results, bytes, alerts"),
+    ("fleet_entries", "fleet, seq, envelope"),
+    ("fleet_parts", "fleet, root, parts"),
+    ("fleet_pending", "fleet, digest, envelope"),
+    ("fleet_results", "fleet, number, result, expires_ms"),
+    ("fleet_ledgers", "fleet, name, ledger"),
 ];
 
 /// The same for tables that are copied site by site, to bound the memory. The first column names the site.
-const OF_SITES: [(&str, &str); 7] = [
+const OF_SITES: [(&str, &str); 8] = [
     ("sites", "id, org, charter, registration, made_ms"),
     ("trust", "site, seq, entry"),
     ("roster", "site, number, log_time, envelope"),
@@ -28,6 +40,7 @@ const OF_SITES: [(&str, &str); 7] = [
     ),
     ("receipts", "site, digest, receipt, at_ms, is_final"),
     ("channels", "site, name, channel, ledger, is_open"),
+    ("fleet_reports", "site, fleet, at_ms, alerts, proof_digest, report, proof"),
 ];
 
 /// Returns the number of sites.
@@ -38,6 +51,7 @@ fn copy(from: &mut Db<'_>, to: &mut Db<'_>) -> Result<u64, StoreError> {
         ));
     }
     let sites = from.query("SELECT id FROM sites", &[])?;
+    let fleets = from.query("SELECT id FROM fleets", &[])?;
     let mut rows = |(table, columns): (&str, &str), site: &[Value]| {
         let first = columns.split(',').next().unwrap_or_default();
         let filter = if site.is_empty() { String::new() } else { format!(" WHERE {first} = ?1") };
@@ -47,6 +61,9 @@ fn copy(from: &mut Db<'_>, to: &mut Db<'_>) -> Result<u64, StoreError> {
         found.iter().try_for_each(|row| to.execute(&insert, &row.0).map(drop))
     };
     TABLES.into_iter().try_for_each(|table| rows(table, &[]))?;
+    for fleet in &fleets {
+        OF_FLEETS.into_iter().try_for_each(|table| rows(table, &fleet.0))?;
+    }
     for site in &sites {
         OF_SITES.into_iter().try_for_each(|table| rows(table, &site.0))?;
     }
@@ -93,9 +110,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db: &mut Db<'_> = &mut Sqlite::open(&dir.path().join("db")).unwrap();
         let sql = "SELECT t.name || '.' || c.name FROM sqlite_schema t, pragma_table_info(t.name) c
-                   WHERE t.type = 'table' AND t.name NOT IN ('sessions', 'used_nonces')";
+                   WHERE t.type = 'table' AND t.name NOT IN ('sessions', 'used_nonces', 'bundles', 'bundle_pieces')";
         let mut left = db.all(sql, &[], |row| row.text::<String>(0)).unwrap();
-        for (table, columns) in TABLES.into_iter().chain(OF_SITES) {
+        for (table, columns) in TABLES.into_iter().chain(OF_FLEETS).chain(OF_SITES) {
             left.retain(|name| columns.split(", ").all(|column| *name != format!("{table}.{column}")));
         }
         assert_eq!(left, ["sites.revision"]);

@@ -9,6 +9,9 @@ mod agent;
 mod chaos;
 #[path = "../relay/client.rs"]
 mod client;
+#[path = "../relay/fleet.rs"]
+mod fleet;
+mod fleets;
 mod moving;
 #[path = "../relay/postgres.rs"]
 mod postgres;

@@ -7,10 +7,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use qb_link::fleet::{SyncRequest, SyncResponse};
 use qb_link::{
     Admission, DialConfig, Hints, LinkState, OuterTls, Source, Uplink, UplinkConfig, UplinkHandle,
 };
+use qb_model::command::{Command, FleetCommand};
 use qb_model::dsse::Signer as _;
+use qb_model::fleet::report::{ReportProof, SiteReport};
 use qb_model::outcome::Outcome;
 use qb_model::statement::{Knock, Receipt, SealKeyRecord, SignedBytes, Statement as _};
 use qb_model::trust::TrustEntry;
@@ -48,6 +51,8 @@ pub(crate) struct Door {
     pub(crate) put_out: Mutex<Option<(Vec<u8>, Vec<TrustEntry>)>>,
     /// The `X-Request-Id` of the requests that came over the link.
     pub(crate) request_ids: Mutex<Vec<String>>,
+    /// The results of rollouts that it gives the relay.
+    pub(crate) results: Mutex<Vec<SignedBytes>>,
     link: OnceLock<UplinkHandle>,
 }
 
@@ -86,6 +91,7 @@ impl FakeAgent {
             let_in: Mutex::default(),
             put_out: Mutex::default(),
             request_ids: Mutex::default(),
+            results: Mutex::default(),
             link: OnceLock::new(),
         });
         let config = UplinkConfig {
@@ -310,6 +316,25 @@ impl Site for Door {
             });
         let (records, head) = (records.collect(), state.chain_head().1);
         Ok(AuditExport { v: 1, site: state.site(), charter: String::new(), records, head })
+    }
+    /// Takes offers, and runs no orders.
+    async fn fleet_sync(&self, body: Bytes) -> Answer<Bytes> {
+        for piece in SyncRequest::decode(&body).unwrap().offer.into_iter().flat_map(|offer| offer.split()) {
+            self.site.commit(Command::Fleet(FleetCommand::Offer(piece)));
+            self.link.get().unwrap().changed();
+        }
+        let state = self.site.lock();
+        let report = SiteReport::of_state(&state, Millis(crate::site::now()));
+        let proof = ReportProof::new(state.trust(), &state.audit().first().unwrap().body, &[]);
+        let voters = proof.verify(state.site()).unwrap().voters;
+        let voter = if voters.contains(&self.site.node(101)) { 101 } else { 102 };
+        let response = SyncResponse {
+            want: state.fleet_want(),
+            results: self.results.lock().unwrap().clone(),
+            report: serde_json::to_string(&report.sign(&key(self.site.base, voter))).ok(),
+            proof: serde_json::to_string(&proof).ok(),
+        };
+        Ok(response.encode().into())
     }
     async fn manifests(&self) -> Answer<Vec<ManifestView>> {
         Ok(vec![ManifestView { digest: Digest([5; 32]), head: String::new() }])

@@ -15,7 +15,7 @@ use crate::site::OLGA;
 use crate::world::{World, timing};
 
 /// The address of a webhook, and what it gets.
-async fn webhook() -> (String, mpsc::Receiver<Value>) {
+pub(crate) async fn webhook() -> (String, mpsc::Receiver<Value>) {
     let (listener, (tell, told)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), mpsc::channel(16));
     let url = format!("http://{}/hook", listener.local_addr().unwrap());
     let receive = async move |headers: HeaderMap, body: String| {
@@ -59,7 +59,9 @@ async fn a_customer_cannot_have_the_relay_call_its_own_network() {
     let olga = Client::log_in(&world, 1, OLGA).await;
     let failure = || async {
         let got = olga.get("/v1/sites/plant/alerts/channels").await;
-        serde_json::from_slice::<Vec<ChannelView>>(&got.body).ok()?.pop()?.error
+        let channel = serde_json::from_slice::<Vec<ChannelView>>(&got.body).ok()?.pop()?;
+        assert!(channel.testing || channel.error.is_some(), "the channel is shown as working");
+        channel.error
     };
     let said = eventually("the relay says why it does not send", failure).await;
     assert!(said.starts_with("the relay: ") && said.contains("alert_networks") && told.is_empty(), "{said}");

@@ -9,6 +9,9 @@ mod alerts;
 #[allow(dead_code)]
 mod client;
 mod dark;
+mod fleet;
+mod fleet_access;
+mod fleet_delivery;
 mod flow;
 mod handshake;
 mod hostile;

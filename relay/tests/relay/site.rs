@@ -194,7 +194,7 @@ impl FakeSite {
         }
     }
 
-    fn commit(&self, command: Command) -> Applied {
+    pub(crate) fn commit(&self, command: Command) -> Applied {
         let index = self.applied.fetch_add(1, Ordering::SeqCst) + 1;
         self.lock().apply(index, &command.encode().unwrap()).unwrap().0
     }

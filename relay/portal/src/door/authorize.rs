@@ -97,6 +97,14 @@ async fn check_session(door: &Door, who: Who, login: &LoginOk, context: &mut Req
             let leaves = who == Who::OrgOwnerOrSelf && named == Some(login.key);
             relay.require_role(login.key, &org, if leaves { OrgRole::Member } else { OrgRole::Owner }).await
         }
+        Who::Fleet(role) => {
+            let relay = orgs(door)?;
+            let fleet =
+                relay.require_fleet_role(login.key, context.find("fleet").unwrap_or_default(), role).await?;
+            context.params.retain(|(name, _)| name != "fleet");
+            context.params.insert(0, ("fleet".to_owned(), fleet.to_string()));
+            Ok(())
+        }
         Who::SiteOrOrgOwner => {
             let site =
                 orgs(door)?.require_site_owner(login.key, context.find("site").unwrap_or_default()).await?;

@@ -18,8 +18,8 @@ use crate::door::Door;
 use crate::door::guard::Caller;
 use crate::error::code;
 use crate::limits::{
-    BACKUP_BYTES, BACKUP_DEADLINE, BODY_DEADLINE, BUNDLE_BYTES, ENVELOPE_BYTES, LOGIN_BYTES, SEGMENT_BYTES,
-    UPLOAD_DEADLINE, UPLOAD_STALL, UPLOADS, WAIT_MAX,
+    BACKUP_BYTES, BACKUP_DEADLINE, BODY_DEADLINE, BUNDLE_BYTES, ENVELOPE_BYTES, FLEET_SYNC_BYTES,
+    FLEET_SYNC_DEADLINE, LOGIN_BYTES, SEGMENT_BYTES, UPLOAD_DEADLINE, UPLOAD_STALL, UPLOADS, WAIT_MAX,
 };
 use crate::site::{Answer, IntentKey, Site, Upload};
 use crate::view::Problem;
@@ -212,6 +212,17 @@ impl FromRequest<Arc<Door>> for LoginBody {
     }
 }
 
+/// What a relay delivers to a site of a fleet.
+pub(crate) struct FleetSyncBody(pub(crate) Bytes);
+
+impl FromRequest<Arc<Door>> for FleetSyncBody {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &Arc<Door>) -> Answer<Self> {
+        read(request, "The delivery", OCTETS, (FLEET_SYNC_BYTES, FLEET_SYNC_DEADLINE)).await.map(Self)
+    }
+}
+
 /// A bundle that is being uploaded.
 pub(crate) struct BundleUpload {
     pub(crate) upload: Upload,
@@ -276,7 +287,7 @@ impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<Door>> for JsonBod
 }
 
 /// Reads a body of the content type `wanted`, within a limit of bytes and a deadline.
-async fn read(
+pub(crate) async fn read(
     request: Request,
     what: &str,
     wanted: &str,

@@ -8,11 +8,13 @@
 //! | `events` | the event stream |
 //! | `login` | login, logout, sessions |
 //! | `orgs` | orgs and registration, at a relay |
+//! | `fleets` | fleet logs and reports, at a relay |
 //! | `tunnel` | the upgrade to a tunnel |
 //! | `meta` | health check and API document |
 
 pub(crate) mod events;
 pub(crate) mod extract;
+pub(crate) mod fleets;
 pub(crate) mod login;
 pub(crate) mod meta;
 pub(crate) mod orgs;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, Request, State};
-use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::IntoResponse;
 use qb_model::{Name, PublicKey};
 
 use crate::door::Door;
@@ -16,7 +17,8 @@ use crate::limits::LOGIN_BYTES;
 use crate::orgs::Orgs;
 use crate::site::Answer;
 use crate::view::{
-    InvitationView, JoinRequest, JoinedView, OrgView, Problem, RegisteredView, Registration, RoleRequest,
+    InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgView, Problem, RegisteredView,
+    Registration, RoleRequest,
 };
 
 fn no_relay() -> Problem {
@@ -25,7 +27,7 @@ fn no_relay() -> Problem {
         code::NOT_FOUND,
         StatusCode::NOT_FOUND,
         "Not found",
-        "Orgs exist only at a relay, and this door is a node.",
+        "Orgs and fleets exist only at a relay, and this door is a node.",
         remedy,
     )
 }
@@ -37,7 +39,7 @@ pub(crate) fn orgs(door: &Door) -> Answer<&dyn Orgs> {
 
 /// The key of the session, and the parameters of the path.
 pub(crate) struct Member {
-    key: PublicKey,
+    pub(crate) key: PublicKey,
     path: Vec<String>,
 }
 
@@ -52,8 +54,14 @@ impl FromRequestParts<Arc<Door>> for Member {
 }
 
 impl Member {
-    fn part(&self, at: usize) -> &str {
+    /// A parameter of the path, by its position.
+    pub(crate) fn part(&self, at: usize) -> &str {
         self.path.get(at).map_or("", String::as_str)
+    }
+
+    /// The id of the fleet that the path names, at a route with the rule [`crate::access::Who::Fleet`].
+    pub(crate) fn fleet(&self) -> Answer<qb_model::Digest> {
+        parse("fleet", self.part(0), "qb fleet list")
     }
 
     fn org(&self) -> Answer<Name> {
@@ -139,4 +147,36 @@ pub(crate) async fn set_role(
     responses((status = 204, description = "The key no longer belongs to the org.")))]
 pub(crate) async fn remove_key(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
     orgs(&door)?.change_key(by.key, &by.org()?, by.other()?, None).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Create the token for an org's metrics in place of the previous one, as an owner of the org. At a relay only.
+#[utoipa::path(post, path = "/v1/orgs/{org}/metrics-token", tag = "org",
+    params(("org" = String, Path, description = "The org's name.")),
+    responses((status = 200, body = MetricsTokenView)))]
+pub(crate) async fn create_metrics_token(
+    State(door): State<Arc<Door>>,
+    by: Member,
+) -> JsonAnswer<MetricsTokenView> {
+    orgs(&door)?.create_metrics_token(by.key, &by.org()?).await.map(Json)
+}
+
+/// Revoke the token for an org's metrics, as an owner of the org. At a relay only.
+#[utoipa::path(delete, path = "/v1/orgs/{org}/metrics-token", tag = "org",
+    params(("org" = String, Path, description = "The org's name.")),
+    responses((status = 204, description = "The org has no token.")))]
+pub(crate) async fn revoke_metrics_token(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
+    orgs(&door)?.revoke_metrics_token(&by.org()?).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Read the metrics of an org's sites, with the org's metrics token as bearer token. At a relay only.
+#[utoipa::path(get, path = "/v1/metrics", tag = "org",
+    responses((status = 200, body = String, content_type = "text/plain; version=0.0.4")))]
+pub(crate) async fn org_metrics(
+    State(door): State<Arc<Door>>,
+    headers: HeaderMap,
+) -> Answer<impl IntoResponse> {
+    let token =
+        headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let text = orgs(&door)?.org_metrics(token.unwrap_or_default()).await?;
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }

@@ -118,6 +118,17 @@ pub struct InvitationView {
     pub expires_ms: u64,
 }
 
+/// A new token for the metrics of an org. It is shown only once.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MetricsTokenView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The address that Prometheus scrapes.
+    pub url: String,
+    /// The bearer token.
+    pub token: String,
+}
+
 /// Accepts an invitation.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

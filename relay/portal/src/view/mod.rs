@@ -1,7 +1,7 @@
 //! The JSON documents of the API, version 1. Fields are only ever added.
 //!
-//! Times are milliseconds since 1970 (UTC), sizes are bytes. No view holds a secret except [`LoginView`] and
-//! [`InvitationView`], which hold tokens.
+//! Times are milliseconds since 1970 (UTC), sizes are bytes. No view holds a secret except [`LoginView`],
+//! [`InvitationView`] and [`MetricsTokenView`], which hold tokens.
 //!
 //! Fields that every door sends are marked `#[schema(required)]`, also where they may be null. A field that is new since
 //! the last release is not, because older doors do not send it.
@@ -11,6 +11,7 @@ mod cluster;
 mod download;
 mod epoch;
 mod event;
+mod fleet;
 mod inspection;
 mod intent;
 mod login;
@@ -25,8 +26,8 @@ mod standing;
 mod token;
 
 pub use account::{
-    InvitationView, JoinRequest, JoinedView, OrgMemberView, OrgRole, OrgSiteView, OrgView, RegisteredView,
-    Registration, RoleRequest, SessionView,
+    InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgMemberView, OrgRole, OrgSiteView, OrgView,
+    RegisteredView, Registration, RoleRequest, SessionView,
 };
 pub use cluster::{
     AddonState, AddonView, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView, ClusterView,
@@ -35,6 +36,10 @@ pub use cluster::{
 pub use download::{DownloadRequest, DownloadState, DownloadView, ManifestView};
 pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
+pub use fleet::{
+    FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
+    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetSiteView, FleetView, RelayChannelView,
+};
 pub use inspection::{CapacityView, FailureView, NamespaceView, ServiceLogView, WarningView, WorkloadsView};
 pub use intent::{
     ApprovalsView, IntentState, IntentView, PlanRequest, PlanView, PlannedNode, PlannedStage, Says,

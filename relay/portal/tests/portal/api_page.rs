@@ -8,7 +8,7 @@ use qb_portal::openapi::document;
 use serde_json::Value;
 
 /// The topics of the page in their order, as `(tag of the routes, heading)`.
-const TOPICS: [(&str, &str); 14] = [
+const TOPICS: [(&str, &str); 15] = [
     ("door", "Door"),
     ("login", "Login"),
     ("site", "Site"),
@@ -23,6 +23,7 @@ const TOPICS: [(&str, &str); 14] = [
     ("audit", "Audit log"),
     ("alert", "Alerts and metrics"),
     ("org", "Orgs at a relay"),
+    ("fleet", "Fleets at a relay"),
 ];
 /// What the examples put in place of the parameters of a path.
 const EXAMPLES: [(&str, &str); 9] = [

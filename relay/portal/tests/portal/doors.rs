@@ -14,7 +14,7 @@ use crate::stub::{Stub, site_id};
 
 /// A route's path with its holes filled.
 pub fn filled(path: &str) -> String {
-    let path = path.replace("{site}", "lyon").replace("{node}", "lyon-r1-01");
+    let path = path.replace("{site}", "lyon").replace("{fleet}", "shops").replace("{node}", "lyon-r1-01");
     let path =
         path.replace("{digest}", &"A".repeat(43)).replace("{key}", &"A".repeat(43)).replace("{org}", "acme");
     path.replace("{run}", "latest").replace("{name}", "clus100").replace("{id}", "01ARZ3NDEKTSV4RRFFQ69G5FAV")
@@ -41,8 +41,9 @@ async fn a_network_needs_a_session_for_everything_but_the_login() {
 async fn a_session_opens_the_network_door() {
     let door = network(&Stub::new());
     let token = log_in(&door, 1).await;
+    let is_of_relay = |path: &str| ["/v1/orgs", "/v1/metrics"].contains(&path) || path.contains("{fleet}");
     let is_read =
-        |route: &&Route| route.method == "get" && !route.path.ends_with("events") && route.path != "/v1/orgs";
+        |route: &&Route| route.method == "get" && !route.path.ends_with("events") && !is_of_relay(route.path);
     for Route { method, path, .. } in ROUTES.iter().filter(is_read) {
         let method = method.to_uppercase().parse().unwrap();
         let got = ask(method, filled(path)).bearer(&token).send(&door).await;

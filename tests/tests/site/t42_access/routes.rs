@@ -43,6 +43,7 @@ fn filled(path: &str) -> String {
         ("{name}", "blue"),
         ("{run}", "latest"),
         ("{org}", "acme"),
+        ("{fleet}", "shops"),
         ("{id}", unknown.as_str()),
         ("{digest}", unknown.as_str()),
         ("{key}", unknown.as_str()),
@@ -55,7 +56,11 @@ fn filled(path: &str) -> String {
 fn verdict(answer: &Answer) -> String {
     let (code, detail) = (answer.text("type"), answer.text("detail"));
     let word = match code.as_str() {
-        "not_found" if detail.contains("site named") || detail.contains("org named") => "hidden",
+        "not_found"
+            if ["site named", "org named", "fleet named"].iter().any(|text| detail.contains(text)) =>
+        {
+            "hidden"
+        }
         "not_found" if detail.contains("only at a relay") => "relay only",
         "unavailable" if detail.contains("never sent through a relay") => "on site only",
         "" if answer.status < 300 => "allowed",
@@ -71,10 +76,14 @@ fn expected(row: &[String], kind: Kind, at_relay: bool) -> Result<&'static str> 
     let has_session =
         kind.admin().is_some() || kind == if at_relay { Kind::OtherOrg } else { Kind::Recovery };
     let answer = match (row[0].as_str(), kind) {
-        (who, _) if who != "anybody" && !has_session => "unauthorized",
+        (who, _) if !["anybody", "a metrics token"].contains(&who) && !has_session => "unauthorized",
         _ if !at_relay && !row[2].contains("machine") => "relay only",
         ("anybody" | "any session", _) | ("owner of the org", Kind::OrgOwner) => "allowed",
-        ("owner of the org", _) | (_, Kind::OtherOrg) => "hidden",
+        ("a metrics token", _) => "unauthorized",
+        // No caller is in a fleet. The tests of the relay try the roles of one.
+        ("viewer of the fleet" | "operator of the fleet" | "owner of the org", _) | (_, Kind::OtherOrg) => {
+            "hidden"
+        }
         _ => {
             let (role, class) = kind.admin().unzip();
             expected_for(row, role.unwrap_or(Role::Viewer), class)?

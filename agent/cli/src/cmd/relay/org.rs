@@ -4,7 +4,9 @@ use std::io::IsTerminal as _;
 
 use hyper::Method;
 use qb_model::{Name, PublicKey};
-use qb_portal::view::{InvitationView, JoinRequest, JoinedView, OrgRole, OrgView, RoleRequest};
+use qb_portal::view::{
+    InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgRole, OrgView, RoleRequest,
+};
 
 use crate::args::values;
 use crate::client::Client;
@@ -55,6 +57,18 @@ pub enum OrgCommand {
   qb relay org join --key ana
   qb relay org join -o json")]
     Join,
+    /// Print a new token with which Prometheus reads the metrics of an org; the previous token stops working
+    #[command(after_help = "Examples:
+  qb relay org metrics-token acme
+  qb relay org metrics-token acme -o json
+  qb relay org metrics-token acme --revoke")]
+    MetricsToken {
+        /// The org
+        org: Name,
+        /// Revoke the token without creating a new one
+        #[arg(long)]
+        revoke: bool,
+    },
     /// Give a key of an org another role
     #[command(after_help = "Examples:
   qb relay org set-role acme KEY owner
@@ -111,6 +125,24 @@ pub(super) async fn run(ctx: &Ctx, verb: OrgCommand) -> Result<(), CliError> {
             connect(ctx).await?.change(Method::DELETE, &format!("/v1/orgs/{org}/invitations"), &()).await?;
             format!("No invitation to {org} is open.")
         }
+        OrgCommand::MetricsToken { org, revoke } => {
+            let (client, path) = (connect(ctx).await?, format!("/v1/orgs/{org}/metrics-token"));
+            if revoke {
+                client.change(Method::DELETE, &path, &()).await?;
+                format!("The org {org} has no metrics token.")
+            } else {
+                let made: MetricsTokenView = client.post(&path, &()).await?;
+                if ctx.out.documents() {
+                    ctx.out.document(&made)
+                } else {
+                    ctx.out.print(&clean(&made.token))
+                }?;
+                format!(
+                    "Have Prometheus scrape {} with this bearer token. It is shown only once.",
+                    clean(&made.url)
+                )
+            }
+        }
         OrgCommand::SetRole { org, key, role } => {
             connect(ctx)
                 .await?
@@ -136,8 +168,11 @@ pub(super) async fn run(ctx: &Ctx, verb: OrgCommand) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Logs in at the relay that `--door` names, or at one of the current site's.
+/// Logs in at the relay that `--door` or `--site` names, else at that of the current fleet or site.
 async fn connect(ctx: &Ctx) -> Result<Client, CliError> {
+    if ctx.has_fleet() && ctx.globals.site.is_none() && ctx.globals.door.is_none() {
+        return Ok(ctx.fleet_as_known().await?.client);
+    }
     let current = ctx.current_site()?;
     let mut doors = ctx.doors(&current);
     doors.retain(|door| door.relay().is_some());
@@ -223,14 +258,27 @@ async fn join(ctx: &Ctx) -> Result<(), CliError> {
         CliError::usage("That is not a valid invitation link.")
             .remedy("paste all of it: https://HOST/join#qbi_...")
     })?;
-    let current = ctx.current_site()?;
-    let key = ctx.open_key(&ctx.key_name(&current)?, Kind::Admin, &current.name)?.public.to_string();
+    // Whoever begins with a fleet has no site yet.
+    let (key, next) = match (ctx.current_site(), &ctx.globals.key) {
+        (Ok(current), _) => {
+            (ctx.open_key(&ctx.key_name(&current)?, Kind::Admin, &current.name)?, "qb relay add".to_owned())
+        }
+        (Err(_), Some(name)) => {
+            (ctx.open_key_file(name, Kind::Admin)?, format!("qb fleet create NAME --key {name} --relay"))
+        }
+        (Err(error), None) => {
+            return Err(
+                error.remedy("name a site with --site, or a key with --key (qb key new NAME makes one)")
+            );
+        }
+    };
+    let key = key.public.to_string();
     let joined: JoinedView =
         connect_unverified(ctx, &url).await?.post("/v1/invitations", &JoinRequest { token, key }).await?;
     if ctx.out.documents() {
         return ctx.out.document(&joined);
     }
-    ctx.out.print_err(&format!("Your key belongs to {0}.  Next: qb relay add {url} --org {0}", joined.org));
+    ctx.out.print_err(&format!("Your key belongs to {0}.  Next: {next} {url} --org {0}", joined.org));
     Ok(())
 }
 

@@ -1,0 +1,187 @@
+//! Fleets. Only a relay has them; an agent answers 404, except to the relay's own request [`sync_fleet`].
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use serde::Deserialize;
+
+use crate::door::Door;
+use crate::door::guard::JsonAnswer;
+use crate::handlers::extract::{FleetSyncBody, JsonBody, QueryParams, RequestContext, number, parse};
+use crate::handlers::orgs::{Member, orgs};
+use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
+use crate::site::Answer;
+use crate::view::{
+    FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
+    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetView, Problem, RegisteredView,
+    RelayChannelView,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LogQuery {
+    from: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReportsQuery {
+    since: Option<String>,
+}
+
+/// Create a fleet in an org. One of its founders must have a key of the org, unless sign-up is open.
+#[utoipa::path(post, path = "/v1/fleets", tag = "fleet", request_body = FleetRegistration,
+    responses((status = 201, body = FleetView)))]
+pub(crate) async fn create_fleet(
+    State(door): State<Arc<Door>>,
+    request: Request,
+) -> Answer<(StatusCode, Json<FleetView>)> {
+    Ok((StatusCode::CREATED, Json(orgs(&door)?.create_fleet(request).await?)))
+}
+
+/// List the fleets of this session's key. The list is empty at an agent.
+#[utoipa::path(get, path = "/v1/fleets", tag = "fleet", responses((status = 200, body = Vec<FleetView>)))]
+pub(crate) async fn list_fleets(
+    State(door): State<Arc<Door>>,
+    context: RequestContext,
+) -> JsonAnswer<Vec<FleetView>> {
+    match door.site.orgs().zip(context.caller.key()) {
+        Some((relay, key)) => relay.list_fleets(key).await.map(Json),
+        None => Ok(Json(Vec::new())),
+    }
+}
+
+/// Read a page of the fleet log.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/log", tag = "fleet",
+    params(("from" = Option<u64>, Query, description = "The sequence number of the first entry; 0 by default.")),
+    responses((status = 200, body = FleetLogView)))]
+pub(crate) async fn fleet_log(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    query: QueryParams<LogQuery>,
+) -> JsonAnswer<FleetLogView> {
+    orgs(&door)?.fleet_log(by.fleet()?, number("from", query.0.from.as_deref(), 0)?).await.map(Json)
+}
+
+/// Append a signed entry to the fleet log.
+///
+/// If another entry has taken its place, the answer is the error `fleet_head`: read the log and sign again. Repeating a
+/// request is harmless.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/log", tag = "fleet", request_body = FleetAppend,
+    responses((status = 200, body = FleetView)))]
+pub(crate) async fn append_entry(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    request: Request,
+) -> JsonAnswer<FleetView> {
+    orgs(&door)?.append_entry(by.fleet()?, request).await.map(Json)
+}
+
+/// Read what an order holds for each site.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/parts/{digest}", tag = "fleet",
+    params(("digest" = String, Path, description = "The Merkle root that the order names.")),
+    responses((status = 200, body = FleetPartsView)))]
+pub(crate) async fn fleet_parts(State(door): State<Arc<Door>>, by: Member) -> JsonAnswer<FleetPartsView> {
+    let root = parse("digest", by.part(1), "qb fleet order list")?;
+    orgs(&door)?.fleet_parts(by.key, by.fleet()?, root).await.map(Json)
+}
+
+/// List the entries that wait for approvals.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/pending", tag = "fleet",
+    responses((status = 200, body = Vec<FleetPendingView>)))]
+pub(crate) async fn pending_entries(
+    State(door): State<Arc<Door>>,
+    by: Member,
+) -> JsonAnswer<Vec<FleetPendingView>> {
+    orgs(&door)?.pending_entries(by.fleet()?).await.map(Json)
+}
+
+/// Store an entry that needs approvals, or add signatures to it.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/pending", tag = "fleet", request_body = FleetAppend,
+    responses((status = 200, body = FleetPendingView)))]
+pub(crate) async fn propose_entry(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    request: Request,
+) -> JsonAnswer<FleetPendingView> {
+    orgs(&door)?.propose_entry(by.fleet()?, request).await.map(Json)
+}
+
+/// Delete an entry that waits for approvals, as its author.
+#[utoipa::path(delete, path = "/v1/fleets/{fleet}/pending/{digest}", tag = "fleet",
+    params(("digest" = String, Path, description = "The entry's id.")),
+    responses((status = 204, description = "The entry no longer waits.")))]
+pub(crate) async fn discard_entry(State(door): State<Arc<Door>>, by: Member) -> Answer<StatusCode> {
+    let id = parse("digest", by.part(1), "qb fleet approve")?;
+    orgs(&door)?.discard_entry(by.key, by.fleet()?, id).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Read the latest signed report of each site.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/reports", tag = "fleet",
+    params(("since" = Option<u64>, Query, description = "`now_ms` of an earlier answer: leave out sites without a newer report.")),
+    responses((status = 200, body = FleetReportsView)))]
+pub(crate) async fn fleet_reports(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    query: QueryParams<ReportsQuery>,
+) -> JsonAnswer<FleetReportsView> {
+    let since = number("since", query.0.since.as_deref(), 0)?;
+    orgs(&door)?.fleet_reports(by.key, by.fleet()?, since).await.map(Json)
+}
+
+/// Read the proofs that the signers of reports are members of their sites. Nothing is changed.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/proofs", tag = "fleet", request_body = FleetProofsRequest,
+    responses((status = 200, body = Vec<FleetProofView>)))]
+pub(crate) async fn fleet_proofs(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    body: JsonBody<FleetProofsRequest, FLEET_BATCH_BYTES>,
+) -> JsonAnswer<Vec<FleetProofView>> {
+    let sites = body.0.sites;
+    if sites.len() > FLEET_BATCH {
+        let rule = format!("at most {FLEET_BATCH} sites");
+        return Err(Problem::bad_field("sites", &sites.len().to_string(), rule, "send several requests"));
+    }
+    orgs(&door)?.fleet_proofs(by.key, by.fleet()?, sites).await.map(Json)
+}
+
+/// Register sites that the fleet log lists and that are not founded yet.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/sites", tag = "fleet", request_body = FleetCharters,
+    responses((status = 200, body = Vec<RegisteredView>)))]
+pub(crate) async fn register_charters(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    request: Request,
+) -> JsonAnswer<Vec<RegisteredView>> {
+    orgs(&door)?.register_charters(by.fleet()?, request).await.map(Json)
+}
+
+/// Show whether the relay can send on each channel of the fleet.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/channels", tag = "fleet",
+    responses((status = 200, body = Vec<RelayChannelView>)))]
+pub(crate) async fn fleet_channels(
+    State(door): State<Arc<Door>>,
+    by: Member,
+) -> JsonAnswer<Vec<RelayChannelView>> {
+    orgs(&door)?.fleet_channels(by.fleet()?).await.map(Json)
+}
+
+/// Deliver fleet entries to a site, and read its position and report. Relays send this over their links.
+#[utoipa::path(post, path = "/v1/sites/{site}/fleet", tag = "fleet",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "Signed documents, which the site verifies."),
+    responses((status = 200, description = "The site's position, results and report.", content_type = "application/octet-stream")))]
+pub(crate) async fn sync_fleet(context: RequestContext, body: FleetSyncBody) -> Answer<Bytes> {
+    // Otherwise one stolen key could give a site entries that no relay has checked, and that nobody else sees.
+    if context.caller.key().is_some() {
+        let remedy = "append them to the fleet log at the relay";
+        return Err(Problem::unavailable(
+            "Cannot deliver fleet entries",
+            "only a relay delivers them",
+            remedy,
+        ));
+    }
+    context.site.fleet_sync(body.0).await
+}

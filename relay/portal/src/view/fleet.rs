@@ -1,0 +1,149 @@
+//! What a relay stores of a fleet. Signed documents are passed on unchanged, and clients verify them. All other fields are
+//! the relay's own observations.
+
+use qb_model::{Digest, Name, SiteId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Creates a fleet at a relay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetRegistration {
+    /// The org that the fleet and its sites belong to.
+    #[schema(value_type = String)]
+    pub org: Name,
+    /// The envelope of entry 0 of the fleet log, as JSON text.
+    pub entry: String,
+}
+
+/// A fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The digest of entry 0.
+    #[schema(value_type = String)]
+    pub id: Digest,
+    /// Its name.
+    #[schema(value_type = String)]
+    pub name: Name,
+    /// Its org.
+    #[schema(value_type = String)]
+    pub org: Name,
+    /// The number of entries in its log.
+    pub length: u64,
+}
+
+/// A page of a fleet log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetLogView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The number of entries in the whole log.
+    pub length: u64,
+    /// The envelopes from the requested sequence number on, as JSON text.
+    pub entries: Vec<String>,
+}
+
+/// Appends an entry to a fleet log, or adds signatures to one that waits for approvals.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetAppend {
+    /// The entry's envelope, as JSON text.
+    pub entry: String,
+    /// The parts of an order that names their root, as JSON text. They may be left out if the relay has them already.
+    pub parts: Option<String>,
+}
+
+/// What an order holds for each site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetPartsView {
+    /// The parts as they were uploaded, as JSON text.
+    pub parts: String,
+}
+
+/// An entry that waits for the signatures of more owners.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetPendingView {
+    /// The digest of its payload.
+    #[schema(value_type = String)]
+    pub id: Digest,
+    /// Its envelope with the valid signatures so far, as JSON text.
+    pub entry: String,
+}
+
+/// The latest reports of a fleet's sites.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetReportsView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The relay's time. Pass it as `since` to get only the sites that have reported in the meantime.
+    pub now_ms: u64,
+    /// The sites that the session's key may see, by id.
+    pub sites: Vec<FleetSiteView>,
+}
+
+/// A site of a fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetSiteView {
+    /// Its id.
+    #[schema(value_type = String)]
+    pub site: SiteId,
+    /// Its name.
+    #[schema(value_type = String)]
+    pub name: Name,
+    /// Since when it has had no link to the relay; 0 if it never had one, and null while it has one.
+    #[schema(required)]
+    pub disconnected_ms: Option<u64>,
+    /// Its latest signed report, as JSON text.
+    #[schema(required)]
+    pub report: Option<String>,
+    /// The SHA-256 of the proof that the report's signer is a member. A cached proof with this digest is still current.
+    #[schema(value_type = Option<String>, required)]
+    pub proof: Option<Digest>,
+}
+
+/// Asks for the membership proofs of sites.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetProofsRequest {
+    /// At most 200 sites.
+    #[schema(value_type = Vec<String>, max_items = 200)]
+    pub sites: Vec<SiteId>,
+}
+
+/// The proof that the signer of a site's report is a member of the site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetProofView {
+    /// The site.
+    #[schema(value_type = String)]
+    pub site: SiteId,
+    /// The proof, as JSON text.
+    pub proof: String,
+}
+
+/// Registers sites that are not founded yet to their fleet's org. The fleet log must list them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetCharters {
+    /// The envelopes of at most 200 charters, as JSON text.
+    #[schema(max_items = 200)]
+    pub charters: Vec<String>,
+}
+
+/// The result of the relay's last attempt to send on a channel.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RelayChannelView {
+    /// The channel's name.
+    #[schema(value_type = String)]
+    pub name: Name,
+    /// The latest intent or entry whose test message the relay has tried to send.
+    #[schema(value_type = Option<String>, required)]
+    pub tested: Option<Digest>,
+    /// When the server last accepted a message of the relay.
+    #[schema(required)]
+    pub sent_ms: Option<u64>,
+    /// Why the last attempt failed.
+    #[schema(required)]
+    pub error: Option<String>,
+}

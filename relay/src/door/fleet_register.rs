@@ -1,0 +1,136 @@
+//! Registers fleets, and the sites that a fleet lists before they are founded.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use qb_model::fleet::bootstrap;
+use qb_model::fleet::log::FleetLog;
+use qb_model::{PublicKey, SiteId};
+use qb_portal::Answer;
+use qb_portal::limits::FLEET_BATCH;
+use qb_portal::view::{FleetCharters, FleetRegistration, FleetView, Problem, RegisteredView};
+
+use super::fleet_entries::{read_json, read_upload, refusal};
+use super::observe;
+use super::orgs::check_org_key;
+use super::register::{check_room, count_signup, may_register, refused};
+use crate::clock::now;
+use crate::fleet::LiveFleet;
+use crate::limiter::limited_address;
+use crate::limits::{FLEET_SMALL_BYTES, FLEETS_ORG};
+use crate::relay::Relay;
+use crate::scope::Scope;
+use crate::site::trust::VerifiedSite;
+use crate::site::views::StoredViews;
+use crate::store::{NewFleet, NewSite};
+use crate::this_instance::Note;
+
+/// Creates the fleet of a request. One that exists in this org is left as it is.
+pub(super) async fn create(relay: &Relay, request: Request) -> Answer<FleetView> {
+    let from = limited_address(observe::client(&request));
+    let FleetRegistration { org, entry } = read_json(request, FLEET_SMALL_BYTES).await?;
+    let log = FleetLog::new(entry.as_bytes()).map_err(|why| refusal(&why))?;
+    // Every key in entry 0 has signed it.
+    let mut founders = Vec::<PublicKey>::new();
+    for admin in log.people().admins().values() {
+        founders.extend(admin.keys.iter().filter(|(_, key)| key.class.is_full()).map(|(key, _)| *key));
+    }
+    let _turn = relay.registry.lock().await;
+    relay.fleets.load(&relay.store, log.id()).await?;
+    if relay.fleets.get(log.id()).is_none() {
+        let known = relay.store.org(&org).await?;
+        founders.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
+        // The same words whether the org exists or not.
+        let no_member = || {
+            let detail = format!("No key that signed may create a fleet in the org {org} at this relay.");
+            refused(detail, "ask an owner of the org or the relay's operator for an invitation")
+        };
+        if founders.is_empty() || !may_register(relay, &org, known.as_ref(), &founders).await? {
+            return Err(no_member());
+        }
+        if relay.fleets.matching(|fleet| fleet.org == org).len() >= FLEETS_ORG {
+            let detail = format!("The org {org} already has {FLEETS_ORG} fleets.");
+            return Err(refused(detail, "ask the relay's operator to remove one"));
+        }
+        if known.is_none() {
+            count_signup(relay, from)?;
+        }
+        let new =
+            NewFleet { id: log.id(), org: org.clone(), entry: entry.into_bytes(), founders, now: now() };
+        if !relay.store.create_fleet(new).await? {
+            return Err(no_member());
+        }
+        relay.fleet_changed(log.id()).await?;
+        tracing::info!(fleet = %log.id(), %org, "a fleet is registered");
+    }
+    let fleet = relay.fleets.require(log.id())?;
+    if fleet.org != org {
+        return Err(refused("This fleet belongs to another org at this relay.", "name that org with --org"));
+    }
+    Ok(fleet.view())
+}
+
+/// Registers the sites of a request. After an error, those before it stay registered, and the request can be repeated.
+pub(super) async fn register_charters(
+    relay: &Arc<Relay>,
+    fleet: &Arc<LiveFleet>,
+    request: Request,
+) -> Answer<Vec<RegisteredView>> {
+    let (FleetCharters { charters }, _slot) = read_upload(relay, fleet, request).await?;
+    if charters.len() > FLEET_BATCH {
+        let rule = format!("at most {FLEET_BATCH} charters");
+        return Err(Problem::bad_field(
+            "charters",
+            &charters.len().to_string(),
+            rule,
+            "send several requests",
+        ));
+    }
+    let (shared, fleet) = (Arc::clone(relay), Arc::clone(fleet));
+    let work = async move {
+        let mut registered = Vec::new();
+        for charter in charters {
+            let site = register_charter(&shared, &fleet, charter.into_bytes()).await?;
+            registered.push(RegisteredView { v: 1, site, org: fleet.org.clone() });
+        }
+        Ok(registered)
+    };
+    // In a task of its own, so that database and memory agree even if the client goes away meanwhile.
+    relay.tasks.spawn(work).await.map_err(|_| Problem::internal("Registering the sites"))?
+}
+
+async fn register_charter(relay: &Arc<Relay>, fleet: &LiveFleet, charter: Vec<u8>) -> Answer<SiteId> {
+    let verified = VerifiedSite::verify(&charter, &[])
+        .map_err(|why| refused(why.to_string(), "send what `qb apply` sends"))?;
+    let (id, name) = (verified.trust.site(), &verified.charter.body().name);
+    if !fleet.log().sites().contains_key(&id) {
+        return Err(refused(format!("The fleet log does not list the site {name}."), "run qb apply again"));
+    }
+    // A charter is public. Where people founded the site, they must sign its registration.
+    let is_new = verified.charter.body().founders.iter().all(|founder| bootstrap::is_founder(&founder.name));
+    if !is_new || !verified.trust.relays().contains_key(&relay.public) {
+        return Err(refused(
+            format!("The site {name} was not made from a template for this relay."),
+            "qb fleet join",
+        ));
+    }
+    let _turn = relay.registry.lock().await;
+    match relay.store.site(id, (usize::MAX, u64::MAX)).await? {
+        Some(row) if row.org == fleet.org => return Ok(id),
+        Some(_) => {
+            return Err(refused(format!("The site {name} belongs to another org."), "qb relay register"));
+        }
+        None => check_room(relay, &fleet.org, None)?,
+    }
+    let (org, now) = (fleet.org.clone(), now());
+    let new =
+        NewSite { id, org, charter, registration: Vec::new(), trust: Vec::new(), signers: Vec::new(), now };
+    relay.store.register(new).await?;
+    if relay.site(&id).is_none() {
+        relay
+            .start_site(Scope::new(fleet.org.clone(), id), verified, StoredViews::default())
+            .tell(Note::Site);
+    }
+    tracing::info!(site = %id, org = %fleet.org, "a site is registered");
+    Ok(id)
+}

@@ -1,0 +1,198 @@
+//! Brings a site what it lacks of its fleet, and collects its results and its report. Each site has one task, which works
+//! at the instance that holds the gateway's link.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail};
+use qb_link::fleet::{SyncRequest, SyncResponse};
+use qb_model::fleet::parts::PartProof;
+use qb_model::fleet::rollout::SiteResult;
+use qb_model::fleet::sync::{Offer, Want};
+use qb_model::statement::SignedBytes;
+use qb_model::{Digest, SiteId};
+use qb_portal::paths;
+use qb_portal::view::Problem;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::LiveFleet;
+use super::reports::LatestReport;
+use crate::limits::{RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY};
+use crate::link::request::{self, LinkRequest};
+use crate::relay::Relay;
+use crate::site::LiveSite;
+use crate::store::Store;
+
+/// The exchanges with a site over one gateway.
+struct Delivery {
+    /// The number of the gateway's link.
+    link: u64,
+    /// The site's position in its last response.
+    want: Option<Want>,
+    /// None until it was read from the database.
+    report: Option<LatestReport>,
+    /// Exchanges in a row that failed or made no progress.
+    failures: u32,
+    /// When the site is asked although nothing has happened.
+    due: Instant,
+    /// The position at which the site ignored an offer, as it does on a fork, and the relay's head then. The offer is not
+    /// repeated before `due`: an ignored offer is a change at the site, which would lead to the next one.
+    stalled: Option<(Want, u64)>,
+}
+
+/// Waits for a change; for ever if there is nothing to watch.
+async fn changed<T>(watched: Option<&mut watch::Receiver<T>>) {
+    match watched {
+        Some(watched) => drop(watched.changed().await),
+        None => std::future::pending().await,
+    }
+}
+
+/// Serves a site as long as the relay has it.
+pub(crate) async fn run(relay: Arc<Relay>, site: Arc<LiveSite>) {
+    let (mut state, mut has_news) = (None::<Box<Delivery>>, false);
+    loop {
+        let (mut changes, mut added) = (site.subscribe(), relay.fleets.added.subscribe());
+        let (fleet, gateway) =
+            (relay.fleets.joined_by(&site), site.links.own_gateway().map(|link| link.serial));
+        let (mut log, mut results) =
+            fleet.as_ref().map(|fleet| (fleet.log.subscribe(), fleet.results.subscribe())).unzip();
+        state = state.filter(|delivery| Some(delivery.link) == gateway);
+        if let Some(link) = gateway.filter(|_| !relay.fleets.by_id.read().is_empty()) {
+            let delivery = state.get_or_insert_with(|| Box::new(Delivery::new(link)));
+            site.stop.run_until_cancelled(Box::pin(delivery.step(&relay, &site, has_news))).await;
+        } else {
+            state = None;
+        }
+        let due = state.as_ref().map(|delivery| delivery.due);
+        let want = state.as_ref().and_then(|delivery| delivery.want.as_ref());
+        let awaits_results = want.is_some_and(|want| !want.rollouts.is_empty());
+        has_news = false;
+        tokio::select! {
+            () = site.stop.cancelled() => return,
+            () = site.fleet_news.notified() => has_news = true,
+            _ = changes.changed() => {}
+            _ = added.changed(), if fleet.is_none() && site.verified().trust.fleet().is_some() => {}
+            () = changed(log.as_mut()) => {}
+            () = changed(results.as_mut()), if awaits_results => sleep(RESULTS_GATHER).await,
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+        }
+    }
+}
+
+impl Delivery {
+    fn new(link: u64) -> Self {
+        Self { link, want: None, report: None, failures: 0, due: Instant::now(), stalled: None }
+    }
+
+    /// Exchanges with the site until there is nothing to offer, and sets the time of the next attempt.
+    async fn step(&mut self, relay: &Relay, site: &LiveSite, has_news: bool) {
+        let is_due = self.due <= Instant::now();
+        if is_due {
+            (self.stalled, self.due) = (None, Instant::now() + SYNC_REST);
+        }
+        if let Err(error) = self.catch_up(relay, site, has_news || is_due).await {
+            if self.failures == 0 {
+                tracing::warn!(site = %site.name, "cannot bring the site up to date with its fleet: {error:#}");
+            }
+            self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(SYNC_REST);
+            self.failures = self.failures.saturating_add(1);
+        }
+    }
+
+    async fn catch_up(&mut self, relay: &Relay, site: &LiveSite, mut must_ask: bool) -> Result<()> {
+        let report = match self.report.take() {
+            Some(report) => report,
+            None => LatestReport::load(&relay.store, site.id()).await?,
+        };
+        let report = self.report.insert(report);
+        let member_of = relay.fleets.of_site(site);
+        // A site that has left is asked until a report says so.
+        let Some(fleet) = member_of.clone().or_else(|| relay.fleets.get(report.fleet()?)) else {
+            return Ok(());
+        };
+        must_ask |= self.want.is_none() && self.failures == 0;
+        loop {
+            let position = self.want.clone().map(|want| (want, fleet.log().head().seq));
+            let offer = match &position {
+                Some((want, _))
+                    if member_of.is_some() && want.fleet == fleet.id && position != self.stalled =>
+                {
+                    offer(&relay.store, &fleet, site.id(), want).await?
+                }
+                _ => None,
+            };
+            let has_offer = offer.is_some();
+            if !std::mem::take(&mut must_ask) && !has_offer {
+                if position.is_some() && position != self.stalled {
+                    self.failures = 0;
+                }
+                return Ok(());
+            }
+            // After an error, the position is unknown.
+            let before = self.want.take();
+            let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest };
+            let response = exchange(site, &request, self.failures).await?;
+            for signed in response.results.iter().take(RESULTS_SITE) {
+                store_result(relay, &fleet, signed).await?;
+            }
+            if let Some(text) = response.report {
+                report.update(&relay.store, (site.id(), fleet.id), text, response.proof).await?;
+            }
+            self.want = response.want;
+            if has_offer && self.want == before {
+                self.stalled = position;
+                bail!("it ignored an offer; it may have no leader, or follow another history of the fleet");
+            }
+        }
+    }
+}
+
+/// What a site lacks. Parts are read as the offer turns out to need them.
+async fn offer(store: &Store, fleet: &LiveFleet, site: SiteId, want: &Want) -> Result<Option<Offer>> {
+    let (log, mut proofs) = (fleet.log(), BTreeMap::<Digest, Option<PartProof>>::new());
+    loop {
+        let mut unread = None;
+        let offer = Offer::for_site(want, &log, &fleet.results.borrow(), &mut |root| {
+            if !proofs.contains_key(root) {
+                unread = unread.or(Some(*root));
+            }
+            proofs.get(root)?.clone()
+        });
+        let Some(root) = unread else { return Ok(offer) };
+        proofs.insert(root, fleet.parts(store, root).await?.map(|parts| parts.proof(&site)));
+    }
+}
+
+/// Sends one request. After failures, gateway and standby take turns: one of them may be cut off from the leader.
+async fn exchange(site: &LiveSite, body: &SyncRequest, failures: u32) -> Result<SyncResponse> {
+    let links = site.links.live();
+    let link = links.get(failures as usize % links.len().max(1)).context("it is not connected")?;
+    let path = paths::fleet_sync(&site.id().to_string());
+    let question = LinkRequest::post(path, "application/octet-stream", body.encode().into());
+    let response = request::send(link, question, SYNC).await?;
+    if !response.status.is_success() {
+        let problem = request::decode::<Problem>(&response).unwrap_or_else(|problem| problem);
+        bail!("it answered {}: {:.300}", response.status, problem.detail.replace(char::is_control, " "));
+    }
+    SyncResponse::decode(&response.body).context("its response cannot be read")
+}
+
+/// Stores a result if it is valid, new, and of use to another site.
+async fn store_result(relay: &Relay, fleet: &LiveFleet, signed: &SignedBytes) -> Result<()> {
+    let Some(expires) = needed_until(fleet, signed) else { return Ok(()) };
+    relay.store.add_result(fleet.id, postcard::to_stdvec(signed)?, expires).await?;
+    Ok(relay.fleet_changed(fleet.id).await?)
+}
+
+fn needed_until(fleet: &LiveFleet, signed: &SignedBytes) -> Option<u64> {
+    let (log, result) = (fleet.log(), SiteResult::peek(signed)?);
+    let entry = log.get(result.seq)?;
+    let order = entry.order()?;
+    let rollout = order.rollout.as_ref()?;
+    let is_new = fleet.results.borrow().tally(result.seq).is_none_or(|tally| tally.lacks(&result));
+    // No wave waits for the health of the last one, which is usually the largest.
+    let is_useful = !result.healthy || usize::from(result.member.wave) + 1 < rollout.waves.len();
+    (is_new && is_useful && rollout.verify(&entry.digest(), signed).is_some()).then_some(order.expires_ms.0)
+}

@@ -1,0 +1,249 @@
+//! Fleets while the relay runs. The database decides what a log holds; memory has a verified copy, which only
+//! [`Fleets::load`] changes.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `delivery` | brings each site what it lacks, and collects its results |
+//! | `reports` | verifies and stores the reports of a site |
+//! | `alerts` `groups` | sends the alerts of all sites on the fleet's channels |
+//! | `metrics` | the metrics of an org |
+
+pub(crate) mod alerts;
+pub(crate) mod delivery;
+mod groups;
+pub(crate) mod metrics;
+mod reports;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Display;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+use qb_model::action::Role;
+use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::parts::Parts;
+use qb_model::fleet::sync::Results;
+use qb_model::trust::Signatory;
+use qb_model::{Digest, Millis, Name, PublicKey};
+use qb_portal::Answer;
+use qb_portal::view::{FleetView, Problem};
+use tokio::sync::{Notify, watch};
+use tokio::task::spawn_blocking;
+
+use crate::clock::now;
+use crate::limits::CACHED_PARTS;
+use crate::site::LiveSite;
+use crate::store::{FleetRevision, Store, StoreError};
+
+/// A fleet with its verified log and results.
+pub(crate) struct LiveFleet {
+    pub(crate) id: Digest,
+    pub(crate) name: Name,
+    pub(crate) org: Name,
+    log: watch::Sender<Arc<FleetLog>>,
+    results: watch::Sender<Results>,
+    revision: Mutex<FleetRevision>,
+    /// The parts that were read last, by root. Locked while some are read, so that all sites share one read.
+    parts: tokio::sync::Mutex<VecDeque<(Digest, Arc<Parts>)>>,
+}
+
+fn damaged(fleet: Digest, why: impl Display) -> StoreError {
+    StoreError::Damaged(format!("fleet {fleet} does not verify: {why}"))
+}
+
+impl LiveFleet {
+    pub(crate) fn log(&self) -> Arc<FleetLog> {
+        Arc::clone(&self.log.borrow())
+    }
+
+    /// Has the tasks of its sites at this instance check whether there is something to deliver.
+    pub(crate) fn wake_sites(&self) {
+        self.log.send_modify(|_| {});
+    }
+
+    pub(crate) fn view(&self) -> FleetView {
+        let length = self.log().head().seq + 1;
+        FleetView { v: 1, id: self.id, name: self.name.clone(), org: self.org.clone(), length }
+    }
+
+    /// The person who has this key now, with their highest role for any sites.
+    pub(crate) fn person(&self, key: &PublicKey) -> Option<Signatory> {
+        let log = self.log();
+        let who = log.people().signatory(key, Millis(now()))?;
+        let role = log.people().roles(&who.admin).iter().map(|binding| binding.role).max();
+        Some(Signatory { role: role.unwrap_or(Role::Viewer), ..who })
+    }
+
+    /// Whether a key may log in for this fleet: it belongs to a person, or is a recovery key.
+    pub(crate) fn knows(&self, key: &PublicKey) -> bool {
+        self.person(key).is_some()
+            || self.log().people().recovery(Millis(now())).is_some_and(|recovery| recovery.keys.contains(key))
+    }
+
+    /// Whether a key may read a site's report. The site's own labels decide; those of the list count before it has
+    /// joined and after it has left.
+    pub(crate) fn may_see(&self, key: &PublicKey, site: &LiveSite) -> bool {
+        let (log, verified) = (self.log(), site.verified());
+        let Some((who, listed)) = self.person(key).zip(log.sites().get(&site.id())) else { return false };
+        let labels = match verified.trust.fleet() {
+            Some(membership) if membership.fleet == self.id => &membership.labels,
+            // Any fleet can list any site.
+            _ if *site.scope().org() != self.org => return false,
+            _ => &listed.labels,
+        };
+        #[cfg(mutant)]
+        if qb_model::mutant::planted("fleet-reports-for-all") {
+            return true;
+        }
+        log.people().role_at(&who.admin, labels).is_some()
+    }
+
+    /// The parts with a root, from memory or from the database.
+    pub(crate) async fn parts(&self, store: &Store, root: Digest) -> Result<Option<Arc<Parts>>, StoreError> {
+        let mut cache = self.parts.lock().await;
+        if let Some((_, parts)) = cache.iter().find(|(cached, _)| *cached == root) {
+            return Ok(Some(Arc::clone(parts)));
+        }
+        let Some(bytes) = store.parts(self.id, root).await? else { return Ok(None) };
+        let parsed = spawn_blocking(move || Parts::parse(&bytes)).await.map_err(|_| StoreError::Lost)?;
+        let parts = Arc::new(parsed.map_err(|why| damaged(self.id, why))?);
+        cache.push_front((root, Arc::clone(&parts)));
+        cache.truncate(CACHED_PARTS);
+        Ok(Some(parts))
+    }
+
+    /// Verifies and takes over stored entries and results. Blocks.
+    fn extend(&self, entries: &[Vec<u8>], results: &[Vec<u8>]) -> Result<(), StoreError> {
+        if !entries.is_empty() {
+            let mut log = FleetLog::clone(&self.log());
+            for entry in entries {
+                log.append(entry).map_err(|why| damaged(self.id, why))?;
+            }
+            self.log.send_replace(Arc::new(log));
+        }
+        let log = self.log();
+        for signed in results.iter().filter_map(|bytes| postcard::from_bytes(bytes).ok()) {
+            self.results.send_if_modified(|results| results.add(&log, &signed).is_some());
+        }
+        Ok(())
+    }
+}
+
+/// All fleets of the relay.
+#[derive(Default)]
+pub(crate) struct Fleets {
+    by_id: RwLock<BTreeMap<Digest, Arc<LiveFleet>>>,
+    loading: Arc<tokio::sync::Mutex<()>>,
+    /// Notifies sites that have joined a fleet which is not here yet.
+    added: watch::Sender<()>,
+    /// Another instance has changed a fleet.
+    pub(crate) changed: Notify,
+}
+
+impl Fleets {
+    pub(crate) fn get(&self, id: Digest) -> Option<Arc<LiveFleet>> {
+        self.by_id.read().get(&id).cloned()
+    }
+
+    /// A fleet that a request names. It may have been removed since the route's rule was checked.
+    pub(crate) fn require(&self, id: Digest) -> Answer<Arc<LiveFleet>> {
+        self.get(id)
+            .ok_or_else(|| Problem::not_found::<&str>("fleet named", &id.to_string(), &[], "qb fleet list"))
+    }
+
+    /// The fleets that pass a filter, by id.
+    pub(crate) fn matching(&self, filter: impl Fn(&LiveFleet) -> bool) -> Vec<Arc<LiveFleet>> {
+        self.by_id.read().values().filter(|fleet| filter(fleet)).cloned().collect()
+    }
+
+    /// The fleet that a site's trust log names.
+    fn joined_by(&self, site: &LiveSite) -> Option<Arc<LiveFleet>> {
+        self.get(site.verified().trust.fleet()?.fleet)
+    }
+
+    /// The fleet whose log a site gets. Anybody who knows a fleet's id can join it, so the fleet must list the site or
+    /// share its org. The latter lets removals reach a site that was only taken off the list.
+    pub(crate) fn of_site(&self, site: &LiveSite) -> Option<Arc<LiveFleet>> {
+        let fleet = self.joined_by(site)?;
+        #[cfg(mutant)]
+        if qb_model::mutant::planted("fleet-log-for-strangers") {
+            return Some(fleet);
+        }
+        (fleet.org == *site.scope().org() || fleet.log().sites().contains_key(&site.id())).then_some(fleet)
+    }
+
+    /// Whether the fleet has taken `role` from a key of a site, by an entry that the site does not have yet.
+    pub(crate) fn has_revoked(&self, site: &LiveSite, who: &Signatory, role: Role) -> bool {
+        #[cfg(mutant)]
+        if qb_model::mutant::planted("fleet-removal-waits-for-site") {
+            return false;
+        }
+        let verified = site.verified();
+        let Some((fleet, membership)) = self.joined_by(site).zip(verified.trust.fleet()) else {
+            return false;
+        };
+        let log = fleet.log();
+        let is_behind = membership
+            .active()
+            .is_some_and(|own| own.head() != log.people().head() && log.contains(&own.head()));
+        let current = || log.people().role_at(&fleet.person(&who.key)?.admin, &membership.labels);
+        is_behind && verified.trust.is_fleet_admin(&who.admin) && current() < Some(role)
+    }
+
+    /// Makes a fleet in memory what it is in the database. All that is new is verified.
+    pub(crate) async fn load(&self, store: &Store, id: Digest) -> Result<(), StoreError> {
+        let turn = Arc::clone(&self.loading).lock_owned().await;
+        let mut held = self.get(id);
+        let revision = held.as_ref().map(|fleet| *fleet.revision.lock()).unwrap_or_default();
+        let mut row = store.fleet(id, revision).await?;
+        let continues = row.as_ref().is_some_and(|row| {
+            row.revision.made == revision.made && row.revision.entries >= revision.entries
+        });
+        if let Some(removed) = held.take_if(|_| !continues) {
+            self.by_id.write().remove(&id);
+            removed.wake_sites();
+            row = store.fleet(id, FleetRevision::default()).await?;
+        }
+        let Some(row) = row.filter(|row| held.is_none() || row.revision != revision) else { return Ok(()) };
+        // The thread keeps the lock, because it goes on if the request that waits here is dropped.
+        let verify = move || {
+            let mut entries = row.entries.as_slice();
+            let fleet = if let Some(fleet) = held {
+                fleet
+            } else {
+                let first = entries.split_off_first().ok_or_else(|| damaged(id, "it has no entries"))?;
+                let log = FleetLog::new(first).map_err(|why| damaged(id, why))?;
+                Arc::new(LiveFleet {
+                    id: log.id(),
+                    name: log.name().clone(),
+                    org: row.org.clone(),
+                    log: watch::Sender::new(Arc::new(log)),
+                    results: watch::Sender::default(),
+                    revision: Mutex::default(),
+                    parts: tokio::sync::Mutex::default(),
+                })
+            };
+            fleet.extend(entries, &row.results)?;
+            *fleet.revision.lock() = row.revision;
+            Ok::<_, StoreError>((fleet, turn))
+        };
+        let (fleet, _turn) = spawn_blocking(verify).await.map_err(|_| StoreError::Lost)??;
+        if self.by_id.write().insert(fleet.id, fleet).is_none() {
+            self.added.send_replace(());
+        }
+        Ok(())
+    }
+
+    /// Loads the fleets that differ from the database. One that fails does not keep the others from loading.
+    pub(crate) async fn load_changed(&self, store: &Store) -> Result<(), StoreError> {
+        let mut stored = BTreeMap::from_iter(store.fleet_revisions().await?);
+        let mut differing = self.matching(|_| true);
+        differing.retain(|fleet| stored.remove(&fleet.id) != Some(*fleet.revision.lock()));
+        let ids: Vec<Digest> = differing.iter().map(|fleet| fleet.id).chain(stored.into_keys()).collect();
+        let mut result = Ok(());
+        for id in ids {
+            result = result.and(self.load(store, id).await);
+        }
+        result
+    }
+}

@@ -1,0 +1,87 @@
+//! What a relay carries between a fleet and its sites, and what it sends about them.
+
+use std::time::Duration;
+
+use qb_model::action::Action;
+use qb_model::fleet::entry::Body;
+use qb_model::fleet::rollout::SiteResult;
+use qb_model::statement::Statement as _;
+use qb_model::{NodeId, SiteId};
+use qb_portal::view::RelayChannelView;
+use qb_relay::Timing;
+
+use crate::agent::FakeAgent;
+use crate::alerts::webhook;
+use crate::client::{eventually, soon};
+use crate::fleet::healthy_canaries;
+use crate::fleet_access::fleet_at;
+use crate::site::key;
+use crate::world::{World, timing};
+
+#[tokio::test]
+async fn a_dark_site_gets_its_part_and_the_canarys_result_after_a_restart() {
+    let mut world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    let (lyon, nice) = (fleet.site(1, "lyon", "south").await, fleet.site(2, "nice", "south").await);
+    let (entry, parts, result) = fleet.rollout(&lyon, &nice);
+    for wrong in [None, Some(&fleet.rollout(&nice, &lyon).1)] {
+        assert_eq!(fleet.send(&entry, wrong).await.code(), "fleet_entry");
+    }
+    let canary = FakeAgent::start(&lyon, 101, &world.url).up().await;
+    let forged = SiteResult { healthy: false, ..result.clone() }.sign(&key(2, 101));
+    *canary.door.results.lock().unwrap() = vec![forged, result.sign(&key(1, 101))];
+    fleet.append_signed(&entry, Some(&parts)).await;
+    fleet.confirmed_by(&lyon).await;
+    drop(canary);
+
+    world.restart().await;
+    let agent = FakeAgent::start(&nice, 101, &world.url).up().await;
+    eventually("nice has the result", || async {
+        healthy_canaries(&nice, result.seq).filter(|count| *count == 1)
+    })
+    .await;
+    fleet.confirmed_by(&lyon).await;
+    fleet.confirmed_by(&nice).await;
+
+    nice.must(Action::FleetLeave { fleet: fleet.log.id() });
+    agent.link.changed();
+    eventually("nice reports that it has left", || async {
+        fleet.report(&nice).await.filter(|last| last.fleet.is_none())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn dark_sites_are_one_message_and_a_refused_channel_says_so() {
+    let mut world = World::with(Timing { dark: Duration::from_millis(300), ..timing() }).await;
+    let ((url, mut received), mut fleet) = (webhook().await, fleet_at(&world).await);
+    let mut sites = Vec::new();
+    for base in 1..=12 {
+        sites.push(fleet.site(base, &format!("shop-{base}"), "south").await);
+    }
+    let Action::AlertChannelSet(mut channel) = sites[0].channel(&url) else { panic!("it is a channel") };
+    channel.senders =
+        vec![qb_backup::seal_secret(SiteId(fleet.log.id()), &url, NodeId(world.key.0), "hunter2").unwrap()];
+    fleet.append(Body::ChannelSet(Box::new(channel))).await;
+    let failure = || async {
+        fleet.mira.get(fleet.path("channels")).await.read::<Vec<RelayChannelView>>().pop()?.error
+    };
+    assert!(eventually("the relay says why it does not send", failure).await.contains("alert_networks"));
+
+    world.service.alert_networks = vec!["127.0.0.0/8".parse().unwrap()];
+    world.restart().await;
+    fleet.append(Body::ChannelTest { name: "ops".parse().unwrap() }).await;
+    let mut next_alerts = async || loop {
+        let message = soon("a message", received.recv()).await.unwrap();
+        if message["occasion"] == "alerts" {
+            let line = |alert: &serde_json::Value| {
+                format!("{} {} {}", alert["rule"], alert["subject"], alert["resolved"])
+            };
+            return Vec::from_iter(message["alerts"].as_array().unwrap().iter().map(line));
+        }
+    };
+    assert_eq!(next_alerts().await, [r#""site-dark" "12 sites" false"#]);
+    world.restart().await;
+    let _agents: Vec<_> = sites.iter().map(|site| FakeAgent::start(site, 101, &world.url)).collect();
+    assert_eq!(next_alerts().await, [r#""site-dark" "12 sites" true"#]);
+}
