@@ -117,6 +117,11 @@ pub(super) async fn run(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
             .into_iter()
             .partition(|site| site.report == Ok(None) && !site.connected);
         sites = started.into_iter().map(|site| site.name).collect();
+        let outside = ctx.config.site.iter().filter(|(_, site)| !fleet.log.sites().contains_key(&site.id));
+        let outside = Vec::from_iter(outside.map(|(name, _)| name.as_str()));
+        if !outside.is_empty() {
+            ctx.out.hint(&format!("Sites that are not in the fleet are left out: {}.", names(&outside)));
+        }
         if !pending.is_empty() {
             let pending = Vec::from_iter(pending.iter().map(|site| site.name.as_str()));
             ctx.out.hint(&format!("Sites that have never reported are left out: {}.", names(&pending)));

@@ -1,7 +1,7 @@
 //! Fetches the reports of all sites of a fleet, and verifies them.
 //!
 //! The voters of each site are verified once and cached, so a report costs one signature check. The cache also keeps a
-//! relay from going back to former voters, and from passing a site off as one that has never reported.
+//! relay from going back to former voters or older reports, and from passing a site off as one that has never reported.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use qb_model::action::Label;
 use qb_model::fleet::report::{ReportError, ReportProof, Reporters, SignedReport, SiteReport};
 use qb_model::fleet::summary::SiteInput;
-use qb_model::{Digest, SiteId};
+use qb_model::{Digest, Millis, SiteId};
 use qb_portal::view::{FleetProofView, FleetProofsRequest, FleetReportsView, FleetSiteView};
 
 use super::FleetSession;
@@ -23,8 +23,17 @@ const PROOFS_PER_REQUEST: usize = 200;
 /// The largest cache in bytes, enough for 100,000 sites.
 const CACHE_BYTES: u64 = 64 << 20;
 
-/// The verified voters of each site, with the relay's digest of their proof.
-type Cache = BTreeMap<SiteId, (Option<Digest>, Reporters)>;
+/// What this computer has verified of a site.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Known {
+    /// The relay's digest of the proof.
+    proof: Option<Digest>,
+    voters: Reporters,
+    /// Index and time of the latest report. New voters begin anew, in case a former one has lied about them.
+    latest: (u64, Millis),
+}
+
+type Cache = BTreeMap<SiteId, Known>;
 
 /// The file that caches the voters of a fleet's sites.
 pub fn cache_file(paths: &Paths, fleet: &Digest) -> PathBuf {
@@ -48,16 +57,20 @@ fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, ReportError> {
 }
 
 /// Verifies the report that the relay has of a site, against the voters that are known.
-fn verify(text: Option<&str>, voters: Option<&Reporters>) -> Result<Option<SiteReport>, String> {
-    match (text, voters) {
+fn verify(text: Option<&str>, known: Option<&Known>) -> Result<Option<SiteReport>, String> {
+    match (text, known) {
         (None, None) => Ok(None),
         (None, Some(_)) => {
             Err("the relay returns no report, although the site has reported before".to_owned())
         }
         (Some(_), None) => Err("the relay returns no proof of the site's voters".to_owned()),
-        (Some(text), Some(voters)) => {
-            let report = parse::<SignedReport>(text).and_then(|signed| signed.verify(voters));
-            report.map(Some).map_err(|error| error.to_string())
+        (Some(text), Some(known)) => {
+            match parse::<SignedReport>(text).and_then(|signed| signed.verify(&known.voters)) {
+                Ok(report) if (report.index, report.at) < known.latest => {
+                    Err("the relay returns an older report than this computer has seen".to_owned())
+                }
+                result => result.map(Some).map_err(|error| error.to_string()),
+            }
         }
     }
 }
@@ -68,21 +81,31 @@ impl FleetSession<'_> {
     /// # Errors
     /// The relay cannot be reached, or the cache cannot be written.
     pub async fn reports(&self) -> Result<Vec<SiteInput>, CliError> {
+        // Read before the request, so that another run cannot store something newer than the answer. A missing or
+        // damaged cache is rebuilt.
+        let path = cache_file(&self.ctx.paths, &self.config.id);
+        let before: Cache =
+            serde_json::from_slice(&files::read(&path, CACHE_BYTES).unwrap_or_default()).unwrap_or_default();
+        let mut cache = before.clone();
         let answer: FleetReportsView = self.client.get(&self.path("/reports")).await?;
         let listed = answer.sites.into_iter().filter(|view| self.log.sites().contains_key(&view.site));
         let views: BTreeMap<SiteId, FleetSiteView> = listed.map(|view| (view.site, view)).collect();
-        let (cache, refused) = self.voters(&views).await?;
+        let refused = self.update_voters(&views, &mut cache).await?;
         let mut sites = in_parallel(&Vec::from_iter(self.log.sites().values()), |listed| {
             let (id, view) = (listed.site, views.get(&listed.site));
             let report = match refused.get(&id) {
                 Some(why) => Err(why.clone()),
-                None => {
-                    verify(view.and_then(|view| view.report.as_deref()), cache.get(&id).map(|known| &known.1))
-                }
+                None => verify(view.and_then(|view| view.report.as_deref()), cache.get(&id)),
             };
             let connected = view.is_some_and(|view| view.disconnected_ms.is_none());
             SiteInput { id, name: listed.name.clone(), connected, report }
         });
+        for report in sites.iter().flat_map(|site| site.report.iter().flatten()) {
+            cache.entry(report.site).and_modify(|known| known.latest = (report.index, report.at));
+        }
+        if cache != before {
+            files::write(&path, &serde_json::to_vec(&cache).map_err(CliError::json)?, 0o600, false)?;
+        }
         sites.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(sites)
     }
@@ -109,17 +132,14 @@ impl FleetSession<'_> {
         Ok(sites)
     }
 
-    /// Brings the cache up to date. Also returns why proofs were refused.
-    async fn voters(
+    /// Verifies the proofs that have changed. Returns why proofs were refused.
+    async fn update_voters(
         &self,
         views: &BTreeMap<SiteId, FleetSiteView>,
-    ) -> Result<(Cache, BTreeMap<SiteId, String>), CliError> {
-        let path = cache_file(&self.ctx.paths, &self.config.id);
-        // A missing or damaged cache is rebuilt.
-        let bytes = files::read(&path, CACHE_BYTES).unwrap_or_default();
-        let mut cache: Cache = serde_json::from_slice(&bytes).unwrap_or_default();
+        cache: &mut Cache,
+    ) -> Result<BTreeMap<SiteId, String>, CliError> {
         let is_new = |view: &&FleetSiteView| {
-            view.report.is_some() && cache.get(&view.site).is_none_or(|(digest, _)| *digest != view.proof)
+            view.report.is_some() && cache.get(&view.site).is_none_or(|known| known.proof != view.proof)
         };
         let wanted: Vec<SiteId> = views.values().filter(is_new).map(|view| view.site).collect();
         let mut refused = BTreeMap::new();
@@ -130,8 +150,10 @@ impl FleetSession<'_> {
             for (site, voters) in proofs.iter().map(|one| one.site).zip(verified) {
                 let Some(view) = views.get(&site) else { continue };
                 let why = match voters {
-                    Ok(new) if cache.get(&site).is_none_or(|(_, known)| new.may_replace(known)) => {
-                        cache.insert(site, (view.proof, new));
+                    Ok(new) if cache.get(&site).is_none_or(|known| new.may_replace(&known.voters)) => {
+                        let same = cache.get(&site).filter(|known| known.voters == new);
+                        let latest = same.map(|known| known.latest).unwrap_or_default();
+                        cache.insert(site, Known { proof: view.proof, voters: new, latest });
                         continue;
                     }
                     Ok(_) => "the relay shows older voters than this computer has verified".to_owned(),
@@ -140,9 +162,32 @@ impl FleetSession<'_> {
                 refused.insert(site, why);
             }
         }
-        if wanted.len() > refused.len() {
-            files::write(&path, &serde_json::to_vec(&cache).map_err(CliError::json)?, 0o600, false)?;
-        }
-        Ok((cache, refused))
+        Ok(refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_model::dsse::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn a_relay_can_neither_replay_nor_drop_a_report_unnoticed() -> anyhow::Result<()> {
+        let site = SiteId(Digest([1; 32]));
+        let report: SiteReport = serde_json::from_value(serde_json::json!({
+            "v": 1, "site": site, "at": 500, "epoch": 0, "index": 7, "level": 3, "node_count": 1, "nodes_down": 0,
+        }))?;
+        let signed = report.sign(&SecretKey::from_bytes(&[2; 32]));
+        let text = serde_json::to_string(&signed)?;
+        let voters = Reporters { site, name: "lyon".parse()?, epoch: 0, seq: 0, voters: vec![signed.node] };
+        let seen = [(6, 900), (7, 500), (7, 501), (8, 0)].map(|(index, at)| Known {
+            proof: None,
+            voters: voters.clone(),
+            latest: (index, Millis(at)),
+        });
+        assert!(verify(None, seen.first()).is_err() && verify(Some(&text), None).is_err());
+        assert_eq!(seen.map(|known| verify(Some(&text), Some(&known)).is_ok()), [true, true, false, false]);
+        Ok(())
     }
 }

@@ -48,6 +48,8 @@ pub fn print_once<T: Serialize>(ctx: &Ctx, shown: &Listing<T>, list: bool) -> Re
         Format::Name => {
             ctx.out.print(&shown.items.iter().map(|(name, _)| format!("{name}\n")).collect::<String>())?;
         }
+        // `Out::render` has named the site in the commands of a table.
+        _ if list => ctx.out.print(&shown.text)?,
         Format::Table | Format::Wide | Format::Csv => ctx.out.print(&ctx.out.with_site(&shown.text))?,
     }
     if let Some(footer) = &shown.footer {

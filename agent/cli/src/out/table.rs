@@ -118,10 +118,13 @@ impl Table {
         }
     }
 
-    /// A copy in which `change` was applied to the text of each cell.
+    /// A copy in which `change` was applied to the text of each cell, except in the column `WHAT`, which quotes records.
     pub(super) fn map_text(&self, change: impl Fn(&str) -> String) -> Self {
-        let cell = |cell: &Cell| Cell { text: change(&cell.text), tone: cell.tone };
-        let rows = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
+        let cell = |(cell, column): (&Cell, &Column)| match column.head {
+            "WHAT" => cell.clone(),
+            _ => Cell { text: change(&cell.text), tone: cell.tone },
+        };
+        let rows = self.rows.iter().map(|row| row.iter().zip(&self.columns).map(cell).collect()).collect();
         Self { columns: self.columns.clone(), rows }
     }
 

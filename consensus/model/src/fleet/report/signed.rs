@@ -5,10 +5,9 @@
 //! also changes rarely, so readers verify it once and keep the [`Reporters`].
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use super::SiteReport;
-use crate::basics::ids::{Digest, Name, NodeId, SiteId};
+use crate::basics::ids::{Name, NodeId, SiteId};
 use crate::judgement::trust::{TrustState, replay_log};
 use crate::orders::charter::Charter;
 use crate::proofs::attest::{Attestation, Link, Proof, Unverified, reach};
@@ -121,14 +120,6 @@ impl ReportProof {
             checkpoint: None,
             why: None,
         }))
-    }
-
-    /// A tag that changes with the voters. It tells a reader when to fetch the proof again, and proves nothing.
-    pub fn tag(&self) -> Digest {
-        let mut hash = Sha256::new_with_prefix(&self.0.charter);
-        self.0.trust.iter().for_each(|entry| hash.update(&entry.envelope));
-        self.0.voters.iter().for_each(|link| hash.update(&link.body));
-        Digest(hash.finalize().into())
     }
 
     /// Verifies it for `site`, which must come from the signed fleet log.

@@ -67,7 +67,7 @@ fn position(log: &LogFacts, report: &SiteReport, site: &str) -> Option<Problem> 
     match usize::try_from(position.seq).ok().and_then(|seq| log.digests.get(seq)) {
         None => {
             let text = format!("has entry {} of the fleet log, which the relay does not show", position.seq);
-            Some(problem(Health::Unverified, "fleet-ahead", text, "qb fleet audit"))
+            Some(problem(Health::Unverified, "fleet-ahead", text, "qb fleet repair"))
         }
         Some(digest) if *digest != position.head => {
             let text = format!("has a different entry {} of the fleet log: the log has forked", position.seq);
@@ -102,7 +102,8 @@ fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Ve
         }
     }
     // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
-    if report.alerts.is_empty() {
+    let explains = |rule: &str| matches!(rule, "node-silent" | "site-leader" | "cluster-degraded");
+    if !report.alerts.iter().any(|alert| explains(&alert.rule)) {
         if report.nodes_down > 0 {
             let text = format!("{} of {} nodes do not answer", report.nodes_down, report.node_count);
             all.push(problem(Health::Warning, "fleet-nodes", text, format!("qb node list --site {site}")));
