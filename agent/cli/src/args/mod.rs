@@ -2,6 +2,7 @@
 
 pub mod drain;
 pub mod filter;
+pub mod rollout;
 pub mod values;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use qb_model::Name;
+use qb_model::fleet::selector::Selector;
 
 use crate::door::Door;
 
@@ -30,7 +32,8 @@ impl std::str::FromStr for Output {
         if text.contains(['/', '\\', '.']) {
             return Ok(Self::File(PathBuf::from(text)));
         }
-        Err("give table, wide, json, yaml or name; the name of a file must contain a dot or a slash".into())
+        Err("give table, wide, json, yaml, name or csv; the name of a file must contain a dot or a slash"
+            .into())
     }
 }
 
@@ -48,6 +51,8 @@ pub enum Format {
     Yaml,
     /// Names only, one per line.
     Name,
+    /// Tables as comma-separated values, for lists.
+    Csv,
 }
 
 /// How detailed a plan is.
@@ -122,4 +127,33 @@ pub struct Globals {
     /// Print times in UTC
     #[arg(long, hide_short_help = true, global = true)]
     pub utc: bool,
+    /// The fleet to work on; default: the current one
+    #[arg(long, hide_short_help = true, global = true, env = "QB_FLEET", value_name = "NAME")]
+    pub fleet: Option<Name>,
+    /// Work on the fleet's sites with these labels, such as region=south,size!=small
+    #[arg(long, hide_short_help = true, global = true, value_parser = selector, value_name = "SELECTOR")]
+    pub sites: Option<Selector>,
+    /// Work on all sites of the fleet
+    #[arg(long, hide_short_help = true, global = true)]
+    pub all_sites: bool,
+    /// How an order spreads over the sites.
+    #[command(flatten)]
+    pub rollout: rollout::RolloutArgs,
+}
+
+impl Globals {
+    /// The sites that `--sites` or `--all-sites` select; none if the command is for one site.
+    pub fn selector(&self) -> Option<Selector> {
+        self.sites.clone().or_else(|| self.all_sites.then(Selector::all))
+    }
+}
+
+/// Refuses an empty selector: an unset shell variable must not select every site.
+fn selector(text: &str) -> Result<Selector, String> {
+    let selector = text.parse::<Selector>().map_err(|e| e.to_string())?;
+    if selector.is_all() {
+        Err("give labels such as region=south, or use --all-sites".into())
+    } else {
+        Ok(selector)
+    }
 }

@@ -12,13 +12,20 @@ use crate::error::CliError;
 /// # Errors
 /// It would be refused once they have.
 pub fn prepare(intent: &mut Intent, trust: &TrustState) -> Result<(), CliError> {
-    let needed = trust.policy().owners_needed;
-    let owners: Vec<_> =
-        trust.admins().iter().filter(|(_, admin)| admin.role == Role::Owner).map(|(id, _)| id).collect();
+    let needed = trust.owners_needed_by(&intent.by);
+    let owners: Vec<_> = trust
+        .admins()
+        .iter()
+        .filter(|(id, admin)| admin.role == Role::Owner && !trust.is_fleet_admin(id))
+        .map(|(id, _)| id)
+        .collect();
     let life = match &intent.action {
         Action::AdminRemove { admin, .. }
         | Action::AdminRole { admin, role: Role::Operator | Role::Viewer }
-            if needed > 1 && owners.contains(&admin) && owners.len() <= usize::from(needed) =>
+            if needed > 1
+                && !trust.is_fleet_admin(&intent.by)
+                && owners.contains(&admin)
+                && owners.len() <= usize::from(needed) =>
         {
             let text = format!(
                 "{needed} owners must sign, and without {admin} there would be fewer. Nothing was signed."

@@ -30,7 +30,7 @@ impl Session<'_> {
         let out = &self.ctx.out;
         match out.format {
             Format::Json | Format::Yaml => out.document(plan)?,
-            _ => out.print(&plan::render(plan, mode, command, &out.paint))?,
+            _ => out.print(&out.with_site(&plan::render(plan, mode, command, &out.paint)))?,
         }
         match &plan.rejected {
             None => Ok(()),

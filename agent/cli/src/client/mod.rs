@@ -70,6 +70,12 @@ impl Client {
         Self { target, sender: Mutex::new(None), token: None, out }
     }
 
+    /// Another client of the same door and session. Its first request opens its own connection.
+    #[must_use]
+    pub fn with_same_login(&self) -> Self {
+        Self { token: self.token.clone(), ..Self::closed(self.target.clone(), self.out.clone()) }
+    }
+
     /// The door.
     pub fn door(&self) -> &Door {
         &self.target.door

@@ -54,9 +54,15 @@ pub enum HealCommand {
 /// # Errors
 /// The site cannot be reached or refuses.
 pub(super) async fn run(session: &mut Session<'_>, verb: HealCommand) -> Result<(), CliError> {
+    let Some((action, done)) = action(&verb) else { return status(session).await };
+    session.set(&Change::new(action, typed_command()), done).await.map(drop)
+}
+
+/// The action of a verb that changes something, and the text for when it is accepted.
+pub(super) fn action(verb: &HealCommand) -> Option<(Action, &'static str)> {
     let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
-    let (action, done) = match verb {
-        HealCommand::Status => return status(session).await,
+    Some(match *verb {
+        HealCommand::Status => return None,
         HealCommand::Set { budget, cordon_after, replace_after } => {
             let policy = HealingPolicy {
                 budget,
@@ -67,8 +73,7 @@ pub(super) async fn run(session: &mut Session<'_>, verb: HealCommand) -> Result<
         }
         HealCommand::Pause => (Action::HealPause { paused: true }, "healing is paused"),
         HealCommand::Resume => (Action::HealPause { paused: false }, "healing is resumed"),
-    };
-    session.set(&Change::new(action, typed_command()), done).await.map(drop)
+    })
 }
 
 fn summary(view: &HealingView) -> String {

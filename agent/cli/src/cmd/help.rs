@@ -14,7 +14,8 @@ const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-a
 const GLOBALS: &str = "Flags of every command (qb --help explains them):
   --site NAME  --door DOOR  --key NAME  --config FILE  -o table|wide|json|yaml|name
   --plan[=full]  --expect DIGEST  --wait[=TIME]  --no-wait  -w, --watch  -y, --yes
-  --confirm NAME  --no-input  --no-headers  -q, --quiet  -v, --verbose  --utc";
+  --confirm NAME  --no-input  --no-headers  -q, --quiet  -v, --verbose  --utc
+  --fleet NAME  --sites SELECTOR  --all-sites  --waves SIZES  --soak TIME  --max-failures N";
 /// The exit codes of `qb`. Scripts rely on them, and the record of each release compares their texts.
 pub const EXITS: &str = "Exit codes:
   0  done; with --plan: it would be accepted     5  accepted and still going

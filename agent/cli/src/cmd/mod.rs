@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod agent;
 pub mod alert;
+mod all_sites;
 mod apply;
 pub mod audit;
 pub mod backup;
@@ -14,6 +15,7 @@ pub mod cluster;
 pub mod completion;
 pub mod doctor;
 pub mod events;
+pub mod fleet;
 mod heal;
 pub mod help;
 pub mod intent;
@@ -86,19 +88,22 @@ Refuses while other machines belong to the site.")]
     /// Create, choose and inspect sites; a site is a group of machines, such as one building
     #[command(subcommand)]
     Site(SiteCommand),
+    /// Run many sites as one: their people, orders, rollouts and state
+    #[command(subcommand)]
+    Fleet(fleet::FleetCommand),
     /// Let machines into the site, list them, remove them
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Create clusters, attach nodes to them, upgrade and back them up
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Apply YAML files that describe the site; with --plan, exit code 2 means that there are changes
+    /// Apply YAML files that describe sites, or a template with a table of sites; with --plan, exit code 2 means that there are changes
     #[command(after_help = "Examples:
   qb apply -f site.yaml --plan
   qb apply -f site.yaml
   qb apply -f sites/lyon --yes")]
     Apply {
-        /// A YAML file, or a folder of them; `qb site export` writes one
+        /// A YAML file, a CSV table, or a folder of them; `qb site export` writes one
         #[arg(short = 'f', long = "file", value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
@@ -185,6 +190,7 @@ impl Command {
         match self {
             Self::Up(_) | Self::Apply { .. } => true,
             Self::Site(c) => c.changes(),
+            Self::Fleet(c) => c.changes(),
             Self::Node(c) => c.changes(),
             Self::Cluster(c) => c.changes(),
             Self::Admin(c) => c.changes(),
@@ -229,6 +235,7 @@ impl Command {
 /// The command failed; the error contains the exit code.
 pub async fn run(cli: Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<Exit, CliError> {
     check_flags(&cli)?;
+    fleet::scope::check(&cli, env)?;
     if let Some(Command::Completion(args)) = &cli.command {
         completion::script(&Out::new(&cli.globals, env), args)?;
         return Ok(Exit::Done);
@@ -245,13 +252,18 @@ pub async fn run(cli: Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<Exit,
         release::run(&Out::new(&cli.globals, env), verb)?;
         return Ok(Exit::Done);
     }
-    let ctx = match Ctx::new(cli.globals.clone(), env) {
+    let mut ctx = match Ctx::new(cli.globals.clone(), env) {
         Ok(ctx) => ctx,
         Err(error) => return doctor::without_config(&cli, &error),
     };
+    Box::pin(fleet::scope::choose_site(&mut ctx, cli.command.as_ref())).await?;
     let Some(command) = cli.command else { return overview::overview(&ctx).await };
     // Ctrl-C ends the process at any time. Only commands that follow a change catch it, to say what continues.
-    dispatch(&ctx, command).await
+    match ctx.globals.selector().filter(|_| !fleet::scope::handles_selector(&command)) {
+        Some(_) if all_sites::lists(&command) => Box::pin(all_sites::run(&ctx, command)).await,
+        Some(selector) => Box::pin(fleet::many::run(&ctx, selector, &command)).await.map(|()| Exit::Done),
+        None => dispatch(&ctx, command).await.map_err(|error| ctx.out.error_with_site(error)),
+    }
 }
 
 async fn dispatch(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
@@ -260,6 +272,7 @@ async fn dispatch(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
         Command::Down => up::down::down(ctx).await?,
         Command::Site(SiteCommand::Verify) => return site::verify::run(ctx).await,
         Command::Site(verb) => site::run(ctx, verb).await?,
+        Command::Fleet(verb) => return Box::pin(fleet::run(ctx, verb)).await,
         Command::Node(verb) => node::run(ctx, verb).await?,
         Command::Kubectl(args) => return kubectl::run(ctx, args).await,
         Command::Cluster(verb) => cluster::run(ctx, verb).await?,

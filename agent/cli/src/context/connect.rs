@@ -70,6 +70,9 @@ impl Ctx {
         doors: Vec<Door>,
         mut key: Option<Key>,
     ) -> Result<Session<'_>, CliError> {
+        if self.config.site.len() > 1 || self.has_fleet() {
+            self.out.name_site(&current.name);
+        }
         let client = self.client(&current, doors, &mut key).await?;
         let id = current.config.id;
         Ok(Session {
@@ -93,6 +96,9 @@ impl Ctx {
         doors: Vec<Door>,
         key: &mut Option<Key>,
     ) -> Result<Client, CliError> {
+        if let Some(login) = &self.login {
+            return Ok(login.with_same_login());
+        }
         let path = self.paths.memory(&current.name);
         let mut memory = Memory::load(&path)?;
         memory.nodes.extend(&current.config.known_nodes);

@@ -1,20 +1,24 @@
 //! The context of one run of `qb`: flags, configuration, output, keys. `session` connects to a site.
 
 pub mod connect;
+pub mod keyring;
 pub mod session;
 
 use std::io::IsTerminal as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use qb_model::charter::Charter;
 use qb_model::dsse::SecretKey;
 use qb_model::{Name, PublicKey};
 
 use crate::args::{Globals, Output};
+use crate::client::Client;
 use crate::door::{Door, RelayUrl};
 use crate::error::CliError;
 use crate::local::config::{self, Config, Paths, SiteConfig};
 use crate::local::enrolment::read_charter;
+use crate::local::fleets::{self, FleetConfig};
 use crate::local::keyfile::{KeyFile, Kind};
 use crate::local::memory::Memory;
 use crate::local::unlocked::{self, Unlocked};
@@ -39,6 +43,10 @@ pub struct Ctx {
     pub unlocked: Option<Unlocked>,
     /// Whether this run completes a command line. Messages are not visible then, so no unknown node is trusted.
     pub completing: bool,
+    /// Keeps opened keys for the rest of the run; only on a computer with a fleet.
+    pub keyring: Option<keyring::Keyring>,
+    /// A login at a relay that sessions use instead of the site's doors.
+    pub login: Option<Arc<Client>>,
 }
 
 /// The site that a command works on.
@@ -71,7 +79,44 @@ impl Ctx {
         let out = Out::new(&globals, env);
         let passphrases = Passphrases { file: env("QB_PASSPHRASE_FILE"), no_input: globals.no_input };
         let unlocked = env(unlocked::VARIABLE).map(|secret| Unlocked::of(&paths, secret));
-        Ok(Self { globals, paths, config, out, passphrases, unlocked, completing: false })
+        let keyring = fleets::current(&paths).map(|_| keyring::Keyring::default());
+        Ok(Self {
+            globals,
+            paths,
+            config,
+            out,
+            passphrases,
+            unlocked,
+            completing: false,
+            keyring,
+            login: None,
+        })
+    }
+
+    /// Whether a fleet is named or current.
+    pub fn has_fleet(&self) -> bool {
+        self.globals.fleet.is_some() || fleets::current(&self.paths).is_some()
+    }
+
+    /// The fleet that `--fleet` names, else the current one.
+    ///
+    /// # Errors
+    /// No fleet is chosen, or this computer does not know it.
+    pub fn current_fleet(&self) -> Result<FleetConfig, CliError> {
+        let name = self.globals.fleet.clone().or_else(|| fleets::current(&self.paths)).ok_or_else(|| {
+            CliError::usage("There is no current fleet.").remedy(
+                "create one: qb fleet create NAME --relay URL --org ORG, or choose one: qb fleet use NAME",
+            )
+        })?;
+        FleetConfig::load(&self.paths, &name)
+    }
+
+    /// A copy for one site, as if `--site` had been typed instead of a selector.
+    #[must_use]
+    pub fn for_site(&self, name: &Name) -> Self {
+        let mut ctx = self.clone();
+        (ctx.globals.site, ctx.globals.sites, ctx.globals.all_sites) = (Some(name.clone()), None, false);
+        ctx
     }
 
     /// The site that `--site` names, else the current site of the configuration.
@@ -81,6 +126,11 @@ impl Ctx {
     pub fn current_site(&self) -> Result<CurrentSite, CliError> {
         let name = match (&self.globals.site, &self.config.current) {
             (Some(name), _) | (None, Some(name)) => name,
+            (None, None) if self.has_fleet() => {
+                return Err(CliError::usage("There is no current site.").remedy(
+                    "add --site NAME, --sites SELECTOR or --all-sites; to see the sites: qb fleet status",
+                ));
+            }
             (None, None) => {
                 return Err(CliError::usage("There is no current site.")
                     .remedy("create one: qb site create NAME, or choose one: qb site use NAME"));
@@ -154,9 +204,11 @@ impl Ctx {
             );
             return Err(CliError::refused(text).remedy("qb key list"));
         }
-        let secret = match self.unlocked.as_ref().and_then(|shell| shell.open(&file)) {
-            Some(secret) => secret,
-            None => file.open(|| self.passphrases.for_existing(&format!("key {name}")))?,
+        let ask = || self.passphrases.for_existing(&format!("key {name}"));
+        let secret = match (self.unlocked.as_ref().and_then(|shell| shell.open(&file)), &self.keyring) {
+            (Some(secret), _) => secret,
+            (None, Some(keyring)) => keyring.open(&file, ask)?,
+            (None, None) => file.open(ask)?,
         };
         Ok(Key { name: name.clone(), secret, public: file.public })
     }

@@ -62,6 +62,8 @@ pub struct Paths {
     pub config: PathBuf,
     /// `XDG_RUNTIME_DIR`, if it is set.
     run: Option<PathBuf>,
+    /// Where the files of sites are, if not beside the configuration.
+    sites: Option<PathBuf>,
 }
 
 impl Paths {
@@ -74,7 +76,7 @@ impl Paths {
         let set = |name: &str| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let run = set("XDG_RUNTIME_DIR");
         if let Some(config) = config {
-            return Ok(Self { config: config.to_owned(), run });
+            return Ok(Self { config: config.to_owned(), run, sites: None });
         }
         let usual =
             if cfg!(windows) { set("LOCALAPPDATA") } else { set("HOME").map(|home| home.join(".config")) };
@@ -82,11 +84,26 @@ impl Paths {
         let base = base.ok_or_else(|| {
             CliError::usage("Cannot find the configuration: neither HOME nor QB_CONFIG is set.")
         })?;
-        Ok(Self { config: base.join("qb").join("config.toml"), run })
+        Ok(Self { config: base.join("qb").join("config.toml"), run, sites: None })
     }
 
     fn folder(&self) -> &Path {
         self.config.parent().unwrap_or(Path::new("."))
+    }
+
+    fn sites(&self) -> &Path {
+        self.sites.as_deref().unwrap_or_else(|| self.folder())
+    }
+
+    /// The same paths, with what is verified about sites in another folder.
+    #[must_use]
+    pub fn with_sites_in(&self, folder: PathBuf) -> Self {
+        Self { sites: Some(folder), ..self.clone() }
+    }
+
+    /// The folder of fleets.
+    pub fn fleets(&self) -> PathBuf {
+        self.folder().join("fleets")
     }
 
     /// A key's file.
@@ -106,17 +123,17 @@ impl Paths {
 
     /// A site's charter.
     pub fn charter(&self, site: &Name) -> PathBuf {
-        self.folder().join(format!("charters/{site}.charter.json"))
+        self.sites().join(format!("charters/{site}.charter.json"))
     }
 
     /// The file with what `qb` remembers about a site.
     pub fn memory(&self, site: &Name) -> PathBuf {
-        self.folder().join(format!("known/{site}.json"))
+        self.sites().join(format!("known/{site}.json"))
     }
 
     /// The cache of what `qb` has verified of a site.
     pub fn verified(&self, site: &Name) -> PathBuf {
-        self.folder().join(format!("known/{site}.verified"))
+        self.sites().join(format!("known/{site}.verified"))
     }
 
     /// The join token of the invitation that `qb up` prints.
@@ -126,7 +143,7 @@ impl Paths {
 
     /// The names that completion offers while a site cannot be reached.
     pub fn names(&self, site: &Name) -> PathBuf {
-        self.folder().join(format!("known/{site}.names.json"))
+        self.sites().join(format!("known/{site}.names.json"))
     }
 
     /// The record that `qb down` has begun to delete a site.

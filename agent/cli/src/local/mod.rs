@@ -4,6 +4,7 @@
 pub mod config;
 pub mod enrolment;
 pub mod files;
+pub mod fleets;
 pub mod keyfile;
 pub mod memory;
 pub mod paper;

@@ -104,6 +104,10 @@ impl Portal {
             .route("/v1/openapi.json", any(forward::forward))
             .route("/v1/sites", any(forward::forward))
             .route("/v1/sites/{*rest}", any(forward::forward))
+            .route("/v1/fleets", get(forward::forward))
+            .route("/v1/fleets/{fleet}/log", get(forward::forward))
+            .route("/v1/fleets/{fleet}/reports", get(forward::forward))
+            .route("/v1/fleets/{fleet}/proofs", post(forward::forward))
             .route("/enroll/{site}", any(forward::forward))
             .route_layer(from_fn_with_state(Arc::clone(self), check_token))
             .with_state(Arc::clone(self));

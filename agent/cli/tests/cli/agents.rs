@@ -162,8 +162,7 @@ fn the_first_wave_is_named_before_anybody_signs() {
 #[test]
 fn the_command_line() {
     for bad in [
-        &["x.qbb"] as &[&str],
-        &["x.qbb", "--first", "a", "--first-zone", "b"],
+        &["x.qbb", "--first", "a", "--first-zone", "b"] as &[&str],
         &["x.qbb", "--first", "a", "--batch", "0"],
         &["x.qbb", "--first", "a", "--batch", "65"],
     ] {

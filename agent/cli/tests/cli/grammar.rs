@@ -54,7 +54,7 @@ fn every_verb_has_three_examples_and_its_own_flags_first() {
             assert_eq!(examples_of(block), 3, "{path}: {block}");
             let (own, all) = (help.find("Print help"), help.find("Flags of every command"));
             assert!(
-                own < all && own.is_some() && help[all.unwrap()..].lines().count() == 4,
+                own < all && own.is_some() && help[all.unwrap()..].lines().count() == 5,
                 "{path}: {help}"
             );
             assert!(help.lines().next().unwrap().ends_with(|c: char| c != '.'), "{path}");

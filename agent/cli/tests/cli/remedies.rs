@@ -149,6 +149,7 @@ fn filled(command: &str, open: &str) -> Vec<String> {
             "KEY,KEY,KEY" => {
                 [5, 6, 7].map(|n| SecretKey::from_bytes(&[n; 32]).public_key().to_string()).join(",")
             }
+            "N" => "3".into(),
             "FILE" => "x1.json".into(),
             "VERSION" | "{version}" => "1.36.2".into(),
             _ if word.ends_with("=KEY") => format!("x1={}", key()),
@@ -199,7 +200,7 @@ fn takes(words: &[String]) -> Result<(), String> {
 }
 
 fn wrong(text: &str) -> Option<String> {
-    let tries = ["x1", &key(), "owner"].map(|open| takes(&filled(text, open)));
+    let tries = ["x1", &key(), "owner", "3"].map(|open| takes(&filled(text, open)));
     let [first, ..] = &tries;
     let all = tries.iter().all(Result::is_err);
     all.then(|| format!("{text}\n    {}", first.as_ref().err().cloned().unwrap_or_default()))

@@ -17,7 +17,7 @@ use crate::text::{clean, names, now, quoted};
 
 use super::{AdminCommand, ClassArg, RoleArg, class_word};
 
-fn role(role: RoleArg) -> Role {
+pub(in crate::cmd) fn role(role: RoleArg) -> Role {
     match role {
         RoleArg::Viewer => Role::Viewer,
         RoleArg::Operator => Role::Operator,
@@ -25,7 +25,7 @@ fn role(role: RoleArg) -> Role {
     }
 }
 
-fn class(class: ClassArg) -> KeyClass {
+pub(in crate::cmd) fn class(class: ClassArg) -> KeyClass {
     match class {
         ClassArg::Cli => KeyClass::Cli,
         ClassArg::Browser => KeyClass::Browser,
@@ -35,7 +35,7 @@ fn class(class: ClassArg) -> KeyClass {
     }
 }
 
-fn reason(compromised: bool) -> RevokeReason {
+pub(in crate::cmd) fn reason(compromised: bool) -> RevokeReason {
     if compromised { RevokeReason::Compromised } else { RevokeReason::Retired }
 }
 
@@ -46,6 +46,10 @@ pub fn key_to_compare(verb: &AdminCommand) -> Option<String> {
         AdminCommand::AddKey { key, class, .. } => (key, class),
         _ => return None,
     };
+    Some(comparison(key, *class))
+}
+
+pub(in crate::cmd) fn comparison(key: &PublicKey, class: ClassArg) -> String {
     let with = match class {
         ClassArg::Browser | ClassArg::AgentOrigin => "what the page showed where the key was created",
         ClassArg::Cli | ClassArg::Hardware | ClassArg::Automation => {
@@ -53,7 +57,7 @@ pub fn key_to_compare(verb: &AdminCommand) -> Option<String> {
         }
     };
     let (print, six) = (fingerprint(&key.0), qb_model::words::words(&key.0).join(" "));
-    Some(format!("Compare with {with}:\n  fingerprint  {print}\n  words        {six}"))
+    format!("Compare with {with}:\n  fingerprint  {print}\n  words        {six}")
 }
 
 fn known<'a>(admins: &'a BTreeMap<Name, Admin>, name: &Name) -> Result<&'a Admin, CliError> {
@@ -64,7 +68,7 @@ fn known<'a>(admins: &'a BTreeMap<Name, Admin>, name: &Name) -> Result<&'a Admin
     })
 }
 
-fn key_of(name: &Name, admin: &Admin, text: &str) -> Result<PublicKey, CliError> {
+pub(in crate::cmd) fn key_of(name: &Name, admin: &Admin, text: &str) -> Result<PublicKey, CliError> {
     let found: Vec<_> = admin
         .keys
         .keys()

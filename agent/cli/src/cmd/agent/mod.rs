@@ -48,6 +48,9 @@ pub async fn run(ctx: &Ctx, verb: AgentCommand) -> Result<(), CliError> {
             })
             .await
         }
+        AgentCommand::Upgrade(args) if args.first.is_empty() && args.first_zone.is_none() => {
+            Err(CliError::usage("Name the nodes that go first: --first NODE,NODE or --first-zone ZONE."))
+        }
         AgentCommand::Upgrade(args) => upgrade(&mut ctx.session().await?, &args).await,
         AgentCommand::Stop => stop(&mut ctx.session().await?).await,
     }

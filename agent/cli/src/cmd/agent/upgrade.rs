@@ -36,8 +36,8 @@ pub struct UpgradeArgs {
     /// The bundle: a file, which is sent to the site, or an id in `qb bundle list`
     #[arg(value_name = "FILE|DIGEST", allow_hyphen_values = true)]
     pub bundle: String,
-    /// The nodes to upgrade first; the others follow once these work
-    #[arg(long, value_name = "NODE,NODE", value_delimiter = ',', required_unless_present = "first_zone")]
+    /// The nodes to upgrade first; the others follow once these work. One site needs this or --first-zone
+    #[arg(long, value_name = "NODE,NODE", value_delimiter = ',')]
     pub first: Vec<String>,
     /// Upgrade all nodes of this zone first
     #[arg(long, value_name = "ZONE", conflicts_with = "first")]

@@ -1,9 +1,9 @@
 //! `qb alert`.
 
-mod channel;
+pub(super) mod channel;
 mod list;
-mod rules;
-mod silence;
+pub(super) mod rules;
+pub(super) mod silence;
 
 pub use list::{alert_line, alert_table};
 

@@ -38,7 +38,7 @@ pub(super) fn value(text: &str) -> Result<u32, &'static str> {
 }
 
 /// The one of `known` that was typed, in whichever case. `list` is the command that shows all.
-pub(super) fn choose<'a>(
+pub(in crate::cmd) fn choose<'a>(
     kind: &str,
     typed: &str,
     known: &[&'a str],
@@ -95,6 +95,18 @@ fn wanted(site: &VerifiedSite, rule: &Name, values: &ThresholdArgs) -> Result<Th
             .remedy("give both --warning and --critical")
     })?;
     Ok(changed(before, values))
+}
+
+/// The action that sets a rule's thresholds whatever a site has now: one that is not in `values` gets its default.
+/// Without `values`, it resets both.
+pub(in crate::cmd) fn action(rule: &str, values: Option<&ThresholdArgs>) -> Result<Action, CliError> {
+    let code = choose("alert", rule, &Vec::from_iter(Rule::all().map(Rule::word)), "qb alert rules")?;
+    let defaults = Rule::all().find(|rule| rule.word() == code).and_then(|rule| rule.entry().thresholds);
+    let (defaults, _) = defaults.ok_or_else(|| CliError::usage(format!("{code} has no thresholds.")))?;
+    Ok(Action::AlertThreshold {
+        rule: code.parse()?,
+        thresholds: values.map(|values| changed(defaults, values)),
+    })
 }
 
 /// Sets the thresholds of a rule, or without `values` resets them.

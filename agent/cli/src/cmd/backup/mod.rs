@@ -8,7 +8,7 @@ pub mod id;
 mod list;
 mod save;
 pub(super) mod show;
-mod target;
+pub(super) mod target;
 
 use std::path::PathBuf;
 

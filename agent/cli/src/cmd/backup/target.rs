@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use qb_model::Name;
 use qb_model::action::Action;
 use qb_model::fields::ObjectId;
-use qb_model::standing::Schedule;
+use qb_model::standing::{Schedule, Target};
+use zeroize::Zeroizing;
 
 use crate::args::values;
 use crate::change::Change;
@@ -111,6 +112,19 @@ pub struct PlaceArgs {
     pub region: Option<String>,
 }
 
+/// The action that sets the typed fields of the schedule.
+pub(in crate::cmd) fn schedule_action(args: &ScheduleArgs) -> Result<Action, CliError> {
+    let minutes = args.every.map(|every| u16::try_from(every.as_secs() / 60).unwrap_or(u16::MAX));
+    let flags = [
+        ("every_minutes", minutes),
+        ("hourly", args.hourly),
+        ("daily", args.daily),
+        ("monthly", args.monthly),
+    ];
+    let changes = setting::given(flags.map(|(field, count)| (field, count.map(|count| count.to_string()))));
+    setting::action(&Action::BackupSchedule(Schedule::default()), &changes)
+}
+
 pub(super) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> Result<(), CliError> {
     let text = |Schedule { every_minutes, hourly, daily, monthly }| {
         format!(
@@ -138,22 +152,9 @@ pub(super) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> 
         Some(Action::BackupSchedule(signed)) => *signed,
         _ => Schedule::default(),
     };
-    let minutes = args.every.map(|every| u16::try_from(every.as_secs() / 60).unwrap_or(u16::MAX));
-    let new = Schedule {
-        every_minutes: minutes.unwrap_or(before.every_minutes),
-        hourly: args.hourly.unwrap_or(before.hourly),
-        daily: args.daily.unwrap_or(before.daily),
-        monthly: args.monthly.unwrap_or(before.monthly),
-    };
-    let flags = [
-        ("every_minutes", minutes),
-        ("hourly", args.hourly),
-        ("daily", args.daily),
-        ("monthly", args.monthly),
-    ];
-    let changes = setting::given(flags.map(|(field, count)| (field, count.map(|count| count.to_string()))));
-    let mut change = Change::new(setting::action(&Action::BackupSchedule(new), &changes)?, typed_command());
-    if new.hourly < before.hourly || new.daily < before.daily || new.monthly < before.monthly {
+    let mut change = Change::new(schedule_action(args)?, typed_command());
+    let counts = [(args.hourly, before.hourly), (args.daily, before.daily), (args.monthly, before.monthly)];
+    if counts.iter().any(|(new, old)| new.is_some_and(|new| new < *old)) {
         change.confirm = Confirm::Type(session.site.name.to_string());
     }
     let Some(view) = session.change(&change).await? else { return Ok(()) };
@@ -166,11 +167,17 @@ pub(super) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> 
     session.finish(&view, &done, None)
 }
 
-pub(super) async fn add(session: &mut Session<'_>, args: &TargetArgs) -> Result<(), CliError> {
-    let (ctx, name) = (session.ctx, &args.name);
-    let (mut target, password) = fetch::describe(name.clone(), &args.place)?;
+/// The checked target without writers, and its secret.
+pub(in crate::cmd) fn describe(args: &TargetArgs) -> Result<(Target, Zeroizing<String>), CliError> {
+    let (mut target, password) = fetch::describe(args.name.clone(), &args.place)?;
     (target.kib_per_s, target.lock_days) = (args.limit.unwrap_or(0), args.lock_days.unwrap_or(0));
     fetch::open(&target, &password)?;
+    Ok((target, password))
+}
+
+pub(super) async fn add(session: &mut Session<'_>, args: &TargetArgs) -> Result<(), CliError> {
+    let (ctx, name) = (session.ctx, &args.name);
+    let (mut target, password) = describe(args)?;
     let (writers, hosts) = secret::seal(session, &args.from, &target.url, &password).await?;
     target.writers = writers;
     let change = Change { hosts, ..Change::new(Action::BackupTargetSet(target), typed_command()) };

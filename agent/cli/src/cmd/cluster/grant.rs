@@ -47,21 +47,29 @@ fn normal(name: &str) -> String {
     name.trim().to_ascii_lowercase()
 }
 
-pub(super) async fn grant(session: &mut Session<'_>, args: GrantArgs) -> Result<(), CliError> {
-    let GranteeArgs { cluster, admin, namespace } = args.to;
-    let (namespace, role) = (namespace.as_deref().map(normal), normal(&args.role));
+/// The action of `qb cluster grant`, and the text for when it is accepted.
+pub(in crate::cmd) fn grant_action(args: &GrantArgs) -> (Action, String) {
+    let (cluster, admin) = (args.to.cluster.clone(), args.to.admin.clone());
+    let (namespace, role) = (args.to.namespace.as_deref().map(normal), normal(&args.role));
     let until_ms = args.lasts.map(|lasts| now().plus(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)));
     let done = format!("{admin} gets the role {role} in {}", scope(&cluster, namespace.as_deref()));
-    let action = Action::ClusterGrant(RoleGrant { cluster, admin, namespace, role, until_ms });
+    (Action::ClusterGrant(RoleGrant { cluster, admin, namespace, role, until_ms }), done)
+}
+
+/// The same for `qb cluster ungrant`.
+pub(in crate::cmd) fn ungrant_action(args: &GranteeArgs) -> (Action, String) {
+    let (cluster, admin) = (args.cluster.clone(), args.admin.clone());
+    let namespace = args.namespace.as_deref().map(normal);
+    let done = format!("the role of {admin} in {} is revoked", scope(&cluster, namespace.as_deref()));
+    (Action::ClusterUngrant { cluster, admin, namespace }, done)
+}
+
+pub(super) async fn grant(session: &mut Session<'_>, args: GrantArgs) -> Result<(), CliError> {
+    let (action, done) = grant_action(&args);
     session.set(&Change::new(action, typed_command()), &done).await.map(drop)
 }
 
 pub(super) async fn ungrant(session: &mut Session<'_>, args: GranteeArgs) -> Result<(), CliError> {
-    let GranteeArgs { cluster, admin, namespace } = args;
-    let namespace = namespace.as_deref().map(normal);
-    let done = format!("the role of {admin} in {} is revoked", scope(&cluster, namespace.as_deref()));
-    session
-        .set(&Change::new(Action::ClusterUngrant { cluster, admin, namespace }, typed_command()), &done)
-        .await
-        .map(drop)
+    let (action, done) = ungrant_action(&args);
+    session.set(&Change::new(action, typed_command()), &done).await.map(drop)
 }

@@ -6,7 +6,7 @@ pub mod backup;
 pub mod create;
 pub mod detach;
 pub mod follow;
-mod grant;
+pub(super) mod grant;
 pub mod health;
 pub mod kubeconfig;
 pub mod label;

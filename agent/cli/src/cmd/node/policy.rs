@@ -38,16 +38,38 @@ impl MaintenancePolicyArgs {
     }
 }
 
+/// The action that sets the typed fields of the maintenance policy.
+pub(in crate::cmd) fn action(args: &MaintenancePolicyArgs) -> Result<Action, CliError> {
+    let window = args.window.as_deref().map(str::trim).map(|text| if text == "none" { "" } else { text });
+    window.map(Window::parse).transpose().map_err(|e| CliError::usage(format!("--window: {e}.")))?;
+    let changes = setting::given([
+        ("window", window.map(str::to_owned)),
+        ("consent", args.consent.map(|is_on| is_on.to_string())),
+        ("drain_upgrades", args.drain_upgrades.map(|is_on| is_on.to_string())),
+    ]);
+    setting::action(&Action::MaintenanceSet(MaintenancePolicy::default()), &changes)
+}
+
+/// The action that sets the typed fields of the drain policy.
+pub(in crate::cmd) fn drain_action(args: &DrainPolicyArgs) -> Result<Action, CliError> {
+    let DrainChoices { delete_emptydir_data, force, timeout_s, on_timeout } = args.drain.choices();
+    let flags = [
+        ("delete_emptydir_data", delete_emptydir_data.map(|is_on| is_on.to_string())),
+        ("force", force.map(|is_on| is_on.to_string())),
+        ("timeout_s", timeout_s.map(|seconds| seconds.to_string())),
+        ("on_timeout", on_timeout.map(|then| then.word().to_owned())),
+    ];
+    let changes = if args.reset {
+        flags.map(|(field, _)| (field.to_owned(), None)).into()
+    } else {
+        setting::given(flags)
+    };
+    setting::action(&Action::DrainSet(DrainChoices::default()), &changes)
+}
+
 pub(super) async fn run(session: &mut Session<'_>, args: &MaintenancePolicyArgs) -> Result<(), CliError> {
     if args.changes() {
-        let window = args.window.as_deref().map(str::trim).map(|text| if text == "none" { "" } else { text });
-        window.map(Window::parse).transpose().map_err(|e| CliError::usage(format!("--window: {e}.")))?;
-        let changes = setting::given([
-            ("window", window.map(str::to_owned)),
-            ("consent", args.consent.map(|is_on| is_on.to_string())),
-            ("drain_upgrades", args.drain_upgrades.map(|is_on| is_on.to_string())),
-        ]);
-        let action = setting::action(&Action::MaintenanceSet(MaintenancePolicy::default()), &changes)?;
+        let action = action(args)?;
         return session
             .set(&Change::new(action, typed_command()), "the maintenance policy is set")
             .await
@@ -70,19 +92,7 @@ pub(super) async fn run(session: &mut Session<'_>, args: &MaintenancePolicyArgs)
 /// Shows the policy for drains, or changes the choices that were typed.
 pub(super) async fn drains(session: &mut Session<'_>, args: &DrainPolicyArgs) -> Result<(), CliError> {
     if args.changes() {
-        let DrainChoices { delete_emptydir_data, force, timeout_s, on_timeout } = args.drain.choices();
-        let flags = [
-            ("delete_emptydir_data", delete_emptydir_data.map(|is_on| is_on.to_string())),
-            ("force", force.map(|is_on| is_on.to_string())),
-            ("timeout_s", timeout_s.map(|seconds| seconds.to_string())),
-            ("on_timeout", on_timeout.map(|then| then.word().to_owned())),
-        ];
-        let changes = if args.reset {
-            flags.map(|(field, _)| (field.to_owned(), None)).into()
-        } else {
-            setting::given(flags)
-        };
-        let action = setting::action(&Action::DrainSet(DrainChoices::default()), &changes)?;
+        let action = drain_action(args)?;
         let change = Change::new(action, typed_command());
         return session.set(&change, "the drain policy is set").await.map(drop);
     }

@@ -1,5 +1,6 @@
 //! `qb recovery use` and `qb recovery sign`: replace all owners of a site with recovery keys.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use qb_model::action::{KeyClass, NewKey};
@@ -7,7 +8,7 @@ use qb_model::charter::{Founder, Recovery};
 use qb_model::document::{Document as _, TrustRecover};
 use qb_model::dsse::SecretKey;
 use qb_model::envelope::Envelope;
-use qb_model::trust::{RecoverError, Recovered, TrustState};
+use qb_model::trust::{Admin, RecoverError, Recovered, TrustState};
 use qb_model::words::fingerprint;
 use qb_model::{Millis, Name, PublicKey};
 
@@ -68,6 +69,24 @@ impl std::str::FromStr for Owner {
     }
 }
 
+/// The new owners as they are signed. Those who are among `admins` keep their full names.
+pub(in crate::cmd) fn founders(admins: &BTreeMap<Name, Admin>, owners: &[Owner]) -> Vec<Founder> {
+    let mut all: Vec<Founder> = Vec::new();
+    for Owner { admin, key } in owners {
+        let key = NewKey { key: *key, class: KeyClass::Cli, expires_ms: None };
+        match all.iter_mut().find(|o| o.admin == *admin) {
+            Some(owner) => owner.keys.push(key),
+            None => {
+                let name = admins.get(admin).map_or_else(|| admin.to_string(), |a| a.name.clone());
+                all.push(Founder { admin: admin.clone(), name, keys: vec![key] });
+            }
+        }
+    }
+    all.sort_by(|a, b| a.admin.cmp(&b.admin));
+    all.iter_mut().for_each(|owner| owner.keys.sort_by_key(|k| k.key));
+    all
+}
+
 /// The document that makes these administrators the only owners.
 ///
 /// # Errors
@@ -78,19 +97,7 @@ pub fn document(
     recovery: Option<Recovery>,
     issued_ms: Millis,
 ) -> Result<TrustRecover, CliError> {
-    let mut all: Vec<Founder> = Vec::new();
-    for Owner { admin, key } in owners {
-        let key = NewKey { key: *key, class: KeyClass::Cli, expires_ms: None };
-        match all.iter_mut().find(|o| o.admin == *admin) {
-            Some(owner) => owner.keys.push(key),
-            None => {
-                let name = trust.admins().get(admin).map_or_else(|| admin.to_string(), |a| a.name.clone());
-                all.push(Founder { admin: admin.clone(), name, keys: vec![key] });
-            }
-        }
-    }
-    all.sort_by(|a, b| a.admin.cmp(&b.admin));
-    all.iter_mut().for_each(|owner| owner.keys.sort_by_key(|k| k.key));
+    let all = founders(trust.admins(), owners);
     let (site, head) = (trust.site(), trust.head());
     let document = TrustRecover { v: 1, site, trust: head, owners: all, recovery, issued_ms };
     document.check().map_err(|e| CliError::usage(sentence(&e.to_string())))?;

@@ -22,7 +22,7 @@ pub(crate) async fn connect_unverified(ctx: &Ctx, url: &RelayUrl) -> Result<Clie
 }
 
 /// The key that the relay shows. Callers compare it, or print it for the user to compare.
-pub(super) async fn fetch_key(client: &Client, url: &RelayUrl) -> Result<PublicKey, CliError> {
+pub(in crate::cmd) async fn fetch_key(client: &Client, url: &RelayUrl) -> Result<PublicKey, CliError> {
     let challenge = client.challenge().await.map_err(|mut error| {
         error.remedy = Some(format!("{url} answers, but is not a relay of qb: check the address"));
         error

@@ -9,7 +9,11 @@ use crate::error::CliError;
 use crate::local::config;
 
 /// Remembers a relay's key, and adds the relay to the doors of this computer. Does nothing with `--plan`.
-pub(super) fn remember(session: &Session<'_>, url: &RelayUrl, key: PublicKey) -> Result<(), CliError> {
+pub(in crate::cmd) fn remember(
+    session: &Session<'_>,
+    url: &RelayUrl,
+    key: PublicKey,
+) -> Result<(), CliError> {
     if session.ctx.globals.plan.is_some() {
         return Ok(());
     }

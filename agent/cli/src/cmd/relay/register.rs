@@ -96,7 +96,7 @@ fn check_trusted(trust: &TrustState, url: &RelayUrl, key: &PublicKey, site: &str
 }
 
 /// Signs the registration into the site's log, then sends that log to the relay.
-pub(super) async fn register_site(
+pub(in crate::cmd) async fn register_site(
     session: &mut Session<'_>,
     client: &Client,
     url: &RelayUrl,
@@ -195,8 +195,9 @@ fn print_result(session: &Session<'_>, url: &RelayUrl, org: &Name) -> Result<(),
         let document = json!({"v": 1, "site": session.site.config.id, "org": org, "relay": url});
         return session.ctx.out.document(&document);
     }
-    session.ctx.out.print_err(&format!(
-        "{name} is registered to {org} at {url}.  Next: qb --door relay:{url} site status"
-    ));
+    session
+        .ctx
+        .out
+        .hint(&format!("{name} is registered to {org} at {url}.  Next: qb --door relay:{url} site status"));
     Ok(())
 }

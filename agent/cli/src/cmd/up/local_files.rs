@@ -12,6 +12,7 @@ use crate::error::CliError;
 use crate::local::config::{self, Config, Paths};
 use crate::local::enrolment::read_charter;
 use crate::local::files;
+use crate::local::fleets::{self, FleetConfig};
 use crate::local::keyfile::KeyFile;
 
 /// The longest time between making a site's keys and issuing its charter, in milliseconds.
@@ -70,9 +71,15 @@ pub(super) fn delete(
         let user = others.iter().find(|(_, other)| {
             other.key.iter().chain(&other.publisher_key).any(|used| same(&paths.key(used.as_str()), &path))
         });
+        // A fleet whose file cannot be read may use it, too.
+        let is_fleets = fleets::names(paths).iter().any(|fleet| {
+            !FleetConfig::load(paths, fleet)
+                .is_ok_and(|it| it.key != *key && it.publisher_key.as_ref() != Some(key))
+        });
         let why = match user {
             _ if !path.exists() => continue,
             Some((other, _)) => format!("site {other} uses it"),
+            None if is_fleets => "a fleet uses it".to_owned(),
             None if deletion.keep_admin_key && site.key.as_ref() == Some(key) => {
                 "it may be needed to open backups at the site's targets".to_owned()
             }
@@ -194,6 +201,23 @@ mod tests {
         computer.down(false);
         assert_eq!(computer.keys(), ["lyon", "mira"]);
         assert!(own.exists());
+    }
+
+    #[test]
+    fn a_key_that_a_fleet_uses_stays() {
+        let computer = Computer::new();
+        let fleet = FleetConfig {
+            name: name("acme"),
+            id: qb_model::Digest([1; 32]),
+            relay: "https://relay.example".parse().unwrap(),
+            relay_key: qb_model::PublicKey([2; 32]),
+            org: name("acme"),
+            key: name("lyon"),
+            publisher_key: None,
+        };
+        fleet.save_as_current(&computer.paths).unwrap();
+        computer.down(false);
+        assert_eq!(computer.keys(), ["lyon", "mira"]);
     }
 
     #[test]

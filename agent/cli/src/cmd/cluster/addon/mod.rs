@@ -31,7 +31,7 @@ use crate::text::{Clock, clean};
 use set::AddonSetArgs;
 
 /// The largest manifest file that is read, in bytes. A valid one is smaller, however its lines end.
-const FILE_BYTES: u64 = 4 * ADDON_BYTES as u64;
+pub(in crate::cmd) const FILE_BYTES: u64 = 4 * ADDON_BYTES as u64;
 
 /// `qb cluster addon`.
 #[derive(Debug, clap::Subcommand)]

@@ -1,0 +1,91 @@
+//! `qb fleet approve`: entries that wait at the relay for more signatures.
+
+use hyper::Method;
+use qb_model::fleet::entry::{Body, SignedEntry};
+use qb_portal::paths;
+use qb_portal::view::FleetPendingView;
+use serde_json::json;
+
+use super::sign::details;
+use crate::change::confirm::{self, Confirm};
+use crate::error::CliError;
+use crate::fleet::FleetSession;
+use crate::out::table::{Column, Table};
+use crate::text::{begins, clean, now};
+
+/// `qb fleet approve`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  qb fleet approve
+  qb fleet approve 3f9a51c2
+  qb fleet approve 3f9a51c2 --discard")]
+pub struct ApproveArgs {
+    /// The change's id; without it, the waiting changes are listed
+    id: Option<String>,
+    /// Delete it from the relay instead of signing it
+    #[arg(long, requires = "id")]
+    discard: bool,
+}
+
+/// A verified entry, and how many have signed it and must sign it.
+type Waiting = (SignedEntry, (u8, u8));
+
+async fn waiting(fleet: &FleetSession<'_>) -> Result<Vec<Waiting>, CliError> {
+    let views: Vec<FleetPendingView> = fleet.client.get(&fleet.path("/pending")).await?;
+    let mut valid = Vec::new();
+    for view in views {
+        let bytes = view.entry.as_bytes();
+        match SignedEntry::parse(bytes)
+            .and_then(|signed| Ok((signed, fleet.log.check_proposal(bytes, now())?)))
+        {
+            Ok(one) => valid.push(one),
+            Err(error) => {
+                fleet.ctx.out.hint(&clean(&format!("{} cannot be approved: {error}.", view.id.short())))
+            }
+        }
+    }
+    Ok(valid)
+}
+
+pub(super) async fn run(fleet: &mut FleetSession<'_>, args: &ApproveArgs) -> Result<(), CliError> {
+    let mut all = waiting(fleet).await?;
+    let Some(id) = &args.id else { return list(fleet, &all) };
+    all.retain(|(signed, _)| id.len() >= 4 && begins(&signed.proposal(), id));
+    let [(signed, _)] = all.as_slice() else {
+        let text = format!("{} matches {} waiting changes, not one.", clean(id), all.len());
+        return Err(CliError::usage(text).remedy("qb fleet approve"));
+    };
+    let (ctx, body) = (fleet.ctx, &signed.entry().body);
+    let what = clean(&format!("{} (proposed by {})", body.sentence(), signed.entry().by));
+    if args.discard {
+        confirm::ask(ctx, &format!("Discard: {what}"), &Confirm::YesNo)?;
+        let path = paths::fleet_pending_entry(&fleet.config.id.to_string(), &signed.proposal().to_string());
+        return fleet.client.change(Method::DELETE, &path, &()).await;
+    }
+    let parts = fleet.parts_of(signed).await?;
+    details(&fleet.log, body, parts.as_ref(), true).iter().for_each(|line| ctx.out.print_err(line));
+    let is_recovery = matches!(body, Body::Recover { .. });
+    fleet.confirm(
+        &what,
+        &if is_recovery { Confirm::Type(fleet.config.name.to_string()) } else { Confirm::YesNo },
+    )?;
+    let appended = fleet.approve(signed.envelope(), body).await?;
+    fleet.follow(&appended).await
+}
+
+fn list(fleet: &FleetSession<'_>, all: &[Waiting]) -> Result<(), CliError> {
+    let (mut table, mut items) =
+        (Table::new(["ID", "BY", "AGE", "SIGNED", "CHANGE"].map(Column::new)), Vec::new());
+    for (signed, (have, need)) in all {
+        let (entry, id) = (signed.entry(), signed.proposal());
+        let (age, sentence) = (fleet.ctx.out.clock().ago(entry.issued_ms), entry.body.sentence());
+        items.push((
+            id.short(),
+            json!({"id": id, "have": have, "need": need, "sentence": sentence, "entry": entry}),
+        ));
+        table.row(
+            [id.short(), entry.by.to_string(), age, format!("{have} of {need}"), sentence].map(Into::into),
+        );
+    }
+    super::print_list(fleet.ctx, &table, items, "No change waits for signatures.")
+}

@@ -1,0 +1,328 @@
+//! The steps that install a bundle: clusters, agents and add-ons of the catalogue.
+
+use std::collections::BTreeSet;
+
+use qb_drivers::addon_sets::{self, Choice, Values};
+use qb_drivers::agent::AGENT;
+use qb_model::action::{Action, Role};
+use qb_model::basics::driver::KUBEADM;
+use qb_model::fleet::entry::Body;
+use qb_model::fleet::log::OrderState;
+use qb_model::fleet::report::ReportedCluster;
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::Step;
+use qb_model::{Name, PublicKey, Version};
+
+use crate::cmd::agent;
+use crate::cmd::bundle::MirrorArgs;
+use crate::cmd::bundle::addon::{Known, catalogue, unknown};
+use crate::cmd::bundle::fleet::{FleetBundle, resolve, stored};
+use crate::cmd::cluster::addon::set::AddonSetArgs;
+use crate::cmd::cluster::attach::ignored;
+use crate::cmd::cluster::create::{CreateArgs, chosen_settings};
+use crate::cmd::cluster::upgrade::{UpgradeArgs, check_version};
+use crate::cmd::fleet::sign::member_report;
+use crate::error::CliError;
+use crate::fleet::FleetSession;
+use crate::local::keyfile::{self, Kind};
+use crate::text::{clean, plural};
+
+/// The name of this computer's publisher key with this public key.
+fn own_publisher(fleet: &FleetSession<'_>, key: &PublicKey) -> Option<Name> {
+    let mut keys = keyfile::list(&fleet.ctx.paths.keys()).ok()?.into_iter();
+    keys.find(|(_, file)| file.as_ref().is_ok_and(|file| file.kind == Kind::Publisher && file.public == *key))
+        .map(|key| key.0)
+}
+
+/// The last order that accepts or rejects a publisher: its number, and whether it accepts.
+fn last_decision(fleet: &FleetSession<'_>, publisher: &PublicKey) -> Option<(u64, bool)> {
+    let orders = fleet.log.orders().iter().rev().filter(|(_, state)| **state != OrderState::Withdrawn);
+    orders.filter_map(|(seq, _)| Some((*seq, fleet.log.get(*seq)?.order()?))).find_map(|(seq, order)| {
+        order.steps.iter().find_map(|step| match step {
+            Step::Do(Action::PublisherAdd { key, .. }) if key == publisher => Some((seq, true)),
+            Step::Do(Action::PublisherRemove { key }) if key == publisher => Some((seq, false)),
+            _ => None,
+        })
+    })
+}
+
+/// `step`, after one that accepts the bundle's publisher if that is a key of this computer which some sites may lack.
+/// Only owners get that step, and never for a key that the fleet has distrusted.
+fn with_publisher(fleet: &FleetSession<'_>, bundle: &FleetBundle, step: Step) -> Result<Vec<Step>, CliError> {
+    let (log, key) = (&fleet.log, bundle.publisher);
+    let reached_all = |seq: u64| {
+        let order = log.get(seq).and_then(|signed| signed.order());
+        let mut later = log.entries().iter().map(|signed| signed.entry()).filter(|entry| entry.seq > seq);
+        order.is_some_and(|order| order.selector.is_all() && order.parts.is_none())
+            && !later.any(|entry| matches!(entry.body, Body::Sites { .. }))
+    };
+    let is_settled = last_decision(fleet, &key).is_some_and(|(seq, accepts)| !accepts || reached_all(seq));
+    let is_owner = log.people().roles(&fleet.author()?).iter().any(|binding| binding.role == Role::Owner);
+    let publisher = own_publisher(fleet, &key).filter(|_| is_owner && !is_settled);
+    Ok(publisher
+        .map(|publisher| Step::Do(Action::PublisherAdd { publisher, key }))
+        .into_iter()
+        .chain([step])
+        .collect())
+}
+
+/// The stored bundles of a name and version. A relay could add its own, so only known publishers count.
+async fn candidates(
+    fleet: &FleetSession<'_>,
+    name: &str,
+    version: &Version,
+) -> Result<Vec<FleetBundle>, CliError> {
+    let is_known = |key: &PublicKey| {
+        last_decision(fleet, key).map_or_else(|| own_publisher(fleet, key).is_some(), |it| it.1)
+    };
+    let mut all = stored(fleet).await?;
+    all.retain(|bundle| {
+        bundle.name.as_str() == name && bundle.version == *version && is_known(&bundle.publisher)
+    });
+    Ok(all)
+}
+
+/// The bundle that `--bundle` names, else the one of this name and version.
+async fn bundle(
+    fleet: &FleetSession<'_>,
+    typed: Option<&str>,
+    name: &str,
+    version: Option<&Version>,
+) -> Result<FleetBundle, CliError> {
+    let Some(typed) = typed else {
+        let version =
+            version.ok_or_else(|| CliError::usage("For many sites, give --version or --bundle."))?;
+        let mut all = candidates(fleet, name, version).await?;
+        let text = format!(
+            "The fleet has {} of {name} {version} by a known publisher.",
+            plural(all.len(), "bundle")
+        );
+        let remedy = "name one with --bundle: a file from `qb bundle build --help`, or an id in `qb fleet bundle list`";
+        return all.pop().filter(|_| all.is_empty()).ok_or_else(|| CliError::usage(text).remedy(remedy));
+    };
+    let bundle = resolve(fleet, typed).await?;
+    if bundle.name.as_str() != name {
+        return Err(CliError::usage(format!(
+            "{} is a bundle of {}, not of {name}.",
+            clean(typed),
+            bundle.name
+        )));
+    }
+    version.map_or(Ok(()), |version| check_version(&bundle.version, version)).map(|()| bundle)
+}
+
+/// The clusters of this name that the selected sites have reported; at least one.
+async fn clusters(
+    fleet: &FleetSession<'_>,
+    selector: &Selector,
+    name: &Name,
+) -> Result<Vec<ReportedCluster>, CliError> {
+    let sites = fleet.targets(selector).await?;
+    let all =
+        sites.iter().filter_map(|site| member_report(&fleet.log, site)).flat_map(|report| &report.clusters);
+    let found = Vec::from_iter(all.filter(|cluster| cluster.name == *name).cloned());
+    if found.is_empty() {
+        return Err(CliError::usage(format!("None of the selected sites has reported a cluster {name}."))
+            .remedy("qb cluster list --all-sites"));
+    }
+    Ok(found)
+}
+
+/// The bundle for a cluster. If it is named and `driver` is not, it decides the driver.
+async fn cluster_bundle(
+    fleet: &FleetSession<'_>,
+    typed: Option<&str>,
+    driver: Option<&Name>,
+    version: Option<&Version>,
+) -> Result<FleetBundle, CliError> {
+    let (Some(typed), None) = (typed, driver) else {
+        return bundle(fleet, typed, driver.map_or(KUBEADM, Name::as_str), version).await;
+    };
+    let bundle = resolve(fleet, typed).await?;
+    version.map_or(Ok(()), |version| check_version(&bundle.version, version)).map(|()| bundle)
+}
+
+pub(super) async fn create_cluster(
+    fleet: &FleetSession<'_>,
+    args: &CreateArgs,
+) -> Result<Vec<Step>, CliError> {
+    if let Some(addon) = args.cni.as_ref().and_then(|network| network.addon.as_ref()) {
+        return Err(CliError::usage(format!(
+            "For many sites, give --cni none and then set the add-on {addon}, or use a template."
+        )));
+    }
+    let (cluster, settings) = (args.cluster.clone(), chosen_settings(args)?);
+    let bundle =
+        cluster_bundle(fleet, args.bundle.as_deref(), args.driver.as_ref(), args.version.as_ref()).await?;
+    let (driver, version) = (bundle.name.clone(), bundle.version.clone());
+    with_publisher(
+        fleet,
+        &bundle,
+        Step::Do(Action::ClusterCreate { cluster, driver, version, bundle: bundle.digest, settings }),
+    )
+}
+
+pub(super) async fn upgrade_cluster(
+    fleet: &FleetSession<'_>,
+    selector: &Selector,
+    args: &UpgradeArgs,
+) -> Result<Vec<Step>, CliError> {
+    let drivers =
+        BTreeSet::from_iter(clusters(fleet, selector, &args.cluster).await?.into_iter().map(|it| it.driver));
+    let driver = drivers.first().filter(|_| drivers.len() == 1);
+    let bundle = cluster_bundle(fleet, args.bundle.as_deref(), driver, Some(&args.version)).await?;
+    let action = Action::ClusterUpgrade {
+        cluster: args.cluster.clone(),
+        driver: bundle.name.clone(),
+        version: args.version.clone(),
+        bundle: bundle.digest,
+        batch: args.batch,
+        settings: None,
+        ignore: ignored(&args.ignore),
+    };
+    with_publisher(fleet, &bundle, Step::UpgradeCluster(action.with_drain(args.drain.choices())))
+}
+
+pub(super) async fn upgrade_agents(
+    fleet: &FleetSession<'_>,
+    args: &agent::upgrade::UpgradeArgs,
+) -> Result<Vec<Step>, CliError> {
+    if !args.first.is_empty() || args.first_zone.is_some() {
+        return Err(CliError::usage(
+            "For many sites, leave out --first and --first-zone: each site chooses its first node.",
+        )
+        .remedy("to choose the first sites, give --waves and --canary"));
+    }
+    let bundle = bundle(fleet, Some(&args.bundle), AGENT, None).await?;
+    with_publisher(
+        fleet,
+        &bundle,
+        Step::UpgradeAgents { bundle: bundle.digest, version: bundle.version.clone(), batch: args.batch },
+    )
+}
+
+/// The versions of an add-on that these clusters run.
+fn installed<'a>(clusters: &'a [ReportedCluster], addon: &Name) -> BTreeSet<&'a Version> {
+    clusters.iter().filter_map(|cluster| cluster.addons.get(addon)?.version.as_ref()).collect()
+}
+
+/// The newest version that fits the Kubernetes of all these clusters, and that each can reach in one step.
+fn newest(Known { name, set, .. }: &Known, clusters: &[ReportedCluster]) -> Result<Version, CliError> {
+    let running = installed(clusters, name);
+    let found = set.releases.iter().find(|release| {
+        clusters.iter().all(|cluster| release.kubernetes.hold(&cluster.version))
+            && running.iter().all(|from| set.allows_step(from, &release.version))
+    });
+    found.map(|release| release.version.clone()).ok_or_else(|| {
+        CliError::refused(format!("The catalogue has no version of {name} that fits all selected sites."))
+            .remedy(format!("select fewer sites; for its versions: qb cluster addon catalogue {name}"))
+    })
+}
+
+pub(super) async fn set_addon(
+    fleet: &FleetSession<'_>,
+    selector: &Selector,
+    args: &AddonSetArgs,
+) -> Result<Vec<Step>, CliError> {
+    let (all, name) = (catalogue(args.mirror.catalogue.as_deref())?, &args.addon);
+    let (known, clusters) =
+        (all.get(name).ok_or_else(|| unknown(&all, name))?, clusters(fleet, selector, &args.cluster).await?);
+    let version = match Vec::from_iter(installed(&clusters, name))[..] {
+        _ if args.version.is_some() || args.bundle.is_some() => args.version.clone(),
+        [] => Some(newest(known, &clusters)?),
+        [running] => Some(running.clone()),
+        _ => {
+            return Err(CliError::usage(format!(
+                "The selected sites run several versions of {name}: give --version."
+            )));
+        }
+    };
+    addon_steps(fleet, (known, &clusters), args, version.as_ref(), false).await
+}
+
+pub(super) async fn upgrade_addons(
+    fleet: &FleetSession<'_>,
+    selector: &Selector,
+    cluster: &Name,
+    addons: &[Name],
+    mirror: &MirrorArgs,
+) -> Result<Vec<Step>, CliError> {
+    let (all, clusters) =
+        (catalogue(mirror.catalogue.as_deref())?, clusters(fleet, selector, cluster).await?);
+    if let Some(name) =
+        addons.iter().find(|name| !all.contains_key(*name) || installed(&clusters, name).is_empty())
+    {
+        return Err(CliError::usage(format!(
+            "None of the selected sites has an add-on {name} of the catalogue."
+        ))
+        .remedy(format!("qb cluster addon list {cluster} --all-sites")));
+    }
+    let mut steps = Vec::new();
+    for (name, known) in all.iter().filter(|(name, _)| addons.is_empty() || addons.contains(name)) {
+        let having = Vec::from_iter(clusters.iter().filter(|it| it.addons.contains_key(name)).cloned());
+        let version = newest(known, &having)?;
+        if installed(&having, name).iter().all(|running| !version.precedence(running).is_gt()) {
+            continue;
+        }
+        let args = AddonSetArgs::plain(cluster, name, None, mirror);
+        for step in addon_steps(fleet, (known, &having), &args, Some(&version), true).await? {
+            if !steps.contains(&step) {
+                steps.push(step);
+            }
+        }
+    }
+    Ok(steps)
+}
+
+/// The steps that set an add-on's version and the typed options. Each site keeps its other options.
+async fn addon_steps(
+    fleet: &FleetSession<'_>,
+    (known, clusters): (&Known, &[ReportedCluster]),
+    args: &AddonSetArgs,
+    version: Option<&Version>,
+    if_installed: bool,
+) -> Result<Vec<Step>, CliError> {
+    let (name, set) = (&args.addon, &known.set);
+    let wrong = |why: String| {
+        CliError::usage(format!("Cannot set {name}: {}.", clean(&why)))
+            .remedy(format!("qb cluster addon catalogue {name}"))
+    };
+    let (mut values, mut reset) = (Values::new(), BTreeSet::new());
+    for word in &args.values {
+        let (option, value) = match (word.split_once('='), word.strip_suffix('-')) {
+            (Some((option, value)), _) => (option, Some(value)),
+            (None, Some(option)) => (option, None),
+            (None, None) => return Err(wrong(format!("{word:?} is neither NAME=VALUE nor NAME-"))),
+        };
+        match set.read(option, value).map_err(wrong)? {
+            (option, Some(value)) => values.extend([(option, value)]),
+            (option, None) => reset.extend([option]),
+        }
+    }
+    for cluster in clusters.iter().filter(|cluster| !cluster.addons.contains_key(name)) {
+        let complete = set.complete(&values).map_err(wrong)?;
+        set.check(&complete, &cluster.settings).map_err(wrong)?;
+        if let Some((needed, _)) = set.lacks(&complete, &cluster.options) {
+            return Err(wrong(format!("it needs the cluster option {needed}, which a selected site lacks")));
+        }
+    }
+    let bundle = bundle(fleet, args.bundle.as_deref(), &addon_sets::bundle_name(name), version).await?;
+    let version = bundle.version.clone();
+    if let Some(from) = installed(clusters, name).into_iter().find(|from| !set.allows_step(from, &version)) {
+        return Err(wrong(format!(
+            "a selected site runs {from}, which cannot change to {version} in one step"
+        )));
+    }
+    let kubernetes = (!args.any_kubernetes).then_some(known.release(&version)?.kubernetes);
+    if let Some(cluster) =
+        clusters.iter().find(|it| kubernetes.is_some_and(|minors| !minors.hold(&it.version)))
+    {
+        return Err(wrong(format!(
+            "{version} does not support Kubernetes {}, which a selected site runs",
+            cluster.version
+        )));
+    }
+    let manifest = Choice { version, bundle: bundle.digest, kubernetes, values }.lines();
+    let (cluster, addon, reset) = (args.cluster.clone(), name.clone(), Vec::from_iter(reset));
+    with_publisher(fleet, &bundle, Step::UpdateAddon { cluster, addon, manifest, reset, if_installed })
+}

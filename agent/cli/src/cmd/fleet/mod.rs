@@ -1,0 +1,177 @@
+//! `qb fleet`, and `--sites` on the commands of other nouns.
+//!
+//! | file | content |
+//! |---|---|
+//! | `scope` | which site or sites a command line means |
+//! | `many` | turns a changing command with `--sites` into the steps of an order |
+//! | `sign` | the path of every change of a fleet: sites, plan, confirmation |
+//! | `waves` | which site is in which wave |
+//! | `progress` | what sites have signed about an entry |
+//!
+//! The other files are verbs.
+
+mod admin;
+mod approve;
+mod audit;
+mod channel;
+mod join;
+pub(super) mod many;
+mod membership;
+mod order;
+mod progress;
+mod recovery;
+pub(super) mod scope;
+mod setup;
+mod sign;
+pub mod status;
+mod waves;
+
+use qb_model::Name;
+use serde_json::Value;
+
+use super::bundle;
+use crate::context::Ctx;
+use crate::error::{CliError, Exit};
+use crate::follow::watch::{Listing, print_once};
+use crate::out::table::Table;
+
+/// The verbs of `qb fleet`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "Examples:
+  qb fleet create acme --relay https://relay.example --org acme
+  qb fleet join lyon nice --label region=south
+  qb fleet status")]
+pub enum FleetCommand {
+    /// Create a fleet at a relay, with you as its owner
+    Create(setup::CreateArgs),
+    /// Choose the current fleet, or add a fleet to this computer
+    Use(setup::UseArgs),
+    /// List the fleets that this computer knows
+    #[command(after_help = "Examples:
+  qb fleet list
+  qb fleet list -o json
+  qb fleet list -o name")]
+    List,
+    /// Show the fleet's id, relay, policy and recovery keys
+    #[command(after_help = "Examples:
+  qb fleet show
+  qb fleet show -o json
+  qb fleet show --fleet acme")]
+    Show,
+    /// Remove a fleet from this computer; its sites and your keys stay
+    #[command(after_help = "Examples:
+  qb fleet list
+  qb fleet forget acme
+  qb fleet forget acme --yes")]
+    Forget {
+        /// The fleet
+        name: Name,
+    },
+    /// Show which sites need attention and why, worst first
+    Status(status::StatusArgs),
+    /// Let sites that you own join the fleet, and connect them to its relay
+    Join(join::JoinArgs),
+    /// Take sites out of their fleet; what it has set there stays
+    Leave(membership::LeaveArgs),
+    /// Limit what the fleet may do at sites that you own
+    Limit(membership::LimitArgs),
+    /// Set or remove the labels by which roles and orders select sites
+    #[command(after_help = "Examples:
+  qb fleet label lyon region=south
+  qb fleet label lyon nice size=small canary-
+  qb fleet label lyon region=north --plan")]
+    Label {
+        /// The sites, then KEY=VALUE to set a label or KEY- to remove it
+        #[arg(required = true, value_name = "SITE|KEY=VALUE|KEY-")]
+        words: Vec<String>,
+    },
+    /// Manage the fleet's people, for all its sites at once
+    #[command(subcommand)]
+    Admin(admin::AdminCommand),
+    /// Set how many owners must sign changes of people and owner-only orders
+    #[command(after_help = "Examples:
+  qb fleet policy --owners-needed 2
+  qb fleet policy --owners-needed 1 --plan
+  qb fleet show")]
+    Policy {
+        /// The number of owners
+        #[arg(long, value_name = "M", value_parser = clap::value_parser!(u8).range(1..=8))]
+        owners_needed: u8,
+    },
+    /// Manage recovery keys, which can replace all owners of the fleet
+    #[command(subcommand)]
+    Recovery(recovery::RecoveryCommand),
+    /// List the changes that wait for more signatures, or sign one
+    Approve(approve::ApproveArgs),
+    /// List, follow, pause, resume and withdraw orders and their rollouts
+    #[command(subcommand, alias = "rollout")]
+    Order(order::OrderCommand),
+    /// Have the relay send the alerts of all sites by mail, to a chat or to a pager
+    #[command(subcommand)]
+    Channel(channel::ChannelCommand),
+    /// Manage the bundles that sites download from the relay
+    #[command(subcommand)]
+    Bundle(bundle::fleet::FleetBundleCommand),
+    /// Verify and list the fleet's log
+    Audit(audit::AuditArgs),
+    /// Send the relay the entries that it lost when it was restored from a backup
+    #[command(after_help = "Examples:
+  qb fleet repair
+  qb fleet repair --fleet acme
+  qb fleet audit")]
+    Repair,
+}
+
+impl FleetCommand {
+    /// Whether it signs a change of the fleet or of sites.
+    pub fn changes(&self) -> bool {
+        match self {
+            Self::Join(_) | Self::Leave(_) | Self::Limit(_) | Self::Label { .. } => true,
+            Self::Policy { .. } | Self::Recovery(_) => true,
+            Self::Admin(verb) => !matches!(verb, admin::AdminCommand::List),
+            Self::Order(verb) => {
+                !matches!(verb, order::OrderCommand::List | order::OrderCommand::Show { .. })
+            }
+            Self::Channel(verb) => !matches!(verb, channel::ChannelCommand::List),
+            _ => false,
+        }
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The relay or a site cannot be reached or refuses, or an argument is wrong.
+pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
+    match verb {
+        FleetCommand::Create(args) => setup::create(ctx, args).await?,
+        FleetCommand::Use(args) => setup::choose(ctx, args).await?,
+        FleetCommand::List => setup::list(ctx)?,
+        FleetCommand::Show => setup::show(&ctx.fleet().await?)?,
+        FleetCommand::Forget { name } => setup::forget(ctx, &name)?,
+        FleetCommand::Status(args) => return status::run(ctx, args).await,
+        FleetCommand::Join(args) => join::run(ctx, &args).await?,
+        FleetCommand::Leave(args) => membership::leave(ctx, &args).await?,
+        FleetCommand::Limit(args) => membership::limit(ctx, &args).await?,
+        FleetCommand::Label { words } => membership::label(ctx, words).await?,
+        FleetCommand::Admin(verb) => admin::run(&mut ctx.fleet().await?, verb).await?,
+        FleetCommand::Policy { owners_needed } => {
+            admin::policy(&mut ctx.fleet().await?, owners_needed).await?
+        }
+        FleetCommand::Recovery(verb) => recovery::run(ctx, verb).await?,
+        FleetCommand::Approve(args) => approve::run(&mut ctx.fleet().await?, &args).await?,
+        FleetCommand::Order(verb) => order::run(&mut ctx.fleet().await?, verb).await?,
+        FleetCommand::Channel(verb) => channel::run(&mut ctx.fleet().await?, verb).await?,
+        FleetCommand::Bundle(verb) => bundle::fleet::run(ctx, verb).await?,
+        FleetCommand::Audit(args) => audit::run(ctx, &args).await?,
+        FleetCommand::Repair => audit::repair(ctx).await?,
+    }
+    Ok(Exit::Done)
+}
+
+/// Prints a list: as the table, or as its named documents. `if_empty` is the hint for an empty one.
+fn print_list(ctx: &Ctx, table: &Table, items: Vec<(String, Value)>, if_empty: &str) -> Result<(), CliError> {
+    let text = if items.is_empty() { String::new() } else { ctx.out.render(table) };
+    let footer = items.is_empty().then(|| if_empty.to_owned());
+    print_once(ctx, &Listing { items, text, footer, lines: Vec::new() }, true)
+}

@@ -1,0 +1,165 @@
+//! `qb fleet order`, which is also `qb fleet rollout`.
+
+use qb_model::fleet::entry::{Body, SignedEntry};
+use qb_model::fleet::log::{FleetLog, OrderState};
+use serde_json::{Value, json};
+
+use super::progress::{SiteProgress, State, counts, is_halted, progress, summary, verdict};
+use super::sign::details;
+use crate::change::confirm::Confirm;
+use crate::error::CliError;
+use crate::fleet::FleetSession;
+use crate::out::table::{Column, Table};
+use crate::text::{clean, now};
+
+/// The verbs of `qb fleet order`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "Examples:
+  qb node update --all --all-sites --waves 1,10%,rest
+  qb fleet order list
+  qb fleet order pause 12")]
+pub enum OrderCommand {
+    /// List the orders, and what sites report about them
+    #[command(after_help = "Examples:
+  qb fleet order list
+  qb fleet order list -o json
+  qb fleet rollout list")]
+    List,
+    /// Show an order at each of its sites, worst first; with --wait, once it has ended
+    #[command(after_help = "Examples:
+  qb fleet order show 12
+  qb fleet order show 12 -o csv
+  qb fleet order show 12 --wait=2h")]
+    Show {
+        /// The order's number
+        order: u64,
+    },
+    /// Keep further sites from starting an order
+    #[command(after_help = "Examples:
+  qb fleet order pause 12
+  qb fleet order pause 12 --plan
+  qb fleet order pause 12 --yes")]
+    Pause {
+        /// The order's number
+        order: u64,
+    },
+    /// End a pause, or with --max-failures let a halted rollout continue
+    #[command(after_help = "Examples:
+  qb fleet order resume 12
+  qb fleet order resume 12 --max-failures 3
+  qb fleet order resume 12 --yes")]
+    Resume {
+        /// The order's number
+        order: u64,
+    },
+    /// End an order permanently; what sites have applied stays
+    #[command(after_help = "Examples:
+  qb fleet order withdraw 12
+  qb fleet order withdraw 12 --plan
+  qb fleet order withdraw 12 --yes")]
+    Withdraw {
+        /// The order's number
+        order: u64,
+    },
+}
+
+pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Result<(), CliError> {
+    let body = match verb {
+        OrderCommand::List => return list(fleet).await,
+        OrderCommand::Show { order } => return show(fleet, order).await,
+        OrderCommand::Pause { order } => Body::Pause { order },
+        OrderCommand::Resume { order } => {
+            Body::Resume { order, max_failures: fleet.ctx.globals.rollout.max_failures }
+        }
+        OrderCommand::Withdraw { order } => Body::Withdraw { order },
+    };
+    fleet.change(&body, &Confirm::YesNo).await
+}
+
+/// One word for an order at all its sites.
+fn state(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> &'static str {
+    let has = |states: &[State]| all.iter().any(|one| states.contains(&one.state));
+    let is_open = has(&[State::Unconfirmed, State::Running, State::Waiting]);
+    match log.orders().get(&signed.entry().seq) {
+        Some(OrderState::Withdrawn) => "withdrawn",
+        _ if is_open && signed.order().is_some_and(|order| order.expires_ms < now()) => "expired",
+        Some(OrderState::Paused) if is_open => "paused",
+        _ if is_halted(log, signed, all) => "halted",
+        _ if is_open => "running",
+        _ if has(&[State::Failed]) => "failed",
+        _ if has(&[State::Done]) && !has(&[State::Skipped]) => "done",
+        _ => "ended",
+    }
+}
+
+fn document(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> Value {
+    let entry = signed.entry();
+    json!({
+        "v": 1, "order": entry.seq, "digest": signed.digest(), "by": entry.by, "issued": entry.issued_ms,
+        "sentence": entry.body.sentence(), "state": state(log, signed, all), "counts": counts(all),
+    })
+}
+
+async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
+    let sites = fleet.reports_and_log().await?;
+    let (log, clock, mut items) = (&fleet.log, fleet.ctx.out.clock(), Vec::new());
+    let mut columns = Vec::from(["ORDER", "AGE", "BY", "STATE", "SITES"].map(Column::new));
+    columns.push(Column::cut("CHANGE", 4));
+    let mut table = Table::new(columns);
+    for signed in log.orders().keys().filter_map(|seq| log.get(*seq)) {
+        let mut all = progress(log, signed, None, &sites);
+        // Parts are large, so they are fetched only where the reports do not say enough.
+        if all.iter().any(|one| one.state <= State::Unconfirmed) {
+            all = progress(log, signed, fleet.visible_parts(signed).await?.as_ref(), &sites);
+        }
+        all.retain(|one| one.state != State::Unlisted);
+        let (entry, state) = (signed.entry(), state(log, signed, &all).to_owned());
+        let (seq, age) = (entry.seq.to_string(), clock.ago(entry.issued_ms));
+        table.row(
+            [seq.clone(), age, entry.by.to_string(), state, summary(&all), entry.body.sentence()]
+                .map(Into::into),
+        );
+        items.push((seq, document(log, signed, &all)));
+    }
+    super::print_list(
+        fleet.ctx,
+        &table,
+        items,
+        "The fleet has no order. Add --sites or --all-sites to a command to sign one.",
+    )
+}
+
+async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {
+    let missing = || CliError::usage(format!("The fleet has no order {seq}.")).remedy("qb fleet order list");
+    let signed = fleet.log.get(seq).filter(|signed| signed.order().is_some()).cloned().ok_or_else(missing)?;
+    let (ctx, entry) = (fleet.ctx, signed.entry());
+    let waits = ctx.globals.wait.is_some() && !ctx.globals.no_wait;
+    let all = if waits {
+        fleet.await_sites(&signed).await?
+    } else {
+        let (sites, parts) = (fleet.reports_and_log().await?, fleet.visible_parts(&signed).await?);
+        progress(&fleet.log, &signed, parts.as_ref(), &sites)
+    };
+    if ctx.out.documents() {
+        let mut document = document(&fleet.log, &signed, &all);
+        document["sites"] = json!(all);
+        ctx.out.document(&document)?;
+    } else {
+        ctx.out.hint(&clean(&format!("Order {seq} by {}: {}", entry.by, entry.body.sentence())));
+        details(&fleet.log, &entry.body, None, false).iter().for_each(|line| ctx.out.hint(line));
+        ctx.out.hint(&format!("  {}: {}", state(&fleet.log, &signed, &all), summary(&all)));
+        let (mut table, clock) =
+            (Table::new(["SITE", "WAVE", "STATE", "REPORTED", "WHY"].map(Column::new)), ctx.out.clock());
+        for one in &all {
+            let wave = one.wave.map_or("-".to_owned(), |wave| wave.to_string());
+            let age = one.reported.map_or("never".to_owned(), |at| format!("{} ago", clock.ago(at)));
+            let age = if one.connected { age } else { format!("{age}, offline") };
+            table.row(
+                [one.site.to_string(), wave, one.state.to_string(), age, one.detail.clone()].map(Into::into),
+            );
+        }
+        let items = all.iter().map(|one| (one.site.to_string(), json!(one))).collect();
+        super::print_list(ctx, &table, items, "It is meant for no site.")?;
+    }
+    if waits { verdict(seq, &all) } else { Ok(()) }
+}

@@ -1,0 +1,295 @@
+//! What the sites have signed about an entry of the log, and waiting for that.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use qb_model::action::FleetHead;
+use qb_model::fleet::entry::{Body, Change, SignedEntry};
+use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::parts::Parts;
+use qb_model::fleet::report::OrderProgress;
+use qb_model::fleet::summary::SiteInput;
+use qb_model::{Millis, Name};
+use qb_portal::paths;
+use qb_portal::view::FleetPartsView;
+use serde::Serialize;
+use serde_json::json;
+
+use super::sign::{is_selected, labels, member_report};
+use super::{admin, channel};
+use crate::error::CliError;
+use crate::fleet::{Appended, FleetSession};
+use crate::out::paint::Tone;
+use crate::text::{clean, names, plural};
+
+/// How long `qb` waits for connected sites, unless `--wait` says otherwise.
+const WAIT: Duration = Duration::from_secs(30);
+
+/// The state of an entry at a site, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    #[display("failed")]
+    Failed,
+    /// The site has not signed that it has the entry.
+    #[display("unconfirmed")]
+    Unconfirmed,
+    #[display("running")]
+    Running,
+    #[display("waiting")]
+    Waiting,
+    #[display("skipped")]
+    Skipped,
+    /// The site is past the order, and its report does not list it.
+    #[display("unlisted")]
+    Unlisted,
+    #[display("done")]
+    Done,
+}
+
+impl State {
+    fn is_open(self) -> bool {
+        matches!(self, Self::Unconfirmed | Self::Running | Self::Waiting)
+    }
+}
+
+/// An entry at one site.
+#[derive(Debug, Serialize)]
+pub(super) struct SiteProgress {
+    pub(super) site: Name,
+    /// Its wave, from 1.
+    pub(super) wave: Option<usize>,
+    pub(super) state: State,
+    pub(super) detail: String,
+    /// When the site signed this.
+    pub(super) reported: Option<Millis>,
+    /// Whether the relay says that the site has a link.
+    pub(super) connected: bool,
+}
+
+fn state_at(log: &FleetLog, signed: &SignedEntry, site: &SiteInput) -> (State, String) {
+    let (seq, report) = (signed.entry().seq, member_report(log, site));
+    let Some(at) = report.and_then(|report| report.fleet.as_ref()) else {
+        let why = match &site.report {
+            Err(why) => why.as_str(),
+            Ok(None) => "it has never reported",
+            Ok(Some(_)) => "it has left the fleet",
+        };
+        return (State::Unconfirmed, why.to_owned());
+    };
+    // A site that has just joined is at the head before it has the people up to there.
+    let has_people = || {
+        log.entries().iter().rev().take_while(|it| it.entry().seq >= seq).any(|it| it.digest() == at.people)
+    };
+    if !log.contains(&FleetHead { seq: at.seq, digest: at.head }) {
+        return (State::Unconfirmed, "it follows another history of the fleet".to_owned());
+    }
+    if at.seq < seq || (signed.entry().body.is_people() && !has_people()) {
+        return (
+            State::Unconfirmed,
+            if site.connected { "it has not reported it yet" } else { "it is offline" }.to_owned(),
+        );
+    }
+    if signed.order().is_none() {
+        return (State::Done, String::new());
+    }
+    let Some(order) = at.orders.iter().find(|order| order.seq == seq) else {
+        return (
+            State::Unlisted,
+            "the order was not meant for it then, or is too old for its report".to_owned(),
+        );
+    };
+    let state = match order.state {
+        OrderProgress::Waiting => State::Waiting,
+        OrderProgress::Running => State::Running,
+        OrderProgress::Done => State::Done,
+        OrderProgress::Failed => State::Failed,
+        OrderProgress::Skipped => State::Skipped,
+        OrderProgress::Unknown => State::Unconfirmed,
+    };
+    (state, order.detail.clone())
+}
+
+/// An entry at each site that it concerns, worst first. `sites` must not be newer than `log`.
+pub(super) fn progress(
+    log: &FleetLog,
+    signed: &SignedEntry,
+    parts: Option<&Parts>,
+    sites: &[SiteInput],
+) -> Vec<SiteProgress> {
+    let (entry, mut all) = (signed.entry(), Vec::new());
+    for site in sites {
+        let (report, part) = (member_report(log, site), parts.and_then(|parts| parts.get(&site.id)));
+        let is_meant = match signed.order() {
+            Some(_) if parts.is_some() => part.is_some(),
+            Some(_) if report.is_some_and(|report| report.order(entry.seq).is_some()) => true,
+            Some(order) => is_selected(log, site, &order.selector, &entry.by),
+            None => true,
+        };
+        if is_meant {
+            let (state, detail) = state_at(log, signed, site);
+            let wave = part.and_then(|part| part.wave).map(|member| usize::from(member.wave) + 1);
+            let (reported, connected) = (report.map(|report| report.at), site.connected);
+            all.push(SiteProgress { site: site.name.clone(), wave, state, detail, reported, connected });
+        }
+    }
+    all.sort_by_key(|one| (one.state, one.wave));
+    all
+}
+
+/// How many sites are in each state.
+pub(super) fn counts(all: &[SiteProgress]) -> BTreeMap<State, usize> {
+    let mut counts = BTreeMap::new();
+    all.iter().for_each(|one| *counts.entry(one.state).or_default() += 1);
+    counts
+}
+
+/// Such as `1 failed, 29 done`.
+pub(super) fn summary(all: &[SiteProgress]) -> String {
+    Vec::from_iter(counts(all).iter().map(|(state, count)| format!("{count} {state}"))).join(", ")
+}
+
+/// The sites in the states that `is_meant` chooses, with the reason of the first; none if there are none.
+fn describe(all: &[SiteProgress], is_meant: impl Fn(State) -> bool) -> Option<String> {
+    let meant = Vec::from_iter(all.iter().filter(|one| is_meant(one.state)));
+    let (first, sites) = (meant.first()?, Vec::from_iter(meant.iter().map(|one| one.site.as_str())));
+    let why = if first.detail.is_empty() { first.state.to_string() } else { clean(&first.detail) };
+    Some(format!("{} ({}: {why})", names(&sites), first.site))
+}
+
+/// Succeeds if an order is done at all its sites.
+pub(super) fn verdict(seq: u64, all: &[SiteProgress]) -> Result<(), CliError> {
+    let failed = describe(all, |state| !state.is_open() && state != State::Done)
+        .map(|sites| CliError::failed(format!("Order {seq} did not succeed at {sites}.")));
+    let open = describe(all, State::is_open).map(|sites| {
+        CliError::still_going(format!("Order {seq} continues without this computer at {sites}."))
+    });
+    failed.or(open).map_or(Ok(()), |error| Err(error.remedy(format!("qb fleet order show {seq}"))))
+}
+
+/// The pause before the next request for all reports, from 0.2 to 5 seconds. It grows with the time waited and with
+/// the number of sites.
+pub(super) async fn pause(started: Instant, log: &FleetLog) {
+    let pause = started.elapsed() / 10 + Duration::from_millis(log.sites().len() as u64 / 2);
+    tokio::time::sleep(pause.clamp(Duration::from_millis(200), Duration::from_secs(5))).await;
+}
+
+impl FleetSession<'_> {
+    /// The verified parts of an entry; none if it has none.
+    pub(super) async fn parts_of(&self, signed: &SignedEntry) -> Result<Option<Parts>, CliError> {
+        let Some(root) = signed.order().and_then(|order| order.parts) else { return Ok(None) };
+        let view: FleetPartsView =
+            self.client.get(&paths::fleet_parts(&self.config.id.to_string(), &root.to_string())).await?;
+        let parts = Parts::parse(view.parts.as_bytes()).ok().filter(|parts| parts.root() == root);
+        parts.map(Some).ok_or_else(|| {
+            CliError::refused("The relay sent other steps for single sites than the order names.")
+                .remedy("tell the relay's operator")
+        })
+    }
+
+    /// Like [`Self::parts_of`], but none if the relay withholds them, as from a person who lacks a role at one of their sites.
+    pub(super) async fn visible_parts(&self, signed: &SignedEntry) -> Result<Option<Parts>, CliError> {
+        match self.parts_of(signed).await {
+            Err(error) if error.problem.as_ref().is_some_and(|problem| problem.status == 404) => Ok(None),
+            parts => parts,
+        }
+    }
+
+    /// The reports of the sites at which this person has a role, and then the log, so that no honest site is ahead of it.
+    pub(super) async fn reports_and_log(&mut self) -> Result<Vec<SiteInput>, CliError> {
+        let (mut sites, reader) = (self.reports().await?, self.author()?);
+        sites.retain(|site| self.log.people().role_at(&reader, &labels(&self.log, site)).is_some());
+        self.refresh().await.map(|()| sites)
+    }
+
+    /// Waits until an entry has ended at all its sites, or failures have halted its rollout. Without `--wait`, sites that
+    /// are offline are not waited for.
+    pub(super) async fn await_sites(&mut self, signed: &SignedEntry) -> Result<Vec<SiteProgress>, CliError> {
+        let (parts, wait, started) =
+            (self.visible_parts(signed).await?, self.ctx.globals.wait, Instant::now());
+        let mut printed = String::new();
+        loop {
+            pause(started, &self.log).await;
+            let sites = self.reports_and_log().await?;
+            let all = progress(&self.log, signed, parts.as_ref(), &sites);
+            let is_open = all.iter().any(|one| one.state.is_open() && (one.connected || wait.is_some()));
+            if !is_open || is_halted(&self.log, signed, &all) || started.elapsed() >= wait.unwrap_or(WAIT) {
+                return Ok(all);
+            }
+            if started.elapsed().as_secs() >= 2 && printed != summary(&all) {
+                printed = summary(&all);
+                self.ctx.out.hint(&format!("  {printed}"));
+            }
+        }
+    }
+
+    /// Prints that an entry is stored, and waits for what the sites or the relay make of it.
+    ///
+    /// # Errors
+    /// An order has failed or is still going; with `--wait`, a site has not confirmed another entry.
+    pub async fn follow(&mut self, appended: &Appended) -> Result<(), CliError> {
+        let (ctx, Appended { seq, digest }) = (self.ctx, *appended);
+        let missing = || CliError::failed(format!("The fleet's log has no entry {seq}."));
+        let signed = self.log.get(seq).cloned().ok_or_else(missing)?;
+        let (body, kind) = (&signed.entry().body, if signed.order().is_some() { "order" } else { "entry" });
+        if ctx.out.documents() {
+            ctx.out.document(&json!({"v": 1, "fleet": self.config.id, kind: seq, "digest": digest}))?;
+        }
+        ctx.out.hint(&format!("The relay has stored {kind} {seq} of fleet {}.", self.config.name));
+        if let Body::People(Change::Add { admin, .. }) = body {
+            ctx.out.hint(&format!("Next, {admin} types: {}", admin::first_command(&self.config)));
+        }
+        match body {
+            // A key that has just removed itself, or a recovery key, cannot read the reports.
+            _ if ctx.globals.no_wait || self.author().is_err() => return Ok(()),
+            Body::ChannelSet(_) | Body::ChannelTest { .. } => return channel::await_test(self, digest).await,
+            Body::ChannelRemove { .. } | Body::Sites { .. } => return Ok(()),
+            Body::Order(order) if order.rollout.is_some() && ctx.globals.wait.is_none() => {
+                ctx.out.hint(&format!(
+                    "The rollout continues without this computer.  Next: qb fleet order show {seq}"
+                ));
+                return Ok(());
+            }
+            _ => {}
+        }
+        // The entry is stored, so an error must not make the user sign it again.
+        let all = self.await_sites(&signed).await.map_err(|error| {
+            CliError::still_going(format!(
+                "The {kind} is stored, but its progress is unknown. {}",
+                error.text
+            ))
+            .remedy("qb fleet status")
+        })?;
+        if signed.order().is_some() {
+            verdict(seq, &all)?;
+        } else if let Some(sites) = describe(&all, State::is_open) {
+            let text = format!("Not confirmed yet by {sites}. Each site applies it when it connects.");
+            if ctx.globals.wait.is_some() {
+                return Err(CliError::still_going(text).remedy("qb fleet status"));
+            }
+            ctx.out.print_err(&text);
+            return Ok(());
+        }
+        ctx.out.hint(&format!(
+            "{} confirmed by {}",
+            ctx.out.err.marked(Tone::Good),
+            plural(all.len(), "site")
+        ));
+        Ok(())
+    }
+}
+
+/// Whether reported failures keep the waiting sites of a rollout from starting.
+pub(super) fn is_halted(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> bool {
+    let Some(rollout) = signed.order().and_then(|order| order.rollout.as_ref()) else { return false };
+    let changed = log.entries().iter().rev().find_map(|later| match later.entry().body {
+        Body::Resume { order, max_failures } if order == signed.entry().seq => max_failures,
+        _ => None,
+    });
+    let failed = || all.iter().filter(|one| one.state == State::Failed);
+    let mut waves = rollout.waves.iter().zip(1..);
+    let has_lost_wave =
+        waves.any(|(wave, at)| failed().filter(|one| one.wave == Some(at)).count() >= wave.sites as usize);
+    all.iter().any(|one| one.state.is_open())
+        && (has_lost_wave || failed().count() > changed.unwrap_or(rollout.max_failures) as usize)
+}

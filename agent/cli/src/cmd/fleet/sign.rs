@@ -1,0 +1,217 @@
+//! The path of every change of a fleet: sites and waves, `--plan`, confirmation, append.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use qb_model::action::{Label, Role};
+use qb_model::care::SITE_WINDOW;
+use qb_model::fleet::entry::Body;
+use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::parts::Parts;
+use qb_model::fleet::report::{REPORT_STALE_MS, SiteReport};
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::{Order, Part, Step};
+use qb_model::fleet::summary::SiteInput;
+use qb_model::limits::DAY_MS;
+use qb_model::words::{fingerprint, span};
+use qb_model::{Digest, Millis, Name, SiteId};
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+
+use super::waves;
+use crate::args::PlanMode;
+use crate::change::confirm::Confirm;
+use crate::error::CliError;
+use crate::fleet::{Appended, FleetSession, OrderDraft, refused};
+use crate::text::{begins, clean, names, now, plural, typed_command};
+
+/// For how long sites that were offline still carry out an order, in milliseconds.
+const ORDER_LIFE_MS: u64 = 180 * DAY_MS;
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A site's verified report, if it says that the site is in this fleet.
+pub(super) fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
+    site.report.iter().flatten().find(|report| report.fleet.as_ref().is_some_and(|at| at.id == log.id()))
+}
+
+/// Whether a report is recent enough to say how its site is now.
+pub(super) fn is_fresh(report: &SiteReport) -> bool {
+    now().since(report.at) <= REPORT_STALE_MS
+}
+
+/// The labels that a site has signed, else those in the fleet's list.
+pub(super) fn labels(log: &FleetLog, site: &SiteInput) -> Vec<Label> {
+    match member_report(log, site).and_then(|report| report.fleet.as_ref()) {
+        Some(at) => at.labels.clone().into_iter().map(|(key, value)| Label { key, value }).collect(),
+        None => log.sites().get(&site.id).map(|listed| listed.labels.clone()).unwrap_or_default(),
+    }
+}
+
+/// Whether an order of this person is meant for a site.
+pub(super) fn is_selected(log: &FleetLog, site: &SiteInput, selector: &Selector, by: &Name) -> bool {
+    let labels = labels(log, site);
+    selector.matches(&labels) && log.people().role_at(by, &labels) >= Some(Role::Operator)
+}
+
+fn site_name(log: &FleetLog, site: &SiteId) -> String {
+    log.sites().get(site).map_or_else(|| site.short(), |listed| listed.name.to_string())
+}
+
+pub(super) fn site_list<T: AsRef<str>>(sites: &[T], is_full: bool) -> String {
+    let mut all: Vec<&str> = sites.iter().map(AsRef::as_ref).collect();
+    all.sort_unstable();
+    format!("{} ({})", plural(all.len(), "site"), if is_full { all.join(", ") } else { names(&all) })
+}
+
+/// What a signer must see beyond an entry's sentence, as lines that are safe to print.
+pub(super) fn details(log: &FleetLog, body: &Body, parts: Option<&Parts>, is_full: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    match body {
+        Body::Order(order) => {
+            let mut steps: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            let mut waves: BTreeMap<usize, Vec<String>> = BTreeMap::new();
+            for site in parts.iter().flat_map(|parts| parts.sites()) {
+                let part = parts.and_then(|parts| parts.get(&site)).unwrap_or_default();
+                part.steps
+                    .iter()
+                    .for_each(|step| steps.entry(step.sentence()).or_default().push(site_name(log, &site)));
+                part.wave
+                    .iter()
+                    .for_each(|at| waves.entry(at.wave.into()).or_default().push(site_name(log, &site)));
+            }
+            lines.extend(steps.iter().map(|(step, sites)| format!("{step}: {}", site_list(sites, is_full))));
+            lines.extend(
+                waves.iter().map(|(wave, sites)| format!("wave {}: {}", wave + 1, site_list(sites, is_full))),
+            );
+            lines.extend(order.rollout.iter().map(|rollout| {
+                let (soak, failures) = (span(rollout.soak_ms), plural(rollout.max_failures as usize, "site"));
+                let when = match rollout.window.as_str() {
+                    "" => "at any time",
+                    SITE_WINDOW => "in their maintenance windows",
+                    window => window,
+                };
+                format!("sites start {when}, and must then be healthy for {soak}; {failures} may fail")
+            }));
+        }
+        Body::Recover { owners, recovery } => {
+            for owner in owners {
+                lines.extend(
+                    owner
+                        .keys
+                        .iter()
+                        .map(|new| format!("key of {}: {}", owner.admin, fingerprint(&new.key.0))),
+                );
+            }
+            let keys = recovery.iter().flat_map(|recovery| &recovery.keys);
+            lines.extend(keys.map(|key| format!("recovery key: {}", fingerprint(&key.0))));
+        }
+        Body::Pause { order } | Body::Resume { order, .. } | Body::Withdraw { order } => {
+            lines.extend(
+                log.get(*order).map(|signed| format!("order {order}: {}", signed.entry().body.sentence())),
+            );
+        }
+        _ => {}
+    }
+    lines.iter().map(|line| format!("  {}", clean(line))).collect()
+}
+
+impl FleetSession<'_> {
+    /// The sites that a selector means and that the signer may change, by name.
+    ///
+    /// # Errors
+    /// There are none, or the relay cannot be reached.
+    pub(super) async fn targets(&self, selector: &Selector) -> Result<Vec<SiteInput>, CliError> {
+        let (mut sites, by) = (self.reports().await?, self.author()?);
+        sites.retain(|site| is_selected(&self.log, site, selector, &by));
+        if sites.is_empty() {
+            let with = if selector.is_all() { String::new() } else { format!(" with the labels {selector}") };
+            return Err(CliError::usage(format!(
+                "Fleet {} has no site{with} that {by} may change.",
+                self.config.name
+            ))
+            .remedy("qb fleet status -o wide; to name one site, give --site NAME"));
+        }
+        Ok(sites)
+    }
+
+    /// Signs an order, in waves if `--waves` says so. With `--plan` it prints the plan and returns `None`.
+    ///
+    /// # Errors
+    /// No site is selected, the user declines, or see [`Self::append`].
+    pub async fn order(&mut self, draft: OrderDraft) -> Result<Option<Appended>, CliError> {
+        let (ctx, has_parts) = (self.ctx, !draft.parts.is_empty());
+        let mut order = Order::new(draft.selector, now().plus(ORDER_LIFE_MS), draft.steps);
+        (order.series, order.bandwidth_kbit) = (draft.series, ctx.globals.rollout.bandwidth);
+        let part = |(site, steps): (SiteId, Vec<Step>)| (site, Part { steps, wave: None });
+        let mut parts: BTreeMap<SiteId, Part> = draft.parts.into_iter().map(part).collect();
+        let mut sites = if has_parts { self.reports().await? } else { self.targets(&order.selector).await? };
+        sites.retain(|site| !has_parts || parts.contains_key(&site.id));
+        if let Some(sizes) = &ctx.globals.rollout.waves {
+            order.rollout = Some(waves::plan(self, &order.steps, &sites, sizes, &mut parts)?);
+            sites.retain(|site| parts.contains_key(&site.id));
+        }
+        let parts = (!parts.is_empty()).then(|| Parts::new(&parts)).transpose().map_err(refused)?;
+        order.parts = parts.as_ref().map(Parts::root);
+        let sites = Vec::from_iter(sites.iter().map(|site| site.name.as_str()));
+        self.submit(&Body::Order(Box::new(order)), parts.as_ref(), &sites, &draft.confirm).await
+    }
+
+    /// Confirms, signs and follows an entry that is not an order.
+    pub(super) async fn change(&mut self, body: &Body, confirm: &Confirm) -> Result<(), CliError> {
+        match self.submit(body, None, &[], confirm).await? {
+            Some(appended) => self.follow(&appended).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn submit(
+        &mut self,
+        body: &Body,
+        parts: Option<&Parts>,
+        sites: &[&str],
+        confirm: &Confirm,
+    ) -> Result<Option<Appended>, CliError> {
+        let (ctx, signers) = (self.ctx, self.check(body)?);
+        let is_full = ctx.globals.plan == Some(PlanMode::Full);
+        let (mut lines, mut timeless) = (details(&self.log, body, parts, is_full), body.clone());
+        if let Body::Order(order) = &mut timeless {
+            order.expires_ms = Millis(0);
+            lines.extend(
+                order
+                    .rollout
+                    .is_none()
+                    .then(|| format!("  at once, without waves: {}", site_list(sites, is_full))),
+            );
+        }
+        lines.extend((signers > 1).then(|| format!("  {signers} signatures are needed")));
+        let planned = serde_json::to_vec(&(self.config.id, &timeless, sites)).map_err(CliError::json)?;
+        let (digest, what) = (Digest(Sha256::digest(planned).into()), clean(&body.sentence()));
+        if ctx.globals.plan.is_some() {
+            if ctx.out.documents() {
+                let plan = json!({"v": 1, "digest": digest, "sentence": what, "sites": sites, "signers": signers, "body": body});
+                return ctx.out.document(&plan).map(|()| None);
+            }
+            let (name, command) = (&self.config.name, typed_command());
+            lines.push(format!(
+                "Nothing was sent. The plan's digest is {}. To make the change:\n  {command}",
+                digest.short()
+            ));
+            return ctx.out.print(&format!("Fleet {name}: {what}\n{}", lines.join("\n"))).map(|()| None);
+        }
+        if *confirm != Confirm::Done {
+            if ctx.globals.expect.as_ref().is_some_and(|typed| typed.len() < 8 || !begins(&digest, typed)) {
+                let text =
+                    format!("The plan has changed: its digest is {} now. Nothing was sent.", digest.short());
+                return Err(CliError::refused(text).remedy("repeat the command with --plan"));
+            }
+            for line in &lines {
+                if ctx.globals.yes { ctx.out.hint(line) } else { ctx.out.print_err(line) }
+            }
+            self.confirm(&what, confirm)?;
+        }
+        self.append_with_parts(body, parts).await.map(Some)
+    }
+}

@@ -1,0 +1,124 @@
+//! Divides the sites of a rollout into waves, by their verified reports.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use qb_model::action::Action;
+use qb_model::care::SITE_WINDOW;
+use qb_model::fleet::report::SiteReport;
+use qb_model::fleet::rollout::{self, Rollout};
+use qb_model::fleet::step::{Part, Step};
+use qb_model::fleet::summary::SiteInput;
+use qb_model::{Name, SiteId};
+
+use super::sign::{is_fresh, member_report, millis, site_list};
+use crate::args::rollout::Waves;
+use crate::error::{CliError, sentence};
+use crate::fleet::FleetSession;
+
+/// The default of `--soak`.
+const SOAK: Duration = Duration::from_secs(10 * 60);
+/// The default of `--health-timeout`.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// What a step does at a site. A site where nothing changes would be healthy without having tested anything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    /// It changes something, or the report does not tell.
+    Changes,
+    /// The site has that version or value already.
+    Unchanged,
+    /// The site lacks the cluster or the add-on.
+    Absent,
+}
+
+fn effect(step: &Step, report: &SiteReport) -> Effect {
+    let find = |name: &Name| report.clusters.iter().find(|cluster| cluster.name == *name);
+    let is_so = match (step, step.sample().inner()) {
+        (Step::UpgradeAgents { version, .. }, _) => Some(report.agents.keys().eq([version.as_str()])),
+        (Step::Maintain(step), _) => step.cluster.iter().all(|name| find(name).is_some()).then_some(false),
+        (Step::UpdateAddon { cluster, addon, if_installed: true, manifest, .. }, _) => {
+            let wanted =
+                qb_drivers::addon_sets::Choice::read(manifest).ok().flatten().map(|choice| choice.version);
+            find(cluster).and_then(|it| it.addons.get(addon)).map(|it| it.version == wanted)
+        }
+        (_, Action::ClusterUpgrade { cluster, version, .. }) => {
+            find(cluster).map(|it| it.version == *version)
+        }
+        (_, Action::ClusterConfigure(new)) => find(&new.cluster).map(|it| {
+            !new.options.is_empty()
+                && new.options.iter().all(|one| it.options.get(&one.key) == Some(&one.value))
+        }),
+        (_, Action::ClusterAddonSet { cluster, .. }) => find(cluster).map(|_| false),
+        // It only prepares the next step, which therefore decides.
+        (_, Action::PublisherAdd { .. }) => None,
+        _ => Some(false),
+    };
+    is_so.map_or(Effect::Absent, |is_so| if is_so { Effect::Unchanged } else { Effect::Changes })
+}
+
+/// Plans a rollout of `steps`, and adds each site's place to its part. `sites` are sorted by name and keep that order,
+/// except that canaries come first, and last the sites that would prove nothing or whose report is stale.
+pub(super) fn plan(
+    fleet: &FleetSession<'_>,
+    steps: &[Step],
+    sites: &[SiteInput],
+    sizes: &Waves,
+    parts: &mut BTreeMap<SiteId, Part>,
+) -> Result<Rollout, CliError> {
+    let args = &fleet.ctx.globals.rollout;
+    let (mut ranked, mut silent, mut unaffected) = (Vec::new(), Vec::new(), Vec::new());
+    for site in sites {
+        // Otherwise a relay could keep any site out of the rollout.
+        if let Err(why) = &site.report {
+            let text =
+                format!("Cannot plan the waves, because the report of {} does not verify: {why}.", site.name);
+            return Err(CliError::refused(text).remedy("qb fleet status"));
+        }
+        let Some(report) = member_report(&fleet.log, site) else {
+            silent.push(site.name.as_str());
+            continue;
+        };
+        let canary = args.canary.iter().position(|canary| *canary == site.name);
+        match steps.iter().map(|step| effect(step, report)).min().filter(|_| parts.is_empty()) {
+            Some(Effect::Absent) if canary.is_none() => unaffected.push(site.name.as_str()),
+            effect => {
+                ranked.push(((canary.unwrap_or(usize::MAX), effect, !is_fresh(report)), &site.name, report))
+            }
+        }
+    }
+    for (left_out, why) in
+        [(silent, "there is no verified report"), (unaffected, "the cluster or add-on is missing")]
+    {
+        if !left_out.is_empty() {
+            fleet
+                .ctx
+                .out
+                .print_err(&format!("The rollout cannot include {}: {why}.", site_list(&left_out, false)));
+        }
+    }
+    if ranked.is_empty() || ranked.len() < parts.len() {
+        return Err(CliError::refused("The waves cannot be planned without these sites.")
+            .remedy("qb fleet status; for new sites, leave out --waves"));
+    }
+    if let Some(name) = args.canary.iter().find(|name| ranked.iter().all(|(_, site, _)| site != name)) {
+        return Err(CliError::usage(format!("The canary {name} is not among the rollout's sites."))
+            .remedy("qb fleet status"));
+    }
+    ranked.sort_by_key(|(rank, ..)| *rank);
+    let keys = Vec::from_iter(
+        ranked.iter().map(|(.., it)| (it.site, Vec::from_iter(it.nodes.iter().map(|node| node.id)))),
+    );
+    let (waves, members) = rollout::waves(&Vec::from_iter(sizes.split(&keys).into_iter().map(<[_]>::to_vec)))
+        .map_err(|error| CliError::usage(sentence(&format!("Cannot plan the rollout: {error}"))))?;
+    for (site, member) in members {
+        parts.entry(site).or_default().wave = Some(member);
+    }
+    Ok(Rollout {
+        waves,
+        soak_ms: millis(args.soak.unwrap_or(SOAK)),
+        deadline_ms: millis(args.health_timeout.unwrap_or(HEALTH_TIMEOUT)),
+        max_failures: args.max_failures.unwrap_or(0),
+        window: if args.ignore_windows { String::new() } else { SITE_WINDOW.to_owned() },
+    })
+}

@@ -1,0 +1,165 @@
+//! Signs entries and appends them to a fleet's log.
+
+use qb_model::envelope::Envelope;
+use qb_model::fleet::entry::{Body, FleetError};
+use qb_model::fleet::parts::Parts;
+use qb_model::{Digest, Name};
+use qb_portal::view::{FleetAppend, FleetPendingView, FleetView};
+
+use super::session::FleetSession;
+use crate::error::{CliError, Exit, sentence};
+use crate::local::files;
+use crate::text::now;
+
+/// How often an entry is signed while other entries keep coming first.
+const ATTEMPTS: usize = 16;
+
+/// An entry that the relay has stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Appended {
+    /// Its sequence number.
+    pub seq: u64,
+    /// Its digest.
+    pub digest: Digest,
+}
+
+/// The error for an entry that the fleet's rules do not allow.
+pub fn refused(error: FleetError) -> CliError {
+    let text = sentence(&format!("Nothing was sent: {error}"));
+    match error {
+        FleetError::Malformed(_) => CliError::usage(text),
+        FleetError::Refused(qb_model::outcome::Reason::Precondition { remedy, .. }) => {
+            CliError { remedy, ..CliError::refused(text) }
+        }
+        _ => CliError::refused(text).remedy("qb fleet admin list"),
+    }
+}
+
+fn request(entry: &Envelope, parts: Option<&Parts>) -> FleetAppend {
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    FleetAppend { entry: text(entry.to_bytes()), parts: parts.map(|parts| text(parts.to_bytes())) }
+}
+
+impl FleetSession<'_> {
+    /// The name under which an entry is signed. Recovery keys belong to nobody, so they use a new owner's.
+    fn author_of(&self, body: &Body) -> Result<Name, CliError> {
+        let new_owner = if let Body::Recover { owners, .. } = body { owners.first() } else { None };
+        new_owner.map_or_else(|| self.author(), |owner| Ok(owner.admin.clone()))
+    }
+
+    fn sign(&self, body: &Body) -> Result<Envelope, CliError> {
+        self.log.next(self.author_of(body)?, now(), body.clone()).sign(&[&self.key.secret]).map_err(refused)
+    }
+
+    /// Checks on this computer that the fleet would accept an entry, and returns how many people must sign it.
+    ///
+    /// # Errors
+    /// It would be refused.
+    pub fn check(&self, body: &Body) -> Result<u8, CliError> {
+        let bytes = self.sign(body)?.to_bytes();
+        match self.log.check_new(&bytes, now()) {
+            Err(FleetError::Pending { need, .. }) => self.log.check_proposal(&bytes, now()).map(|_| need),
+            checked => checked.map(|_| 1),
+        }
+        .map_err(refused)
+    }
+
+    /// Signs an entry and appends it, without asking.
+    ///
+    /// # Errors
+    /// It is refused, or the relay cannot be reached. [`Exit::Signatures`] if it waits there for more owners.
+    pub async fn append(&mut self, body: Body) -> Result<Appended, CliError> {
+        self.append_with_parts(&body, None).await
+    }
+
+    /// Like [`Self::append`], for an order that may have parts.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn append_with_parts(
+        &mut self,
+        body: &Body,
+        parts: Option<&Parts>,
+    ) -> Result<Appended, CliError> {
+        if let Some(parts) = parts {
+            files::write(
+                &self.config.parts_file(&self.ctx.paths, &parts.root()),
+                &parts.to_bytes(),
+                0o600,
+                false,
+            )?;
+        }
+        match self.append_signed(|fleet| fleet.sign(body), parts).await? {
+            Some(appended) => Ok(appended),
+            None => self.propose(&self.sign(body)?, parts).await,
+        }
+    }
+
+    /// Adds a signature to a waiting entry with this body, and appends it if that was the last one.
+    ///
+    /// # Errors
+    /// As for [`Self::append`].
+    pub async fn approve(&mut self, waiting: &Envelope, body: &Body) -> Result<Appended, CliError> {
+        let sign = |fleet: &Self| -> Result<Envelope, CliError> {
+            let mut approval = fleet.log.approval(waiting, fleet.author_of(body)?, now()).map_err(refused)?;
+            approval.approve(&fleet.key.secret);
+            Ok(approval)
+        };
+        if let Some(appended) = self.append_signed(sign, None).await? {
+            return Ok(appended);
+        }
+        let mut waiting = waiting.clone();
+        waiting.approve(&self.key.secret);
+        self.propose(&waiting, None).await
+    }
+
+    /// Appends what `sign` makes for the current head. None if that lacks signatures; nothing was sent then.
+    async fn append_signed(
+        &mut self,
+        sign: impl Fn(&Self) -> Result<Envelope, CliError>,
+        parts: Option<&Parts>,
+    ) -> Result<Option<Appended>, CliError> {
+        for _ in 0..ATTEMPTS {
+            let envelope = sign(self)?;
+            let head = match self.log.check_new(&envelope.to_bytes(), now()) {
+                Err(FleetError::Pending { .. }) => return Ok(None),
+                checked => checked.map_err(refused)?.head(),
+            };
+            let appended = Appended { seq: head.seq, digest: head.digest };
+            let Err(mut error) = self.send(&envelope, parts).await else {
+                self.log.append(&envelope.to_bytes()).map_err(refused)?;
+                return self.config.save_log(&self.ctx.paths, &self.log).map(|()| Some(appended));
+            };
+            if error.exit == Exit::Unreachable {
+                error = error.remedy(
+                    "the entry may have arrived; check before you repeat the command: qb fleet audit",
+                );
+            }
+            // Only the signed log says whether another entry came first. A relay that stores the entry and claims a
+            // conflict would otherwise get the same order twice.
+            self.refresh().await.map_err(|_| error.clone())?;
+            match self.log.get(head.seq) {
+                Some(stored) if stored.digest() == head.digest => return Ok(Some(appended)),
+                Some(_) => {}
+                None => return Err(error),
+            }
+        }
+        Err(CliError::failed("Other entries kept coming first, so this one was not appended.")
+            .remedy("repeat the command"))
+    }
+
+    /// Sends the entry that follows the relay's head.
+    pub(crate) async fn send(&self, entry: &Envelope, parts: Option<&Parts>) -> Result<FleetView, CliError> {
+        self.client.post(&self.path("/log"), &request(entry, parts)).await
+    }
+
+    /// Leaves an entry at the relay for other signers. It always ends in an error, which says what they type.
+    async fn propose(&self, entry: &Envelope, parts: Option<&Parts>) -> Result<Appended, CliError> {
+        let (have, need) = self.log.check_proposal(&entry.to_bytes(), now()).map_err(refused)?;
+        let _: FleetPendingView = self.client.post(&self.path("/pending"), &request(entry, parts)).await?;
+        Err(CliError::signatures(format!(
+            "You signed. The entry has {have} of {need} signatures, and waits at the relay."
+        ))
+        .remedy(format!("the next signer types: qb fleet approve {}", entry.digest().short())))
+    }
+}

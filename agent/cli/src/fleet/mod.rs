@@ -1,0 +1,39 @@
+//! A connection to a fleet: its verified log, new entries, the reports of its sites, and the way to each site.
+
+mod append;
+pub mod reports;
+mod session;
+pub mod sites;
+
+use std::collections::BTreeMap;
+
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::Step;
+use qb_model::{Name, SiteId};
+
+pub use append::{Appended, refused};
+pub use session::{FleetSession, relay_client};
+
+use crate::change::confirm::Confirm;
+
+/// An order before it has waves and an expiry.
+#[derive(Debug, Clone)]
+pub struct OrderDraft {
+    /// The sites that are meant.
+    pub selector: Selector,
+    /// The steps of all of them.
+    pub steps: Vec<Step>,
+    /// Steps of single sites. If there are any, only these sites are meant.
+    pub parts: BTreeMap<SiteId, Vec<Step>>,
+    /// At each site, the order replaces unfinished orders of this series.
+    pub series: Option<Name>,
+    /// How the user confirms it.
+    pub confirm: Confirm,
+}
+
+impl OrderDraft {
+    /// An order without parts that the user confirms with y.
+    pub fn new(selector: Selector, steps: Vec<Step>) -> Self {
+        Self { selector, steps, parts: BTreeMap::new(), series: None, confirm: Confirm::YesNo }
+    }
+}

@@ -1,0 +1,171 @@
+//! Logs in at a fleet's relay, and keeps this computer's copy of the log up to date.
+
+use qb_model::fleet::entry::{FleetError, SignedEntry};
+use qb_model::fleet::log::FleetLog;
+use qb_model::{Digest, Name, SiteId};
+use qb_portal::paths;
+use qb_portal::view::FleetLogView;
+
+use crate::change::confirm::{self, Confirm};
+use crate::client::Client;
+use crate::client::connect::Target;
+use crate::context::{Ctx, Key};
+use crate::door::{Door, RelayUrl};
+use crate::error::CliError;
+use crate::local::fleets::FleetConfig;
+use crate::local::keyfile::{KeyFile, Kind};
+use crate::local::memory::Memory;
+use crate::sentence::{self, short_key};
+use crate::text::{clean, now};
+
+/// A connection to the relay of a fleet.
+pub struct FleetSession<'a> {
+    /// The context of the run.
+    pub ctx: &'a Ctx,
+    /// The fleet.
+    pub config: FleetConfig,
+    /// The relay, logged in.
+    pub client: Client,
+    /// The verified log.
+    pub log: FleetLog,
+    /// The key that has logged in, and signs.
+    pub key: Key,
+}
+
+/// A client of a relay that is not logged in yet.
+pub fn relay_client(ctx: &Ctx, url: &RelayUrl) -> Client {
+    // Only the certificates of agents are checked against a site.
+    let target =
+        Target { door: Door::Relay(url.clone()), site: SiteId(Digest([0; 32])), memory: Memory::default() };
+    Client::closed(target, ctx.out.clone())
+}
+
+impl Ctx {
+    /// Connects to the current fleet, and verifies the entries that are new.
+    ///
+    /// # Errors
+    /// The relay cannot be reached or refuses the key, or see [`FleetSession::refresh`].
+    pub async fn fleet(&self) -> Result<FleetSession<'_>, CliError> {
+        let mut fleet = self.fleet_as_known().await?;
+        fleet.refresh().await?;
+        Ok(fleet)
+    }
+
+    /// Connects to the current fleet, with only the entries that this computer has.
+    pub(crate) async fn fleet_as_known(&self) -> Result<FleetSession<'_>, CliError> {
+        let config = self.current_fleet()?;
+        let log = config.load_log(&self.paths)?;
+        let key = self.open_fleet_key(self.globals.key.as_ref().unwrap_or(&config.key))?;
+        let mut client = relay_client(self, &config.relay);
+        client.login(&key.secret, config.relay_key, now()).await?;
+        Ok(FleetSession { ctx: self, config, client, log, key })
+    }
+
+    /// Opens the key of a person, or a recovery key.
+    pub(crate) fn open_fleet_key(&self, name: &Name) -> Result<Key, CliError> {
+        let path = self.paths.key(name.as_str());
+        if !path.exists() {
+            return Err(CliError::refused(format!("This computer has no key {name}.")).remedy("qb key list"));
+        }
+        let is_recovery = KeyFile::load(&path)?.kind == Kind::Recovery;
+        self.open_key_file(name, if is_recovery { Kind::Recovery } else { Kind::Admin })
+    }
+}
+
+/// Appends a page that must begin with the log's head, so that a fork of the same length shows, too.
+fn extend(log: &mut FleetLog, page: &FleetLogView) -> Result<(), FleetError> {
+    let first = page.entries.first().map(|entry| SignedEntry::parse(entry.as_bytes())).transpose()?;
+    let continues = first.is_some_and(|first| first.head() == log.head());
+    #[cfg(mutant)]
+    let continues = continues || qb_model::mutant::planted("qb-follows-any-fleet-log");
+    if !continues {
+        return Err(FleetError::Conflict { head: log.head().seq });
+    }
+    page.entries.iter().skip(1).try_for_each(|entry| log.append(entry.as_bytes()).map(drop))
+}
+
+impl FleetSession<'_> {
+    /// A path of the API below the fleet. `rest` begins with a slash.
+    pub fn path(&self, rest: &str) -> String {
+        format!("{}/{}{rest}", paths::FLEETS, self.config.id)
+    }
+
+    /// Fetches, verifies and stores the entries that are new.
+    ///
+    /// # Errors
+    /// The relay cannot be reached, or its log does not continue the one that this computer has seen.
+    pub async fn refresh(&mut self) -> Result<(), CliError> {
+        loop {
+            let known = self.log.head().seq;
+            let page: FleetLogView =
+                self.client.get(&paths::fleet_log(&self.config.id.to_string(), known)).await?;
+            extend(&mut self.log, &page).map_err(|error| self.diverged(&page, &error))?;
+            if self.log.head().seq == known {
+                return Ok(());
+            }
+            self.config.save_log(&self.ctx.paths, &self.log)?;
+            if self.log.head().seq + 1 >= page.length {
+                return Ok(());
+            }
+        }
+    }
+
+    fn diverged(&self, page: &FleetLogView, error: &FleetError) -> CliError {
+        let (FleetConfig { name, id, relay: url, .. }, known) = (&self.config, self.log.head().seq + 1);
+        if page.length < known {
+            let text =
+                format!("The relay has only {} of the {known} entries in the log of {name}.", page.length);
+            return CliError::refused(text).remedy("if it was restored from a backup: qb fleet repair");
+        }
+        let text = format!(
+            "The relay's log of {name} does not continue the one that this computer has seen: {error}."
+        );
+        CliError::refused(text).remedy(format!(
+            "ask the relay's operator why; to accept its log: qb fleet forget {name}\nthen: qb fleet use {id} --relay {url}"
+        ))
+    }
+
+    /// The person to whom the signing key belongs.
+    ///
+    /// # Errors
+    /// It belongs to nobody in the fleet, or has expired.
+    pub fn author(&self) -> Result<Name, CliError> {
+        let (public, name) = (self.key.public, &self.config.name);
+        self.log.people().signatory(&public, now()).map(|who| who.admin).ok_or_else(|| {
+            CliError::refused(format!(
+                "Your key {} does not belong to anybody in fleet {name}.",
+                short_key(&public)
+            ))
+            .remedy(format!("an owner types: qb fleet admin add ADMIN --role operator --public-key {public}"))
+        })
+    }
+
+    /// Opens the key that signs the fleet's bundles on this computer.
+    ///
+    /// # Errors
+    /// There is none, or it cannot be decrypted.
+    pub fn publisher(&self) -> Result<Key, CliError> {
+        let fleet = &self.config.name;
+        let name = self.config.publisher_key.as_ref().ok_or_else(|| {
+            CliError::refused(format!("This computer has no publisher key for fleet {fleet}."))
+                .remedy(format!("qb key new NAME --kind publisher\nqb fleet use {fleet} --publisher NAME"))
+        })?;
+        self.ctx.open_key_file(name, Kind::Publisher)
+    }
+
+    /// Describes a change and asks the user to confirm it.
+    ///
+    /// # Errors
+    /// The key belongs to nobody in the fleet, the user declines, or there is no terminal.
+    pub fn confirm(&self, what: &str, how: &Confirm) -> Result<(), CliError> {
+        let (people, key) = (self.log.people(), short_key(&self.key.public));
+        let who = if people.recovery(now()).is_some_and(|recovery| recovery.keys.contains(&self.key.public)) {
+            format!("with recovery key {key}")
+        } else {
+            let person = self.author()?;
+            let role = people.roles(&person).iter().map(|binding| binding.role).max();
+            format!("as {person} ({}, {key})", role.map_or("no role", sentence::role))
+        };
+        confirm::ask(self.ctx, &format!("Sign {who} for fleet {}: {}", self.config.name, clean(what)), how)
+    }
+}

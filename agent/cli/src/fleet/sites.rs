@@ -1,0 +1,142 @@
+//! The way to single sites of a fleet. The signed list says which site a name means, and a site's id proves its charter.
+
+use std::sync::Arc;
+
+use qb_model::charter::Charter;
+use qb_model::fleet::log::FleetLog;
+use qb_model::{Name, SiteId};
+use qb_portal::paths;
+
+use super::session::FleetSession;
+use crate::context::Ctx;
+use crate::door::Door;
+use crate::error::CliError;
+use crate::local::config::{self, Paths, SiteConfig};
+use crate::local::enrolment::{Enrolment, read_charter};
+use crate::local::files;
+use crate::local::memory::Memory;
+use crate::text::nearest;
+
+/// The id of the site that a fleet lists under this name.
+///
+/// # Errors
+/// It lists none.
+pub fn listed(log: &FleetLog, name: &Name) -> Result<SiteId, CliError> {
+    log.sites().values().find(|site| site.name == *name).map(|site| site.site).ok_or_else(|| {
+        let names = Vec::from_iter(log.sites().values().map(|site| site.name.as_str()));
+        let near = nearest(name.as_str(), &names).map(|near| format!("did you mean {near}?"));
+        CliError::usage(format!("Fleet {} has no site {name}.", log.name()))
+            .remedy(near.unwrap_or_else(|| "qb fleet status".to_owned()))
+    })
+}
+
+impl FleetSession<'_> {
+    /// The configuration of a listed site. Its charter is downloaded into `paths` unless it is there.
+    async fn site_config(&self, paths: &Paths, name: &Name) -> Result<SiteConfig, CliError> {
+        let (id, path) = (listed(&self.log, name)?, paths.charter(name));
+        if !read_charter(&path).is_ok_and(|(known, _)| known.site_id() == id) {
+            let enrolment: Enrolment =
+                self.client.with_same_login().get(&paths::enrolment(&id.to_string())).await?;
+            let envelope = serde_json::to_vec(&enrolment.charter).map_err(CliError::json)?;
+            let charter = Charter::verify(&envelope).ok().filter(|charter| charter.site_id() == id);
+            let charter = charter.ok_or_else(|| {
+                CliError::refused(format!("The relay sent a charter that is not the one of {name}."))
+                    .remedy("tell the relay's operator")
+            })?;
+            // What is remembered under this name is of another site.
+            [paths.memory(name), paths.verified(name), paths.names(name)]
+                .iter()
+                .try_for_each(|old| files::remove(old))?;
+            files::write(&path, charter.envelope(), 0o644, false)?;
+        }
+        Ok(SiteConfig {
+            id,
+            charter: path,
+            doors: vec![Door::Relay(self.config.relay.clone())],
+            key: Some(self.config.key.clone()),
+            publisher_key: self.config.publisher_key.clone(),
+            known_nodes: Vec::new(),
+            seeds: Vec::new(),
+        })
+    }
+
+    /// A context whose current site is this one of the fleet. Its sessions use the fleet's login at the relay.
+    ///
+    /// # Errors
+    /// The fleet has no such site, or the relay does not send its charter.
+    pub async fn site_ctx(&self, name: &Name) -> Result<Ctx, CliError> {
+        let mut ctx = self.ctx.for_site(name);
+        ctx.paths = ctx.paths.with_sites_in(self.config.folder(&self.ctx.paths).join("sites"));
+        ctx.config.site = [(name.clone(), self.site_config(&ctx.paths, name).await?)].into();
+        ctx.login = Some(Arc::new(self.client.with_same_login()));
+        Ok(ctx)
+    }
+}
+
+impl Ctx {
+    /// The name under which the configuration has the site that `name` means. Besides its own names, these are the
+    /// names in the current fleet, whose sites are added on first use, and the names in charters, which the portal shows.
+    /// Where a name is ambiguous, the portal shows the site's whole id instead.
+    ///
+    /// # Errors
+    /// The fleet cannot be read, or nothing has this name.
+    pub async fn resolve_site(&mut self, name: &Name) -> Result<Name, CliError> {
+        if let Some((local, _)) =
+            self.config.site.iter().find(|(_, site)| site.id.to_string() == name.as_str())
+        {
+            return Ok(local.clone());
+        }
+        if self.config.site.contains_key(name) {
+            return Ok(name.clone());
+        }
+        if !self.has_fleet() {
+            return Ok(self.renamed(name).unwrap_or_else(|| name.clone()));
+        }
+        let fleet = self.fleet().await?;
+        let by_id = fleet.log.sites().values().find(|site| site.site.to_string() == name.as_str());
+        let name = &by_id.map_or(name, |site| &site.name).clone();
+        self.check_unambiguous(name)?;
+        let id = match listed(&fleet.log, name) {
+            Ok(id) => id,
+            Err(error) => return self.renamed(name).ok_or(error),
+        };
+        if let Some((local, _)) = self.config.site.iter().find(|(_, site)| site.id == id) {
+            return Ok(local.clone());
+        }
+        let (site, path) = (fleet.site_config(&self.paths, name).await?, &self.paths.config);
+        let relay = (fleet.config.relay.clone(), fleet.config.relay_key);
+        Memory::update(&self.paths.memory(name), |memory| memory.relays.extend([relay]))?;
+        self.config = config::edit(path, |text| match config::parse(path, text)?.site.contains_key(name) {
+            // Another run was faster.
+            true => Ok(text.to_owned()),
+            false => config::with_site(text, name, &site),
+        })?;
+        Ok(name.clone())
+    }
+
+    /// The one known site whose charter has this name.
+    fn renamed(&self, name: &Name) -> Option<Name> {
+        let has_name =
+            |site: &SiteConfig| read_charter(&site.charter).is_ok_and(|(it, _)| it.body().name == *name);
+        let mut found =
+            self.config.site.iter().filter(|(_, site)| has_name(site)).map(|(local, _)| local.clone());
+        found.next().filter(|_| found.next().is_none())
+    }
+
+    /// Checks that a name means the same site in the configuration and in the current fleet, whose views show commands
+    /// with that name. It needs no network.
+    ///
+    /// # Errors
+    /// It means two sites.
+    pub fn check_unambiguous(&self, name: &Name) -> Result<(), CliError> {
+        let Some(local) = self.config.site.get(name).filter(|_| self.has_fleet()) else { return Ok(()) };
+        let log = self.current_fleet()?.load_log(&self.paths)?;
+        if listed(&log, name).is_ok_and(|id| id != local.id) {
+            let text =
+                format!("{name} is one site on this computer, and another one in fleet {}.", log.name());
+            return Err(CliError::usage(text)
+                .remedy(format!("qb site rename {name} NAME, or: qb site forget {name}")));
+        }
+        Ok(())
+    }
+}

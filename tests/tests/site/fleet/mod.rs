@@ -1,0 +1,120 @@
+//! Fleets of real processes: a relay, some sites, and the laptop of their owner.
+
+mod bundles;
+mod cli;
+mod rollouts;
+mod trust;
+mod view;
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use qb_tests::binaries::Binaries;
+use qb_tests::command::Qb;
+use qb_tests::relay::Relay;
+use qb_tests::site::{Layout, Site};
+use qb_tests::wait::eventually;
+
+use super::SOON;
+
+/// The fleet `acme` of the org `acme`. Its owner is `mira`, who signs with the key `acme`.
+struct Fleet {
+    /// Founded sites. Their `qb` is the laptop's, so commands need `--site`.
+    sites: Vec<Site>,
+    relay: Relay,
+    /// `qb` on the laptop.
+    qb: Qb,
+    /// The laptop's folder, in which scripts run.
+    dir: PathBuf,
+    binaries: Binaries,
+    net: u8,
+    _temporary: tempfile::TempDir,
+}
+
+impl Fleet {
+    /// Runs a test on a new fleet without sites, and adds the logs to a failure. Each test has its own `net`: its sites
+    /// use the addresses 127.`net`.*.*, and its relay the port 19,400 + `net`.
+    fn test(net: u8, test: impl FnOnce(&mut Self) -> Result<()>) {
+        let mut fleet = Self::open(net).expect("a relay starts");
+        let create = r#"qb key new acme --no-passphrase
+            qb fleet create acme --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y"#;
+        if let Err(error) = fleet.shell(create).and_then(|()| test(&mut fleet)) {
+            let agents: String = fleet.sites.iter().map(|site| site.tails(15)).collect();
+            panic!("{error:#}\n{agents}--- relay\n{}", fleet.relay.tail(15));
+        }
+    }
+
+    fn open(net: u8) -> Result<Self> {
+        let temporary = tempfile::Builder::new().prefix("qb").tempdir()?;
+        let (dir, binaries) = (temporary.path().to_owned(), Binaries::find()?.with_relay()?);
+        let relay = Relay::open(&dir, 19_400 + u16::from(net), &binaries)?;
+        let qb =
+            Qb { program: binaries.qb.clone(), config: dir.join("config.toml"), roots: None, kubectl: None };
+        Ok(Self { sites: Vec::new(), relay, qb, dir, binaries, net, _temporary: temporary })
+    }
+
+    /// Adds the machines `node-1`, `node-2`, ... of a site. Nothing is created or started.
+    fn machines(&mut self, name: &str, agents: u8) -> Result<&mut Site> {
+        let net = [127, self.net, u8::try_from(self.sites.len())?];
+        let layout = Layout { dir: self.dir.join(name), name: name.into(), net };
+        let mut site = Site::open_of(&layout, &self.binaries, agents)?;
+        site.ports_free()?;
+        site.qb = self.qb.clone();
+        self.sites.push(site);
+        self.site(name)
+    }
+
+    /// Founds a site with a key of its own. It knows neither the relay nor the fleet.
+    fn found(&mut self, name: &str, agents: u8) -> Result<()> {
+        let site = self.machines(name, agents)?;
+        site.create()?;
+        site.start()?;
+        super::waiting(site, agents.into())?;
+        site.qb.ok(&["--site", name, "node", "authorize", "--waiting", "-y"])?;
+        eventually(SOON, "all nodes are in the pool", || {
+            let nodes = site.nodes()?;
+            ensure!(nodes.iter().all(|node| node.state == "pool" && node.waiting_on.is_none()), "{nodes:?}");
+            Ok(())
+        })
+    }
+
+    /// Founds a site, and lets it join with these labels. It has sent its first report when this returns.
+    fn join(&mut self, name: &str, agents: u8, labels: &[&str]) -> Result<()> {
+        self.found(name, agents)?;
+        let mut args = vec!["fleet", "join", name, "-y"];
+        args.extend(labels.iter().flat_map(|label| ["--label", label]));
+        self.qb.ok(&args).map(drop)
+    }
+
+    fn site(&mut self, name: &str) -> Result<&mut Site> {
+        self.sites
+            .iter_mut()
+            .find(|site| site.name == name)
+            .with_context(|| format!("there is no site {name}"))
+    }
+
+    /// Runs a script on the laptop, with `$RELAY` and `$RELAY_KEY`. `fails CODE WORDS COMMAND...` asserts a command's exit
+    /// code and output, which stays in the file `said`.
+    fn shell(&self, script: &str) -> Result<()> {
+        let tools = r#"qb() { "$0" "$@"; }
+            fails() { c=$1 w=$2; shift 2; s=0; "$@" >said 2>&1 || s=$?; cat said >&2; test $s = $c; grep -q -- "$w" said; }"#;
+        let ran = Command::new("sh")
+            .args(["-euxc", &format!("{tools}\n{script}")])
+            .arg(&self.qb.program)
+            .current_dir(&self.dir)
+            .env_clear()
+            .env("PATH", "/usr/bin:/bin")
+            .env("QB_CONFIG", &self.qb.config)
+            .env("RELAY", self.relay.url())
+            .env("RELAY_KEY", self.relay.key.to_string())
+            .output()?;
+        ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        Ok(())
+    }
+
+    /// Repeats a script until it succeeds.
+    fn soon(&self, script: &str) -> Result<()> {
+        eventually(SOON, "the script succeeds", || self.shell(script))
+    }
+}
