@@ -1,6 +1,7 @@
 //! A fleet's log, its people at a site, and derived intents. The queue that runs orders has its own tests.
 
 mod derived;
+mod golden;
 mod log;
 mod site;
 
