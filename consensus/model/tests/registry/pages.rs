@@ -1,6 +1,6 @@
 //! Generates the web pages' table of actions: their types, forms, rights and sentence templates.
 
-use qb_model::action::{ActionClass, KeyRule};
+use qb_model::action::{ActionClass, KeyRule, Role};
 use qb_model::alerts::Rule;
 use qb_model::limits::PAYLOAD_BYTES;
 use qb_model::orders::registry::{Description, Shape};
@@ -149,6 +149,9 @@ pub(super) fn module(orders: &[Description], types: &[(&str, &Shape)]) -> String
         + &list("ON_TRUST", |class| class.trust)
         + &list("NAMES_TRUST", |class| class.names_trust)
         + &list("REMOVALS", |class| class.removal)
+        + &list("BY_OWNERS", |class| class.role == Role::Owner)
+        + &list("BY_QUORUM", |class| class.many)
+        + &list("AUTOMATED", |class| class.automated)
         + &default_thresholds();
     format!(
         "{HEAD}\n{types}\nexport interface Actions {{\n{actions}}}\n\nconst FORMS: Record<ActionName, Form> = {{\n{forms}}};\n\n\

@@ -17,7 +17,7 @@ export const id = (n: number): string => base64url(bytes(n));
 type Step = Action | { stolen: Action } | { result: Uint8Array };
 
 export function siteAfter(...steps: Step[]): VerifiedSite {
-  const [fold, trust] = [emptyFold(), { admins: new Map(), gone: new Set(['stolen']) } as Trust];
+  const [fold, trust] = [emptyFold(), { admins: new Map(), gone: new Set(['stolen']) } as unknown as Trust];
   for (const [at, step] of steps.entries()) {
     const [action, key] = 'stolen' in step ? [step.stolen, 'stolen'] : [step, 'good'];
     const entry = 'result' in step ? step : { intent: { by: 'mira', action }, signers: [{ admin: 'mira', key }] };

@@ -17,6 +17,8 @@ import { Icon, type IconName } from '../ui/icons.tsx';
 import { Cmd, Copy, Empty, Ident, InlineCmd, PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
 import { Bytes } from '../ui/bytes.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
+import { ADMIN_PREFIX } from '../signed/fleet/entry.ts';
+import { peopleSentence } from '../signed/fleet/sentence.ts';
 
 let verifier: ChainProof | null = null;
 
@@ -95,11 +97,12 @@ export function AuditPage() {
   const person = (id: string): string => admins.find((a) => a.admin === id)?.name ?? v.chain?.names.get(id) ?? id;
   const rows = entries
     .map((entry, i) => {
+      if (entry.fleet) return { entry, view: views[i] as AuditView, what: peopleSentence(entry.fleet.body), by: person(ADMIN_PREFIX + entry.fleet.by) };
       const what = entry.intent ? sentence(entry.intent.action, names) : entry.record.kind === 'entry' ? `${names.host(entry.node ?? '') ?? 'a node'} was authorized by a join token` : entry.node ? `${names.host(entry.node) ?? 'a node'} reported a result` : 'site time advanced';
       const by = entry.intent ? person(entry.intent.by) : entry.node ? (names.host(entry.node) ?? 'a node') : entry.record.body.length === 0 ? '' : 'voters';
       return { entry, view: views[i] as AuditView, what: entry.intent ? what : (views[i]?.sentence ?? what), by };
     })
-    .filter(({ entry }) => show === 'all' || (entry.intent !== null && (show !== 'refused' || entry.record.outcome === 3)))
+    .filter(({ entry }) => show === 'all' || (entry.envelope !== null && (show !== 'refused' || entry.record.outcome === 3)))
     .filter((r) => filter.split(/\s+/).every((word) => {
       const term = /^(by|action|object|outcome):(.+)$/.exec(word);
       if (!term) return r.what.toLowerCase().includes(word) || r.by.toLowerCase().includes(word);
@@ -170,7 +173,7 @@ export function AuditPage() {
                   <button type="button" class="line" aria-expanded={isOpen} onClick={() => setQuery('open', isOpen ? null : String(n))}>
                     <span class="num faint">{n}</span>
                     <span class="nowrap"><Time at={entry.record.logTime} /></span>
-                    <span class={entry.intent ? 'nm wrapped' : 'muted'}>{visible(what)}</span>
+                    <span class={entry.envelope ? 'nm wrapped' : 'muted'}>{visible(what)}</span>
                     <span class="row">{key ? <Ident of={key} /> : null}<span class="clip">{by}</span></span>
                     <span>{outcome === 0 ? <span class="faint">{entry.record.kind}</span> : <Status tone={outcome === 1 ? 'ok' : outcome === 2 ? 'act' : 'bad'}>{OUTCOMES[outcome]}</Status>}{entry.record.generation > 0 ? <span class="sub2 block">generation {entry.record.generation}</span> : null}</span>
                     <code>{shortHash(base64url(entry.record.head))}</code>

@@ -55,8 +55,16 @@ export type Survivor = { node: string; term: number; index: number };
 export const SurvivorForm: Form = obj({ 'node': NAMED.NodeId, 'term': int(0, 9007199254740991), 'index': int(0, 9007199254740991) });
 export type DrainChoices = { delete_emptydir_data: boolean | null; force: boolean | null; timeout_s: number | null; on_timeout: OnTimeout | null };
 export const DrainChoicesForm: Form = obj({ 'delete_emptydir_data': nullable(flag), 'force': nullable(flag), 'timeout_s': nullable(int(1, 604800)), 'on_timeout': nullable(OnTimeoutForm) });
+export type FleetHead = { seq: number; digest: string };
+export const FleetHeadForm: Form = obj({ 'seq': int(0), 'digest': NAMED.Digest });
+export type FleetLimits = { role: Role; refused: string[] };
+export const FleetLimitsForm: Form = obj({ 'role': RoleForm, 'refused': set(text(1, 64), 0, 64, byText()) });
 
 export interface Actions {
+  'fleet.join': { fleet: string; name: string; head: FleetHead; people: string; labels: Label[]; limits: FleetLimits };
+  'fleet.label': { set: Label[]; remove: string[] };
+  'fleet.limit': { limits: FleetLimits };
+  'fleet.leave': { fleet: string };
   'site.found': { nodes: AuthorizedNode[] };
   'node.authorize': { nodes: AuthorizedNode[] };
   'node.revoke': { node: string; then: RevokeMode };
@@ -125,6 +133,10 @@ export interface Actions {
 }
 
 const FORMS: Record<ActionName, Form> = {
+  'fleet.join': obj({ 'fleet': NAMED.Digest, 'name': NAMED.Name, 'head': FleetHeadForm, 'people': NAMED.Digest, 'labels': set(LabelForm, 0, 32, byText('key')), 'limits': FleetLimitsForm }),
+  'fleet.label': obj({ 'set': set(LabelForm, 0, 32, byText('key')), 'remove': set(text(1, 317), 0, 32, byText()) }),
+  'fleet.limit': obj({ 'limits': FleetLimitsForm }),
+  'fleet.leave': obj({ 'fleet': NAMED.Digest }),
   'site.found': obj({ 'nodes': set(AuthorizedNodeForm, 1, 5, byKey('node')) }),
   'node.authorize': obj({ 'nodes': set(AuthorizedNodeForm, 1, 400, byKey('node')) }),
   'node.revoke': obj({ 'node': NAMED.NodeId, 'then': RevokeModeForm }),
@@ -194,9 +206,12 @@ const FORMS: Record<ActionName, Form> = {
 
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
-export const ON_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
-export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
+export const ON_TRUST: readonly ActionName[] = ['fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
+export const NAMES_TRUST: readonly ActionName[] = ['fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
 export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'time.assert', 'time.reset', 'token.revoke'];
+export const BY_OWNERS: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'agent.upgrade.stop', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.found', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
+export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
+export const AUTOMATED: readonly ActionName[] = ['cluster.addon.set', 'cluster.attach', 'cluster.backup', 'cluster.create', 'cluster.label', 'cluster.upgrade', 'cluster.upgrade.stop', 'node.label'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
   'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },
@@ -233,6 +248,7 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
 };
 
 export const templates = (words: Words) => ({
+  'fleet.leave': () => `leave the fleet, whose people lose their access`,
   'node.ntp': (a: Actions['node.ntp']) => a.servers.map((e) => e).join(', ') === '' ? `reset the time servers of ${words.NodeId(a.node)}` : `set the time servers of ${words.NodeId(a.node)} to ${a.servers.map((e) => e).join(', ')}`,
   'token.revoke': (a: Actions['token.revoke']) => `revoke join token ${words.PublicKey(a.token)}`,
   'cluster.delete': (a: Actions['cluster.delete']) => `delete cluster ${a.cluster} and everything that runs on it`,

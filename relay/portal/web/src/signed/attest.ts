@@ -9,7 +9,8 @@ import { actionName } from './intent.ts';
 import { key, siteBytes, siteText } from './names.ts';
 import { count, int, nullable, obj, type Form } from './schema.ts';
 import { Trust, type Cited } from './trust.ts';
-import { verify } from './verify.ts';
+import { isStrongPoint, type KeyCheck, verify } from './verify.ts';
+import { DERIVED_BYTES } from './envelope.ts';
 
 /** An attestation older than this is stale; a time further ahead is not believed. */
 export const STALE_MS = 90_000;
@@ -17,6 +18,7 @@ const ENVELOPE = 96 * 1024;
 const LINKS = 512;
 const SIGNATURES = 14;
 const MOST_VOTERS = 7;
+const NO_CHECKPOINT = 'the door has no checkpoint that voters signed';
 const TRUST_LINES = 2 * 4096;
 
 interface Signed {
@@ -49,7 +51,7 @@ const list = (of: Form, max: number): Form => ({
   },
   write: () => '',
 });
-const cited = obj({ index: int(0), log_time: int(0), envelope: long(ENVELOPE) });
+const cited = obj({ index: int(0), log_time: int(0), envelope: long(DERIVED_BYTES) });
 const signed = obj({ body: long(688), signatures: list(obj({ key, sig: long(88) }), SIGNATURES) });
 const FORM = obj({
   v: count(1),
@@ -131,7 +133,7 @@ interface VoterSet {
 const plural = (n: number, what: string): string => `${n} ${n === 1 ? 'signature is' : 'signatures are'} ${what}`;
 
 /** Who of a set signed; one that does not count is skipped, never fatal. */
-async function ballot(type: typeof VOTERS | typeof CHECKPOINT, line: Signed, set: readonly string[]): Promise<{ signed: string[]; few: string | null }> {
+async function ballot(type: typeof VOTERS | typeof CHECKPOINT, line: Signed, set: readonly string[], accepts?: KeyCheck): Promise<{ signed: string[]; few: string | null }> {
   const body = unbase64(line.body);
   const held = new Set<string>();
   const odd = [0, 0, 0];
@@ -141,7 +143,7 @@ async function ballot(type: typeof VOTERS | typeof CHECKPOINT, line: Signed, set
     if (bytes.length !== 64) throw new Error('a signature is not 64 bytes long');
     if (!set.includes(by)) bump(0);
     else if (held.has(by)) bump(1);
-    else if (await verify('ed25519', by, type, body, bytes)) held.add(by);
+    else if (await verify('ed25519', by, type, body, bytes, accepts)) held.add(by);
     else bump(2);
   }
   const must = Math.floor(set.length / 2) + 1;
@@ -149,7 +151,7 @@ async function ballot(type: typeof VOTERS | typeof CHECKPOINT, line: Signed, set
   return { signed: set.filter((n) => held.has(n)), few: held.size < must ? `${held.size} of ${set.length} voters signed, ${must} must${kinds.join('')}` : null };
 }
 
-async function follow(before: VoterSet, site: string, link: Signed): Promise<VoterSet> {
+async function follow(before: VoterSet, site: string, link: Signed, accepts?: KeyCheck): Promise<VoterSet> {
   const bytes = unbase64(link.body);
   const r = new Body(bytes);
   const of = siteText(r.take());
@@ -167,23 +169,22 @@ async function follow(before: VoterSet, site: string, link: Signed): Promise<Vot
     : compare(previous, before.digest) !== 0 ? 'it names another set before'
     : null;
   if (why) throw new Error(`link ${seq} of the voters does not follow the set before: ${why}`);
-  const { few } = await ballot(VOTERS, link, before.nodes);
+  const { few } = await ballot(VOTERS, link, before.nodes, accepts);
   if (few) throw new Error(`link ${seq} of the voters: ${few}`);
   return { epoch, seq, nodes: nodes.map(base64url), digest: await digestOf(VOTERS, bytes) };
 }
 
 const nodesOf = (list: readonly { node: string }[]): Bytes[] => list.map((n) => unbase64url(n.node, 32)).sort(compare);
 
-/** Trust and voters of a document: everything but its checkpoint. */
-async function foundation(site: string, doc: Document): Promise<{ trust: Trust; set: VoterSet }> {
+/** Trust and voters of a document: everything but its checkpoint. `known` are the nodes that its intents authorize. */
+async function foundation(site: string, doc: Document, accepts?: KeyCheck): Promise<{ trust: Trust; set: VoterSet; known: Set<string> }> {
   const said = <T>(what: string) => (e: unknown): T => {
     throw new Error(`${what}${e instanceof Error ? e.message : String(e)}`);
   };
-  const begin = (): Promise<Trust> => Trust.begin(doc.charter).catch(said<Trust>('the charter does not verify: '));
-  const early = await begin();
-  if (early.site !== site) throw new Error(`it is of site ${early.site}, not of ${site}`);
-  if (doc.founding === null || doc.checkpoint === null) throw new Error('the door has no checkpoint that voters signed');
-  const { intent } = await early.logged({ index: 1, log_time: 0, envelope: doc.founding }).catch(said<never>('the founding intent is not valid: '));
+  const trust = await Trust.begin(doc.charter, accepts).catch(said<Trust>('the charter does not verify: '));
+  if (trust.site !== site) throw new Error(`it is of site ${trust.site}, not of ${site}`);
+  if (doc.founding === null) throw new Error(NO_CHECKPOINT);
+  const { intent } = await trust.logged({ index: 1, log_time: 0, envelope: doc.founding }).catch(said<never>('the founding intent is not valid: '));
   if (!('site.found' in intent.action)) throw new Error(`the founding intent is not valid: it orders ${actionName(intent.action)}`);
   const nodes = nodesOf(intent.action['site.found'].nodes);
   const known = new Set(nodes.map(base64url));
@@ -194,7 +195,6 @@ async function foundation(site: string, doc: Document): Promise<{ trust: Trust; 
     nodes: nodes.map(base64url),
     digest: await digestOf(VOTERS, concat(new Uint8Array([1]), id, new Uint8Array([0, 0, nodes.length]), ...nodes, id)),
   };
-  const trust = await begin();
   const roster = [...doc.roster];
   // Each authorization is judged by the admins of its own time, not by those of today.
   const admit = async (before: number): Promise<void> => {
@@ -223,15 +223,27 @@ async function foundation(site: string, doc: Document): Promise<{ trust: Trust; 
     set = { epoch: root.epoch, seq: 0, nodes: [root.node], digest: await digestOf(VOTERS, body) };
     known.add(root.node);
   }
-  for (const link of doc.voters) set = await follow(set, site, link);
-  const stranger = set.nodes.find((n) => !known.has(n));
-  if (stranger !== undefined) throw new Error(`voter ${stranger} was not authorized by an administrator`);
-  return { trust, set };
+  for (const link of doc.voters) set = await follow(set, site, link, accepts);
+  return { trust, set, known };
+}
+
+/** The nodes that may sign a site's reports to its fleet. `seq` counts the sets of voters within an epoch. */
+export interface Reporters {
+  epoch: number;
+  seq: number;
+  voters: string[];
+}
+
+/** Verifies a document without checkpoint and roster, as in consensus/model/src/fleet/report/signed.rs. */
+export async function verifyReporters(site: string, value: unknown): Promise<Reporters> {
+  FORM.check(value as never, 'proof');
+  const { set } = await foundation(site, value as Document, isStrongPoint);
+  return { epoch: set.epoch, seq: set.seq, voters: set.nodes };
 }
 
 /** Verifies documents of one site; what did not change is not verified twice. */
 export class Verifier {
-  private kept: { of: string; trust: Trust; set: VoterSet } | null = null;
+  private kept: { of: string; trust: Trust; set: VoterSet; known: Set<string> } | null = null;
 
   constructor(readonly site: string) {}
 
@@ -239,9 +251,12 @@ export class Verifier {
     FORM.check(value as never, 'attestation');
     const doc = value as Document;
     const of = JSON.stringify([doc.charter, doc.trust, doc.founding, doc.roster, doc.voters]);
-    if (this.kept?.of !== of || doc.checkpoint === null) this.kept = { of, ...(await foundation(this.site, doc)) };
-    const { trust, set } = this.kept;
-    const line = doc.checkpoint as Signed;
+    if (this.kept?.of !== of) this.kept = { of, ...(await foundation(this.site, doc)) };
+    const { trust, set, known } = this.kept;
+    const line = doc.checkpoint;
+    if (line === null) throw new Error(NO_CHECKPOINT);
+    const stranger = set.nodes.find((n) => !known.has(n));
+    if (stranger !== undefined) throw new Error(`voter ${stranger} was not authorized by an administrator`);
     const r = new Body(unbase64(line.body));
     const site = siteText(r.take());
     const [epoch, index, term, time] = [r.varint(), r.varint(), r.varint(), r.varint()];

@@ -31,7 +31,8 @@ export const equal = (a: Uint8Array, b: Uint8Array): boolean => compare(a, b) ==
 
 export function base64(bytes: Uint8Array): string {
   let out = '';
-  for (let i = 0; i < bytes.length; i += 0x8000) out += String.fromCharCode(...bytes.subarray(i, i + 0x8000));
+  // Spreading would go through an iterator, which is slow.
+  for (let i = 0; i < bytes.length; i += 0x8000) out += Reflect.apply(String.fromCharCode, null, bytes.subarray(i, i + 0x8000));
   return btoa(out);
 }
 

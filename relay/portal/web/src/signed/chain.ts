@@ -8,22 +8,23 @@ import { COMMAND, digestOf, INTENT, RECOVER, TICK } from './dsse.ts';
 import { digest as digestOfEnvelope, parseEnvelope, type Envelope } from './envelope.ts';
 import { actionName, parseIntent, type Actions, type Intent } from './intent.ts';
 import { readEntry, type TokenEntry } from './entry.ts';
-import { Fields } from './fields.ts';
+import { Fields, statement } from './fields.ts';
 import { siteBytes, siteText } from './names.ts';
 import { verifyCharter } from './charter.ts';
 import { ON_TRUST } from './actions.ts';
 import { Trust, type Cited } from './trust.ts';
 import { verify } from './verify.ts';
+import { ADMIN_PREFIX, type FleetEntry, readFleetEntry } from './fleet/entry.ts';
 
-export { Fields } from './fields.ts';
+export { Fields, statement } from './fields.ts';
 
 const DOMAIN = utf8('qb/chain/1\0');
 
 export const nextHead = (head: Uint8Array, index: number, logTime: number, digest: Uint8Array, outcome: number, generation: number): Promise<Bytes> =>
   sha256(DOMAIN, head, u64(index), u64(logTime), digest, new Uint8Array([outcome]), u64(generation));
 
-export type Kind = 'intent' | 'approval' | 'command' | 'tick' | 'entry' | 'recovery';
-const KINDS: readonly Kind[] = ['intent', 'approval', 'command', 'tick', 'entry', 'recovery'];
+export type Kind = 'intent' | 'approval' | 'command' | 'tick' | 'entry' | 'recovery' | 'fleet';
+const KINDS: readonly Kind[] = ['intent', 'approval', 'command', 'tick', 'entry', 'recovery', 'fleet'];
 
 export interface ChainRecord {
   index: number;
@@ -90,20 +91,6 @@ export async function readRecord(bytes: Bytes): Promise<ChainRecord> {
   throw new Error('its digest is not that of its body');
 }
 
-interface Statement {
-  body: Bytes;
-  key: Bytes;
-  sig: Bytes;
-}
-
-/** A body with the key and signature that travel behind it. */
-export function statement(bytes: Bytes): Statement {
-  const r = new Fields(bytes);
-  const out = { body: r.take(r.varint()), key: r.take(32), sig: r.take(64) };
-  if (r.at !== bytes.length) throw new Error('statement has bytes after its end');
-  return out;
-}
-
 /** What a checked record says. */
 export interface Entry {
   record: ChainRecord;
@@ -121,6 +108,8 @@ export interface Entry {
   stage?: number;
   /** The admission, for a node that came in by a join token. */
   admission?: TokenEntry;
+  /** The entry of the fleet's log, for a change of the fleet's people. */
+  fleet?: FleetEntry;
 }
 
 type Minted = { index: number; digest: string; left: number; ends: number };
@@ -195,6 +184,7 @@ export class Chain {
     if (record.kind === 'recovery' && parseEnvelope(record.body).type !== RECOVER) throw new Error('it is not a recovery');
     if (record.kind === 'intent' || record.kind === 'approval') await this.intent(entry);
     else if (record.kind === 'recovery') await this.changeTrust(record);
+    else if (record.kind === 'fleet') await this.fleetEntry(entry);
     else if (record.outcome !== 0) throw new Error('a record of its kind cannot have an outcome');
     else if (record.kind === 'command') await this.command(entry);
     else if (record.kind === 'entry') await this.byToken(entry);
@@ -224,6 +214,15 @@ export class Chain {
     if (entry.record.outcome !== 1) return;
     this.apply(intent, entry.record);
     if (ON_TRUST.includes(actionName(intent.action))) await this.changeTrust(entry.record);
+  }
+
+  private async fleetEntry(entry: Entry): Promise<void> {
+    if (entry.record.outcome !== 1) throw new Error('a record of its kind must be accepted');
+    entry.envelope = parseEnvelope(entry.record.body);
+    entry.fleet = await readFleetEntry(entry.envelope);
+    await this.changeTrust(entry.record);
+    const { found, recover, people } = entry.fleet.body;
+    for (const person of found?.founders ?? recover?.owners ?? [people?.add]) if (person) this.names.set(ADMIN_PREFIX + person.admin, `${person.name} (fleet)`);
   }
 
   /** An entry of the trust log: whoever had to sign had signed it. */

@@ -6,7 +6,7 @@ import { newKey, recovery, url, type NewKey, type Recovery } from './intent.ts';
 import { strict } from './strict.ts';
 import { CHARTER } from './dsse.ts';
 import { digest, parseEnvelope } from './envelope.ts';
-import { kindOf, verify } from './verify.ts';
+import { type KeyCheck, kindOf, verify } from './verify.ts';
 
 export interface Founder {
   admin: string;
@@ -37,14 +37,14 @@ const FORM = obj({
 });
 
 /** Reads a charter and verifies that every founder signed it with every key. */
-export async function verifyCharter(bytes: Uint8Array): Promise<{ site: string; charter: Charter }> {
+export async function verifyCharter(bytes: Uint8Array, accepts?: KeyCheck): Promise<{ site: string; charter: Charter }> {
   const envelope = parseEnvelope(bytes);
   if (envelope.type !== CHARTER) throw new Error('the envelope holds no charter');
   const body = strict(envelope.payload, 8 * 1024, true);
   FORM.check(body, 'charter');
   const charter = body as unknown as Charter;
   for (const held of charter.founders.flatMap((f) => f.keys)) {
-    const tries = envelope.signatures.map((s) => verify(kindOf(held.class), held.key, CHARTER, envelope.payload, s.sig));
+    const tries = envelope.signatures.map((s) => verify(kindOf(held.class), held.key, CHARTER, envelope.payload, s.sig, accepts));
     if (!(await Promise.all(tries)).includes(true)) throw new Error(`founder key ${held.key} did not sign the charter`);
   }
   return { site: siteText(await digest(envelope)), charter };

@@ -16,6 +16,8 @@ export const TOKEN_USE = of('token-use.v1');
 export const TOKEN_ENTRY = of('token-entry.v1');
 export const VOTERS = of('voters.v1');
 export const CHECKPOINT = of('checkpoint.v1');
+export const FLEET_ENTRY = of('fleet-entry.v1+json');
+export const SITE_REPORT = of('site-report.v1+json');
 
 /** Every type that an envelope or a statement may have. */
 export const TYPES: ReadonlySet<string> = new Set<string>([
@@ -23,6 +25,7 @@ export const TYPES: ReadonlySet<string> = new Set<string>([
     .split(' ')
     .map((name) => of(name.endsWith('+') ? `${name.slice(0, -1)}.v1+json` : `${name}.v1`)),
   BUNDLE,
+  FLEET_ENTRY,
 ]);
 
 /** `"DSSEv1" SP LEN(type) SP type SP LEN(body) SP body`. */

@@ -28,3 +28,17 @@ export class Fields {
     return this.bytes.slice(this.at, (this.at += size));
   }
 }
+
+interface Statement {
+  body: Bytes;
+  key: Bytes;
+  sig: Bytes;
+}
+
+/** A body with the key and signature that travel behind it. */
+export function statement(bytes: Bytes): Statement {
+  const r = new Fields(bytes);
+  const out = { body: r.take(r.varint()), key: r.take(32), sig: r.take(64) };
+  if (r.at !== bytes.length) throw new Error('statement has bytes after its end');
+  return out;
+}

@@ -37,7 +37,7 @@ export const url: Form = str(
   'an https:// address',
 );
 
-function ensure(isValid: boolean, error: string): void {
+export function ensure(isValid: unknown, error: string): asserts isValid {
   if (!isValid) throw new Error(error);
 }
 

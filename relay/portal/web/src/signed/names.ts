@@ -59,11 +59,11 @@ export const fingerprintOf = (hash: Uint8Array): string =>
 
 export const fingerprint = async (bytes: Uint8Array): Promise<string> => fingerprintOf(await sha256(bytes));
 
-/** A new label for an intent: time, then chance. */
-export function newUlid(now: number): string {
+/** A new label for an intent: time, then 16 digits of five bits, by default random ones. */
+export function newUlid(now: number, digits: Iterable<number> = crypto.getRandomValues(new Uint8Array(16))): string {
   const out: string[] = [];
   for (let i = 9, t = now; i >= 0; i--, t = Math.floor(t / 32)) out[i] = CROCKFORD[t % 32] as string;
-  for (const b of crypto.getRandomValues(new Uint8Array(16))) out.push(CROCKFORD[b & 31] as string);
+  for (const b of digits) out.push(CROCKFORD[b & 31] as string);
   return out.join('').toUpperCase();
 }
 

@@ -3,7 +3,7 @@
 import { base64url, equal, unbase64, unbase64url } from './bytes.ts';
 import { RECEIPT } from './dsse.ts';
 import { siteText } from './names.ts';
-import { Fields, statement } from './chain.ts';
+import { Fields, statement } from './fields.ts';
 import { verify } from './verify.ts';
 
 const BYTES = 4096 + 5 + 32 + 64;

@@ -1,7 +1,7 @@
 // What an action does, in one sentence made from the signed bytes. The words are those of
 // consensus/model/src/orders/action; the tests compare both by consensus/model/tests/golden/sentences.json.
 
-import type { Action, Actions, ActionName, DrainChoices, Label, PlacedNode, Policy, Taint } from './intent.ts';
+import type { Action, Actions, ActionName, DrainChoices, FleetLimits, Label, PlacedNode, Policy, Taint } from './intent.ts';
 import { templates } from './actions.ts';
 import { hex, unbase64url } from './bytes.ts';
 import { actionName } from './intent.ts';
@@ -28,6 +28,8 @@ const count = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? '' :
 const ignoring = (codes?: readonly string[]): string => (codes ? `, ignoring preflight's ${codes.join(', ')}` : '');
 const holding = (reason: 'retired' | 'compromised', keys: string): string =>
   reason === 'compromised' ? ` as compromised; unfinished orders signed with ${keys} are held` : '';
+export const pairs = (labels: readonly Label[]): string => labels.map(({ key, value }) => `${key}=${value}`).join(', ');
+const limiting = ({ role, refused }: FleetLimits): string => `its people have at most the role ${role}${refused.length > 0 ? ` and may not sign ${refused.join(', ')}` : ''}`;
 export const utc = (ms: number): string => `${new Date(Math.min(ms, 8.64e15)).toISOString().slice(0, -8).replace('T', ' ')} UTC`;
 
 /** The alerts that a silence covers. */
@@ -123,6 +125,9 @@ export function sentence(action: Action, names: Names): string {
     'admin.remove': (a) => `remove admin ${a.admin} and all their keys${holding(a.reason, 'them')}`,
     'key.add': (a) => `add key ${keyText(a.key.key)} to admin ${a.admin}`,
     'key.revoke': (a) => `revoke key ${keyText(a.key)} of admin ${a.admin}${holding(a.reason, 'it')}`,
+    'fleet.join': (a) => `join fleet ${a.name} (${short(a.fleet)}) with ${pairs(a.labels) || 'no labels'}; ${limiting(a.limits)}`,
+    'fleet.label': (a) => `set ${pairs(a.set) || 'no labels'} on the site${a.remove.length > 0 ? `, and remove ${a.remove.join(', ')}` : ''}`,
+    'fleet.limit': (a) => `set the limits of the fleet: ${limiting(a.limits)}`,
     'policy.set': (a) => ofPolicy(a.policy),
     'recovery.set': (a) => (a.recovery ? `set the recovery keys to ${list(a.recovery.keys.map(keyText))}, of which ${a.recovery.threshold} must sign` : 'remove the recovery keys'),
     'agent.upgrade': (a) => `upgrade the agents of all nodes to ${a.version} (bundle ${short(a.bundle)}): ${hosts(a.first)} first, then ${a.batch} at a time`,

@@ -28,7 +28,7 @@ export function visibleIn<T>(value: T): T {
 
 const ESCAPES: Record<string, string> = { '"': '"', '\\': '\\', '/': '/', b: '\b', f: '\f', n: '\n', r: '\r', t: '\t' };
 
-export function strict(bytes: Uint8Array, maxBytes: number, nullable: boolean): { [member: string]: Json } {
+export function strict(bytes: Uint8Array, maxBytes: number, nullable: boolean, maxDepth = DEPTH): { [member: string]: Json } {
   if (bytes.length > maxBytes) throw new Error(`text of ${bytes.length} bytes exceeds the limit of ${maxBytes}`);
   const source = text(bytes);
   if (!source.startsWith('{') || !source.endsWith('}')) throw new Error('text is not one JSON object');
@@ -77,7 +77,7 @@ export function strict(bytes: Uint8Array, maxBytes: number, nullable: boolean): 
     const c = source[at];
     if (c === '"') return string();
     if (c === '{' || c === '[') {
-      if (depth > DEPTH) fail('nesting is too deep');
+      if (depth > maxDepth) fail('nesting is too deep');
       return c === '{' ? object(depth) : list(depth);
     }
     if (c === 't') return take('true'), true;

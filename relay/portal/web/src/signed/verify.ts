@@ -74,34 +74,35 @@ export const hasEd25519 = (): Promise<boolean> =>
     ? Promise.resolve(false)
     : crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify']).then(() => true, () => false);
 
-/** The trust log is verified again for every form, and decompressing a point takes far longer than the rest. */
-const goodNonces = new Set<string>();
-
-/** Whether the point R of a signature is canonical and not of small order. */
-function isGoodNonce(encoded: Uint8Array): boolean {
-  if (goodNonces.has(encoded.join())) return true;
-  const r = decompress(encoded);
-  if (r === null || isIdentity(times(8n, r))) return false;
-  if (goodNonces.size >= 4_096) goodNonces.clear();
-  goodNonces.add(encoded.join());
-  return true;
+/** Whether an encoding is canonical and not that of a point of small order. WebCrypto checks that it is on the curve. */
+export function isStrongPoint(encoded: Uint8Array): boolean {
+  const y = little(encoded) & ((1n << 255n) - 1n);
+  const square = (y * y) % P;
+  // The orders 1, 2 and 4 have y = 1, -1 and 0. A point of order 8 doubles to y = 0, so d y^4 + 2 y^2 = 1.
+  return y < P && square > 1n && (D * square * square + 2n * square) % P !== 1n;
 }
 
+/**
+ * How a key is checked. `isGoodKey` takes milliseconds for each new key. `isStrongPoint` takes microseconds and also accepts a key
+ * with torsion, with which still only its holder can sign. It is for the reports of thousands of sites, on which no intent rests.
+ */
+export type KeyCheck = (key: Uint8Array) => boolean;
+
 async function verifyBytes(key: Bytes, message: Bytes, sig: Bytes): Promise<boolean> {
-  if (sig.length !== 64 || !isGoodKey(key) || little(sig.subarray(32)) >= L) return false;
-  if (!isGoodNonce(sig.subarray(0, 32))) return false;
+  if (sig.length !== 64 || !isStrongPoint(sig.subarray(0, 32)) || little(sig.subarray(32)) >= L) return false;
   const imported = await crypto.subtle.importKey('raw', key, 'Ed25519', false, ['verify']);
   return crypto.subtle.verify('Ed25519', imported, sig, message);
 }
 
 /** Whether `sig`, as in an envelope, is one by a key of this kind for type and body. */
-export async function verify(kind: 'ed25519' | 'sk-ed25519', key: string, type: string, body: Uint8Array, sig: Bytes): Promise<boolean> {
+export async function verify(kind: 'ed25519' | 'sk-ed25519', key: string, type: string, body: Uint8Array, sig: Bytes, accepts: KeyCheck = isGoodKey): Promise<boolean> {
   let raw: Bytes;
   try {
     raw = unbase64url(key, 32);
   } catch {
     return false;
   }
+  if (!accepts(raw)) return false;
   if (kind === 'ed25519') return verifyBytes(raw, pae(type, body), sig);
   if (sig.length !== 69 || ((sig[0] as number) & 1) === 0) return false;
   const message = concat(await sha256(utf8('ssh:qb')), sig.subarray(0, 5), await digestOf(type, body));

@@ -24,7 +24,7 @@ export async function read(d: SiteData, { id, digest }: Pick<IntentView, 'id' | 
   const view = await get<IntentView>(`${d.base}/intents/${digest}`);
   if (!view.approvals?.envelope) throw new Error('it no longer waits for signatures');
   const envelope = parseEnvelope(utf8(view.approvals.envelope));
-  if (envelope.type !== INTENT || base64url(await digestOf(INTENT, envelope.payload)) !== digest) throw new Error('the door sent another document than the one with this digest');
+  if (envelope.type !== INTENT || envelope.derived || base64url(await digestOf(INTENT, envelope.payload)) !== digest) throw new Error('the door sent another document than the one with this digest');
   const [intent, site] = [parseIntent(envelope.payload), await loadVerified(d)];
   if (intent.id !== id || intent.site !== site.trust.site) throw new Error('This door sent another intent than the one that it lists. Use another door.');
   const signers = await site.trust.signers(envelope, Date.now());

@@ -1,0 +1,82 @@
+// A site's signed report to its fleet: see consensus/model/src/fleet/report.rs.
+//
+// Unknown fields are ignored. The types of all others are checked, so that one site cannot break the page of the whole fleet.
+
+import type { Reporters } from '../attest.ts';
+import { unbase64url, utf8 } from '../bytes.ts';
+import { SITE_REPORT } from '../dsse.ts';
+import { ensure } from '../intent.ts';
+import { isName } from '../names.ts';
+import { visible } from '../strict.ts';
+import { isStrongPoint, verify } from '../verify.ts';
+
+const MAX_BYTES = 128 * 1024;
+/** The latest time that a `Date` can hold. */
+const MAX_NUMBER = 8.64e15;
+
+type Reader<T> = (value: unknown) => T;
+
+function refuse(): never {
+  throw new Error('the report cannot be read');
+}
+
+const text: Reader<string> = (v) => (typeof v === 'string' ? visible(v) : refuse());
+/** It may become part of a command. */
+const name: Reader<string> = (v) => (isName(text(v)) ? text(v) : refuse());
+const number: Reader<number> = (v) => (typeof v === 'number' && v >= 0 && v <= MAX_NUMBER ? v : refuse());
+const object: Reader<Record<string, unknown>> = (v) => (typeof v === 'object' && v !== null ? (v as Record<string, unknown>) : refuse());
+const optional = <T>(read: Reader<T>): Reader<T | null> => (v) => (v === undefined || v === null ? null : read(v));
+const list = <T>(read: Reader<T>): Reader<T[]> => (v = []) => (Array.isArray(v) ? v.map(read) : refuse());
+const map = <T>(read: Reader<T>): Reader<{ key: string; value: T }[]> => (v = {}) => Object.entries(object(v)).map(([key, value]) => ({ key: text(key), value: read(value) }));
+const struct = <T>(fields: { [K in keyof T]: Reader<T[K]> }): Reader<T> => (v) =>
+  Object.fromEntries(Object.entries<Reader<unknown>>(fields).map(([key, read]) => [key, read(object(v)[key])])) as T;
+
+const cluster = struct({
+  name,
+  driver: text,
+  version: text,
+  state: text,
+  end_of_support: optional(text),
+  backup: optional(number),
+  certificate_expires: optional(number),
+  addons: map(struct({ version: optional(text), digest: text })),
+});
+
+export const readReport = struct({
+  v: number,
+  site: text,
+  at: number,
+  epoch: number,
+  index: number,
+  fleet: optional(struct({ id: text, seq: number, head: text, people: text, labels: map(text), orders: list(struct({ seq: number, state: text, detail: optional(text) })) })),
+  node_count: number,
+  nodes_down: number,
+  agents: map(number),
+  systems: map(number),
+  systems_end_of_support: map(text),
+  clusters: list(cluster),
+  alerts: list(struct({ rule: text, critical: Boolean, subject: text, text })),
+});
+
+export type SiteReport = ReturnType<typeof readReport>;
+
+/** Verifies that one of `reporters` signed the report for this site, and reads it. */
+export async function verifyReport(signed: string, site: string, reporters: Reporters): Promise<SiteReport> {
+  const { payload, node, sig } = JSON.parse(signed) as Record<'payload' | 'node' | 'sig', string>;
+  ensure(typeof payload === 'string' && payload.length <= MAX_BYTES, 'the report cannot be read');
+  ensure(reporters.voters.includes(node), 'the report is not signed by a voter of the site');
+  ensure(await verify('ed25519', node, SITE_REPORT, utf8(payload), unbase64url(sig, 64), isStrongPoint), 'the signature of the report is invalid');
+  const report = readReport(JSON.parse(payload));
+  ensure(report.v === 1, 'the report needs a newer release of qb');
+  ensure(report.site === site && report.epoch === reporters.epoch, 'the report belongs to another site or epoch than its proof');
+  return report;
+}
+
+/** The time decides last, since a site's clock can be set back. */
+export const isOlder = (a: SiteReport, b: SiteReport): boolean => (a.epoch - b.epoch || a.index - b.index || a.at - b.at) < 0;
+
+/** Whether voters may replace those that were verified before. Otherwise former voters could report again. */
+export function mayReplace(next: Reporters, known: Reporters): boolean {
+  const order = next.epoch - known.epoch || next.seq - known.seq;
+  return order > 0 || (order === 0 && next.voters.join() === known.voters.join());
+}

@@ -1,0 +1,33 @@
+// The pages verify what qb-model has made: see consensus/model/tests/trust/fleet/golden.rs.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import test from 'node:test';
+import { FleetLog } from '../src/signed/fleet/log.ts';
+import { type Cited, Trust } from '../src/signed/trust.ts';
+
+const path = (process.env['QB_VECTORS'] ?? '').replace(/vectors\.json$/, 'fleet.json');
+const golden = JSON.parse(readFileSync(path, 'utf8')) as Record<'fleet' | 'charter' | 'trust_head', string> & Record<'log' | 'admins' | 'derived', string[]> & { trust: Cited[] };
+
+test('a log with an approval, a pause, a removal and a recovery', async () => {
+  const log = new FleetLog(golden.fleet);
+  for (const entry of golden.log) await log.append(entry);
+  assert.deepEqual([...log.sites.values()].map(({ name }) => name), ['lyon']);
+  assert.deepEqual([...log.orders.values()].map(({ by, isPaused }) => [by, isPaused]), [['ann', true]]);
+  assert.deepEqual(log.removals.map(({ text }) => text), ['remove sam from the fleet as compromised', "replace the fleet's owners with zoe"]);
+});
+
+test("a site's trust log, and a derived intent of every kind of step, unaltered and until its signers are replaced", async () => {
+  const trust = await Trust.begin(golden.charter);
+  const recovery = golden.trust.at(-1) as Cited;
+  for (const line of golden.trust.slice(0, -1)) await trust.step(line);
+  for (const envelope of golden.derived) {
+    await trust.logged({ ...recovery, envelope });
+    const wire = JSON.parse(envelope);
+    const payload = btoa(atob(wire.payload).replace(/"(cluster|name|host|value)":"|"batch":/, '$&1'));
+    await assert.rejects(trust.logged({ ...recovery, envelope: JSON.stringify({ ...wire, payload }) }), /does not follow from the step/);
+  }
+  await trust.step(recovery);
+  assert.deepEqual([trust.heads.at(-1), [...trust.admins.keys()].sort()], [golden.trust_head, golden.admins]);
+  await assert.rejects(trust.logged({ ...recovery, envelope: golden.derived[0] as string }), /not signed/);
+});
