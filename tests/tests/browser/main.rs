@@ -5,6 +5,7 @@
 mod access;
 mod ceiling;
 mod day;
+mod fleet;
 mod hostile;
 mod layout;
 mod lying_door;

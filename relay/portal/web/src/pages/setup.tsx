@@ -16,6 +16,7 @@ import { BROWSER_SET } from '../signed/intent.ts';
 import { Icon } from '../ui/icons.tsx';
 import { Chip, Cmd, Copy, Empty, Ident, Link, Loading, PageHead, ProblemCard, Stale, Status, Time } from '../ui/parts.tsx';
 import { pageHref, pageItems } from '../ui/menu.tsx';
+import { ADMIN_PREFIX } from '../signed/fleet/entry.ts';
 
 export function BundlesPage() {
   const d = data.value;
@@ -48,6 +49,10 @@ export function BundlesPage() {
 }
 
 const failed = signal<Problem | null>(null);
+
+/** The keys of a fleet's people are changed in the fleet. */
+const adminCommand = (verb: string, admin: string): string => (admin.startsWith(ADMIN_PREFIX) ? `qb fleet admin ${verb} ${admin.slice(ADMIN_PREFIX.length)}` : `qb admin ${verb} ${admin}`);
+const addKey = (admin: string, key: string): string => `${adminCommand('add-key', admin)} --class browser ${key.startsWith('-') ? '-- ' : ''}${key}`;
 
 /** The key of this browser: made here, added by somebody who has one. */
 export function BrowserKeyCard() {
@@ -99,7 +104,8 @@ export function BrowserKeyCard() {
               <>
                 <p class="gap">{maybeAdded.value ? 'If the login is refused, add' : 'Add'} it with a key that you already have. Run this on the computer where <code>qb</code> has your key:</p>
                 {admins.length === 0 ? <label class="fld"><span class="lbl">Your admin id</span><span class="inp"><input value={name} placeholder="mira" onInput={(e) => setName(e.currentTarget.value)} /></span></label> : null}
-                {(admins.length > 0 ? admins.map((a) => a.admin) : [name || 'ADMIN']).slice(0, 4).map((a) => <Cmd key={a}>{`qb admin add-key ${a} --class browser ${held.public.startsWith('-') ? '-- ' : ''}${held.public}`}</Cmd>)}
+                {(admins.length > 0 ? admins.map((a) => a.admin) : [name || 'ADMIN']).slice(0, 4).map((a) => <Cmd key={a}>{addKey(a, held.public)}</Cmd>)}
+                {admins.length === 0 ? <><p class="muted">Or, for all sites of your fleet:</p><Cmd>{addKey(ADMIN_PREFIX + (name || 'ADMIN'), held.public)}</Cmd></> : null}
                 <p class="muted">Before you sign there, compare its fingerprint with this one:</p>
                 <p class="words6"><code>{held.fingerprint}</code></p>
                 <p class="faint">Afterwards the site lists the key with these words: {held.words.join(' ')}</p>
@@ -178,7 +184,7 @@ export function KeysPage() {
                       </li>
                     ))}
                   </ul>
-                  <div class="cb"><Cmd>{`qb admin revoke-key ${a.admin} FINGERPRINT`}</Cmd></div>
+                  <div class="cb"><Cmd>{`${adminCommand('revoke-key', a.admin)} FINGERPRINT`}</Cmd></div>
                 </section>
               ))}
               <p class="faint gap">{plural(owners.length, 'owner')}, {plural(lasting.length, 'permanent owner key')}. For security, admins and keys can be changed only in a terminal.</p>

@@ -3,11 +3,12 @@
 import { useEffect } from 'preact/hooks';
 import type { SiteView } from '../api/schema.ts';
 import { go, now, route, setQuery } from '../state/app.ts';
-import { sites, useLive } from '../state/data.ts';
+import { fleets, sites, useLive } from '../state/data.ts';
 import { age, byName, plural } from '../state/format.ts';
 import { Icon } from '../ui/icons.tsx';
 import { Cmd, Empty, isOld, Link, Loading, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
 import { offline } from '../state/freshness.ts';
+import { FleetPage } from './fleet.tsx';
 
 export const needs = (site: SiteView): number => site.waiting_on.filter((w) => w.clears === 'person').length;
 
@@ -24,7 +25,16 @@ export function siteTone(site: SiteView, isStale: boolean): [Tone, string] {
 
 const RANK: Record<Tone, number> = { bad: 0, act: 1, busy: 2, reh: 2, idle: 3, ok: 4 };
 
-export function SitesPage() {
+/** The first page: the reader's fleet, or the list of sites if there is none. A door of 0.2 answers 404 for fleets. */
+export function HomePage() {
+  const all = useLive(fleets) ?? (fleets.problem.value?.status === 404 ? [] : null);
+  const wanted = route.value.query.get('fleet');
+  if (!all) return <main class="main wide" id="main" tabIndex={-1}><Loading resource={fleets} what="sites" /></main>;
+  const fleet = all.find(({ id }) => wanted === null || id === wanted);
+  return fleet ? <FleetPage key={fleet.id} fleet={fleet} others={all.filter((other) => other !== fleet)} /> : <SitesPage />;
+}
+
+function SitesPage() {
   const list = useLive(sites);
   useEffect(() => {
     document.title = 'Sites · qb';

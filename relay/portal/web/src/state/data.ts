@@ -8,7 +8,7 @@ import { visibleIn } from '../signed/strict.ts';
 import { byName } from './format.ts';
 import { Memory } from './memory.ts';
 import { Proof } from './proof.ts';
-import type { AdminView, AlertRulesView, AlertView, BundleView, ClusterView, Event, IntentView, NodeView, PackagesView, PreflightRun, PreflightView, Problem, SiteView } from '../api/schema.ts';
+import type { AdminView, AlertRulesView, AlertView, BundleView, ClusterView, Event, FleetView, IntentView, NodeView, PackagesView, PreflightRun, PreflightView, Problem, SiteView } from '../api/schema.ts';
 
 /** A list or object of the API, with its age and its last error. */
 export class Resource<T> {
@@ -125,6 +125,7 @@ export class SiteData {
 /** The site that the page is on. */
 export const data: Signal<SiteData | null> = signal(null);
 export const sites = new Resource<SiteView[]>('/v1/sites', 5_000);
+export const fleets = new Resource<FleetView[]>('/v1/fleets', 30_000);
 
 /** Keeps a list fresh while a component shows it. */
 export function useLive<T>(resource: Resource<T> | undefined, fast = false): T | undefined {

@@ -11,7 +11,9 @@ export function csvField(value: string | number | null | undefined): string {
   return /[",\r\n]/.test(plain) ? `"${plain.replace(/"/g, '""')}"` : plain;
 }
 
-const COLUMNS: [string, (n: NodeView) => string | number | null | undefined][] = [
+type Column<T> = [name: string, of: (row: T) => string | number | null | undefined];
+
+const COLUMNS: Column<NodeView>[] = [
   ['name', (n) => n.name],
   ['fingerprint', (n) => n.fingerprint],
   ['state', (n) => n.state],
@@ -30,8 +32,10 @@ const COLUMNS: [string, (n: NodeView) => string | number | null | undefined][] =
   ['waits_for', (n) => n.waiting_on?.text],
 ];
 
-export const nodesCsv = (nodes: readonly NodeView[]): string =>
-  [COLUMNS.map(([name]) => name), ...nodes.map((n) => COLUMNS.map(([, of]) => of(n)))].map((row) => `${row.map(csvField).join(',')}\r\n`).join('');
+export const csv = <T>(rows: readonly T[], columns: Column<T>[]): string =>
+  [columns.map(([name]) => name), ...rows.map((row) => columns.map(([, of]) => of(row)))].map((row) => `${row.map(csvField).join(',')}\r\n`).join('');
+
+export const nodesCsv = (nodes: readonly NodeView[]): string => csv(nodes, COLUMNS);
 
 /** Saves a text as a file of this computer. */
 export function save(name: string, type: string, body: string): void {

@@ -4,7 +4,7 @@ import { effect } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { loginReason, token } from '../api/client.ts';
 import { dialog, isDark, now, route, said, sitePath, toggleTheme } from '../state/app.ts';
-import { data, SiteData, sites, useLive } from '../state/data.ts';
+import { data, fleets, SiteData, sites, useLive } from '../state/data.ts';
 import { browserKey } from '../state/keys.ts';
 import { follow, heard, lostAt } from '../state/live.ts';
 import { terminal } from '../state/terminal.ts';
@@ -18,7 +18,7 @@ import { onKey } from './keyboard.ts';
 import { Bar, pageItems, Side } from './menu.tsx';
 import { Ident, Link } from './parts.tsx';
 import { Dialogs } from '../dialogs/dialogs.tsx';
-import { SitesPage } from '../pages/sites.tsx';
+import { HomePage } from '../pages/sites.tsx';
 import { LoginPage } from '../pages/login.tsx';
 import { AnswerPage } from '../pages/otherdoor.tsx';
 import { offline } from '../state/freshness.ts';
@@ -100,7 +100,7 @@ function ProofChip({ d }: { d: SiteData }) {
 
 function Top() {
   const { site, object } = route.value;
-  const several = (sites.value.value?.length ?? 0) > 1;
+  const several = (sites.value.value?.length ?? 0) > 1 || Boolean(fleets.value.value?.length);
   const view = data.value?.site.value.value;
   return (
     <header class="top">
@@ -183,13 +183,14 @@ export function App() {
   }), []);
   const inside = door.value === 'local' || door.value === 'in';
   useEffect(() => {
-    if (inside) void sites.load();
+    // The views of all sites of a fleet would be a large answer.
+    if (inside) void fleets.load().then(() => (fleets.value.peek()?.length ? undefined : sites.load()));
   }, [inside]);
   return (
     <div class={inside && route.value.site ? 'app' : 'app bare'}>
       <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById('main')?.focus(); }}>Skip to the page</a>
       <Top />
-      {wanted.value ? <AnswerPage asked={wanted.value} /> : !inside ? <LoginPage /> : route.value.site ? <Site /> : <SitesPage />}
+      {wanted.value ? <AnswerPage asked={wanted.value} /> : !inside ? <LoginPage /> : route.value.site ? <Site /> : <HomePage />}
       <Dialogs />
       <UndoBar />
       <div class="vh" role="status" aria-live="polite">{said.value}</div>

@@ -1,0 +1,148 @@
+// A fleet: who needs me and why, which versions run where, and how far orders have come.
+
+import { useComputed } from '@preact/signals';
+import { useEffect, useMemo } from 'preact/hooks';
+import type { FleetView } from '../api/schema.ts';
+import { signatory } from '../signed/members.ts';
+import { list } from '../signed/sentence.ts';
+import { now, route, setQuery } from '../state/app.ts';
+import { save } from '../state/export.ts';
+import { FleetData, type FleetSnapshot } from '../state/fleet/load.ts';
+import { componentText, hasEnded, HEALTHS, openOrders, search, sitesCsv, type SiteSummary, summarize, versionsOf, withFleet } from '../state/fleet/summary.ts';
+import { plural, shortId, thousands } from '../state/format.ts';
+import { CURRENT_MS } from '../state/freshness.ts';
+import { signingKey } from '../state/session.ts';
+import { terminal } from '../state/terminal.ts';
+import { Card, Rows } from '../ui/card.tsx';
+import { Filter, Segmented, Tabs } from '../ui/controls.tsx';
+import { Chip, Cmd, Empty, Link, PageHead, ProblemCard, Status, Time, type Tone } from '../ui/parts.tsx';
+import { FleetSites } from './fleetsites.tsx';
+
+const REFRESH_MS = 5_000;
+const ORDER_TONES = new Map<string, Tone>([['done', 'ok'], ['running', 'busy'], ['failed', 'bad']]);
+
+/** Kept while a site is open, so that coming back verifies only what has changed. */
+let current: FleetData | null = null;
+
+const param = (name: string): string => route.value.query.get(name) ?? '';
+
+/** This page's address with some parameters changed. */
+function withParams(changed: Record<string, string>): string {
+  const all = Object.entries({ ...Object.fromEntries(route.value.query), ...changed });
+  return `/?${new URLSearchParams(all.filter(([, value]) => value))}`;
+}
+
+const SitesLink = ({ names, filter }: { names: string[]; filter: Record<string, string> }) => <Link to={withParams({ tab: '', ...filter })}>{list(names)}</Link>;
+
+function Versions({ sites, at }: { sites: SiteSummary[]; at: number }) {
+  const rows = versionsOf(sites).map((used) => [used.name, hasEnded(used, at) ? <Status tone="bad">ended {used.end}</Status> : used.end, <SitesLink names={used.sites} filter={{ runs: used.name }} />]);
+  return (
+    <Card title="Versions in use" note="From each site's last report">
+      <Rows heads={['Version', 'End of support', 'Sites']} rows={rows} none="No site has reported a version." />
+    </Card>
+  );
+}
+
+function Orders({ orders, snapshot }: { orders: ReturnType<typeof openOrders>; snapshot: FleetSnapshot }) {
+  if (orders.length === 0) return <Empty title="No order is unfinished"><Cmd>{withFleet('qb fleet order list', snapshot.log)}</Cmd></Empty>;
+  return (
+    <Card title="Unfinished orders">
+      <ul>
+        {orders.map(({ seq, text, isPaused, counts }) => (
+          <li key={seq} class="fd any">
+            <h3>Order {seq}: {text}</h3>
+            <p class="row wrap">
+              {isPaused ? <Chip tone="act">paused</Chip> : null}
+              {[...counts].sort().map(([state, n]) => <Status key={state} tone={ORDER_TONES.get(state) ?? 'idle'}>{thousands(n)} {state}</Status>)}
+            </p>
+            <Cmd>{withFleet(`qb fleet order show ${seq}`, snapshot.log)}</Cmd>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
+/** Only the newest removal is named: a site that lacks an earlier one lacks that one, too. */
+function Removals({ sites }: { sites: SiteSummary[] }) {
+  const open = sites.filter(({ unconfirmed }) => unconfirmed.length > 0);
+  const newest = open[0]?.unconfirmed.at(-1);
+  if (!newest) return null;
+  return (
+    <p class="why act">
+      <span class="grow any">
+        <b>{plural(open.length, 'site has', 'sites have')} not confirmed: {newest.text}.</b> The old rights may still apply at <SitesLink names={open.map(({ name }) => name)} filter={{ unconfirmed: 'removal' }} />.
+      </span>
+    </p>
+  );
+}
+
+/** The sites at which the reader has a role. The relay returns no reports of the others. */
+function visibleSites({ log, sites, at }: FleetSnapshot): SiteSummary[] {
+  const reader = log.people && signatory(log.people.members.admins, signingKey(), at);
+  return summarize(log, sites, at).filter(({ labels }) => !reader || log.people?.roleAt(reader.admin, labels));
+}
+
+/** `isOld`: the relay has not answered since this snapshot. */
+export function FleetOverview({ snapshot, isOld }: { snapshot: FleetSnapshot; isOld: boolean }) {
+  const { log, at } = snapshot;
+  const all = useMemo(() => visibleSites(snapshot), [snapshot]);
+  if (all.length === 0) return <Empty title="No site yet"><Cmd>{withFleet('qb fleet join SITE', log)}</Cmd></Empty>;
+  const [tab, health, runs] = [param('tab'), param('health'), param('runs')];
+  const found = search(all, param('where')).filter((s) => (!runs || s.components.some((one) => componentText(one) === runs)) && (!param('unconfirmed') || s.unconfirmed.length > 0));
+  const having = (word: string): SiteSummary[] => found.filter((s) => !word || s.health === word);
+  const sites = having(health);
+  const orders = openOrders(log, sites, at);
+  const options = ['', ...HEALTHS.filter((word) => word === health || having(word).length > 0)];
+  return (
+    <>
+      <Removals sites={all} />
+      <div class="row wrap filters">
+        <Filter label="Search the sites" hint="a name, a problem, a version, or region=south" value={param('where')} set={(line) => setQuery('where', line)} />
+        <Segmented label="Health" options={options} value={health} set={(word) => setQuery('health', word)} text={(word) => `${word && isOld ? 'was ' : ''}${word || 'All'} ${thousands(having(word).length)}`} />
+        {['runs', 'unconfirmed'].filter(param).map((name) => <button key={name} type="button" class="btn long" onClick={() => setQuery(name, null)}>Clear: {name} {param(name)}</button>)}
+        <button type="button" class="btn end hide-s" onClick={() => save(`${log.name}.csv`, 'text/csv', sitesCsv(sites))}>Export CSV</button>
+      </div>
+      <Tabs name={log.name} tabs={[['', `Sites ${thousands(sites.length)}`], ['versions', 'Versions'], ['orders', `Rollouts ${orders.length}`]]} current={tab} path={(id) => withParams({ tab: id })} />
+      {tab === 'versions' ? <Versions sites={sites} at={at} /> : tab === 'orders' ? <Orders orders={orders} snapshot={snapshot} /> : <FleetSites sites={sites} at={at} isOld={isOld} />}
+    </>
+  );
+}
+
+function Progress({ d }: { d: FleetData }) {
+  const progress = d.progress.value;
+  return <p class="muted pad">{progress ? `Verified ${thousands(progress[0])} of ${plural(progress[1], 'site')}. The first visit takes longest.` : "Verifying the fleet's log."}</p>;
+}
+
+export function FleetPage({ fleet, others }: { fleet: FleetView; others: FleetView[] }) {
+  if (current?.id !== fleet.id) current = new FleetData(fleet.id);
+  const d = current;
+  useEffect(() => {
+    document.title = `${fleet.name} · qb`;
+    void d.load();
+    const timer = setInterval(() => document.hidden || d.load(), REFRESH_MS);
+    return () => clearInterval(timer);
+  }, [d]);
+  const [snapshot, problem] = [d.snapshot.value, d.problem.value];
+  const hasAged = useComputed(() => now.value - (d.snapshot.value?.at ?? 0) > 2 * CURRENT_MS).value;
+  const origin = terminal.value ? '' : " by the relay's own page. To verify them yourself, run qb fleet status";
+  return (
+    <main class="main fleet" id="main" tabIndex={-1}>
+      <PageHead title={`Fleet ${snapshot?.log.name ?? fleet.name}`} sub={snapshot && <>Fleet id <span class="mono">{shortId(d.id)}</span> · Signatures checked at <Time at={snapshot.at} />{origin}.</>}>
+        {others.map(({ id, name }) => <Link key={id} to={`/?fleet=${encodeURIComponent(id)}`} class="btn">Fleet {name}</Link>)}
+        <Link to="/?fleet=none" class="btn">All sites at this door</Link>
+      </PageHead>
+      {problem ? <ProblemCard problem={{ ...problem, remedy: null }} retry={() => void d.load()} /> : null}
+      {snapshot?.lostEntry ? (
+        <div class="why bad wrap" role="alert">
+          <div class="grow">
+            <b>The relay's log lacks entry {snapshot.lostEntry}, which this browser saw before.</b> Sites, orders and removals may be missing below.
+            <Cmd>{withFleet('qb fleet repair', snapshot.log)}</Cmd>
+          </div>
+          <button type="button" class="btn sm" onClick={() => void d.acceptLog()}>Accept this log</button>
+        </div>
+      ) : null}
+      {snapshot ? <FleetOverview snapshot={snapshot} isOld={hasAged || problem !== null} /> : problem ? null : <Progress d={d} />}
+    </main>
+  );
+}

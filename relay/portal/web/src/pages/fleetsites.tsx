@@ -1,0 +1,99 @@
+// The sites of a fleet, worst first.
+
+import { useState } from 'preact/hooks';
+import { pairs } from '../signed/sentence.ts';
+import { narrow, now } from '../state/app.ts';
+import { earliest, type SiteHealth, type SiteSummary, versionsText } from '../state/fleet/summary.ts';
+import { age, thousands } from '../state/format.ts';
+import { terminal } from '../state/terminal.ts';
+import { TableCard } from '../ui/card.tsx';
+import { Cmd, Empty, Link, Status, type Tone } from '../ui/parts.tsx';
+
+/** How many rows are drawn at first, and added on request. */
+const PAGE = 100;
+const TONES: Record<SiteHealth, Tone> = { unverified: 'bad', offline: 'bad', critical: 'bad', warning: 'act', pending: 'idle', ok: 'ok' };
+
+function backupText(site: SiteSummary, time: number): string {
+  const taken = earliest(site, 'backup');
+  return taken === null ? versionsText(site, 'kubernetes') && 'none' : `${age(time - taken)} ago`;
+}
+
+function certificateText(site: SiteSummary, time: number): string {
+  const expires = earliest(site, 'certificate_expires');
+  return expires === null ? '' : expires > time ? `${age(expires - time)} left` : 'expired';
+}
+
+const FACTS: [title: string, of: (site: SiteSummary, time: number) => string][] = [
+  ['Nodes up', ({ report, isStale }) => (!report ? '' : isStale ? 'unknown' : `${report.node_count - report.nodes_down} of ${report.node_count}`)],
+  ['Kubernetes', (site) => versionsText(site, 'kubernetes')],
+  ['Agent', (site) => versionsText(site, 'agent')],
+  ['Backup', backupText],
+  ['Certificates', certificateText],
+  ['Report', ({ report }, time) => (report ? `${age(time - report.at)} ago` : '')],
+];
+
+/** `qb portal` serves the pages of one site only. */
+const Name = ({ site }: { site: SiteSummary }) => (
+  <div class="grow">
+    {terminal.value && terminal.value.site.id !== site.site ? <b>{site.name}</b> : <Link to={`/${site.address}`} class="nm">{site.name}</Link>}
+    <div class="sub2 any">{pairs(site.labels)}</div>
+  </div>
+);
+
+function Problems({ site: { problems } }: { site: SiteSummary }) {
+  const [worst, ...rest] = problems;
+  if (!worst) return null;
+  return (
+    <details class="any">
+      <summary>{worst.text}{rest.length > 0 ? <span class="faint"> and {rest.length} more</span> : null}</summary>
+      {rest.map(({ text }) => <p key={text}>{text}</p>)}
+      {[...new Set(problems.map(({ command }) => command))].map((command) => <Cmd key={command}>{command}</Cmd>)}
+    </details>
+  );
+}
+
+/** `at` is the time of the snapshot, and `isOld` says that it could not be refreshed. */
+export function FleetSites({ sites, at, isOld }: { sites: SiteSummary[]; at: number; isOld: boolean }) {
+  const [limit, setLimit] = useState(PAGE);
+  if (sites.length === 0) return <Empty title="No site matches" />;
+  const shown = sites.slice(0, limit).map((site) => (isOld ? { ...site, isStale: true } : site));
+  const time = isOld ? now.value : at;
+  const health = (site: SiteSummary) => <Status tone={isOld ? 'idle' : TONES[site.health]}>{isOld ? 'was ' : ''}{site.health}</Status>;
+  return (
+    <>
+      {narrow.value ? (
+        <ul class="card cards">
+          {shown.map((site) => (
+            <li key={site.site} data-row>
+              <div class="row between"><Name site={site} />{health(site)}</div>
+              <Problems site={site} />
+              <div class="sub2">{FACTS.filter(([, of]) => of(site, time)).map(([title, of]) => `${title}: ${of(site, time)}`).join(' · ')}</div>
+            </li>
+          ))}
+        </ul>
+      ) : (
+        <TableCard>
+          <thead>
+            <tr>
+              <th scope="col" class="c15">Site</th>
+              <th scope="col">Health</th>
+              <th scope="col" class="c36">Why</th>
+              {FACTS.map(([title]) => <th key={title} scope="col">{title}</th>)}
+            </tr>
+          </thead>
+          <tbody>
+            {shown.map((site) => (
+              <tr key={site.site} data-row>
+                <td><Name site={site} /></td>
+                <td class="nowrap">{health(site)}</td>
+                <td><Problems site={site} /></td>
+                {FACTS.map(([title, of]) => <td key={title} class={site.isStale ? 'nowrap old' : 'nowrap'}>{of(site, time)}</td>)}
+              </tr>
+            ))}
+          </tbody>
+        </TableCard>
+      )}
+      {sites.length > limit ? <button type="button" class="btn gap" onClick={() => setLimit(limit + PAGE)}>Show more ({thousands(sites.length - limit)} left)</button> : null}
+    </>
+  );
+}

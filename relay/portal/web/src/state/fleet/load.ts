@@ -1,0 +1,175 @@
+// Fetches a fleet's log and its sites' reports from the relay, and verifies them. The voters of each site are verified once and
+// stored, so that a report costs one signature check.
+
+import { signal } from '@preact/signals';
+import { asProblem, get, post } from '../../api/client.ts';
+import type { FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Problem } from '../../api/schema.ts';
+import { type Reporters, verifyReporters } from '../../signed/attest.ts';
+import type { ListedSite } from '../../signed/fleet/entry.ts';
+import { FleetLog } from '../../signed/fleet/log.ts';
+import { isOlder, mayReplace, verifyReport } from '../../signed/fleet/report.ts';
+import { ensure } from '../../signed/intent.ts';
+import { visible } from '../../signed/strict.ts';
+import { terminal } from '../terminal.ts';
+import type { SiteInput } from './summary.ts';
+
+/** The most sites in one request for proofs. */
+const BATCH = 200;
+/** How often all reports are fetched. In between, only the changes are. */
+const FULL_MS = 60_000;
+/** In localStorage, before the fleet's id. */
+const STORED = 'qb.fleet.1.';
+/** Browsers give an origin about 5 MB, and the verified sites take up to 2. */
+const STORED_CHARS = 2_000_000;
+
+/** `proof` is the relay's digest of the proof that they were verified from. */
+type Voters = Reporters & { proof: string | null };
+
+export interface FleetSnapshot {
+  log: FleetLog;
+  /** Every site that the log lists. */
+  sites: SiteInput[];
+  /** When the relay answered, by this computer's clock. */
+  at: number;
+  /** The number of an entry that this browser has seen, and that the relay's log lacks. */
+  lostEntry: number | null;
+}
+
+export class FleetData {
+  readonly snapshot = signal<FleetSnapshot | null>(null);
+  readonly problem = signal<Problem | null>(null);
+  /** How many sites the current load has verified, and how many there are. */
+  readonly progress = signal<[number, number] | null>(null);
+  private readonly base: string;
+  private log: FleetLog;
+  private head: { seq: number; digest: string } | null = null;
+  private voters = new Map<string, Voters>();
+  private readonly views = new Map<string, FleetSiteView>();
+  /** Each site's newest verified report, and the text that was verified last. */
+  private readonly reports = new Map<string, { signed: string; report: NonNullable<SiteInput['report']> }>();
+  private since = 0;
+  private lastFull = 0;
+  private isChanged = false;
+  private running: Promise<void> | null = null;
+
+  constructor(readonly id: string) {
+    this.base = `/v1/fleets/${encodeURIComponent(id)}`;
+    this.log = new FleetLog(id);
+    // Under `qb portal`, another program may have had the port, and written to its origin's storage.
+    if (terminal.peek()) return;
+    try {
+      const { head = null, voters } = JSON.parse(localStorage.getItem(STORED + id) ?? '{}');
+      [this.head, this.voters] = [head, new Map(voters)];
+    } catch {
+      // An unreadable copy is replaced by verifying all proofs.
+    }
+  }
+
+  /** Never rejects: a failure is in `problem`. */
+  load(): Promise<void> {
+    this.running ??= this.update().then(() => null, asProblem).then((problem) => {
+      this.problem.value = problem;
+      this.running = null;
+    });
+    return this.running;
+  }
+
+  /** Forgets the entry that the relay's log lacks, for when a person knows why it is gone. */
+  acceptLog(): Promise<void> {
+    this.head = null;
+    return this.load();
+  }
+
+  private async update(): Promise<void> {
+    const at = Date.now();
+    const isFull = Math.abs(at - this.lastFull) >= FULL_MS;
+    // Reports come first, so that none names an entry that was appended after the log was read.
+    const answer = await get<FleetReportsView>(`${this.base}/reports${isFull ? '' : `?since=${this.since}`}`);
+    if (isFull) {
+      this.views.clear();
+      this.lastFull = at;
+    }
+    // Among the changes, a site that has only lost its link comes without its report.
+    for (const view of answer.sites) this.views.set(view.site, view.report ? view : { ...view, ...this.views.get(view.site), disconnected_ms: view.disconnected_ms });
+    this.since = answer.now_ms;
+    await this.followLog();
+    const [listed, sites] = [[...this.log.sites.values()], [] as SiteInput[]];
+    const idsByName = new Map<string, string | null>();
+    for (const { name, site } of this.views.values()) idsByName.set(name, idsByName.has(name) ? null : site);
+    const verified = async (one: ListedSite, proof: string | undefined): Promise<SiteInput> =>
+      ({ ...one, address: idsByName.get(one.name) === one.site ? one.name : one.site, ...(await this.verifySite(one.site, proof)) });
+    for (let from = 0; from < listed.length; from += BATCH) {
+      this.progress.value = [from, listed.length];
+      const batch = listed.slice(from, from + BATCH);
+      const proofs = await this.fetchProofs(batch.map(({ site }) => site));
+      sites.push(...(await Promise.all(batch.map((one) => verified(one, proofs.get(one.site))))));
+    }
+    const { log, head } = this;
+    const lostEntry = head && log.digests[head.seq] !== head.digest ? head.seq : null;
+    const digest = log.digests.at(-1) as string;
+    if (lostEntry === null && digest !== head?.digest) [this.head, this.isChanged] = [{ seq: log.digests.length - 1, digest }, true];
+    this.snapshot.value = { log, sites, at, lostEntry };
+    this.save();
+  }
+
+  private async followLog(): Promise<void> {
+    for (;;) {
+      const { log } = this;
+      const page = await get<FleetLogView>(`${this.base}/log?from=${log.digests.length}`);
+      try {
+        for (const entry of page.entries) await log.append(entry);
+        if (log.people && log.digests.length === page.length) return;
+        ensure(page.entries.length > 0, `the relay does not return it, and says that the log has ${page.length} entries`);
+      } catch (e) {
+        [this.log, this.snapshot.value] = [new FleetLog(this.id), null];
+        throw new Error(`Entry ${log.digests.length} of the fleet's log does not verify: ${asProblem(e).detail}. Check the log with qb fleet audit.`);
+      }
+    }
+  }
+
+  /** The proofs of those of these sites whose voters are unknown or have changed. */
+  private async fetchProofs(ids: string[]): Promise<Map<string, string>> {
+    const sites = ids.filter((id) => this.views.get(id)?.report && this.views.get(id)?.proof !== this.voters.get(id)?.proof);
+    const proofs = sites.length > 0 ? await post<FleetProofView[]>(`${this.base}/proofs`, { sites }) : [];
+    return new Map(proofs.map(({ site, proof }) => [site, proof]));
+  }
+
+  private async verifySite(id: string, proof: string | undefined): Promise<Pick<SiteInput, 'isConnected' | 'report' | 'refusal'>> {
+    const view = this.views.get(id);
+    const isConnected = view?.disconnected_ms === null;
+    try {
+      ensure(view?.report || !this.voters.has(id), 'the relay returns no report, although the site has reported before');
+      if (!view?.report) return { isConnected, report: null, refusal: null };
+      if (proof !== undefined) await this.learnVoters(view, proof);
+      const voters = this.voters.get(id);
+      ensure(voters, "the relay returns no proof of the site's voters");
+      const last = this.reports.get(id);
+      const shown = last && last.signed === view.report ? last.report : await verifyReport(view.report, id, voters);
+      const report = last && isOlder(shown, last.report) ? last.report : shown;
+      this.reports.set(id, { signed: view.report, report });
+      return { isConnected, report, refusal: null };
+    } catch (e) {
+      return { isConnected, report: null, refusal: visible(asProblem(e).detail) };
+    }
+  }
+
+  private async learnVoters({ site, proof: digest }: FleetSiteView, proof: string): Promise<void> {
+    const [next, known] = [await verifyReporters(site, JSON.parse(proof)), this.voters.get(site)];
+    ensure(!known || mayReplace(next, known), 'the relay shows older voters than this browser has verified');
+    this.voters.set(site, { ...next, proof: digest });
+    // A former voter must not outrank the reports of the current ones.
+    if (next.seq !== known?.seq) this.reports.delete(site);
+    this.isChanged = true;
+  }
+
+  private save(): void {
+    if (!this.isChanged || terminal.peek()) return;
+    this.isChanged = false;
+    const whole = JSON.stringify({ head: this.head, voters: [...this.voters].filter(([id]) => this.log.sites.has(id)) });
+    try {
+      localStorage.setItem(STORED + this.id, whole.length <= STORED_CHARS ? whole : JSON.stringify({ head: this.head }));
+    } catch {
+      // The storage is full: the next visit verifies the proofs again.
+    }
+  }
+}

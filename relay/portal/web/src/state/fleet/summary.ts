@@ -1,0 +1,190 @@
+// Which sites of a fleet need attention and why, as `qb fleet status` says it: see consensus/model/src/fleet/summary.rs.
+
+import { capabilities } from '../../signed/drivers.ts';
+import type { ListedSite } from '../../signed/fleet/entry.ts';
+import type { FleetLog } from '../../signed/fleet/log.ts';
+import type { SiteReport } from '../../signed/fleet/report.ts';
+import { parseSelector } from '../../signed/fleet/selector.ts';
+import { orderSentence } from '../../signed/fleet/sentence.ts';
+import { list, pairs } from '../../signed/sentence.ts';
+import { withSite } from '../commands.ts';
+import { csv } from '../export.ts';
+import { age, byName } from '../format.ts';
+
+/** The age from which a report is stale even if the relay says that its site is connected. */
+const STALE_MS = 900_000;
+/** How far the time of a report may be ahead of this computer's clock. */
+const AHEAD_MS = 300_000;
+
+/** Worst first. */
+export const HEALTHS = ['unverified', 'offline', 'critical', 'warning', 'pending', 'ok'] as const;
+export type SiteHealth = (typeof HEALTHS)[number];
+
+export interface SiteInput extends ListedSite {
+  /** What the relay knows it by: its name in the log, or its id if its charter has another name or shares it. */
+  address: string;
+  /** The relay's word, which can only make a site look worse. */
+  isConnected: boolean;
+  report: SiteReport | null;
+  /** Why its report was refused. */
+  refusal: string | null;
+}
+
+export interface SiteProblem {
+  health: SiteHealth;
+  text: string;
+  command: string;
+}
+
+export interface Component {
+  component: string;
+  version: string;
+  /** The last day of support, as `2027-06-28`. */
+  end: string | null;
+}
+
+/** Its labels are those that it has signed, else those in the fleet's log. */
+export interface SiteSummary extends SiteInput {
+  health: SiteHealth;
+  /** Whether the report describes the past. */
+  isStale: boolean;
+  problems: SiteProblem[];
+  components: Component[];
+  unconfirmed: FleetLog['removals'];
+}
+
+const problem = (health: SiteHealth, text: string, command = 'qb site status'): SiteProblem => ({ health, text, command });
+const worstFirst = (a: { health: SiteHealth }, b: { health: SiteHealth }): number => HEALTHS.indexOf(a.health) - HEALTHS.indexOf(b.health);
+const isOpen = (log: FleetLog, seq: number, now: number): boolean => now < (log.orders.get(seq)?.order.expires_ms ?? 0);
+export const hasEnded = ({ end }: Component, now: number): boolean => end !== null && end < new Date(now).toISOString().slice(0, 10);
+
+function componentsOf({ clusters, agents, systems, systems_end_of_support: ends }: SiteReport): Component[] {
+  const all = [
+    ...clusters.flatMap((c) => [
+      { component: capabilities(c.driver).kubernetes ? 'kubernetes' : c.driver, version: c.version, end: c.end_of_support },
+      ...c.addons.map(({ key, value }) => ({ component: `add-on ${key}`, version: value.version ?? value.digest, end: null })),
+    ]),
+    ...agents.map(({ key }) => ({ component: 'agent', version: key, end: null })),
+    ...systems.map(({ key }) => ({ component: 'system', version: key, end: ends.find((end) => end.key === key)?.value ?? null })),
+  ];
+  return [...new Map(all.map((one) => [componentText(one), one])).values()];
+}
+
+export const componentText = ({ component, version }: Component): string => `${component} ${version}`;
+
+/** Why there is no current report. */
+function contact({ report, refusal, isConnected }: SiteInput, now: number): SiteProblem[] {
+  if (refusal !== null) return [problem('unverified', refusal)];
+  if (!report) return [problem('pending', 'has not reported yet')];
+  const old = now - report.at;
+  if (!isConnected) return [problem('offline', `has no link to the relay; its last report is ${age(old)} old`)];
+  if (old > STALE_MS) return [problem('offline', `has not reported for ${age(old)}`)];
+  return -old > AHEAD_MS ? [problem('warning', `its clock is ${age(-old)} ahead of this computer's`)] : [];
+}
+
+/** What is wrong with the site's position in the fleet's log. */
+function position(log: FleetLog, { fleet }: SiteReport, name: string, unconfirmed: FleetLog['removals']): SiteProblem[] {
+  const join = `qb fleet join ${name}`;
+  if (fleet?.id !== log.id) return [problem('warning', 'has left the fleet', join)];
+  const digest = log.digests[fleet.seq];
+  if (digest === undefined) return [problem('unverified', `has entry ${fleet.seq} of the fleet log, which the relay does not show`, 'qb fleet repair')];
+  if (digest !== fleet.head) return [problem('unverified', `has a different entry ${fleet.seq} of the fleet log: the log has forked`, join)];
+  return unconfirmed.length > 0 ? [problem('critical', `has not confirmed: ${list(unconfirmed.map(({ text }) => text))}`, 'qb admin list')] : [];
+}
+
+/** The problems that the site itself reports. Old backups and expiring certificates are among its alerts. */
+function reported(log: FleetLog, report: SiteReport, components: readonly Component[], now: number): SiteProblem[] {
+  const all = report.alerts.map((alert) => problem(alert.critical ? 'critical' : 'warning', `${alert.subject} ${alert.text}`, 'qb alert list'));
+  for (const { seq, state, detail } of report.fleet?.orders ?? [])
+    if (state === 'failed' && isOpen(log, seq, now)) all.push(problem('critical', `order ${seq} failed: ${detail ?? ''}`, `qb fleet order show ${seq}`));
+  // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
+  if (report.alerts.length === 0) {
+    if (report.nodes_down > 0) all.push(problem('warning', `${report.nodes_down} of ${report.node_count} nodes do not answer`, 'qb node list'));
+    for (const { name, state } of report.clusters) if (state === 'degraded') all.push(problem('warning', `${name} is degraded`, `qb cluster show ${name}`));
+  }
+  for (const one of components) if (hasEnded(one, now)) all.push(problem('warning', `support for ${componentText(one)} ended on ${one.end}`, 'qb fleet status --versions'));
+  return all;
+}
+
+/** The sites by health, then by the number of their problems, then by name. */
+export function summarize(log: FleetLog, sites: readonly SiteInput[], now: number): SiteSummary[] {
+  const numbers = new Map(log.digests.map((digest, seq) => [digest, seq]));
+  const all = sites.map((site): SiteSummary => {
+    const { report, name } = site;
+    // A report that says that the site has left confirms nothing: it may be from before the site joined again.
+    const reached = numbers.get(report?.fleet?.people ?? '') ?? 0;
+    const unconfirmed = log.removals.filter(({ seq }) => seq > reached);
+    const components = report ? componentsOf(report) : [];
+    const found = contact(site, now);
+    const isStale = found.length > 0;
+    if (report) found.push(...position(log, report, name, unconfirmed), ...reported(log, report, components, now).map((p) => (isStale ? { ...p, text: `last known: ${p.text}` } : p)));
+    const problems = found.sort(worstFirst).map((p) => problem(p.health, withSite(p.text, name), withFleet(withSite(p.command, name), log)));
+    return { ...site, labels: report?.fleet?.labels ?? site.labels, health: problems[0]?.health ?? 'ok', isStale, problems, components, unconfirmed };
+  });
+  return all.sort((a, b) => worstFirst(a, b) || b.problems.length - a.problems.length || byName(a, b));
+}
+
+/** A terminal may have another current fleet. */
+export const withFleet = (command: string, log: FleetLog): string => (command.startsWith('qb fleet ') ? `${command} --fleet ${log.name}` : command);
+
+/** Each word with `=` or `!` is a label selector. Any other must occur in the name, the labels, a problem or a version. */
+export function search(sites: SiteSummary[], line: string): SiteSummary[] {
+  const textOf = (s: SiteSummary): string => [s.name, pairs(s.labels), ...s.problems.map(({ text }) => text), ...s.components.map(componentText)].join(' ').toLowerCase();
+  return line.split(/\s+/).filter(Boolean).reduce((left, word) => {
+    const selects = /[=!]/.test(word) ? parseSelector(word) : null;
+    return left.filter((site) => (selects ? selects(site.labels) : textOf(site).includes(word.toLowerCase())));
+  }, sites);
+}
+
+/** The versions in use, and the names of the sites that run each. */
+export function versionsOf(sites: readonly SiteSummary[]): (Component & { name: string; sites: string[] })[] {
+  const all = new Map<string, ReturnType<typeof versionsOf>[number]>();
+  for (const site of sites)
+    for (const one of site.components) {
+      const name = componentText(one);
+      const used = all.get(name) ?? { ...one, name, sites: [] };
+      used.end ??= one.end;
+      used.sites.push(site.name);
+      all.set(name, used);
+    }
+  return [...all.values()].sort(byName);
+}
+
+/** The orders that some sites have not finished, with the number of sites in each state. */
+export function openOrders(log: FleetLog, sites: readonly SiteSummary[], now: number): { seq: number; text: string; isPaused: boolean; counts: Map<string, number> }[] {
+  const positions = sites.flatMap(({ report }) => (report?.fleet?.id === log.id ? [report.fleet] : []));
+  return [...log.orders].flatMap(([seq, { order, isPaused }]) => {
+    const counts = new Map<string, number>();
+    for (const at of isOpen(log, seq, now) ? positions : []) {
+      const state = at.seq < seq ? 'not received' : at.orders.find((one) => one.seq === seq)?.state;
+      if (state) counts.set(state, (counts.get(state) ?? 0) + 1);
+    }
+    return [...counts.keys()].some((state) => state !== 'done' && state !== 'skipped') ? [{ seq, text: orderSentence(order), isPaused, counts }] : [];
+  });
+}
+
+export const versionsText = (site: SiteSummary, component: string): string => site.components.filter((one) => one.component === component).map(({ version }) => version).join(', ');
+
+/** The earliest such time among a site's Kubernetes clusters; null if one of them has none, or if there is no such cluster. */
+export function earliest({ report }: SiteSummary, field: 'backup' | 'certificate_expires'): number | null {
+  const times = report?.clusters.filter((c) => capabilities(c.driver).kubernetes && c.state !== 'empty').map((c) => c[field]) ?? [];
+  return times.length > 0 && times.every((time) => time !== null) ? Math.min(...times) : null;
+}
+
+const iso = (time: number | null): string => (time === null ? '' : new Date(time).toISOString());
+
+export const sitesCsv = (sites: readonly SiteSummary[]): string =>
+  csv(sites, [
+    ['site', (s) => s.name],
+    ['health', (s) => s.health],
+    ['reported', (s) => iso(s.report?.at ?? null)],
+    ['labels', (s) => pairs(s.labels)],
+    ['nodes', (s) => s.report?.node_count],
+    ['kubernetes', (s) => versionsText(s, 'kubernetes')],
+    ['agent', (s) => versionsText(s, 'agent')],
+    ['system', (s) => versionsText(s, 'system')],
+    ['addons', (s) => s.components.map(componentText).filter((text) => text.startsWith('add-on ')).join(', ')],
+    ['backup', (s) => iso(earliest(s, 'backup'))],
+    ['certificate_expires', (s) => iso(earliest(s, 'certificate_expires'))],
+    ['problems', (s) => s.problems.map(({ text }) => text).join('; ')],
+  ]);

@@ -1,0 +1,86 @@
+// The fleet's page, behind a relay that hides, replays and forges.
+
+import './window.ts';
+import assert from 'node:assert/strict';
+import test from 'node:test';
+import { createElement } from 'preact';
+import { render } from 'preact-render-to-string';
+import { FleetOverview } from '../src/pages/fleet.tsx';
+import { route } from '../src/state/app.ts';
+import { FleetData, type FleetSnapshot } from '../src/state/fleet/load.ts';
+import { search, sitesCsv, summarize } from '../src/state/fleet/summary.ts';
+import { NOW, Person, TestFleet, ZERO } from './fleet/documents.ts';
+
+async function visit(fleet: TestFleet, d = new FleetData(fleet.id)): Promise<FleetSnapshot> {
+  globalThis.fetch = async (path, init) => new Response(JSON.stringify(fleet.answer(String(path), String(init?.body))));
+  await d.load();
+  return d.snapshot.value ?? assert.fail(d.problem.value?.detail);
+}
+
+const ranked = ({ log, sites }: FleetSnapshot): string[] => summarize(log, sites, NOW).map(({ name, health }) => `${name} ${health}`);
+
+function html(snapshot: FleetSnapshot, query = '', isOld = false): string {
+  route.value = { ...route.value, site: null, query: new URLSearchParams(query) };
+  return render(createElement(FleetOverview, { snapshot, isOld }));
+}
+
+test('only a current report of its own voter makes a site healthy, and the worst sites come first', async () => {
+  const expected = [
+    ...['ahead', 'altered', 'forked', 'malformed', 'stranger', 'swapped'].map((name) => `${name} unverified`),
+    ...['dark offline', 'replayed offline', 'alert critical', 'left warning', 'hidden pending', 'fine ok'],
+  ];
+  const fleet = await TestFleet.of(...expected.map((row) => row.split(' ')[0] as string).reverse());
+  fleet.report('ahead', {}, { seq: 7 });
+  const altered = fleet.report('altered', { nodes_down: 2 });
+  altered.report = String(altered.report).replace('down\\":2', 'down\\":0');
+  fleet.report('forked', {}, { head: ZERO });
+  fleet.report('malformed', { clusters: [{ name: 'x; reboot', driver: '', version: '', state: 'degraded' }] });
+  fleet.report('stranger', {}, {}, new Person('relay'));
+  fleet.report('swapped', {}, {}, fleet.site('fine').node);
+  fleet.site('swapped').proof = fleet.site('fine').proof;
+  fleet.report('dark').disconnected_ms = NOW;
+  fleet.report('replayed', { at: NOW - 3_600_000 });
+  fleet.report('alert', { alerts: [{ rule: 'disk', critical: true, subject: 'h1', text: 'has a full disk' }] });
+  fleet.report('left', { fleet: null });
+  fleet.views.delete('hidden');
+  fleet.report('fine').name = 'alert';
+  const snapshot = await visit(fleet);
+  assert.deepEqual(ranked(snapshot), expected);
+  assert.deepEqual(html(snapshot).match(/href="\/(fine|alert|dark)"/g), ['href="/dark"'], 'sites whose charters share a name are linked by id');
+  assert.match(html(snapshot), /qb --site alert alert list.*t-ok.*3 of 3/);
+  assert.doesNotMatch(html(snapshot, 'health=offline'), /t-ok|3 of 3/);
+  assert.doesNotMatch(html(snapshot, '', true), /t-ok|3 of 3/, 'the relay has stopped answering');
+});
+
+test('a browser verifies each proof once, and notices what the relay takes back', async () => {
+  const fleet = await TestFleet.of('lyon', 'nice');
+  const [open, healthy] = [new FleetData(fleet.id), fleet.report('lyon')];
+  fleet.report('lyon', { index: 10, nodes_down: 1 });
+  await fleet.append({ channel_test: { name: 'team' } });
+  await visit(fleet, open);
+  fleet.views.set('lyon', healthy);
+  assert.deepEqual(ranked(await visit(fleet, open)), ['lyon warning', 'nice ok']);
+  fleet.entries.pop();
+  fleet.views.delete('nice');
+  const later = await visit(fleet);
+  assert.deepEqual([fleet.proofsServed, later.lostEntry, ranked(later)[0]], [2, 2, 'nice unverified']);
+  fleet.entries[1] = (await fleet.next({ sites: { set: [], remove: [] } }, [new Person('mira')], { seq: 1, parent: fleet.id })).envelope;
+  await assert.rejects(visit(fleet), /Entry 1 .* mira has not signed it/);
+});
+
+test('the page names unconfirmed removals, unfinished orders and versions, and filters them', async () => {
+  const fleet = await TestFleet.of('lyon', 'nice');
+  await fleet.append({ people: { add: { ...new Person('ann').founder, roles: [{ role: 'viewer', sites: '' }] } } });
+  await fleet.append({ people: { remove: { admin: 'ann', reason: 'retired' } } });
+  await fleet.append({ order: { selector: '', expires_ms: NOW + 3_600_000, steps: [{ do: { 'heal.pause': { paused: true } } }] } });
+  await fleet.append({ pause: { order: 4 } });
+  const clusters = [{ name: 'shop', driver: 'kubeadm', version: '1.20.1', state: 'ready', end_of_support: '2022-02-28' }];
+  fleet.report('lyon', { clusters }, { labels: { region: 'south' }, orders: [{ seq: 4, state: 'done' }] });
+  const snapshot = await visit(fleet);
+  assert.match(html(snapshot), /1 site has not confirmed: remove ann from the fleet.*?>nice<\/a>\./);
+  assert.match(html(snapshot, 'tab=orders'), /Order 4: pause healing, at all sites.*paused.*1 done.*1 not received/);
+  assert.match(html(snapshot, 'tab=versions'), /kubernetes 1\.20\.1.*ended 2022-02-28.*>lyon</);
+  const all = summarize(snapshot.log, snapshot.sites, NOW);
+  assert.deepEqual(['region=south', 'region!=south', '1.20', 'ANN nice', 'region=sout'].map((line) => search(all, line).map(({ name }) => name).join()), ['lyon', 'nice', 'lyon', 'nice', '']);
+  assert.match(sitesCsv(all), /\r\nlyon,warning,[^,]*,region=south,3,1\.20\.1,0\.3\.0,/);
+});

@@ -1,0 +1,110 @@
+//! A fleet of two sites at a relay: the first page, a person of the fleet at one site, and a site that dies.
+
+use anyhow::{Result, ensure};
+use qb_tests::binaries::Binaries;
+use qb_tests::browser::Browser;
+use qb_tests::relay::Relay;
+use qb_tests::signing::Signatory;
+use qb_tests::site::{Layout, Site};
+
+use super::{Fixture, SOON, access, pictures};
+
+/// The second byte of the sites' addresses.
+const NET: u8 = 154;
+const RELAY_PORT: u16 = 18_654;
+
+#[test]
+fn the_first_page_shows_a_fleet() -> Result<()> {
+    let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
+    let binaries = Binaries::find()?.with_relay()?;
+    let relay = Relay::open(dir.path(), RELAY_PORT, &binaries)?;
+    let found = |name: &str, number: u8| -> Result<Site> {
+        let layout = Layout { dir: dir.path().join(name), name: name.into(), net: [127, NET, number] };
+        let mut site = Site::open_of(&layout, &binaries, 1)?;
+        site.qb.config = dir.path().join("config.toml");
+        site.ports_free()?;
+        site.create()?;
+        site.start()?;
+        site.qb.ok(&["--site", name, "node", "authorize", "node-1", "-y"])?;
+        Ok(site)
+    };
+    let (site, mut nice) = (found("lyon", 0)?, found("nice", 1)?);
+    let browser = Browser::open(dir.path(), &site.agents[0].url())?;
+    let mut f = Fixture { browser, site, door: relay.url(), _dir: dir };
+    let result = log_in(&mut f, &relay).and_then(|()| at_lyon(&mut f)).and_then(|()| {
+        nice.kill();
+        without_nice(&mut f)
+    });
+    f.told(result.map_err(|error| error.context(relay.tail(15))));
+    Ok(())
+}
+
+/// Runs a command line that begins with `qb`, without a confirmation.
+fn run(f: &Fixture, line: &str) -> Result<()> {
+    f.site.qb.ok(&Vec::from_iter(["-y"].into_iter().chain(line.split(' ').skip(1)))).map(drop)
+}
+
+fn open(f: &mut Fixture, path: &str, texts: &[&str]) -> Result<()> {
+    f.browser.go(&format!("{}{path}", f.door))?;
+    texts.iter().try_for_each(|text| f.browser.shows(SOON, text))
+}
+
+/// One command adds the browser's key for both sites.
+fn log_in(f: &mut Fixture, relay: &Relay) -> Result<()> {
+    run(f, "qb key new acme --no-passphrase")?;
+    let at = format!("--relay {} --relay-key={}", relay.url(), relay.key);
+    run(f, &format!("qb fleet create acme {at} --org acme --admin mira --key acme"))?;
+    run(f, "qb fleet join lyon nice --label region=south")?;
+    run(
+        f,
+        &format!(
+            "qb fleet admin add ann --role viewer --public-key={}",
+            Signatory::fresh("ann")?.public_key()
+        ),
+    )?;
+    open(f, "/", &[])?;
+    f.browser.click(SOON, "button", "Make a key for this browser")?;
+    let shown = f.browser.text_of(&f.browser.find(SOON, "code", "qb fleet admin add-key")?)?;
+    run(f, &shown.replace("ADMIN", "mira"))?;
+    f.browser.click(SOON, "button", "Log in")?;
+    ["Fleet acme", "Sites 2", "region=south", "1 of 1"]
+        .iter()
+        .try_for_each(|text| f.browser.shows(SOON, text))
+}
+
+/// The pages verify an audit chain with people entries and a derived intent, and sign on top of it.
+fn at_lyon(f: &mut Fixture) -> Result<()> {
+    run(f, "qb alert silence --for 1h --reason stocktaking --all-sites --wait")?;
+    open(f, "/lyon/audit", &["Chain verified in this browser", "add ann", "stocktaking"])?;
+    open(f, "/lyon/alerts", &["fleet-mira"])?;
+    f.browser.click(SOON, "td button", "End")?;
+    f.browser.shows(SOON, "qb --site lyon alert unsilence")?;
+    f.browser.click(SOON, "button", "Sign and end the silence")?;
+    f.browser.shows(SOON, "Accepted by lyon")?;
+    // The relay can show of a dead site only what it has read before.
+    open(f, "/nice", &["by this page's own code: verified, "])
+}
+
+fn without_nice(f: &mut Fixture) -> Result<()> {
+    run(f, "qb fleet admin remove ann --no-wait")?;
+    run(f, "qb heal pause --all-sites --no-wait")?;
+    let pages: [(&str, &str, &[&str]); 4] = [
+        ("sites", "/", &["has no link to the relay", "1 site has not confirmed: remove ann"]),
+        ("versions", "/?tab=versions", &["agent ", "nice, lyon"]),
+        ("orders", "/?tab=orders", &["pause healing, at all sites", "1 not received"]),
+        ("dead-site", "/nice", &["Last contact", "state unknown"]),
+    ];
+    for (name, path, texts) in pages {
+        open(f, path, texts)?;
+        for (width, scheme) in [(390, "dark"), (1440, "light")] {
+            f.browser.set_viewport(width, 900, scheme)?;
+            access::check(f, &format!("{path} at {width} px"))?;
+            f.browser.picture(&pictures().join(format!("fleet-{name}-{width}.png")))?;
+        }
+    }
+    let green = f.browser.js("return document.querySelectorAll('main .t-ok').length", &[])?;
+    ensure!(green == 0, "{green} states of the dead site are green");
+    let refused = f.browser.refused()?;
+    ensure!(refused.is_empty(), "the policy refused: {refused:?}");
+    Ok(())
+}
