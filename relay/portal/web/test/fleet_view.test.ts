@@ -11,7 +11,8 @@ import { FleetData, type FleetSnapshot } from '../src/state/fleet/load.ts';
 import { search, sitesCsv, summarize } from '../src/state/fleet/summary.ts';
 import { NOW, Person, TestFleet, ZERO } from './fleet/documents.ts';
 
-async function visit(fleet: TestFleet, d = new FleetData(fleet.id)): Promise<FleetSnapshot> {
+async function visit(fleet: TestFleet): Promise<FleetSnapshot> {
+  const d = new FleetData(fleet.id);
   globalThis.fetch = async (path, init) => new Response(JSON.stringify(fleet.answer(String(path), String(init?.body))));
   await d.load();
   return d.snapshot.value ?? assert.fail(d.problem.value?.detail);
@@ -54,16 +55,16 @@ test('only a current report of its own voter makes a site healthy, and the worst
 
 test('a browser verifies each proof once, and notices what the relay takes back', async () => {
   const fleet = await TestFleet.of('lyon', 'nice');
-  const [open, healthy] = [new FleetData(fleet.id), fleet.report('lyon')];
-  fleet.report('lyon', { index: 10, nodes_down: 1 });
+  const healthy = fleet.report('lyon');
+  fleet.report('lyon', { index: 10, nodes_down: 1, alerts: [{ rule: 'disk', subject: 'h1', text: 'is slow' }] });
   await fleet.append({ channel_test: { name: 'team' } });
-  await visit(fleet, open);
+  assert.match(html(await visit(fleet)), /1 of 3 nodes do not answer/);
   fleet.views.set('lyon', healthy);
-  assert.deepEqual(ranked(await visit(fleet, open)), ['lyon warning', 'nice ok']);
+  assert.deepEqual(ranked(await visit(fleet)), ['lyon unverified', 'nice ok']);
   fleet.entries.pop();
   fleet.views.delete('nice');
   const later = await visit(fleet);
-  assert.deepEqual([fleet.proofsServed, later.lostEntry, ranked(later)[0]], [2, 2, 'nice unverified']);
+  assert.deepEqual([fleet.proofsServed, later.lostEntry, ranked(later)[1]], [2, 2, 'nice unverified']);
   fleet.entries[1] = (await fleet.next({ sites: { set: [], remove: [] } }, [new Person('mira')], { seq: 1, parent: fleet.id })).envelope;
   await assert.rejects(visit(fleet), /Entry 1 .* mira has not signed it/);
 });

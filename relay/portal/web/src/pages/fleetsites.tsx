@@ -3,7 +3,7 @@
 import { useState } from 'preact/hooks';
 import { pairs } from '../signed/sentence.ts';
 import { narrow, now } from '../state/app.ts';
-import { earliest, type SiteHealth, type SiteSummary, versionsText } from '../state/fleet/summary.ts';
+import { clusterVersions, earliest, type SiteHealth, type SiteSummary, versionsText } from '../state/fleet/summary.ts';
 import { age, thousands } from '../state/format.ts';
 import { terminal } from '../state/terminal.ts';
 import { TableCard } from '../ui/card.tsx';
@@ -25,7 +25,7 @@ function certificateText(site: SiteSummary, time: number): string {
 
 const FACTS: [title: string, of: (site: SiteSummary, time: number) => string][] = [
   ['Nodes up', ({ report, isStale }) => (!report ? '' : isStale ? 'unknown' : `${report.node_count - report.nodes_down} of ${report.node_count}`)],
-  ['Kubernetes', (site) => versionsText(site, 'kubernetes')],
+  ['Kubernetes', clusterVersions],
   ['Agent', (site) => versionsText(site, 'agent')],
   ['Backup', backupText],
   ['Certificates', certificateText],

@@ -19,10 +19,10 @@ export const hasJoined = (m: MemberView): boolean => ['initialize', 'join', 'upg
 
 export const majority = (members: number): number => Math.floor(members / 2) + 1;
 
-/** The control plane nodes that have joined, and the hosts among them that are silent or unhealthy. */
+/** The control plane nodes that have joined, and the hosts among them that are silent or unhealthy. They need no pod network. */
 export function controlPlane(c: ClusterView): { joined: number; down: string[] } {
   const joined = c.members.filter((m) => m.role === 'control-plane' && hasJoined(m));
-  return { joined: joined.length, down: joined.filter((m) => isSilent(m) || m.unwell.length > 0).map((m) => m.host) };
+  return { joined: joined.length, down: joined.filter((m) => isSilent(m) || m.unwell.some((fault) => !fault.startsWith('pod network:'))).map((m) => m.host) };
 }
 
 /** How many more control plane nodes may fail, given those that have failed already. */

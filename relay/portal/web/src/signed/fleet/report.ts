@@ -72,8 +72,10 @@ export async function verifyReport(signed: string, site: string, reporters: Repo
   return report;
 }
 
-/** The time decides last, since a site's clock can be set back. */
-export const isOlder = (a: SiteReport, b: SiteReport): boolean => (a.epoch - b.epoch || a.index - b.index || a.at - b.at) < 0;
+export type ReportMark = Pick<SiteReport, 'index' | 'at'>;
+
+/** For reports of one epoch. The time decides last, since a site's clock can be set back. */
+export const isOlder = (a: ReportMark, b: ReportMark): boolean => (a.index - b.index || a.at - b.at) < 0;
 
 /** Whether voters may replace those that were verified before. Otherwise former voters could report again. */
 export function mayReplace(next: Reporters, known: Reporters): boolean {

@@ -7,7 +7,7 @@ import type { FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Pro
 import { type Reporters, verifyReporters } from '../../signed/attest.ts';
 import type { ListedSite } from '../../signed/fleet/entry.ts';
 import { FleetLog } from '../../signed/fleet/log.ts';
-import { isOlder, mayReplace, verifyReport } from '../../signed/fleet/report.ts';
+import { isOlder, mayReplace, type ReportMark, verifyReport } from '../../signed/fleet/report.ts';
 import { ensure } from '../../signed/intent.ts';
 import { visible } from '../../signed/strict.ts';
 import { terminal } from '../terminal.ts';
@@ -22,8 +22,8 @@ const STORED = 'qb.fleet.1.';
 /** Browsers give an origin about 5 MB, and the verified sites take up to 2. */
 const STORED_CHARS = 2_000_000;
 
-/** `proof` is the relay's digest of the proof that they were verified from. */
-type Voters = Reporters & { proof: string | null };
+/** `proof` is the relay's digest of the proof that they were verified from, and `newest` their newest report. */
+type Voters = Reporters & { proof: string | null; newest?: ReportMark };
 
 export interface FleetSnapshot {
   log: FleetLog;
@@ -45,7 +45,7 @@ export class FleetData {
   private head: { seq: number; digest: string } | null = null;
   private voters = new Map<string, Voters>();
   private readonly views = new Map<string, FleetSiteView>();
-  /** Each site's newest verified report, and the text that was verified last. */
+  /** Each site's last verified report, with its text. */
   private readonly reports = new Map<string, { signed: string; report: NonNullable<SiteInput['report']> }>();
   private since = 0;
   private lastFull = 0;
@@ -144,8 +144,9 @@ export class FleetData {
       const voters = this.voters.get(id);
       ensure(voters, "the relay returns no proof of the site's voters");
       const last = this.reports.get(id);
-      const shown = last && last.signed === view.report ? last.report : await verifyReport(view.report, id, voters);
-      const report = last && isOlder(shown, last.report) ? last.report : shown;
+      const report = last && last.signed === view.report ? last.report : await verifyReport(view.report, id, voters);
+      ensure(!voters.newest || !isOlder(report, voters.newest), 'the relay shows an older report than this browser has verified');
+      if (!voters.newest || isOlder(voters.newest, report)) [voters.newest, this.isChanged] = [{ index: report.index, at: report.at }, true];
       this.reports.set(id, { signed: view.report, report });
       return { isConnected, report, refusal: null };
     } catch (e) {
@@ -156,9 +157,10 @@ export class FleetData {
   private async learnVoters({ site, proof: digest }: FleetSiteView, proof: string): Promise<void> {
     const [next, known] = [await verifyReporters(site, JSON.parse(proof)), this.voters.get(site)];
     ensure(!known || mayReplace(next, known), 'the relay shows older voters than this browser has verified');
-    this.voters.set(site, { ...next, proof: digest });
     // A former voter must not outrank the reports of the current ones.
-    if (next.seq !== known?.seq) this.reports.delete(site);
+    const isSame = next.epoch === known?.epoch && next.seq === known.seq;
+    this.voters.set(site, { ...(isSame ? known : next), proof: digest });
+    this.reports.delete(site);
     this.isChanged = true;
   }
 

@@ -98,7 +98,7 @@ function reported(log: FleetLog, report: SiteReport, components: readonly Compon
   for (const { seq, state, detail } of report.fleet?.orders ?? [])
     if (state === 'failed' && isOpen(log, seq, now)) all.push(problem('critical', `order ${seq} failed: ${detail ?? ''}`, `qb fleet order show ${seq}`));
   // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
-  if (report.alerts.length === 0) {
+  if (!report.alerts.some(({ rule }) => ['node-silent', 'site-leader', 'cluster-degraded'].includes(rule))) {
     if (report.nodes_down > 0) all.push(problem('warning', `${report.nodes_down} of ${report.node_count} nodes do not answer`, 'qb node list'));
     for (const { name, state } of report.clusters) if (state === 'degraded') all.push(problem('warning', `${name} is degraded`, `qb cluster show ${name}`));
   }
@@ -165,6 +165,10 @@ export function openOrders(log: FleetLog, sites: readonly SiteSummary[], now: nu
 
 export const versionsText = (site: SiteSummary, component: string): string => site.components.filter((one) => one.component === component).map(({ version }) => version).join(', ');
 
+/** Other drivers than those of Kubernetes are named. */
+export const clusterVersions = ({ report }: SiteSummary): string =>
+  [...new Set(report?.clusters.map(({ driver, version }) => (capabilities(driver).kubernetes ? version : `${driver} ${version}`)))].join(', ');
+
 /** The earliest such time among a site's Kubernetes clusters; null if one of them has none, or if there is no such cluster. */
 export function earliest({ report }: SiteSummary, field: 'backup' | 'certificate_expires'): number | null {
   const times = report?.clusters.filter((c) => capabilities(c.driver).kubernetes && c.state !== 'empty').map((c) => c[field]) ?? [];
@@ -180,7 +184,7 @@ export const sitesCsv = (sites: readonly SiteSummary[]): string =>
     ['reported', (s) => iso(s.report?.at ?? null)],
     ['labels', (s) => pairs(s.labels)],
     ['nodes', (s) => s.report?.node_count],
-    ['kubernetes', (s) => versionsText(s, 'kubernetes')],
+    ['kubernetes', (s) => clusterVersions(s)],
     ['agent', (s) => versionsText(s, 'agent')],
     ['system', (s) => versionsText(s, 'system')],
     ['addons', (s) => s.components.map(componentText).filter((text) => text.startsWith('add-on ')).join(', ')],
