@@ -326,6 +326,11 @@ impl Queue {
     }
 }
 
+/// Why the soak time has not begun.
+pub(crate) fn until_healthy(fault: &str) -> String {
+    format!("waits until the site is healthy: {fault}")
+}
+
 /// A reason as the state stores it: on one line, and bounded.
 pub(crate) fn stored(text: &str) -> String {
     let kept = text.char_indices().take_while(|(at, _)| *at < DETAIL_BYTES);

@@ -9,7 +9,7 @@ pub use health::observe;
 
 use super::text;
 use crate::basics::ids::{Digest, Millis};
-use crate::fleet::queue::{OpenOrder, stored};
+use crate::fleet::queue::{OpenOrder, stored, until_healthy};
 use crate::fleet::step::Step;
 use crate::judgement::judge::Verdict;
 use crate::orders::action::{Action, Holder, SITE_WINDOW};
@@ -156,5 +156,8 @@ fn plan_observation(
         let limit = if soak.is_healthy { own.rollout.soak_ms } else { own.rollout.deadline_ms };
         soak.is_healthy != (observed == Observed::Healthy) || now.since(soak.since) >= limit
     });
-    Ok(is_due.then_some(FleetCommand::Observe { order: order.seq, observed }))
+    match observed {
+        Observed::Unhealthy(why) if !is_due => Err(Obstacle::Wait(until_healthy(&why))),
+        observed => Ok(is_due.then_some(FleetCommand::Observe { order: order.seq, observed })),
+    }
 }

@@ -68,7 +68,7 @@ fn maintenance_is_done_when_all_its_nodes_report_that() {
         let mut f = before.clone();
         for (seed, step) in [(102, NodeStep::Done), (103, last)] {
             f.site.report(seed, |r| {
-                r.maintenance = vec![MaintenanceProgress { cites, step, since, text: String::new() }]
+                r.maintenance = vec![MaintenanceProgress { cites, step, since, text: String::new() }];
             });
         }
         f.run();

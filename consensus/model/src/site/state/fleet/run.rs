@@ -3,7 +3,7 @@
 use super::Decision;
 use crate::basics::ids::Millis;
 use crate::basics::words::span;
-use crate::fleet::queue::{Observed, OpenOrder, Progress, Soak, StepState, stored};
+use crate::fleet::queue::{Observed, OpenOrder, Progress, Soak, StepState, stored, until_healthy};
 use crate::orders::action::{Holder, Role};
 use crate::orders::outcome::Outcome;
 use crate::site::state::{Applied, SiteState, StateEvent};
@@ -170,7 +170,7 @@ impl SiteState {
             Some(why) if lasted >= rollout.deadline_ms || soak.relapses > MAX_RELAPSES => {
                 (Progress::Failed, format!("the site is not healthy after the change: {why}"))
             }
-            Some(why) => (Progress::Running, format!("waits until the site is healthy: {why}")),
+            Some(why) => (Progress::Running, until_healthy(why)),
         };
         if progress != Progress::Running {
             return self.close_order(seq, progress, &text, events);

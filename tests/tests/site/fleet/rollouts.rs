@@ -1,0 +1,51 @@
+//! A rollout on real agents, while the canary loses its leader.
+
+use anyhow::ensure;
+use qb_tests::wait::eventually;
+
+use super::Fleet;
+use crate::GROWN;
+
+/// A script that succeeds if the rollout's row of a site has these words.
+fn row(site: &str, words: &str) -> String {
+    format!(
+        r#"qb fleet order show "$(cat order)" -o csv >rows || true; cat rows >&2; grep '^{site},.*{words}' rows"#
+    )
+}
+
+#[test]
+fn a_wave_waits_for_the_window_and_the_health_of_its_canary() {
+    Fleet::test(110, |fleet| {
+        fleet.join("lyon", 3, &[])?;
+        fleet.join("nice", 1, &[])?;
+        fleet.shell(
+            r#"qb --site lyon node policy --window "$(date -ud '+3 days' +%a) 0-24 UTC" -y
+            qb heal pause --all-sites --waves 1 --canary lyon --soak 1s -y
+            qb fleet order list -o name >order"#,
+        )?;
+        fleet.soon(&row("lyon", "waits for the window"))?;
+
+        let lyon = fleet.site("lyon")?;
+        crate::grown(lyon)?;
+        eventually(GROWN, "the new voters can sign reports", || {
+            let attestation: serde_json::Value = lyon.get("/attestation")?;
+            ensure!(attestation["voters"].as_array().is_some_and(|links| !links.is_empty()), "{attestation}");
+            Ok(())
+        })?;
+        let leader = lyon.leader()?;
+        lyon.agent(&leader)?.kill();
+        eventually(GROWN, "the others miss the old leader", || {
+            ensure!(lyon.leader()? != leader, "it still leads");
+            ensure!(lyon.nodes()?.iter().any(|node| node.waiting_on.is_some()), "all nodes answer");
+            Ok(())
+        })?;
+        // This order overtakes the rollout.
+        fleet.shell("qb node policy --window '0-24 UTC' --all-sites --no-wait -y")?;
+        fleet.soon(&row("lyon", &format!("{leader} does not answer")))?;
+        fleet.shell(&row("nice", "waits for the waves before"))?;
+
+        fleet.site("lyon")?.start_one(&leader)?;
+        fleet.soon(&row("nice", "done"))?;
+        fleet.shell("qb --site lyon audit verify")
+    });
+}
