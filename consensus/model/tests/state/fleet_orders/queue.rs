@@ -118,6 +118,15 @@ fn upgrades_skip_patch_releases_but_no_minor_version() {
 }
 
 #[test]
+fn the_upgrade_of_an_empty_cluster_fails_instead_of_waiting() {
+    let mut f = Fleet::new();
+    f.site.must("olga", create("red"), &[OLGA]);
+    let order = f.order(Step::UpgradeCluster(upgrade_cluster("red", "1.36.3", 1)));
+    f.sync();
+    f.expect(order, Failed, "nothing to upgrade");
+}
+
+#[test]
 fn labels_from_an_earlier_order_select() {
     let mut f = Fleet::new();
     let moved =

@@ -11,7 +11,7 @@ use crate::orders::action::{Action, AuthorizedNode, Holder, NodeRole, PlacedNode
 use crate::orders::fields::{self, ObjectId};
 use crate::orders::outcome::Reason;
 use crate::orders::statement::SignedBytes;
-use crate::site::state::{NodeRecord, SiteState};
+use crate::site::state::{ClusterPhase, NodeRecord, SiteState};
 
 /// What becomes of a step whose turn it is.
 pub(crate) enum Decision {
@@ -76,6 +76,12 @@ impl SiteState {
         }
         match self.clone().carry_out(verified).err()? {
             Reason::NoChange { .. } => Some(Decision::Unchanged),
+            // Waiting would block the attach that gives this cluster its nodes.
+            Reason::ClusterBusy { cluster, .. }
+                if self.cluster(&cluster).is_some_and(|known| known.phase == ClusterPhase::Empty) =>
+            {
+                None
+            }
             reason if matches!(reason.code(), "cluster_busy" | "agent_upgrade_running") => {
                 Some(Decision::Wait(format!("waits: {reason}")))
             }
