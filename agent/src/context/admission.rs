@@ -22,6 +22,7 @@ pub struct Admission {
     pub admitted: watch::Sender<bool>,
     /// The knock port at which a member of the founded site answered while this node was not admitted.
     founded_at: Mutex<Option<SocketAddr>>,
+    relay_knows_members: Mutex<Option<bool>>,
 }
 
 impl Admission {
@@ -34,6 +35,7 @@ impl Admission {
             record: Mutex::new(Arc::new(record.unwrap_or_default())),
             admitted: watch::channel(admitted).0,
             founded_at: Mutex::default(),
+            relay_knows_members: Mutex::default(),
         }
     }
 
@@ -66,6 +68,16 @@ impl Admission {
     /// yet.
     pub fn record_founded(&self, at: SocketAddr) {
         self.founded_at.lock().get_or_insert(at);
+    }
+
+    /// Records up to which audit record a relay knows the site's members; 0 means that it knows none.
+    pub fn record_relay_roster(&self, index: u64) {
+        *self.relay_knows_members.lock().get_or_insert(false) |= index > 0;
+    }
+
+    /// Whether a relay knew members of the site while this node waited; `None` until a relay has answered.
+    pub fn relay_knows_members(&self) -> Option<bool> {
+        *self.relay_knows_members.lock()
     }
 
     /// The knock port of a member of the founded site, as long as this node itself is not a member. A node

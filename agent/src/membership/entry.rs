@@ -3,21 +3,24 @@
 use std::sync::Arc;
 
 use crate::context::node::Node;
-use crate::membership::founding;
 use crate::membership::knock;
 use crate::membership::knock::token::{self, JoinToken};
+use crate::membership::{bootstrap, founding};
 use crate::site::proposals::Proposer;
 
-/// Resumes a founding that was interrupted; otherwise knocks until this node is admitted.
+/// Resumes a founding that was interrupted, starts a bootstrap if there is one, and knocks until this node is a member.
 pub async fn run(node: Arc<Node>, proposer: Arc<Proposer>, token: Option<JoinToken>) {
-    if node.admission.record().founding.is_some() {
-        match founding::resume(&node, &proposer).await {
-            Ok(()) => return,
-            // This founder has lost its log, while the other members continue the site. It knocks like any
-            // other machine.
-            Err(e) => tracing::warn!("{e}"),
-        }
+    if let Err(e) = founding::resume(&node, &proposer).await {
+        // This founder has lost its log, while the other members continue the site. It knocks like any
+        // other machine.
+        tracing::warn!("{e}");
     }
+    let own = node.clone();
+    node.tasks.spawn(node.cancel.clone().run_until_cancelled_owned(async move {
+        if let Err(e) = bootstrap::run(&own, &proposer).await {
+            tracing::error!("cannot continue the bootstrap: {e}");
+        }
+    }));
     if !*node.admission.admitted.borrow() {
         tracing::info!(
             "waiting for an administrator to authorize this node: qb node authorize {}; the words of this node are: {}",
@@ -40,6 +43,9 @@ pub fn join_token(node: &Node) -> Option<JoinToken> {
     let token = JoinToken::find(given, &config.state, node.enrolment.site);
     if let Some(token) = &token {
         tracing::info!(path = %token.path().display(), "asking to be admitted with join token {}", token.name());
+        if let Err(e) = bootstrap::prepare(node, token) {
+            tracing::error!("this machine cannot bootstrap its site: {e}");
+        }
     }
     token
 }

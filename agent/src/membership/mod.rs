@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `entry` | brings a new machine into its site, by founding it or by knocking |
 //! | `founding` | founds the site when a founder's intent names this node |
+//! | `bootstrap` | founds a site that `qb apply` has prepared, and has it join its fleet |
 //! | `knock` | the request of a machine to be admitted, and the answer of members; join tokens |
 //! | `record` | the stored admission; verifies admissions and revocations |
 //! | `roster` | which members the mesh connects to; what happens when this node is revoked |
@@ -12,6 +13,7 @@
 //! | `join` | the command `qb-agent join`, which takes an invitation |
 //! | `reset` `show` | the commands `qb-agent identity` and `qb-agent id` |
 
+pub mod bootstrap;
 pub mod directory;
 pub mod duplicates;
 pub mod entry;

@@ -27,6 +27,9 @@ pub struct Enrolment {
     pub relays: Vec<Value>,
     /// Seeds: addresses that a machine contacts first.
     pub seeds: Vec<String>,
+    /// The instructions for a site that starts by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Value>,
 }
 
 /// The enrolment file of a site. Its relay writes the same bytes for the same seeds.

@@ -126,6 +126,11 @@ impl JoinToken {
         qb_model::words::fingerprint(&self.key.public_key().0)
     }
 
+    /// The token's secret key.
+    pub fn key(&self) -> &SecretKey {
+        &self.key
+    }
+
     /// Path of the token's file.
     pub fn path(&self) -> &Path {
         &self.path

@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use crate::basics::ids::SiteId;
 use crate::basics::limits::{ENROLMENT_BYTES, ENROLMENT_RELAYS, ENROLMENT_SEEDS};
+use crate::fleet::bootstrap::Bootstrap;
 use crate::orders::charter::{Charter, CharterRelay};
 use crate::signing::envelope::Envelope;
 
@@ -19,6 +20,8 @@ struct Form {
     charter: Box<RawValue>,
     relays: Vec<CharterRelay>,
     seeds: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bootstrap: Option<Bootstrap>,
 }
 
 /// What a node knows of its site before it is let in.
@@ -100,6 +103,24 @@ pub fn write(
     relays: &[CharterRelay],
     seeds: &[SocketAddr],
 ) -> Result<Vec<u8>, EnrolmentError> {
+    write_with(charter, relays, seeds, None)
+}
+
+/// The instructions for a bootstrap in an enrolment file; `None` if it has none or is malformed.
+pub fn bootstrap(bytes: &[u8]) -> Option<Bootstrap> {
+    serde_json::from_slice::<Form>(bytes).ok()?.bootstrap
+}
+
+/// Like [`write()`], with the instructions for a bootstrap. Agents before 0.3.0 refuse a file that has them.
+///
+/// # Errors
+/// See [`write()`].
+pub fn write_with(
+    charter: &Charter,
+    relays: &[CharterRelay],
+    seeds: &[SocketAddr],
+    bootstrap: Option<Bootstrap>,
+) -> Result<Vec<u8>, EnrolmentError> {
     let form = |e: &dyn std::fmt::Display| EnrolmentError::Form(e.to_string());
     let (mut relays, mut seeds) = (relays.to_vec(), seeds.to_vec());
     relays.sort_by(|a, b| (&a.key, &a.url).cmp(&(&b.key, &b.url)));
@@ -114,7 +135,7 @@ pub fn write(
     let envelope = Envelope::parse(charter.envelope()).map_err(|e| form(&e))?.to_bytes();
     let charter = RawValue::from_string(String::from_utf8_lossy(&envelope).into_owned());
     let seeds = seeds.iter().map(ToString::to_string).collect();
-    let file = Form { v: 1, charter: charter.map_err(|e| form(&e))?, relays, seeds };
+    let file = Form { v: 1, charter: charter.map_err(|e| form(&e))?, relays, seeds, bootstrap };
     let mut bytes = serde_json::to_vec(&file).map_err(|e| form(&e))?;
     bytes.push(b'\n');
     match bytes.len() {
