@@ -105,8 +105,8 @@ pub(super) fn steps(mut is: SiteFile, wanted: &SiteFile) -> Result<Vec<Step>, Cl
         wanted.site.as_ref().zip(is.site.as_ref()).filter(|(a, b)| !a.eq_ignore_ascii_case(b))
     {
         return refuse(
-            &format!("The file describes site {wanted}, but the current site is {is}."),
-            "choose it with --site NAME",
+            &format!("The file describes site {wanted}, but you chose site {is}."),
+            "leave out --site and QB_SITE, or correct the file",
         );
     }
     let mut steps = Vec::new();
@@ -383,7 +383,7 @@ mod tests {
                 "clusters: {prod: {addons: {traefic: {}}}}",
                 "The catalogue has no add-on traefic. Did you mean traefik?",
             ),
-            ("site: nice", "The file describes site nice, but the current site is lyon."),
+            ("site: nice", "The file describes site nice, but you chose site lyon."),
             ("clusters: {new: {nodes: [b]}}", "b would belong to prod and to new."),
             (
                 "clusters: {x: {selector: {own: x}}, z: {selector: {rack: 1}}}",

@@ -85,6 +85,7 @@ pub(super) async fn describe(session: &Session<'_>, nodes: &[NodeView]) -> Resul
             cosigned: Some(policy.cosigned),
             browser_actions: Some(policy.browser_actions),
         }),
+        ..SiteFile::default()
     })
 }
 

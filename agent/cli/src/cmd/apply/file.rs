@@ -1,6 +1,6 @@
 //! The files that describe a site.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use qb_portal::utoipa::{self, ToSchema};
@@ -14,13 +14,13 @@ use crate::local::files;
 use crate::text::clean;
 
 /// Longest file in bytes: 10,000 nodes with their labels.
-const MAX: u64 = 8 << 20;
+pub(super) const MAX: u64 = 8 << 20;
 
 /// What a site should have. What is not named here stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct SiteFile {
-    /// The site's name. At any other site the file is refused.
+    /// The name of the site that the file is applied to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// Machines by name or fingerprint.
@@ -30,6 +30,57 @@ pub(super) struct SiteFile {
     /// The rules that owners set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<PolicySpec>,
+    /// Makes this file a template of this name for the sites of a fleet. The fields below need one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template: Option<String>,
+    /// What `$(NAME)` stands for. The template's values are defaults.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, String>,
+    /// The site's labels in the fleet; null removes one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, Option<String>>,
+    /// The host names of its machines. The first one founds a new site.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub machines: Vec<String>,
+    /// Addresses at which new machines find each other, above all the first machine's. Without any they use mDNS.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// The public keys whose bundles the site accepts, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub publishers: BTreeMap<String, String>,
+    /// Schedule and targets of backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupsSpec>,
+    /// Channels and thresholds of alerts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<AlertsSpec>,
+    /// The flags of `qb node policy`, such as `window`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub maintenance: BTreeMap<String, String>,
+}
+
+/// The backups of a site.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct BackupsSpec {
+    /// The flags of `qb backup schedule`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub schedule: BTreeMap<String, String>,
+    /// By name: `address`, and the flags of `qb backup target add`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub targets: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+/// The alerts of a site.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct AlertsSpec {
+    /// By name: `kind`, and the flags of `qb alert channel add`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub channels: BTreeMap<String, BTreeMap<String, String>>,
+    /// By rule: `warning` and `critical`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub thresholds: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// A machine of the site.
@@ -115,7 +166,11 @@ pub(super) fn schema() -> serde_json::Value {
     schema
 }
 
-/// The file itself, or the YAML files directly in a folder.
+fn has_extension(path: &Path, among: &[&str]) -> bool {
+    path.extension().is_some_and(|own| among.iter().any(|known| own.eq_ignore_ascii_case(known)))
+}
+
+/// The file itself, or the YAML files and tables directly in a folder.
 fn files_of(path: &Path) -> Result<Vec<PathBuf>, CliError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -124,7 +179,10 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, CliError> {
     let mut all: Vec<PathBuf> = listed.map_err(|e| CliError::file("read", path, &e))?;
     all.retain(|file| {
         let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        !name.starts_with('.') && [".yaml", ".yml"].iter().any(|end| name.ends_with(end))
+        // Office marks an open file with one whose name begins with `~$`.
+        !name.starts_with('.')
+            && !name.starts_with("~$")
+            && has_extension(file, &["yaml", "yml", "csv", "tsv"])
     });
     all.sort();
     Ok(all)
@@ -140,53 +198,114 @@ fn yaml_error(error: &Error) -> String {
     error.location().map(|at| format!("{text} (line {})", at.line())).unwrap_or(text)
 }
 
-/// Reads files and folders as one description, with the manifests that they name.
+/// What the given files and folders hold.
+#[derive(Default)]
+pub(super) struct Input {
+    /// The YAML documents, each with its file.
+    pub documents: Vec<(PathBuf, SiteFile)>,
+    /// The tables, which are not read yet.
+    pub tables: Vec<PathBuf>,
+}
+
+fn invalid(path: &Path, why: &str) -> CliError {
+    CliError::failed(format!("{}: {}.", path.display(), clean(why))).remedy("for an example: qb site export")
+}
+
+/// Reads files and folders, with the manifests that they name.
 ///
 /// # Errors
-/// A file is wrong, two describe the same thing, or all of them describe nothing.
-pub(super) fn read(paths: &[PathBuf]) -> Result<SiteFile, CliError> {
-    let mut all = SiteFile::default();
+/// A file cannot be read or is invalid.
+pub(super) fn read(paths: &[PathBuf]) -> Result<Input, CliError> {
+    let mut input = Input::default();
     for path in paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat() {
-        let wrong = |why: String| {
-            CliError::failed(format!("{}: {}.", path.display(), clean(&why)))
-                .remedy("for an example: qb site export")
-        };
-        let parts: Vec<SiteFile> =
-            serde_saphyr::from_multiple(&files::read_text(&path, MAX)?).map_err(|e| wrong(yaml_error(&e)))?;
-        for mut part in parts {
-            for (name, addon) in part.clusters.values_mut().flat_map(|cluster| &mut cluster.addons) {
-                let is_of_catalogue = addon.version.is_some() || !addon.options.is_empty();
-                match (addon.file.take(), addon.manifest.is_empty(), is_of_catalogue) {
-                    (Some(file), true, false) => {
-                        let file = path.with_file_name(file.replace('\\', "/"));
-                        addon.manifest = files::read_text(&file, MAX)?;
-                        manifest_lines(&addon.manifest, &file.display().to_string())?;
-                    }
-                    (None, false, false) => {
-                        let source = format!("{}, manifest of add-on {}", path.display(), clean(name));
-                        manifest_lines(&addon.manifest, &source)?;
-                    }
-                    (None, true, _) => {}
-                    _ => {
-                        return Err(wrong(format!(
-                            "add-on {name} takes `file`, or `manifest`, or `version` and `options`"
-                        )));
-                    }
-                }
-            }
-            part.clusters.values_mut().for_each(ClusterSpec::add_pod_network);
-            all.add(part).map_err(|what| wrong(format!("{what} is described twice")))?;
+        if has_extension(&path, &["csv", "tsv", "xlsx", "xls", "ods"]) {
+            input.tables.push(path);
+            continue;
+        }
+        let parts: Vec<SiteFile> = serde_saphyr::from_multiple(&files::read_text(&path, MAX)?)
+            .map_err(|e| invalid(&path, &yaml_error(&e)))?;
+        for mut part in parts.into_iter().filter(|part| *part != SiteFile::default()) {
+            resolve_files(&mut part, &path)?;
+            input.documents.push((path.clone(), part));
         }
     }
-    if all == SiteFile::default() {
+    Ok(input)
+}
+
+/// Reads the manifests that the file at `path` names, and makes its other paths relative to the working directory.
+fn resolve_files(part: &mut SiteFile, path: &Path) -> Result<(), CliError> {
+    let beside = |file: &str| path.with_file_name(file.replace('\\', "/"));
+    for (name, addon) in part.clusters.values_mut().flat_map(|cluster| &mut cluster.addons) {
+        let is_of_catalogue = addon.version.is_some() || !addon.options.is_empty();
+        match (addon.file.take(), addon.manifest.is_empty(), is_of_catalogue) {
+            (Some(file), true, false) => {
+                let file = beside(&file);
+                addon.manifest = files::read_text(&file, MAX)?;
+                manifest_lines(&addon.manifest, &file.display().to_string())?;
+            }
+            (None, false, false) => {
+                let source = format!("{}, manifest of add-on {}", path.display(), clean(name));
+                manifest_lines(&addon.manifest, &source)?;
+            }
+            (None, true, _) => {}
+            _ => {
+                return Err(invalid(
+                    path,
+                    &format!("add-on {name} takes `file`, or `manifest`, or `version` and `options`"),
+                ));
+            }
+        }
+    }
+    let targets = part.backups.iter_mut().flat_map(|backups| backups.targets.values_mut());
+    let channels = part.alerts.iter_mut().flat_map(|alerts| alerts.channels.values_mut());
+    for (field, value) in targets.chain(channels).flatten() {
+        if ["secret_file", "secret-file", "trust"].contains(&field.as_str()) {
+            *value = beside(value).display().to_string();
+        }
+    }
+    Ok(())
+}
+
+/// Joins documents without a template into one description for each site.
+///
+/// # Errors
+/// Two describe the same thing, the site of one is unclear, or there are none.
+pub(super) fn by_site(documents: Vec<(PathBuf, SiteFile)>) -> Result<Vec<SiteFile>, CliError> {
+    let names = BTreeSet::from_iter(documents.iter().filter_map(|(_, part)| part.name()));
+    let mut sites: BTreeMap<Option<String>, SiteFile> = BTreeMap::new();
+    for (path, mut part) in documents {
+        if part.site.is_none() && names.len() > 1 {
+            return Err(invalid(&path, "it needs `site:`, because the other files describe several sites"));
+        }
+        part.clusters.values_mut().for_each(ClusterSpec::add_pod_network);
+        let site = part.name().or_else(|| names.first().cloned());
+        let all = sites.entry(site.clone()).or_insert_with(|| SiteFile { site, ..SiteFile::default() });
+        let (nodes, clusters) = (std::mem::take(&mut part.nodes), std::mem::take(&mut part.clusters));
+        let own = SiteFile {
+            site: part.site.take(),
+            nodes,
+            clusters,
+            policy: part.policy.take(),
+            ..SiteFile::default()
+        };
+        if part != SiteFile::default() {
+            return Err(invalid(
+                &path,
+                "without a template, a file takes only site, nodes, clusters and policy",
+            )
+            .remedy("apply the whole folder, or add a file with `template: NAME`"));
+        }
+        all.add(own).map_err(|what| invalid(&path, &format!("{what} is described twice")))?;
+    }
+    if sites.is_empty() {
         return Err(CliError::failed("The files describe nothing.").remedy("for an example: qb site export"));
     }
-    Ok(all)
+    Ok(sites.into_values().collect())
 }
 
 impl ClusterSpec {
     /// Writes a pod network of the catalogue as what it stands for: none of qb's, and that add-on.
-    fn add_pod_network(&mut self) {
+    pub(super) fn add_pod_network(&mut self) {
         let network = self.cni.as_deref().and_then(|text| text.parse::<PodNetwork>().ok());
         if let Some(PodNetwork { setting, addon: Some(addon) }) = network {
             self.cni = Some(setting.to_string());
@@ -196,6 +315,11 @@ impl ClusterSpec {
 }
 
 impl SiteFile {
+    /// The site's name in lower case.
+    pub(super) fn name(&self) -> Option<String> {
+        self.site.as_ref().map(|name| name.trim().to_lowercase())
+    }
+
     /// Takes over another part. The error names what both describe.
     fn add(&mut self, part: Self) -> Result<(), String> {
         let node = part.nodes.keys().find(|name| self.nodes.contains_key(*name));
@@ -204,9 +328,6 @@ impl SiteFile {
         }
         if part.policy.is_some_and(|policy| self.policy.replace(policy).is_some()) {
             return Err("the policy".to_owned());
-        }
-        if part.site.is_some_and(|site| *self.site.get_or_insert(site.clone()) != site) {
-            return Err("the site's name".to_owned());
         }
         self.nodes.extend(part.nodes);
         self.clusters.extend(part.clusters);

@@ -1,0 +1,314 @@
+//! Applies files without a template, site by site. The difference is a list of ordinary commands, so it is checked, signed
+//! and audited as if somebody had typed them.
+
+use qb_drivers::options::Options;
+use qb_model::Name;
+use qb_model::action::Action;
+use qb_portal::view::NodeView;
+use serde_json::json;
+
+use super::difference::{self, Step};
+use super::file::SiteFile;
+use super::{export, grouping, plan_digest, review};
+use crate::args::{Globals, PlanMode};
+use crate::cmd::cluster::ClusterCommand;
+use crate::cmd::cluster::addon::AddonCommand;
+use crate::cmd::node::NodeCommand;
+use crate::cmd::{Command, cluster, help, node, policy};
+use crate::context::Ctx;
+use crate::context::session::Session;
+use crate::error::{CliError, Exit};
+use crate::out::Out;
+use crate::text::{clean, plural};
+
+/// What is to be done at one site.
+struct SitePlan<'a> {
+    session: Session<'a>,
+    is: SiteFile,
+    steps: Vec<(Step, Option<Command>)>,
+    /// The old and new values of each step.
+    details: Vec<Vec<String>>,
+}
+
+/// The context for the site that a file names. `--site` wins, and the file is then refused at any other site.
+async fn context(ctx: &Ctx, wanted: &SiteFile) -> Result<Ctx, CliError> {
+    // One question covers all steps, and one document tells of them.
+    let quiet = ctx.globals.quiet || ctx.out.documents();
+    let globals = Globals { yes: true, expect: None, output: None, quiet, ..ctx.globals.clone() };
+    let mut own = Ctx { out: Out::new(&globals, &|name| std::env::var(name).ok()), globals, ..ctx.clone() };
+    let named =
+        wanted.name().filter(|name| !is_current(ctx, name)).map(|name| name.parse::<Name>()).transpose()?;
+    if let Some(name) = ctx.globals.site.clone().or(named) {
+        own.check_unambiguous(&name)?;
+        own.globals.site = Some(own.resolve_site(&name).await?);
+    }
+    Ok(own)
+}
+
+/// Whether the charter of the chosen site has this name.
+fn is_current(ctx: &Ctx, name: &str) -> bool {
+    let charter = ctx.current_site().and_then(|site| ctx.charter(&site));
+    charter.is_ok_and(|charter| charter.body().name.as_str() == name)
+}
+
+async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError> {
+    let session = ctx.session().await?;
+    let places_nodes = wanted.clusters.values().any(|cluster| {
+        !(cluster.control_plane.is_empty() && cluster.nodes.is_empty() && cluster.selector.is_empty())
+    });
+    let verified = if places_nodes { session.verified_exact().await? } else { session.verified().await? };
+    if let Some(why) = &verified.incomplete {
+        return Err(CliError::unreachable(format!("Cannot compare the site with the files. {why}"))
+            .remedy("try again when the site is online"));
+    }
+    let mut nodes = export::members(&session).await?;
+    for node in &mut nodes {
+        let signed = verified.nodes.get(&node.id);
+        (node.cluster, node.role) =
+            signed.map_or((None, None), |signed| (signed.cluster.clone(), signed.role));
+    }
+    resolve_names(&mut wanted, &nodes)?;
+    let is = export::describe(&session, &nodes).await?;
+    let steps = difference::steps(is.clone(), &wanted)?;
+    let commands = steps.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    let mut details = Vec::new();
+    for (step, command) in steps.iter().zip(&commands) {
+        let lines = match command {
+            Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) if args.file.is_some() => {
+                let (cluster, addon) = (args.cluster.clone(), args.addon.clone());
+                verified.difference_lines(&Action::ClusterAddonSet {
+                    cluster,
+                    addon,
+                    manifest: step.manifest.clone(),
+                })
+            }
+            Some(Command::Cluster(ClusterCommand::Set(args))) => {
+                let action =
+                    cluster::options::action(args, &cluster::options::changes(&Options::new(), args)?)?;
+                let warning = verified.level_warning(&action).map(|text| format!("  {text}"));
+                step.differences(&is).into_iter().chain(warning).collect()
+            }
+            _ => step.differences(&is),
+        };
+        details.push(lines);
+    }
+    Ok(SitePlan { session, is, steps: steps.into_iter().zip(commands).collect(), details })
+}
+
+/// Prints the plan, and returns its digest.
+fn show(ctx: &Ctx, plans: &[SitePlan<'_>]) -> Result<String, CliError> {
+    let steps = |plan: &SitePlan<'_>| json!(Vec::from_iter(plan.steps.iter().map(|(step, _)| step)));
+    if let [plan] = plans {
+        let digest = plan_digest(&json!([plan.session.site.config.id, steps(plan)]));
+        if ctx.out.documents() {
+            return ctx
+                .out
+                .document(&json!({"v": 1, "digest": digest, "steps": steps(plan)}))
+                .map(|()| digest);
+        }
+        for ((step, _), lines) in plan.steps.iter().zip(&plan.details) {
+            ctx.out.print(&step.text())?;
+            // With --yes, each step prints them when it is signed.
+            if !ctx.globals.yes || ctx.globals.plan.is_some() {
+                lines.iter().for_each(|line| ctx.out.hint(line));
+            }
+        }
+        return Ok(digest);
+    }
+    let site = |plan: &SitePlan<'_>| json!({"name": plan.is.site, "id": plan.session.site.config.id, "steps": steps(plan)});
+    let sites: serde_json::Value = plans.iter().map(site).collect();
+    let digest = plan_digest(&sites);
+    if ctx.out.documents() {
+        return ctx.out.document(&json!({"v": 1, "digest": digest, "sites": sites})).map(|()| digest);
+    }
+    let texts = plans.iter().map(|plan| {
+        let steps = plan.steps.iter().zip(&plan.details);
+        let texts = steps.map(|((step, _), lines)| format!("{}\n{}", step.text(), lines.join("\n")));
+        (plan.session.site.name.to_string(), texts.collect())
+    });
+    ctx.out.print(&grouping::render(&Vec::from_iter(texts), ctx.globals.plan == Some(PlanMode::Full)))?;
+    Ok(digest)
+}
+
+/// Plans all sites, asks once, and changes one site after the other.
+pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, CliError> {
+    if let Some(chosen) = ctx.globals.site.as_ref().filter(|_| sites.len() > 1) {
+        sites
+            .retain(|site| site.name().is_some_and(|name| name == chosen.as_str() || is_current(ctx, &name)));
+        if sites.is_empty() {
+            return Err(CliError::failed(format!("No file describes site {chosen}."))
+                .remedy("leave out --site and QB_SITE"));
+        }
+    }
+    let (count, mut contexts, mut plans) = (sites.len(), Vec::new(), Vec::new());
+    let at = |site: Option<String>| {
+        move |error: CliError| match site.filter(|_| count > 1) {
+            Some(site) => CliError { text: format!("Site {site}: {}", error.text), ..error },
+            None => error,
+        }
+    };
+    for site in &sites {
+        contexts.push(context(ctx, site).await?);
+    }
+    for (own, site) in contexts.iter().zip(sites) {
+        let name = site.name();
+        plans.push(plan(own, site).await.map_err(at(name))?);
+    }
+    let digest = show(ctx, &plans)?;
+    let subject =
+        if let [one] = &plans[..] { one.session.site.name.to_string() } else { "Every site".to_owned() };
+    plans.retain(|plan| !plan.steps.is_empty());
+    let place = match &plans[..] {
+        [] => {
+            ctx.out.hint(&format!("{subject} is as described. Nothing to do."));
+            return Ok(Exit::Done);
+        }
+        [one] => format!("site {}", one.session.site.name),
+        all => plural(all.len(), "site"),
+    };
+    let changes = plural(plans.iter().map(|plan| plan.steps.len()).sum(), "change");
+    if let Some(exit) = review(ctx, &format!("{changes} for {place}"), &digest)? {
+        return Ok(exit);
+    }
+    if !(ctx.globals.yes
+        || ctx.can_prompt() && crate::prompt::ask_yes_no(&format!("Sign {changes} for {place}"))?)
+    {
+        return Err(CliError::failed("Nothing was signed or sent.").remedy("--yes signs without asking"));
+    }
+    for SitePlan { mut session, is, steps, .. } in plans {
+        let name = is.name();
+        carry_out_all(ctx, &mut session, steps, is).await.map_err(at(name))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Runs the confirmed steps, which were planned for the site as it `is`.
+async fn carry_out_all(
+    ctx: &Ctx,
+    session: &mut Session<'_>,
+    steps: Vec<(Step, Option<Command>)>,
+    mut is: SiteFile,
+) -> Result<(), CliError> {
+    let changes = plural(steps.len(), "change");
+    // The cluster whose add-ons the previous step may have set, such as its pod network.
+    let mut with_addons = None;
+    for (done, (step, command)) in steps.into_iter().enumerate() {
+        let stopped = |_: &CliError| {
+            ctx.out
+                .hint(&format!("Stopped after {done} of {changes}. Run the same command again to continue."));
+        };
+        if done > 0 {
+            check_unchanged(session, &step, &mut is, with_addons).await.inspect_err(stopped)?;
+        }
+        with_addons = match &command {
+            Some(Command::Cluster(ClusterCommand::Create(args))) => Some(args.cluster.clone()),
+            Some(Command::Cluster(ClusterCommand::Upgrade(args))) => Some(args.cluster.clone()),
+            _ => None,
+        };
+        carry_out(session, command, step.manifest).await.inspect_err(stopped)?;
+    }
+    Ok(())
+}
+
+/// Refuses a step if the values that it replaces differ from those of the plan. The step is then anchored at what was
+/// compared here, so the site itself refuses it after any later change.
+/// Add-ons that this key has set in the cluster `with_addons` become part of the plan first.
+async fn check_unchanged(
+    session: &mut Session<'_>,
+    step: &Step,
+    planned: &mut SiteFile,
+    with_addons: Option<qb_model::Name>,
+) -> Result<(), CliError> {
+    let key = session.key()?.public;
+    let now = export::describe(session, &export::members(session).await?).await?;
+    if let Some(cluster) = with_addons {
+        let site = session.verified().await?;
+        for (name, (_, origin)) in site.addons(&cluster) {
+            let spec = now.clusters.get(cluster.as_str()).and_then(|now| now.addons.get(name.as_str()));
+            if let Some(spec) = spec.filter(|_| origin.keys.contains(&key)) {
+                planned
+                    .clusters
+                    .entry(cluster.to_string())
+                    .or_default()
+                    .addons
+                    .insert(name.to_string(), spec.clone());
+            }
+        }
+    }
+    if step.replaces_the_same(planned, &now) {
+        return Ok(());
+    }
+    let text = format!(
+        "`{}` was not signed, because it would overwrite a change that was made after the plan.",
+        step.text()
+    );
+    let error = CliError::refused(text).remedy("to see the new difference, repeat the command with --plan");
+    Err(CliError { reason: Some("conflict".to_owned()), ..error })
+}
+
+/// Names every machine as [`node::find::name_of`] does. The beginning of a name is not enough: files outlive machines.
+fn resolve_names(site: &mut SiteFile, nodes: &[NodeView]) -> Result<(), CliError> {
+    let resolve = |name: &str| {
+        let name = name.trim().to_lowercase();
+        let node = node::find::find(nodes, &name)?;
+        if node.name.as_str() == name || node.fingerprint == name {
+            return Ok(node::find::name_of(node, nodes));
+        }
+        Err(CliError::failed(format!("There is no node {}.", clean(&name)))
+            .remedy(format!("did you mean {}?", node.name)))
+    };
+    for (name, node) in std::mem::take(&mut site.nodes) {
+        if site.nodes.insert(resolve(&name)?, node).is_some() {
+            return Err(CliError::failed(format!("Node {} is described twice.", clean(&name))));
+        }
+    }
+    for (name, cluster) in &mut site.clusters {
+        cluster.addons.keys().chain([name]).try_for_each(|name| name.parse::<qb_model::Name>().map(drop))?;
+        for name in cluster.control_plane.iter_mut().chain(&mut cluster.nodes) {
+            *name = resolve(name)?;
+        }
+    }
+    // It would be read as a flag.
+    match site
+        .nodes
+        .values()
+        .flat_map(|node| node.labels.keys())
+        .find(|key| key.starts_with('-') || key.contains('='))
+    {
+        Some(key) => {
+            Err(CliError::failed(format!("The key of label {key:?} must not begin with - or contain =.")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Checks a step's values, before anything is signed.
+fn parse(step: &Step) -> Result<Option<Command>, CliError> {
+    let words = std::iter::once("qb").chain(step.arguments.iter().map(String::as_str));
+    help::parse(words).map(|cli| cli.command).map_err(|error| {
+        let why = clean(error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "));
+        CliError::failed(format!("{}: {why}.", step.text())).remedy("correct the file")
+    })
+}
+
+async fn carry_out(
+    session: &mut Session<'_>,
+    command: Option<Command>,
+    manifest: Vec<String>,
+) -> Result<(), CliError> {
+    match command {
+        Some(Command::Node(NodeCommand::Label { node, labels })) => {
+            node::label::label(session, &node, &labels).await
+        }
+        Some(Command::Cluster(ClusterCommand::Create(args))) => cluster::create::create(session, args).await,
+        Some(Command::Cluster(ClusterCommand::Upgrade(args))) => cluster::upgrade::run(session, &args).await,
+        Some(Command::Cluster(ClusterCommand::Attach(args))) => cluster::attach::run(session, args).await,
+        Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => match args.file {
+            Some(_) => cluster::addon::set_manifest(session, &args, manifest).await,
+            None => cluster::addon::set::run(session, &args).await,
+        },
+        Some(Command::Cluster(ClusterCommand::Set(args))) => cluster::options::set(session, &args).await,
+        Some(Command::Policy(verb)) => policy::run(session, verb).await,
+        _ => Err(CliError::failed("This change cannot be applied from a file.")),
+    }
+}

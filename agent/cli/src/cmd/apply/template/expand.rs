@@ -1,0 +1,200 @@
+//! Turns a template and the row or file of one site into the description of that site. Pure.
+//!
+//! Placeholders are replaced after the YAML is parsed, so a cell can never change the structure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use super::table::{Row, column_name, is_formula_error};
+use crate::cmd::apply::file::{ClusterSpec, SiteFile};
+
+/// The columns that have an effect without a placeholder.
+pub(super) const OWN_COLUMNS: [&str; 5] = ["site", "name", "labels", "machines", "addresses"];
+
+/// The items of a cell that holds a list.
+fn items(cell: &str) -> Vec<String> {
+    let items = cell.split(|c: char| c.is_whitespace() || ",;".contains(c));
+    items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+/// The file that says the same as a row.
+///
+/// # Errors
+/// A label has no value.
+pub(super) fn file_of(row: Row) -> Result<SiteFile, String> {
+    let list = |column: &str| row.cells.get(column).map(|cell| items(cell)).unwrap_or_default();
+    let label = |text: &String| match text.split_once('=') {
+        Some((key, value)) => Ok((key.to_owned(), Some(value.to_owned()))),
+        None => Err(format!("the label `{text}` is not KEY=VALUE without spaces")),
+    };
+    Ok(SiteFile {
+        site: row.cells.get("site").cloned(),
+        labels: list("labels").iter().map(label).collect::<Result<_, _>>()?,
+        machines: list("machines"),
+        addresses: list("addresses"),
+        values: row.cells,
+        ..SiteFile::default()
+    })
+}
+
+/// Replaces the placeholders for one site.
+struct Placeholders<'a> {
+    /// The values by name; `None` for an empty cell without a default.
+    values: BTreeMap<String, Option<String>>,
+    used: &'a mut BTreeSet<String>,
+}
+
+impl Placeholders<'_> {
+    fn value(&mut self, name: &str) -> Result<&str, String> {
+        self.used.insert(name.to_owned());
+        match self.values.get(name) {
+            Some(Some(value)) if is_formula_error(value) => {
+                Err(format!("`{name}` is {value}; correct the formula"))
+            }
+            Some(Some(value)) => Ok(value),
+            _ => {
+                Err(format!("$({name}) has no value; give one, or a default under `values` in the template"))
+            }
+        }
+    }
+
+    /// In a manifest only known names are replaced, since Kubernetes and shells use the same syntax.
+    fn text(&mut self, mut rest: &str, is_manifest: bool) -> Result<String, String> {
+        let mut out = String::new();
+        while let Some((before, after)) = rest.split_once("$(") {
+            out += before;
+            let found =
+                after.split_once(')').filter(|(name, _)| !is_manifest || self.values.contains_key(*name));
+            rest = after;
+            match found {
+                None => out += "$(",
+                Some(_) if before.ends_with('$') => out += "(",
+                Some((name, tail)) => {
+                    let value = self.value(&column_name(name))?;
+                    if is_manifest && value.contains(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']) {
+                        return Err(format!("`{name}` has a line break, which would change the manifest"));
+                    }
+                    out += value;
+                    rest = tail;
+                }
+            }
+        }
+        Ok(out + rest)
+    }
+
+    /// A field that becomes empty is left out, and an item of a list can become several.
+    fn fill(&mut self, tree: Value, field: &str) -> Result<Value, String> {
+        Ok(match tree {
+            Value::String(text) => self.text(&text, field == "manifest")?.into(),
+            Value::Array(list) => {
+                let texts = list.iter().filter_map(Value::as_str).map(|text| self.text(text, false));
+                items(&texts.collect::<Result<Vec<_>, _>>()?.join(" ")).into()
+            }
+            Value::Object(fields) => {
+                let mut filled = Map::new();
+                for (name, value) in fields {
+                    let was_empty = value == "";
+                    let (name, value) = (self.text(&name, false)?, self.fill(value, &name)?);
+                    if !name.is_empty() && (was_empty || value != "") {
+                        merge(filled.entry(name).or_insert(Value::Null), value);
+                    }
+                }
+                filled.into()
+            }
+            other => other,
+        })
+    }
+}
+
+/// Maps are merged; anything else replaces what is below it, except for an empty list.
+fn merge(below: &mut Value, above: Value) {
+    match (below, above) {
+        (Value::Object(below), Value::Object(above)) => {
+            for (name, value) in above {
+                merge(below.entry(name).or_insert(Value::Null), value);
+            }
+        }
+        (Value::Array(_), Value::Array(list)) if list.is_empty() => {}
+        (below, above) => *below = above,
+    }
+}
+
+/// The fields that a file sets.
+fn tree(file: &SiteFile) -> Value {
+    let mut tree = serde_json::json!(SiteFile { values: BTreeMap::new(), ..file.clone() });
+    let clusters = tree["clusters"].as_object_mut().into_iter().flat_map(Map::values_mut);
+    clusters.filter_map(Value::as_object_mut).for_each(|fields| fields.retain(|_, value| !value.is_null()));
+    tree
+}
+
+/// Removes what a site sets itself, so that the placeholders there need no values.
+fn remove_overridden(template: &mut Value, own: &Value) {
+    let Value::Object(fields) = template else { return };
+    fields.retain(|name, value| match own.get(name) {
+        Some(inner @ Value::Object(_)) => {
+            remove_overridden(value, inner);
+            true
+        }
+        other => other.is_none_or(|set| set.as_array().is_some_and(Vec::is_empty)),
+    });
+}
+
+/// The template with a site's values filled in, and its own fields on top. `used` collects the names of placeholders.
+///
+/// # Errors
+/// A placeholder has no value.
+pub(super) fn expand(
+    template: &SiteFile,
+    own: &SiteFile,
+    used: &mut BTreeSet<String>,
+) -> Result<SiteFile, String> {
+    let mut values = BTreeMap::from(["site", "name"].map(|name| (name.to_owned(), own.name())));
+    values.extend(template.values.iter().map(|(name, value)| (column_name(name), Some(value.clone()))));
+    for (name, value) in &own.values {
+        let known = values.entry(column_name(name)).or_default();
+        if !value.is_empty() {
+            *known = Some(value.clone());
+        }
+    }
+    let mut placeholders = Placeholders { values, used };
+    let machines = if own.machines.is_empty() { &template.machines } else { &own.machines };
+    if !machines.is_empty() {
+        let machines = placeholders.text(&machines.join(" "), false)?;
+        placeholders.values.insert("machines".to_owned(), Some(machines));
+    }
+    let (mut all, own) = (tree(template), tree(own));
+    remove_overridden(&mut all, &own);
+    let mut all = placeholders.fill(all, "")?;
+    merge(&mut all, placeholders.fill(own, "")?);
+    let mut site: SiteFile = serde_json::from_value(all).map_err(|e| e.to_string())?;
+    site.clusters.values_mut().for_each(ClusterSpec::add_pod_network);
+    complete_machines(&mut site)?;
+    Ok(site)
+}
+
+/// Completes `machines` and the members of clusters from each other, all in lower case.
+fn complete_machines(site: &mut SiteFile) -> Result<(), String> {
+    site.nodes =
+        std::mem::take(&mut site.nodes).into_iter().map(|(name, node)| (name.to_lowercase(), node)).collect();
+    let members = site.clusters.values_mut().flat_map(|c| c.control_plane.iter_mut().chain(&mut c.nodes));
+    members.chain(&mut site.machines).for_each(|name| name.make_ascii_lowercase());
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = site.machines.iter().find(|name| !seen.insert((*name).clone())) {
+        return Err(format!("the machine {twice} is listed twice"));
+    }
+    let named =
+        site.clusters.values().flat_map(|c| c.control_plane.iter().chain(&c.nodes)).chain(site.nodes.keys());
+    let unlisted = Vec::from_iter(named.filter(|name| seen.insert((*name).clone())).cloned());
+    if let Some(name) = unlisted.first().filter(|_| !site.machines.is_empty()) {
+        return Err(format!("{name} is not among the site's machines"));
+    }
+    site.machines.extend(unlisted);
+    let is_only = site.clusters.len() == 1;
+    for cluster in
+        site.clusters.values_mut().filter(|c| is_only && c.nodes.is_empty() && c.selector.is_empty())
+    {
+        cluster.nodes.clone_from(&site.machines);
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! The orders of a template that sites have yet to finish, so that applying it twice signs nothing twice.
+
+use std::collections::BTreeMap;
+
+use qb_model::fleet::log::OrderState;
+use qb_model::fleet::report::{OrderProgress, SiteReport};
+use qb_model::fleet::step::Step;
+use qb_model::{Name, SiteId};
+
+use super::plan::{Site, comparable};
+use crate::error::CliError;
+use crate::fleet::FleetSession;
+use crate::text::now;
+
+/// A site's part of an order.
+pub(super) struct OpenOrder {
+    pub seq: u64,
+    pub steps: Vec<Step>,
+}
+
+fn is_open(report: Option<&SiteReport>, seq: u64) -> bool {
+    let state = report.and_then(|report| report.order(seq)).map(|order| order.state);
+    matches!(state, Some(OrderProgress::Waiting | OrderProgress::Running))
+        || report.and_then(|report| report.fleet.as_ref()).is_none_or(|position| position.seq < seq)
+}
+
+/// The newest unfinished order of a series at each of these sites.
+pub(super) async fn find(
+    fleet: &FleetSession<'_>,
+    series: &Name,
+    mut sites: BTreeMap<SiteId, Option<&SiteReport>>,
+) -> Result<BTreeMap<SiteId, OpenOrder>, CliError> {
+    let mut found = BTreeMap::new();
+    for (&seq, _) in fleet.log.orders().iter().rev().filter(|(_, state)| **state != OrderState::Withdrawn) {
+        let Some(entry) = fleet.log.get(seq) else { continue };
+        let is_own =
+            entry.order().is_some_and(|it| it.series.as_ref() == Some(series) && it.expires_ms > now());
+        if !is_own || !sites.values().any(|report| is_open(*report, seq)) {
+            continue;
+        }
+        let Some(parts) = fleet.visible_parts(entry).await? else { continue };
+        for site in parts.sites() {
+            if sites.remove(&site).is_some_and(|report| is_open(report, seq)) {
+                found.extend(parts.get(&site).map(|part| (site, OpenOrder { seq, steps: part.steps })));
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl OpenOrder {
+    /// Whether the order brings the site to its description, if these steps are still missing. Otherwise it must be
+    /// replaced, even by an empty one: a site that is offline would carry out a change that was reverted since.
+    pub(super) fn covers(&self, site: &Site<'_>, missing: &[Step]) -> bool {
+        let ordered = Vec::from_iter(self.steps.iter().map(comparable));
+        let state = site.report.and_then(|report| report.order(self.seq)).map(|order| order.state);
+        let mut hosts = self.steps.iter().flat_map(Step::hosts);
+        // A site runs the steps in turn, so the missing ones are the last.
+        let last = ordered.get(ordered.len().wrapping_sub(missing.len())..);
+        last.is_some_and(|last| missing.iter().all(|step| last.contains(&comparable(step))))
+            && (ordered.len() == missing.len() || state == Some(OrderProgress::Running))
+            && hosts.all(|host| site.wanted.machines.contains(&host.to_string()))
+    }
+
+    /// What the order waits for.
+    pub(super) fn status(&self, report: Option<&SiteReport>) -> String {
+        let why = match report.map(|report| report.order(self.seq)) {
+            None => "the site has not started",
+            Some(None) => "the site has not confirmed it",
+            Some(Some(order)) if order.detail.is_empty() => "it is in progress",
+            Some(Some(order)) => &order.detail,
+        };
+        format!("order {} is not finished: {why}", self.seq)
+    }
+}

@@ -1,0 +1,219 @@
+//! Gathers what the fleet knows of each described site, and plans it. Nothing is written or sent to the fleet.
+
+use std::collections::BTreeMap;
+
+use qb_model::action::{Action, Label};
+use qb_model::fleet::bootstrap::Keys;
+use qb_model::fleet::step::Step;
+use qb_model::fleet::summary::SiteInput;
+use qb_model::{Name, PublicKey, SiteId};
+
+use super::boxes::SiteBox;
+use super::machines;
+use super::open_orders::{self, OpenOrder};
+use super::plan::{Bundle, Plan, Site, Software, plan, split_labels};
+use super::read::Described;
+use crate::cmd::apply::file::SiteFile;
+use crate::cmd::bundle::addon::catalogue;
+use crate::cmd::bundle::fleet::stored;
+use crate::cmd::fleet::sign::{labels, member_report};
+use crate::error::CliError;
+use crate::fleet::FleetSession;
+use crate::local::keyfile::{self, Kind};
+use crate::sentence;
+
+/// A site with its plan.
+pub(super) struct Planned {
+    pub name: Name,
+    pub id: SiteId,
+    /// Its labels in the fleet's list or its report; the wanted ones if it is new.
+    pub labels: Vec<Label>,
+    pub has_started: bool,
+    /// Its box, if it has not started and this computer has it.
+    pub site_box: Option<SiteBox>,
+    pub plan: Plan,
+    /// Whether the order gets a part for it. An empty one cancels an earlier order.
+    pub has_part: bool,
+    /// What an earlier order with the same steps waits for.
+    pub pending: Option<String>,
+}
+
+impl Planned {
+    pub(super) fn is_new(&self) -> bool {
+        self.site_box.as_ref().is_some_and(|made| made.token.is_some())
+    }
+}
+
+async fn software(fleet: &FleetSession<'_>) -> Result<Software, CliError> {
+    let mut all = stored(fleet).await?;
+    // Of one version, the largest bundle has most architectures.
+    all.sort_by(|a, b| b.version.precedence(&a.version).then((b.size, b.digest).cmp(&(a.size, a.digest))));
+    let bundles = all.into_iter().map(|it| Bundle {
+        name: it.name,
+        version: it.version,
+        digest: it.digest,
+        publisher: it.publisher,
+    });
+    let is_distrusted = |key: PublicKey| {
+        let mut orders = fleet.log.entries().iter().filter_map(|entry| entry.order());
+        orders.any(|order| order.steps.contains(&Step::Do(Action::PublisherRemove { key })))
+    };
+    let keys = keyfile::list(&fleet.ctx.paths.keys())?
+        .into_iter()
+        .filter_map(|(name, file)| Some((name, file.ok()?)));
+    let own = keys.filter(|(_, file)| file.kind == Kind::Publisher && !is_distrusted(file.public));
+    let own_publishers = own.map(|(name, file)| (file.public, name)).collect();
+    Ok(Software { bundles: bundles.collect(), own_publishers, catalogue: catalogue(None)? })
+}
+
+/// A site without a plan yet. One that the fleet does not list gets a box.
+fn identify(
+    fleet: &FleetSession<'_>,
+    name: &Name,
+    wanted: &SiteFile,
+    listed: Option<&SiteInput>,
+) -> Result<Planned, CliError> {
+    let has_started = listed.is_some_and(|site| !matches!(site.report, Ok(None)));
+    let (id, site_box) = match listed {
+        Some(site) if has_started => (site.id, None),
+        Some(site) => (site.id, SiteBox::load(fleet, name, site.id, wanted)?),
+        None if fleet.ctx.config.site.contains_key(name) => {
+            return Err(CliError::failed(format!(
+                "This computer knows a site {name} that is not in the fleet."
+            ))
+            .remedy(format!(
+                "qb fleet join {name}; to create another site of this name: qb site forget {name}"
+            )));
+        }
+        None => SiteBox::new(fleet, name, wanted).map(|made| (made.charter.site_id(), Some(made)))?,
+    };
+    let labels = labels_of(fleet, wanted, listed);
+    Ok(Planned {
+        name: name.clone(),
+        id,
+        labels,
+        has_started,
+        site_box,
+        plan: Plan::default(),
+        has_part: false,
+        pending: None,
+    })
+}
+
+fn labels_of(fleet: &FleetSession<'_>, wanted: &SiteFile, listed: Option<&SiteInput>) -> Vec<Label> {
+    listed.map_or_else(|| split_labels(&wanted.labels).0, |site| labels(&fleet.log, site))
+}
+
+/// What the planner needs to know of a site, or why it cannot be planned.
+async fn inspect<'a>(
+    fleet: &FleetSession<'_>,
+    planned: &Planned,
+    wanted: &'a SiteFile,
+    listed: Option<&'a SiteInput>,
+) -> Result<Site<'a>, String> {
+    let report = listed.and_then(|site| member_report(&fleet.log, site));
+    match listed.map(|site| &site.report) {
+        Some(Err(why)) => return Err(format!("its report is not valid: {why}")),
+        Some(Ok(Some(_))) if report.is_none() => return Err("it has left the fleet".to_owned()),
+        _ => {}
+    }
+    let keys = match &planned.site_box {
+        Some(made) => Keys::of(&made.charter),
+        None if report.is_some() && machines::missing(wanted, report).is_empty() => None,
+        None => {
+            let charter =
+                fleet.site_ctx(&planned.name).await.and_then(|ctx| ctx.charter(&ctx.current_site()?));
+            Keys::of(&charter.map_err(|error| format!("its charter is not available: {}", error.text))?)
+        }
+    };
+    if report.is_none() && keys.is_none() {
+        return Err("it has not reported yet; apply again when it is online".to_owned());
+    }
+    let labels = planned.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect();
+    Ok(Site { id: planned.id, wanted, report, labels, keys })
+}
+
+/// Completes a site's plan with its box, and with what becomes of its unfinished order.
+fn complete(planned: &mut Planned, site: &Site<'_>, open: Option<&OpenOrder>) {
+    let (is_new, plan) = (planned.is_new(), &mut planned.plan);
+    if let Some(open) = open.filter(|open| open.covers(site, &plan.steps)) {
+        (plan.steps, plan.changes, plan.deletes_backups) = (Vec::new(), Vec::new(), false);
+        planned.pending = Some(open.status(site.report));
+    } else {
+        plan.changes.extend(open.map(|open| format!("- the remaining steps of order {}", open.seq)));
+        planned.has_part = !plan.changes.is_empty();
+    }
+    let Some(first) =
+        site.wanted.machines.first().filter(|_| planned.site_box.iter().any(|it| it.enrolment.is_some()))
+    else {
+        return;
+    };
+    let verb = if is_new { "+ create the site" } else { "~ rewrite the box" };
+    let labels = site.labels.iter().filter(|_| is_new).map(|(key, value)| format!("+ label {key}: {value}"));
+    let addresses = &site.wanted.addresses;
+    let addresses = (!addresses.is_empty()).then(|| format!("+ addresses: {}", addresses.join(", ")));
+    plan.changes
+        .splice(0..0, [format!("{verb}; {first} founds it")].into_iter().chain(labels).chain(addresses));
+}
+
+/// Refuses steps that the site would refuse for the signer's role, maybe weeks later.
+fn check_role(fleet: &FleetSession<'_>, planned: &Planned) -> Result<(), CliError> {
+    let author = fleet.author()?;
+    let role = fleet.log.people().role_at(&author, &planned.labels);
+    planned.plan.steps.iter().map(Step::class).find(|class| Some(class.role) > role).map_or(Ok(()), |class| {
+        let needed = sentence::role(class.role);
+        Err(CliError::refused(format!(
+            "{} needs the role {needed}, which {author} does not have there.",
+            class.name
+        ))
+        .remedy("ask an owner to apply the files, or choose other sites with --sites"))
+    })
+}
+
+/// Plans the described sites that `--sites` selects.
+///
+/// # Errors
+/// A description is invalid, or the relay cannot be reached.
+pub(super) async fn plan_all(
+    fleet: &FleetSession<'_>,
+    series: &Name,
+    described: &BTreeMap<Name, Described>,
+    reports: &[SiteInput],
+) -> Result<Vec<Planned>, CliError> {
+    let listed = reports.iter().filter(|site| described.contains_key(&site.name));
+    let by_name = BTreeMap::from_iter(listed.clone().map(|site| (&site.name, site)));
+    let open = open_orders::find(
+        fleet,
+        series,
+        listed.map(|site| (site.id, member_report(&fleet.log, site))).collect(),
+    )
+    .await?;
+    let (software, mut all) = (software(fleet).await?, Vec::new());
+    for (name, Described { origin, file }) in described {
+        let listed = by_name.get(name).copied();
+        if fleet
+            .ctx
+            .globals
+            .sites
+            .as_ref()
+            .is_some_and(|selector| !selector.matches(&labels_of(fleet, file, listed)))
+        {
+            continue;
+        }
+        let located =
+            |error: CliError| CliError { text: format!("Site {name} ({origin}): {}", error.text), ..error };
+        let mut planned = identify(fleet, name, file, listed).map_err(located)?;
+        match inspect(fleet, &planned, file, listed).await {
+            Ok(site) => {
+                planned.plan = plan(&site, &software).map_err(located)?;
+                complete(&mut planned, &site, open.get(&site.id));
+            }
+            Err(why) => planned.plan.conflicts.push(why),
+        }
+        if fleet.ctx.globals.plan.is_none() {
+            check_role(fleet, &planned).map_err(located)?;
+        }
+        all.push(planned);
+    }
+    Ok(all)
+}

@@ -1,0 +1,163 @@
+use std::path::Path;
+
+use qb_model::dsse::{SecretKey, Signer as _};
+use qb_model::fleet::bootstrap::Keys;
+use qb_model::fleet::report::SiteReport;
+use qb_model::fleet::step::Step;
+use qb_model::settings::Settings;
+use qb_model::{Digest, PublicKey, SiteId};
+use serde_json::json;
+
+use super::expand::{expand, file_of};
+use super::open_orders::OpenOrder;
+use super::plan::{Bundle, Site, Software, plan};
+use super::table;
+use crate::cmd::apply::file::SiteFile;
+use crate::cmd::bundle::addon::catalogue;
+
+fn key(n: u8) -> PublicKey {
+    SecretKey::from_bytes(&[n; 32]).public_key()
+}
+
+fn yaml(text: &str) -> SiteFile {
+    serde_saphyr::from_str(text).unwrap()
+}
+
+/// Key 1 is this computer's. The newest Kubernetes is signed by somebody else.
+fn software() -> Software {
+    let metallb = qb_drivers::addon_sets::bundle_name(&"metallb".parse().unwrap());
+    let bundles = [
+        ("kubeadm", "1.36.9", 2),
+        ("kubeadm", "1.36.2", 1),
+        ("kubeadm", "1.35.2", 1),
+        (&metallb, "0.16.1", 1),
+    ];
+    let bundles = bundles.map(|(name, version, by)| Bundle {
+        name: name.parse().unwrap(),
+        version: version.parse().unwrap(),
+        digest: Digest([0; 32]),
+        publisher: key(by),
+    });
+    let own_publishers = [(key(1), "acme".parse().unwrap())].into();
+    Software { bundles: bundles.into(), own_publishers, catalogue: catalogue(None).unwrap() }
+}
+
+fn site<'a>(wanted: &'a SiteFile, report: Option<&'a SiteReport>) -> Site<'a> {
+    let keys = Some(Keys { founder: key(3), token: key(4) });
+    Site { id: SiteId(Digest([1; 32])), wanted, report, labels: Default::default(), keys }
+}
+
+/// An old report of a site with the cluster `shop` on `a`, and `b` in the pool.
+fn report() -> SiteReport {
+    let report = json!({
+        "v": 1, "site": Digest([1; 32]), "at": 1, "epoch": 0, "index": 9, "level": 3, "node_count": 2, "nodes_down": 0,
+        "publishers": [key(1)],
+        "nodes": [
+            {"id": key(5), "name": "a", "voter": true, "probation": false, "cluster": "shop", "role": "control-plane"},
+            {"id": key(6), "name": "b", "voter": false, "probation": false},
+        ],
+        "clusters": [{"name": "shop", "driver": "kubeadm", "version": "1.35.2", "state": "ready", "settings": Settings::default()}],
+    });
+    serde_json::from_value(report).unwrap()
+}
+
+#[test]
+fn values_fill_the_template_and_never_change_its_structure() {
+    let own = yaml(
+        "{site: lyon, values: {n: 007, Two Words: 'a: b', list: 'x, Y', none: '', bad: '#N/A'}, labels: {own: 1}}",
+    );
+    let manifest = |text: &str| format!("clusters: {{c: {{addons: {{a: {{manifest: '{text}'}}}}}}}}");
+    let rows = [
+        (
+            "labels: {a: $(n), b: $(two_words), c: $$(n), own: $(absent)}",
+            "/labels",
+            r#"{"a":"007","b":"a: b","c":"$(n)","own":"1"}"#,
+        ),
+        ("{values: {none: 1.10, n: 1}, labels: {a: $(none)-$(n)}}", "/labels/a", r#""1.10-007""#),
+        ("{values: {none: ''}, labels: {a: $(none)}}", "/labels", r#"{"own":"1"}"#),
+        ("{machines: [$(site)-1, $(list)], clusters: {c: {}}}", "/clusters/c/nodes", r#"["lyon-1","x","y"]"#),
+        ("clusters: {c: {nodes: [a], control_plane: [b]}}", "/machines", r#"["b","a"]"#),
+        (
+            &manifest("$(HOME) $(NAME) $(echo $(site))"),
+            "/clusters/c/addons/a/manifest",
+            r#""$(HOME) $(NAME) $(echo lyon)""#,
+        ),
+        (
+            "labels: {a: $(none)}",
+            "",
+            "$(none) has no value; give one, or a default under `values` in the template",
+        ),
+        ("labels: {a: $(bad)}", "", "`bad` is #N/A; correct the formula"),
+        ("machines: [a, A]", "", "the machine a is listed twice"),
+        ("{machines: [a], clusters: {c: {nodes: [b]}}}", "", "b is not among the site's machines"),
+    ];
+    let made = rows.map(|(template, field, _)| {
+        let site = expand(&yaml(template), &own, &mut Default::default());
+        site.map_or_else(|why| why, |site| json!(json!(site).pointer(field)).to_string())
+    });
+    assert_eq!(made, rows.map(|(.., expected)| expected));
+}
+
+#[test]
+fn the_example_gives_a_new_site_everything_in_order() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples/shops");
+    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    for row in table::parse(&read("sites.csv")).unwrap() {
+        let wanted =
+            expand(&yaml(&read("template.yaml")), &file_of(row).unwrap(), &mut Default::default()).unwrap();
+        let site = site(&wanted, None);
+        let steps = plan(&site, &software()).unwrap().steps;
+        let expected = "fleet.label maintenance.set backup.schedule alert.threshold publisher.add cluster.create \
+            cluster.configure cluster.addon.set node.authorize cluster.attach backup.target.set alert.channel.set";
+        assert_eq!(Vec::from_iter(steps.iter().map(|step| step.class().name)).join(" "), expected);
+        assert!(steps.iter().filter_map(Step::sealed).map(|(_, to)| to.node.public_key()).eq([key(3); 2]));
+        // The secrets are sealed again, yet the order is the same. One with a step too many must be replaced.
+        let (open, again) = (OpenOrder { seq: 2, steps }, plan(&site, &software()).unwrap().steps);
+        assert!(open.covers(&site, &again) && !open.covers(&site, &again[1..]) && !open.covers(&site, &[]));
+    }
+}
+
+#[test]
+fn a_running_site_gets_only_what_differs() {
+    let rows = [
+        ("clusters: {shop: {version: v1.35.2, pods: 10.244.0.0/16, options: {cis: null}}}", ""),
+        ("clusters: {shop: {version: 1.36.2}}", "~ cluster shop version: 1.35.2 -> 1.36.2 (bundle 00000000)"),
+        (
+            "clusters: {shop: {version: 1.36.9}}",
+            "The fleet has no bundle of kubeadm 1.36.9 by a known publisher.",
+        ),
+        ("clusters: {new: {}}", "+ create cluster new (kubeadm 1.36.2, bundle 00000000) | cluster shop"),
+        (
+            "clusters: {shop: {pods: 10.8.0.0/16}}",
+            "cluster shop pods: 10.244.0.0/16 cannot change to 10.8.0.0/16",
+        ),
+        (
+            "clusters: {shop: {version: 1.35.1}}",
+            "cluster shop version: 1.35.2 cannot change to 1.35.1; upgrades go forward, one minor version at a time",
+        ),
+        ("{machines: [a], clusters: {shop: {}}}", "machine b"),
+        (
+            "{machines: [a, b, c], clusters: {shop: {}}}",
+            "+ authorize a, b, c | + attach b, c as workers to shop",
+        ),
+        (
+            "{machines: [a, b], nodes: {b: {labels: {x: 1}}}, clusters: {shop: {selector: {x: 1}}}}",
+            "+ machine b label x: 1 | + attach b as workers to shop",
+        ),
+        (
+            "backups: {targets: {nas: {address: /mnt/nas}}}",
+            "backup target nas has a secret; apply again when the site is online | cluster shop",
+        ),
+        ("backups: {schedule: {weekly: 1}}", "backup schedule: unknown field 'weekly'."),
+    ];
+    let (report, software) = (report(), software());
+    let made = rows.map(|(template, _)| {
+        let wanted = expand(&yaml(template), &yaml("site: lyon"), &mut Default::default()).unwrap();
+        let plan = plan(&site(&wanted, Some(&report)), &software);
+        plan.map_or_else(
+            |error| error.text,
+            |plan| [plan.changes, plan.conflicts, plan.extra].concat().join(" | "),
+        )
+    });
+    assert_eq!(made, rows.map(|(_, expected)| expected));
+}

@@ -1,0 +1,134 @@
+//! Sites from a template, and files that name their sites.
+
+use anyhow::{Result, ensure};
+use qb_tests::wait::eventually;
+
+use super::{Fleet, SOON};
+
+const TEMPLATE: &str = "template: shop
+labels: {region: $(region)}
+clusters:
+  shop: {driver: rehearsal}
+backups:
+  schedule: {every: 1h}
+  targets:
+    nas: {address: FOLDER/nas}
+";
+
+/// Gives all machines of a site the enrolment file of its box, and these the token.
+fn ship(fleet: &Fleet, site: &str, machines: &str) -> Result<()> {
+    fleet.shell(&format!(
+        "cp fleets/acme/boxes/{site}.*/site.enroll.json {site}
+        for host in {machines}; do mkdir -m 700 {site}/$host; cp fleets/acme/boxes/{site}.*/join.token {site}/$host; done"
+    ))
+}
+
+#[test]
+fn a_row_becomes_a_site_with_its_cluster_and_backups() {
+    Fleet::test(115, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        let address = fleet.machines("nice", 3)?.agents[0].spec.address;
+        let folder = fleet.dir.join("shops");
+        std::fs::create_dir(&folder)?;
+        std::fs::write(
+            folder.join("template.yaml"),
+            TEMPLATE.replace("FOLDER", &fleet.dir.to_string_lossy()),
+        )?;
+        let rows = format!("Lyon;south;node-1;\r\nNice;south;node-1, node-2, node-9;{address}\r\n;;;\r\n");
+        std::fs::write(
+            folder.join("sites.csv"),
+            format!("\u{feff}Name;Region;Machines;Addresses\r\n{rows}"),
+        )?;
+        fleet.shell(
+            r"mkdir nas
+            fails 1 'no bundle of rehearsal' qb apply -f shops --plan
+            qb --site lyon bundle build -o shop.qbb; qb fleet bundle push shop.qbb
+            fails 2 '2 sites: lyon, nice' qb apply -f shops --plan
+            test $(grep -c 'create cluster shop' said) = 1; digest=$(sed -n 's/.*--expect //p' said)
+            fails 1 'Nothing was sent' qb apply -f shops
+            fails 3 'has changed' qb apply -f shops -y --expect other
+            fails 3 'leave out --waves' qb apply -f shops -y --waves 1,rest
+            test ! -e fleets/acme/boxes
+            qb apply -f shops -y --expect $digest --no-wait
+            fails 0 'nothing to sign' qb apply -f shops --site nice -y
+            sed -i s/node-9/node-3/ shops/sites.csv
+            fails 0 'rewrite the box' qb apply -f shops --site nice -y
+            test $(ls fleets/acme/boxes | wc -l) = 1",
+        )?;
+        // The third machine has no token, and is let in by its words.
+        ship(fleet, "nice", "node-1 node-2")?;
+        fleet.site("nice")?.start()?;
+        fleet.soon("fails 0 'node-3 to join' qb apply -f shops --site nice --plan")?;
+        fleet.soon("qb --site nice --door unix:$PWD/nice/node-1/agent.sock node authorize node-3 -y")?;
+        fleet.soon("fails 0 ready qb --site nice cluster list")?;
+        fleet.soon("fails 0 'Nothing to do' qb apply -f shops --plan")?;
+        fleet.soon("find nas -type f | grep nice")?;
+        fleet.shell(
+            r#"qb --site nice audit verify
+            test "$(qb --site nice admin list -o name)" = fleet-mira
+            test ! -e nice/node-1/join.token; test ! -e nice/node-2/join.token
+            fails 0 'node-.*node-.*node-' qb --site nice backup target list
+            qb --site nice backup schedule --every 2h -y
+            qb --site nice alert threshold memory-low --warning 70 -y"#,
+        )?;
+        fleet.soon(
+            "fails 2 '120 -> 60' qb apply -f shops --plan; grep 'not in the template: threshold' said",
+        )?;
+        fleet.shell("qb apply -f shops -y; qb apply -f shops --plan")
+    });
+}
+
+#[test]
+fn a_box_waits_for_the_relay_and_founds_its_site_once() {
+    Fleet::test(116, |fleet| {
+        let logs = |fleet: &mut Fleet, text: &str| {
+            let site = fleet.site("oslo")?;
+            eventually(SOON, text, || {
+                ensure!(site.tails(100).contains(text));
+                Ok(())
+            })
+        };
+        fleet.machines("oslo", 1)?;
+        fleet.shell(
+            "qb site create oslo --machines node-1 --label region=north -y; test ! -e keys/oslo.key",
+        )?;
+        ship(fleet, "oslo", "node-1")?;
+        fleet.relay.kill();
+        fleet.site("oslo")?.start()?;
+        logs(fleet, "as soon as it reaches the relay")?;
+        fleet.site("oslo")?.kill();
+        fleet.relay.start()?;
+        fleet.site("oslo")?.start()?;
+        fleet.soon("fails 0 pool qb node list --sites region=north")?;
+        fleet.soon("fails 2 'has a site oslo already' qb site create oslo --machines node-1 -y")?;
+        // The machine is reinstalled with the same files.
+        fleet.site("oslo")?.kill();
+        fleet.shell("rm -r oslo/node-1")?;
+        ship(fleet, "oslo", "node-1")?;
+        fleet.site("oslo")?.start()?;
+        logs(fleet, "founded already")
+    });
+}
+
+#[test]
+fn files_go_to_the_sites_that_they_name() {
+    Fleet::test(117, |fleet| {
+        fleet.found("lyon", 1)?;
+        fleet.found("nice", 1)?;
+        fleet.shell(
+            r#"mkdir all; for site in lyon nice; do echo "{site: $site, nodes: {node-1: {labels: {a: b}}}}" >all/$site.yaml; done
+            fails 2 '2 sites: lyon, nice' qb apply -f all --plan; test $(grep -c 'qb node label' said) = 1
+            fails 1 'describes site lyon' qb apply -f all/lyon.yaml --site nice -y
+            qb site use nice; qb apply -f all/lyon.yaml -y
+            fails 0 'Nothing to do' qb apply -f all --site lyon --plan
+            fails 2 '1 change for site nice' qb apply -f all --plan
+            sed -i 's/a: b/a: c/' all/*; qb apply -f all -y; fails 0 'Nothing to do' qb apply -f all --plan
+            echo 'nodes: {node-1: {}}' >all/any.yaml; fails 1 'needs `site:`' qb apply -f all --plan
+
+            ls keys >before
+            fails 2 'Invalid --seed' qb site create pau --key lyon --admin mira --seed x
+            qb site create pau --key lyon --admin mira -o json | grep -F -- "$(qb key export-public lyon)"
+            ls keys | cmp - before"#,
+        )
+    });
+}
