@@ -10,7 +10,8 @@ use qb_model::words::fingerprint;
 use qb_model::{Name, Nonce16, PublicKey};
 
 use crate::args::values;
-use crate::context::Ctx;
+use crate::cmd::apply::template;
+use crate::context::{Ctx, Key};
 use crate::door::{self, Door, RelayUrl};
 use crate::error::{CliError, sentence};
 use crate::local::config::{self, SiteConfig};
@@ -23,8 +24,8 @@ use crate::text::{now, site_words};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   qb site create lyon --admin mira --name \"Mira Okafor\" --seed 10.20.1.11:7444
-  qb site create lyon --recovery-key recovery.pub --enroll lyon.json
-  qb site create demo --no-passphrase")]
+  qb site create nice --key lyon --recovery-key recovery.pub --enroll nice.json
+  qb site create oslo --machines oslo-1,oslo-2,oslo-3 --label region=north")]
 pub struct CreateArgs {
     /// The site's name, such as that of the building
     pub name: Name,
@@ -57,7 +58,8 @@ pub struct CreateArgs {
     pub no_passphrase: bool,
 }
 
-fn login_name() -> Option<Name> {
+/// The name of the user who runs `qb`, if it is a valid id.
+pub(in crate::cmd) fn login_name() -> Option<Name> {
     ["USER", "LOGNAME", "USERNAME"]
         .iter()
         .find_map(|v| std::env::var(v).ok())
@@ -130,9 +132,63 @@ pub(in crate::cmd) struct Created {
     key: PublicKey,
 }
 
-pub(super) fn create(ctx: &Ctx, args: &CreateArgs) -> Result<(), CliError> {
+/// The flags of `qb site create` for a site that belongs to a fleet from the start.
+#[derive(Debug, clap::Args)]
+pub struct FleetArgs {
+    /// Create the site in the fleet, with these machines. The first one founds it by itself, and it needs no keys of its own
+    #[arg(long, value_name = "HOST,HOST", value_delimiter = ',', conflicts_with_all = ["admin", "person", "recovery_key", "doors", "relay", "enroll", "no_passphrase"])]
+    pub machines: Vec<String>,
+    /// A label of the site in the fleet; can be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", requires = "machines")]
+    pub labels: Vec<String>,
+}
+
+pub(super) async fn create(ctx: &Ctx, args: &CreateArgs, fleet: &FleetArgs) -> Result<(), CliError> {
+    if !fleet.machines.is_empty() {
+        return template::create_site(ctx, &args.name, &fleet.machines, &fleet.labels, &args.seeds).await;
+    }
+    if let Some(name) = &ctx.globals.fleet {
+        return Err(CliError::usage(format!("A site in fleet {name} needs the names of its machines."))
+            .remedy("add --machines HOST,HOST; for a site of its own, leave out --fleet and QB_FLEET"));
+    }
     let created = make(ctx, args)?;
     print_created(ctx, args, &created)
+}
+
+/// The publisher key that goes with an administrator's key in the current fleet, or at another site.
+fn publisher_of(ctx: &Ctx, key: &Name) -> Option<Name> {
+    let of_fleet =
+        ctx.current_fleet().ok().filter(|fleet| fleet.key == *key).and_then(|fleet| fleet.publisher_key);
+    let sites = ctx.config.site.values().filter(|site| site.key.as_ref() == Some(key));
+    let mut known = of_fleet.into_iter().chain(sites.filter_map(|site| site.publisher_key.clone()));
+    known.find(|name| ctx.paths.key(name.as_str()).exists())
+}
+
+/// Opens the key that `--key` names, and creates the keys that do not exist. Also returns the publisher key's name.
+fn keys(ctx: &Ctx, args: &CreateArgs, unfinished: &mut Unfinished) -> Result<(Key, Name), CliError> {
+    let (free, new_publisher) = free_key_names(ctx, &args.name)?;
+    let name = ctx.globals.key.clone().unwrap_or(free);
+    let exists = ctx.paths.key(name.as_str()).exists();
+    let opened = exists.then(|| ctx.open_key_file(&name, Kind::Admin)).transpose()?;
+    let opened = match (opened, publisher_of(ctx, &name)) {
+        (Some(key), Some(publisher)) => return Ok((key, publisher)),
+        (opened, _) => opened,
+    };
+    let passphrase = ctx.passphrases.for_new(args.no_passphrase)?;
+    if passphrase.is_none() && !exists {
+        ctx.out.hint("The keys have no passphrase: whoever can read their files can sign as you.");
+    }
+    let mut create = |name: Name, kind: Kind| -> Result<Key, CliError> {
+        let path = ctx.paths.key(name.as_str());
+        let (file, secret) = KeyFile::create(&path, kind, passphrase.as_ref().map(|p| p.as_str()))?;
+        unfinished.0.push(path);
+        Ok(Key { name, secret, public: file.public })
+    };
+    if !exists && ctx.globals.key.is_some() {
+        ctx.out.hint(&format!("This computer has no key {name}, so it is created."));
+    }
+    let key = opened.map_or_else(|| create(name, Kind::Admin), Ok)?;
+    Ok((key, create(new_publisher, Kind::Publisher)?.name))
 }
 
 /// Creates a site's keys, charter and enrolment file, and makes it the current site of this computer.
@@ -149,25 +205,16 @@ pub(in crate::cmd) fn make(ctx: &Ctx, args: &CreateArgs) -> Result<Created, CliE
         args.admin.clone().or_else(login_name).ok_or_else(|| {
             CliError::usage("Your login name cannot be used as an id. Choose one: --admin ID.")
         })?;
-    let (key, publisher) = free_key_names(ctx, name)?;
     let enrolment = args.enroll.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.enroll.json")));
     let charter_path = ctx.paths.charter(name);
-    let (key_path, publisher_path) = (ctx.paths.key(key.as_str()), ctx.paths.key(publisher.as_str()));
     check_absent(&enrolment)?;
     if ctx.config.site.values().any(|other| other.charter == charter_path) {
         check_absent(&charter_path)?;
     }
     let recovery = recovery_keys(args)?;
-    let passphrase = ctx.passphrases.for_new(args.no_passphrase)?;
-    if passphrase.is_none() {
-        ctx.out.hint("The keys have no passphrase: whoever can read their files can sign as you.");
-    }
-
-    let (file, secret) = KeyFile::create(&key_path, Kind::Admin, passphrase.as_ref().map(|p| p.as_str()))?;
-    let mut unfinished = Unfinished(vec![key_path]);
-    KeyFile::create(&publisher_path, Kind::Publisher, passphrase.as_ref().map(|p| p.as_str()))?;
-    unfinished.0.push(publisher_path);
-    let charter = sign_charter(args, &admin, recovery, &file.public, &secret)?;
+    let mut unfinished = Unfinished(Vec::new());
+    let (key, publisher) = keys(ctx, args, &mut unfinished)?;
+    let charter = sign_charter(args, &admin, recovery, &key.public, &key.secret)?;
     files::write(&enrolment, &enrolment::build(&charter, &args.seeds)?, 0o644, true)?;
     unfinished.0.push(enrolment.clone());
     // What is remembered under this name is of an earlier site.
@@ -177,7 +224,7 @@ pub(in crate::cmd) fn make(ctx: &Ctx, args: &CreateArgs) -> Result<Created, CliE
         id: charter.site_id(),
         charter: charter_path,
         doors: doors(args),
-        key: Some(key),
+        key: Some(key.name),
         publisher_key: Some(publisher),
         known_nodes: Vec::new(),
         seeds: args.seeds.clone(),
@@ -186,7 +233,7 @@ pub(in crate::cmd) fn make(ctx: &Ctx, args: &CreateArgs) -> Result<Created, CliE
         Ok(config::with_current(&config::with_site(text, name, &site)?, name))
     })?;
     unfinished.0.clear();
-    Ok(Created { charter, enrolment, key: file.public })
+    Ok(Created { charter, enrolment, key: key.public })
 }
 
 /// Files that are deleted unless the site comes about, so that they do not block the next try.
@@ -235,6 +282,7 @@ fn print_created(ctx: &Ctx, args: &CreateArgs, created: &Created) -> Result<(), 
         steps.push(format!("qb site use {name} --add-door {door}   unless you work on that machine itself"));
     }
     steps.extend(["qb node authorize --waiting".to_owned(), "qb cluster create NAME".to_owned()]);
+    steps.extend(ctx.has_fleet().then(|| format!("qb fleet join {name}")));
     let steps: String = steps.iter().zip(1..).map(|(step, at)| format!("\n  {at}  {step}")).collect();
     ctx.out.hint(&format!("Next{steps}"));
     if charter.body().recovery.is_none() {

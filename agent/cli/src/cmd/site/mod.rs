@@ -19,7 +19,7 @@ use crate::context::Ctx;
 use crate::error::CliError;
 
 use backup::BackupArgs;
-use create::{CreateArgs, create};
+use create::{CreateArgs, FleetArgs, create};
 use enroll::{EnrollArgs, enroll};
 use list::list;
 use recover::RecoverArgs;
@@ -36,7 +36,14 @@ use use_site::{UseArgs, choose};
   qb site status")]
 pub enum SiteCommand {
     /// Create a site: your key, the founding document, and the enrolment file for its machines
-    Create(CreateArgs),
+    Create {
+        /// The site.
+        #[command(flatten)]
+        args: CreateArgs,
+        /// Its place in a fleet.
+        #[command(flatten)]
+        fleet: FleetArgs,
+    },
     /// List the sites that this computer knows
     #[command(after_help = "Examples:\n  qb site list\n  qb site list -o name\n  qb site list -o json")]
     List,
@@ -116,7 +123,7 @@ impl SiteCommand {
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(ctx: &Ctx, verb: SiteCommand) -> Result<(), CliError> {
     match verb {
-        SiteCommand::Create(args) => create(ctx, &args),
+        SiteCommand::Create { args, fleet } => create(ctx, &args, &fleet).await,
         SiteCommand::List => list(ctx),
         SiteCommand::Rename { old, new } => forget::rename(ctx, &old, &new),
         SiteCommand::Forget { name } => forget::forget(ctx, &name),
