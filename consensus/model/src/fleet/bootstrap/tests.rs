@@ -28,7 +28,7 @@ fn join(region: &str) -> Action {
 }
 
 fn apply(state: &mut SiteState, command: &Command) {
-    let _ = state.apply(state.applied() + 1, command);
+    state.apply(state.applied() + 1, &command.encode().unwrap()).unwrap();
 }
 
 #[test]

@@ -44,16 +44,18 @@ use crate::text::{names, plural};
 
 /// The most charters in one request to the relay.
 const CHARTERS_PER_REQUEST: usize = 200;
+/// A site follows one template, so each order replaces the last one there, whichever template it came from.
+const SERIES: &str = "template";
 
 /// Applies a template to its sites.
 pub(super) async fn apply(ctx: &Ctx, input: Input) -> Result<Exit, CliError> {
-    let (series, mut sites) = read::sites(input, &ctx.out)?;
+    let (template, mut sites) = read::sites(input, &ctx.out)?;
     let fleet = ctx.fleet().await?;
     let listed = fleet.log.sites().values().map(|site| &site.name);
     let others = Vec::from_iter(listed.filter(|name| !sites.contains_key(*name)).map(Name::as_str));
     if !others.is_empty() {
         ctx.out.hint(&format!(
-            "The files do not describe these sites, which stay as they are: {}.",
+            "Template {template} does not describe these sites, which stay as they are: {}.",
             names(&others)
         ));
     }
@@ -62,7 +64,7 @@ pub(super) async fn apply(ctx: &Ctx, input: Input) -> Result<Exit, CliError> {
         sites.retain(|name, _| name == only);
     }
     let reports = fleet.reports().await?;
-    run(fleet, &series, &sites, &reports).await
+    run(fleet, &sites, &reports).await
 }
 
 /// `qb site create --machines`: a new site of the fleet, as from one row and an empty template.
@@ -92,15 +94,15 @@ pub(in crate::cmd) async fn create_site(
         return Err(CliError::usage(format!("Fleet {} has a site {name} already.", fleet.config.name)));
     }
     let sites = BTreeMap::from([(name.clone(), Described { origin: "command line".to_owned(), file })]);
-    run(fleet, &"site-create".parse()?, &sites, &reports).await.map(drop)
+    run(fleet, &sites, &reports).await.map(drop)
 }
 
 async fn run(
     fleet: FleetSession<'_>,
-    series: &Name,
     described: &BTreeMap<Name, Described>,
     reports: &[SiteInput],
 ) -> Result<Exit, CliError> {
+    let series = &SERIES.parse::<Name>()?;
     let (ctx, sites) = (fleet.ctx, survey::plan_all(&fleet, series, described, reports).await?);
     if sites.is_empty() {
         return Err(CliError::failed("The files describe none of the selected sites.")

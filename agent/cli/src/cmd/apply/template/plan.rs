@@ -105,6 +105,17 @@ pub(super) fn parse_flags<'a, A: clap::Args + clap::FromArgMatches>(
     })
 }
 
+/// Whether a step has to wait for the attach: a new site gets its voters before it seals secrets to them, and an empty
+/// cluster cannot be upgraded.
+fn needs_machines(step: &Step, report: Option<&SiteReport>) -> bool {
+    match step {
+        Step::UpgradeCluster(Action::ClusterUpgrade { cluster, .. }) => {
+            report.iter().flat_map(|it| &it.nodes).all(|node| node.cluster.as_ref() != Some(cluster))
+        }
+        other => matches!(other, Step::Reseal(_)),
+    }
+}
+
 /// Plans one site.
 ///
 /// # Errors
@@ -132,8 +143,7 @@ pub(super) fn plan(site: &Site<'_>, software: &Software) -> Result<Plan, CliErro
     // These steps wait for machines, so they come after the others.
     planner.machines()?;
     let mut plan = planner.plan;
-    // A new site seals secrets to its voters, and has all of them last.
-    plan.steps.sort_by_key(|step| matches!(step, Step::Reseal(_)));
+    plan.steps.sort_by_key(|step| needs_machines(step, site.report));
     for step in &plan.steps {
         step.check().map_err(|why| CliError::failed(format!("Cannot {}: {why}.", step.sentence())))?;
     }

@@ -118,6 +118,15 @@ fn the_example_gives_a_new_site_everything_in_order() {
 }
 
 #[test]
+fn an_empty_cluster_gets_its_machines_before_an_upgrade() {
+    let (wanted, mut report) =
+        (yaml("{machines: [a], clusters: {shop: {version: 1.36.2, nodes: [a]}}}"), report());
+    report.nodes[0].cluster = None;
+    let steps = plan(&site(&wanted, Some(&report)), &software()).unwrap().steps;
+    assert!(matches!(steps[..], [Step::Attach { .. }, Step::UpgradeCluster(_)]), "{steps:?}");
+}
+
+#[test]
 fn a_running_site_gets_only_what_differs() {
     let rows = [
         ("clusters: {shop: {version: v1.35.2, pods: 10.244.0.0/16, options: {cis: null}}}", ""),
