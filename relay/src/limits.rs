@@ -218,8 +218,10 @@ pub const PROOF_BYTES: usize = 1024 * 1024;
 pub const RESULTS_SITE: usize = 512;
 /// How long a site may take to receive and commit an offer.
 pub const SYNC: Duration = Duration::from_secs(90);
-/// First pause after an exchange with a site failed. It doubles up to [`SYNC_REST`].
+/// First pause after an exchange with a site failed. It doubles each time.
 pub const SYNC_RETRY: Duration = Duration::from_millis(500);
+/// Longest such pause, so that a site which regains its leader soon gets a removal. On a fork it is [`SYNC_REST`].
+pub const SYNC_RETRY_MAX: Duration = Duration::from_secs(30);
 /// Longest pause between two exchanges with a site. Sites announce their changes, so this is only a fallback.
 pub const SYNC_REST: Duration = Duration::from_secs(300);
 /// Results that arrive within this time wake a waiting site once.

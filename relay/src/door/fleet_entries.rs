@@ -1,5 +1,7 @@
 //! Appends entries to a fleet log, and keeps those that wait for approvals.
 
+use std::sync::Arc;
+
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -68,7 +70,7 @@ pub(super) async fn read_upload<T: DeserializeOwned>(
 }
 
 /// Appends the entry of a request. If the log has it already, only parts that the relay lacks are stored.
-pub(super) async fn append(relay: &Relay, fleet: &LiveFleet, request: Request) -> Answer<()> {
+pub(super) async fn append(relay: &Arc<Relay>, fleet: &LiveFleet, request: Request) -> Answer<()> {
     let (FleetAppend { entry, parts }, _slot) = read_upload(relay, fleet, request).await?;
     let signed = SignedEntry::parse(entry.as_bytes()).map_err(|why| refusal(&why))?;
     let (log, head) = (fleet.log(), signed.head());
@@ -91,6 +93,25 @@ pub(super) async fn append(relay: &Relay, fleet: &LiveFleet, request: Request) -
         return Err(refusal(&FleetError::Conflict { head: fleet.log().head().seq }));
     }
     tracing::info!(fleet = %fleet.id, seq = head.seq, "an entry was appended to the fleet log");
+    unregister_unlisted(relay, fleet, &log, &signed.entry().body).await
+}
+
+/// Removes the sites that an entry took off the list `before` and that never started, such as one whose machines were
+/// lost. Only that list had registered them, and a thief could otherwise start one and receive the log.
+async fn unregister_unlisted(
+    relay: &Arc<Relay>,
+    fleet: &LiveFleet,
+    before: &FleetLog,
+    body: &Body,
+) -> Answer<()> {
+    let Body::Sites { remove, .. } = body else { return Ok(()) };
+    for id in remove {
+        let listing = relay.fleets.matching(|one| one.org == fleet.org && one.log().sites().contains_key(id));
+        let site = relay.site(id).filter(|site| site.awaits_machines() && *site.scope().org() == fleet.org);
+        if let Some(site) = site.filter(|_| listing.is_empty() && before.sites().contains_key(id)) {
+            relay.remove_site(site).await?;
+        }
+    }
     Ok(())
 }
 

@@ -109,14 +109,14 @@ impl Fleets for RelayDoor {
 
     async fn fleet_reports(&self, by: PublicKey, fleet: Digest, since: u64) -> Answer<FleetReportsView> {
         let (fleet, now_ms) = (self.relay.fleets.require(fleet)?, now());
-        let mut reports =
-            self.relay.store.reports(fleet.id, since.saturating_sub(millis(REPORTS_OVERLAP))).await?;
+        let since = since.saturating_sub(millis(REPORTS_OVERLAP));
+        let mut reports = self.relay.store.reports(fleet.id, since).await?;
         let view = |id: &SiteId| {
-            let (report, proof) = reports.remove(id).unzip();
-            let site = self
-                .relay
-                .site(id)
-                .filter(|site| (since == 0 || report.is_some()) && fleet.may_see(&by, site))?;
+            let ((report, proof), site) = (reports.remove(id).unzip(), self.relay.site(id)?);
+            let has_changed = since == 0 || report.is_some() || site.links.down_since() >= Some(since);
+            if !has_changed || !fleet.may_see(&by, &site) {
+                return None;
+            }
             Some(FleetSiteView {
                 site: *id,
                 name: site.name.clone(),

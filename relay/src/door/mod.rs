@@ -84,7 +84,9 @@ impl RelayDoor {
     /// The site of a key that a path names.
     fn site_of(&self, key: &PublicKey, text: &str) -> Answer<Arc<LiveSite>> {
         let by_id = text.parse().ok().and_then(|id| self.relay.site(&id));
-        if let Some(site) = by_id.filter(|site| self.relay.has_access(site, key)) {
+        if let Some(site) = by_id.filter(|site| {
+            self.relay.has_access(site, key) || self.relay.fleets.viewer_before_start(site, key).is_some()
+        }) {
             return Ok(site);
         }
         let named = self.relay.some_sites_of(key, usize::MAX, |site| site.name.as_str() == text);
@@ -135,7 +137,9 @@ impl Site for RelayDoor {
     }
 
     fn key_rights(&self, login: &LoginOk) -> Option<KeyRights> {
-        let who = self.site().ok()?.signatory(&login.key)?;
+        let site = self.site().ok()?;
+        let who =
+            site.signatory(&login.key).or_else(|| self.relay.fleets.viewer_before_start(site, &login.key))?;
         #[cfg(mutant)]
         if qb_model::mutant::planted("highest-role-anywhere") {
             return Some(KeyRights { role: login.role, class: Some(who.class) });

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::LiveFleet;
 use super::reports::LatestReport;
-use crate::limits::{RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY};
+use crate::limits::{RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
@@ -96,7 +96,10 @@ impl Delivery {
             if self.failures == 0 {
                 tracing::warn!(site = %site.name, "cannot bring the site up to date with its fleet: {error:#}");
             }
-            self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(SYNC_REST);
+            let position = self.want.as_ref().zip(relay.fleets.joined_by(site));
+            let is_forked = position.is_some_and(|(want, fleet)| !fleet.log().contains(&want.head));
+            let longest = if is_forked { SYNC_REST } else { SYNC_RETRY_MAX };
+            self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(longest);
             self.failures = self.failures.saturating_add(1);
         }
     }

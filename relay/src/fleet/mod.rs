@@ -172,6 +172,12 @@ impl Fleets {
         (fleet.org == *site.scope().org() || fleet.log().sites().contains_key(&site.id())).then_some(fleet)
     }
 
+    /// The person with this key as a viewer of a listed site that has not started, and so knows no people yet.
+    pub(crate) fn viewer_before_start(&self, site: &LiveSite, key: &PublicKey) -> Option<Signatory> {
+        let fleets = site.awaits_machines().then(|| self.matching(|fleet| fleet.may_see(key, site)))?;
+        Some(Signatory { role: Role::Viewer, ..fleets.first()?.person(key)? })
+    }
+
     /// Whether the fleet has taken `role` from a key of a site, by an entry that the site does not have yet.
     pub(crate) fn has_revoked(&self, site: &LiveSite, who: &Signatory, role: Role) -> bool {
         #[cfg(mutant)]

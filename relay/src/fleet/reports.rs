@@ -78,10 +78,10 @@ impl LatestReport {
                 return Ok(());
             }
         };
-        let is_older = self
-            .verified
-            .as_ref()
-            .is_some_and(|(last, known)| report.is_older_than(last) || !reporters.may_replace(known));
+        // New voters start afresh, or a revoked one could have blocked all later reports with a high index.
+        let is_older = self.verified.as_ref().is_some_and(|(last, known)| {
+            (reporters == *known && report.is_older_than(last)) || !reporters.may_replace(known)
+        });
         // A fleet must not get what a site reports to its next one.
         if is_older || report.fleet.as_ref().is_some_and(|position| position.id != fleet) {
             return Ok(());

@@ -185,6 +185,13 @@ impl LiveSite {
         self.verified().roster.last() == 0
     }
 
+    /// Whether it was made from a template and has not started: its only administrator is the one-time founder.
+    pub(crate) fn awaits_machines(&self) -> bool {
+        let verified = self.verified();
+        verified.trust.fleet().is_none()
+            && verified.trust.admins().values().all(|admin| bootstrap::is_founder(&admin.name))
+    }
+
     /// Notifies the outbox and waiting requests of a change, and has other instances told if it concerns them.
     pub(crate) fn notify_changed(&self) {
         self.wake();

@@ -1,9 +1,11 @@
 //! Who may append to a fleet's log, and who may read what.
 
 use qb_model::Millis;
-use qb_model::action::{Recovery, Role};
+use qb_model::action::{FleetLimits, Recovery, Role};
+use qb_model::charter::CharterRelay;
 use qb_model::envelope::Envelope;
-use qb_model::fleet::entry::{Body, Change};
+use qb_model::fleet::bootstrap::Bootstrap;
+use qb_model::fleet::entry::{Body, Change, ListedSite};
 use qb_portal::access::Who;
 use qb_portal::router::ROUTES;
 use qb_portal::view::{FleetPendingView, FleetProofView, FleetReportsView, IntentState, MetricsTokenView};
@@ -206,4 +208,28 @@ async fn a_full_log_takes_a_removal_and_the_operator_removes_a_fleet() {
     relay.ok(&format!("fleet remove --force {}", fleet.log.id())).await;
     assert_eq!(relay.json("fleet list").await, json!([]));
     assert_eq!(relay.json("site list").await.as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_site_that_has_not_started_is_registered_and_readable_only_while_it_is_listed() {
+    let world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    fleet.append(add_person("sam", SAM, Role::Owner, "region=south")).await;
+    let bootstrap = Bootstrap { hosts: Vec::new(), join: fleet.log.join(Vec::new(), FleetLimits::default()) };
+    let relay = CharterRelay { url: world.url.clone(), key: world.key };
+    let charter = bootstrap.charter("metz".parse().unwrap(), relay, &key(1, 90), Millis(now())).unwrap();
+    let (site, body) =
+        (charter.site_id(), json!({ "charters": [String::from_utf8_lossy(charter.envelope())] }));
+    assert_eq!(fleet.mira.post(fleet.path("sites"), body.to_string()).await.code(), "registration");
+
+    let listed = ListedSite { site, name: "metz".parse().unwrap(), labels: Vec::new() };
+    fleet.append(Body::Sites { set: vec![listed], remove: Vec::new() }).await;
+    for _ in 0..2 {
+        assert_eq!(fleet.mira.post(fleet.path("sites"), body.to_string()).await.status, 200);
+    }
+    assert_eq!(fleet.mira.get(format!("/enroll/{site}")).await.status, 200);
+    assert_eq!(Client::log_in(&world, PEOPLE, SAM).await.get(format!("/enroll/{site}")).await.status, 404);
+
+    fleet.append(Body::Sites { set: Vec::new(), remove: vec![site] }).await;
+    assert_eq!(fleet.mira.get("/v1/orgs").await.json()[0]["sites"], json!([]));
 }

@@ -121,7 +121,7 @@ pub(crate) async fn discard_entry(State(door): State<Arc<Door>>, by: Member) -> 
 
 /// Read the latest signed report of each site.
 #[utoipa::path(get, path = "/v1/fleets/{fleet}/reports", tag = "fleet",
-    params(("since" = Option<u64>, Query, description = "`now_ms` of an earlier answer: leave out sites without a newer report.")),
+    params(("since" = Option<u64>, Query, description = "`now_ms` of an earlier answer: leave out sites that have neither reported nor lost their link since.")),
     responses((status = 200, body = FleetReportsView)))]
 pub(crate) async fn fleet_reports(
     State(door): State<Arc<Door>>,

@@ -77,7 +77,7 @@ pub struct FleetPendingView {
 pub struct FleetReportsView {
     /// Version of this document: 1.
     pub v: u8,
-    /// The relay's time. Pass it as `since` to get only the sites that have reported in the meantime.
+    /// The relay's time. Pass it as `since` to get only the sites that have reported or lost their link in the meantime.
     pub now_ms: u64,
     /// The sites that the session's key may see, by id.
     pub sites: Vec<FleetSiteView>,
@@ -95,7 +95,7 @@ pub struct FleetSiteView {
     /// Since when it has had no link to the relay; 0 if it never had one, and null while it has one.
     #[schema(required)]
     pub disconnected_ms: Option<u64>,
-    /// Its latest signed report, as JSON text.
+    /// Its latest signed report, as JSON text; null if it has none, or none newer than `since`.
     #[schema(required)]
     pub report: Option<String>,
     /// The SHA-256 of the proof that the report's signer is a member. A cached proof with this digest is still current.

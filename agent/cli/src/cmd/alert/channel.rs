@@ -68,7 +68,7 @@ pub enum ChannelCommand {
 }
 
 /// `qb alert channel add`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 #[command(after_help = "Examples:
   qb alert channel add team mail --url smtp://mail.example.com --to ops@example.com
   qb alert channel add chat slack --secret-file webhook.txt --cluster prod
@@ -151,21 +151,15 @@ pub(super) async fn run(session: &mut Session<'_>, verb: ChannelCommand) -> Resu
     Ok(())
 }
 
-async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliError> {
+/// The checked channel without senders, and its secret.
+pub(in crate::cmd) fn describe(args: ChannelArgs) -> Result<(Channel, Zeroizing<String>), CliError> {
     let wrong = |e: std::io::Error| CliError::usage(sentence(&clean(&e.to_string())));
-    if args.from.iter().any(|name| name.contains('@')) {
-        return Err(CliError::usage("--from names the machines that send.")
-            .remedy("the sender of mails is --sender ADDRESS"));
-    }
-    for cluster in &args.clusters {
-        session.api.cluster(cluster).await?;
-    }
     let password = Zeroizing::new(
         args.secret_file.map(|file| files::read_text(&file, FILE_BYTES)).transpose()?.unwrap_or_default(),
     );
     let to =
         args.to.iter().flat_map(|list| list.split([',', ';'])).map(str::trim).filter(|one| !one.is_empty());
-    let mut channel = Channel {
+    let channel = Channel {
         name: args.name,
         kind: args.kind.to_lowercase().parse()?,
         url: args
@@ -186,6 +180,18 @@ async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliErro
         senders: Vec::new(),
     };
     Sender::open(&channel, &password).map_err(wrong)?;
+    Ok((channel, password))
+}
+
+async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliError> {
+    if args.from.iter().any(|name| name.contains('@')) {
+        return Err(CliError::usage("--from names the machines that send.")
+            .remedy("the sender of mails is --sender ADDRESS"));
+    }
+    for cluster in &args.clusters {
+        session.api.cluster(cluster).await?;
+    }
+    let (mut channel, password) = describe(args.clone())?;
     let (mut senders, mut hosts) = secret::seal(session, &args.from, &channel.url, &password).await?;
     if args.relay {
         secret::seal_to_relays(session, &channel.url, &password, (&mut senders, &mut hosts)).await?;
