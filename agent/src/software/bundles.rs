@@ -6,6 +6,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `bundles/fetch.rs` | fetches one bundle |
+//! | `bundles/fleet.rs` | downloads the bundles that orders of the fleet name |
 //! | `bundles/remote.rs` | lists the bundles of other members |
 //! | `bundles/backups.rs` | copies of clusters' backups on other machines |
 //! | `bundles/push.rs` | receives and sends bundles over the API |
@@ -14,6 +15,7 @@
 
 pub(crate) mod backups;
 mod fetch;
+pub mod fleet;
 mod origin;
 pub(crate) mod push;
 pub(crate) mod releases;
@@ -71,6 +73,8 @@ pub struct Bundles {
     fetches: Fetches,
     remote_heads: RemoteHeads,
     downloads: releases::Downloads,
+    /// The progress or last error of each download for the fleet.
+    fleet_progress: Mutex<BTreeMap<Digest, String>>,
 }
 
 impl Bundles {
@@ -82,7 +86,13 @@ impl Bundles {
             fetches: Fetches::default(),
             remote_heads: RemoteHeads::default(),
             downloads: releases::Downloads::default(),
+            fleet_progress: Mutex::default(),
         }
+    }
+
+    /// The progress or last error of a download for an order of the fleet; none unless this node downloads the bundle.
+    pub fn download_progress(&self, digest: &Digest) -> Option<String> {
+        self.fleet_progress.lock().get(digest).cloned()
     }
 }
 
@@ -391,6 +401,7 @@ fn delete_unused(bundles: &Bundles) {
         }
     };
     busy.extend(kept);
+    busy.extend(bundles.node.site().fleet_bundles().into_keys());
     for (digest, age) in &mut ages {
         if surplus.contains(digest) {
             *age = u64::MAX;

@@ -18,6 +18,6 @@ pub fn pause(attempt: u32, random: u64) -> Duration {
 }
 
 /// A random number for [`pause`], or a fixed one if the system has no random source.
-pub(crate) fn random() -> u64 {
+pub fn random() -> u64 {
     getrandom::u64().unwrap_or(1 << 20)
 }

@@ -200,20 +200,25 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Carrier for T {}
 pub async fn dial(config: &DialConfig) -> Result<(Box<dyn Carrier>, Target), DialError> {
     let target = Target::parse(&config.url)?;
     let to = format!("{}:{}", target.bracketed(), target.port);
-    let way = async {
-        let tcp = match &config.proxy {
-            None => connect(&target.host, target.port).await?,
-            Some(proxy) => through(proxy, &to).await?,
-        };
-        if target.tls {
-            let tls = tls(tcp, &target, &config.outer, &to).await?;
-            upgrade(tls, &target, &to).await
-        } else {
-            upgrade(tcp, &target, &to).await
-        }
-    };
+    let way = async { upgrade(open(config, &target).await?, &target, &to).await };
     let carrier = tokio::time::timeout(DIAL, way).await.map_err(|_| DialError::Slow(to.clone()))??;
     Ok((carrier, target))
+}
+
+/// Opens a connection for HTTP requests to a relay, through the proxy and with TLS. It has no deadline.
+///
+/// # Errors
+/// A part of the connection failed.
+pub async fn open(config: &DialConfig, target: &Target) -> Result<Box<dyn Carrier>, DialError> {
+    let to = format!("{}:{}", target.bracketed(), target.port);
+    let tcp = match &config.proxy {
+        None => connect(&target.host, target.port).await?,
+        Some(proxy) => through(proxy, &to).await?,
+    };
+    if target.tls {
+        return Ok(Box::new(tls(tcp, target, &config.outer, &to).await?));
+    }
+    Ok(Box::new(tcp))
 }
 
 async fn connect(host: &str, port: u16) -> Result<TcpStream, DialError> {

@@ -1,6 +1,7 @@
 //! Whole sites of real processes: killed, cut, started again, and told wrong things. Every test has
 //! an address range and a directory of its own.
 
+mod fleet;
 mod install;
 mod lying_door;
 mod manual;

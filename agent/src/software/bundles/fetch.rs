@@ -160,7 +160,8 @@ async fn partial(
     Err(format!("none of the {asked} nodes that were asked has the bundle{why}"))
 }
 
-async fn start_partial(
+/// Verifies the head of a bundle, and creates its partial file or continues the one that exists.
+pub(super) async fn start_partial(
     bundles: &Arc<Bundles>,
     digest: &Digest,
     bytes: Vec<u8>,

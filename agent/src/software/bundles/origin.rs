@@ -1,5 +1,5 @@
-//! Sources of bundles other than nodes: a configured mirror, and a folder of this node into which somebody
-//! copied files. Neither is trusted: their bundles are verified like all others.
+//! Sources of bundles other than nodes: a configured mirror, a relay, and a folder of this node into which somebody
+//! copied files. None is trusted: their bundles are verified like all others.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,7 +15,8 @@ use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use qb_drivers::bundle::{CHUNK_BYTES, HEAD_BYTES};
-use qb_link::dial::Target;
+use qb_link::backoff;
+use qb_link::dial::{self, DialConfig, Target};
 use qb_model::Digest;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -30,17 +31,21 @@ use crate::uplink::route;
 
 /// How long a mirror may send nothing.
 const SILENCE: Duration = Duration::from_secs(20);
+/// The error for the statuses 429 and 503.
+const BUSY: &str = "the server is busy";
+/// How often a busy relay is asked for one range: for some minutes.
+const BUSY_ATTEMPTS: u32 = 12;
 /// The folder in the agent's state for copied files.
 const INBOX: &str = "bundles-in";
 /// Bytes of a file that are read at a time.
 const PIECE: usize = 256 * 1024;
 
-/// A mirror that has the bundle.
+/// A mirror or relay that has the bundle.
 pub(crate) enum Origin {
     /// A file in the configured folder.
     File(Arc<File>),
     /// A web server that supports range requests.
-    Http(Server),
+    Http(Box<Server>),
 }
 
 /// A bundle on a web server.
@@ -48,25 +53,36 @@ pub(crate) struct Server {
     target: Target,
     path: String,
     head: Vec<u8>,
+    /// For a relay: the proxy and certificates of its link.
+    relay: Option<DialConfig>,
 }
 
 impl Origin {
     /// Finds a bundle at the configured mirror; none if the mirror does not have it.
     pub(super) async fn of(node: &Arc<Node>, digest: &Digest) -> Option<Self> {
-        let mirror = node.config.bundle_mirror.as_ref()?;
+        Self::at_mirror(node, digest).await.inspect_err(|why| tracing::warn!("{why}")).ok()?
+    }
+
+    /// As [`Self::of`], but returns the error instead of logging it.
+    pub(super) async fn at_mirror(node: &Node, digest: &Digest) -> Result<Option<Self>, String> {
+        let Some(mirror) = &node.config.bundle_mirror else { return Ok(None) };
         let name = format!("{digest}.qbb");
         if !mirror.contains("://") {
             let file = files::open_read(&PathBuf::from(mirror).join(name));
-            return file
-                .inspect_err(|e| tracing::warn!("cannot read the bundle mirror: {e}"))
-                .ok()?
-                .map(|f| Self::File(Arc::new(f)));
+            let file = file.map_err(|e| format!("cannot read the bundle mirror: {e}"))?;
+            return Ok(file.map(|file| Self::File(Arc::new(file))));
         }
-        let found = Server::find(mirror, &name).await;
-        found
-            .inspect_err(|why| tracing::warn!("cannot use the bundle mirror {mirror}: {why}"))
-            .ok()
-            .map(Self::Http)
+        let server = Server::find(mirror, &name).await;
+        let server = server.map_err(|why| format!("cannot use the bundle mirror {mirror}: {why}"))?;
+        Ok(Some(Self::Http(Box::new(server))))
+    }
+
+    /// Finds a bundle at this path of a relay.
+    pub(super) async fn at_relay(relay: DialConfig, path: String) -> Result<Self, String> {
+        let target = Target::parse(&relay.url).map_err(|e| e.to_string())?;
+        let mut server = Server { target, path, head: Vec::new(), relay: Some(relay) };
+        server.head = server.read(0, HEAD_BYTES).await?;
+        Ok(Self::Http(Box::new(server)))
     }
 
     /// The first bytes of the bundle's file.
@@ -112,6 +128,7 @@ impl Server {
             target: target(place)?,
             path: format!("{}/{name}", path.trim_end_matches('/')),
             head: Vec::new(),
+            relay: None,
         };
         server.head = server.read(0, HEAD_BYTES).await?;
         Ok(server)
@@ -119,6 +136,19 @@ impl Server {
 
     /// Reads at most this many bytes from an offset.
     async fn read(&self, from: u64, most: usize) -> Result<Vec<u8>, String> {
+        if let Some(relay) = &self.relay {
+            // In a large wave, the sites take turns at the relay.
+            for attempt in 0..BUSY_ATTEMPTS {
+                let stream = unless_silent(dial::open(relay, &self.target)).await?;
+                match self.ask(stream.map_err(|e| e.to_string())?, from, most).await {
+                    Err(why) if why == BUSY => {
+                        tokio::time::sleep(backoff::pause(attempt, backoff::random())).await
+                    }
+                    answer => return answer,
+                }
+            }
+            return Err(BUSY.to_owned());
+        }
         let Target { host, port, tls, .. } = &self.target;
         let stream =
             unless_silent(TcpStream::connect((host.as_str(), *port))).await?.map_err(|e| e.to_string())?;
@@ -144,6 +174,12 @@ impl Server {
             .map_err(|e| e.to_string())?;
         let exchange = async {
             let answer = unless_silent(sender.send_request(request)).await?.map_err(|e| e.to_string())?;
+            if answer.status() == StatusCode::NOT_FOUND {
+                return Err("the server does not have the bundle".to_owned());
+            }
+            if [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&answer.status()) {
+                return Err(BUSY.to_owned());
+            }
             // A server without support for ranges would send the whole file for each chunk.
             if answer.status() != StatusCode::PARTIAL_CONTENT {
                 return Err(format!("the server answers {} to a range request, not 206", answer.status()));
@@ -237,7 +273,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_mirror_is_waited_for_and_a_silent_one_is_not() {
-        let server = Server { target: target("http://mirror").unwrap(), path: "/b".into(), head: Vec::new() };
+        let server = Server {
+            target: target("http://mirror").unwrap(),
+            path: "/b".into(),
+            head: Vec::new(),
+            relay: None,
+        };
         for (sent, expected) in
             [(5, Ok(vec![7; 5])), (4, Err("the server has sent nothing for 20 s".to_owned()))]
         {

@@ -6,6 +6,7 @@ pub mod choose;
 pub mod download;
 pub mod export;
 pub mod find;
+pub mod fleet;
 mod kubeadm;
 pub mod list;
 mod merge;
@@ -171,6 +172,9 @@ impl BundleCommand {
 pub async fn run(ctx: &Ctx, verb: BundleCommand) -> Result<(), CliError> {
     match verb {
         BundleCommand::List => list(&ctx.session().await?).await,
+        BundleCommand::Push { file } if ctx.globals.selector().is_some() => {
+            fleet::run(ctx, fleet::FleetBundleCommand::Push { file }).await
+        }
         BundleCommand::Push { file } => {
             let view = push::push(&ctx.session().await?, &file).await?;
             pushed(ctx, &view)

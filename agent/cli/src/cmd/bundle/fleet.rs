@@ -1,0 +1,259 @@
+//! `qb fleet bundle`: bundles that are uploaded once to the relay, from which the sites of a fleet download them.
+
+use std::fs::File;
+use std::io::{self, Cursor, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::Method;
+use qb_drivers::bundle::{BundleError, Manifest, claimed_keys, peek, signed_by};
+use qb_model::{Digest, Name, PublicKey, Version};
+use qb_portal::fleet_bundles::{FleetBundleView, PIECE_BYTES, UploadView};
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::{push, tree};
+use crate::context::Ctx;
+use crate::error::{CliError, sentence};
+use crate::fleet::FleetSession;
+use crate::follow::watch::{Listing, print_once};
+use crate::out::byte_bar::ByteBar;
+use crate::out::table::{Cell, Column, Table};
+use crate::text::{begins, bytes, clean};
+
+/// The verbs of `qb fleet bundle`.
+#[derive(Debug, clap::Subcommand)]
+#[command(after_help = "Examples:
+  qb fleet bundle push k8s-1.36.qbb
+  qb fleet bundle list
+  qb fleet bundle remove 3f9a51c2")]
+pub enum FleetBundleCommand {
+    /// Upload a bundle to the relay, or continue an upload; sites download it when an order names it
+    #[command(after_help = "Examples:
+  qb fleet bundle push k8s-1.36.qbb
+  qb fleet bundle push k8s-1.36.qbb -o json
+  qb bundle push k8s-1.36.qbb --all-sites")]
+    Push {
+        /// The bundle's file
+        file: PathBuf,
+    },
+    /// List the fleet's bundles at the relay
+    #[command(after_help = "Examples:
+  qb fleet bundle list
+  qb fleet bundle list -o json
+  qb fleet bundle list -o name")]
+    List,
+    /// Delete a bundle from the relay; sites keep their copies
+    #[command(after_help = "Examples:
+  qb fleet bundle list
+  qb fleet order list
+  qb fleet bundle remove 3f9a51c2")]
+    Remove {
+        /// The bundle's id in `qb fleet bundle list`, or its digest
+        #[arg(value_name = "DIGEST", allow_hyphen_values = true)]
+        bundle: String,
+    },
+}
+
+/// A bundle as its signed manifest describes it.
+#[derive(Debug, Clone, Serialize)]
+pub struct FleetBundle {
+    /// The digest of its manifest.
+    pub digest: Digest,
+    /// The driver, or the bundle name of an add-on.
+    pub name: Name,
+    /// Its version.
+    pub version: Version,
+    /// The size of its artifacts in bytes.
+    pub size: u64,
+    /// The key that signed it. Each site decides whether it accepts that key.
+    pub publisher: PublicKey,
+    /// The whole manifest.
+    #[serde(skip)]
+    pub manifest: Manifest,
+}
+
+impl FleetBundle {
+    /// Reads the beginning of a file, and verifies the signature.
+    fn of_head(head: &[u8]) -> Result<Self, CliError> {
+        let invalid = |error: BundleError| CliError::usage(sentence(&error.to_string()));
+        let publisher = claimed_keys(head).and_then(|keys| signed_by(head, &keys)).map_err(invalid)?;
+        let (digest, manifest) = peek(head).map_err(invalid)?;
+        let (name, version) = (manifest.name.clone(), manifest.version.clone());
+        Ok(Self { digest, name, version, size: manifest.size(), publisher, manifest })
+    }
+
+    /// None unless the relay's entry has the signed manifest of its digest.
+    fn of_view(view: &FleetBundleView) -> Option<Self> {
+        Self::of_head(&STANDARD.decode(&view.head).ok()?).ok().filter(|bundle| bundle.digest == view.digest)
+    }
+}
+
+async fn views(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundleView>, CliError> {
+    fleet.client.get(&fleet.path("/bundles")).await
+}
+
+/// The fleet's complete bundles.
+///
+/// # Errors
+/// The relay cannot be reached.
+pub async fn stored(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundle>, CliError> {
+    let views = views(fleet).await?;
+    Ok(views.iter().filter(|view| view.received == view.size).filter_map(FleetBundle::of_view).collect())
+}
+
+/// The one digest that begins with `id`.
+fn select(digests: impl Iterator<Item = Digest>, id: &str) -> Result<Digest, CliError> {
+    let found = Vec::from_iter(digests.filter(|digest| !id.is_empty() && begins(digest, id)));
+    let text = match found[..] {
+        [digest] => return Ok(digest),
+        [] => format!("The fleet has no bundle {}.", clean(id)),
+        _ => format!("{} matches {} bundles of the fleet.", clean(id), found.len()),
+    };
+    Err(CliError::usage(text).remedy("qb fleet bundle list"))
+}
+
+/// The bundle that a command line names: a file, which is uploaded, or the id of a stored one.
+///
+/// # Errors
+/// There is no such bundle, or the upload fails.
+pub async fn resolve(fleet: &FleetSession<'_>, file_or_id: &str) -> Result<FleetBundle, CliError> {
+    if Path::new(file_or_id).is_file() {
+        return upload(fleet, Path::new(file_or_id)).await;
+    }
+    let mut all = stored(fleet).await?;
+    let digest = select(all.iter().map(|bundle| bundle.digest), file_or_id)?;
+    all.retain(|bundle| bundle.digest == digest);
+    Ok(all.swap_remove(0))
+}
+
+/// Verifies a file, and uploads what the relay lacks of it. Sends nothing with `--plan`.
+///
+/// # Errors
+/// The file is damaged, the org's quota is used up, or the connection fails. A second call continues the upload.
+pub async fn upload(fleet: &FleetSession<'_>, path: &Path) -> Result<FleetBundle, CliError> {
+    let bundle = FleetBundle::of_head(&push::beginning(path)?)?;
+    // The relay cannot verify it, and would serve a damaged file to every site.
+    tree::verify_file(path, &[bundle.publisher], &fleet.ctx.out)?;
+    let file = File::open(path).map_err(|e| CliError::file("read", path, &e))?;
+    send(fleet, bundle, file).await
+}
+
+/// As [`upload`], for a bundle that was built in memory.
+///
+/// # Errors
+/// As for [`upload`].
+pub async fn upload_bytes(fleet: &FleetSession<'_>, file: Vec<u8>) -> Result<FleetBundle, CliError> {
+    send(fleet, FleetBundle::of_head(&file)?, Cursor::new(file)).await
+}
+
+fn read_piece(file: &mut (impl Read + Seek), offset: u64) -> io::Result<Vec<u8>> {
+    let mut piece = Vec::new();
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(PIECE_BYTES).read_to_end(&mut piece)?;
+    Ok(piece)
+}
+
+async fn send(
+    fleet: &FleetSession<'_>,
+    bundle: FleetBundle,
+    mut file: impl Read + Seek,
+) -> Result<FleetBundle, CliError> {
+    if fleet.ctx.globals.plan.is_some() {
+        return Ok(bundle);
+    }
+    let unreadable = |e: io::Error| CliError::failed(format!("Cannot read the bundle's file: {e}."));
+    let size = file.seek(SeekFrom::End(0)).map_err(unreadable)?;
+    let sha256 = Digest(Sha256::digest(read_piece(&mut file, 0).map_err(unreadable)?).into());
+    let path = fleet.path(&format!("/bundles/{}?size={size}&sha256={sha256}", bundle.digest));
+    let mut bar = ByteBar::new(&fleet.ctx.out, format!("{} {}", bundle.name, bundle.version), size);
+    // The first request has no bytes, and only asks where to continue.
+    let (mut offset, mut piece) = (0, Vec::new());
+    loop {
+        let (url, is_first) = (format!("{path}&offset={offset}"), piece.is_empty() && offset == 0);
+        let UploadView { received } =
+            fleet.client.send(&url, "application/octet-stream", piece.into()).await?;
+        if received == size {
+            return Ok(bundle);
+        }
+        if received > size || received <= offset && !is_first {
+            return Err(CliError::failed(
+                "The upload was deleted or replaced at the relay while it was running.",
+            )
+            .remedy("repeat the command"));
+        }
+        if is_first && received > 0 {
+            fleet.ctx.out.hint(&format!("Continuing an earlier upload after {}.", bytes(received)));
+        }
+        bar.set(received, size);
+        (offset, piece) = (received, read_piece(&mut file, received).map_err(unreadable)?);
+    }
+}
+
+async fn list(fleet: &FleetSession<'_>) -> Result<(), CliError> {
+    let mut table = Table::new([
+        Column::new("NAME"),
+        Column::new("VERSION"),
+        Column::number("SIZE", 3),
+        Column::new("STATE"),
+        Column::new("ID"),
+        Column::cut("PUBLISHER", 4),
+    ]);
+    let mut items = Vec::new();
+    for view in views(fleet).await? {
+        let bundle = FleetBundle::of_view(&view);
+        let state = match &bundle {
+            _ if view.received < view.size => "incomplete",
+            Some(_) => "complete",
+            None => "invalid",
+        };
+        let texts = bundle.map(|b| [b.name.to_string(), b.version.to_string(), b.publisher.to_string()]);
+        let [name, version, publisher] = texts.unwrap_or_default();
+        let item = serde_json::json!({ "digest": view.digest, "name": name, "version": version, "publisher": publisher,
+            "size": view.size, "received": view.received, "state": state });
+        items.push((view.digest.to_string(), item));
+        table.row(
+            [name, version, bytes(view.size), state.to_owned(), view.digest.short(), publisher]
+                .map(Cell::from),
+        );
+    }
+    let footer =
+        items.is_empty().then(|| "The fleet has no bundle.  Next: qb fleet bundle push FILE".to_owned());
+    let text = if table.is_empty() { String::new() } else { fleet.ctx.out.render(&table) };
+    print_once(fleet.ctx, &Listing { items, text, footer, lines: Vec::new() }, true)
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The relay cannot be reached or refuses, or an argument is wrong.
+pub async fn run(ctx: &Ctx, verb: FleetBundleCommand) -> Result<(), CliError> {
+    let fleet = ctx.fleet().await?;
+    match verb {
+        FleetBundleCommand::List => return list(&fleet).await,
+        FleetBundleCommand::Push { file } => {
+            let bundle = upload(&fleet, &file).await?;
+            if ctx.out.documents() {
+                return ctx.out.document(&bundle);
+            }
+            let FleetBundle { name, version, digest, .. } = bundle;
+            let id = digest.short();
+            ctx.out.hint(&format!(
+                "The relay has bundle {name} {version} ({id}). Sites download it when an order names it."
+            ));
+        }
+        FleetBundleCommand::Remove { bundle } => {
+            let digest = select(views(&fleet).await?.iter().map(|view| view.digest), &bundle)?;
+            fleet.client.change(Method::DELETE, &fleet.path(&format!("/bundles/{digest}")), &()).await?;
+            if ctx.out.documents() {
+                return ctx.out.document(&serde_json::json!({ "v": 1, "digest": digest }));
+            }
+            let id = digest.short();
+            ctx.out.hint(&format!(
+                "Deleted bundle {id} from the relay. Sites that still need it wait until it is pushed again."
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! The bundles of fleets: operators upload them, and nodes download them in ranges. A download needs no session, but the whole
+//! id of a site of the fleet and the bundle's digest.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use qb_model::{Digest, SiteId};
+use qb_portal::Answer;
+use qb_portal::fleet_bundles::{FleetBundleView, FleetBundles, PIECE_BYTES, Piece, UploadView};
+use qb_portal::view::Problem;
+
+use super::downloads::not_found;
+use super::{RelayDoor, quota};
+use crate::limits::PACKAGE_CHUNK;
+use crate::relay::Relay;
+use crate::store::bundles::{BUNDLES_ORG, BundleRow, PieceResult};
+
+#[async_trait]
+impl FleetBundles for RelayDoor {
+    async fn list_fleet_bundles(&self, fleet: Digest) -> Answer<Vec<FleetBundleView>> {
+        let view = |BundleRow { digest, size, received, mut head }| {
+            // A file begins with the length of its signed manifest.
+            let length = head.first_chunk::<4>().map_or(0, |length| u32::from_be_bytes(*length) as usize);
+            head.truncate(length.saturating_add(4));
+            FleetBundleView { digest, size, received, head: STANDARD.encode(head) }
+        };
+        Ok(self.relay.store.bundles(fleet).await?.into_iter().map(view).collect())
+    }
+
+    async fn put_fleet_bundle(&self, fleet: Digest, piece: Piece) -> Answer<UploadView> {
+        let org = self.relay.fleets.require(fleet)?.org.clone();
+        let (mib, id) = (self.relay.settings().quota(&org).bundle_mib, piece.digest.short());
+        match self
+            .relay
+            .store
+            .put_bundle_piece((org.clone(), mib.saturating_mul(1 << 20)), fleet, piece)
+            .await?
+        {
+            PieceResult::Received(received) => Ok(UploadView { received }),
+            PieceResult::Conflict => Err(Problem::refused(
+                "bundle",
+                format!("The relay already has a different file for bundle {id}."),
+                format!("to replace it, run this first: qb fleet bundle remove {id}"),
+            )),
+            PieceResult::OverQuota => Err(Problem::refused(
+                "bundle",
+                format!(
+                    "The bundle would exceed the quota of the org {org}: {mib} MiB in at most {BUNDLES_ORG} bundles."
+                ),
+                "delete old ones with `qb fleet bundle remove`, or ask the relay's operator to raise bundle_mib",
+            )),
+        }
+    }
+
+    async fn remove_fleet_bundle(&self, fleet: Digest, digest: Digest) -> Answer<()> {
+        Ok(self.relay.store.remove_bundle(fleet, digest).await?)
+    }
+}
+
+/// The route of downloads.
+pub(crate) fn routes() -> Router<Arc<Relay>> {
+    Router::new().route("/packages/{site}/bundles/{file}", get(download))
+}
+
+/// The offset and length of `bytes=FIRST-LAST`, cut to [`PIECE_BYTES`].
+fn parse_range(text: &str) -> Option<(u64, u64)> {
+    let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    Some((first, last.checked_sub(first)?.min(PIECE_BYTES - 1) + 1))
+}
+
+async fn download(
+    State(relay): State<Arc<Relay>>,
+    Path((site, file)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Answer<Response> {
+    let missing = || not_found("The relay has no such bundle for this site.", "qb fleet bundle push FILE");
+    let site = site.parse::<SiteId>().ok().and_then(|id| relay.site(&id));
+    let site = site.filter(|site| site.is_served()).ok_or_else(missing)?;
+    let fleet = relay.fleets.of_site(&site).ok_or_else(missing)?.id;
+    let digest =
+        file.strip_suffix(".qbb").and_then(|digest| digest.parse::<Digest>().ok()).ok_or_else(missing)?;
+    let bad_range =
+        || Problem::malformed("The header Range", "it names no bytes of the file", "send bytes=FIRST-LAST");
+    let range = headers.get(header::RANGE).and_then(|value| parse_range(value.to_str().ok()?));
+    let (from, length) = range.ok_or_else(bad_range)?;
+    // Without this, a wave of a thousand sites would take all connections of the relay.
+    let slot = quota::download(&relay, &site)?;
+    let (bytes, size) = relay.store.bundle_range((fleet, digest), from, length).await?.ok_or_else(missing)?;
+    let last = from + (bytes.len() as u64).checked_sub(1).ok_or_else(bad_range)?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, bytes.len().to_string()),
+        (header::CONTENT_RANGE, format!("bytes {from}-{last}/{size}")),
+    ];
+    let chunks = futures::stream::unfold((Bytes::from(bytes), slot), |(mut rest, slot)| async move {
+        let chunk = rest.split_to(rest.len().min(PACKAGE_CHUNK));
+        (!chunk.is_empty()).then_some((Ok::<_, Infallible>(chunk), (rest, slot)))
+    });
+    Ok((StatusCode::PARTIAL_CONTENT, headers, Body::from_stream(chunks)).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_has_both_ends_and_a_limit() {
+        assert_eq!(parse_range("bytes=5-5"), Some((5, 1)));
+        assert_eq!(parse_range(&format!("bytes=0-{}", u64::MAX)), Some((0, PIECE_BYTES)));
+        assert_eq!(["bytes=5-4", "bytes=5-", "bytes=-5", "bytes=0-1,4-5", "0-1"].map(parse_range), [None; 5]);
+    }
+}
