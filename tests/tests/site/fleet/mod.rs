@@ -1,5 +1,6 @@
 //! Fleets of real processes: a relay, some sites, and the laptop of their owner.
 
+mod bootstrap;
 mod bundles;
 mod cli;
 mod rollouts;
@@ -104,6 +105,7 @@ impl Fleet {
             .arg(&self.qb.program)
             .current_dir(&self.dir)
             .env_clear()
+            .envs(std::env::var_os("QB_MUTANT").map(|fault| ("QB_MUTANT", fault)))
             .env("PATH", "/usr/bin:/bin")
             .env("QB_CONFIG", &self.qb.config)
             .env("RELAY", self.relay.url())

@@ -18,13 +18,16 @@ use crate::change::confirm::Confirm;
 use crate::context::session::Session;
 use crate::context::{Ctx, Key};
 use crate::error::{CliError, sentence};
+use crate::fleet::FleetSession;
 use crate::local::files;
 use crate::local::keyfile::Kind;
 use crate::proof::audit;
 use crate::text::{clean, nearest};
 
-use super::build::{BuildArgs, publisher};
+use super::build::{BuildArgs, publisher, signing_key};
 use super::choose::accept;
+use super::fleet::{FleetBundle, upload};
+use super::merge::{self, Half};
 use super::{MirrorArgs, offer, release, report_written, tree};
 
 /// The folder of add-ons in a catalogue.
@@ -176,6 +179,33 @@ impl Known {
         offer::merge_and_push(session, &key, built).await
     }
 
+    /// Builds the bundle of a release, signs it with the fleet's publisher key and uploads it to the relay. Reports do not
+    /// name architectures, so it is built for both.
+    ///
+    /// # Errors
+    /// There is no such key, or a download or the upload fails.
+    pub async fn push_to_fleet(
+        &self,
+        fleet: &FleetSession<'_>,
+        version: &Version,
+        from: &MirrorArgs,
+    ) -> Result<FleetBundle, CliError> {
+        let (ctx, name, key, release) = (fleet.ctx, &self.name, fleet.publisher()?, self.release(version)?);
+        let cache = cache(ctx);
+        let built = std::fs::create_dir_all(&cache)
+            .and_then(|()| tempfile::tempdir_in(&cache))
+            .map_err(|e| CliError::file("write", &cache, &e))?;
+        let file = |arch: &str| built.path().join(format!("{arch}.qbb"));
+        for arch in ["amd64", "arm64"] {
+            ctx.out.hint(&format!("The fleet has no bundle of {name} {version}: downloading it for {arch}."));
+            let folder = self.lay_out(ctx, release, Some(arch), (from, &cache)).await?;
+            self.write(ctx, (folder.path(), version, arch), &key, &file(arch))?;
+        }
+        let [amd64, arm64, both] = ["amd64", "arm64", "both"].map(file);
+        merge::write([Half::open(ctx, &amd64, &key)?, Half::open(ctx, &arm64, &key)?], &key, &both)?;
+        upload(fleet, &both).await
+    }
+
     fn write(
         &self,
         ctx: &Ctx,
@@ -256,13 +286,8 @@ pub(super) async fn build_file(ctx: &Ctx, name: &Name, args: &BuildArgs) -> Resu
         return Err(CliError::usage(format!("The exact version of {name} is missing."))
             .remedy(format!("qb cluster addon catalogue {name}")));
     };
-    let (release, arch, current) =
-        (known.release(version)?, release::architecture(args.arch.as_deref())?, ctx.current_site()?);
-    let key = ctx.open_key(
-        &args.publisher.clone().map_or_else(|| publisher(&current), Ok)?,
-        Kind::Publisher,
-        &current.name,
-    )?;
+    let (release, arch) = (known.release(version)?, release::architecture(args.arch.as_deref())?);
+    let key = signing_key(ctx, args.publisher.as_ref())?;
     let folder = known
         .lay_out(
             ctx,

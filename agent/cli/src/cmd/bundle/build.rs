@@ -149,8 +149,7 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
             Err(CliError::usage(format!("{version} is not a full version number.")).remedy("--version 0.2.0"))
         }
     };
-    let mut current = ctx.current_site()?;
-    current.config.publisher_key = args.publisher.clone().or(current.config.publisher_key);
+    let publisher = args.publisher.clone();
     match args {
         BuildArgs { driver, version: Some(version), from: Some(from), min_agent, .. } => {
             if driver.as_str() != AGENT {
@@ -159,14 +158,14 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
             }
             let version = exact(version)?;
             let oldest = min_agent.map_or_else(|| OLDEST_AGENT.parse(), Ok)?;
-            let (digest, bytes) = build_agent(ctx, &current, &version, &oldest, &from)?;
+            let (digest, bytes) = build_agent(ctx, publisher.as_ref(), &version, &oldest, &from)?;
             write_bundle(ctx, &format!("{driver}-{version}"), &digest, &bytes, |file| {
                 format!("qb agent upgrade {file} --first NODE --plan")
             })
         }
         BuildArgs { driver, version, .. } => {
             let version = version.map_or_else(|| Ok(REHEARSAL_VERSION.parse()?), exact)?;
-            let (digest, bytes) = build(ctx, &current, &driver, &version)?;
+            let (digest, bytes) = build(ctx, publisher.as_ref(), &driver, &version)?;
             write_bundle(ctx, &format!("{driver}-{version}"), &digest, &bytes, |file| {
                 format!("qb bundle push {file}")
             })
@@ -174,10 +173,12 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     }
 }
 
-/// The publisher key of this name, or else the current site's. A named one needs no site: a bundle for `qb up` is built
-/// before there is one.
-fn signing_key(ctx: &Ctx, named: Option<&Name>) -> Result<Key, CliError> {
-    let Some(name) = named else {
+/// The publisher key of this name, else the current site's, else the current fleet's. A named one needs no site: a bundle
+/// for `qb up` is built before there is one.
+pub(super) fn signing_key(ctx: &Ctx, named: Option<&Name>) -> Result<Key, CliError> {
+    let has_site = ctx.globals.site.is_some() || ctx.config.current.is_some();
+    let of_fleet = if !has_site && ctx.has_fleet() { ctx.current_fleet()?.publisher_key } else { None };
+    let Some(name) = named.or(of_fleet.as_ref()) else {
         if ctx.config.site.is_empty() {
             return Err(CliError::usage(
                 "This computer has no site whose publisher key could sign the bundle.",
@@ -258,13 +259,13 @@ fn write_bundle(
     report_written(ctx, digest, &path, &next(&path.display().to_string()))
 }
 
-/// Builds the bundle for driver rehearsal and signs it with the site's publisher key.
+/// Builds the bundle for driver rehearsal and signs it with `publisher` or the default publisher key.
 ///
 /// # Errors
 /// The driver is another one, or there is no publisher key.
 pub fn build(
     ctx: &Ctx,
-    current: &CurrentSite,
+    publisher: Option<&Name>,
     driver: &Name,
     version: &Version,
 ) -> Result<(Digest, Vec<u8>), CliError> {
@@ -276,19 +277,19 @@ pub fn build(
         return Err(CliError::usage(format!("qb cannot build a bundle for driver {driver}."))
             .remedy("get the bundle from its publisher, then: qb bundle push FILE"));
     }
-    let key = ctx.open_key(&publisher(current)?, Kind::Publisher, &current.name)?;
+    let key = signing_key(ctx, publisher)?;
     let (manifest, artifacts) =
         build_rehearsal_bundle(version, now()).map_err(|e| CliError::failed(sentence(&e.to_string())))?;
     Ok(signed(&manifest, &key.secret, &artifacts))
 }
 
-/// Builds a bundle of the agent from a folder with its two programs, and signs it with the site's publisher key.
+/// Builds a bundle of the agent from a folder with its two programs, and signs it with `publisher` or the default publisher key.
 ///
 /// # Errors
 /// A program is missing or for an unknown architecture, or there is no publisher key.
 pub fn build_agent(
     ctx: &Ctx,
-    current: &CurrentSite,
+    publisher: Option<&Name>,
     version: &Version,
     oldest: &Version,
     from: &Path,
@@ -299,7 +300,7 @@ pub fn build_agent(
     let programs = Programs { agent: &agent, exec: &exec };
     let (manifest, artifacts) = build_agent_bundle(version, oldest, now(), &programs)
         .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-    let key = ctx.open_key(&publisher(current)?, Kind::Publisher, &current.name)?;
+    let key = signing_key(ctx, publisher)?;
     Ok(signed(&manifest, &key.secret, &artifacts))
 }
 

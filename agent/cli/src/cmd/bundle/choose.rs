@@ -130,7 +130,7 @@ async fn build_and_push(
 ) -> Result<BundleView, CliError> {
     let (ctx, current) = (session.ctx, session.site.clone());
     ctx.out.hint("The site has no bundle for driver rehearsal: building one.");
-    let (digest, bytes) = build(ctx, &current, driver, version)?;
+    let (digest, bytes) = build(ctx, Some(&publisher(&current)?), driver, version)?;
     ctx.out.hint(&format!(
         "Built {driver} {version}, id {}, signed with key {}.",
         digest.short(),

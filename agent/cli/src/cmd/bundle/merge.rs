@@ -11,7 +11,6 @@ use qb_model::{Digest, Name};
 use super::{build, report_written, tree};
 use crate::context::{Ctx, Key};
 use crate::error::{CliError, sentence};
-use crate::local::keyfile::Kind;
 
 /// A bundle for one architecture.
 pub(super) struct Half {
@@ -36,9 +35,7 @@ impl Half {
 }
 
 pub(super) fn run(ctx: &Ctx, one: &Path, other: &Path, publisher: Option<Name>) -> Result<(), CliError> {
-    let current = ctx.current_site()?;
-    let name = publisher.map_or_else(|| build::publisher(&current), Ok)?;
-    let key = ctx.open_key(&name, Kind::Publisher, &current.name)?;
+    let key = build::signing_key(ctx, publisher.as_ref())?;
     let halves = [Half::open(ctx, one, &key)?, Half::open(ctx, other, &key)?];
     let label = merged_label(halves[0].head.manifest(), halves[1].head.manifest())
         .map_err(|e| CliError::usage(sentence(&e.to_string())))?;

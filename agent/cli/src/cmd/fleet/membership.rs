@@ -273,13 +273,18 @@ pub(super) async fn leave(ctx: &Ctx, args: &LeaveArgs) -> Result<(), CliError> {
     }
     for name in batch.names.clone() {
         let work = async |session: &mut Session<'_>| {
-            let fleet = session.verified().await?.trust.fleet().map(|member| member.fleet);
-            if let Some(fleet) = fleet {
-                sign(session, Action::FleetLeave { fleet }).await?;
+            let site = session.verified().await?;
+            match (site.trust.fleet(), &site.incomplete) {
+                (Some(member), _) => sign(session, Action::FleetLeave { fleet: member.fleet }).await?,
+                (None, Some(why)) => return Err(CliError::unreachable(why.clone())),
+                (None, None) => {}
             }
             Ok((session.site.config.id, None))
         };
         left.extend(batch.at(&name, work).await);
+    }
+    if left.len() < batch.names.len() {
+        ctx.out.hint("For a site that never started or no longer exists: qb fleet leave SITE --unlist-only");
     }
     update_list(ctx, left).await;
     batch.finish("no longer in a fleet")

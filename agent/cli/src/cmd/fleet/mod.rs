@@ -22,9 +22,9 @@ mod progress;
 mod recovery;
 pub(super) mod scope;
 mod setup;
-mod sign;
+pub(super) mod sign;
 pub mod status;
-mod waves;
+pub(super) mod waves;
 
 use qb_model::Name;
 use serde_json::Value;

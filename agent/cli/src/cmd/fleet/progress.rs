@@ -188,7 +188,10 @@ impl FleetSession<'_> {
     }
 
     /// Like [`Self::parts_of`], but none if the relay withholds them, as from a person who lacks a role at one of their sites.
-    pub(super) async fn visible_parts(&self, signed: &SignedEntry) -> Result<Option<Parts>, CliError> {
+    pub(in crate::cmd) async fn visible_parts(
+        &self,
+        signed: &SignedEntry,
+    ) -> Result<Option<Parts>, CliError> {
         match self.parts_of(signed).await {
             Err(error) if error.problem.as_ref().is_some_and(|problem| problem.status == 404) => Ok(None),
             parts => parts,

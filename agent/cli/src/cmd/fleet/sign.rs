@@ -33,7 +33,7 @@ pub(super) fn millis(time: Duration) -> u64 {
 }
 
 /// A site's verified report, if it says that the site is in this fleet.
-pub(super) fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
+pub(in crate::cmd) fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
     site.report.iter().flatten().find(|report| report.fleet.as_ref().is_some_and(|at| at.id == log.id()))
 }
 
@@ -43,7 +43,7 @@ pub(super) fn is_fresh(report: &SiteReport) -> bool {
 }
 
 /// The labels that a site has signed, else those in the fleet's list.
-pub(super) fn labels(log: &FleetLog, site: &SiteInput) -> Vec<Label> {
+pub(in crate::cmd) fn labels(log: &FleetLog, site: &SiteInput) -> Vec<Label> {
     match member_report(log, site).and_then(|report| report.fleet.as_ref()) {
         Some(at) => at.labels.clone().into_iter().map(|(key, value)| Label { key, value }).collect(),
         None => log.sites().get(&site.id).map(|listed| listed.labels.clone()).unwrap_or_default(),

@@ -59,7 +59,7 @@ fn effect(step: &Step, report: &SiteReport) -> Effect {
 
 /// Plans a rollout of `steps`, and adds each site's place to its part. `sites` are sorted by name and keep that order,
 /// except that canaries come first, and last the sites that would prove nothing or whose report is stale.
-pub(super) fn plan(
+pub(in crate::cmd) fn plan(
     fleet: &FleetSession<'_>,
     steps: &[Step],
     sites: &[SiteInput],

@@ -306,7 +306,13 @@ async fn addon_steps(
             return Err(wrong(format!("it needs the cluster option {needed}, which a selected site lacks")));
         }
     }
-    let bundle = bundle(fleet, args.bundle.as_deref(), &addon_sets::bundle_name(name), version).await?;
+    let (typed, bundle_name) = (args.bundle.as_deref(), addon_sets::bundle_name(name));
+    let bundle = match version.filter(|_| typed.is_none()) {
+        Some(version) if candidates(fleet, &bundle_name, version).await?.is_empty() => {
+            known.push_to_fleet(fleet, version, &args.mirror).await?
+        }
+        _ => bundle(fleet, typed, &bundle_name, version).await?,
+    };
     let version = bundle.version.clone();
     if let Some(from) = installed(clusters, name).into_iter().find(|from| !set.allows_step(from, &version)) {
         return Err(wrong(format!(

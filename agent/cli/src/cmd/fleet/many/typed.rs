@@ -76,8 +76,7 @@ pub(super) fn step(command: &Command) -> Result<Step, CliError> {
             return Err(one_site_only().remedy("for the people of all sites: qb fleet admin --help"));
         }
         Command::Policy(_) => {
-            return Err(one_site_only()
-                .remedy("set it in a template, or for the fleet's owners: qb fleet policy --help"));
+            return Err(one_site_only().remedy("for the fleet's owners: qb fleet policy --help"));
         }
         _ => return Err(one_site_only()),
     }))
