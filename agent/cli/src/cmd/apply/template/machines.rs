@@ -51,7 +51,7 @@ impl Planner<'_> {
         match (missing(wanted, report).join(", "), self.site.keys) {
             (names, _) if names.is_empty() => {}
             (_, Some(keys)) => {
-                self.add(Step::Authorize { token: keys.token, hosts: hosts(&wanted.machines)? })
+                self.add(Step::Authorize { token: keys.token, hosts: hosts(&wanted.machines)? });
             }
             (names, None) => self.plan.conflicts.push(format!("an owner has yet to authorize {names}")),
         }

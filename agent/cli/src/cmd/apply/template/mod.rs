@@ -157,10 +157,10 @@ async fn run(
     }
     match order {
         Some(order) if ctx.globals.wait.is_some() || changed.iter().any(|site| site.has_started) => {
-            fleet.follow(&order).await?
+            fleet.follow(&order).await?;
         }
         Some(order) => {
-            ctx.out.hint(&format!("Order {} waits for the machines.  Next: qb fleet status", order.seq))
+            ctx.out.hint(&format!("Order {} waits for the machines.  Next: qb fleet status", order.seq));
         }
         None => {}
     }

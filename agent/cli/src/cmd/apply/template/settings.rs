@@ -110,10 +110,10 @@ impl Planner<'_> {
             && (old.is_empty() || changes.keys().any(keeps_fewer));
         match (&mut action, secret) {
             (Action::BackupTargetSet(target), Some(secret)) => {
-                target.writers = self.seal(&target.url, secret)?
+                target.writers = self.seal(&target.url, secret)?;
             }
             (Action::AlertChannelSet(channel), Some(secret)) => {
-                channel.senders = self.seal(&channel.url, secret)?
+                channel.senders = self.seal(&channel.url, secret)?;
             }
             _ => {}
         }
