@@ -49,7 +49,7 @@ const CASES: &[Case] = &[
         "behind",
         |s| {
             (position(s).seq, position(s).head, position(s).people, position(s).orders) =
-                (0, digest(0), digest(0), Vec::new())
+                (0, digest(0), digest(0), Vec::new());
         },
         "critical fleet-removal",
     ),

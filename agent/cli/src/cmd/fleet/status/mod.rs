@@ -74,7 +74,7 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
             out.document(&Document { v: 1, fleet: fleet.config.id, name, summary: &summary })?;
         }
         Format::Name => {
-            out.print(&String::from_iter(summary.sites.iter().map(|site| format!("{}\n", site.name))))?
+            out.print(&String::from_iter(summary.sites.iter().map(|site| format!("{}\n", site.name))))?;
         }
         _ if args.versions => out.print(&out.render(&tables::versions(&summary, out)))?,
         _ if args.problems => out.print(&out.render(&tables::problems(&summary, out)))?,
