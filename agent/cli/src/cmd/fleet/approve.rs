@@ -40,7 +40,7 @@ async fn waiting(fleet: &FleetSession<'_>) -> Result<Vec<Waiting>, CliError> {
         {
             Ok(one) => valid.push(one),
             Err(error) => {
-                fleet.ctx.out.hint(&clean(&format!("{} cannot be approved: {error}.", view.id.short())))
+                fleet.ctx.out.hint(&clean(&format!("{} cannot be approved: {error}.", view.id.short())));
             }
         }
     }

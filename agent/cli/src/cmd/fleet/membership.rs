@@ -301,7 +301,7 @@ async fn update_list(ctx: &Ctx, sites: Vec<(qb_model::SiteId, Option<Vec<Label>>
         for (site, labels) in sites {
             match (fleet.log.sites().get(&site), labels) {
                 (Some(old), Some(labels)) if old.labels != labels => {
-                    set.push(ListedSite { labels, ..old.clone() })
+                    set.push(ListedSite { labels, ..old.clone() });
                 }
                 (Some(_), None) => remove.push(site),
                 _ => {}

@@ -156,7 +156,7 @@ pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
         FleetCommand::Label { words } => membership::label(ctx, words).await?,
         FleetCommand::Admin(verb) => admin::run(&mut ctx.fleet().await?, verb).await?,
         FleetCommand::Policy { owners_needed } => {
-            admin::policy(&mut ctx.fleet().await?, owners_needed).await?
+            admin::policy(&mut ctx.fleet().await?, owners_needed).await?;
         }
         FleetCommand::Recovery(verb) => recovery::run(ctx, verb).await?,
         FleetCommand::Approve(args) => approve::run(&mut ctx.fleet().await?, &args).await?,

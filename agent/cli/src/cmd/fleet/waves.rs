@@ -83,7 +83,7 @@ pub(in crate::cmd) fn plan(
         match steps.iter().map(|step| effect(step, report)).min().filter(|_| parts.is_empty()) {
             Some(Effect::Absent) if canary.is_none() => unaffected.push(site.name.as_str()),
             effect => {
-                ranked.push(((canary.unwrap_or(usize::MAX), effect, !is_fresh(report)), &site.name, report))
+                ranked.push(((canary.unwrap_or(usize::MAX), effect, !is_fresh(report)), &site.name, report));
             }
         }
     }
