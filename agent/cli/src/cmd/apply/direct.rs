@@ -152,7 +152,7 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
     }
     for (own, site) in contexts.iter().zip(sites) {
         let name = site.name();
-        plans.push(plan(own, site).await.map_err(at(name))?);
+        plans.push(plan(own, site).await.map_err(|error| at(name)(own.out.error_with_site(error)))?);
     }
     let digest = show(ctx, &plans)?;
     let subject =
@@ -177,7 +177,8 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
     }
     for SitePlan { mut session, is, steps, .. } in plans {
         let name = is.name();
-        carry_out_all(ctx, &mut session, steps, is).await.map_err(at(name))?;
+        let done = carry_out_all(ctx, &mut session, steps, is).await;
+        done.map_err(|error| at(name)(session.ctx.out.error_with_site(error)))?;
     }
     Ok(Exit::Done)
 }

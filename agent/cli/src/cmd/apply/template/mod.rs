@@ -39,7 +39,6 @@ use crate::cmd::fleet::waves;
 use crate::context::Ctx;
 use crate::error::{CliError, Exit};
 use crate::fleet::{Appended, FleetSession, OrderDraft, refused};
-use crate::out::Out;
 use crate::text::{names, plural};
 
 /// The most charters in one request to the relay.
@@ -148,8 +147,8 @@ async fn run(
         false => fleet.confirm(&what, &Confirm::YesNo)?,
     }
     // The session must not print a second document.
-    let out = Out { format: Format::Table, quiet: ctx.out.quiet || ctx.out.documents(), ..ctx.out.clone() };
-    let inner = Ctx { out, ..ctx.clone() };
+    let mut inner = ctx.clone();
+    (inner.out.format, inner.out.quiet) = (Format::Table, ctx.out.quiet || ctx.out.documents());
     let mut fleet = FleetSession { ctx: &inner, ..fleet };
     let order = send(&mut fleet, series, &sites).await?;
     if ctx.out.documents() {
