@@ -265,6 +265,12 @@ test-relay: test-instances
     QB_STORE=postgres unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test relay'
     unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test deployment -- --test-threads=1'
 
+# 20 real and 2,000 played sites behind a compromised relay, and three shops; QB_REAL_SITES=3 QB_PLAYED_SITES=20 is the least
+[group('test as root')]
+test-fleet-sites FILTER="": build
+    @.ci/setup postgres
+    unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test fleet -- {{ FILTER }} --test-threads=1 --nocapture'
+
 # An administrator's day in Firefox and in WebKit; in a network of their own
 [group('test as root')]
 test-browsers: build
@@ -323,7 +329,7 @@ test-up: (test-kubernetes "one_command")
 
 # A cluster's life from install to upgrade and leave, under kills, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts")
+test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
@@ -360,6 +366,10 @@ test-addons:
     @.ci/setup network
     just test-kubernetes add_ons
 
+# test-fleet-sites, and two sites that upgrade Kubernetes in waves
+[group('test real Kubernetes, as root')]
+test-fleet: test-fleet-sites (test-kubernetes "in_waves")
+
 # A site and a cluster come back from S3 on other machines, and a cluster from before its upgrade
 [group('test real Kubernetes, as root')]
 test-disaster: test-servers (test-kubernetes "comes_back")
@@ -392,7 +402,7 @@ test-vm FILTER="": build
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
-# Figures as JSON lines, on release binaries; also --builds, `site`, `relay`, `rest`, `growth`, `balancers`, `preflight`
+# Figures as JSON lines, on release binaries; also --builds, `site`, `relay`, `fleet`, `rest`, `growth`, `balancers`, `preflight`
 [group('measure and search')]
 [positional-arguments]
 bench *ARGS: web
@@ -406,6 +416,7 @@ bench *ARGS: web
         exec target/release/qb-bench "$@"; \
     fi; \
     cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests --bins; \
+    [ "${1:-}" != fleet ] || .ci/setup postgres browser; \
     case "${1:-}" in site | relay) .ci/setup bench;; rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"

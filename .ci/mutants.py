@@ -19,7 +19,7 @@ LIMIT = 300
 
 # Arguments of cargo that build programs of tests. The second build shares its libraries with `just build`.
 CORE = "-p qb-model -p qb-consensus -p qb-mesh --lib --test main --test cluster"
-DOORS = "--workspace --features qb-tests/lab --test cli --test portal --test relay"
+DOORS = "--workspace --features qb-tests/lab --test cli --test portal --test relay --test site"
 # The programs by their short names: build, crate and target.
 PROGRAMS = {
     "rules": (CORE, "consensus/model", "qb_model"),
@@ -30,6 +30,7 @@ PROGRAMS = {
     "cli": (DOORS, "agent/cli", "cli"),
     "portal": (DOORS, "relay/portal", "portal"),
     "relay": (DOORS, "relay", "relay"),
+    "site": (DOORS, "tests", "site"),
 }
 SIMULATION = "simulation::every_seed_holds_and_heals"
 
@@ -119,6 +120,31 @@ FAULTS = {
     "highest-role-anywhere": ("relay", "rights::", 0),
     "any-key-removes-sites": ("relay", "rights::", 0),
     "org-keys-last": ("relay", "rights::", 0),
+    # The fleet log and its people
+    "unsigned-fleet-entry": ("model", "trust::fleet::log", 0),
+    "unlinked-fleet-entry": ("model", "trust::fleet::log", 0),
+    "fleet-approval-repeats": ("model", "trust::fleet::log", 0),
+    "one-fleet-owner-is-enough": ("model", "trust::fleet::log", 0),
+    "fleet-people-count-early": ("model", "trust::fleet::site", 0),
+    "fleet-lifts-limits": ("model", "trust::fleet::site", 0),
+    "qb-follows-any-fleet-log": ("site", "fleet::cli::a_restored_relay_is_noticed_and_repaired", 0),
+    "bootstrap-signs-all": ("rules", "fleet::bootstrap::tests", 0),
+    "report-by-anybody": ("model", "attest::reports::only_a_voter_reports_for_a_site", 0),
+    "fleet-reports-for-all": ("relay", "fleet_access::", 0),
+    "fleet-log-for-strangers": ("relay", "fleet_access::", 0),
+    "fleet-removal-waits-for-site": ("relay", "fleet_access::", 0),
+    # Fleet orders and rollouts
+    "any-part-proves-absence": ("model", "trust::fleet::derived", 0),
+    "any-derived-action": ("model", "trust::fleet::derived", 0),
+    "derived-for-any-site": ("model", "trust::fleet::derived", 0),
+    "doors-take-derived": ("model", "trust::fleet::derived", 0),
+    "older-fleet-step-again": ("rules", "site::assignment::history::tests", 0),
+    "fleet-runs-while-behind": ("model", "state::fleet_orders::queue::a_dark_site_catches_up", 0),
+    "fleet-ignores-waves": ("model", "state::fleet_orders::waves::a_wave_starts_only", 0),
+    "fleet-silence-is-health": ("model", "state::fleet_orders::waves::a_wave_starts_only", 0),
+    "fleet-any-result": ("model", "state::fleet_orders::waves::a_relay_cannot_forge", 0),
+    "fleet-no-soak": ("model", "state::fleet_orders::waves::a_site_signs_after", 0),
+    "fleet-authorizes-any-key": ("model", "state::fleet_orders::steps::machines_are_authorized", 0),
 }
 
 

@@ -51,6 +51,14 @@ pub fn post(socket: &Path, path: &str, body: &[u8]) -> Result<Answer> {
     exchange(socket, "POST", path, body)
 }
 
+/// Sends a body as `application/octet-stream`.
+///
+/// # Errors
+/// As for [`post`].
+pub fn post_bytes(socket: &Path, path: &str, body: &[u8]) -> Result<Answer> {
+    request(TIMEOUT, socket, "POST", path, ("application/octet-stream", body))
+}
+
 /// Reads a stream of events until `enough` holds for what came so far.
 ///
 /// # Errors
@@ -78,12 +86,22 @@ fn exchange(socket: &Path, method: &str, path: &str, body: &[u8]) -> Result<Answ
 /// # Errors
 /// No agent listens, or it answers with no HTTP, or not in time.
 pub fn within(limit: Duration, socket: &Path, method: &str, path: &str, body: &[u8]) -> Result<Answer> {
+    request(limit, socket, method, path, ("application/json", body))
+}
+
+fn request(
+    limit: Duration,
+    socket: &Path,
+    method: &str,
+    path: &str,
+    (kind, body): (&str, &[u8]),
+) -> Result<Answer> {
     let mut stream =
         UnixStream::connect(socket).with_context(|| format!("nothing listens at {}", socket.display()))?;
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(limit))?;
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {kind}\r\n\
          Content-Length: {}\r\nConnection: close\r\n\r\n",
         body.len()
     );

@@ -10,6 +10,7 @@
 //!             views.rs  wait.rs  signals.rs         what doors answer; conditions with deadlines
 //!             relay.rs  hostile.rs  browser.rs      the relay, one in the wrong hands, a real Chromium
 //!             lying_door/                           a proxy that alters answers, and compares what gets signed
+//!             many_sites/                           a fleet of real and played sites behind relays over PostgreSQL
 //!             segment.rs                            machines on a segment of a test's own, which it cuts
 //!             lab/  fleet/                          hosts with systemd, a site on them from its packages
 //!             kubernetes/                           real Kubernetes for those hosts, built once
@@ -24,7 +25,7 @@
 //! ```
 //!
 //! Invariants: nothing of the product is linked but `qb-model`, `qb-backup` for a sample of its format, and `qb-link` by
-//! `hostile.rs`, which must speak as a relay does, and by the bench of idle links; nothing leaves 127.0.0.0/8; no
+//! `hostile.rs`, which must speak as a relay does, and by played sites; nothing leaves 127.0.0.0/8; no
 //! process outlives the program that started it; nothing sleeps for a fixed time, everything waits
 //! for a condition with a deadline; a failure shows the last lines of every agent's log.
 
@@ -42,6 +43,7 @@ pub mod http;
 pub mod kubernetes;
 pub mod lab;
 pub mod lying_door;
+pub mod many_sites;
 pub mod packages;
 pub mod process;
 pub mod publish;

@@ -230,6 +230,11 @@ pub struct Door {
 }
 
 impl Door {
+    /// The one that listens at `address` and is known as `origin`, without a session.
+    pub fn at(address: SocketAddr, origin: String) -> Self {
+        Self { address, origin, token: None }
+    }
+
     /// An agent's, to a stranger.
     pub fn of(agent: &Agent) -> Self {
         let address = SocketAddr::from((agent.spec.address, 8443));

@@ -7,6 +7,7 @@ mod attach;
 mod builds;
 pub mod bundles;
 pub mod detection;
+pub mod fleet;
 pub mod growth;
 pub mod hosts;
 mod idle;

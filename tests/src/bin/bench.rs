@@ -39,6 +39,18 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Only {
+    /// Measures fleets behind two instances of a relay instead: one order to all sites, the views, and bytes at rest
+    Fleet {
+        /// Sites; several sizes by commas
+        #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "200,2000", value_parser = clap::value_parser!(u16).range(2..=5_000))]
+        sites: Vec<u16>,
+        /// Runs of each kind
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
+        rounds: u8,
+        /// Seconds for which bytes at rest are counted; sites report every 600. 0 leaves that out
+        #[arg(long, value_name = "S", default_value_t = 600)]
+        rest: u64,
+    },
     /// Measures preflight between many nodes instead, each in a network of its own, beside nmap; as root
     Preflight {
         /// Nodes; several sizes by commas
@@ -103,6 +115,9 @@ fn main() -> ExitCode {
         (Some(Only::Site { rounds, seconds, kills, silences }), ..) => {
             let span = Duration::from_secs(seconds);
             bench::site::run(bench::site::Options { rounds, span, kills, silences })
+        }
+        (Some(Only::Fleet { sites, rounds, rest }), ..) => {
+            bench::fleet::run(&sites, rounds, Duration::from_secs(rest))
         }
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),
         (Some(Only::Relay { links, rounds }), ..) => bench::relay::run(links, rounds),

@@ -42,6 +42,7 @@ mod unfit;
 mod unmanaged;
 mod up;
 mod versions;
+mod waves;
 
 /// The cluster.
 const CLUSTER: &str = "c1";

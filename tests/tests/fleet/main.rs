@@ -1,0 +1,4 @@
+//! Fleets behind relays over PostgreSQL, through `just test-fleet`.
+
+mod scale;
+mod shops;
