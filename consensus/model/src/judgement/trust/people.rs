@@ -30,7 +30,7 @@ pub struct People {
     fleet: Digest,
     name: Name,
     head: FleetHead,
-    /// The latest time in any people entry. An entry that claims an earlier one is judged at this time.
+    /// The latest time that owners or recovery keys signed. An entry that claims an earlier one is judged at this time.
     time: Millis,
     pub(super) members: Members,
     roles: BTreeMap<Name, Vec<Binding>>,
@@ -87,7 +87,10 @@ impl People {
     /// Like [`Self::after`], whoever has signed.
     pub(crate) fn changed_by(&self, signed: &SignedEntry) -> Result<Self, FleetError> {
         let entry = signed.entry();
-        let mut next = Self { head: signed.head(), time: self.time.max(entry.issued_ms), ..self.clone() };
+        // Any viewer can sign such an entry, and a date in the future would expire the keys of others.
+        let is_alone = matches!(&entry.body, Body::People(change) if is_own(change, &entry.by));
+        let time = if is_alone { self.time } else { self.time.max(entry.issued_ms) };
+        let mut next = Self { head: signed.head(), time, ..self.clone() };
         next.members.settle_recovery(next.time);
         next.applied.extend([signed.digest(), signed.proposal()]);
         match &entry.body {

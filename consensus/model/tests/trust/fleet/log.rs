@@ -113,6 +113,13 @@ fn recovery_keys_replace_all_owners_until_their_delay_is_over() {
     let mut world = fleet.site();
     fleet.must("ann", person("thief", 80, Role::Owner, "!nothing"), &[ANN]);
     fleet.must("ann", Body::People(Change::Recovery { recovery: Some(recovery(&[81], 1)) }), &[ANN]);
+    // The date in a change of one's own keys does not end the delay.
+    fleet.now = Millis(NOW + 1_000 * HOUR);
+    fleet.must(
+        "sam",
+        Body::People(Change::KeyAdd { admin: name("sam"), key: new_key(83, KeyClass::Cli) }),
+        &[SAM],
+    );
     let recover = Body::Recover { owners: vec![owner("ann", 82)], recovery: None };
     for (hours, valid) in [(72, 81), (71, RECOVERY)] {
         fleet.now = Millis(NOW + hours * HOUR);
