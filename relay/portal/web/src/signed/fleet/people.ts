@@ -18,6 +18,7 @@ interface Rights {
 
 const highest = (roles: readonly Binding[]): Role | undefined => roles.map(({ role }) => role).sort((a, b) => LEVEL[b] - LEVEL[a])[0];
 const roleEverywhere = (roles: readonly Binding[]): Role => highest(roles.filter(({ sites }) => sites === '')) ?? 'viewer';
+const isOwn = (by: string, change?: Change): boolean => (change?.key_add ?? change?.key_revoke)?.admin === by;
 const leastRole = ({ steps }: Order): Role => (steps.some((step) => BY_OWNERS.includes(stepName(step))) ? 'owner' : 'operator');
 
 export class People {
@@ -25,7 +26,7 @@ export class People {
   /** The digests of all people entries, and of the proposals in them. */
   readonly applied = new Set<string>();
   private readonly roles = new Map<string, Binding[]>();
-  /** The latest time in any people entry. An entry that claims an earlier one is judged at this time. */
+  /** The latest time in any people entry of owners. An entry that claims an earlier one is judged at this time. */
   private time: number;
   /** The sequence number of the last recovery. */
   private recovered = 0;
@@ -66,7 +67,8 @@ export class People {
   async apply(entry: FleetEntry): Promise<void> {
     await this.authorize(entry);
     const { people, recover } = entry.body;
-    this.time = Math.max(this.time, entry.issued_ms);
+    // Anybody may change their own keys, and must not move the fleet's time with that.
+    if (!isOwn(entry.by, people)) this.time = Math.max(this.time, entry.issued_ms);
     this.members.settle(this.time);
     if (recover) {
       for (const [person, roles] of this.roles) if (highest(roles) === 'owner') this.members.admin(person).role = 'owner';
@@ -131,7 +133,7 @@ export class People {
     const owners: Rights = { role: 'owner', isScoped: false, isAutomated: false, signers: this.members.policy.owners_needed };
     const operator: Rights = { role: 'operator', isScoped: true, isAutomated: true, signers: 1 };
     const { people, order, sites } = body;
-    if ((people?.key_add ?? people?.key_revoke)?.admin === by) return { ...owners, role: 'viewer', signers: 1 };
+    if (isOwn(by, people)) return { ...owners, role: 'viewer', signers: 1 };
     if (people?.policy) return { ...owners, signers: Math.max(owners.signers, people.policy.owners_needed) };
     if (order) {
       const names = order.steps.map(stepName);
