@@ -26,6 +26,11 @@ impl Step {
         }
     }
 
+    fn ignoring(mut self, cluster: &ClusterSpec) -> Self {
+        self.arguments.extend(cluster.ignore.iter().map(|code| format!("--ignore={code}")));
+        self
+    }
+
     /// The values that it replaces in the site as it `is`, old and new, as indented lines. Manifests are not included.
     pub(super) fn differences(&self, is: &SiteFile) -> Vec<String> {
         let words = Vec::from_iter(self.arguments.iter().map(String::as_str));
@@ -64,7 +69,7 @@ impl Step {
             let [old, new] = [old, new].map(|value| value.unwrap_or_else(|| "(unset)".to_owned()));
             format!("  {mark} {}", clean(&format!("{field}: {old} -> {new}")))
         };
-        changes.iter().map(line).collect()
+        changes.iter().filter(|word| !word.starts_with("--ignore=")).map(line).collect()
     }
 
     /// Whether it replaces the same values, manifests included, in two descriptions of the site.
@@ -228,7 +233,9 @@ fn create_or_upgrade(
             );
         }
     }
-    Ok(flag.filter(|_| version != now.version).map(|flag| Step::new(&["cluster", "upgrade", name], [flag])))
+    Ok(flag
+        .filter(|_| version != now.version)
+        .map(|flag| Step::new(&["cluster", "upgrade", name], [flag]).ignoring(wanted)))
 }
 
 fn addon_of_catalogue(
@@ -299,7 +306,7 @@ fn attach(
         // The largest of 1, 3 and 5 that asks for no more than there are.
         words.push(format!("--control-planes={}", (now.control_plane.len().clamp(1, 5) - 1) | 1));
     }
-    Ok((!words.is_empty()).then(|| Step::new(&["cluster", "attach", name], words)))
+    Ok((!words.is_empty()).then(|| Step::new(&["cluster", "attach", name], words).ignoring(wanted)))
 }
 
 fn policy(is: &PolicySpec, wanted: &PolicySpec) -> Option<Step> {
@@ -382,6 +389,10 @@ mod tests {
             (
                 "clusters: {prod: {addons: {traefic: {}}}}",
                 "The catalogue has no add-on traefic. Did you mean traefik?",
+            ),
+            (
+                "clusters: {prod: {nodes: [c], ignore: [HOST-CORES]}}",
+                "qb cluster attach prod c --ignore=HOST-CORES",
             ),
             ("site: nice", "The file describes site nice, but you chose site lyon."),
             ("clusters: {new: {nodes: [b]}}", "b would belong to prod and to new."),

@@ -118,6 +118,9 @@ pub(super) struct ClusterSpec {
     /// Machines of the pool that have all these labels join, too.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub selector: BTreeMap<String, String>,
+    /// Codes of preflight errors that do not stop an attach or an upgrade.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ignore: Vec<String>,
     /// What `qb cluster options` lists; null resets one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, Option<String>>,

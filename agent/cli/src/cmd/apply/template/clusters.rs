@@ -15,6 +15,7 @@ use crate::args::values;
 use crate::cmd::apply::file::{AddonSpec, ClusterSpec};
 use crate::cmd::bundle::addon::unknown;
 use crate::cmd::cluster::addon::manifest_lines;
+use crate::cmd::cluster::attach::ignored;
 use crate::cmd::cluster::create::{CreateArgs, chosen_settings};
 use crate::cmd::setting;
 use crate::error::CliError;
@@ -146,7 +147,7 @@ impl Planner<'_> {
                 bundle,
                 batch: 1,
                 settings: None,
-                ignore: None,
+                ignore: ignored(&spec.ignore),
             };
             self.plan.steps.push(Step::UpgradeCluster(action));
         }

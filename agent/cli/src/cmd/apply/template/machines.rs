@@ -9,6 +9,7 @@ use qb_model::fleet::step::Step;
 
 use super::plan::{Planner, split_labels};
 use crate::cmd::apply::file::{ClusterSpec, SiteFile};
+use crate::cmd::cluster::attach::ignored;
 use crate::cmd::setting;
 use crate::error::CliError;
 
@@ -101,7 +102,12 @@ impl Planner<'_> {
             _ => new.into_iter().partition(|name| spec.control_plane.contains(name)),
         };
         let (control_plane, workers) = (hosts(control)?, hosts(workers)?);
-        self.add(Step::Attach { cluster: cluster.parse()?, control_plane, workers, ignore: Vec::new() });
+        self.add(Step::Attach {
+            cluster: cluster.parse()?,
+            control_plane,
+            workers,
+            ignore: ignored(&spec.ignore).unwrap_or_default(),
+        });
         Ok(())
     }
 }

@@ -144,6 +144,10 @@ fn a_running_site_gets_only_what_differs() {
             "clusters: {shop: {version: 1.35.1}}",
             "cluster shop version: 1.35.2 cannot change to 1.35.1; upgrades go forward, one minor version at a time",
         ),
+        (
+            "clusters: {shop: {nodes: [a, b], ignore: [HOST-CORES]}}",
+            "+ attach b as workers to shop, ignoring preflight's HOST-CORES",
+        ),
         ("{machines: [a], clusters: {shop: {}}}", "machine b"),
         (
             "{machines: [a, b, c], clusters: {shop: {}}}",
