@@ -96,10 +96,8 @@ pub(super) fn has_table(command: &Command) -> bool {
 /// Runs a list for the selected sites of the fleet. Without a fleet, `--all-sites` means the sites of this computer.
 /// Sites that fail are named after the rows of the others, and the first of them decides the exit code.
 pub(super) async fn run(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
-    if ctx.globals.watch || ctx.globals.door.is_some() {
-        return Err(
-            CliError::usage("--watch and --door work with one site only.").remedy("choose one: --site NAME")
-        );
+    if ctx.globals.watch {
+        return Err(CliError::usage("--watch works with one site only.").remedy("choose one: --site NAME"));
     }
     let uses_fleet = ctx.has_fleet() || ctx.globals.sites.is_some();
     if matches!(command, Command::Site(SiteCommand::List)) {
@@ -159,6 +157,8 @@ async fn list_site(
                 Some(fleet) => fleet.site_ctx(site).await?,
                 None => ctx.for_site(site),
             };
+            // `QB_DOOR` is the address of one site.
+            own.globals.door = None;
             own.out = ctx.out.capturing(site);
             let list =
                 copy(command).ok_or_else(|| CliError::usage("This command works with one site only."))?;

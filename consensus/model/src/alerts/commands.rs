@@ -6,7 +6,7 @@ use crate::basics::ids::Name;
 const NOUNS: &str = "admin agent alert audit backup bundle cluster doctor events heal intent kubectl node package policy \
     portal preflight recovery relay session site support token";
 /// The commands among them that take the site as an argument, or need none.
-const EXCEPTIONS: [&str; 4] = ["site create", "site forget", "site list", "site use"];
+const EXCEPTIONS: [&str; 5] = ["site create", "site forget", "site list", "site rename", "site use"];
 
 /// Whether the `qb ` between these two texts begins a command that would use the current site.
 fn lacks_site(before: &str, after: &str) -> bool {
