@@ -165,8 +165,7 @@ impl PartProof {
             ensure(self.pieces.is_empty(), "the part", "belongs to another site")?;
             return Ok(None);
         }
-        let is_whole = self.pieces.iter().map(|piece| piece_hash(piece)).eq(self.digests.iter().copied());
-        ensure(is_whole, "the part", "is incomplete or was changed")?;
+        ensure(self.is_whole(), "the part", "is incomplete or was changed")?;
         ensure(
             self.pieces.iter().map(String::len).sum::<usize>() <= FLEET_PART_BYTES,
             "the part",
@@ -178,6 +177,15 @@ impl PartProof {
             steps.iter().map(|step| parse_json(step.as_bytes(), "a step")).collect::<Result<_, _>>()?;
         part.check()?;
         Ok(Some(part))
+    }
+
+    /// Whether this is the site's whole part as it was signed, valid or not. No other proof can then be opened.
+    pub fn is_authentic(&self, root: &Digest, site: &SiteId) -> bool {
+        self.is_of(root, site) == Ok(true) && self.is_whole()
+    }
+
+    fn is_whole(&self) -> bool {
+        self.pieces.iter().map(|piece| piece_hash(piece)).eq(self.digests.iter().copied())
     }
 
     /// Verifies that the leaf is in the tree and covers the site. Returns whether it is that site's own.
