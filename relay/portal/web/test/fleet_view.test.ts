@@ -69,6 +69,13 @@ test('a browser verifies each proof once, and notices what the relay takes back'
   await assert.rejects(visit(fleet), /Entry 1 .* mira has not signed it/);
 });
 
+test('a fleet with more sites than one request has proofs is verified whole', async () => {
+  const fleet = await TestFleet.of(...Array.from({ length: 201 }, (_, n) => `shop-${n}`));
+  const snapshot = await visit(fleet);
+  assert.match(html(snapshot), /ok 201.*101 left/);
+  assert.equal(fleet.proofsServed, 201);
+});
+
 test('the page names unconfirmed removals, unfinished orders and versions, and filters them', async () => {
   const fleet = await TestFleet.of('lyon', 'nice');
   await fleet.append({ people: { add: { ...new Person('ann').founder, roles: [{ role: 'viewer', sites: '' }] } } });

@@ -2,7 +2,7 @@
 // stored, so that a report costs one signature check.
 
 import { signal } from '@preact/signals';
-import { asProblem, get, post } from '../../api/client.ts';
+import { asProblem, get, post, request } from '../../api/client.ts';
 import type { FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Problem } from '../../api/schema.ts';
 import { type Reporters, verifyReporters } from '../../signed/attest.ts';
 import type { ListedSite } from '../../signed/fleet/entry.ts';
@@ -17,6 +17,8 @@ import type { SiteInput } from './summary.ts';
 const BATCH = 200;
 /** How often all reports are fetched. In between, only the changes are. */
 const FULL_MS = 60_000;
+/** How long reports and proofs may take to arrive: thousands of sites have megabytes of them. */
+const BULK_MS = 120_000;
 /** In localStorage, before the fleet's id. */
 const STORED = 'qb.fleet.1.';
 /** Browsers give an origin about 5 MB, and the verified sites take up to 2. */
@@ -33,6 +35,12 @@ export interface FleetSnapshot {
   at: number;
   /** The number of an entry that this browser has seen, and that the relay's log lacks. */
   lostEntry: number | null;
+}
+
+/** A request that runs while something else is verified. Its failure is thrown where it is awaited, if that is reached. */
+function inAdvance<T>(answer: Promise<T>): Promise<T> {
+  answer.catch(() => undefined);
+  return answer;
 }
 
 export class FleetData {
@@ -81,10 +89,10 @@ export class FleetData {
   }
 
   private async update(): Promise<void> {
-    const at = Date.now();
-    const isFull = Math.abs(at - this.lastFull) >= FULL_MS;
-    // Reports come first, so that none names an entry that was appended after the log was read.
-    const answer = await get<FleetReportsView>(`${this.base}/reports${isFull ? '' : `?since=${this.since}`}`);
+    const isFull = Math.abs(Date.now() - this.lastFull) >= FULL_MS;
+    const reports = inAdvance(request<FleetReportsView>('GET', `${this.base}/reports${isFull ? '' : `?since=${this.since}`}`, undefined, BULK_MS));
+    if (!this.log.people) await this.followLog();
+    const [answer, at] = [await reports, Date.now()];
     if (isFull) {
       this.views.clear();
       this.lastFull = at;
@@ -92,16 +100,19 @@ export class FleetData {
     // Among the changes, a site that has only lost its link comes without its report.
     for (const view of answer.sites) this.views.set(view.site, view.report ? view : { ...view, ...this.views.get(view.site), disconnected_ms: view.disconnected_ms });
     this.since = answer.now_ms;
+    // A report may name an entry that was appended in the meantime.
     await this.followLog();
     const [listed, sites] = [[...this.log.sites.values()], [] as SiteInput[]];
     const idsByName = new Map<string, string | null>();
     for (const { name, site } of this.views.values()) idsByName.set(name, idsByName.has(name) ? null : site);
     const verified = async (one: ListedSite, proof: string | undefined): Promise<SiteInput> =>
       ({ ...one, address: idsByName.get(one.name) === one.site ? one.name : one.site, ...(await this.verifySite(one.site, proof)) });
-    for (let from = 0; from < listed.length; from += BATCH) {
+    const proofsFrom = (from: number) => inAdvance(this.fetchProofs(listed.slice(from, from + BATCH).map(({ site }) => site)));
+    for (let from = 0, next = proofsFrom(0); from < listed.length; from += BATCH) {
       this.progress.value = [from, listed.length];
       const batch = listed.slice(from, from + BATCH);
-      const proofs = await this.fetchProofs(batch.map(({ site }) => site));
+      const proofs = await next;
+      next = proofsFrom(from + BATCH);
       sites.push(...(await Promise.all(batch.map((one) => verified(one, proofs.get(one.site))))));
     }
     const { log, head } = this;
@@ -118,7 +129,8 @@ export class FleetData {
       const page = await get<FleetLogView>(`${this.base}/log?from=${log.digests.length}`);
       try {
         for (const entry of page.entries) await log.append(entry);
-        if (log.people && log.digests.length === page.length) return;
+        // Another instance of the relay can be behind the one that answered before.
+        if (log.people && log.digests.length >= page.length) return;
         ensure(page.entries.length > 0, `the relay does not return it, and says that the log has ${page.length} entries`);
       } catch (e) {
         [this.log, this.snapshot.value] = [new FleetLog(this.id), null];
@@ -130,7 +142,7 @@ export class FleetData {
   /** The proofs of those of these sites whose voters are unknown or have changed. */
   private async fetchProofs(ids: string[]): Promise<Map<string, string>> {
     const sites = ids.filter((id) => this.views.get(id)?.report && this.views.get(id)?.proof !== this.voters.get(id)?.proof);
-    const proofs = sites.length > 0 ? await post<FleetProofView[]>(`${this.base}/proofs`, { sites }) : [];
+    const proofs = sites.length > 0 ? await post<FleetProofView[]>(`${this.base}/proofs`, { sites }, BULK_MS) : [];
     return new Map(proofs.map(({ site, proof }) => [site, proof]));
   }
 
