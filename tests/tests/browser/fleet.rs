@@ -86,7 +86,7 @@ fn at_lyon(f: &mut Fixture) -> Result<()> {
 }
 
 fn without_nice(f: &mut Fixture) -> Result<()> {
-    run(f, "qb fleet admin remove ann --no-wait")?;
+    run(f, "qb fleet admin remove ann --confirm ann --no-wait")?;
     run(f, "qb heal pause --all-sites --no-wait")?;
     let pages: [(&str, &str, &[&str]); 4] = [
         ("sites", "/", &["has no link to the relay", "1 site has not confirmed: remove ann"]),
