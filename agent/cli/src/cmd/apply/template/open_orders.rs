@@ -64,8 +64,12 @@ impl OpenOrder {
         let state = site.report.and_then(|report| report.order(self.seq)).map(|order| order.state);
         let mut hosts = self.steps.iter().flat_map(Step::hosts);
         // A site runs the steps in turn, so the missing ones are the last.
-        let last = ordered.get(ordered.len().wrapping_sub(missing.len())..);
-        last.is_some_and(|last| missing.iter().all(|step| last.contains(&comparable(step))))
+        let next = ordered.len().wrapping_sub(missing.len());
+        // The site has come to a secret that it cannot open: it has erased its bootstrap key, or its leader never had it.
+        if site.report.is_some() && matches!(self.steps.get(next), Some(Step::Reseal(_))) {
+            return false;
+        }
+        ordered.get(next..).is_some_and(|last| missing.iter().all(|step| last.contains(&comparable(step))))
             && (ordered.len() == missing.len() || state == Some(OrderProgress::Running))
             && hosts.all(|host| site.wanted.machines.contains(&host.to_string()))
     }

@@ -127,6 +127,14 @@ fn an_empty_cluster_gets_its_machines_before_an_upgrade() {
 }
 
 #[test]
+fn a_secret_that_a_started_site_has_not_opened_is_sealed_again() {
+    let (wanted, report) = (yaml("backups: {targets: {nas: {address: /mnt/nas}}}"), report());
+    let open = OpenOrder { seq: 2, steps: plan(&site(&wanted, None), &software()).unwrap().steps };
+    assert!(open.covers(&site(&wanted, None), &open.steps));
+    assert!(!open.covers(&site(&wanted, Some(&report)), &open.steps));
+}
+
+#[test]
 fn a_running_site_gets_only_what_differs() {
     let rows = [
         ("clusters: {shop: {version: v1.35.2, pods: 10.244.0.0/16, options: {cis: null}}}", ""),
