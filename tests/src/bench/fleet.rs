@@ -18,8 +18,8 @@ use crate::wait::eventually;
 const SHOWN: &str = "new MutationObserver(() => {
     if (document.querySelector('[data-row] .t-ok')) window.__shown ??= performance.now();
 }).observe(document, { childList: true, subtree: true, attributes: true });";
-/// Time for the relay to read and store what the last order changed.
-const SETTLE: Duration = Duration::from_secs(10);
+/// Time for the relay to read the views that the last order changed, which it spreads over up to 30 s.
+const SETTLE: Duration = Duration::from_secs(35);
 
 /// Measures fleets of these sizes, each figure `rounds` times. `rest` should be a multiple of the ten minutes between reports.
 ///

@@ -39,8 +39,6 @@ use machine::Machine;
 use played::{Network, Played};
 use service::Service;
 
-const LOG: &str = "/v1/fleets/acme/log";
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -190,12 +188,13 @@ impl Company {
     /// The relay does not deliver it.
     pub fn log(&self) -> Result<FleetLog> {
         let (door, mut entries) = (self.log_in()?, Vec::new());
+        let fleets: Value = door.get("/v1/fleets")?;
+        let id = fleets[0]["id"].as_str().context("the relay has no fleet")?;
         loop {
-            let mut page: Value = door.get(&format!("{LOG}?from={}", entries.len()))?;
+            let mut page: Value = door.get(&format!("/v1/fleets/{id}/log?from={}", entries.len()))?;
             entries.extend(serde_json::from_value::<Vec<String>>(page["entries"].take())?);
             if page["length"] == entries.len() {
-                let id = FleetLog::new(entries.first().context("the log is empty")?.as_bytes())?.id();
-                return Ok(FleetLog::replay(id, &entries)?);
+                return Ok(FleetLog::replay(id.parse()?, &entries)?);
             }
         }
     }
@@ -248,8 +247,10 @@ impl Company {
         for body in site_lists(sites.iter().map(|(listed, _)| listed.clone())) {
             let entry = log.next(owner.admin.clone(), now(), body).sign(&[owner.key()])?.to_bytes();
             log.append(&entry)?;
-            let answer =
-                door.post(LOG, json!({ "entry": String::from_utf8(entry)? }).to_string().as_bytes())?;
+            let answer = door.post(
+                &format!("/v1/fleets/{}/log", log.id()),
+                json!({ "entry": String::from_utf8(entry)? }).to_string().as_bytes(),
+            )?;
             ensure!(answer.status < 300, "the sites are not listed: {}", answer.text("detail"));
         }
         let proxy = Some(Proxy { host: "127.0.0.1".into(), port: self.service.port, authorization: None });
