@@ -136,7 +136,7 @@ fn kind(name: &str) -> &'static str {
 }
 
 /// Whether `Accept-Encoding` permits gzip.
-fn accepts_gzip(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let lines = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|v| v.to_str().ok());
     let mut choices = lines.flat_map(|line| line.split(','));
     choices.any(|choice| {
