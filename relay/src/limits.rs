@@ -228,8 +228,9 @@ pub const SYNC_REST: Duration = Duration::from_secs(300);
 pub const RESULTS_GATHER: Duration = Duration::from_millis(200);
 /// How far `?since=` reaches back, for writes that were not committed yet and for the clocks of other instances.
 pub const REPORTS_OVERLAP: Duration = Duration::from_secs(2);
-/// At rest, views of a fleet's sites are read this many times less often than [`REFRESH`], because they also report.
-pub const FLEET_REFRESH_FACTOR: u32 = 20;
+/// At rest, views of a fleet's sites are read this many times less often than [`REFRESH`]. That is longer than
+/// the interval of their reports, each of which causes a read.
+pub const FLEET_REFRESH_FACTOR: u32 = 30;
 /// After a change, reads of views are spread over this time for each site of the fleet, since one order changes all.
 pub const FLEET_REFRESH_SPREAD: Duration = Duration::from_millis(15);
 /// Alerts are grouped until none was added for this fraction of [`DARK`]. That is one [`BEAT`], by which links that break

@@ -126,7 +126,7 @@ async fn open_store(settings: &Settings) -> Result<(Store, key::Seed, Option<Ser
     Ok((store, seed, Some(server)))
 }
 
-/// Loads what other instances have stored of fleets, or a request that was dropped after its write.
+/// Loads new results, and entries that another instance or an interrupted request has stored.
 async fn follow_fleets(relay: Arc<Relay>) {
     loop {
         // Notified or not.

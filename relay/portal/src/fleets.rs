@@ -29,7 +29,7 @@ pub trait Fleets: FleetBundles + Send + Sync {
     async fn fleet_log(&self, fleet: Digest, from: u64) -> Answer<FleetLogView>;
 
     /// Appends a [`crate::view::FleetAppend`] if it continues the log's head.
-    async fn append_entry(&self, fleet: Digest, request: Request) -> Answer<FleetView>;
+    async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView>;
 
     /// The parts with a Merkle root, if the key may see all their sites.
     async fn fleet_parts(&self, by: PublicKey, fleet: Digest, root: Digest) -> Answer<FleetPartsView>;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::StatusCode;
+use qb_model::action::Role;
 use qb_model::fleet::entry::{Body, Change, FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
@@ -70,7 +71,12 @@ pub(super) async fn read_upload<T: DeserializeOwned>(
 }
 
 /// Appends the entry of a request. If the log has it already, only parts that the relay lacks are stored.
-pub(super) async fn append(relay: &Arc<Relay>, fleet: &LiveFleet, request: Request) -> Answer<()> {
+pub(super) async fn append(
+    relay: &Arc<Relay>,
+    fleet: &LiveFleet,
+    by: PublicKey,
+    request: Request,
+) -> Answer<()> {
     let (FleetAppend { entry, parts }, _slot) = read_upload(relay, fleet, request).await?;
     let signed = SignedEntry::parse(entry.as_bytes()).map_err(|why| refusal(&why))?;
     let (log, head) = (fleet.log(), signed.head());
@@ -84,7 +90,9 @@ pub(super) async fn append(relay: &Arc<Relay>, fleet: &LiveFleet, request: Reque
     let is_repair = is_repair(relay, fleet, &signed);
     let at = if is_repair { signed.entry().issued_ms } else { Millis(now()) };
     log.check_new(entry.as_bytes(), at).map_err(|why| refusal(&why))?;
-    if parts.is_none() && !is_repair {
+    // Sites wait for missing parts, so only an owner may leave them out.
+    let is_owner = log.people().signatory(&by, Millis(now())).is_some_and(|who| who.role == Role::Owner);
+    if parts.is_none() && !(is_repair && is_owner) {
         require_parts(relay, fleet, &signed).await?;
     }
     relay.store.append_entry(head.seq, prepare(relay, fleet, &log, &signed, parts).await?).await?;
@@ -118,7 +126,7 @@ async fn unregister_unlisted(
 /// Whether an entry may be appended although it is old, as after the relay was restored from a backup.
 ///
 /// Recovery keys are judged by the times in entries, so a thief could gain by backdating. Such an entry must already be
-/// in the trust logs of half of the sites.
+/// in the trust logs of half of the sites that were registered at its time: a thief can add sites, but not old ones.
 fn is_repair(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -> bool {
     let entry = signed.entry();
     if Millis(now()).since(entry.issued_ms) <= ISSUED_AHEAD_MS {
@@ -133,6 +141,9 @@ fn is_repair(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -> bool {
         .iter()
         .filter(|site| relay.fleets.of_site(site).is_some_and(|own| own.id == fleet.id))
     {
+        if site.revision().is_none_or(|revision| revision.made > entry.issued_ms.0) {
+            continue;
+        }
         let verified = site.verified();
         let people = verified.trust.fleet().and_then(|membership| membership.people.as_ref());
         *if people.is_some_and(|people| people.contains(&signed.digest())) {

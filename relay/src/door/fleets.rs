@@ -63,9 +63,9 @@ impl Fleets for RelayDoor {
         Ok(FleetLogView { v: 1, length: log.head().seq + 1, entries })
     }
 
-    async fn append_entry(&self, fleet: Digest, request: Request) -> Answer<FleetView> {
+    async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView> {
         let fleet = self.relay.fleets.require(fleet)?;
-        fleet_entries::append(&self.relay, &fleet, request).await.map(|()| fleet.view())
+        fleet_entries::append(&self.relay, &fleet, by, request).await.map(|()| fleet.view())
     }
 
     async fn fleet_parts(&self, by: PublicKey, fleet: Digest, root: Digest) -> Answer<FleetPartsView> {

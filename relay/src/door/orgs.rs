@@ -4,7 +4,10 @@ use async_trait::async_trait;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use qb_model::action::{Action, Role};
+use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
+use qb_model::fleet::entry::{Body, Change};
+use qb_model::fleet::log::FleetLog;
 use qb_model::intent::Intent;
 use qb_model::key::{KeyId, verify_kind};
 use qb_model::trust::KeyUse;
@@ -37,6 +40,9 @@ fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
         _ => false,
     };
     for envelope in site.trust.log().iter().filter_map(|entry| Envelope::parse(&entry.envelope).ok()) {
+        if envelope.purpose() == Purpose::FleetEntry || envelope.is_derived() {
+            continue;
+        }
         for line in envelope.signatures() {
             let Ok(id) = line.keyid.parse::<KeyId>() else { continue };
             if id.key == *key
@@ -50,7 +56,29 @@ fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
     false
 }
 
-/// Refuses a key of an org that the org's own sites know only as removed, expired, or a browser's or pipeline's. Only sites
+/// The same for a fleet: whether the key has signed an entry, or an owner of the org has added it.
+fn is_key_of_fleet(log: &FleetLog, org: &OrgRow, key: &PublicKey) -> bool {
+    let is_founder = log.get(0).is_some_and(|first| match &first.entry().body {
+        Body::Found(founding) => {
+            founding.founders.iter().flat_map(|one| &one.keys).any(|own| own.key == *key)
+        }
+        _ => false,
+    });
+    // Later entries are stored with their valid signatures only.
+    is_founder
+        || log.entries().iter().skip(1).any(|signed| {
+            let adds_key = match &signed.entry().body {
+                Body::People(Change::Add { keys, .. }) => keys.iter().any(|new| new.key == *key),
+                Body::People(Change::KeyAdd { key: new, .. }) => new.key == *key,
+                _ => false,
+            };
+            let mut signers =
+                signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            signers.any(|id| id.key == *key || (adds_key && org.role_of(&id.key) == Some(OrgRole::Owner)))
+        })
+}
+
+/// Refuses a key of an org that the org's own sites and fleets know only as removed, expired, or a browser's or pipeline's. Only sites
 /// that pass [`is_key_of_site`] count against it, because any site can list any key.
 pub(super) fn check_org_key(relay: &Relay, row: &OrgRow, key: &PublicKey) -> Answer<()> {
     let org = &row.name;
@@ -69,9 +97,11 @@ pub(super) fn check_org_key(relay: &Relay, row: &OrgRow, key: &PublicKey) -> Ans
     if qb_model::mutant::planted("org-keys-last") {
         return Ok(());
     }
-    if current.any(|who| who.class.is_full())
-        || !known.iter().any(|site| is_key_of_site(&site.verified(), row, key))
-    {
+    let is_own = || {
+        fleets.iter().any(|fleet| is_key_of_fleet(&fleet.log(), row, key))
+            || known.iter().any(|site| is_key_of_site(&site.verified(), row, key))
+    };
+    if current.any(|who| who.class.is_full()) || !is_own() {
         return Ok(());
     }
     let detail = format!(

@@ -1,7 +1,7 @@
 //! Brings a site what it lacks of its fleet, and collects its results and its report. Each site has one task, which works
 //! at the instance that holds the gateway's link.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
@@ -18,11 +18,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::LiveFleet;
 use super::reports::LatestReport;
-use crate::limits::{RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX};
+use crate::limits::{PROBE, RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
 use crate::store::Store;
+use crate::this_instance::Note;
 
 /// The exchanges with a site over one gateway.
 struct Delivery {
@@ -137,10 +138,9 @@ impl Delivery {
             let before = self.want.take();
             let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest };
             let response = exchange(site, &request, self.failures).await?;
-            for signed in response.results.iter().take(RESULTS_SITE) {
-                store_result(relay, &fleet, signed).await?;
-            }
+            store_results(relay, &fleet, &response.results).await?;
             if let Some(text) = response.report {
+                await_people(site, response.want.as_ref().and_then(|want| want.people)).await;
                 report.update(&relay.store, (site.id(), fleet.id), text, response.proof).await?;
             }
             self.want = response.want;
@@ -182,11 +182,24 @@ async fn exchange(site: &LiveSite, body: &SyncRequest, failures: u32) -> Result<
     SyncResponse::decode(&response.body).context("its response cannot be read")
 }
 
-/// Stores a result if it is valid, new, and of use to another site.
-async fn store_result(relay: &Relay, fleet: &LiveFleet, signed: &SignedBytes) -> Result<()> {
-    let Some(expires) = needed_until(fleet, signed) else { return Ok(()) };
-    relay.store.add_result(fleet.id, postcard::to_stdvec(signed)?, expires).await?;
-    Ok(relay.fleet_changed(fleet.id).await?)
+/// Waits briefly until the site has pushed its trust log up to a people entry. Once a report confirms that a person was
+/// added, they expect access to the site.
+async fn await_people(site: &LiveSite, seq: Option<u64>) {
+    let held = || Some(site.verified().trust.fleet()?.people.as_ref()?.head().seq);
+    site.wait_for(PROBE, || std::future::ready((held() >= seq).then_some(()))).await;
+}
+
+/// Stores the results that are valid, new, and of use to another site. One task loads those of many sites together.
+async fn store_results(relay: &Relay, fleet: &LiveFleet, results: &[SignedBytes]) -> Result<()> {
+    let mut stored = BTreeSet::new();
+    for signed in results.iter().take(RESULTS_SITE) {
+        if let Some(expires) = needed_until(fleet, signed).filter(|_| stored.insert(&signed.body)) {
+            relay.store.add_result(fleet.id, postcard::to_stdvec(signed)?, expires).await?;
+            relay.fleets.changed.notify_one();
+            relay.instance.iter().for_each(|instance| instance.tell(Note::Fleets));
+        }
+    }
+    Ok(())
 }
 
 fn needed_until(fleet: &LiveFleet, signed: &SignedBytes) -> Option<u64> {

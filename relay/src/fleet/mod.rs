@@ -136,7 +136,7 @@ pub(crate) struct Fleets {
     loading: Arc<tokio::sync::Mutex<()>>,
     /// Notifies sites that have joined a fleet which is not here yet.
     added: watch::Sender<()>,
-    /// Another instance has changed a fleet.
+    /// The database has something of a fleet that is not loaded yet.
     pub(crate) changed: Notify,
 }
 

@@ -147,6 +147,11 @@ async fn reports_proofs_parts_and_metrics_show_only_ones_own_sites() {
         assert_eq!((reports.sites.len(), proofs.len(), status), expected);
     }
 
+    let compressed = fleet.mira.with("accept-encoding", "gzip").get(fleet.path("reports")).await.body;
+    let reports: FleetReportsView =
+        serde_json::from_reader(flate2::read::GzDecoder::new(&compressed[..])).unwrap();
+    assert_eq!(reports.sites.len(), 2);
+
     let new_token =
         async || fleet.mira.post("/v1/orgs/acme/metrics-token", "").await.read::<MetricsTokenView>().token;
     let prometheus =
@@ -232,4 +237,21 @@ async fn a_site_that_has_not_started_is_registered_and_readable_only_while_it_is
 
     fleet.append(Body::Sites { set: Vec::new(), remove: vec![site] }).await;
     assert_eq!(fleet.mira.get("/v1/orgs").await.json()[0]["sites"], json!([]));
+}
+
+#[tokio::test]
+async fn a_person_who_is_removed_from_the_fleet_no_longer_acts_for_its_org() {
+    let world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    fleet.append(add_person("sam", SAM, Role::Operator, "")).await;
+    let sam = Client::log_in(&world, PEOPLE, SAM).await;
+    let invitation = fleet.mira.post("/v1/orgs/acme/invitations", r#"{"role":"owner"}"#).await.json();
+    let token = invitation["link"].as_str().unwrap().split('#').nth(1);
+    sam.post("/v1/invitations", json!({ "token": token, "key": public(PEOPLE, SAM) }).to_string()).await;
+    let made: MetricsTokenView = sam.post("/v1/orgs/acme/metrics-token", "").await.read();
+    let prometheus =
+        Client::stranger(&world.authority).with("authorization", &format!("Bearer {}", made.token));
+    assert_eq!(prometheus.get("/v1/metrics").await.status, 200);
+    fleet.append(remove_sam()).await;
+    assert_eq!(prometheus.get("/v1/metrics").await.status, 401);
 }

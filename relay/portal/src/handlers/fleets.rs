@@ -1,18 +1,23 @@
 //! Fleets. Only a relay has them; an agent answers 404, except to the relay's own request [`sync_fleet`].
 
+use std::io::Write as _;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
-use serde::Deserialize;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde::{Deserialize, Serialize};
 
 use crate::door::Door;
 use crate::door::guard::JsonAnswer;
 use crate::handlers::extract::{FleetSyncBody, JsonBody, QueryParams, RequestContext, number, parse};
 use crate::handlers::orgs::{Member, orgs};
 use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
+use crate::pages::accepts_gzip;
 use crate::site::Answer;
 use crate::view::{
     FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
@@ -30,6 +35,22 @@ pub(crate) struct LogQuery {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReportsQuery {
     since: Option<String>,
+}
+
+/// A large JSON response, compressed if the client accepts that.
+async fn bulk(headers: &HeaderMap, value: impl Serialize + Send + 'static) -> Answer<Response> {
+    if !accepts_gzip(headers) {
+        return Ok(Json(value).into_response());
+    }
+    let compress = move || {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&serde_json::to_vec(&value)?)?;
+        encoder.finish()
+    };
+    let body = tokio::task::spawn_blocking(compress).await.ok().and_then(Result::ok);
+    let body = body.ok_or_else(|| Problem::internal("Compressing the response"))?;
+    Ok(([(header::CONTENT_TYPE, "application/json"), (header::CONTENT_ENCODING, "gzip")], body)
+        .into_response())
 }
 
 /// Create a fleet in an org. One of its founders must have a key of the org, unless sign-up is open.
@@ -77,7 +98,7 @@ pub(crate) async fn append_entry(
     by: Member,
     request: Request,
 ) -> JsonAnswer<FleetView> {
-    orgs(&door)?.append_entry(by.fleet()?, request).await.map(Json)
+    orgs(&door)?.append_entry(by.key, by.fleet()?, request).await.map(Json)
 }
 
 /// Read what an order holds for each site.
@@ -127,9 +148,10 @@ pub(crate) async fn fleet_reports(
     State(door): State<Arc<Door>>,
     by: Member,
     query: QueryParams<ReportsQuery>,
-) -> JsonAnswer<FleetReportsView> {
+    headers: HeaderMap,
+) -> Answer<Response> {
     let since = number("since", query.0.since.as_deref(), 0)?;
-    orgs(&door)?.fleet_reports(by.key, by.fleet()?, since).await.map(Json)
+    bulk(&headers, orgs(&door)?.fleet_reports(by.key, by.fleet()?, since).await?).await
 }
 
 /// Read the proofs that the signers of reports are members of their sites. Nothing is changed.
@@ -138,14 +160,15 @@ pub(crate) async fn fleet_reports(
 pub(crate) async fn fleet_proofs(
     State(door): State<Arc<Door>>,
     by: Member,
+    headers: HeaderMap,
     body: JsonBody<FleetProofsRequest, FLEET_BATCH_BYTES>,
-) -> JsonAnswer<Vec<FleetProofView>> {
+) -> Answer<Response> {
     let sites = body.0.sites;
     if sites.len() > FLEET_BATCH {
         let rule = format!("at most {FLEET_BATCH} sites");
         return Err(Problem::bad_field("sites", &sites.len().to_string(), rule, "send several requests"));
     }
-    orgs(&door)?.fleet_proofs(by.key, by.fleet()?, sites).await.map(Json)
+    bulk(&headers, orgs(&door)?.fleet_proofs(by.key, by.fleet()?, sites).await?).await
 }
 
 /// Register sites that the fleet log lists and that are not founded yet.

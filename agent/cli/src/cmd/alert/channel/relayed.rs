@@ -80,7 +80,7 @@ impl ChannelReader {
                         *unconfirmed = Some(clean(&format!(
                             "the relay {} has not confirmed that it can send: {error}",
                             relay.url
-                        )))
+                        )));
                     }
                 }
             }
