@@ -33,6 +33,8 @@ pub struct FleetLog {
     chain: Chain,
     people: People,
     sites: BTreeMap<SiteId, ListedSite>,
+    /// The listed sites by name.
+    names: BTreeMap<Name, SiteId>,
     channels: BTreeMap<Name, Channel>,
     orders: BTreeMap<u64, OrderState>,
 }
@@ -49,6 +51,7 @@ impl FleetLog {
             people: People::found(&first)?,
             entries: vec![Arc::new(first)],
             sites: BTreeMap::new(),
+            names: BTreeMap::new(),
             channels: BTreeMap::new(),
             orders: BTreeMap::new(),
         })
@@ -100,7 +103,10 @@ impl FleetLog {
             Body::Resume { order, .. } => self.orders.extend([(*order, OrderState::Active)]),
             Body::Withdraw { order } => self.orders.extend([(*order, OrderState::Withdrawn)]),
             Body::Sites { set, remove } => {
-                self.sites.retain(|site, _| !remove.contains(site));
+                for old in remove.iter().filter_map(|site| self.sites.remove(site)) {
+                    self.names.remove(&old.name);
+                }
+                self.names.extend(set.iter().map(|listed| (listed.name.clone(), listed.site)));
                 self.sites.extend(set.iter().map(|listed| (listed.site, listed.clone())));
             }
             Body::ChannelSet(channel) => self.channels.extend([(channel.name.clone(), (**channel).clone())]),
@@ -193,14 +199,12 @@ impl FleetLog {
 
     /// A name stands for one site, and keeps standing for it until an owner removes that site.
     fn check_sites(&self, set: &[ListedSite], remove: &[SiteId]) -> Result<(), FleetError> {
-        let (mut by_name, mut by_id) = (BTreeMap::new(), BTreeMap::new());
-        for ListedSite { site, name, .. } in
-            self.sites.values().filter(|old| !remove.contains(&old.site)).chain(set)
-        {
-            let (listed_id, listed_name) =
-                (*by_name.entry(name).or_insert(site), *by_id.entry(site).or_insert(name));
-            if (listed_id, listed_name) != (site, name) {
-                let text = format!("the fleet already lists site {} as {listed_name}", listed_id.short());
+        let stays = |site: &SiteId| self.sites.get(site).filter(|_| !remove.contains(site));
+        for (at, new) in set.iter().enumerate() {
+            let listed = [self.names.get(&new.name), Some(&new.site)].into_iter().flatten().filter_map(stays);
+            let conflicts = |other: &&ListedSite| (other.site == new.site) != (other.name == new.name);
+            if let Some(other) = listed.chain(&set[..at]).find(conflicts) {
+                let text = format!("the fleet already lists site {} as {}", other.site.short(), other.name);
                 return Err(FleetError::refused(
                     "name_in_use",
                     text,
@@ -208,7 +212,8 @@ impl FleetLog {
                 ));
             }
         }
-        if by_id.len() > FLEET_SITES {
+        let added = set.iter().filter(|new| !self.sites.contains_key(&new.site)).count();
+        if self.sites.len() + added > FLEET_SITES {
             return Err(Reason::Cap { what: "sites of the fleet".into(), max: FLEET_SITES as u64 }.into());
         }
         Ok(())
