@@ -182,6 +182,19 @@ impl OpenOrder {
         })
     }
 
+    /// The later order that replaced it, if nothing but preparations is left of it.
+    pub(crate) fn replaced_by(&self) -> Option<u64> {
+        let mut by = None;
+        for (footprint, state) in &self.steps {
+            match state {
+                StepState::Replaced(later) => by = Some(*later),
+                _ if footprint.is_preparation() => {}
+                _ => return None,
+            }
+        }
+        by
+    }
+
     pub(crate) fn has_started(&self) -> bool {
         self.steps.iter().any(|(_, state)| matches!(state, StepState::Applied(_)))
     }
@@ -194,7 +207,8 @@ impl OpenOrder {
         if self.lacks_part {
             return Some("waits for the relay to send this site's part".to_owned());
         }
-        let own = self.wave.as_ref().filter(|_| !self.has_started())?;
+        // This holds for every step: hours of downloading can lie between the first and the one that matters.
+        let own = self.wave.as_ref()?;
         #[cfg(mutant)]
         if crate::mutant::planted("fleet-ignores-waves") {
             return None;

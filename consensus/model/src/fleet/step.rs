@@ -41,6 +41,12 @@ pub enum Step {
         /// How many nodes are upgraded at a time.
         batch: u16,
     },
+    /// Stops the upgrade that is running, and cancels those of earlier orders that have not begun.
+    StopUpgrade {
+        /// The cluster; absent for the upgrade of the agents.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        cluster: Option<Name>,
+    },
     /// Sets an add-on from the catalogue, and keeps those of the site's values that it does not name.
     UpdateAddon {
         /// The cluster.
@@ -166,7 +172,10 @@ impl Step {
                 ensure(is_mergeable(manifest), "manifest", "is not an add-on from the catalogue")?;
             }
             Self::Authorize { token, .. } => validate::key("token", token)?,
-            Self::UpgradeAgents { .. } | Self::LabelNode { .. } | Self::Attach { .. } => {}
+            Self::UpgradeAgents { .. }
+            | Self::StopUpgrade { .. }
+            | Self::LabelNode { .. }
+            | Self::Attach { .. } => {}
         }
         if matches!(self, Self::Authorize { .. } | Self::Attach { .. }) {
             let hosts = self.hosts();
@@ -213,6 +222,12 @@ impl Step {
             Self::Do(action) | Self::UpgradeCluster(action) => of(action),
             Self::UpdateAddon { if_installed: true, .. } => of(&self.sample()) + " where it is installed",
             Self::UpdateAddon { .. } => of(&self.sample()),
+            Self::StopUpgrade { cluster: Some(name) } => {
+                format!("stop running and waiting upgrades of cluster {name}")
+            }
+            Self::StopUpgrade { cluster: None } => {
+                "stop running and waiting upgrades of the agents".to_owned()
+            }
             Self::UpgradeAgents { .. } => naming("one node"),
             Self::Maintain(step) if step.batch > 1 => {
                 format!("{} ({} at a time)", naming(&step.nodes_text()), count(step.batch.into(), "node"))

@@ -31,11 +31,11 @@ pub struct Want {
     pub is_behind: bool,
     /// The orders whose part it lacks.
     pub parts: Vec<u64>,
-    /// The rollouts that it has not started, by order.
+    /// The rollouts in which it has steps left, by order.
     pub rollouts: BTreeMap<u64, WantedResults>,
 }
 
-/// What a site knows of a rollout that it has not started.
+/// What a site knows of a rollout in which it has steps left.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedResults {
     /// Its wave.

@@ -118,7 +118,7 @@ fn plan_step(
         Decision::Wait(why) => return Err(Obstacle::Wait(why)),
         Decision::Settle { step, verdict } => {
             if let Verdict::Pass(verified) = *verdict {
-                check_window(state, order, observer)
+                check_window(state, order, number, observer)
                     .map_err(|what| Obstacle::Wait(format!("waits {what}")))?;
                 holders = observer.prepare(&step, &verified.intent().action)?;
             }
@@ -129,8 +129,16 @@ fn plan_step(
 }
 
 /// Only the leader checks windows, because replicas may have different tables of time zones.
-fn check_window(state: &SiteState, order: &OpenOrder, observer: &dyn Observer) -> Result<(), String> {
-    let Some(own) = &order.wave else { return Ok(()) };
+fn check_window(
+    state: &SiteState,
+    order: &OpenOrder,
+    step: usize,
+    observer: &dyn Observer,
+) -> Result<(), String> {
+    // The publisher is accepted early, so that the bundle can be downloaded before the window opens.
+    let Some(own) = order.wave.as_ref().filter(|_| !order.steps[step].0.is_preparation()) else {
+        return Ok(());
+    };
     let window = match own.rollout.window.as_str() {
         SITE_WINDOW if state.is_window_held() => return Err(text::window_held()),
         SITE_WINDOW => state.maintenance_policy().window,

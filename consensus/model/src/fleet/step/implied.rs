@@ -22,6 +22,8 @@ pub(crate) struct Choice {
     pub(crate) authorized: Vec<AuthorizedNode>,
     pub(crate) placed: Vec<PlacedNode>,
     pub(crate) holders: Vec<Holder>,
+    /// The intent of the upgrade to stop.
+    pub(crate) upgrade: Option<Digest>,
     /// The end of maintenance.
     pub(crate) until: Millis,
     /// The lines of an add-on whose values are kept.
@@ -36,6 +38,9 @@ impl Choice {
             Action::AgentUpgrade { first, .. } => choice.nodes = first,
             Action::NodeMaintain(order) => (choice.nodes, choice.until) = (order.nodes, order.until_ms),
             Action::ClusterAddonSet { manifest, .. } => choice.lines = manifest,
+            Action::ClusterUpgradeStop { upgrade, .. } | Action::AgentUpgradeStop { upgrade } => {
+                choice.upgrade = Some(upgrade);
+            }
             Action::NodeLabel { node, .. } => choice.nodes = vec![node],
             Action::NodeAuthorize { nodes } => choice.authorized = nodes,
             Action::ClusterAttach { placement: Placement::Explicit { nodes }, .. } => choice.placed = nodes,
@@ -51,8 +56,11 @@ impl Step {
     /// The action of this step with these values.
     pub(crate) fn complete(&self, choice: Choice) -> Action {
         let node = choice.nodes.first().copied().unwrap_or(PLACEHOLDER);
+        let upgrade = choice.upgrade.unwrap_or(Digest([0; 32]));
         match self.clone() {
             Self::Do(action) => action,
+            Self::StopUpgrade { cluster: Some(cluster) } => Action::ClusterUpgradeStop { cluster, upgrade },
+            Self::StopUpgrade { cluster: None } => Action::AgentUpgradeStop { upgrade },
             Self::UpgradeCluster(action) => {
                 let (drain, mut upgrade) = (action.drain_choices(), action.into_base());
                 if let Action::ClusterUpgrade { settings, .. } = &mut upgrade {

@@ -7,6 +7,8 @@ use crate::basics::ids::Name;
 use crate::orders::action::{Action, NewKey, required};
 use crate::orders::fields::{self, ObjectId};
 
+const AGENTS: &str = "agents";
+
 /// What a step changes. The queue stores it, so that it can compare steps without parsing their orders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Footprint {
@@ -24,6 +26,10 @@ pub(crate) struct Footprint {
 enum Kind {
     Plain,
     Removal,
+    /// It accepts a publisher. Unrelated orders begin with the same such step.
+    Preparation,
+    /// It stops upgrades.
+    Stop,
     /// It creates or deletes its cluster.
     Lifecycle,
     /// Nodes work on it after it is accepted.
@@ -37,6 +43,8 @@ impl Footprint {
         let action = step.sample();
         let (subject, variant) = match step {
             Step::LabelNode { host, .. } => (format!("labels of {host}"), Some(String::new())),
+            Step::StopUpgrade { cluster: Some(name) } => (format!("cluster {name}"), None),
+            Step::StopUpgrade { cluster: None } => (AGENTS.to_owned(), None),
             _ => subject(action.inner()),
         };
         let mut fields = action.named_fields().to_vec();
@@ -46,6 +54,8 @@ impl Footprint {
             fields.extend(given.chain(whole).map(str::to_owned).chain(reset.iter().cloned()));
         }
         let kind = match action.inner() {
+            Action::ClusterUpgradeStop { .. } | Action::AgentUpgradeStop { .. } => Kind::Stop,
+            Action::PublisherAdd { .. } => Kind::Preparation,
             Action::FleetLabel { .. } => Kind::Relabeling,
             Action::ClusterCreate { .. } | Action::ClusterDelete { .. } => Kind::Lifecycle,
             Action::ClusterAttach { .. } | Action::ClusterUpgrade { .. } | Action::AgentUpgrade { .. } => {
@@ -62,6 +72,10 @@ impl Footprint {
         self.kind == Kind::LongRunning
     }
 
+    pub(crate) fn is_preparation(&self) -> bool {
+        self.kind == Kind::Preparation
+    }
+
     pub(crate) fn relabels(&self) -> bool {
         self.kind == Kind::Relabeling
     }
@@ -71,18 +85,24 @@ impl Footprint {
         let has_all_fields = self.fields.is_empty()
             || (!earlier.fields.is_empty() && earlier.fields.iter().all(|field| self.fields.contains(field)));
         let is_same_variant = self.variant.is_some() && self.variant == earlier.variant;
-        let cancels = self.kind == Kind::Removal && earlier.kind != Kind::Removal;
+        let cancels = match self.kind {
+            Kind::Removal => earlier.kind != Kind::Removal,
+            // Among the steps with its subject, only upgrades have a variant.
+            Kind::Stop => earlier.variant.is_some(),
+            _ => false,
+        };
         self.subject == earlier.subject && has_all_fields && (is_same_variant || cancels)
     }
 
-    /// Whether this step must not overtake `earlier`. A removal overtakes everything.
+    /// Whether this step must not overtake `earlier`. A removal or a stop overtakes everything.
     pub(crate) fn depends_on(&self, earlier: &Self) -> bool {
         let shares_field = self.fields.is_empty()
             || earlier.fields.is_empty()
             || earlier.fields.iter().any(|field| self.fields.contains(field));
         let shares_lifecycle =
             self.cluster == earlier.cluster && [self.kind, earlier.kind].contains(&Kind::Lifecycle);
-        self.kind != Kind::Removal
+        !matches!(self.kind, Kind::Removal | Kind::Stop)
+            && earlier.kind != Kind::Preparation
             && (earlier.relabels() || shares_lifecycle || (self.subject == earlier.subject && shares_field))
     }
 }
@@ -103,7 +123,7 @@ fn subject(action: &Action) -> (String, Option<String>) {
             (format!("cluster {cluster}"), None)
         }
         Action::ClusterBackup { cluster } => replaceable(format!("backup of {cluster}")),
-        Action::AgentUpgrade { .. } => replaceable("agents".to_owned()),
+        Action::AgentUpgrade { .. } => replaceable(AGENTS.to_owned()),
         Action::PublisherAdd { key, .. }
         | Action::PublisherRemove { key }
         | Action::RelayAdd { key, .. }

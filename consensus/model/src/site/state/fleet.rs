@@ -35,8 +35,7 @@ impl SiteState {
     pub fn fleet_want(&self) -> Option<Want> {
         let (queue, membership) = (self.fleet.as_ref()?, self.trust.fleet()?);
         let results = |order: &OpenOrder| {
-            let own =
-                order.wave.as_ref().filter(|_| !order.has_started() && order.pending().next().is_some())?;
+            let own = order.wave.as_ref().filter(|_| order.pending().next().is_some())?;
             let (wave, max_failures) = (own.member.wave, order.max_failures);
             Some((order.seq, WantedResults { wave, max_failures, tally: own.tally.clone() }))
         };

@@ -127,6 +127,28 @@ fn the_upgrade_of_an_empty_cluster_fails_instead_of_waiting() {
 }
 
 #[test]
+fn a_stop_ends_running_and_waiting_upgrades() {
+    let agents = Step::UpgradeAgents { bundle: Digest([9; 32]), version: "0.4.0".parse().unwrap(), batch: 1 };
+    let blue = Step::UpgradeCluster(upgrade_cluster("blue", "1.37.0", 1));
+    for (upgrade, cluster) in [(agents, None), (blue, Some(name("blue")))] {
+        let mut dark = Fleet::new();
+        let order = dark.order(upgrade);
+        let mut online = dark.clone();
+        online.sync();
+        online.expect(order, Running, "");
+        for (mut f, intents) in [(dark, 0), (online, 2)] {
+            let stop = f.order(Step::StopUpgrade { cluster: cluster.clone() });
+            f.sync();
+            f.expect(stop, Done, "");
+            f.expect(order, Skipped, "replaced");
+            assert_eq!(f.applied().len(), intents);
+            assert!(!f.site.blue().upgrades() && f.site.state.agent_upgrade().is_none_or(|it| !it.rolling()));
+            f.check_snapshot();
+        }
+    }
+}
+
+#[test]
 fn labels_from_an_earlier_order_select() {
     let mut f = Fleet::new();
     let moved =

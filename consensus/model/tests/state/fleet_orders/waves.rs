@@ -7,7 +7,7 @@ use qb_model::command::{Command, FleetCommand};
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::queue::Progress::{Done, Failed, Running, Skipped, Waiting};
 use qb_model::fleet::rollout::{Rollout, SiteResult, WaveMember, waves};
-use qb_model::fleet::step::{Order, Part};
+use qb_model::fleet::step::{Order, Part, Step};
 use qb_model::fleet::sync::Offer;
 use qb_model::ids::{Digest, SiteId};
 use qb_model::plan::fleet::Observed;
@@ -15,7 +15,7 @@ use qb_model::statement::{SignedBytes, Statement as _};
 
 use super::{ANN, Fleet, addon};
 use crate::support::site::{FIRST, remove_addon};
-use crate::support::{HOUR, MINUTE, OLGA, key, node};
+use crate::support::{HOUR, MINUTE, OLGA, example, key, node};
 
 /// A rollout of an add-on. Sites are named by the seed of their node, and [`FIRST`] is the real one.
 struct Waves {
@@ -25,6 +25,10 @@ struct Waves {
 
 impl Waves {
     fn sign(f: &mut Fleet, seeds: &[&[u8]], max_failures: u32) -> Self {
+        Self::with_steps(f, seeds, max_failures, vec![addon("a", "one")])
+    }
+
+    fn with_steps(f: &mut Fleet, seeds: &[&[u8]], max_failures: u32, steps: Vec<Step>) -> Self {
         let own = f.site.id();
         let id = |seed: u8| if seed == FIRST { own } else { SiteId(Digest([seed; 32])) };
         let sites = seeds.iter().map(|wave| wave.iter().map(|seed| (id(*seed), vec![node(*seed)])).collect());
@@ -34,7 +38,7 @@ impl Waves {
         let parts = members
             .iter()
             .map(|(site, member)| (*site, Part { steps: Vec::new(), wave: Some(member.clone()) }));
-        let order = Order { rollout: Some(rollout), ..f.draft(vec![addon("a", "one")]) };
+        let order = Order { rollout: Some(rollout), ..f.draft(steps) };
         let (seq, order) = (f.sign_with_parts(order, parts.collect()), f.log.head().digest);
         let result =
             |site| SiteResult { v: 1, seq, order, site, member: members[&site].clone(), healthy: true };
@@ -121,6 +125,32 @@ fn a_failure_halts_a_site_that_was_dark_until_more_are_tolerated() {
     f.append(ANN, Body::Resume { order: waves.seq, max_failures: Some(1) });
     f.sync();
     f.expect(waves.seq, Running, "");
+}
+
+#[test]
+fn a_failure_halts_a_site_between_two_steps() {
+    let mut f = Fleet::new();
+    let waits =
+        Step::LabelNode { host: "late".parse().unwrap(), set: Vec::new(), remove: vec!["rack".into()] };
+    let waves = Waves::with_steps(&mut f, &[&[1, FIRST]], 0, vec![addon("a", "one"), waits]);
+    f.sync();
+    f.expect(waves.seq, Running, "waits for late");
+    waves.report(&mut f, 1, false);
+    f.sync();
+    f.expect(waves.seq, Running, "halted");
+}
+
+#[test]
+fn orders_that_accept_the_same_publisher_stay_unrelated() {
+    let mut f = Fleet::new();
+    let steps = |name, line| vec![Step::Do(example("publisher.add")), addon(name, line)];
+    let waves = Waves::with_steps(&mut f, &[&[1], &[FIRST]], 0, steps("a", "one"));
+    for (name, rollout) in [("b", Waiting), ("a", Skipped)] {
+        let order = f.sign(f.draft(steps(name, "two")));
+        f.sync();
+        f.expect(order, Done, "");
+        f.expect(waves.seq, rollout, "");
+    }
 }
 
 #[test]

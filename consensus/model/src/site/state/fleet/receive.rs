@@ -146,7 +146,13 @@ impl SiteState {
         let entry =
             SignedEntry::parse(&self.open_order(seq).ok().filter(|open| open.lacks_part)?.envelope).ok()?;
         let order = entry.order()?;
-        let Some(part) = proof.open(&order.parts?, &self.site).ok()? else {
+        let root = order.parts?;
+        let opened = proof.open(&root, &self.site);
+        if opened.is_err() && proof.is_authentic(&root, &self.site) {
+            let why = "this site's part is invalid, or needs newer agents";
+            return self.close_order(seq, Progress::Failed, why, events).ok();
+        }
+        let Some(part) = opened.ok()? else {
             return self.queue_mut().ok()?.open.remove(&seq).map(drop);
         };
         if let Some(rollout) = &order.rollout

@@ -34,7 +34,9 @@ impl SiteState {
     pub(crate) fn fleet_turn(&self, order: &OpenOrder, now: Millis) -> Turn {
         let skip = |why: String| Turn::Close(Progress::Skipped, why);
         let next = order.pending().next();
-        let is_complete = next.is_none() && !order.lacks_part;
+        // The wave of a replaced rollout may never open for its preparations.
+        let is_replaced = order.wave.is_some() && order.replaced_by().is_some();
+        let is_complete = is_replaced || (next.is_none() && !order.lacks_part);
         let is_behind = self.fleet.as_ref().is_some_and(|queue| queue.is_behind);
         #[cfg(mutant)]
         let is_behind = is_behind && !crate::mutant::planted("fleet-runs-while-behind");
@@ -198,9 +200,8 @@ fn next_soak(before: Option<Soak>, is_healthy: bool, now: Millis) -> Soak {
 fn after_steps(order: &OpenOrder) -> Turn {
     let replaced =
         |(_, state): &(_, StepState)| if let StepState::Replaced(by) = state { Some(*by) } else { None };
-    let by = Vec::from_iter(order.steps.iter().filter_map(replaced));
-    match by.last() {
-        Some(later) if by.len() == order.steps.len() => {
+    match order.steps.iter().rev().find_map(replaced) {
+        Some(later) if order.replaced_by().is_some() => {
             Turn::Close(Progress::Skipped, format!("replaced by order {later}"))
         }
         // The site cannot vouch for a step that it does not run.

@@ -110,6 +110,8 @@ impl SiteState {
             Action::AgentUpgrade { version, .. } => self.agent_upgrade().is_some_and(|last| {
                 last.version == *version && self.nodes.keys().all(|node| last.is_done(node))
             }),
+            Action::ClusterUpgradeStop { cluster, .. } => self.running_upgrade(Some(cluster)).is_none(),
+            Action::AgentUpgradeStop { .. } => self.running_upgrade(None).is_none(),
             Action::PublisherAdd { key, .. } => self.trust.publishers().contains_key(key),
             Action::PublisherRemove { key } => !self.trust.publishers().contains_key(key),
             Action::RelayAdd { key, url } => {
@@ -150,6 +152,7 @@ impl SiteState {
         let mut is_empty = false;
         match step {
             Step::Do(_) => {}
+            Step::StopUpgrade { cluster } => choice.upgrade = self.running_upgrade(cluster.as_ref()),
             Step::UpgradeCluster(action) => {
                 if let Action::ClusterUpgrade { cluster, .. } = action.base() {
                     choice.settings = self.cluster(cluster).and_then(|known| known.settings.chosen());
@@ -196,6 +199,16 @@ impl SiteState {
             Step::Reseal(_) => choice.holders = holders.to_vec(),
         }
         if is_empty { Err(Decision::Omit) } else { Ok((step.complete(choice), token_uses)) }
+    }
+
+    /// The intent of the upgrade that is running in this cluster, or without a cluster that of the agents.
+    fn running_upgrade(&self, cluster: Option<&Name>) -> Option<Digest> {
+        match cluster {
+            Some(name) => {
+                self.cluster(name)?.upgrade.as_ref().filter(|it| it.rolling()).map(|it| it.cites.digest)
+            }
+            None => self.agent_upgrade().filter(|it| it.rolling()).map(|it| it.cites.digest),
+        }
     }
 
     /// The members with these names, sorted by key.
