@@ -1,7 +1,9 @@
 //! `qb fleet order`, which is also `qb fleet rollout`.
 
+use qb_model::action::Action;
 use qb_model::fleet::entry::{Body, SignedEntry};
 use qb_model::fleet::log::{FleetLog, OrderState};
+use qb_model::fleet::step::Step;
 use serde_json::{Value, json};
 
 use super::progress::{SiteProgress, State, counts, is_halted, progress, summary, verdict};
@@ -10,7 +12,7 @@ use crate::change::confirm::Confirm;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::out::table::{Column, Table};
-use crate::text::{clean, now};
+use crate::text::{clean, now, quoted};
 
 /// The verbs of `qb fleet order`.
 #[derive(Debug, clap::Subcommand)]
@@ -73,7 +75,27 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Res
         }
         OrderCommand::Withdraw { order } => Body::Withdraw { order },
     };
+    if let Body::Pause { order } | Body::Withdraw { order } = &body
+        && let Some(order) = fleet.log.get(*order).and_then(SignedEntry::order)
+        && let Some(command) = order.steps.iter().find_map(stop_command)
+    {
+        let sites = match order.selector.is_all() {
+            true => "--all-sites".to_owned(),
+            false => format!("--sites {}", quoted(&order.selector.to_string())),
+        };
+        fleet.ctx.out.hint(&format!("Sites that have begun continue. To stop them: {command} {sites}"));
+    }
     fleet.change(&body, &Confirm::YesNo).await
+}
+
+/// The command that stops the nodes' work on a step; none if the step is done once it is accepted.
+fn stop_command(step: &Step) -> Option<String> {
+    match step.sample().inner() {
+        Action::ClusterUpgrade { cluster, .. } => Some(format!("qb cluster halt {cluster}")),
+        Action::AgentUpgrade { .. } => Some("qb agent stop".to_owned()),
+        Action::NodeMaintain(order) => Some(format!("qb node halt {}", order.name)),
+        _ => None,
+    }
 }
 
 /// One word for an order at all its sites.

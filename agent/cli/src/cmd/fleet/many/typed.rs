@@ -43,8 +43,9 @@ use crate::text::now;
 /// The command is for one site only, or an argument is wrong.
 pub(super) fn step(command: &Command) -> Result<Step, CliError> {
     Ok(Step::Do(match command {
-        Command::Agent(AgentCommand::Stop) | Command::Cluster(ClusterCommand::Halt { .. }) => {
-            return Err(one_site_only().remedy("to keep further sites from starting: qb fleet order pause N"));
+        Command::Agent(AgentCommand::Stop) => return Ok(Step::StopUpgrade { cluster: None }),
+        Command::Cluster(ClusterCommand::Halt { cluster }) => {
+            return Ok(Step::StopUpgrade { cluster: Some(cluster.clone()) });
         }
         Command::Node(verb) => return node(verb),
         Command::Cluster(ClusterCommand::Attach(args)) => return attach(args),
@@ -238,6 +239,8 @@ mod tests {
             ("node label till-1 disk=ssd gpu-", "node.label"),
             ("node update --cluster shop --security --window site --every 7d", "node.maintain"),
             ("node reboot --all --force", "node.maintain"),
+            ("cluster halt shop", "cluster.upgrade.stop"),
+            ("agent stop", "agent.upgrade.stop"),
             ("node reboot till-1", "refused"),
             ("node revoke till-1", "refused"),
             ("cluster set shop --rotate-key", "refused"),
