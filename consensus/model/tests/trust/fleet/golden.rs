@@ -37,6 +37,7 @@ fn steps() -> Vec<Step> {
         json!({"authorize": {"token": public(TOKEN), "hosts": ["box-1"]}}),
         json!({"label-node": {"host": "box-1", "set": region("south"), "remove": ["zone"]}}),
         json!({"attach": {"cluster": "shop", "control_plane": ["box-1"], "workers": ["box-2"], "ignore": []}}),
+        json!({"stop-upgrade": {"cluster": "shop"}}),
         json!({"reseal": example("backup.target.set")}),
     ];
     all.iter().map(|step| serde_json::from_str(&step.to_string()).unwrap()).collect()

@@ -24,12 +24,13 @@ export function peopleSentence({ found, recover, people = {} }: Body): string {
 }
 
 function stepSentence(step: Step): string {
-  const { 'upgrade-agents': agents, 'update-addon': addon, maintain } = step;
+  const { 'upgrade-agents': agents, 'update-addon': addon, 'stop-upgrade': stop, maintain } = step;
   const action = step.do ?? step['upgrade-cluster'] ?? step.reseal;
   if (action) return sentence(action, { host: () => null });
   if (agents) return `upgrade the agents to ${agents.version}`;
   if (addon) return `set add-on ${addon.addon} of cluster ${addon.cluster}`;
   if (maintain) return `run ${maintain.task} on all nodes${maintain.cluster ? ` of ${maintain.cluster}` : ''}${maintain.labels.length > 0 ? ` with ${pairs(maintain.labels)}` : ''}`;
+  if (stop) return `stop running and waiting upgrades of ${stop.cluster ? `cluster ${stop.cluster}` : 'the agents'}`;
   return stepName(step);
 }
 

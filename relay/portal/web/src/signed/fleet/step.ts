@@ -17,6 +17,7 @@ export interface Step {
   'label-node'?: { host: string; set: Label[]; remove: string[] };
   attach?: { cluster: string; control_plane: string[]; workers: string[]; ignore: string[] };
   reseal?: Action;
+  'stop-upgrade'?: { cluster?: string };
 }
 
 export const listOf = (form: Form): Form => set(form, 0, Infinity, null);
@@ -32,12 +33,14 @@ export const StepForm = oneOf({
   'label-node': obj({ host, set: listOf(LabelForm), remove: lines }),
   attach: obj({ cluster: name, control_plane: listOf(host), workers: listOf(host), ignore: lines }),
   reseal: ActionForm,
+  'stop-upgrade': obj({ 'cluster?': name }),
 });
 
 const NAMES: Record<string, ActionName> = { 'upgrade-agents': 'agent.upgrade', 'update-addon': 'cluster.addon.set', maintain: 'node.maintain', authorize: 'node.authorize', 'label-node': 'node.label', attach: 'cluster.attach' };
 
 /** The order whose rights a step needs. */
 export function stepName(step: Step): ActionName {
+  if (step['stop-upgrade']) return step['stop-upgrade'].cluster ? 'cluster.upgrade.stop' : 'agent.upgrade.stop';
   const [[kind, body]] = Object.entries(step) as [[string, Action]];
   return NAMES[kind] ?? baseName(body);
 }
@@ -95,6 +98,8 @@ function complete(step: Step, { action, expires_ms }: Intent): Action | null {
   const { 'backup.target.set': target, 'alert.channel.set': channel }: Partial<Actions> = step.reseal ?? {};
   if (target && chosen['backup.target.set']) return { 'backup.target.set': { ...target, writers: chosen['backup.target.set'].writers } };
   if (channel && chosen['alert.channel.set']) return { 'alert.channel.set': { ...channel, senders: chosen['alert.channel.set'].senders } };
+  const [stop, stopped] = [step['stop-upgrade'], chosen['cluster.upgrade.stop'] ?? chosen['agent.upgrade.stop']];
+  if (stop && stopped) return stop.cluster ? { 'cluster.upgrade.stop': { ...stopped, cluster: stop.cluster } } : { 'agent.upgrade.stop': stopped };
   return step.do ?? null;
 }
 
