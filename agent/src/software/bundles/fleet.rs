@@ -102,7 +102,7 @@ impl Downloader {
                 Err(why) => errors.push(format!("the mirror's copy: {why}")),
             },
             Ok(None) => {
-                errors.extend(node.config.bundle_mirror.iter().map(|_| "the mirror lacks it".to_owned()))
+                errors.extend(node.config.bundle_mirror.iter().map(|_| "the mirror lacks it".to_owned()));
             }
             Err(why) => errors.push(why),
         }
@@ -111,7 +111,7 @@ impl Downloader {
                 events::now(),
                 "bundle",
                 &digest.short(),
-                &format!("is requested from the relay: {why}"),
+                format!("is requested from the relay: {why}"),
             );
         }
         let urls: Vec<String> =

@@ -142,7 +142,7 @@ impl Server {
                 let stream = unless_silent(dial::open(relay, &self.target)).await?;
                 match self.ask(stream.map_err(|e| e.to_string())?, from, most).await {
                     Err(why) if why == BUSY => {
-                        tokio::time::sleep(backoff::pause(attempt, backoff::random())).await
+                        tokio::time::sleep(backoff::pause(attempt, backoff::random())).await;
                     }
                     answer => return answer,
                 }
