@@ -61,14 +61,6 @@ pub(super) async fn remove_key(
     if relay.settings().config.orgs.iter().any(|entry| entry.name == org && entry.keys.contains(&key)) {
         return Err(in_file(format!("This key of {org}")));
     }
-    if let Some(fleet) = relay.fleets.matching(|fleet| fleet.org == org).first() {
-        let detail = format!("The org {org} still has the fleet {}.", fleet.name);
-        return Err(Problem::refused(
-            "not_empty",
-            detail,
-            format!("remove it first: qb-relay fleet remove {}", fleet.id),
-        ));
-    }
     if !relay.store.remove_org_key(&org, key).await? {
         return Err(not_found(
             &format!("member of the org {org} with the key"),
@@ -89,6 +81,14 @@ pub(super) async fn remove_org(State(relay): State<Arc<Relay>>, Path(org): Path<
     if sites > 0 {
         let detail = format!("The org {org} still has sites: {sites}.");
         return Err(Problem::refused("not_empty", detail, "remove them first: qb-relay site remove ID"));
+    }
+    if let Some(fleet) = relay.fleets.matching(|fleet| fleet.org == org).first() {
+        let detail = format!("The org {org} still has the fleet {}.", fleet.name);
+        return Err(Problem::refused(
+            "not_empty",
+            detail,
+            format!("remove it first: qb-relay fleet remove {}", fleet.id),
+        ));
     }
     if !relay.store.remove_org(&org).await? {
         return Err(not_found("org", &org, "qb-relay org list"));

@@ -200,6 +200,8 @@ async fn a_removed_person_is_out_at_a_dark_site_and_their_queued_intent_comes_to
 async fn a_full_log_takes_a_removal_and_the_operator_removes_a_fleet() {
     let relay = Program::with("signup = \"open\"").await;
     let mut fleet = FakeFleet::create(relay.stranger.at(&relay.listen), &relay.url, relay.key).await;
+    relay.fails("org remove acme", "still has the fleet").await;
+    relay.ok(&format!("org remove-key acme {}", public(PEOPLE, MIRA))).await;
     fleet.append(add_person("sam", SAM, Role::Operator, "")).await;
     let (lyon, nice) = (fleet.site(1, "lyon", "south").await, fleet.site(2, "nice", "south").await);
     relay.configure("[quota]\nfleet_mib = 0");
