@@ -714,6 +714,131 @@ export interface components {
             /** @description The value that is needed, such as `2 cores`. */
             wanted: string;
         };
+        /** @description Appends an entry to a fleet log, or adds signatures to one that waits for approvals. */
+        FleetAppend: {
+            /** @description The entry's envelope, as JSON text. */
+            entry: string;
+            /** @description The parts of an order that names their root, as JSON text. They may be left out if the relay has them already. */
+            parts?: string | null;
+        };
+        /** @description A bundle of a fleet. */
+        FleetBundleView: {
+            /** @description The digest of its manifest, as the uploader named it. */
+            digest: string;
+            /** @description The first bytes of the file, which hold the manifest and its signature, as base64. */
+            head: string;
+            /**
+             * Format: int64
+             * @description How many of these were uploaded.
+             */
+            received: number;
+            /**
+             * Format: int64
+             * @description The size of its file in bytes.
+             */
+            size: number;
+        };
+        /** @description Registers sites that are not founded yet to their fleet's org. The fleet log must list them. */
+        FleetCharters: {
+            /** @description The envelopes of at most 200 charters, as JSON text. */
+            charters: string[];
+        };
+        /** @description A page of a fleet log. */
+        FleetLogView: {
+            /** @description The envelopes from the requested sequence number on, as JSON text. */
+            entries: string[];
+            /**
+             * Format: int64
+             * @description The number of entries in the whole log.
+             */
+            length: number;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description What an order holds for each site. */
+        FleetPartsView: {
+            /** @description The parts as they were uploaded, as JSON text. */
+            parts: string;
+        };
+        /** @description An entry that waits for the signatures of more owners. */
+        FleetPendingView: {
+            /** @description Its envelope with the valid signatures so far, as JSON text. */
+            entry: string;
+            /** @description The digest of its payload. */
+            id: string;
+        };
+        /** @description Asks for the membership proofs of sites. */
+        FleetProofsRequest: {
+            /** @description At most 200 sites. */
+            sites: string[];
+        };
+        /** @description The proof that the signer of a site's report is a member of the site. */
+        FleetProofView: {
+            /** @description The proof, as JSON text. */
+            proof: string;
+            /** @description The site. */
+            site: string;
+        };
+        /** @description Creates a fleet at a relay. */
+        FleetRegistration: {
+            /** @description The envelope of entry 0 of the fleet log, as JSON text. */
+            entry: string;
+            /** @description The org that the fleet and its sites belong to. */
+            org: string;
+        };
+        /** @description The latest reports of a fleet's sites. */
+        FleetReportsView: {
+            /**
+             * Format: int64
+             * @description The relay's time. Pass it as `since` to get only the sites that have reported or lost their link in the meantime.
+             */
+            now_ms: number;
+            /** @description The sites that the session's key may see, by id. */
+            sites: components["schemas"]["FleetSiteView"][];
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description A site of a fleet. */
+        FleetSiteView: {
+            /**
+             * Format: int64
+             * @description Since when it has had no link to the relay; 0 if it never had one, and null while it has one.
+             */
+            disconnected_ms: number | null;
+            /** @description Its name. */
+            name: string;
+            /** @description The SHA-256 of the proof that the report's signer is a member. A cached proof with this digest is still current. */
+            proof: string | null;
+            /** @description Its latest signed report, as JSON text; null if it has none, or none newer than `since`. */
+            report: string | null;
+            /** @description Its id. */
+            site: string;
+        };
+        /** @description A fleet. */
+        FleetView: {
+            /** @description The digest of entry 0. */
+            id: string;
+            /**
+             * Format: int64
+             * @description The number of entries in its log.
+             */
+            length: number;
+            /** @description Its name. */
+            name: string;
+            /** @description Its org. */
+            org: string;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A role that an admin was granted inside a cluster. */
         GrantView: {
             /** @description Who has it. */
@@ -1040,6 +1165,18 @@ export interface components {
             upkeep: components["schemas"]["UpkeepView"] | null;
             waiting_on: components["schemas"]["WaitingOn"] | null;
             work: components["schemas"]["WorkView"] | null;
+        };
+        /** @description A new token for the metrics of an org. It is shown only once. */
+        MetricsTokenView: {
+            /** @description The bearer token. */
+            token: string;
+            /** @description The address that Prometheus scrapes. */
+            url: string;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
         };
         /** @description The pods of a namespace. */
         NamespaceView: {
@@ -1594,6 +1731,20 @@ export interface components {
              */
             v: number;
         };
+        /** @description The result of the relay's last attempt to send on a channel. */
+        RelayChannelView: {
+            /** @description Why the last attempt failed. */
+            error: string | null;
+            /** @description The channel's name. */
+            name: string;
+            /**
+             * Format: int64
+             * @description When the server last accepted a message of the relay.
+             */
+            sent_ms: number | null;
+            /** @description The latest intent or entry whose test message the relay has tried to send. */
+            tested: string | null;
+        };
         /** @description A relay that the site trusts, and the nodes that are connected to it. */
         RelayView: {
             /** @description Key. */
@@ -2062,6 +2213,14 @@ export interface components {
             /** @description The last error; empty if there is none. */
             trouble: string;
         };
+        /** @description The progress of an upload. */
+        UploadView: {
+            /**
+             * Format: int64
+             * @description The bytes that the relay has, and so the offset of the next piece.
+             */
+            received: number;
+        };
         /** @description Signature of a voter. */
         VoterSignature: {
             /** @description The voter's key. */
@@ -2224,6 +2383,18 @@ export type Facts = components['schemas']['Facts'];
 export type FailureView = components['schemas']['FailureView'];
 export type FencedView = components['schemas']['FencedView'];
 export type Finding = components['schemas']['Finding'];
+export type FleetAppend = components['schemas']['FleetAppend'];
+export type FleetBundleView = components['schemas']['FleetBundleView'];
+export type FleetCharters = components['schemas']['FleetCharters'];
+export type FleetLogView = components['schemas']['FleetLogView'];
+export type FleetPartsView = components['schemas']['FleetPartsView'];
+export type FleetPendingView = components['schemas']['FleetPendingView'];
+export type FleetProofsRequest = components['schemas']['FleetProofsRequest'];
+export type FleetProofView = components['schemas']['FleetProofView'];
+export type FleetRegistration = components['schemas']['FleetRegistration'];
+export type FleetReportsView = components['schemas']['FleetReportsView'];
+export type FleetSiteView = components['schemas']['FleetSiteView'];
+export type FleetView = components['schemas']['FleetView'];
 export type GrantView = components['schemas']['GrantView'];
 export type Head = components['schemas']['Head'];
 export type HealingNodeView = components['schemas']['HealingNodeView'];
@@ -2243,6 +2414,7 @@ export type MaintenancePolicyView = components['schemas']['MaintenancePolicyView
 export type MaintenanceView = components['schemas']['MaintenanceView'];
 export type ManifestView = components['schemas']['ManifestView'];
 export type MemberView = components['schemas']['MemberView'];
+export type MetricsTokenView = components['schemas']['MetricsTokenView'];
 export type NamespaceView = components['schemas']['NamespaceView'];
 export type NodeRole = components['schemas']['NodeRole'];
 export type NodeState = components['schemas']['NodeState'];
@@ -2276,6 +2448,7 @@ export type Proto = components['schemas']['Proto'];
 export type RecoveryView = components['schemas']['RecoveryView'];
 export type RegisteredView = components['schemas']['RegisteredView'];
 export type Registration = components['schemas']['Registration'];
+export type RelayChannelView = components['schemas']['RelayChannelView'];
 export type RelayView = components['schemas']['RelayView'];
 export type RestoreView = components['schemas']['RestoreView'];
 export type Role = components['schemas']['Role'];
@@ -2299,6 +2472,7 @@ export type TargetView = components['schemas']['TargetView'];
 export type TokenView = components['schemas']['TokenView'];
 export type TroubleView = components['schemas']['TroubleView'];
 export type UpkeepView = components['schemas']['UpkeepView'];
+export type UploadView = components['schemas']['UploadView'];
 export type VoterSignature = components['schemas']['VoterSignature'];
 export type VoterView = components['schemas']['VoterView'];
 export type WaitingOn = components['schemas']['WaitingOn'];

@@ -49,22 +49,18 @@ export type Eligible = 'all' | { nodes: { nodes: string[] } };
 export const EligibleForm: Form = oneOf({ nodes: obj({ 'nodes': set(NAMED.NodeId, 1, 64, byKey()) }), }, 'all');
 export type Policy = { owners_needed: number; cosigned: string[]; anchor_max_age_ms: number; voters: Eligible; browser_actions: string[] };
 export const PolicyForm: Form = obj({ 'owners_needed': int(1, 8), 'cosigned': set(text(1, 64), 0, 64, byText()), 'anchor_max_age_ms': int(3600000, 604800000), 'voters': EligibleForm, 'browser_actions': set(text(1, 64), 0, 64, byText()) });
+export type FleetHead = { seq: number; digest: string };
+export const FleetHeadForm: Form = obj({ 'seq': int(0, 9007199254740991), 'digest': NAMED.Digest });
+export type FleetLimits = { role: Role; refused: string[] };
+export const FleetLimitsForm: Form = obj({ 'role': RoleForm, 'refused': set(text(1, 64), 0, 64, byText()) });
 export type Recovery = { threshold: number; keys: string[] };
 export const RecoveryForm: Form = obj({ 'threshold': int(1, 8), 'keys': set(NAMED.PublicKey, 1, 8, byKey()) });
 export type Survivor = { node: string; term: number; index: number };
 export const SurvivorForm: Form = obj({ 'node': NAMED.NodeId, 'term': int(0, 9007199254740991), 'index': int(0, 9007199254740991) });
 export type DrainChoices = { delete_emptydir_data: boolean | null; force: boolean | null; timeout_s: number | null; on_timeout: OnTimeout | null };
 export const DrainChoicesForm: Form = obj({ 'delete_emptydir_data': nullable(flag), 'force': nullable(flag), 'timeout_s': nullable(int(1, 604800)), 'on_timeout': nullable(OnTimeoutForm) });
-export type FleetHead = { seq: number; digest: string };
-export const FleetHeadForm: Form = obj({ 'seq': int(0), 'digest': NAMED.Digest });
-export type FleetLimits = { role: Role; refused: string[] };
-export const FleetLimitsForm: Form = obj({ 'role': RoleForm, 'refused': set(text(1, 64), 0, 64, byText()) });
 
 export interface Actions {
-  'fleet.join': { fleet: string; name: string; head: FleetHead; people: string; labels: Label[]; limits: FleetLimits };
-  'fleet.label': { set: Label[]; remove: string[] };
-  'fleet.limit': { limits: FleetLimits };
-  'fleet.leave': { fleet: string };
   'site.found': { nodes: AuthorizedNode[] };
   'node.authorize': { nodes: AuthorizedNode[] };
   'node.revoke': { node: string; then: RevokeMode };
@@ -119,6 +115,10 @@ export interface Actions {
   'relay.add': { url: string; key: string };
   'relay.remove': { key: string };
   'relay.register': { org: string; key: string };
+  'fleet.join': { fleet: string; name: string; head: FleetHead; people: string; labels: Label[]; limits: FleetLimits };
+  'fleet.label': { set: Label[]; remove: string[] };
+  'fleet.limit': { limits: FleetLimits };
+  'fleet.leave': { fleet: string };
   'intent.release': { intent: string };
   'intent.cancel': { intent: string };
   'time.assert': { seen_ms: number };
@@ -133,10 +133,6 @@ export interface Actions {
 }
 
 const FORMS: Record<ActionName, Form> = {
-  'fleet.join': obj({ 'fleet': NAMED.Digest, 'name': NAMED.Name, 'head': FleetHeadForm, 'people': NAMED.Digest, 'labels': set(LabelForm, 0, 32, byText('key')), 'limits': FleetLimitsForm }),
-  'fleet.label': obj({ 'set': set(LabelForm, 0, 32, byText('key')), 'remove': set(text(1, 317), 0, 32, byText()) }),
-  'fleet.limit': obj({ 'limits': FleetLimitsForm }),
-  'fleet.leave': obj({ 'fleet': NAMED.Digest }),
   'site.found': obj({ 'nodes': set(AuthorizedNodeForm, 1, 5, byKey('node')) }),
   'node.authorize': obj({ 'nodes': set(AuthorizedNodeForm, 1, 400, byKey('node')) }),
   'node.revoke': obj({ 'node': NAMED.NodeId, 'then': RevokeModeForm }),
@@ -191,6 +187,10 @@ const FORMS: Record<ActionName, Form> = {
   'relay.add': obj({ 'url': text(0, 65536), 'key': NAMED.PublicKey }),
   'relay.remove': obj({ 'key': NAMED.PublicKey }),
   'relay.register': obj({ 'org': NAMED.Name, 'key': NAMED.PublicKey }),
+  'fleet.join': obj({ 'fleet': NAMED.Digest, 'name': NAMED.Name, 'head': FleetHeadForm, 'people': NAMED.Digest, 'labels': set(LabelForm, 0, 32, byText('key')), 'limits': FleetLimitsForm }),
+  'fleet.label': obj({ 'set': set(LabelForm, 0, 32, byText('key')), 'remove': set(text(1, 317), 0, 32, byText()) }),
+  'fleet.limit': obj({ 'limits': FleetLimitsForm }),
+  'fleet.leave': obj({ 'fleet': NAMED.Digest }),
   'intent.release': obj({ 'intent': NAMED.Digest }),
   'intent.cancel': obj({ 'intent': NAMED.Digest }),
   'time.assert': obj({ 'seen_ms': int(0) }),
@@ -206,12 +206,12 @@ const FORMS: Record<ActionName, Form> = {
 
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
-export const ON_TRUST: readonly ActionName[] = ['fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
-export const NAMES_TRUST: readonly ActionName[] = ['fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
-export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'time.assert', 'time.reset', 'token.revoke'];
+export const ON_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'time.assert', 'time.reset'];
+export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
+export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'fleet.leave', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'time.assert', 'time.reset', 'token.revoke'];
 export const BY_OWNERS: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'agent.upgrade.stop', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.found', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
 export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.delete', 'cluster.grant', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'time.assert', 'time.reset'];
-export const AUTOMATED: readonly ActionName[] = ['cluster.addon.set', 'cluster.attach', 'cluster.backup', 'cluster.create', 'cluster.label', 'cluster.upgrade', 'cluster.upgrade.stop', 'node.label'];
+export const AUTOMATED: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'node.label', 'cluster.addon.set', 'cluster.backup', 'cluster.label', 'cluster.upgrade', 'cluster.upgrade.stop'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
   'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },
@@ -248,7 +248,6 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
 };
 
 export const templates = (words: Words) => ({
-  'fleet.leave': () => `leave the fleet, whose people lose their access`,
   'node.ntp': (a: Actions['node.ntp']) => a.servers.map((e) => e).join(', ') === '' ? `reset the time servers of ${words.NodeId(a.node)}` : `set the time servers of ${words.NodeId(a.node)} to ${a.servers.map((e) => e).join(', ')}`,
   'token.revoke': (a: Actions['token.revoke']) => `revoke join token ${words.PublicKey(a.token)}`,
   'cluster.delete': (a: Actions['cluster.delete']) => `delete cluster ${a.cluster} and everything that runs on it`,
@@ -272,6 +271,7 @@ export const templates = (words: Words) => ({
   'relay.add': (a: Actions['relay.add']) => `trust relay ${a.url} (key ${words.PublicKey(a.key)})`,
   'relay.remove': (a: Actions['relay.remove']) => `stop trusting relay key ${words.PublicKey(a.key)}`,
   'relay.register': (a: Actions['relay.register']) => `register the site with org ${a.org} of relay key ${words.PublicKey(a.key)}`,
+  'fleet.leave': () => `leave the fleet, whose people lose their access`,
   'intent.release': (a: Actions['intent.release']) => `release the held intent ${words.Digest(a.intent)}`,
   'intent.cancel': (a: Actions['intent.cancel']) => `withdraw intent ${words.Digest(a.intent)}`,
   'time.assert': () => `set the site's time forward to the time of this signature`,
