@@ -101,11 +101,9 @@ pub(super) async fn await_test(fleet: &FleetSession<'_>, entry: Digest) -> Resul
             continue;
         };
         if let Some(error) = tried.error {
-            return Err(CliError::failed(format!("The relay cannot send to the channel: {}", clean(&error)))
-                .remedy(format!(
-                    "add it again with corrected settings, or: qb fleet channel remove {}",
-                    tried.name
-                )));
+            return Err(CliError::failed(format!("Cannot send to the channel: {}", clean(&error))).remedy(
+                format!("add it again with corrected settings, or: qb fleet channel remove {}", tried.name),
+            ));
         }
         fleet.ctx.out.hint("The server accepted the relay's test message. Check that it arrives.");
         return Ok(());

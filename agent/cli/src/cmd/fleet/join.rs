@@ -63,12 +63,13 @@ pub(super) async fn run(ctx: &Ctx, args: &JoinArgs) -> Result<(), CliError> {
     let mut fleet = ctx.fleet().await?;
     let reports = fleet.reports_and_log().await?;
     let FleetConfig { name: fleet_name, id, relay, org, .. } = fleet.config.clone();
-    let mut clauses =
-        vec![format!("join fleet {fleet_name} ({}), whose people become administrators", id.short())];
+    let people = Vec::from_iter(fleet.log.people().admins().keys().map(Name::as_str)).join(", ");
+    let mut clauses = vec![format!(
+        "join fleet {fleet_name} ({}), whose people ({people}) become administrators",
+        id.short()
+    )];
     clauses.extend((!args.labels.is_empty()).then(|| format!("label with {}", args.labels.join(", "))));
     clauses.extend(args.limits.clauses());
-    let people = Vec::from_iter(fleet.log.people().admins().keys().map(Name::as_str)).join(", ");
-    clauses.push(format!("these people are {people}"));
     clauses.extend(
         args.again
             .then(|| "give up any other history of the fleet, with its removals and open orders".to_owned()),

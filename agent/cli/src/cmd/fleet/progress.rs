@@ -154,7 +154,8 @@ fn describe(all: &[SiteProgress], is_meant: impl Fn(State) -> bool) -> Option<St
     let meant = Vec::from_iter(all.iter().filter(|one| is_meant(one.state)));
     let (first, sites) = (meant.first()?, Vec::from_iter(meant.iter().map(|one| one.site.as_str())));
     let why = if first.detail.is_empty() { first.state.to_string() } else { clean(&first.detail) };
-    Some(format!("{} ({}: {why})", names(&sites), first.site))
+    let whose = if sites.len() > 1 { format!("{}: ", first.site) } else { String::new() };
+    Some(format!("{} ({whose}{why})", names(&sites)))
 }
 
 /// Succeeds if an order is done at all its sites.

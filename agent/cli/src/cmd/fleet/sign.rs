@@ -27,6 +27,8 @@ use crate::text::{begins, clean, names, now, plural, typed_command};
 
 /// For how long sites that were offline still carry out an order, in milliseconds.
 const ORDER_LIFE_MS: u64 = 180 * DAY_MS;
+/// How many different steps of single sites a short plan lists.
+const SHOWN_STEPS: usize = 10;
 
 pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -83,6 +85,10 @@ pub(super) fn details(log: &FleetLog, body: &Body, parts: Option<&Parts>, is_ful
                     .for_each(|at| waves.entry(at.wave.into()).or_default().push(site_name(log, &site)));
             }
             lines.extend(steps.iter().map(|(step, sites)| format!("{step}: {}", site_list(sites, is_full))));
+            if !is_full && lines.len() > SHOWN_STEPS {
+                lines.truncate(SHOWN_STEPS);
+                lines.push(format!("and {} more; --plan=full lists them", steps.len() - SHOWN_STEPS));
+            }
             lines.extend(
                 waves.iter().map(|(wave, sites)| format!("wave {}: {}", wave + 1, site_list(sites, is_full))),
             );
