@@ -86,7 +86,7 @@ fn to_json(value: &impl Serialize) -> Result<String, String> {
     serde_json::to_string(value).map_err(|error| format!("cannot encode the report: {error}"))
 }
 
-/// Calls `on_change` whenever a site that is in a fleet has a new report. Never returns.
+/// Calls `on_change` whenever a site that is in a fleet has a new report, or no voter answers any more. Never returns.
 pub async fn watch(services: &Services, on_change: impl Fn()) {
     let mut last = None;
     loop {
@@ -95,7 +95,7 @@ pub async fn watch(services: &Services, on_change: impl Fn()) {
             continue;
         }
         let report = current(services).await.map(|texts| texts.report);
-        if report.is_some() && report != last {
+        if report != last {
             last = report;
             on_change();
         }

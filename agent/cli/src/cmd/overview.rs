@@ -77,7 +77,7 @@ pub async fn overview(ctx: &Ctx) -> Result<Exit, CliError> {
         ctx.out.print("This computer knows no site yet.\n\nNext\n  qb site create NAME        create a site\n  qb site use FILE           add a site from its enrolment file\n  qb --help                  everything else\n")?;
         return Ok(Exit::Done);
     }
-    let session = ctx.session().await?;
+    let session = ctx.session().await.map_err(|error| ctx.out.error_with_site(error))?;
     let (site, clusters) = (session.api.site().await?, session.api.clusters().await?);
     if ctx.out.documents() {
         ctx.out.document(&site)?;

@@ -98,7 +98,8 @@ where
     let mut listing = fetch(session).await?;
     if let Some(stale) = stale {
         let note = format!("{} {}.", session.site.name, waiting::short(&stale));
-        listing.footer = (!listing.text.contains(&note)).then_some(note);
+        // Rows give the age of their own view, which may differ from that of the site's.
+        listing.footer = (!listing.text.contains("is shown as it was")).then_some(note);
     }
     Ok(listing)
 }

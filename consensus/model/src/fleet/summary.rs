@@ -42,7 +42,7 @@ pub struct SiteInput {
     pub id: SiteId,
     /// Its name in the log.
     pub name: Name,
-    /// Whether the relay says that it has a link.
+    /// Whether the relay says that it has a link, and reaches a voter through it.
     pub connected: bool,
     /// Its verified report; none if it has not reported; or why its report was refused.
     pub report: Result<Option<SiteReport>, String>,

@@ -22,6 +22,7 @@ fn the_view_covers_all_sites_and_shows_old_data_as_old() {
         let healthy = check_each(
             f,
             r#"test "$(qb fleet status --sites region=north -o name)" = oslo
+            test "$(qb fleet status region=south -o name)" = lyon
             test "$(qb fleet status south -o name)" = lyon
             test "$(qb fleet status --where 'nodes>1' -o name)" = lyon
             fails 0 '^oslo,[a-z]*,1 of 1,.*region=north' qb fleet status -o csv
@@ -58,5 +59,20 @@ fn the_view_covers_all_sites_and_shows_old_data_as_old() {
         let failed = Vec::from_iter([healthy, offline, named].into_iter().filter_map(Result::err));
         ensure!(failed.is_empty(), "{failed:?}");
         Ok(())
+    });
+}
+
+#[test]
+fn a_site_whose_only_voter_is_dead_is_offline_despite_its_link() {
+    Fleet::test(126, |f| {
+        f.join("lyon", 2, &[])?;
+        f.soon("fails 0 'connected through node-., node-.' qb --site lyon site status")?;
+        let voter = f.site("lyon")?.leader()?;
+        f.site("lyon")?.agent(&voter)?.kill();
+        f.soon("fails 1 '^lyon .*offline' qb fleet status --check")?;
+        // The other node is the gateway now, and gets the report from the voter.
+        f.site("lyon")?.start_one(&voter)?;
+        f.shell("qb heal pause --all-sites -y --no-wait")?;
+        f.soon(r#"fails 0 '"state": "done"' qb fleet status -o json; grep '"stale": false' said"#)
     });
 }

@@ -43,7 +43,10 @@ fn contact(input: &SiteInput, now: Now<'_>) -> Option<Problem> {
             "has not reported yet; a new site waits for its machines".to_owned(),
         ),
         Ok(Some(report)) if !input.connected => {
-            let text = format!("has no link to the relay; its last report is {} old", age(report));
+            let text = format!(
+                "has no link to the relay, or no voter that answers; its last report is {} old",
+                age(report)
+            );
             (Health::Offline, "fleet-offline", text)
         }
         Ok(Some(report)) if now.time.since(report.at) > REPORT_STALE_MS => {

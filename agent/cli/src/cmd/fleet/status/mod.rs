@@ -51,7 +51,12 @@ struct Document<'a> {
 /// # Errors
 /// The filter is invalid, or the relay cannot be reached.
 pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
-    let terms = Vec::from_iter(args.search.into_iter().chain(args.rows.filter)).join(" ");
+    let words =
+        args.search.into_iter().map(|word| match word.contains('=') && !word.contains([':', '<', '>']) {
+            true => format!("label:{word}"),
+            false => word,
+        });
+    let terms = Vec::from_iter(words.chain(args.rows.filter)).join(" ");
     let filter = RowFilter::read(&FilterArgs { filter: Some(terms), sort: args.rows.sort }, tables::FIELDS)?;
     let mut fleet = ctx.fleet().await?;
     let inputs = fleet.selected_reports().await?;
