@@ -31,6 +31,8 @@ pub struct SyncResponse {
     pub report: Option<String>,
     /// The JSON of the proof for that report, unless the relay has it.
     pub proof: Option<String>,
+    /// Whether the node reaches no voter, so that nobody can sign a current report.
+    pub no_voter: bool,
 }
 
 macro_rules! encoding {

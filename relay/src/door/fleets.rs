@@ -111,6 +111,7 @@ impl Fleets for RelayDoor {
         let (fleet, now_ms) = (self.relay.fleets.require(fleet)?, now());
         let since = since.saturating_sub(millis(REPORTS_OVERLAP));
         let mut reports = self.relay.store.reports(fleet.id, since).await?;
+        let without_voter = self.relay.store.without_voter(fleet.id).await?;
         let view = |id: &SiteId| {
             let ((report, proof), site) = (reports.remove(id).unzip(), self.relay.site(id)?);
             let has_changed = since == 0 || report.is_some() || site.links.down_since() >= Some(since);
@@ -120,7 +121,7 @@ impl Fleets for RelayDoor {
             Some(FleetSiteView {
                 site: *id,
                 name: site.name.clone(),
-                disconnected_ms: site.links.down_since(),
+                disconnected_ms: site.links.down_since().or(without_voter.get(id).copied()),
                 report,
                 proof,
             })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use futures::future::join_all;
+use qb_model::alerts::Rule;
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::ReportedAlert;
@@ -74,6 +75,7 @@ async fn serve(relay: &Relay, fleet: &LiveFleet, complete: bool) -> Result<()> {
 /// The alerts of the listed sites that have joined. One that waits for its machines has not, and so is not dark.
 async fn collect(relay: &Relay, fleet: &LiveFleet, knows_dark: bool) -> Result<Vec<(Name, ReportedAlert)>> {
     let reported = relay.store.reported_alerts(fleet.id).await?;
+    let without_voter = relay.store.without_voter(fleet.id).await?;
     let (log, dark, mut all) = (fleet.log(), relay.settings().config.timing.dark, Vec::new());
     for (id, listed) in log.sites() {
         let Some(site) = relay.site(id) else { continue };
@@ -84,6 +86,16 @@ async fn collect(relay: &Relay, fleet: &LiveFleet, knows_dark: bool) -> Result<V
             Some(json) => serde_json::from_slice(json)?,
             None => Vec::new(),
         };
+        if let Some(since) = without_voter.get(id).filter(|since| alerts::is_over(**since, now(), dark)) {
+            of_site.push(ReportedAlert {
+                rule: Rule::SiteLeader.word().to_owned(),
+                critical: true,
+                subject: site.name.to_string(),
+                text: "has no voter that answers".to_owned(),
+                since: Millis(*since),
+                acknowledged: false,
+            });
+        }
         let own = alerts::of_site(&site, now(), dark).into_iter();
         of_site.extend(own.filter(|alert| knows_dark || alert.rule != "site-dark").map(|alert| {
             ReportedAlert {

@@ -33,6 +33,8 @@ struct Delivery {
     want: Option<Want>,
     /// None until it was read from the database.
     report: Option<LatestReport>,
+    /// What was last stored about whether the site reaches a voter.
+    no_voter: Option<bool>,
     /// Exchanges in a row that failed or made no progress.
     failures: u32,
     /// When the site is asked although nothing has happened.
@@ -84,7 +86,15 @@ pub(crate) async fn run(relay: Arc<Relay>, site: Arc<LiveSite>) {
 
 impl Delivery {
     fn new(link: u64) -> Self {
-        Self { link, want: None, report: None, failures: 0, due: Instant::now(), stalled: None }
+        Self {
+            link,
+            want: None,
+            report: None,
+            no_voter: None,
+            failures: 0,
+            due: Instant::now(),
+            stalled: None,
+        }
     }
 
     /// Exchanges with the site until there is nothing to offer, and sets the time of the next attempt.
@@ -137,11 +147,19 @@ impl Delivery {
             // After an error, the position is unknown.
             let before = self.want.take();
             let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest };
-            let response = exchange(site, &request, self.failures).await?;
+            let mut response = exchange(site, &request, self.failures).await?;
+            // Perhaps only this node is cut off from the voters.
+            if response.no_voter && site.links.live().len() > 1 {
+                response = exchange(site, &request, self.failures ^ 1).await.unwrap_or(response);
+            }
             store_results(relay, &fleet, &response.results).await?;
             if let Some(text) = response.report {
                 await_people(site, response.want.as_ref().and_then(|want| want.people)).await;
                 report.update(&relay.store, (site.id(), fleet.id), text, response.proof).await?;
+            }
+            if self.no_voter != Some(response.no_voter) {
+                relay.store.set_no_voter(site.id(), response.no_voter).await?;
+                self.no_voter = Some(response.no_voter);
             }
             self.want = response.want;
             if has_offer && self.want == before {

@@ -13,15 +13,21 @@ use crate::store::StoreError;
 /// The links of all sites of an org, and the reports that `key` may see, in the text format of Prometheus.
 pub(crate) async fn of_org(relay: &Relay, org: &Name, key: PublicKey) -> Result<String, StoreError> {
     let mut metrics = Metrics::default();
+    let (fleets, mut without_voter) = (relay.fleets.matching(|fleet| fleet.org == *org), BTreeMap::new());
+    for fleet in &fleets {
+        without_voter.extend(relay.store.without_voter(fleet.id).await?);
+    }
     for site in relay.all_sites().iter().filter(|site| site.scope().org() == org && !site.is_unfounded()) {
         // Two sites of an org can have the same name.
         let id = site.id().short();
-        metrics.gauge("qb_fleet_site_connected", "1 if the site has a link to the relay.").set(
-            &[("site", site.name.as_str()), ("site_id", id.as_str())],
-            f64::from(site.links.gateway().is_some()),
-        );
+        metrics
+            .gauge("qb_fleet_site_connected", "1 if the site has a link and, in a fleet, a voter answers.")
+            .set(
+                &[("site", site.name.as_str()), ("site_id", id.as_str())],
+                f64::from(site.links.gateway().is_some() && !without_voter.contains_key(&site.id())),
+            );
     }
-    for fleet in relay.fleets.matching(|fleet| fleet.org == *org) {
+    for fleet in fleets {
         let (reports, log) = (relay.store.reports(fleet.id, 0).await?, fleet.log());
         for (id, (text, _)) in reports {
             let Some(site) = relay.site(&id).filter(|site| fleet.may_see(&key, site)) else { continue };

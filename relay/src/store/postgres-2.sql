@@ -51,6 +51,7 @@ CREATE TABLE fleet_reports (
     fleet BYTEA NOT NULL REFERENCES fleets (id) ON DELETE CASCADE,
     at_ms BIGINT NOT NULL,
     alerts BYTEA,
+    no_voter_ms BIGINT,
     proof_digest BYTEA NOT NULL,
     report TEXT NOT NULL,
     proof TEXT NOT NULL

@@ -41,6 +41,23 @@ impl Store {
         .await
     }
 
+    /// Records whether the gateways of a site that has reported reach no voter. The time of the first such call is kept.
+    pub(crate) async fn set_no_voter(&self, site: SiteId, no_voter: bool) -> Result<(), StoreError> {
+        let sql = if no_voter {
+            "UPDATE fleet_reports SET no_voter_ms = ?2, at_ms = ?2 WHERE site = ?1 AND no_voter_ms IS NULL"
+        } else {
+            "UPDATE fleet_reports SET no_voter_ms = NULL, at_ms = ?2 WHERE site = ?1 AND no_voter_ms IS NOT NULL"
+        };
+        self.write(move |db| db.execute(sql, values![site, now()]).map(drop)).await
+    }
+
+    /// The sites of a fleet whose gateways reach no voter, and since when.
+    pub(crate) async fn without_voter(&self, fleet: Digest) -> Result<BTreeMap<SiteId, u64>, StoreError> {
+        let sql = "SELECT site, no_voter_ms FROM fleet_reports WHERE fleet = ?1 AND no_voter_ms IS NOT NULL";
+        let read = |row: &Row| Ok((row.site(0)?, row.number(1)?));
+        self.read(move |db| db.all(sql, values![fleet], read).map(BTreeMap::from_iter)).await
+    }
+
     /// The report of a site, and its proof.
     pub(crate) async fn report(&self, site: SiteId) -> Result<Option<(String, String)>, StoreError> {
         let sql = "SELECT report, proof FROM fleet_reports WHERE site = ?1";

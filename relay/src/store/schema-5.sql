@@ -50,11 +50,13 @@ CREATE TABLE fleet_ledgers (
 ) STRICT;
 
 -- The latest report of each site. `alerts` repeats its alerts as JSON, and is null if there are none.
+-- `no_voter_ms` says since when its gateways have reached no voter.
 CREATE TABLE fleet_reports (
     site BLOB PRIMARY KEY REFERENCES sites (id) ON DELETE CASCADE,
     fleet BLOB NOT NULL REFERENCES fleets (id) ON DELETE CASCADE,
     at_ms INTEGER NOT NULL,
     alerts BLOB,
+    no_voter_ms INTEGER,
     proof_digest BLOB NOT NULL,
     report TEXT NOT NULL,
     proof TEXT NOT NULL

@@ -40,7 +40,7 @@ const OF_SITES: [(&str, &str); 8] = [
     ),
     ("receipts", "site, digest, receipt, at_ms, is_final"),
     ("channels", "site, name, channel, ledger, is_open"),
-    ("fleet_reports", "site, fleet, at_ms, alerts, proof_digest, report, proof"),
+    ("fleet_reports", "site, fleet, at_ms, alerts, no_voter_ms, proof_digest, report, proof"),
 ];
 
 /// Returns the number of sites.

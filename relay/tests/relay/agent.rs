@@ -53,6 +53,8 @@ pub(crate) struct Door {
     pub(crate) request_ids: Mutex<Vec<String>>,
     /// The results of rollouts that it gives the relay.
     pub(crate) results: Mutex<Vec<SignedBytes>>,
+    /// Whether it says that it reaches no voter.
+    pub(crate) no_voter: AtomicBool,
     link: OnceLock<UplinkHandle>,
 }
 
@@ -92,6 +94,7 @@ impl FakeAgent {
             put_out: Mutex::default(),
             request_ids: Mutex::default(),
             results: Mutex::default(),
+            no_voter: AtomicBool::new(false),
             link: OnceLock::new(),
         });
         let config = UplinkConfig {
@@ -329,6 +332,7 @@ impl Site for Door {
         let voters = proof.verify(state.site()).unwrap().voters;
         let voter = if voters.contains(&self.site.node(101)) { 101 } else { 102 };
         let response = SyncResponse {
+            no_voter: self.no_voter.load(Ordering::SeqCst),
             want: state.fleet_want(),
             results: self.results.lock().unwrap().clone(),
             report: serde_json::to_string(&report.sign(&key(self.site.base, voter))).ok(),

@@ -1,5 +1,6 @@
 //! What a relay carries between a fleet and its sites, and what it sends about them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use qb_model::action::Action;
@@ -82,6 +83,13 @@ async fn dark_sites_are_one_message_and_a_refused_channel_says_so() {
     };
     assert_eq!(next_alerts().await, [r#""site-dark" "12 sites" false"#]);
     world.restart().await;
-    let _agents: Vec<_> = sites.iter().map(|site| FakeAgent::start(site, 101, &world.url)).collect();
+    let agents: Vec<_> = sites.iter().map(|site| FakeAgent::start(site, 101, &world.url)).collect();
     assert_eq!(next_alerts().await, [r#""site-dark" "12 sites" true"#]);
+
+    // A machine that does not vote keeps the link of a site whose voters are dead.
+    for no_voter in [true, false] {
+        agents[0].door.no_voter.store(no_voter, Ordering::SeqCst);
+        agents[0].link.changed();
+        assert_eq!(next_alerts().await, [format!(r#""site-leader" "shop-1" {}"#, !no_voter)]);
+    }
 }

@@ -92,7 +92,7 @@ pub struct FleetSiteView {
     /// Its name.
     #[schema(value_type = String)]
     pub name: Name,
-    /// Since when it has had no link to the relay; 0 if it never had one, and null while it has one.
+    /// Since when the relay has reached none of its voters; 0 if it never had a link, and null while one answers.
     #[schema(required)]
     pub disconnected_ms: Option<u64>,
     /// Its latest signed report, as JSON text; null if it has none, or none newer than `since`.
