@@ -37,6 +37,7 @@ pub(super) async fn answer(services: &Services, body: &[u8]) -> Result<Bytes, Pr
     let response = SyncResponse {
         want: state.fleet_want(),
         results: state.fleet_results(),
+        no_voter: report.is_none(),
         report: if_new(report, request.report),
         proof: if_new(proof, request.proof),
     };
