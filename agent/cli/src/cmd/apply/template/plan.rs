@@ -1,15 +1,17 @@
 //! From the description of a site and its signed report to the steps between them. `clusters`, `machines` and `settings`
 //! each plan a part. A report decides which steps are needed; the values that are signed come from the files.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use qb_model::action::{Action, Label};
+use qb_model::action::{Action, Channel, Label};
 use qb_model::fields::{Changes, ObjectId, Values};
 use qb_model::fleet::bootstrap::Keys;
 use qb_model::fleet::report::{SiteReport, setting_values};
 use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name, PublicKey, SiteId, Version};
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use crate::args::values;
 use crate::cmd::apply::file::SiteFile;
@@ -31,7 +33,12 @@ pub(super) struct Software {
     /// This computer's publisher keys. The relay's list never makes a publisher trusted.
     pub own_publishers: BTreeMap<PublicKey, Name>,
     pub catalogue: BTreeMap<Name, Known>,
+    /// Checking a channel loads the system's certificates, which would take most of the time for each site.
+    pub channels: RefCell<CheckedChannels>,
 }
+
+/// Channels with their secrets, by name and fields.
+type CheckedChannels = BTreeMap<(String, Values), (Channel, Zeroizing<String>)>;
 
 /// What is known of one site.
 pub(super) struct Site<'a> {

@@ -103,5 +103,20 @@ pub(super) fn sites(input: Input, out: &Out) -> Result<(Name, BTreeMap<Name, Des
     if !unused.is_empty() {
         out.hint(&format!("The template does not use these columns: {}.", clean(&unused.join(", "))));
     }
+    for label in case_variants(sites.values().map(|site| &site.file)) {
+        out.print_err(&format!(
+            "The label {} is spelled in upper and lower case, which selectors tell apart.",
+            clean(&label)
+        ));
+    }
     Ok((name, sites))
+}
+
+/// The labels that differ only in case, in lower case. Spreadsheets capitalize words as they are typed.
+pub(super) fn case_variants<'a>(sites: impl Iterator<Item = &'a SiteFile>) -> BTreeSet<String> {
+    let labels = sites
+        .flat_map(|site| &site.labels)
+        .filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
+    let (spellings, mut seen) = (BTreeSet::from_iter(labels), BTreeSet::new());
+    spellings.iter().map(|label| label.to_lowercase()).filter(|label| !seen.insert(label.clone())).collect()
 }

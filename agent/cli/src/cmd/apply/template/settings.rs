@@ -1,6 +1,7 @@
 //! Plans the settings of a whole site: maintenance, backups and alerts. It reads the files with their secrets.
 
 use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
 
 use qb_model::NodeId;
 use qb_model::action::{Action, Holder};
@@ -65,7 +66,13 @@ impl Planner<'_> {
             all.push((Action::BackupTargetSet(target), Some(secret)));
         }
         for (name, fields) in &alerts.channels {
-            let (channel, secret) = channel::describe(named("channel", name, "kind", fields)?)?;
+            let (channel, secret) =
+                match self.software.channels.borrow_mut().entry((name.clone(), fields.clone())) {
+                    Entry::Occupied(known) => known.get().clone(),
+                    Entry::Vacant(new) => {
+                        new.insert(channel::describe(named("channel", name, "kind", fields)?)?).clone()
+                    }
+                };
             all.push((Action::AlertChannelSet(channel), Some(secret)));
         }
         // Every report has the maintenance policy.

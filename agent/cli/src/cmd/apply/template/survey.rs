@@ -63,7 +63,12 @@ async fn software(fleet: &FleetSession<'_>) -> Result<Software, CliError> {
         .filter_map(|(name, file)| Some((name, file.ok()?)));
     let own = keys.filter(|(_, file)| file.kind == Kind::Publisher && !is_distrusted(file.public));
     let own_publishers = own.map(|(name, file)| (file.public, name)).collect();
-    Ok(Software { bundles: bundles.collect(), own_publishers, catalogue: catalogue(None)? })
+    Ok(Software {
+        bundles: bundles.collect(),
+        own_publishers,
+        channels: Default::default(),
+        catalogue: catalogue(None)?,
+    })
 }
 
 /// A site without a plan yet. One that the fleet does not list gets a box.

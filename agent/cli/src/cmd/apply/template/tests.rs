@@ -39,7 +39,12 @@ fn software() -> Software {
         publisher: key(by),
     });
     let own_publishers = [(key(1), "acme".parse().unwrap())].into();
-    Software { bundles: bundles.into(), own_publishers, catalogue: catalogue(None).unwrap() }
+    Software {
+        bundles: bundles.into(),
+        own_publishers,
+        channels: Default::default(),
+        catalogue: catalogue(None).unwrap(),
+    }
 }
 
 fn site<'a>(wanted: &'a SiteFile, report: Option<&'a SiteReport>) -> Site<'a> {
@@ -132,6 +137,12 @@ fn a_secret_that_a_started_site_has_not_opened_is_sealed_again() {
     let open = OpenOrder { seq: 2, steps: plan(&site(&wanted, None), &software()).unwrap().steps };
     assert!(open.covers(&site(&wanted, None), &open.steps));
     assert!(!open.covers(&site(&wanted, Some(&report)), &open.steps));
+}
+
+#[test]
+fn labels_that_differ_only_in_case_are_noticed() {
+    let sites = ["labels: {region: south, size: XL}", "labels: {region: South, size: XL}"].map(yaml);
+    assert_eq!(Vec::from_iter(super::read::case_variants(sites.iter())), ["region=south"]);
 }
 
 #[test]
