@@ -284,6 +284,9 @@ fn print_created(ctx: &Ctx, args: &CreateArgs, created: &Created) -> Result<(), 
     steps.extend(["qb node authorize --waiting".to_owned(), "qb cluster create NAME".to_owned()]);
     steps.extend(ctx.has_fleet().then(|| format!("qb fleet join {name}")));
     let steps: String = steps.iter().zip(1..).map(|(step, at)| format!("\n  {at}  {step}")).collect();
+    if !ctx.config.site.is_empty() || ctx.has_fleet() {
+        ctx.out.name_site(name);
+    }
     ctx.out.hint(&format!("Next{steps}"));
     if charter.body().recovery.is_none() {
         ctx.out
