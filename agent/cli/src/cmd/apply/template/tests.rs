@@ -5,7 +5,7 @@ use qb_model::fleet::bootstrap::Keys;
 use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::Step;
 use qb_model::settings::Settings;
-use qb_model::{Digest, PublicKey, SiteId};
+use qb_model::{Digest, NodeId, PublicKey, SiteId};
 use serde_json::json;
 
 use super::expand::{expand, file_of};
@@ -55,11 +55,11 @@ fn site<'a>(wanted: &'a SiteFile, report: Option<&'a SiteReport>) -> Site<'a> {
 /// An old report of a site with the cluster `shop` on `a`, and `b` in the pool.
 fn report() -> SiteReport {
     let report = json!({
-        "v": 1, "site": Digest([1; 32]), "at": 1, "epoch": 0, "index": 9, "level": 3, "node_count": 2, "nodes_down": 0,
+        "v": 1, "site": SiteId(Digest([1; 32])), "at": 1, "epoch": 0, "index": 9, "level": 3, "node_count": 2, "nodes_down": 0,
         "publishers": [key(1)],
         "nodes": [
-            {"id": key(5), "name": "a", "voter": true, "probation": false, "cluster": "shop", "role": "control-plane"},
-            {"id": key(6), "name": "b", "voter": false, "probation": false},
+            {"id": NodeId(key(5).0), "name": "a", "voter": true, "probation": false, "cluster": "shop", "role": "control-plane"},
+            {"id": NodeId(key(6).0), "name": "b", "voter": false, "probation": false},
         ],
         "clusters": [{"name": "shop", "driver": "kubeadm", "version": "1.35.2", "state": "ready", "settings": Settings::default()}],
     });
