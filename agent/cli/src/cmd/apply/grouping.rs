@@ -20,11 +20,15 @@ fn without_name(text: &str, site: &str) -> String {
 /// The differences of all sites under headings that name the sites, largest group first. A difference may have several
 /// lines. Unless `is_full`, a heading names three sites at most.
 pub(super) fn render(sites: &[(String, Vec<String>)], is_full: bool) -> String {
+    let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+    sites.iter().flat_map(|(_, texts)| texts).for_each(|text| *counts.entry(text).or_default() += 1);
     // For each difference: its position and text where it occurs first, and the sites that have it.
     let mut found: BTreeMap<String, (usize, &str, Vec<&str>)> = BTreeMap::new();
     for (site, differences) in sites {
         for (at, text) in differences.iter().enumerate() {
-            let sites = &mut found.entry(without_name(text, site)).or_insert((at, text, Vec::new())).2;
+            // A text that several sites share may contain the name of one of them.
+            let general = if counts[text] > 1 { text.clone() } else { without_name(text, site) };
+            let sites = &mut found.entry(general).or_insert((at, text, Vec::new())).2;
             if sites.last() != Some(&site.as_str()) {
                 sites.push(site);
             }
@@ -53,7 +57,10 @@ mod tests {
     #[test]
     fn equal_differences_appear_once() {
         let site = |name: &str, own: &str| {
-            (name.to_owned(), vec![format!("attach {name}-1"), "attach venice".to_owned(), own.to_owned()])
+            (
+                name.to_owned(),
+                vec![format!("attach {name}-1 venice"), "accept pau-publisher".to_owned(), own.to_owned()],
+            )
         };
         let sites = [
             site("lyon", "x\n  y"),
@@ -61,8 +68,7 @@ mod tests {
             site("oslo", "x\n  y"),
             site("pau", "x\n  y"),
         ];
-        let rest =
-            "  attach $(site)-1\n  attach venice\n3 sites: lyon, oslo, pau\n  x\n    y\nnice\n  nice only\n";
+        let rest = "  attach $(site)-1 venice\n  accept pau-publisher\n3 sites: lyon, oslo, pau\n  x\n    y\nnice\n  nice only\n";
         assert_eq!(super::render(&sites, false), format!("4 sites: lyon, nice, oslo and 1 more\n{rest}"));
         assert_eq!(super::render(&sites, true), format!("4 sites: lyon, nice, oslo, pau\n{rest}"));
     }
