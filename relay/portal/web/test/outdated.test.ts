@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
-import type { ClusterView, NodeView, SiteView } from '../src/api/schema.ts';
+import type { ClusterView, Event, NodeView, SiteView } from '../src/api/schema.ts';
 import { dialog, now, route } from '../src/state/app.ts';
 import { withSite } from '../src/state/commands.ts';
 import { data, SiteData } from '../src/state/data.ts';
@@ -64,6 +64,8 @@ test('fault tolerance counts the control plane nodes that work, and names the ot
 
 test('every command on a page names its site, and so does a destructive dialog', () => {
   show(0, []);
+  (data.value as SiteData).events.value = [{ seq: 1, at: 0, kind: 'intent', subject: 'fleet order 6', text: 'waits: qb node list' } as Event];
+  assert.match(html('events'), /fleet order 6 <.b>waits: qb --site lyon node list/);
   const pages = [...PATHS, 'clusters/prod/upkeep', 'events', 'bundles', 'keys', 'policy', 'add'].map(html).join();
   assert.match(pages, /qb --site lyon kubectl prod -- get nodes/);
   assert.deepEqual(pages.match(/<code>qb (?!--site lyon |release )[^<]*/g), null);

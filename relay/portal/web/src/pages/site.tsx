@@ -121,6 +121,9 @@ function Needs({ site }: { site: SiteView }) {
 
 const KINDS: Record<string, IconName> = { intent: 'pen-line', node: 'server', cluster: 'boxes', raft: 'crown', mesh: 'network', alert: 'bell', step: 'timer', bundle: 'package-plus' };
 
+/** Events of a fleet have a subject such as "fleet order 6" instead. */
+const hasIntentId = ({ kind, subject }: Event): boolean => kind === 'intent' && !subject.startsWith('fleet ');
+
 export const EventRow = ({ event }: { event: Event }) => (
   <li class="ev" data-row tabIndex={-1}>
     <span class="faint nowrap">
@@ -130,10 +133,10 @@ export const EventRow = ({ event }: { event: Event }) => (
       <Icon name={KINDS[event.kind] ?? 'ring'} small />
     </span>
     <span class="grow">
-      {event.kind === 'intent' || event.text.startsWith(event.subject) ? null : <b>{event.subject} </b>}
-      {visible(event.text)}
+      {hasIntentId(event) || event.text.startsWith(event.subject) ? null : <b>{event.subject} </b>}
+      {withSite(visible(event.text))}
     </span>
-    <span class="faint hide-s nowrap">{event.kind === 'intent' ? event.subject.slice(0, 10) : event.kind}</span>
+    <span class="faint hide-s nowrap">{hasIntentId(event) ? event.subject.slice(0, 10) : event.kind}</span>
   </li>
 );
 
@@ -174,7 +177,7 @@ export function SitePage() {
         status={<Status tone={tone}>{word}</Status>}
         sub={
           <>
-            Site id <span class="mono" title={site.id}>{shortId(site.id)}</span>{site.trust === 'provisional' ? ' · provisional: it has only one owner key' : ''} · Time zone:{' '}
+            Site id <span class="mono" title={site.id}>{shortId(site.id)}</span>{site.trust === 'provisional' ? ' · provisional: it has no recovery keys' : ''} · Time zone:{' '}
             {Intl.DateTimeFormat().resolvedOptions().timeZone}
           </>
         }
@@ -202,7 +205,7 @@ export function SitePage() {
         </section>
         <Needs site={site} />
       </div>
-      {nodes ? <SiteCharts nodes={nodes} /> : null}
+      {nodes && !isOutdated() ? <SiteCharts nodes={nodes} /> : null}
       {site.trust === 'provisional' && site.founded ? (
         <section class="card gap">
           <div class="cb row wrap">
@@ -210,7 +213,7 @@ export function SitePage() {
               <Icon name="key-round" />
             </span>
             <span class="grow">
-              <b>This site has only one owner key.</b> <span class="muted">Add a second owner key of another class, so that you do not depend on one computer.</span>
+              <b>This site has no recovery keys, and only one class of owner keys.</b> <span class="muted">Add an owner key of another class, so that you do not depend on one computer.</span>
             </span>
             <Link to={sitePath('keys')} class="btn sm">
               Admins and keys

@@ -15,6 +15,7 @@ import { ON_TRUST } from './actions.ts';
 import { Trust, type Cited } from './trust.ts';
 import { verify } from './verify.ts';
 import { ADMIN_PREFIX, type FleetEntry, readFleetEntry } from './fleet/entry.ts';
+import { bootstrapOf } from './fleet/membership.ts';
 
 export { Fields, statement } from './fields.ts';
 
@@ -153,7 +154,7 @@ export class Chain {
     const head = siteBytes(site);
     if (head === null || read.site !== site) throw new Error(`the charter is that of site ${read.site}`);
     const chain = new Chain(site, head, await Trust.begin(charter), charter);
-    for (const founder of read.charter.founders) chain.names.set(founder.admin, founder.name);
+    for (const founder of read.charter.founders) chain.names.set(founder.admin, bootstrapOf([founder]) ? founder.admin : founder.name);
     return chain;
   }
 

@@ -77,7 +77,7 @@ function contact({ report, refusal, isConnected }: SiteInput, now: number): Site
   if (refusal !== null) return [problem('unverified', refusal)];
   if (!report) return [problem('pending', 'has not reported yet')];
   const old = now - report.at;
-  if (!isConnected) return [problem('offline', `has no link to the relay; its last report is ${age(old)} old`)];
+  if (!isConnected) return [problem('offline', `has no link to the relay, or no voter that answers; its last report is ${age(old)} old`)];
   if (old > STALE_MS) return [problem('offline', `has not reported for ${age(old)}`)];
   return -old > AHEAD_MS ? [problem('warning', `its clock is ${age(-old)} ahead of this computer's`)] : [];
 }
