@@ -192,6 +192,7 @@ impl Machine {
             results: self.state.fleet_results(),
             report: self.report.as_ref().and_then(|(_, signed)| unless_held(signed, request.report)),
             proof: unless_held(&self.proof, request.proof),
+            no_voter: false,
         }
     }
 }
