@@ -100,7 +100,7 @@ impl SiteBox {
         }
         let (old, charter) = (files::read(&path, ENROLMENT_BYTES as u64)?, read_charter(&path)?.0);
         let plan = enrolment::bootstrap(&old).filter(|_| charter.site_id() == id).ok_or_else(|| {
-            invalid(format!("{} is not the file that qb wrote for {name}", path.display()))
+            invalid(format!("{} is not the original enrolment file of {name}", path.display()))
                 .remedy("restore or delete it")
         })?;
         let new = enrolment_file(&charter, wanted, instructions(wanted, plan.join)?)?;

@@ -270,7 +270,7 @@ fn outcome(ctx: &Ctx, sites: &[Planned]) -> Exit {
     if left.is_empty() {
         return Exit::Done;
     }
-    ctx.out.print_err(&format!("Differences that qb apply cannot remove remain at {}.", names(&left)));
+    ctx.out.print_err(&format!("Some differences cannot be applied at {}.", names(&left)));
     if ctx.globals.plan.is_some() { DIFFERENT } else { Exit::Failed }
 }
 
