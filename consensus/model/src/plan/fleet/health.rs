@@ -23,7 +23,10 @@ pub fn observe(
     if !with_health {
         return Observed::Healthy;
     }
-    let silent = state.nodes().values().find(|node| node.seat.is_some() && !board.answers(&node.node, now));
+    // A cluster's own state ignores members that have not reported since the leader started.
+    let mut needed =
+        state.nodes().values().filter(|node| node.seat.is_some() || node.phase.cluster().is_some());
+    let silent = needed.find(|node| !board.answers(&node.node, now));
     let mut clusters = state.clusters().values().filter(|cluster| cluster.phase != ClusterPhase::Empty);
     (silent.map(|node| format!("{} does not answer", node.host)))
         .or_else(|| clusters.find_map(|cluster| fault(state, board, cluster, now)))
