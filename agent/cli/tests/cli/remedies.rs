@@ -200,10 +200,10 @@ fn takes(words: &[String]) -> Result<(), String> {
 }
 
 fn wrong(text: &str) -> Option<String> {
-    let tries = ["x1", &key(), "owner", "3"].map(|open| takes(&filled(text, open)));
-    let [first, ..] = &tries;
-    let all = tries.iter().all(Result::is_err);
-    all.then(|| format!("{text}\n    {}", first.as_ref().err().cloned().unwrap_or_default()))
+    // Each try builds the whole grammar, so the first that works ends the search.
+    let why = takes(&filled(text, "x1")).err()?;
+    let is_wrong = [key().as_str(), "owner", "3"].iter().all(|open| takes(&filled(text, open)).is_err());
+    is_wrong.then(|| format!("{text}\n    {why}"))
 }
 
 #[test]
