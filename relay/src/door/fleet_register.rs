@@ -104,7 +104,7 @@ async fn register_charter(relay: &Arc<Relay>, fleet: &LiveFleet, charter: Vec<u8
         .map_err(|why| refused(why.to_string(), "send what `qb apply` sends"))?;
     let (id, name) = (verified.trust.site(), &verified.charter.body().name);
     if !fleet.log().sites().contains_key(&id) {
-        return Err(refused(format!("The fleet log does not list the site {name}."), "run qb apply again"));
+        return Err(refused(format!("The fleet log does not list the site {name}."), "run `qb apply` again"));
     }
     // A charter is public. Where people founded the site, they must sign its registration.
     let is_new = verified.charter.body().founders.iter().all(|founder| bootstrap::is_founder(&founder.name));

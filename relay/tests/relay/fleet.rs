@@ -30,7 +30,6 @@ pub(crate) const SAM: u8 = 2;
 pub(crate) struct FakeFleet {
     pub(crate) log: FleetLog,
     pub(crate) mira: Client,
-    url: String,
     relay: PublicKey,
 }
 
@@ -79,7 +78,7 @@ impl FakeFleet {
         let got = stranger.post("/v1/fleets", json!({ "org": "acme", "entry": entry }).to_string()).await;
         assert_eq!(got.status, 201, "{}", got.text());
         let mira = stranger.logged_in(url, PEOPLE, MIRA).await;
-        Self { log: FleetLog::new(entry.as_bytes()).unwrap(), mira, url: url.to_owned(), relay }
+        Self { log: FleetLog::new(entry.as_bytes()).unwrap(), mira, relay }
     }
 
     pub(crate) fn path(&self, rest: &str) -> String {
@@ -108,7 +107,7 @@ impl FakeFleet {
 
     /// A site that has joined, but is neither listed nor registered.
     pub(crate) fn joined(&self, base: u8, name: &str, region: &str) -> Arc<FakeSite> {
-        let site = FakeSite::founded(base, name, &self.url, self.relay);
+        let site = FakeSite::founded(base, name, "https://relay.invalid", self.relay);
         site.commit(Command::Level(2));
         site.commit(Command::Level(3));
         site.must(self.log.join(labels(region), FleetLimits::default()));

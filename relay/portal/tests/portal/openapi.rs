@@ -200,7 +200,7 @@ fn fields_that_are_always_sent_are_required() {
     }
     // What clients send.
     found.retain(|field| {
-        !["PreflightRequest.", "DownloadRequest."].iter().any(|sent| field.starts_with(sent))
+        !["PreflightRequest.", "DownloadRequest.", "FleetAppend."].iter().any(|sent| field.starts_with(sent))
     });
     assert_eq!(found, MAY_BE_MISSING);
 }
