@@ -10,6 +10,7 @@ use qb_model::ids::Name;
 use qb_model::plan::why;
 use qb_model::preflight::Finding;
 use qb_model::state::{Cluster, ClusterPhase, NodePhase, NodeRecord};
+use qb_model::waiting::WaitingOn;
 use qb_portal::view::CapacityView;
 use qb_portal::view::{
     BackupView, ClusterState, ClusterView, KubernetesView, MemberView, StageView, TroubleView, UpkeepView,
@@ -67,7 +68,8 @@ impl SiteData<'_> {
             upgrade: upgrades::of_cluster(self.state, cluster),
             addons: addons::addons(self.state, self.board, cluster),
             stages: self.stages(cluster),
-            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now),
+            waiting_on: why::of_cluster(self.state, self.board, cluster, self.now)
+                .or_else(|| self.missing_member(cluster)),
             kubernetes: why::kubernetes(self.state, self.board, cluster, self.now)
                 .map(|health| kubernetes(&cluster.name, health)),
             options: self.options(cluster),
@@ -78,7 +80,8 @@ impl SiteData<'_> {
     }
 
     pub(super) fn cluster_state(&self, cluster: &Cluster) -> ClusterState {
-        let degraded = why::Planned::new(self.state, self.board, cluster, self.now).is_degraded();
+        let degraded = why::Planned::new(self.state, self.board, cluster, self.now).is_degraded()
+            || self.missing_member(cluster).is_some();
         match cluster.phase {
             ClusterPhase::Empty => ClusterState::Empty,
             ClusterPhase::Preflight => ClusterState::Preflight,
@@ -92,6 +95,14 @@ impl SiteData<'_> {
             ClusterPhase::Ready => ClusterState::Ready,
             ClusterPhase::Deleting => ClusterState::Deleting,
         }
+    }
+
+    /// The first member that has not reported since the voters started, as a cause of the cluster's.
+    fn missing_member(&self, cluster: &Cluster) -> Option<WaitingOn> {
+        let mut serving = self.state.members(&cluster.name).filter(|node| node.phase.serves());
+        let cause = serving.find_map(|node| self.never_reported(node))?;
+        let text = format!("is degraded: {} {}", cause.subject, cause.text);
+        Some(WaitingOn { subject: cluster.name.to_string(), text, ..cause })
     }
 
     fn member(&self, record: &NodeRecord) -> MemberView {
@@ -112,7 +123,8 @@ impl SiteData<'_> {
             unwell,
             labels: addons::labels(self.state, record),
             taints: addons::taints(self.state, record),
-            waiting_on: why::of_node(self.state, self.board, record, self.now),
+            waiting_on: why::of_node(self.state, self.board, record, self.now)
+                .or_else(|| self.never_reported(record)),
             upkeep: self.upkeep(record),
         }
     }

@@ -9,13 +9,36 @@ use qb_model::action::Eligible;
 use qb_model::board::Work;
 use qb_model::plan::why;
 use qb_model::state::{NodePhase, NodeRecord};
+use qb_model::waiting::WaitingOn;
 use qb_portal::view::{NodeState, NodeView, WorkView};
 
 use super::{SiteData, rehearsal};
 use crate::api::upgrades;
 use crate::messages::Waiting;
 
+/// Milliseconds after the start of a voter within which all running nodes have reported to it.
+const FIRST_REPORT_MS: u64 = 15_000;
+
 impl SiteData<'_> {
+    /// Says that a node is silent if it has not reported since the voters started, as after a power cut. Reports are
+    /// kept in memory, so there is no old one whose age would show it.
+    pub(super) fn never_reported(&self, record: &NodeRecord) -> Option<WaitingOn> {
+        if self.board.get(&record.node).is_some() {
+            return None;
+        }
+        let starts =
+            self.raft.voters.values().filter_map(|voter| Some(self.board.get(voter)?.report.started));
+        let (since, host) = (starts.max()?.max(record.since), record.host.as_str());
+        (self.now.since(since) >= FIRST_REPORT_MS).then(|| {
+            let text = "is silent: no report since the voters started".to_owned();
+            let remedy = ("operator", "systemctl status qb-agent".to_owned());
+            WaitingOn {
+                host: Some(host.to_owned()),
+                ..WaitingOn::person("node.silent", host, text, since, remedy)
+            }
+        })
+    }
+
     /// All nodes, sorted by name: members, revoked ones, and those that wait for admission if they were
     /// requested.
     pub fn nodes(&self) -> Vec<NodeView> {
@@ -84,7 +107,8 @@ impl SiteData<'_> {
             agent_upgrade: upgrades::of_node(self.state, &record.node),
             waiting_on: self
                 .under_maintenance(record)
-                .or_else(|| why::of_node(self.state, self.board, record, self.now)),
+                .or_else(|| why::of_node(self.state, self.board, record, self.now))
+                .or_else(|| self.never_reported(record)),
             maintenance: self.maintenance(record),
             ..NodeView::new(record.node, record.host.clone(), state, record.since)
         }

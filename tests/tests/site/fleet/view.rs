@@ -76,3 +76,19 @@ fn a_site_whose_only_voter_is_dead_is_offline_despite_its_link() {
         f.soon(r#"fails 0 '"state": "done"' qb fleet status -o json; grep '"stale": false' said"#)
     });
 }
+
+#[test]
+fn a_member_that_does_not_return_from_a_power_cut_is_silent() {
+    Fleet::test(127, |f| {
+        f.found("lyon", 2)?;
+        f.shell("qb --site lyon cluster create shop -y; qb --site lyon cluster attach shop -n 2 -y --wait")?;
+        let site = f.site("lyon")?;
+        let voter = site.leader()?;
+        site.kill();
+        site.start_one(&voter)?;
+        f.soon(
+            "fails 0 'no report since the voters started' qb --site lyon node list
+            fails 0 '^shop .*degraded' qb --site lyon cluster list",
+        )
+    });
+}
