@@ -123,9 +123,11 @@ beforeEach(() => door.altered.clear());
 
 test('no form, and no other way to a signature, is without a case', () => {
   assert.deepEqual(Object.keys(CASES).sort(), Object.keys(FORMS).sort());
-  const files = ['dialogs', 'pages', 'state', 'ui'].flatMap((folder) => readdirSync(`src/${folder}`).map((file) => `${folder}/${file}`));
+  const below = (folder: string): string[] =>
+    readdirSync(`src/${folder}`, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? below(`${folder}/${entry.name}`) : [`${folder}/${entry.name}`]));
+  const files = ['dialogs', 'pages', 'state', 'ui'].flatMap(below);
   const signing = files.filter((file) => /\b(signPayload|signAtTerminal|send|approve)\(|<SignDialog/.test(readFileSync(`src/${file}`, 'utf8')));
-  assert.deepEqual(signing.sort(), ['dialogs/dialogs.tsx', 'dialogs/sign.tsx', 'pages/lists.tsx', 'state/approve.ts', 'state/keys.ts', 'state/session.ts', 'state/sign.ts']);
+  assert.deepEqual(signing.sort(), ['dialogs/formdialog.tsx', 'dialogs/sign.tsx', 'pages/lists.tsx', 'state/approve.ts', 'state/keys.ts', 'state/session.ts', 'state/sign.ts']);
 });
 
 test('a lie changes nothing that is signed', async (t) => {
