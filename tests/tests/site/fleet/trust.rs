@@ -26,7 +26,7 @@ fn what_a_stolen_fleet_key_ordered_is_reviewed_and_reverted() {
             grep '"complete": *true' review
             grep fleet-eve review"#,
         )?;
-        fleet.soon("qb --site lyon admin revert --confirm lyon")?;
+        fleet.soon("qb --site lyon admin revert -y")?;
         fleet.shell("qb --site lyon node policy >policy; if grep '2-5 UTC' policy; then exit 1; fi")
     });
 }
