@@ -808,7 +808,7 @@ export interface components {
         FleetSiteView: {
             /**
              * Format: int64
-             * @description Since when it has had no link to the relay; 0 if it never had one, and null while it has one.
+             * @description Since when the relay has reached none of its voters; 0 if it never had a link, and null while one answers.
              */
             disconnected_ms: number | null;
             /** @description Its name. */
