@@ -20,6 +20,7 @@
 //! | `contents.rs` | a bundle that is there, read and verified |
 //! | `build.rs` | a new one |
 //! | `merge.rs` | one for both architectures, made of two |
+//! | `packed.rs` | a chunk, compressed |
 
 mod build;
 mod contents;
@@ -29,6 +30,7 @@ mod intake;
 pub mod limits;
 mod manifest;
 mod merge;
+pub mod packed;
 
 pub use build::{Label, Tally, Unsigned};
 pub use contents::{ArtifactReader, Contents, ReadAt, from_memory, verify_bundle};
