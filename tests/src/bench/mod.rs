@@ -22,6 +22,7 @@ pub mod rest;
 mod serf;
 pub mod site;
 mod through;
+pub mod waits;
 mod writes;
 
 use std::io::Write as _;

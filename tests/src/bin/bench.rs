@@ -80,6 +80,15 @@ enum Only {
         #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
     },
+    /// Measures what people wait for on real Kubernetes instead, beside scripts of kubeadm and kubectl; as root
+    Waits {
+        /// Figures to measure; all if none is named
+        #[arg(value_name = "FIGURE")]
+        figures: Vec<String>,
+        /// Runs of each kind
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+        rounds: u32,
+    },
     /// Measures what sites at rest send and write instead, beside a release in QB_RELEASES
     Rest {
         /// Agents; several sizes by commas
@@ -124,6 +133,7 @@ fn main() -> ExitCode {
         (Some(Only::Portal), ..) => bench::portal::run(),
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),
         (Some(Only::Relay { links, rounds }), ..) => bench::relay::run(links, rounds),
+        (Some(Only::Waits { figures, rounds }), ..) => bench::waits::run(&figures, rounds),
         (Some(Only::Growth { nodes }), ..) => bench::growth::run(&nodes),
         (Some(Only::Rest { agents }), ..) => bench::rest::run(&agents),
         (Some(Only::Preflight { nodes, rounds, alone }), ..) => bench::preflight::run(&nodes, rounds, !alone),

@@ -27,9 +27,11 @@ mod forge;
 mod hosts;
 mod image;
 mod images;
+pub mod load;
 mod mirror;
 pub mod provided;
 mod sham;
+mod tools;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -45,6 +47,7 @@ pub use hosts::adapt;
 pub use images::WEB;
 pub use mirror::Mirror;
 pub use sham::{sham_cluster, sham_folder};
+pub use tools::TOOLS;
 
 /// Names the versions that tests begin with and upgrade to, such as `v1.20.3,v1.21.2`.
 const VERSIONS: &str = "QB_KUBERNETES";

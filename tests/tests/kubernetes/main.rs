@@ -26,7 +26,6 @@ mod health;
 mod identity;
 mod install;
 mod life;
-mod load;
 mod members;
 mod ordinary_days;
 mod outage;

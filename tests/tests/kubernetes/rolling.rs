@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
+use qb_tests::kubernetes::load::{self, SHOP};
 use qb_tests::lab::{Host, Lab, State};
 
-use super::load::{self, SHOP};
 use super::shell::{SOURCE, run, until};
 
 struct Site<'a> {

@@ -4,21 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
+pub(super) use qb_tests::kubernetes::TOOLS;
 use qb_tests::lab::{Host, Lab, State};
 
 /// Pause between two checks. Without it, kubectl takes one of the cluster's cores.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(500);
-
-/// What scripts can use. `k` is kubectl, `stored` prints a Secret as etcd has it, `fails` wants an exit code and
-/// words, and `decoded` prints what the long base64 texts of its input hold.
-pub(super) const TOOLS: &str = r#"own=/var/lib/qb/exec/clusters/main; bin=$own/current/bin
-    k() { $bin/kubectl --kubeconfig=/etc/kubernetes/admin.conf "$@"; }
-    image() { k -n kube-system get deployment coredns -o jsonpath='{.spec.template.spec.containers[0].image}'; }
-    etcd() { p=/etc/kubernetes/pki/etcd; $bin/etcdctl --cacert $p/ca.crt --cert $p/peer.crt --key $p/peer.key "$@"; }
-    stored() { etcd get /registry/secrets/default/$1; }
-    fails() { c=$1 w=$2; shift 2; s=0; "$@" >/tmp/said 2>&1 || s=$?; cat /tmp/said >&2; test $s = $c; grep -q -- "$w" /tmp/said; }
-    decoded() { grep -aohE '[A-Za-z0-9+/]{200,}=*' | while read -r text; do printf %s "$text" | base64 -d 2>/dev/null || true; echo; done; }
-"#;
 
 /// A source of packages on the host itself, with a newer version of an installed one that wants a restart.
 pub(super) const SOURCE: &str = r#"mkdir -p /srv/apt /srv/p/DEBIAN; cd /srv/apt

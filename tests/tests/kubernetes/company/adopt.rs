@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use qb_tests::fleet::{ENTER, Packages};
+use qb_tests::kubernetes::load::{SHOP, await_service, during};
 use qb_tests::kubernetes::{Version, ensure_folder};
 use qb_tests::lab::{Host, Kind, Lab};
 
-use crate::load::{SHOP, await_service, during};
 use crate::shell::{self, TOOLS};
 use crate::up;
 

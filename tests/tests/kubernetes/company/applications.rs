@@ -3,9 +3,9 @@
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::kubernetes::AddonMirror;
+use qb_tests::kubernetes::load::{await_service, during};
 use qb_tests::lab::{Host, Lab};
 
-use crate::load::{await_service, during};
 use crate::ready::on_machines;
 use crate::shell::{run, until};
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
+use qb_tests::kubernetes::load::{SHOP, await_service, during};
 use qb_tests::kubernetes::{Version, ensure_folder};
 use qb_tests::lab::{Host, Kind, Lab};
 
-use crate::load::{SHOP, await_service, during};
 use crate::ready::on_machines;
 use crate::shell;
 use crate::up::qb;

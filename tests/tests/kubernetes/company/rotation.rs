@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use qb_tests::fleet::ENTER;
+use qb_tests::kubernetes::load::{SHOP, await_service, during};
 use qb_tests::lab::{Host, Kind, Lab};
 
-use crate::load::{SHOP, await_service, during};
 use crate::shell::{self, TOOLS, run, until};
 use crate::up;
 

@@ -8,11 +8,11 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
+use qb_tests::kubernetes::load;
 use qb_tests::lab::{Host, Lab, State};
 
 use self::judge::Judge;
 use self::steps::{Action, FUNCTIONS, Obstacle};
-use super::load;
 use super::shell::{TOOLS, poll, run, until};
 
 /// What qb did not make. The ledger appends numbered records to a volume on h2; each has a random part, so a lost one

@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::fleet::ENTER;
+use crate::lab::{Host, Lab};
+use crate::wait::eventually;
 use anyhow::{Result, anyhow, ensure};
-use qb_tests::fleet::ENTER;
-use qb_tests::lab::{Host, Lab};
-use qb_tests::wait::eventually;
 
 /// The port of the Service on every node.
 const PORT: u16 = 30_080;
@@ -17,7 +17,7 @@ const PACE: Duration = Duration::from_millis(50);
 
 /// Two replicas on workers, as Kubernetes' manual has them: with a budget, a probe, and time to finish requests.
 /// On two busy cores, a node can still send requests to a pod six seconds after its eviction.
-pub(super) const SHOP: &str = r#"k apply -f - <<END
+pub const SHOP: &str = r#"k apply -f - <<END
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2, selector: {matchLabels: {app: web}},
   template: {metadata: {labels: {app: web}}, spec: {volumes: [{name: www, emptyDir: {}}],
     affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [
@@ -44,18 +44,19 @@ fn service(node: &Host) -> Result<SocketAddr> {
 }
 
 /// Waits until the Service answers twenty requests in a row at `node`.
-pub(super) fn await_service(lab: &Lab, node: &Host) -> Result<()> {
+///
+/// # Errors
+/// It does not come to that.
+pub fn await_service(lab: &Lab, node: &Host) -> Result<()> {
     let to = service(node)?;
     lab.in_net(|| eventually(ENTER, "the Service answers", || (0..20).try_for_each(|_| request(&to))))
 }
 
 /// Sends requests to the Service at `node` for as long as `work` takes, prints the figures, and returns the failures.
-pub(super) fn during(
-    lab: &Lab,
-    node: &Host,
-    what: &str,
-    work: impl FnOnce() -> Result<()>,
-) -> Result<Vec<String>> {
+///
+/// # Errors
+/// `work` fails.
+pub fn during(lab: &Lab, node: &Host, what: &str, work: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
     let (to, is_over, begun) = (service(node)?, AtomicBool::new(false), Instant::now());
     let load = || {
         let (mut sent, mut failed) = (0, Vec::new());
