@@ -63,6 +63,7 @@
 //! | `dir.rs`, `selinux_label.rs`, `cluster_dir.rs` | file access that follows no links; labels of new files; where a cluster's files are |
 //! | `blocking.rs` | runs code that waits for the disk without holding up other tasks |
 //! | `progress.rs`, `clock.rs` | progress and errors of steps; the machine's clock |
+//! | `comparisons.rs` | in tests: counts work that must grow no faster than a cluster |
 //!
 //! A folder uses only those that do not use it: there are no circles of imports.
 //!
@@ -98,6 +99,8 @@ mod certificates;
 mod cleanup;
 mod clock;
 mod cluster_dir;
+#[cfg(test)]
+mod comparisons;
 mod dir;
 mod drain;
 mod exec;

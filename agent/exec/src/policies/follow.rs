@@ -17,6 +17,8 @@ use crate::watch::connect;
 
 /// How long changes gather before rules are made of them.
 pub(super) const GATHER: Duration = Duration::from_millis(200);
+/// The pods that can have an address. Every node reads them all, so the API server is told to leave the others out.
+const WITH_ADDRESS: &str = "status.podIP!=,status.phase!=Succeeded,status.phase!=Failed";
 
 /// A node whose rules follow the API.
 pub(super) trait Node {
@@ -31,7 +33,7 @@ pub(super) trait Node {
 pub(super) async fn follow(node: &impl Node) -> Result<Infallible, ApiError> {
     let_nodes_read(node, NetworkPolicies).await;
     let changed = Notify::new();
-    let policies = Mirror::list(NetworkPolicies).await?;
+    let policies = Mirror::list(NetworkPolicies.all()).await?;
     let enforce = async {
         loop {
             while policies.objects().is_empty() {
@@ -40,7 +42,8 @@ pub(super) async fn follow(node: &impl Node) -> Result<Infallible, ApiError> {
             }
             let_nodes_read(node, Namespaces).await;
             let_nodes_read(node, Pods).await;
-            let (namespaces, pods) = (Mirror::list(Namespaces).await?, Mirror::list(Pods).await?);
+            let namespaces = Mirror::list(Namespaces.all()).await?;
+            let pods = Mirror::list(Pods.all().fields(WITH_ADDRESS)).await?;
             let decide = async {
                 while !policies.objects().is_empty() {
                     let cluster = Cluster {

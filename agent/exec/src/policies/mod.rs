@@ -26,6 +26,7 @@ pub(crate) mod on_host;
 pub(crate) mod rules;
 pub(crate) mod standby;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::alerts::Metric;
@@ -127,9 +128,9 @@ struct Update {
 
 impl Reconciler for Update {
     type Observed = (Option<Cluster>, Subnet, Option<Rules>);
-    /// The rules, if they differ from those that are set; and the pods that policies isolate.
+    /// The rules, if they differ from those that are set; and the objects that they follow from.
     type Plan = (Option<Rules>, Self::Outcome);
-    type Outcome = std::collections::BTreeSet<std::net::Ipv4Addr>;
+    type Outcome = Option<Arc<Cluster>>;
     type Error = StepError;
 
     async fn observe(&mut self, exec: &Exec) -> Result<Self::Observed, StepError> {
@@ -138,24 +139,24 @@ impl Reconciler for Update {
     }
 
     fn decide((objects, own, stored): Self::Observed) -> Self::Plan {
-        let (rules, isolated) = objects.map(|all| (all.rules(own), all.isolated())).unwrap_or_default();
-        ((stored.as_ref() != Some(&rules)).then_some(rules), isolated)
+        let rules = objects.as_ref().map(|all| all.rules(own)).unwrap_or_default();
+        ((stored.as_ref() != Some(&rules)).then_some(rules), objects.map(Arc::new))
     }
 
-    async fn act(&mut self, exec: &Exec, (rules, isolated): Self::Plan) -> Result<Self::Outcome, StepError> {
+    async fn act(&mut self, exec: &Exec, (rules, objects): Self::Plan) -> Result<Self::Outcome, StepError> {
         if let Some(rules) = rules {
             exec.0.check_not_held()?;
             let job = HostJob::new(self.cluster.clone(), Work::Policies(rules));
             exec.0.run_job(Task { lane: Lane::Peers, title: "network policies", job, limit: LIMIT }).await?;
         }
-        Ok(isolated)
+        Ok(objects)
     }
 
     fn report(&mut self, exec: &Exec, result: &Result<Self::Outcome, StepError>) {
         // A failure ends the watch, and is recorded with those of the API.
-        let Ok(isolated) = result else { return };
+        let Ok(objects) = result else { return };
         let mut all = exec.0.watched.lock();
         let observed = all.entry(self.cluster.clone()).or_default();
-        (observed.isolated, observed.of_policies) = (isolated.clone(), None);
+        (observed.enforced, observed.of_policies) = (objects.clone(), None);
     }
 }

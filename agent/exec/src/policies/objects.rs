@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::kube_api::parts;
+use crate::kube_api::{null_as_default, parts};
 
 pub(super) type Labels = BTreeMap<String, String>;
 pub(super) type Pod = Object<PodSpec>;
@@ -13,10 +13,14 @@ pub(super) type Policy = Object<PolicySpec>;
 pub(super) type Namespace = Object<NamespaceSpec>;
 
 parts! {
-    Metadata { name: String, namespace: String, labels: Labels, }
+    Metadata { name: String, namespace: String, labels: Labels, resource_version: String, }
     Status { phase: String, #[serde(rename = "podIP")] address: String, }
     NamespaceSpec {}
-    PodSpec { host_network: bool, containers: Vec<Container>, init_containers: Vec<Container>, }
+    // The pod in a bookmark of a watch has null for its containers.
+    PodSpec {
+        host_network: bool, init_containers: Vec<Container>,
+        #[serde(deserialize_with = "null_as_default")] containers: Vec<Container>,
+    }
     Container { ports: Vec<ContainerPort>, }
     ContainerPort { name: String, protocol: Protocol, container_port: u16, }
     PolicySpec { pod_selector: Selector, policy_types: Vec<String>, ingress: Vec<Rule>, egress: Vec<Rule>, }

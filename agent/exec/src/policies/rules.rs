@@ -47,15 +47,20 @@ enum Direction {
 }
 
 /// The objects of a cluster.
-pub(super) struct Cluster {
+#[derive(Debug)]
+pub(crate) struct Cluster {
     pub(super) policies: Vec<Arc<Policy>>,
     pub(super) namespaces: Vec<Arc<Namespace>>,
     pub(super) pods: Vec<Arc<Pod>>,
 }
 
 type Placed<'a> = (Ipv4Addr, &'a Pod);
+/// The pods that have an address, by namespace. A peer then costs only as much as the namespaces that it names.
+type ByNamespace<'a> = BTreeMap<&'a str, Vec<Placed<'a>>>;
 
 fn selects(policy: &Policy, pod: &Pod) -> bool {
+    #[cfg(test)]
+    crate::comparisons::count();
     policy.metadata.namespace == pod.metadata.namespace
         && policy.spec.pod_selector.matches(&pod.metadata.labels)
 }
@@ -63,14 +68,27 @@ fn selects(policy: &Policy, pod: &Pod) -> bool {
 impl Cluster {
     /// The rules of the node whose pods are in this network.
     pub(super) fn rules(&self, own: Subnet) -> Rules {
-        Rules { ingress: self.allowed(own, Direction::Ingress), egress: self.allowed(own, Direction::Egress) }
+        let mut placed = ByNamespace::new();
+        for (address, pod) in self.placed() {
+            placed.entry(pod.metadata.namespace.as_str()).or_default().push((address, pod));
+        }
+        let [ingress, egress] =
+            [Direction::Ingress, Direction::Egress].map(|direction| self.allowed(&placed, own, direction));
+        Rules { ingress, egress }
     }
 
-    /// The pods of all nodes that do not answer everybody.
-    pub(super) fn isolated(&self) -> BTreeSet<Ipv4Addr> {
-        let is_isolated =
-            |(_, pod): &Placed<'_>| self.policies(Direction::Ingress).any(|(policy, _)| selects(policy, pod));
-        self.placed().filter(is_isolated).map(|(address, _)| address).collect()
+    /// Those of these addresses whose pods do not answer everybody.
+    pub(crate) fn isolated(&self, among: &BTreeSet<Ipv4Addr>) -> BTreeSet<Ipv4Addr> {
+        let mut policies = BTreeMap::<&str, Vec<&Policy>>::new();
+        for (policy, _) in self.policies(Direction::Ingress) {
+            policies.entry(policy.metadata.namespace.as_str()).or_default().push(policy);
+        }
+        let is_isolated = |pod: &Pod| {
+            let beside = policies.get(pod.metadata.namespace.as_str());
+            beside.is_some_and(|all| all.iter().any(|policy| selects(policy, pod)))
+        };
+        let found = self.placed().filter(|(address, pod)| among.contains(address) && is_isolated(pod));
+        found.map(|(address, _)| address).collect()
     }
 
     fn placed(&self) -> impl Iterator<Item = Placed<'_>> {
@@ -88,9 +106,10 @@ impl Cluster {
         })
     }
 
-    fn allowed(&self, own: Subnet, direction: Direction) -> Option<Allowed> {
+    fn allowed(&self, placed: &ByNamespace<'_>, own: Subnet, direction: Direction) -> Option<Allowed> {
         self.policies(direction).next()?;
-        let own: Vec<_> = self.placed().filter(|(address, _)| own.holds(Subnet::host(*address))).collect();
+        let every_pod = || placed.values().flatten().copied();
+        let own: Vec<_> = every_pod().filter(|(address, _)| own.holds(Subnet::host(*address))).collect();
         let (mut isolated, mut all) = (BTreeSet::new(), BTreeMap::<Ranges, BTreeSet<_>>::new());
         for (policy, rules) in self.policies(direction) {
             let selected: Vec<_> = own.iter().copied().filter(|(_, pod)| selects(policy, pod)).collect();
@@ -104,7 +123,9 @@ impl Cluster {
                 let peers = match rule.peers.is_empty() {
                     true => vec![EVERYBODY],
                     false => merged(
-                        rule.peers.iter().flat_map(|peer| self.addresses(peer, &policy.metadata.namespace)),
+                        rule.peers
+                            .iter()
+                            .flat_map(|peer| self.addresses(placed, peer, &policy.metadata.namespace)),
                     ),
                 };
                 if rule.ports.is_empty() {
@@ -124,8 +145,7 @@ impl Cluster {
                             }
                         }
                         Some(NumberOrName::Name(name)) => {
-                            let reached =
-                                self.placed().filter(|(address, _)| holds(&peers, address.to_bits()));
+                            let reached = every_pod().filter(|(address, _)| holds(&peers, address.to_bits()));
                             for (number, pods) in by_port(reached, name, port.protocol) {
                                 allow(
                                     &merged(pods.into_iter().map(range_of_pod)),
@@ -148,7 +168,7 @@ impl Cluster {
     }
 
     /// Whom a peer of a policy in this namespace stands for.
-    fn addresses(&self, peer: &Peer, namespace: &str) -> Vec<(u32, u32)> {
+    fn addresses(&self, placed: &ByNamespace<'_>, peer: &Peer, namespace: &str) -> Vec<(u32, u32)> {
         let namespaces: BTreeSet<&str> = match peer {
             Peer { ip_block: Some(block), .. } => return ranges_of_block(block),
             Peer { namespace_selector: Some(selector), .. } => {
@@ -160,10 +180,12 @@ impl Cluster {
             _ => return Vec::new(),
         };
         let is_meant = |(_, pod): &Placed<'_>| {
-            namespaces.contains(pod.metadata.namespace.as_str())
-                && peer.pod_selector.as_ref().is_none_or(|selector| selector.matches(&pod.metadata.labels))
+            #[cfg(test)]
+            crate::comparisons::count();
+            peer.pod_selector.as_ref().is_none_or(|selector| selector.matches(&pod.metadata.labels))
         };
-        self.placed().filter(is_meant).map(range_of_pod).collect()
+        let pods = namespaces.into_iter().filter_map(|namespace| placed.get(namespace)).flatten();
+        pods.copied().filter(is_meant).map(range_of_pod).collect()
     }
 }
 
@@ -245,6 +267,43 @@ mod tests {
                 "{cidr}"
             );
         }
+    }
+
+    /// Nodes with 20 pods each. Every 100 pods share a namespace with five applications, of which four have a policy.
+    fn cluster_of(nodes: u32) -> Cluster {
+        let app = |number: u32| json!({"app": format!("a{}", number % 5)});
+        let pod = |n: u32| {
+            let address = Ipv4Addr::from_bits(n % nodes * 256 + n / nodes + 2);
+            json!({"metadata": {"namespace": format!("n{}", n / 100), "labels": app(n)}, "status": {"podIP": address}})
+        };
+        let policy = |n: u32| {
+            let from = json!([{"from": [{"podSelector": {"matchLabels": app(n % 4 + 1)}}]}]);
+            let spec = json!({"podSelector": {"matchLabels": app(n % 4)}, "policyTypes": ["Ingress"], "ingress": from});
+            json!({"metadata": {"namespace": format!("n{}", n / 4)}, "spec": spec})
+        };
+        Cluster {
+            policies: from_value((0..nodes / 5 * 4).map(policy).collect()).unwrap(),
+            namespaces: Vec::new(),
+            pods: from_value((0..nodes * 20).map(pod).collect()).unwrap(),
+        }
+    }
+
+    #[test]
+    fn ten_times_the_pods_and_policies_are_at_most_ten_times_the_work() {
+        let [small, large] = [25, 250].map(|nodes| {
+            let cluster = cluster_of(nodes);
+            let first_pods = (0..nodes).map(|node| Ipv4Addr::from_bits(node * 256 + 2)).collect();
+            let rules = crate::comparisons::of(|| {
+                let rules = cluster.rules("0.0.0.0/24".parse().unwrap());
+                assert_eq!(rules.ingress.unwrap().isolated.len(), 20);
+            });
+            let isolated = crate::comparisons::of(|| {
+                assert_eq!(cluster.isolated(&first_pods).len(), nodes as usize / 5 * 4);
+            });
+            [rules, isolated]
+        });
+        assert!(large[0] <= 10 * small[0] && large[1] <= 10 * small[1], "{small:?} {large:?}");
+        assert!(large[0] < 2 * 5_000, "a rule reads the pods of other namespaces: {large:?}");
     }
 
     #[test]

@@ -32,8 +32,10 @@ impl Exec {
     pub(crate) fn asked_pods(&self, cluster: &Name) -> Vec<OtherPod> {
         let mut others =
             self.0.pod_networks.lock().get(cluster).map(|network| network.others.clone()).unwrap_or_default();
-        if let Some(observed) = self.0.watched.lock().get(cluster) {
-            others.retain(|pod| !observed.isolated.contains(&pod.address));
+        let enforced = self.0.watched.lock().get(cluster).and_then(|observed| observed.enforced.clone());
+        if let Some(objects) = enforced.filter(|_| !others.is_empty()) {
+            let isolated = objects.isolated(&others.iter().map(|pod| pod.address).collect());
+            others.retain(|pod| !isolated.contains(&pod.address));
         }
         others
     }

@@ -1,7 +1,7 @@
 //! What this node has seen of one cluster. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use qb_model::board::{KubernetesHealth, Measure};
@@ -47,8 +47,8 @@ pub(crate) struct Observed {
     pub(crate) unsigned_options: Option<Measure>,
     /// What is remembered of the groups of nodes.
     pub(crate) groups: crate::groups::memory::Memory,
-    /// The pods that a network policy shields.
-    pub(crate) isolated: BTreeSet<Ipv4Addr>,
+    /// The objects from which this node's rules for network policies were made; none without policies.
+    pub(crate) enforced: Option<Arc<crate::policies::rules::Cluster>>,
     /// Services that fail their probe: how often in a row, and how.
     failing: BTreeMap<&'static str, (u32, String)>,
 }
