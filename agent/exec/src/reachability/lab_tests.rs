@@ -9,8 +9,8 @@ use super::*;
 struct Net(String);
 
 impl Net {
-    fn new() -> Self {
-        let net = Self(format!("cni-qb-test-{}", std::process::id()));
+    fn new(name: &str) -> Self {
+        let net = Self(format!("cni-qb-test-{name}-{}", std::process::id()));
         ip(&["netns", "add", &net.0]);
         ip(&["-n", &net.0, "link", "set", "lo", "up"]);
         for address in ["10.244.7.5", "10.96.0.1", "10.96.0.10", "10.244.8.2"] {
@@ -45,7 +45,7 @@ fn ip(args: &[&str]) {
 
 #[test]
 fn a_pod_tells_what_it_reaches() {
-    let net = Net::new();
+    let net = Net::new("one");
     let pod = |node: &str, address: [u8; 4]| OtherPod { node: node.into(), address: address.into() };
     let others = [pod("near", [10, 244, 8, 2]), pod("far", [10, 244, 9, 2])];
     let targets = Targets {
@@ -75,4 +75,12 @@ fn a_pod_tells_what_it_reaches() {
         ask()
     });
     assert_eq!(answers, Answers { dns: true, api: true, silent });
+}
+
+#[test]
+fn no_answer_of_the_largest_cluster_is_lost() {
+    let pod =
+        |n: u32| OtherPod { node: format!("n{}", n / 2), address: Ipv4Addr::from_bits(0x7f01_0001 + n) };
+    let others = Vec::from_iter((0..510).map(pod));
+    assert_eq!(Net::new("many").inside(|| answering(&others).unwrap().len()), 510);
 }

@@ -27,6 +27,8 @@ const PODS: usize = 3;
 const LIMIT: Duration = Duration::from_secs(1);
 /// How often the DNS is asked: a packet may be lost.
 const QUESTIONS: u16 = 2;
+/// Most packets that are read after each ping, so that a flood of them cannot hold up the other pings.
+const READS_PER_PING: usize = 16;
 /// Bytes of an answer.
 const PACKET: usize = 1500;
 
@@ -137,20 +139,32 @@ fn answering(others: &[OtherPod]) -> io::Result<BTreeSet<Ipv4Addr>> {
     // Two helpers never run at once, but somebody else on this host may ping, too.
     let id = std::process::id() as u16;
     let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
-    for address in &waits {
+    let mut packet = [0_u8; PACKET];
+    // Returns whether a packet came.
+    let mut receive = |flags: RecvFlags, waits: &mut BTreeSet<Ipv4Addr>| {
+        let Ok((read, _)) = recv(&socket, &mut packet, flags) else { return false };
+        answering.extend(who_answers(id, &packet[..read]).filter(|from| waits.remove(from)));
+        true
+    };
+    for address in waits.clone() {
         // Without a route, nobody answers.
-        let _ = sendto(&socket, &ping(id), SendFlags::empty(), &SocketAddrV4::new(*address, 0));
+        let _ = sendto(&socket, &ping(id), SendFlags::empty(), &SocketAddrV4::new(address, 0));
+        // A socket holds about 250 answers and drops the rest, so they are read in between.
+        for _ in 0..READS_PER_PING {
+            if !receive(RecvFlags::DONTWAIT, &mut waits) {
+                break;
+            }
+        }
     }
-    let (end, mut packet) = (Instant::now() + LIMIT, [0_u8; PACKET]);
+    let end = Instant::now() + LIMIT;
     while !waits.is_empty() {
         let left = end.saturating_duration_since(Instant::now());
         if left.is_zero() {
             break;
         }
         set_socket_timeout(&socket, Timeout::Recv, Some(left))?;
-        let Ok((read, _)) = recv(&socket, &mut packet, RecvFlags::empty()) else { break };
-        if let Some(from) = who_answers(id, &packet[..read]).filter(|from| waits.remove(from)) {
-            answering.insert(from);
+        if !receive(RecvFlags::empty(), &mut waits) {
+            break;
         }
     }
     Ok(answering)
