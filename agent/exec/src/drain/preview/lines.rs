@@ -7,7 +7,7 @@ use qb_model::drain::OnTimeout;
 use qb_model::words::span;
 
 use super::Cluster;
-use super::placement::{NOT_CHECKED, Placement};
+use super::placement::{NOT_CHECKED, Placement, Rest};
 use crate::drain::blockers::{self, CLUSTER, Options};
 use crate::drain::objects::{Budget, Pod};
 
@@ -28,7 +28,7 @@ struct Lines {
 /// Moves the pods that a controller replaces to other nodes. Returns, by full name, why no node takes the others.
 fn find_stranded<'a>(
     cluster: &'a Cluster,
-    mut rest: Placement<'a>,
+    mut rest: Rest<'a>,
     pods: &[(usize, &Pod)],
 ) -> BTreeMap<String, String> {
     let replaced = pods.iter().filter(|(_, pod)| pod.controller().is_some());

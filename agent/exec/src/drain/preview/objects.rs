@@ -1,6 +1,6 @@
 //! What the scheduler reads of nodes, pods and volumes, in the names of the API. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kube_api::parts;
 use crate::policies::objects::Selector;
@@ -114,8 +114,20 @@ impl Pod {
         })
     }
 
+    /// The namespaces in which it may avoid pods. None stands for all.
+    pub(super) fn avoided_namespaces(&self) -> BTreeSet<Option<&str>> {
+        let mut all = BTreeSet::new();
+        for term in &self.spec.affinity.pod_anti_affinity.required {
+            all.extend(term.namespaces.iter().map(|name| Some(name.as_str())));
+            all.insert(term.namespace_selector.is_none().then_some(self.metadata.namespace.as_str()));
+        }
+        all
+    }
+
     /// The labels of nodes in which its node must differ from that of the other pod.
     pub(super) fn avoids<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        #[cfg(test)]
+        crate::comparisons::count();
         let Metadata { namespace, labels, .. } = &other.metadata;
         let terms = self.spec.affinity.pod_anti_affinity.required.iter().filter(move |term| {
             // Labels of namespaces are not read, so only the selector of all namespaces counts.

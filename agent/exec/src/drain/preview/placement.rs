@@ -32,14 +32,62 @@ struct Needs<'a> {
     avoided: BTreeSet<(&'a str, &'a str)>,
 }
 
+/// Pods with their nodes, by namespace. None stands for all namespaces.
+type ByNamespace<'a> = BTreeMap<Option<&'a str>, Vec<(&'a Pod, &'a Node)>>;
+
+/// Pods on nodes, arranged so that anti-affinity need not compare each pod with all others.
+#[derive(Default)]
+struct Neighbours<'a> {
+    /// All pods, by their namespace and under none.
+    pods: ByNamespace<'a>,
+    /// The pods with anti-affinity, by the namespaces that it is about.
+    avoiding: ByNamespace<'a>,
+}
+
 /// Where pods are, and what room is left.
-#[derive(Clone)]
 pub(super) struct Placement<'a> {
-    /// The nodes that are not drained, by name.
+    /// By name.
     rooms: BTreeMap<&'a str, Room<'a>>,
-    pods: Vec<(&'a Pod, &'a Node)>,
+    neighbours: Neighbours<'a>,
     /// By namespace and name of the claim.
     volumes: BTreeMap<(&'a str, &'a str), &'a NodeAffinity>,
+}
+
+/// A placement without some nodes and their pods. It holds only what differs, since a rolling order has one for each node.
+pub(super) struct Rest<'a> {
+    before: &'a Placement<'a>,
+    drained: BTreeSet<&'a str>,
+    /// The nodes that have taken pods, by name.
+    filled: BTreeMap<&'a str, Room<'a>>,
+    /// Those pods.
+    moved: Neighbours<'a>,
+}
+
+impl<'a> Neighbours<'a> {
+    fn add(&mut self, pod: &'a Pod, node: &'a Node) {
+        for namespace in [Some(pod.metadata.namespace.as_str()), None] {
+            self.pods.entry(namespace).or_default().push((pod, node));
+        }
+        for namespace in pod.avoided_namespaces() {
+            self.avoiding.entry(namespace).or_default().push((pod, node));
+        }
+    }
+
+    /// The nodes of pods that this one avoids or is avoided by, each with the label in which its own node must differ.
+    fn conflicts(&self, pod: &'a Pod) -> Vec<(&'a str, &'a Node)> {
+        let mut all = Vec::new();
+        for namespace in pod.avoided_namespaces() {
+            for &(other, node) in self.pods.get(&namespace).into_iter().flatten() {
+                all.extend(pod.avoids(other).map(|key| (key, node)));
+            }
+        }
+        for namespace in [Some(pod.metadata.namespace.as_str()), None] {
+            for &(other, node) in self.avoiding.get(&namespace).into_iter().flatten() {
+                all.extend(other.avoids(pod).map(|key| (key, node)));
+            }
+        }
+        all
+    }
 }
 
 impl<'a> Room<'a> {
@@ -52,6 +100,8 @@ impl<'a> Room<'a> {
 
     /// The first reason for which the pod cannot run here. Those that never pass by themselves come first.
     fn refusal(&self, Needs { pod, requests, volumes, avoided }: &Needs<'_>) -> Option<String> {
+        #[cfg(test)]
+        crate::comparisons::count();
         let (node, labels) = (self.node, &self.node.metadata.labels);
         if let Some((claim, _)) = volumes.iter().find(|(_, affinity)| !affinity.allows(node)) {
             return Some(format!("no access to the volume of claim {claim}"));
@@ -90,7 +140,8 @@ impl<'a> Room<'a> {
 
 impl<'a> Placement<'a> {
     pub(super) fn of(cluster: &'a Cluster) -> Self {
-        let mut all = Self { rooms: BTreeMap::new(), pods: Vec::new(), volumes: BTreeMap::new() };
+        let mut all =
+            Self { rooms: BTreeMap::new(), neighbours: Neighbours::default(), volumes: BTreeMap::new() };
         for node in &cluster.nodes {
             let room = Room { node, free: amounts(&node.status.allocatable), ports: Vec::new() };
             all.rooms.insert(&node.metadata.name, room);
@@ -98,7 +149,7 @@ impl<'a> Placement<'a> {
         for pod in &cluster.pods {
             if let Some(room) = all.rooms.get_mut(pod.spec.node_name.as_str()) {
                 room.take(pod);
-                all.pods.push((pod, room.node));
+                all.neighbours.add(pod, room.node);
             }
         }
         // A released volume still names its claim, and a new claim may have that name.
@@ -110,22 +161,29 @@ impl<'a> Placement<'a> {
     }
 
     /// The same without these nodes and their pods.
-    pub(super) fn without(&self, nodes: &[String]) -> Self {
-        let mut rest = self.clone();
-        rest.rooms.retain(|_, room| !nodes.contains(&room.node.metadata.name));
-        rest.pods.retain(|(_, node)| !nodes.contains(&node.metadata.name));
-        rest
+    pub(super) fn without(&'a self, nodes: &'a [String]) -> Rest<'a> {
+        let drained = nodes.iter().map(String::as_str).collect();
+        Rest { before: self, drained, filled: BTreeMap::new(), moved: Neighbours::default() }
+    }
+}
+
+impl<'a> Rest<'a> {
+    /// The nodes that are left, in the order of their names.
+    fn rooms(&self) -> impl Iterator<Item = (&'a str, &Room<'a>)> {
+        let left = self.before.rooms.iter().filter(|(name, _)| !self.drained.contains(**name));
+        left.map(|(name, room)| (*name, self.filled.get(*name).unwrap_or(room)))
     }
 
     fn needs(&self, pod: &'a Pod) -> Needs<'a> {
         let claims = pod.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
         let volumes = claims.filter_map(|claim| {
             let name = claim.claim_name.as_str();
-            Some((name, *self.volumes.get(&(pod.metadata.namespace.as_str(), name))?))
+            Some((name, *self.before.volumes.get(&(pod.metadata.namespace.as_str(), name))?))
         });
         let mut avoided = BTreeSet::new();
-        for &(other, node) in &self.pods {
-            for key in pod.avoids(other).chain(other.avoids(pod)) {
+        for (key, node) in self.before.neighbours.conflicts(pod).into_iter().chain(self.moved.conflicts(pod))
+        {
+            if !self.drained.contains(node.metadata.name.as_str()) {
                 avoided.extend(node.metadata.labels.get(key).map(|value| (key, value.as_str())));
             }
         }
@@ -135,7 +193,7 @@ impl<'a> Placement<'a> {
     /// How many nodes could take a pod now, counted up to `most`.
     pub(super) fn choices(&self, pod: &'a Pod, most: usize) -> usize {
         let needs = self.needs(pod);
-        self.rooms.values().filter(|room| room.refusal(&needs).is_none()).take(most).count()
+        self.rooms().filter(|(_, room)| room.refusal(&needs).is_none()).take(most).count()
     }
 
     /// Puts a pod on a node.
@@ -144,14 +202,19 @@ impl<'a> Placement<'a> {
     /// Why no node takes it.
     pub(super) fn place(&mut self, pod: &'a Pod) -> Result<(), String> {
         let needs = self.needs(pod);
-        let mut refusals: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (name, room) in &mut self.rooms {
+        let (mut refusals, mut found) = (BTreeMap::<String, Vec<&str>>::new(), None);
+        for (name, room) in self.rooms() {
             let Some(why) = room.refusal(&needs) else {
-                room.take(pod);
-                self.pods.push((pod, room.node));
-                return Ok(());
+                found = Some((name, room.clone()));
+                break;
             };
             refusals.entry(why).or_default().push(name);
+        }
+        if let Some((name, mut room)) = found {
+            room.take(pod);
+            self.moved.add(pod, room.node);
+            self.filled.insert(name, room);
+            return Ok(());
         }
         let reasons = refusals.iter().take(REASONS).map(|(why, nodes)| match nodes.as_slice() {
             [one] => format!("{why} ({one})"),

@@ -228,3 +228,43 @@ fn lines_beyond_the_limit_are_counted() {
     assert_eq!(all[0], "! a  shop/p110 has nowhere to go: too many pods (b)");
     assert_eq!(all[lines::LINES..], ["! cluster main  and 7 more about pods with nowhere to go"]);
 }
+
+#[test]
+fn pods_that_move_avoid_each_other_and_not_those_that_have_left() {
+    let apart = |key: &str| {
+        let term = json!({"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": key});
+        json!({"affinity": {"podAntiAffinity": {REQUIRED: [term]}}})
+    };
+    let of = |waves: &str, pods: &[Value]| {
+        warnings(waves, &Options::MAINTENANCE, &nodes(["a", "b", "c"]), pods, &[])
+    };
+    assert!(of("a", &[pod("p", "a", apart("zone"))]).is_empty());
+    let pods = [pod("p", "a", apart("host")), pod("q", "b", apart("host"))];
+    assert_eq!(of("ab", &pods), ["! b  shop/q has nowhere to go: pod anti-affinity (c)"]);
+}
+
+#[test]
+fn a_rolling_drain_of_ten_times_the_nodes_is_ten_times_the_work() {
+    let [small, large] = [25_usize, 250].map(|count| {
+        let names = Vec::from_iter((0..count).map(|n| format!("n{n:03}")));
+        let nodes: Value = names.iter().map(|name| node(name, json!({}))).collect();
+        let mut cluster = Cluster { nodes: serde_json::from_value(nodes).unwrap(), ..Cluster::default() };
+        // Every 100 pods share a namespace, and five of them keep apart.
+        let term = json!({"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "host"});
+        let drained: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+        for n in 0..count * 20 {
+            let mut pod = pod(&format!("p{n}"), &names[n % count], json!({}));
+            pod["metadata"]["namespace"] = format!("s{}", n / 100).into();
+            if n % 100 < 5 {
+                pod["metadata"]["labels"]["app"] = "db".into();
+                pod["spec"]["affinity"] = json!({"podAntiAffinity": {REQUIRED: [term]}});
+            }
+            cluster.add_pod(&pod, &drained).unwrap();
+        }
+        let waves = Vec::from_iter(names.chunks(1).map(<[_]>::to_vec));
+        crate::comparisons::of(|| {
+            assert_eq!(lines::of(&cluster, "main", &waves, &Options::MAINTENANCE).len(), 1)
+        })
+    });
+    assert!(large <= 11 * small, "{small} {large}");
+}
