@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use crate::exec::{Exec, Inner, NodeError};
 use crate::jobs::order::{HostJob, Lane, Work};
 use crate::jobs::runner::Task;
+use crate::kubernetes::control_plane::ControlPlane;
 use crate::progress::StepError;
 
 /// How long one update of the pod network may take.
@@ -86,8 +87,8 @@ impl Exec {
         let before = self.0.reported_peers().insert(peers.cluster.clone(), others.clone());
         if before.as_ref() != Some(&others) {
             self.start_network_update(peers.cluster.clone());
-            // A new member's kubelet may soon ask for a certificate.
-            if before.is_some() {
+            // A new member's kubelet may soon ask for a certificate. Only control plane nodes approve it.
+            if before.is_some() && ControlPlane::find(&self.0, &peers.cluster).is_some() {
                 self.0.options_changed.store(true, std::sync::atomic::Ordering::Relaxed);
             }
         }
