@@ -1,10 +1,14 @@
 //! Maintenance of nodes, and options and grants of clusters.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+
+use qb_model::NodeId;
 use qb_model::alerts::Metric;
 use qb_model::board::{REBOOT_MS, SystemUpdates};
 use qb_model::care::Task;
 use qb_model::plan::healing::{Case, Healing};
-use qb_model::plan::maintenance::{CONSENT_MS, Turns};
+use qb_model::plan::maintenance::{CONSENT_MS, Queue, Turns};
 use qb_model::state::{Cluster, NodeRecord};
 use qb_model::waiting::WaitingOn;
 use qb_portal::view::{
@@ -82,47 +86,48 @@ impl SiteData<'_> {
         }
     }
 
-    /// A node's part of each order that names it.
-    pub(super) fn maintenance(&self, node: &NodeRecord) -> Vec<MaintenanceView> {
+    /// Each node's part of each order that names it.
+    pub(super) fn maintenance(&self) -> BTreeMap<NodeId, Vec<MaintenanceView>> {
         let check_window = |text: &str| check_window(text, self.now);
         let turns =
             Turns { state: self.state, board: self.board, now: self.now, check_window: &check_window };
-        let own = self
-            .state
-            .maintenance(self.now)
-            .into_iter()
-            .filter(|(order, _)| order.nodes.contains(&node.node));
-        let views = own.map(|(order, cites)| {
-            let (state, text) = match turns.progress(&node.node, &cites.digest) {
-                // Every task begins with this step, also those that evict no pod.
-                Some(progress)
-                    if progress.step == qb_model::board::MaintenanceStep::Draining
-                        && !order.task.disrupts()
-                        && progress.text.is_empty() =>
-                {
-                    ("waiting", "for the task to start".to_owned())
-                }
-                Some(progress) => (progress.step.word(), clean_line(&progress.text)),
-                None if order.task == Task::PowerOff && turns.started_after(&node.node, &cites.digest) => {
-                    ("done", "the machine was started after the order, and stays on".to_owned())
-                }
-                None if !self.board.answers(&node.node, self.now) => {
-                    ("waiting", "for its agent to answer".to_owned())
-                }
-                None => ("waiting", turns.check(node, &cites.digest).err().unwrap_or_default()),
-            };
-            let (name, task) = (order.name.to_string(), order.task.word().to_owned());
-            MaintenanceView {
-                name,
-                intent: cites.digest,
-                task,
-                state: state.to_owned(),
-                text,
-                until: order.until_ms,
-                every_days: order.every_days,
+        let mut all = BTreeMap::<NodeId, Vec<MaintenanceView>>::new();
+        for (order, cites) in self.state.maintenance(self.now) {
+            let queue = LazyCell::new(|| Queue::of(&turns, &cites.digest));
+            for node in order.nodes.iter().filter_map(|id| self.state.node(id)) {
+                let (state, text) = match turns.progress(&node.node, &cites.digest) {
+                    // Every task begins with this step, also those that evict no pod.
+                    Some(progress)
+                        if progress.step == qb_model::board::MaintenanceStep::Draining
+                            && !order.task.disrupts()
+                            && progress.text.is_empty() =>
+                    {
+                        ("waiting", "for the task to start".to_owned())
+                    }
+                    Some(progress) => (progress.step.word(), clean_line(&progress.text)),
+                    None if order.task == Task::PowerOff
+                        && turns.started_after(&node.node, &cites.digest) =>
+                    {
+                        ("done", "the machine was started after the order, and stays on".to_owned())
+                    }
+                    None if !self.board.answers(&node.node, self.now) => {
+                        ("waiting", "for its agent to answer".to_owned())
+                    }
+                    None => ("waiting", queue.check(node).err().unwrap_or_default()),
+                };
+                let (name, task) = (order.name.to_string(), order.task.word().to_owned());
+                all.entry(node.node).or_default().push(MaintenanceView {
+                    name,
+                    intent: cites.digest,
+                    task,
+                    state: state.to_owned(),
+                    text,
+                    until: order.until_ms,
+                    every_days: order.every_days,
+                });
             }
-        });
-        views.collect()
+        }
+        all
     }
 
     /// The step of maintenance that a node is at. One that should be back by now is called silent instead.

@@ -10,7 +10,7 @@ use qb_model::board::Work;
 use qb_model::plan::why;
 use qb_model::state::{NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
-use qb_portal::view::{NodeState, NodeView, WorkView};
+use qb_portal::view::{MaintenanceView, NodeState, NodeView, WorkView};
 
 use super::{SiteData, rehearsal};
 use crate::api::upgrades;
@@ -42,7 +42,9 @@ impl SiteData<'_> {
     /// All nodes, sorted by name: members, revoked ones, and those that wait for admission if they were
     /// requested.
     pub fn nodes(&self) -> Vec<NodeView> {
-        let mut all: Vec<NodeView> = self.state.nodes().values().map(|n| self.node(n)).collect();
+        let mut orders = self.maintenance();
+        let member = |n: &NodeRecord| self.node(n, orders.remove(&n.node).unwrap_or_default());
+        let mut all: Vec<NodeView> = self.state.nodes().values().map(member).collect();
         all.extend(
             self.waiting.iter().filter(|w| self.state.node(&w.node).is_none()).map(|w| self.waiting(w)),
         );
@@ -69,7 +71,7 @@ impl SiteData<'_> {
     }
 
     /// The view of a member.
-    fn node(&self, record: &NodeRecord) -> NodeView {
+    fn node(&self, record: &NodeRecord, maintenance: Vec<MaintenanceView>) -> NodeView {
         let entry = self.board.get(&record.node);
         let state = match record.phase {
             NodePhase::Pool => NodeState::Pool,
@@ -109,7 +111,7 @@ impl SiteData<'_> {
                 .under_maintenance(record)
                 .or_else(|| why::of_node(self.state, self.board, record, self.now))
                 .or_else(|| self.never_reported(record)),
-            maintenance: self.maintenance(record),
+            maintenance,
             updates: entry.and_then(|h| h.report.updates.as_ref()).map(super::maintenance::updates),
             ..NodeView::new(record.node, record.host.clone(), state, record.since)
         }

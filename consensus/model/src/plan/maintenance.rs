@@ -7,10 +7,14 @@
 //! To switch machines off, the order is the reverse: workers, then control plane nodes, then voters. Each group goes at
 //! once, and waits for the one before it only for a while, since a battery may be running out.
 
+mod queue;
+
+pub use queue::Queue;
+
 use crate::basics::ids::{Digest, Millis, NodeId};
 pub use crate::orders::action::POWER_OFF_LIFE_MS;
 use crate::orders::action::{Maintenance, NodeRole, SITE_WINDOW, Task};
-use crate::reports::board::{Board, MaintenanceProgress, MaintenanceStep};
+use crate::reports::board::{Board, MaintenanceProgress};
 use crate::site::state::{NodePhase, NodeRecord, SiteState};
 
 use super::{text, why};
@@ -57,11 +61,13 @@ pub fn waves<'a>(state: &'a SiteState, order: &Maintenance) -> Vec<Vec<&'a NodeR
 impl Turns<'_> {
     /// What a node has reported of the present round of the order with this intent; none before it has begun.
     pub fn progress(&self, node: &NodeId, intent: &Digest) -> Option<&MaintenanceProgress> {
-        let reported = &self.board.get(node)?.report.maintenance;
         let orders = self.state.maintenance(self.now);
         let (order, _) = orders.iter().find(|(_, cites)| cites.digest == *intent)?;
-        let round = order.round(intent, self.now);
-        reported.iter().find(|progress| progress.cites == round)
+        self.progress_in(node, &order.round(intent, self.now))
+    }
+
+    fn progress_in(&self, node: &NodeId, round: &Digest) -> Option<&MaintenanceProgress> {
+        self.board.get(node)?.report.maintenance.iter().find(|progress| progress.cites == *round)
     }
 
     /// When somebody on site consented to maintenance; none if nobody did within [`CONSENT_MS`].
@@ -124,86 +130,12 @@ impl Turns<'_> {
         awaited.map_or(Ok(()), |other| Err(text::after_node(&other.host)))
     }
 
-    /// Whether a node may begin the order with this intent.
+    /// Whether a node may begin the order with this intent. To ask for many nodes, use one [`Queue`].
     ///
     /// # Errors
     /// What it waits for, as words that follow "waits".
     pub fn check(&self, node: &NodeRecord, intent: &Digest) -> Result<(), String> {
-        let (power, orders): (Vec<_>, Vec<_>) =
-            self.state.maintenance(self.now).into_iter().partition(|(order, _)| order.task == Task::PowerOff);
-        if let Some((order, _)) = power.iter().find(|(_, cites)| cites.digest == *intent) {
-            return self.check_power_off(node, order, intent);
-        }
-        for (order, cites) in orders {
-            let window = self.check_window_of(order);
-            if cites.digest == *intent {
-                window?;
-                if order.task.disrupts()
-                    && self.state.maintenance_policy().consent
-                    && self.consent().is_none()
-                {
-                    return Err(text::no_consent());
-                }
-                return if order.task.disrupts() { self.check_wave(node, order, intent) } else { Ok(()) };
-            }
-            // An earlier order goes first, unless it waits for its window or has halted.
-            let step = |of: &NodeId| self.progress(of, &cites.digest).map(|progress| progress.step);
-            let has_halted = order.nodes.iter().any(|of| step(of) == Some(MaintenanceStep::Failed));
-            let concerns =
-                |of: &&NodeId| **of == node.node || (order.task.disrupts() && self.disrupts(intent));
-            let is_left = |of: &NodeId| {
-                self.state.node(of).is_some_and(|one| one.node == node.node || !is_joining(one))
-                    && !step(of).is_some_and(MaintenanceStep::is_final)
-            };
-            if window.is_ok() && !has_halted && order.nodes.iter().filter(concerns).any(is_left) {
-                return Err(text::after_order(&order.name));
-            }
-        }
-        Err(text::order_ended())
-    }
-
-    fn disrupts(&self, intent: &Digest) -> bool {
-        self.state
-            .maintenance(self.now)
-            .iter()
-            .any(|(order, cites)| cites.digest == *intent && order.task.disrupts())
-    }
-
-    fn check_wave(&self, node: &NodeRecord, order: &Maintenance, intent: &Digest) -> Result<(), String> {
-        if let Some(cluster) = node.phase.cluster().filter(|_| is_joining(node)) {
-            return Err(text::until_joined(cluster));
-        }
-        let waves = waves(self.state, order);
-        let is_own = |wave: &[&NodeRecord]| wave.iter().any(|one| one.node == node.node);
-        let step = |of: &NodeRecord| self.progress(&of.node, intent).map(|progress| progress.step);
-        // A failure in a later wave counts, too: this node may have been skipped.
-        let mut others = waves.iter().filter(|wave| !is_own(wave)).flatten();
-        if let Some(failed) = others.find(|other| step(other) == Some(MaintenanceStep::Failed)) {
-            return Err(text::after_failure(&failed.host));
-        }
-        for earlier in waves.iter().take_while(|wave| !is_own(wave)).flatten() {
-            match step(earlier) {
-                Some(MaintenanceStep::Done) => {}
-                None if is_joining(earlier) => {}
-                _ => return Err(text::after_node(&earlier.host)),
-            }
-        }
-        // A cordon takes no machine away, and lasts until its node has joined.
-        let cordons = self.state.maintenance(self.now).into_iter().filter(|(one, _)| !one.task.disrupts());
-        let cordons: Vec<Digest> = cordons.map(|(one, cites)| one.round(&cites.digest, self.now)).collect();
-        // Votes move, and windows open: whoever is under way outside this wave ends first, whatever the order.
-        let own = waves.iter().map(Vec::as_slice).find(|wave| is_own(wave)).unwrap_or_default();
-        for other in self.state.nodes().values() {
-            let begun = self.board.get(&other.node).into_iter().flat_map(|heard| &heard.report.maintenance);
-            let is_beside = own.iter().any(|one| one.node == other.node);
-            if begun
-                .filter(|progress| !(is_beside && progress.cites == order.round(intent, self.now)))
-                .any(|progress| !progress.step.is_final() && !cordons.contains(&progress.cites))
-            {
-                return Err(text::after_node(&other.host));
-            }
-        }
-        if order.task.may_restart() { self.check_majorities(node) } else { Ok(()) }
+        Queue::of(self, intent).check(node)
     }
 
     /// A voter or control plane node goes only while all others of its group are well.

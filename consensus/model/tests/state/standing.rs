@@ -318,3 +318,18 @@ fn a_rejection_is_stored_as_released_and_displayed_in_plain_words() {
     assert_eq!(serde_json::json!(reason)["precondition"]["text"], "eve is no admin of this site");
     assert_eq!(reason.to_string(), "eve is not an admin of this site");
 }
+
+#[test]
+fn a_queue_reads_an_order_once_for_all_its_machines() {
+    let mut site = blue();
+    let m1 = ordered(&mut site, "m1", Task::Reboot, &ALL, "");
+    let reads = std::cell::Cell::new(0);
+    let check_window = |_: &str| {
+        reads.set(reads.get() + 1);
+        Ok(())
+    };
+    let turns = Turns { state: &site.state, board: &site.board, now: site.now, check_window: &check_window };
+    let queue = qb_model::plan::maintenance::Queue::of(&turns, &m1);
+    let free = Vec::from_iter(ALL.into_iter().filter(|seed| queue.check(site.record(*seed)).is_ok()));
+    assert_eq!((free, reads.get()), (vec![101], 1));
+}
