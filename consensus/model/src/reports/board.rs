@@ -10,7 +10,7 @@ mod node_report;
 mod still;
 mod updates;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -55,11 +55,34 @@ pub const MAX_NODES: usize = 10_000;
 
 /// The latest report of every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "SentBoard")]
 pub struct Board {
     /// Shared between copies: every reader takes one.
     reports: BTreeMap<NodeId, Arc<ReceivedReport>>,
     /// Nodes that a majority of the voters considers gone, and since when.
     gone: BTreeMap<NodeId, Millis>,
+    /// The nodes whose reports have a reading of a cluster's API. Views look for those once for every node.
+    #[serde(skip)]
+    readers: BTreeSet<NodeId>,
+}
+
+/// A board as it is sent.
+#[derive(Deserialize)]
+#[serde(rename = "Board")]
+struct SentBoard {
+    reports: BTreeMap<NodeId, Arc<ReceivedReport>>,
+    gone: BTreeMap<NodeId, Millis>,
+}
+
+impl From<SentBoard> for Board {
+    fn from(SentBoard { reports, gone }: SentBoard) -> Self {
+        let readers = reports.iter().filter(|(_, heard)| has_reading(&heard.report)).map(|(node, _)| *node);
+        Self { readers: readers.collect(), reports, gone }
+    }
+}
+
+fn has_reading(report: &NodeReport) -> bool {
+    report.upkeep.as_ref().is_some_and(|upkeep| upkeep.kubernetes.is_some())
 }
 
 /// How far the incarnation may rise between two reports of a node. A forged highest number would make all later
@@ -84,6 +107,11 @@ impl Board {
             None => self.reports.len() < MAX_NODES && report.incarnation <= MAX_STARTS,
         };
         if newer {
+            if has_reading(&report) {
+                self.readers.insert(report.node);
+            } else {
+                self.readers.remove(&report.node);
+            }
             self.reports.insert(report.node, Arc::new(ReceivedReport { report, at, whole }));
         }
         newer
@@ -126,10 +154,16 @@ impl Board {
         self.reports.values().map(Arc::as_ref)
     }
 
+    /// The nodes that report a reading of a cluster's API, sorted.
+    pub(crate) fn readers(&self) -> impl Iterator<Item = &NodeId> {
+        self.readers.iter()
+    }
+
     /// Drops nodes that `keep` does not name.
     pub fn retain(&mut self, keep: impl Fn(&NodeId) -> bool) {
         self.reports.retain(|node, _| keep(node));
         self.gone.retain(|node, _| keep(node));
+        self.readers.retain(keep);
     }
 
     /// Copies newer reports from another board, but not the nodes that are gone: each node computes these itself.
@@ -233,6 +267,27 @@ pub(crate) mod tests {
             own.merge(voters, |at| at);
             assert_eq!(own.get(&node).map(|held| (held.report.sequence, held.at)), Some((7, Millis(at))));
         }
+    }
+
+    #[test]
+    fn readings_are_found_without_going_through_all_reports() {
+        let with_reading = |node: u8| {
+            let upkeep = serde_json::json!({"cluster": "main", "certificate": "", "ends": 0, "backups": [],
+                "trouble": ["", ""], "kubernetes": KubernetesHealth::default()});
+            NodeReport { upkeep: serde_json::from_value(upkeep).unwrap(), ..report(node, 1, 2) }
+        };
+        let readers = |board: &Board| Vec::from_iter(board.readers().map(|node| node.0[0]));
+        let mut board = Board::default();
+        for report in (1..=250).map(|node| report(node, 1, 1)).chain([7, 8, 9].map(with_reading)) {
+            board.hear(report, Millis(10));
+        }
+        assert_eq!(readers(&board), [7, 8, 9]);
+        board.hear(report(7, 1, 3), Millis(11));
+        board.retain(|node| node.0[0] != 8);
+        assert_eq!(readers(&board), [9]);
+        let sent = postcard::to_stdvec(&board).unwrap();
+        assert_eq!(sent, postcard::to_stdvec(&(&board.reports, &board.gone)).unwrap());
+        assert_eq!(postcard::from_bytes::<Board>(&sent).unwrap(), board);
     }
 
     #[test]

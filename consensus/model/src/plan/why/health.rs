@@ -35,8 +35,9 @@ fn newest<'a>(
     cluster: &Cluster,
     now: Millis,
 ) -> Option<&'a KubernetesHealth> {
-    let readers =
-        state.members(&cluster.name).filter(|node| node.phase.role() == Some(NodeRole::ControlPlane));
+    let readers = board.readers().filter_map(|id| state.node(id)).filter(|node| {
+        node.phase.cluster() == Some(&cluster.name) && node.phase.role() == Some(NodeRole::ControlPlane)
+    });
     // One API server that does not answer says nothing of the nodes.
     readers
         .filter_map(|node| reading(board, cluster, &node.node, now))
@@ -151,7 +152,7 @@ pub fn unhealthy_units<'a>(
     now: Millis,
 ) -> Vec<&'a Unit> {
     let has_no_dns = || {
-        let health = kubernetes(state, board, cluster, now);
+        let health = newest(state, board, cluster, now);
         health.is_some_and(|health| health.troubles.iter().any(|trouble| trouble.about == DNS))
     };
     let units = board.get(node).map(|heard| heard.report.units.as_slice()).unwrap_or_default();
