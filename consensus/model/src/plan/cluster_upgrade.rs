@@ -65,11 +65,18 @@ pub(super) fn next(
     }
     let is_busy = |n: &NodeRecord| n.phase.role() == Some(NodeRole::Worker) && upgrade.is_upgrading(&n.node);
     let mut room = usize::from(upgrade.batch).saturating_sub(turns.iter().filter(|n| is_busy(n)).count());
+    let is_open =
+        |n: &NodeRecord| n.phase.role() == Some(NodeRole::ControlPlane) && !upgrade.is_done(&n.node);
+    let workers_wait = turns.iter().any(|n| is_open(n));
     for node in turns {
-        let Some(order) = state.implied(&node.node, Stage::Upgrade) else { continue };
-        if room == 0 || blocked(state, board, cluster, node, now).is_some() {
+        // Asking for an order reads all members, so nobody is asked who cannot have one.
+        if room == 0 || (workers_wait && node.phase.role() == Some(NodeRole::Worker)) {
+            break;
+        }
+        if blocked(state, board, cluster, node, now).is_some() {
             continue;
         }
+        let Some(order) = state.implied(&node.node, Stage::Upgrade) else { continue };
         let (node, generation) = (order.node, order.generation);
         effects.push(Effect::Propose(Command::Assign(Assign { node, stage: Stage::Upgrade, generation })));
         // Each order is judged by itself: of control plane nodes one is proposed.
