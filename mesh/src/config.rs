@@ -16,6 +16,11 @@ impl SecretKey {
         Self(Zeroizing::new(seed))
     }
 
+    /// The same key, for qb's own signatures.
+    pub(crate) fn signer(&self) -> qb_model::dsse::SecretKey {
+        qb_model::dsse::SecretKey::from_bytes(&self.0)
+    }
+
     /// The libp2p key pair with this seed.
     pub(crate) fn keypair(&self) -> libp2p::identity::Keypair {
         let mut seed = self.0.clone();

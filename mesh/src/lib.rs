@@ -26,6 +26,7 @@
 //! | facts | bounded queue | `Handler::gossip` |
 //! | `LaneClient` | bounded queue of requests, a stream | answers |
 //! | `Server` | a stream | `Handler::request`, answers |
+//! | probes, on a thread of their own | UDP datagrams | signed answers |
 //!
 //! # Files
 //! Pure: `address_book` addresses of nodes; `backoff` and `dialer` which peers to dial and when;
@@ -34,10 +35,11 @@
 //! its topic and settings; `identity` conversions between node ids and libp2p's. Shell: `mesh` the handle; `swarm` the
 //! loop, with `swarm/open` and `swarm/inbound`; `behaviour` the protocols of the port; `handshakes` limits those in
 //! progress; `streams` opens and accepts streams; `lane` sends requests, `serve` answers them; `events` connected and
-//! disconnected peers; `knock` the conversation, `knock/gate` and `knock/swarm` its port; `tasks` all tasks.
+//! disconnected peers; `knock` the conversation, `knock/gate` and `knock/swarm` its port; `probe` whether a member's
+//! process runs, by UDP; `tasks` all tasks.
 //!
 //! # Invariants
-//! - A byte of an unadmitted peer on the mesh port is parsed by the Noise handshake and by nothing
+//! - A byte of an unadmitted peer on the mesh's TCP port is parsed by the Noise handshake and by nothing
 //!   after it. Admission is checked per connection, per stream and per gossiped fact.
 //! - Each node has one running agent. A second one with the same key is refused and reported.
 //! - Removal from the roster closes every connection of the node, and with it what it asked for.
@@ -75,6 +77,7 @@ mod lane;
 pub mod limits;
 mod links;
 mod mesh;
+mod probe;
 mod serve;
 mod streams;
 mod swarm;

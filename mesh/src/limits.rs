@@ -84,6 +84,12 @@ pub const BULK_CHECKS_MISSED: u32 = 10;
 /// How often it is looked for connections that nobody needs. One is closed if it was idle twice in a row.
 pub const TIDY_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A probe without an answer for this long is lost.
+pub const PROBE_DEADLINE: Duration = Duration::from_secs(1);
+/// Pause after each datagram on the port for probes, so that a flood cannot take a whole core. Four voters send at most
+/// 1,000 probes a second.
+pub const PROBE_PAUSE: Duration = Duration::from_micros(100);
+
 /// First delay between two dials of a wanted peer.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// Longest delay between two dials of a wanted peer.

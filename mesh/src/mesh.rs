@@ -25,6 +25,7 @@ use crate::knock::swarm::{self as knock_swarm, Callers, Knock, KnockTask};
 use crate::knock::{KnockStream, Side};
 use crate::lane::{LaneClient, LaneRequest};
 use crate::limits;
+use crate::probe;
 use crate::swarm::{Command, Outlets, Refusal, Shared, SwarmTask};
 use crate::tasks::{MeshTask, Tasks};
 
@@ -75,6 +76,7 @@ impl Mesh {
         let task = MeshTask::new(tasks.clone());
         let shared = Arc::new(Shared::new(own, config.site_tag));
         let hello = hello(&config)?;
+        probe::listen(listen, config.secret_key.signer(), shared.clone(), &tasks).await;
         let (commands, command_queue) = mpsc::channel(limits::COMMANDS_QUEUED);
         let (knocks, knock_queue) = mpsc::channel(limits::COMMANDS_QUEUED);
         let (peers_out, peers) = watch::channel(Peers::default());
@@ -202,6 +204,17 @@ impl Mesh {
             let _ = self.inner.commands.try_send(Command::Check { node: to, id: client.connection() });
         }
         answer
+    }
+
+    /// Sends one UDP datagram to a peer's mesh port, and returns whether its process answered within a second. Agents
+    /// before 0.3.0 never answer, and a firewall may drop it: no answer means something only of a peer that has answered before.
+    pub async fn probe(&self, to: NodeId) -> bool {
+        let connected = self.inner.peers.borrow().get(&to).map(|peer| peer.address.ip());
+        let known = self.inner.shared.book.lock().of(to);
+        let best = known.iter().find(|address| Some(address.ip()) == connected).or(known.first());
+        let Some(address) = best.copied() else { return false };
+        let asked = probe::ask(self.inner.listen.ip(), to, address, &self.inner.shared.site);
+        matches!(timeout(limits::PROBE_DEADLINE, asked).await, Ok(Ok(true)))
     }
 
     /// Publishes a small fact to every member, signed by this node. Succeeds also if no peer is connected. The same bytes

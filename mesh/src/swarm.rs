@@ -72,7 +72,7 @@ impl Shared {
     }
 
     /// Whether a member was seen at an address.
-    fn is_members(&self, address: IpAddr) -> bool {
+    pub(crate) fn is_members(&self, address: IpAddr) -> bool {
         let members = self.roster.borrow().clone();
         self.book.lock().is_at(&members, address)
     }

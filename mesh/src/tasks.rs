@@ -30,6 +30,28 @@ impl Tasks {
         });
     }
 
+    /// Like [`spawn`](Self::spawn), on a thread and a runtime of its own, for a task that must not wait for others.
+    ///
+    /// # Errors
+    /// The system gives no thread.
+    pub(crate) fn spawn_thread(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> std::io::Result<()> {
+        let (stop, running) = (self.stop.clone(), self.tracker.token());
+        let run = move || {
+            match tokio::runtime::Builder::new_current_thread().enable_io().build() {
+                Ok(runtime) => {
+                    runtime.block_on(stop.run_until_cancelled_owned(task));
+                }
+                Err(error) => tracing::warn!(thread = name, %error, "cannot start a thread of the mesh"),
+            }
+            drop(running);
+        };
+        std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
+    }
+
     /// Whether the mesh has stopped.
     pub(crate) fn stopped(&self) -> bool {
         self.stop.is_cancelled()

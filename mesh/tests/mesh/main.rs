@@ -5,5 +5,6 @@ mod bulk;
 mod gossip;
 mod knock;
 mod lanes;
+mod probes;
 mod reconnect;
 mod support;

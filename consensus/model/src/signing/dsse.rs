@@ -92,6 +92,8 @@ purposes! {
     SiteReport = "site-report.v1+json",
     /// The key of a login by single sign-on signs another document's digest together with its token.
     SsoSignature = "sso-signature.v1",
+    /// A node answers a probe of the mesh: its process runs.
+    Alive = "alive.v1",
 }
 
 impl Purpose {
