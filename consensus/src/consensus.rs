@@ -227,6 +227,7 @@ impl Consensus {
         inner.tasks.spawn(crate::timers::run(seat.clone()));
         inner.tasks.spawn(slow_leader::watch(seat.clone()));
         inner.tasks.spawn(seat.clone().listen());
+        inner.tasks.spawn(crate::failover::watch_leader(seat.clone()));
         Ok(Mode::Seated(seat))
     }
 

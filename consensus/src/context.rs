@@ -35,7 +35,8 @@ pub struct Timing {
 impl Default for Timing {
     /// For a LAN. Lower values would buy only deaths that close no connection, and a stalled fsync
     /// or a paused machine easily costs 200 ms. Heartbeats are most of what a small site sends while nothing happens, so
-    /// there are no more than it takes to miss two of them before a leader is checked.
+    /// there are no more than it takes to miss two of them before a leader is checked. A leader that answers probes is
+    /// checked sooner, when one is late.
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(280),

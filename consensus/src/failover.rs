@@ -1,5 +1,5 @@
-//! A new leader within tens of milliseconds when the old one's connections close, and in a second when it falls
-//! silent.
+//! A new leader within tens of milliseconds when the old one's connections close, and in half a second when it
+//! falls silent; in a second if it answers no probes.
 //!
 //! ```text
 //! connection to the leader closed, or nothing heard ─► echo: "do you lead under v?" ── yes ─► false alarm
@@ -14,9 +14,12 @@
 //! away for others, a voter obeys the flag that overrides its lease only if it holds LOST itself, or
 //! heard the leader hand over. If all this fails, the timers decide.
 //!
-//! Files: `judge` (what is decided, pure); here is what asks, waits and elects.
+//! Files: `judge` (what is decided, pure); `probing` (tells a silent leader from lost packets, and leads to LOST without
+//! echoes) with `rounds` (what its answers mean, pure); here is what asks, waits and elects.
 
 mod judge;
+mod probing;
+mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +38,7 @@ use crate::seat::Seat;
 use crate::types::{membership_to_wire, vote_from_wire, vote_to_wire};
 use crate::wire::{LogPos, WireMembership, WireVote, answer, decode};
 use judge::{Breaker, Evidence, Verdict, another_stands, judge, leaderless};
+pub(crate) use probing::{Reprieve, watch_leader};
 
 /// How long an echo or a poll may take when a connection closed. A LAN answers in one millisecond.
 const ECHO_DEADLINE: Duration = Duration::from_millis(100);
@@ -60,9 +64,22 @@ pub(crate) struct Suspicion {
     lost: Option<WireVote>,
     /// The vote whose leader announced a transfer.
     transfer: Option<WireVote>,
-    /// When a leader was heard last.
+    /// When a leader was heard last, or its silence was checked.
     heard: Option<Instant>,
+    /// When the last append arrived.
+    appended: Option<Instant>,
     breaker: Breaker,
+}
+
+/// Why a leader is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// Its connection closed.
+    Closed,
+    /// Its heartbeats are missing.
+    Quiet,
+    /// It has just answered neither an echo nor a round of probes.
+    Unanswered,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +118,18 @@ impl Seat {
 
     /// Records that a leader sent something.
     pub(crate) fn record_heartbeat(&self) {
-        self.suspicion.lock().heard = Some(Instant::now());
+        let (now, mut suspicion) = (Some(Instant::now()), self.suspicion.lock());
+        (suspicion.heard, suspicion.appended) = (now, now);
+    }
+
+    fn last_append(&self) -> Option<Instant> {
+        self.suspicion.lock().appended
+    }
+
+    /// Whether probes show that the leader of `vote` runs, and that lost packets explain its silence.
+    pub(crate) fn spares(&self, vote: &WireVote) -> bool {
+        let reprieve = *self.reprieve.borrow();
+        reprieve.is_some_and(|(spared, until)| spared == *vote && Instant::now() < until)
     }
 
     fn now(&self) -> RaftStatus {
@@ -162,22 +190,23 @@ impl Seat {
             if let Some((_, leader)) = leader {
                 tokio::select! {
                     () = self.cancel.cancelled() => return,
-                    () = self.clone().suspect(leader.node(), PATIENT_ECHO) => {}
+                    () = self.clone().suspect(leader.node(), Doubt::Quiet) => {}
                 }
             }
             // Wait for the next silence: this one would be checked again and again.
-            if self.suspicion.lock().heard == heard {
-                self.record_heartbeat();
+            let mut suspicion = self.suspicion.lock();
+            if suspicion.heard == heard {
+                suspicion.heard = Some(Instant::now());
             }
         }
     }
 
     /// Called when the connection to `peer` closed. Starts an election if it was the leader, is gone, and a majority agrees.
     pub(crate) async fn suspect_leader(self: Arc<Self>, peer: NodeId) {
-        self.suspect(peer, ECHO_DEADLINE).await;
+        self.suspect(peer, Doubt::Closed).await;
     }
 
-    async fn suspect(self: Arc<Self>, peer: NodeId, patience: Duration) {
+    async fn suspect(self: Arc<Self>, peer: NodeId, doubt: Doubt) {
         let now = self.now();
         let vote = now.vote;
         let me = self.marker.seat;
@@ -196,7 +225,7 @@ impl Seat {
             suspicion.pursuing = Some(vote);
         }
         let limit = self.context.timing.election_max * GIVE_UP_AFTER;
-        let found = timeout(limit, self.pursue(peer, vote, patience)).await;
+        let found = timeout(limit, self.pursue(peer, vote, doubt)).await;
         let mut suspicion = self.suspicion.lock();
         if suspicion.pursuing == Some(vote) {
             suspicion.pursuing = None;
@@ -207,11 +236,18 @@ impl Seat {
         }
     }
 
-    async fn pursue(&self, peer: NodeId, vote: WireVote, patience: Duration) -> Outcome {
-        let Some(mut evidence) = self.find_out(peer, vote, patience).await else {
+    async fn pursue(&self, peer: NodeId, vote: WireVote, doubt: Doubt) -> Outcome {
+        let (begun, appended) = (Instant::now(), self.last_append());
+        let found = match doubt {
+            Doubt::Closed => self.find_out(peer, vote, ECHO_DEADLINE).await,
+            Doubt::Quiet => self.find_out(peer, vote, PATIENT_ECHO).await,
+            Doubt::Unanswered => Some(Evidence::Silence),
+        };
+        let Some(mut evidence) = found.filter(|found| *found == Evidence::Proof || !self.spares(&vote))
+        else {
             return Outcome::Alive;
         };
-        tracing::warn!(leader = %peer, term = vote.term, ?evidence, "the leader is gone");
+        tracing::warn!(leader = %peer, term = vote.term, ?evidence, ?doubt, "the leader is gone");
         self.suspicion.lock().lost = Some(vote);
         let (mut deferred, mut round, mut pause) = (false, ROUND, SOON);
         // The election of another node that was given time to end.
@@ -227,13 +263,25 @@ impl Seat {
                 sleep(AGAIN).await;
                 continue;
             }
-            let (alive, agreeing) =
-                tokio::join!(self.echo(peer, vote, ECHO_DEADLINE), self.poll(&now, vote, peer));
+            // The other voters end their rounds of probes at about the same time. Until then no poll waits for an echo.
+            let hurries = doubt == Doubt::Unanswered && begun.elapsed() < ECHO_DEADLINE;
+            let echo = async {
+                if hurries {
+                    Err(TransportError::Timeout)
+                } else {
+                    self.echo(peer, vote, ECHO_DEADLINE).await
+                }
+            };
+            let (alive, agreeing) = tokio::join!(echo, self.poll(&now, vote, peer));
             match alive {
                 Ok(true) => return Outcome::Alive,
                 // A process that is being killed resets connections for some milliseconds before its port refuses them.
                 Ok(false) | Err(TransportError::ConnectionRefused) => evidence = Evidence::Proof,
                 Err(_) => {}
+            }
+            let is_back = hurries && self.last_append() != appended;
+            if evidence == Evidence::Silence && now.vote == vote && (is_back || self.spares(&vote)) {
+                return Outcome::Alive;
             }
             match judge(&now.membership, self.marker.seat, &agreeing) {
                 // A learner only answers polls, and its verdict changes no sooner than its membership.

@@ -86,6 +86,12 @@ pub trait PeerTransport: Send + Sync + 'static {
         question: Question<'_>,
         deadline: Duration,
     ) -> Result<Bytes, TransportError>;
+
+    /// Sends one datagram to `to`, apart from all connections, and returns whether its process answered. Without
+    /// datagrams no probe is answered, and failover relies on requests alone.
+    async fn probe(&self, _to: NodeId) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

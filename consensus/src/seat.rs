@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::context::Context;
-use crate::failover::Suspicion;
+use crate::failover::{Reprieve, Suspicion};
 use crate::limits::{KEEP_ENTRIES, MAX_ENTRIES_BYTES, PURGE_SLICE, SNAPSHOT_ENTRIES};
 use crate::log::disk::{install_file, open_disk, sync_dir};
 use crate::log::{LogError, LogStore};
@@ -221,6 +221,8 @@ pub(crate) struct Seat {
     pub(crate) suspicion: Mutex<Suspicion>,
     /// Tells [`crate::timers`] that the leader was heard.
     pub(crate) accepted: watch::Sender<Accepted>,
+    /// Tells it that the leader's heartbeats are held back by lost packets.
+    pub(crate) reprieve: watch::Sender<Reprieve>,
     /// Ends the tasks that belong to this seat.
     pub(crate) cancel: CancellationToken,
 }
@@ -261,6 +263,7 @@ impl Seat {
             objecting: Mutex::new(None),
             suspicion: Mutex::default(),
             accepted: watch::Sender::default(),
+            reprieve: watch::Sender::default(),
             cancel: CancellationToken::new(),
         })
     }

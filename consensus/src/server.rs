@@ -87,6 +87,10 @@ impl Seat {
                 request.leadership_transfer = transfer && self.allows_transfer(&current);
                 self.raft.vote(request).await.map(vote_answer).map_err(|e| e.to_string())
             }
+            // The same answer as while the lease lasts.
+            RaftRequest::PreVote { .. } if self.spares(&current) => {
+                Ok(RaftAnswer::Vote { vote: current, granted: false, last: self.log.last() })
+            }
             RaftRequest::PreVote { vote, last } => {
                 let request = vote_request(&vote, last.as_ref());
                 self.raft.pre_vote(request).await.map(vote_answer).map_err(|e| e.to_string())

@@ -1,5 +1,6 @@
 //! Runs Raft's timers only when one of them can expire. The library checks them five times between two heartbeats, and at rest
-//! these wake-ups cost a voter more than the heartbeats. Elections and heartbeats happen when they would with those checks.
+//! these wake-ups cost a voter more than the heartbeats. Elections and heartbeats happen when they would with those checks,
+//! except that no election starts while lost packets explain the leader's silence.
 
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep_until};
 
 use crate::context::Timing;
+use crate::failover::Reprieve;
 use crate::seat::Seat;
 use crate::types::vote_to_wire;
 use crate::wire::WireVote;
@@ -30,16 +32,18 @@ enum Timers {
     Library,
     /// This task: a leader's only timer is that of its heartbeats.
     Heartbeats,
-    /// Nobody until then: no election starts sooner after the leader was heard, even if it gave up its lease.
+    /// Nobody until then: no election starts sooner after the leader was heard, even if it gave up its lease, or
+    /// before its reprieve ends.
     PausedUntil(Instant),
 }
 
-fn decide(core: Core, accepted: Accepted, timing: &Timing, now: Instant) -> Timers {
+fn decide(core: Core, accepted: Accepted, reprieve: Reprieve, timing: &Timing, now: Instant) -> Timers {
     if core.leads {
         return Timers::Heartbeats;
     }
-    let heard = accepted.filter(|(vote, _)| *vote == core.vote && core.voters > 1);
-    let until = heard.map(|(_, at)| at + timing.election_min).filter(|until| now < *until);
+    let current = |(vote, at): (WireVote, Instant)| (vote == core.vote && core.voters > 1).then_some(at);
+    let heard = accepted.and_then(current).map(|at| at + timing.election_min);
+    let until = heard.max(reprieve.and_then(current)).filter(|until| now < *until);
     until.map_or(Timers::Library, Timers::PausedUntil)
 }
 
@@ -47,6 +51,7 @@ fn decide(core: Core, accepted: Accepted, timing: &Timing, now: Instant) -> Time
 pub(crate) async fn run(seat: Arc<Seat>) {
     let timing = seat.context.timing;
     let (mut server, mut accepted) = (seat.raft.server_metrics(), seat.accepted.subscribe());
+    let mut reprieve = seat.reprieve.subscribe();
     let mut next_heartbeat = Instant::now();
     loop {
         let core = {
@@ -55,7 +60,7 @@ pub(crate) async fn run(seat: Arc<Seat>) {
             Core { leads: now.state.is_leader(), vote: vote_to_wire(&now.vote), voters }
         };
         let now = Instant::now();
-        let timers = decide(core, *accepted.borrow_and_update(), &timing, now);
+        let timers = decide(core, *accepted.borrow_and_update(), *reprieve.borrow_and_update(), &timing, now);
         seat.raft.runtime_config().tick(timers == Timers::Library);
         if timers == Timers::Heartbeats && now >= next_heartbeat {
             next_heartbeat = now + timing.heartbeat;
@@ -78,6 +83,7 @@ pub(crate) async fn run(seat: Arc<Seat>) {
             () = seat.cancel.cancelled() => return,
             changed = server.changed() => if changed.is_err() { return },
             changed = accepted.changed() => if changed.is_err() { return },
+            changed = reprieve.changed() => if changed.is_err() { return },
             () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
         }
     }
@@ -111,7 +117,15 @@ mod tests {
             ("it votes alone", Core { voters: 1, ..follower }, accepted, Duration::ZERO, Timers::Library),
             ("it leads", Core { leads: true, ..follower }, accepted, Duration::ZERO, Timers::Heartbeats),
         ] {
-            assert_eq!(decide(core, accepted, &timing, heard + after), expected, "{what}");
+            assert_eq!(decide(core, accepted, None, &timing, heard + after), expected, "{what}");
+        }
+        let (now, end) = (heard + timing.election_max, heard + timing.election_max * 5);
+        for (reprieve, expected) in [
+            ((follower.vote, end), Timers::PausedUntil(end)),
+            ((follower.vote, now), Timers::Library),
+            ((vote(2, true), end), Timers::Library),
+        ] {
+            assert_eq!(decide(follower, accepted, Some(reprieve), &timing, now), expected, "{reprieve:?}");
         }
     }
 }

@@ -48,4 +48,11 @@ impl PeerTransport for MeshTransport {
             other => TransportError::Unreachable(other.to_string()),
         })
     }
+
+    async fn probe(&self, to: NodeId) -> bool {
+        match self.mesh.get() {
+            Some(mesh) => mesh.probe(to).await,
+            None => false,
+        }
+    }
 }

@@ -38,6 +38,7 @@ pub(super) async fn rage(world: &Arc<World>, span: Duration) {
                 let mut weather = lock(&world.network.weather);
                 (weather.lost, weather.late, weather.twice) =
                     (chance::below(30), chance::below(12), chance::below(12));
+                weather.no_probes = chance::one_in(4);
             }
             17 | 18 => world.slow_disk(&one, [0, 40, 300, 1500][chance::below(4) as usize]),
             19 => {

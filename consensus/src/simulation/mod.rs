@@ -11,7 +11,8 @@
 //! ```
 //! Files: `chance` (every random number) · `seam` (what the crate's code finds in the place of disks and threads) ·
 //! `disk` `network` `mesh` `policy` (what a machine stands on) · `world` (machines and processes) · `replica` `duties`
-//! (what an agent does) · `signing` `admins` (people) · `faults` · `invariants/` (one each).
+//! (what an agent does) · `signing` `admins` (people) · `faults` · `invariants/` (one each) · `silences` (how soon
+//! a leader is replaced).
 //!
 //! A seed is a process of its own, since libraries count what a process did before. The same seed is the same
 //! run. `QB_SIM_SEEDS=n` runs n seeds, `QB_SIM_SEED=n` that one and tells what happened.
@@ -28,6 +29,7 @@ mod policy;
 mod replica;
 pub(crate) mod seam;
 mod signing;
+mod silences;
 mod world;
 
 use std::process::Command;

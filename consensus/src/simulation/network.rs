@@ -33,6 +33,10 @@ pub(super) struct Weather {
     pub(super) late: u64,
     /// One of so many requests arrives twice; 0 is none.
     pub(super) twice: u64,
+    /// A node whose connections carry nothing, while probes pass.
+    pub(super) stalled: Option<NodeId>,
+    /// A firewall drops probes.
+    pub(super) no_probes: bool,
 }
 
 /// Who is there.
@@ -142,7 +146,8 @@ impl PeerTransport for Wire {
         tokio::spawn(async move {
             // Nothing listens there any more; a machine without power says nothing.
             let refused = world.network.peer(&to).is_none() && !lock(&world.links).are_up(from, to);
-            if over.is_cancelled() || !world.network.travel(from, to).await {
+            let stalled = lock(&world.network.weather).stalled.is_some_and(|node| node == from || node == to);
+            if stalled || over.is_cancelled() || !world.network.travel(from, to).await {
                 return sleep(deadline).await;
             }
             if refused {
@@ -175,5 +180,14 @@ impl PeerTransport for Wire {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(TransportError::Timeout),
         }
+    }
+
+    async fn probe(&self, to: NodeId) -> bool {
+        let network = &self.world.network;
+        let dropped = lock(&network.weather).no_probes || self.over.is_cancelled();
+        !dropped
+            && network.travel(self.me, to).await
+            && network.peer(&to).is_some()
+            && network.travel(to, self.me).await
     }
 }
