@@ -414,7 +414,7 @@ test-vm FILTER="": build
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
-# Figures as JSON lines, on release binaries; also --builds, `site`, `relay`, `fleet`, `portal`, `rest`, `growth`, `balancers`, `preflight`
+# Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `balancers`, `preflight`
 [group('measure and search')]
 [positional-arguments]
 bench *ARGS: web
@@ -429,7 +429,7 @@ bench *ARGS: web
     fi; \
     cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests --bins; \
     [ "${1:-}" != fleet ] || .ci/setup postgres browser; \
-    case "${1:-}" in site | relay) .ci/setup bench;; rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
+    case "${1:-}" in site | relay) .ci/setup bench;; leader | rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"
 

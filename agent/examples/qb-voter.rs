@@ -31,7 +31,7 @@ const PORT: u16 = 18_500;
 /// How long a put may take.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// One voter of a group on addresses 127.0.3.1 and up, for `qb-bench site`
+/// One voter of a group on consecutive addresses, for `qb-bench site` and `qb-bench leader`
 #[derive(Parser)]
 struct Options {
     /// Its number, from 1 on
@@ -43,6 +43,9 @@ struct Options {
     /// Where it stores
     #[arg(long)]
     dir: PathBuf,
+    /// The address before that of the first voter
+    #[arg(long, default_value = "127.0.3.0")]
+    base: Ipv4Addr,
 }
 
 fn seed(number: u8) -> [u8; 32] {
@@ -51,10 +54,6 @@ fn seed(number: u8) -> [u8; 32] {
 
 fn node(number: u8) -> NodeId {
     NodeId(qb_model::dsse::SecretKey::from_bytes(&seed(number)).public_key().0)
-}
-
-fn address(number: u8) -> SocketAddr {
-    (Ipv4Addr::new(127, 0, 3, number), PORT).into()
 }
 
 /// Keys and values. A command is a request to put one, as etcd's clients encode it.
@@ -147,6 +146,8 @@ async fn main() -> Result<()> {
         .init();
     let options = Options::parse();
     let (me, slot, mesh_slot) = (options.number, Slot::default(), MeshSlot::default());
+    let base = options.base.to_bits();
+    let address = |number: u8| SocketAddr::from((Ipv4Addr::from_bits(base + u32::from(number)), PORT));
     let config = MeshConfig {
         secret_key: SecretKey::new(seed(me)),
         listen: address(me),
@@ -219,18 +220,22 @@ async fn serve(at: SocketAddr, consensus: Consensus) -> Result<()> {
     }
 }
 
-/// Puts a value, as a unary call of gRPC: five bytes, then a message; the status in the trailers. Any other path
-/// asks how the group is.
+/// Puts a value, as a unary call of gRPC: five bytes, then a message; the status in the trailers. `/term` asks for
+/// the term, and any other path how the group is.
 async fn put(
     consensus: Consensus,
     request: Request<Incoming>,
 ) -> Result<Response<impl Body<Data = Bytes, Error = Infallible>>, hyper::Error> {
     let is_put = request.uri().path() == "/etcdserverpb.KV/Put";
+    let is_term = request.uri().path() == "/term";
     let body = request.into_body().collect().await?.to_bytes();
     let (status, text) = if is_put {
         let command = body.get(5..).unwrap_or_default().to_vec();
         let put = consensus.propose(command, DEADLINE).await;
         (if put.is_ok() { "0" } else { "14" }, Bytes::from_static(&[0; 5]))
+    } else if is_term {
+        let term = consensus.metrics().borrow().term;
+        ("0", Bytes::from(term.to_string()))
     } else {
         ("0", Bytes::from_static(how_it_is(&consensus).as_bytes()))
     };

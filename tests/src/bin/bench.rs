@@ -30,7 +30,7 @@ struct Options {
     /// Measure how a large bundle comes to eight hosts of the laboratory instead, as root
     #[arg(long, conflicts_with = "lab")]
     bundles: bool,
-    /// Measure real Kubernetes on hosts of the laboratory instead, as root; so often for each kind of loss, or 0 for attaches alone
+    /// Measure real Kubernetes on hosts of the laboratory instead, as root; so often for each kind of loss, or 0 for no losses
     #[arg(long, value_name = "N", conflicts_with_all = ["lab", "bundles"], value_parser = clap::value_parser!(u32).range(..=100))]
     kubernetes: Option<u32>,
     #[command(subcommand)]
@@ -50,6 +50,15 @@ enum Only {
         /// Seconds for which bytes at rest are counted; sites report every 600. 0 leaves that out
         #[arg(long, value_name = "S", default_value_t = 600)]
         rest: u64,
+    },
+    /// Measures only how soon a silent leader is replaced, and elections while 25 % of the packets are lost; as root
+    Leader {
+        /// Times that a leader is stopped, and that its cable is pulled
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+        rounds: u32,
+        /// Seconds for which packets are lost
+        #[arg(long, value_name = "S", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        seconds: u64,
     },
     /// Measures only the portal's pages and forms, with 5 and with 1,000 nodes
     Portal,
@@ -129,6 +138,9 @@ fn main() -> ExitCode {
         }
         (Some(Only::Fleet { sites, rounds, rest }), ..) => {
             bench::fleet::run(&sites, rounds, Duration::from_secs(rest))
+        }
+        (Some(Only::Leader { rounds, seconds }), ..) => {
+            bench::site::leader::run(rounds, Duration::from_secs(seconds))
         }
         (Some(Only::Portal), ..) => bench::portal::run(),
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),

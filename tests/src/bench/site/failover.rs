@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use super::client::Client;
 use super::group::{Group, VOTERS};
 use super::{Options, Spread, print};
+use crate::segment::Segment;
 
 /// One try of a write. A voter without a leader may hold it for long.
 const TRY: Duration = Duration::from_millis(200);
@@ -14,6 +15,8 @@ const TRY: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(1);
 /// How long there may be no leader.
 const LIMIT: Duration = Duration::from_secs(30);
+/// How long a group is left alone before its leader falls silent.
+pub(super) const REST: Duration = Duration::from_secs(2);
 
 /// How a leader ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +33,9 @@ pub(super) async fn measure(qb: &mut Group, etcd: &mut Group, options: Options) 
     ] {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..times {
+            if end == End::Silent {
+                renew(qb, None).await?;
+            }
             ours.push(one(qb, end).await?);
             theirs.push(one(etcd, end).await?);
         }
@@ -75,32 +81,61 @@ async fn with_a_slow_disk(group: &Group) -> Result<Vec<u128>> {
 }
 
 async fn one(group: &mut Group, end: End) -> Result<f64> {
+    let (leader, took) = next_write(group, |group, leader| {
+        match end {
+            End::Killed => group.kill(leader),
+            End::Silent => group.pause(leader, true)?,
+        }
+        Ok(())
+    })
+    .await?;
+    match end {
+        End::Killed => group.start_one(leader)?,
+        End::Silent => group.pause(leader, false)?,
+    }
+    Ok(took)
+}
+
+/// Starts all voters anew, on machines of the segment if there is one, and lets them come to rest. Voters that saw a
+/// leader fall silent are patient for ten minutes, so each sample needs new ones.
+pub(super) async fn renew(group: &mut Group, segment: Option<&Segment>) -> Result<()> {
+    (1..=VOTERS).for_each(|number| group.kill(number));
+    for number in 1..=VOTERS {
+        match segment {
+            Some(segment) => segment.on(number, || group.start_one(number))?,
+            None => group.start_one(number)?,
+        }
+    }
+    group.whole().await?;
+    tokio::time::sleep(REST).await;
+    Ok(())
+}
+
+/// Ends the leader by `end` right after a write, which is the worst moment: the next heartbeat is furthest away. Returns
+/// which voter it was, and the milliseconds until a survivor acknowledges a write.
+pub(super) async fn next_write(
+    group: &mut Group,
+    end: impl FnOnce(&mut Group, u8) -> Result<()>,
+) -> Result<(u8, f64)> {
     let leader = group.whole().await?;
     let mut survivors = Vec::new();
     for number in (1..=VOTERS).filter(|n| *n != leader) {
         survivors.push(Client::connect(group.client(number)).await?);
     }
-    let began = Instant::now();
-    match end {
-        End::Killed => group.kill(leader),
-        End::Silent => group.pause(leader, true)?,
-    }
     let [a, b] = survivors.as_slice() else { bail!("a group has three voters") };
+    let client = Client::connect(group.client(leader)).await?;
+    tokio::time::timeout(LIMIT, write(&client)).await.context("the leader acknowledges no write")?;
+    let began = Instant::now();
+    end(group, leader)?;
     let written = async {
         tokio::select! { () = write(a) => {}, () = write(b) => {} }
     };
-    let ended = tokio::time::timeout(LIMIT, written).await;
-    let took = began.elapsed();
-    match end {
-        End::Killed => group.start_one(leader)?,
-        End::Silent => group.pause(leader, false)?,
-    }
-    ended.context("no survivor acknowledges a write")?;
-    Ok(took.as_secs_f64() * 1e3)
+    tokio::time::timeout(LIMIT, written).await.context("no survivor acknowledges a write")?;
+    Ok((leader, began.elapsed().as_secs_f64() * 1e3))
 }
 
 /// Returns when a write is acknowledged.
-async fn write(client: &Client) {
+pub(super) async fn write(client: &Client) {
     while !matches!(tokio::time::timeout(TRY, client.put(0)).await, Ok(Ok(()))) {
         tokio::time::sleep(PAUSE).await;
     }

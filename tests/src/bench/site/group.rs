@@ -33,12 +33,21 @@ pub(super) struct Group {
     pub(super) kind: Kind,
     program: PathBuf,
     dir: PathBuf,
+    /// The address before that of the first voter.
+    base: Ipv4Addr,
     voters: Vec<Option<Process>>,
 }
 
 impl Group {
     /// Starts three voters below `dir`.
     pub(super) fn start(kind: Kind, dir: &Path) -> Result<Self> {
+        let mut group = Self::new(kind, dir, Ipv4Addr::new(127, 0, if kind == Kind::Qb { 3 } else { 4 }, 0))?;
+        (1..=VOTERS).try_for_each(|number| group.start_one(number))?;
+        Ok(group)
+    }
+
+    /// Three voters on the addresses after `base`, none of which runs yet.
+    pub(super) fn new(kind: Kind, dir: &Path, base: Ipv4Addr) -> Result<Self> {
         let (name, program) = match kind {
             Kind::Qb => ("qb", Binaries::find()?.dir.join("examples/qb-voter")),
             Kind::Etcd => {
@@ -50,12 +59,9 @@ impl Group {
             "{} is missing: cargo build --release -p qb-agent --example qb-voter",
             program.display()
         );
-        let mut group = Self { kind, program, dir: dir.join(name), voters: Vec::new() };
+        let voters = (1..=VOTERS).map(|_| None).collect();
+        let group = Self { kind, program, dir: dir.join(name), base, voters };
         std::fs::create_dir_all(&group.dir)?;
-        for number in 1..=VOTERS {
-            group.voters.push(None);
-            group.start_one(number)?;
-        }
         Ok(group)
     }
 
@@ -67,6 +73,7 @@ impl Group {
                 format!("--number={number}"),
                 format!("--of={VOTERS}"),
                 format!("--dir={}", data.display()),
+                format!("--base={}", self.base),
             ],
             Kind::Etcd => {
                 let ip = self.client(number).ip();
@@ -100,9 +107,10 @@ impl Group {
 
     /// Where it serves clients.
     pub(super) fn client(&self, number: u8) -> SocketAddr {
+        let address = Ipv4Addr::from_bits(self.base.to_bits() + u32::from(number));
         match self.kind {
-            Kind::Qb => (Ipv4Addr::new(127, 0, 3, number), 18_501).into(),
-            Kind::Etcd => (Ipv4Addr::new(127, 0, 4, number), 2379).into(),
+            Kind::Qb => (address, 18_501).into(),
+            Kind::Etcd => (address, 2379).into(),
         }
     }
 

@@ -11,13 +11,15 @@
 //! How soon 30 agents know of a loss, and 30 members of serf, is in `bench/detection.rs`.
 //!
 //! Files: `client` (puts values, closed loop) · `group` (three voters of either kind) · `fsync` (what the disk
-//! allows) · `writes`, `failover`, `restart` (what is measured of groups) · `agents` (what is measured of a site).
+//! allows) · `writes`, `failover`, `restart` (what is measured of groups) · `agents` (what is measured of a site) ·
+//! `leader` (a silent leader and lost packets alone).
 
 mod agents;
 mod client;
 mod failover;
 mod fsync;
 mod group;
+pub mod leader;
 mod restart;
 mod writes;
 
