@@ -68,6 +68,7 @@ async fn measure(nodes: u16) -> Result<()> {
         backends,
         own: None,
         nodes: nodes.into(),
+        suspects: Vec::new(),
     };
     let (servers, cancel) = (watch::Sender::new(Some(servers)), CancellationToken::new());
     for seed in 0..usize::from(nodes) {

@@ -211,6 +211,8 @@ impl Agent {
         tasks.spawn(
             node.cancel.clone().run_until_cancelled_owned(crate::cluster::registration::run(node.clone())),
         );
+        let failover = crate::cluster::failover::run(node.clone());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(failover));
         tasks.spawn(upkeep::run(node.clone(), upkeep));
         tasks.spawn(tunnel::records::run(services.tunnels.clone()));
         tasks.spawn(executor::watch(node.clone()));

@@ -37,6 +37,7 @@
 //! | `reachability/` | what pods reach: the cluster's DNS, its API, pods on other nodes |
 //! | `watch/` | reads which nodes and pods of a cluster fail |
 //! | `nodes/` | saves the Node objects of members, and creates deleted ones again |
+//! | `failover/` | takes the pods of a machine that no longer answers out of their Services |
 //! | `workloads/` | lets all control plane nodes take workloads, or none |
 //! | `labels/` | labels and taints of nodes, add-ons |
 //! | `addons/` | images and objects of add-ons of the catalogue |
@@ -105,6 +106,7 @@ mod dir;
 mod drain;
 mod exec;
 pub mod facts;
+mod failover;
 mod groups;
 mod guard;
 mod hand_back;

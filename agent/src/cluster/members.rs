@@ -15,6 +15,7 @@ use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::statement::Observation;
 
 use super::balancer::{ApiServers, Backends};
+use super::failover::Verdicts;
 use super::grounds::{cited, of_trust};
 use crate::context::node::Node;
 use crate::messages::kind;
@@ -31,13 +32,13 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
     let Some(exec) = node.exec.get() else { return };
     let (mut state, mut link) = (node.state.clone(), exec.link());
     let mut sent: Option<(Peers, bool)> = None;
-    let mut unsigned = Vec::new();
+    let (mut unsigned, mut verdicts) = (Vec::new(), Verdicts::of(&node));
     loop {
         let site = node.site();
         // Nodes that were handed back are no members any more, but still serve. So both lists stay as they were.
         let is_frozen = cluster(&site, &node.id()).is_some_and(Cluster::is_handed_back);
         if !is_frozen {
-            let backends = backends(&site, &node.id());
+            let backends = backends(&site, &node.id(), |id| node.board().gone(id).is_some());
             servers.backends.send_if_modified(|current| {
                 let news = *current != backends;
                 *current = backends;
@@ -78,6 +79,7 @@ pub async fn run(node: Arc<Node>, servers: Arc<ApiServers>) {
                 if changed.is_err() { return }
                 sent = None;
             }
+            () = verdicts.changed() => {}
             () = tokio::time::sleep(RETRY_PAUSE), if retry => {}
             () = node.cancel.cancelled() => return,
         }
@@ -136,7 +138,7 @@ fn peers(state: &SiteState, me: &NodeId) -> Option<Peers> {
 }
 
 /// The API servers of this node's cluster: those of all control plane members that do not leave.
-fn backends(state: &SiteState, me: &NodeId) -> Option<Backends> {
+fn backends(state: &SiteState, me: &NodeId, is_gone: impl Fn(&NodeId) -> bool) -> Option<Backends> {
     let cluster = cluster(state, me)?;
     let stays =
         |m: &Member| state.node(&m.node).is_some_and(|n| matches!(n.phase, NodePhase::Attached { .. }));
@@ -151,6 +153,7 @@ fn backends(state: &SiteState, me: &NodeId) -> Option<Backends> {
         authority_pem: cluster.public.clone(),
         own: servers.iter().find(|(node, _)| node == me).map(|(_, at)| *at),
         nodes: state.members(&cluster.name).count(),
+        suspects: servers.iter().filter(|(node, _)| is_gone(node)).map(|(_, at)| *at).collect(),
         backends: servers.into_iter().map(|(_, at)| at).collect(),
     })
 }

@@ -17,6 +17,7 @@
 //! | `registries` | has the cluster's mirrors and logins written on this node, also before it joins |
 //! | `groups` | has the settings, labels and taints of groups of nodes applied |
 //! | `registration` | has the Node objects of members saved, and created again when they were deleted |
+//! | `failover` | has the pods of members that are gone taken out of their Services |
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
 //! | `node_settings` | has the settings of this machine applied, in a cluster or not |
@@ -34,6 +35,7 @@ pub mod backup_copies;
 pub mod backup_targets;
 pub mod balancer;
 pub mod drain;
+pub mod failover;
 mod grounds;
 pub mod groups;
 pub mod healing;

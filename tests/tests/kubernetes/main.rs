@@ -20,6 +20,7 @@ mod drains;
 mod etcd;
 mod events;
 mod exports;
+mod failover;
 mod faults;
 mod harm;
 mod health;

@@ -14,6 +14,7 @@ pub(crate) enum Resource {
     ConfigMaps,
     DaemonSets,
     Deployments,
+    EndpointSlices,
     Events,
     Leases,
     Namespaces,
@@ -42,6 +43,7 @@ impl Resource {
             Self::ConfigMaps => ("", "configmaps"),
             Self::DaemonSets => ("apps", "daemonsets"),
             Self::Deployments => ("apps", "deployments"),
+            Self::EndpointSlices => ("discovery.k8s.io", "endpointslices"),
             Self::Events => ("", "events"),
             Self::Leases => ("coordination.k8s.io", "leases"),
             Self::Namespaces => ("", "namespaces"),
@@ -87,7 +89,12 @@ impl Resource {
 
     /// Its objects in one namespace.
     pub(crate) fn within(self, namespace: &str) -> Collection {
-        self.below(&format!("v1/namespaces/{}", escape(namespace, "")))
+        self.within_version("v1", namespace)
+    }
+
+    /// The same in another API version.
+    pub(crate) fn within_version(self, version: &str, namespace: &str) -> Collection {
+        self.below(&format!("{}/namespaces/{}", escape(version, ""), escape(namespace, "")))
     }
 
     /// One object of a resource that has no namespaces.
@@ -150,6 +157,11 @@ impl ObjectRef {
     /// The approval of a CertificateSigningRequest.
     pub(crate) fn approval(self) -> Self {
         Self(self.0 + "/approval")
+    }
+
+    /// The status of an object, which a patch of the object itself leaves alone.
+    pub(crate) fn status(self) -> Self {
+        Self(self.0 + "/status")
     }
 
     /// The configuration with which the kubelet of a Node runs. The API server fetches it from there.

@@ -19,6 +19,11 @@ fn urls_are_those_of_kubernetes() {
         (ConfigMaps.within("a"), "/api/v1", "namespaces/a/configmaps"),
         (DaemonSets.all(), "/apis/apps/v1", "daemonsets"),
         (Deployments.all(), "/apis/apps/v1", "deployments"),
+        (
+            EndpointSlices.within_version("v1beta1", "a"),
+            "/apis/discovery.k8s.io/v1beta1",
+            "namespaces/a/endpointslices",
+        ),
         (Events.all().fields("type=Warning"), "/api/v1", "events?fieldSelector=type%3DWarning"),
         (Leases.within("a"), "/apis/coordination.k8s.io/v1", "namespaces/a/leases"),
         (Namespaces.all(), "/api/v1", "namespaces"),
@@ -41,6 +46,7 @@ fn urls_are_those_of_kubernetes() {
     ] {
         assert_eq!(collection.to_string(), format!("{prefix}/{rest}"));
     }
+    assert_eq!(Pods.within("a").named("b").status().0, "/api/v1/namespaces/a/pods/b/status");
     let approval = CertificateSigningRequests.named("a").approval();
     assert_eq!(approval.0, format!("{certificates}/certificatesigningrequests/a/approval"));
     assert_eq!(ClusterRoles.named("qb:a.b-c/?é").0, format!("{rbac}/clusterroles/qb:a.b-c%2F%3F%C3%A9"));

@@ -19,7 +19,7 @@ use qb_drivers::groups::rollout::GroupMember;
 use qb_model::action::{Holder, Label};
 use qb_model::audit_log::AuditLogHead;
 use qb_model::board::{MaintenanceProgress, Measure, PendingNode, Upkeep};
-use qb_model::ids::{Millis, Name, NodeId, Version};
+use qb_model::ids::{HostName, Millis, Name, NodeId, Version};
 use qb_model::inspection::{ServiceLog, Workloads};
 use qb_model::preflight::survey::Privileged;
 use qb_model::question::Reply;
@@ -311,6 +311,10 @@ requests! {
     HandOverRotation(order: RotationOrder, to: RotationRecipient) -> Sealed(SealedSecret),
         pub fn hand_over_rotation, SILENCE
         => call.verify(move |exec| exec.hand_over_rotation(&order, &to)).await?;
+    /// On a control plane node: checks the machines of members whose agents are gone, and takes the pods of those that do not
+    /// answer out of their Services. Returns a sentence for each thing that was found or done.
+    FailOver(cluster: Name, gone: Vec<HostName>) -> Findings(Vec<String>), pub fn fail_over, ANSWER_LIMIT
+        => exec.fail_over(&cluster, &gone).await.map_err(failed)?;
 }
 
 #[cfg(test)]

@@ -168,6 +168,8 @@ pub(crate) enum Response {
     Surveyed(Box<qb_drivers::kubeadm::adoption::found::Machine>),
     /// The certificate of a rotation's new authority; none if this node lacks the new keys.
     Rotated(Option<Vec<u8>>),
+    /// What a check of lost members found and did.
+    Findings(Vec<String>),
 }
 
 /// What an executor reports about itself.

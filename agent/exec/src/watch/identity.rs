@@ -52,6 +52,9 @@ const RULES: &[(&str, &str, &str, &str)] = &[
     ("", "pods", "delete", ""),
     // Members whose Node was deleted.
     ("", "nodes", "create", ""),
+    // Pods of a machine that no longer answers.
+    ("", "pods/status", "patch", ""),
+    ("discovery.k8s.io", "endpointslices", "list patch", ""),
     // Drains. The rights to read are passed on to kubelets.
     ("", "pods/eviction", "create", ""),
     ("policy", "poddisruptionbudgets", "list", ""),

@@ -78,6 +78,9 @@ pub struct Backends {
     pub own: Option<SocketAddr>,
     /// How many nodes the cluster has. All of them probe the same servers.
     pub nodes: usize,
+    /// The servers whose agents are gone. They are probed at once, since a client that only watches would not notice their loss.
+    #[serde(default)]
+    pub suspects: Vec<SocketAddr>,
 }
 
 /// The API servers of this node's cluster, and the state of the balancer.

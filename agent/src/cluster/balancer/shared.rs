@@ -247,6 +247,9 @@ impl Shared {
             };
             state.servers.insert(at, server);
         }
+        for at in &backends.suspects {
+            state.pool.record_client_failure(at, self.now());
+        }
     }
 
     fn spawn_connect_probes(

@@ -92,6 +92,7 @@ fn backends(list: &[SocketAddr]) -> Backends {
         backends: list.to_vec(),
         own: None,
         nodes: 1,
+        suspects: Vec::new(),
     }
 }
 
