@@ -306,6 +306,14 @@ impl Lab {
         self.in_namespace(&self.place.net(), work)
     }
 
+    /// The same with the sockets of a host, which reach what only that host does. Not for virtual machines.
+    ///
+    /// # Errors
+    /// The host is off, or what was done fails.
+    pub fn in_host<T: Send>(&self, host: u8, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        self.in_namespace(&self.place.host_net(host), work)
+    }
+
     /// Runs `work` on a thread in the network namespace of this name.
     fn in_namespace<T: Send>(&self, name: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         self.ensure_up()?;

@@ -2,6 +2,9 @@
 //!
 //! All figures share one site of five hosts (`site.rs`). Each asks for the cluster that it needs, so they run in any order.
 
+mod attach;
+mod join;
+mod power;
 mod site;
 
 use anyhow::{Context as _, Result};
@@ -12,7 +15,13 @@ use site::Site;
 type Figure = fn(&Site, u32) -> Result<()>;
 
 /// The figures, in an order in which few clusters have to be made.
-const FIGURES: &[(&str, Figure)] = &[];
+const FIGURES: &[(&str, Figure)] = &[
+    ("attach", attach::measure),
+    ("join", join::measure),
+    ("power", power::measure),
+    ("upgrade", upgrade::measure),
+    ("upgrade-script", upgrade::measure_script),
+];
 
 /// Measures the figures with these names, or all of them. One that fails does not stop the others.
 ///
