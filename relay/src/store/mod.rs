@@ -233,7 +233,8 @@ impl Store {
         self.send(false, work).await
     }
 
-    /// Runs a transaction. It is finished even if nobody waits for it, and may run twice if a connection is lost.
+    /// Runs a transaction. It is finished even if nobody waits for it, and may run twice: if a connection is lost, or another
+    /// job of its batch fails.
     async fn write<T: Send + 'static>(
         &self,
         work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,

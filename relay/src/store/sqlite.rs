@@ -12,13 +12,14 @@ use super::{FILE, Job, StoreError};
 use crate::limits::DATABASE_BATCH;
 
 /// The migrations of the database, in order. Never change a released one; add another instead.
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     include_str!("schema-1.sql"),
     include_str!("schema-2.sql"),
     include_str!("schema-3.sql"),
     include_str!("schema-4.sql"),
     include_str!("schema-5.sql"),
     include_str!("schema-6.sql"),
+    include_str!("schema-7.sql"),
 ];
 
 pub(super) struct Sqlite(rusqlite::Connection);
@@ -120,6 +121,19 @@ impl Sqlite {
 
     /// Runs jobs in one transaction. One that fails is undone alone.
     fn write(&mut self, mut jobs: Vec<Box<dyn Job>>) {
+        // A savepoint copies each page that its job changes. Jobs rarely fail, so they get savepoints only at a second attempt.
+        let mut has_job_failed = false;
+        let together = Db::transaction(self, "BEGIN IMMEDIATE", |db| {
+            jobs.iter_mut().try_for_each(|job| job.run(db)).inspect_err(|_| has_job_failed = true)
+        });
+        if has_job_failed && jobs.len() > 1 {
+            self.write_with_savepoints(jobs);
+        } else {
+            jobs.into_iter().for_each(|job| job.finish(together.clone()));
+        }
+    }
+
+    fn write_with_savepoints(&mut self, mut jobs: Vec<Box<dyn Job>>) {
         let results = Db::transaction(self, "BEGIN IMMEDIATE", |db| {
             let mut results = Vec::new();
             for job in &mut jobs {
@@ -156,4 +170,35 @@ pub(crate) fn copy(state: &Path, target: &str) -> Result<(), StoreError> {
     Sqlite::as_it_is(&state.join(FILE))?.execute("VACUUM INTO ?1", values![target])?;
     let mut copy = Sqlite::as_it_is(Path::new(target))?;
     if copy.version()? >= 4 { copy.script("DELETE FROM sessions") } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::super::Work;
+    use super::*;
+
+    #[test]
+    fn a_job_that_fails_is_undone_alone() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let mut db = Sqlite::open(&dir.path().join(FILE)).expect("a database");
+        let (mut jobs, mut answers) = (Vec::<Box<dyn Job>>::new(), Vec::new());
+        for names in [["a", "b"], ["c", "a"], ["d", "e"]] {
+            let insert = "INSERT INTO orgs (name, made_ms) VALUES (?1, 0)";
+            let work = move |db: &mut Db<'_>| {
+                names.into_iter().try_for_each(|name| db.execute(insert, values![name]).map(drop))
+            };
+            let (answer, answered) = oneshot::channel();
+            jobs.push(Box::new(Work { work, writes: true, value: None, answer }));
+            answers.push(answered);
+        }
+        db.write(jobs);
+        let succeeded: Vec<bool> =
+            answers.into_iter().map(|answer| answer.blocking_recv().expect("an answer").is_ok()).collect();
+        assert_eq!(succeeded, [true, false, true]);
+        let db: &mut Db<'_> = &mut db;
+        let names = db.all("SELECT name FROM orgs ORDER BY name", &[], |row| row.text::<String>(0));
+        assert_eq!(names.expect("the names"), ["a", "b", "d", "e"]);
+    }
 }
