@@ -10,6 +10,7 @@ use crate::groups::on_host::with_runtime;
 use crate::host::{Host, files};
 use crate::kubernetes::{
     api, image_check, images, kernel_settings, kubeadm, kubeadm_run, own_services, services, stray_manifests,
+    upgrade_kubelet,
 };
 use crate::progress::StepError;
 use crate::registries::on_host::with_registries;
@@ -109,6 +110,7 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
         HostAction::Plugins => plugins::install(host),
         HostAction::Remove { places } => files::remove(host, places),
         HostAction::Enable { unit } => services::enable(host, *unit).await,
+        HostAction::Start { unit: HostUnit::Kubelet } => upgrade_kubelet::start(host).await,
         HostAction::Start { unit } => services::start(host, *unit).await,
         HostAction::Install { service } => own_services::install(host, *service).await,
         HostAction::Stop { unit } => services::stop(host, *unit).await,
@@ -125,6 +127,7 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
             kubeadm_run::run(host, run).await
         }
         HostAction::AwaitApi { server, version, limit_s } => {
+            upgrade_kubelet::resume(host).await?;
             api::await_ready(host, server, version.as_ref(), *limit_s).await
         }
         HostAction::AwaitNode { name, version, limit_s, external_network } => {

@@ -24,6 +24,10 @@ use crate::jobs::order::{LeavingNode, Work};
 mod given_up_tests;
 #[path = "images_tests.rs"]
 mod images_tests;
+#[path = "joining_tests.rs"]
+mod joining_tests;
+#[path = "upgrade_tests.rs"]
+mod upgrade_tests;
 
 type Answer = Box<dyn Fn(&Call) -> Output + Send + Sync>;
 
@@ -46,6 +50,7 @@ impl Programs for Played {
 struct Units {
     units: Arc<Mutex<BTreeMap<String, UnitStatus>>>,
     done: Arc<Mutex<Vec<String>>>,
+    reloads: Arc<Mutex<u32>>,
 }
 
 impl Units {
@@ -65,6 +70,7 @@ impl HostUnits for Units {
         Box::pin(async move { Ok(seen) })
     }
     fn reload(&self) -> BoxFuture<'_, Result<(), StepError>> {
+        *self.reloads.lock().unwrap() += 1;
         Box::pin(async { Ok(()) })
     }
     fn enable<'a>(&'a self, name: &'a str, on: bool) -> BoxFuture<'a, Result<(), StepError>> {
@@ -241,9 +247,9 @@ async fn a_member_that_was_announced_and_never_started_is_taken_out_first() {
 #[tokio::test]
 async fn a_repeated_join_keeps_a_member_that_votes() {
     for (version, is_learner, skipped) in [
-        ("1.33.13", false, "--skip-phases=etcd-join,kubelet-start"),
-        ("1.32.13", false, "--skip-phases=control-plane-join/etcd,kubelet-start"),
-        ("1.33.13", true, "--skip-phases=kubelet-start"),
+        ("1.33.13", false, "/kubeconfig,etcd-join,kubelet-start"),
+        ("1.32.13", false, "/kubeconfig,control-plane-join/etcd,kubelet-start"),
+        ("1.33.13", true, "/kubeconfig,kubelet-start"),
     ] {
         let member = format!(
             r#"{{"ID":2,"name":"h2","peerURLs":["https://10.77.0.2:2380"],"isLearner":{is_learner}}}"#

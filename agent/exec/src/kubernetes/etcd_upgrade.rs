@@ -117,10 +117,11 @@ pub(super) async fn is_allowed(host: &Host, run: &Kubeadm) -> Result<bool, StepE
     Ok(is_allowed)
 }
 
-/// After kubeadm: deletes its copies of the data, and takes the bundle's newest patch release.
+/// After kubeadm: deletes its copies of the data, and takes the bundle's newest patch release, unless the member got
+/// that together with the API server.
 pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     let manifest = manifest(host)?;
-    let Some((image, own)) = image_of(&manifest) else { return Ok(()) };
+    let Some((image, _)) = image_of(&manifest) else { return Ok(()) };
     // kubeadm is content with a majority of the members, since May 2026.
     await_member(host, image, &BTreeSet::new()).await?;
     // Its image may be pinned, and the copies may be from upgrades that qb did not make.
@@ -133,14 +134,29 @@ pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> 
             folder.remove_tree(copy).map_err(disk)?;
         }
     }
+    let Some((next, old)) = take_newest_patch(host, run).await? else { return Ok(()) };
+    await_member(host, &next, &old).await
+}
+
+/// Writes the bundle's newest patch release into the member's manifest. Returns its image, and the containers that the
+/// kubelet will end; none if the bundle has no newer one.
+///
+/// # Errors
+/// A member does not answer: the store could not spare this one.
+pub(super) async fn take_newest_patch(
+    host: &Host,
+    run: &Kubeadm,
+) -> Result<Option<(String, BTreeSet<String>)>, StepError> {
+    let manifest = manifest(host)?;
+    let Some((image, own)) = image_of(&manifest) else { return Ok(None) };
     let bundled = images::in_bundle(host, run.tree.as_ref())?;
-    let Some(next) = newest_patch(own, &bundled) else { return Ok(()) };
+    let Some(next) = newest_patch(own, &bundled) else { return Ok(None) };
     etcd::other_members(host).await?;
     let old = running(host, "etcd").await?;
     host.root
         .write(&rel_path(MANIFEST)?, manifest.replace(image, next).as_bytes(), 0o600)
         .map_err(|e| StepError::disk(MANIFEST, &e))?;
-    await_member(host, next, &old).await
+    Ok(Some((next.clone(), old)))
 }
 
 /// Whether this node's member runs an older minor version than kubeadm names, of which the bundle has no image. No other

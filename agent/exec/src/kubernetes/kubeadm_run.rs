@@ -47,6 +47,7 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         upgrade(host, run).await?;
     } else {
         let own = if makes_node { crate::groups::on_host::tainted(host, run)? } else { run.clone() };
+        let own = super::keys::make(host, &own).await?;
         let arguments = arguments(host, &super::etcd_join::adapt(host, &own).await?)?;
         check_success(run_program(host, run, &arguments).await?, run.verb)?;
     }
@@ -81,7 +82,9 @@ async fn upgrade(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     if crate::adoption::is_adopted(&host.dir) {
         arguments.push("--certificate-renewal=false".to_owned());
     }
-    check_success(run_program(host, run, &arguments).await?, run.verb).map_err(|mut error| {
+    let kubeadm = run_program(host, run, &arguments);
+    let output = super::upgrade_restarts::beside(host, run, upgrades_etcd, kubeadm).await?;
+    check_success(output, run.verb).map_err(|mut error| {
         // One of them may be why a pod did not start.
         if !edits.is_empty() {
             error.text = format!("with the manual edits of {}, {}", edits.join(", "), error.text);

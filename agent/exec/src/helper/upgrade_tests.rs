@@ -1,0 +1,127 @@
+//! What is done beside `kubeadm upgrade`, with a runtime that is played and in virtual time.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::*;
+use crate::kubernetes::upgrade_kubelet;
+use crate::kubernetes::upgrade_restarts::beside;
+
+/// The running containers. The id of each is its part, a colon and more.
+type Containers = Arc<Mutex<Vec<&'static str>>>;
+
+const API_SERVER: &str = "kube-apiserver:old";
+
+fn control_plane() -> (Machine, Containers) {
+    let containers = Arc::new(Mutex::new(vec!["etcd:old", API_SERVER]));
+    let shared = Arc::clone(&containers);
+    let machine = Machine::new(move |call| {
+        let mut all = shared.lock().unwrap();
+        let args: Vec<&str> = call.args.iter().map(String::as_str).collect();
+        let lines: Vec<String> = match args[..] {
+            [.., "containers", "list", "-q", filter] => {
+                let is_named = |id: &str| filter.contains(&format!("=={},", id.split_once(':').unwrap().0));
+                all.iter().filter(|id| is_named(id)).map(|id| (*id).to_owned()).collect()
+            }
+            [.., "tasks", "list"] => all.iter().map(|id| format!("{id} 1 RUNNING")).collect(),
+            [.., "SIGKILL", killed] => {
+                all.retain(|id| *id != killed);
+                Vec::new()
+            }
+            ["--version"] if call.tree.is_some() => vec!["Kubernetes v1.33.4".to_owned()],
+            ["--version"] => vec!["Kubernetes v1.34.3".to_owned()],
+            _ => Vec::new(),
+        };
+        ok(&lines.join("\n"))
+    });
+    for part in ["etcd", "kube-apiserver"] {
+        write_manifest(&machine, part, "image: old");
+    }
+    (machine, containers)
+}
+
+fn write_manifest(machine: &Machine, part: &str, text: &str) {
+    machine.write(&format!("root/etc/kubernetes/manifests/{part}.yaml"), text);
+}
+
+fn signals(machine: &Machine) -> Vec<String> {
+    machine.asked().iter().filter_map(|call| Some(call.split_once("--signal ")?.1.to_owned())).collect()
+}
+
+async fn pass(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_replaced_api_server_is_killed_and_only_after_its_time() {
+    for (old, killed) in [
+        ("image: old", vec!["SIGKILL kube-apiserver:old"]),
+        ("image: old\n- --shutdown-delay-duration=20s", vec![]),
+    ] {
+        let (machine, containers) = control_plane();
+        write_manifest(&machine, "kube-apiserver", old);
+        let kubeadm = async {
+            pass(60).await;
+            write_manifest(&machine, "kube-apiserver", "image: new");
+            containers.lock().unwrap().push("kube-apiserver:new");
+            pass(7).await;
+            assert!(signals(&machine).is_empty());
+            pass(60).await;
+        };
+        beside(&machine.host, &run_of(KubeadmVerb::UpgradeNode), false, kubeadm).await;
+        assert_eq!(signals(&machine), killed);
+        assert!(machine.units.done().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_api_server_restarts_with_etcd_when_that_has_ended_by_itself() {
+    let (machine, containers) = control_plane();
+    let kubeadm = async {
+        pass(5).await;
+        write_manifest(&machine, "etcd", "image: new");
+        pass(25).await;
+        assert_eq!(signals(&machine), ["SIGTERM kube-apiserver:old"]);
+        assert!(machine.units.done().is_empty());
+        *containers.lock().unwrap() = vec![API_SERVER];
+        pass(1).await;
+    };
+    beside(&machine.host, &run_of(KubeadmVerb::UpgradeNode), true, kubeadm).await;
+    assert_eq!(signals(&machine), ["SIGKILL kube-apiserver:old"]);
+    assert_eq!(machine.units.done(), ["restart kubelet.service"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kubelet_of_the_next_minor_version_has_started_when_the_old_pods_have_ended() {
+    let (machine, containers) = control_plane();
+    let name = HostUnit::Kubelet.name();
+    let unit = UnitStatus { file: format!("/etc/systemd/system/{name}"), ..UnitStatus::default() };
+    machine.units.units.lock().unwrap().insert(name.to_owned(), unit);
+    machine.write("cluster/bundle/new/bin/kubelet", "");
+    machine.write("cluster/before.json", r#"{"v":1,"target":"bundle/new","tree":"bundle/old","files":[]}"#);
+    machine.apply(&HostAction::Select { tree: "bundle/new".parse().unwrap() }).await.unwrap();
+    let start = async {
+        machine.apply(&HostAction::Start { unit: HostUnit::Kubelet }).await.unwrap();
+        containers.lock().unwrap().clone()
+    };
+    let kubelet = async {
+        pass(3).await;
+        containers.lock().unwrap().retain(|id| *id != API_SERVER);
+        pass(3).await;
+        *containers.lock().unwrap() = vec!["etcd:new"];
+    };
+    assert_eq!(tokio::join!(start, kubelet).0, ["etcd:new"]);
+}
+
+#[tokio::test]
+async fn only_a_kubelet_that_an_upgrade_has_stopped_is_started_again() {
+    let machine = Machine::new(|_| ok(""));
+    upgrade_kubelet::resume(&machine.host).await.unwrap();
+    assert!(machine.units.done().is_empty());
+    machine.write("cluster/kubelet-stopped", "1");
+    for _ in 0..2 {
+        upgrade_kubelet::resume(&machine.host).await.unwrap();
+    }
+    assert_eq!(machine.units.done(), ["restart kubelet.service"]);
+}

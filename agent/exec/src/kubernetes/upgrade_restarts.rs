@@ -1,0 +1,196 @@
+//! Shortens the restarts of the control plane's pods in an upgrade.
+//!
+//! kubeadm replaces one manifest after the other, and waits for each pod. Most of that time nothing happens:
+//!
+//! | what is waited for | what is done beside kubeadm |
+//! |---|---|
+//! | an API server with open watches runs until the kubelet kills it, after 30 s | it is killed after [`END_LIMIT`] |
+//! | the kubelet tries a new pod only every 10 to 15 s | a change of the mirror pod wakes it |
+//! | before it starts etcd, the kubelet waits 34 s for an API server that has no etcd | both restart together |
+//!
+//! The upgrade is correct without any of this. It only ends containers that the kubelet starts again, and never stops the
+//! kubelet, so it can be interrupted anywhere.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use qb_drivers::host_step::{HostUnit, Kubeadm, Part};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::api::kubectl;
+use super::containers::{ctr, running};
+use super::kubeadm::MANIFESTS;
+use super::{etcd_upgrade, kubelet};
+use crate::clock;
+use crate::host::Host;
+use crate::options::stored::read;
+use crate::progress::StepError;
+
+/// How long an API server that takes no new requests may finish its last ones. It has to end before the kubelet tries the
+/// new pod again, or another 10 to 15 s pass.
+const END_LIMIT: Duration = Duration::from_secs(8);
+/// Settings of an API server with which an administrator has chosen how long it takes to end.
+const OWN_END_SETTINGS: [&str; 3] = ["--shutdown-delay-duration", "terminationGracePeriodSeconds", "preStop"];
+/// Pause between two readings of a manifest.
+const FILE_PAUSE: Duration = Duration::from_millis(50);
+/// Pause between two listings of containers that are about to end, and of others.
+const ENDING_PAUSE: Duration = Duration::from_millis(250);
+const LISTING_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between two changes of a mirror pod.
+const WAKE_PAUSE: Duration = Duration::from_millis(500);
+/// The annotation that changes on a mirror pod, as a JSON pointer. It goes with that pod.
+const WAKE_ANNOTATION: &str = "/metadata/annotations/qb.io~1replaced-at";
+
+/// What is read of the manifest of a part.
+pub(super) struct Manifest {
+    part: Part,
+    image: String,
+    /// When a container that was told to end is killed; none if the manifest has one of [`OWN_END_SETTINGS`].
+    pub(super) kill_after: Option<Duration>,
+}
+
+impl Manifest {
+    /// None on a worker, and for the moment in which kubeadm moves the file.
+    pub(super) fn read(host: &Host, part: Part) -> Result<Option<Self>, StepError> {
+        let Some(text) = read(&host.root, &format!("{MANIFESTS}/{}.yaml", part.name()))? else {
+            return Ok(None);
+        };
+        let image = text.lines().find_map(|line| line.trim().trim_start_matches("- ").strip_prefix("image:"));
+        let has_own_end = OWN_END_SETTINGS.iter().any(|setting| text.contains(setting));
+        let kill_after = (!has_own_end).then_some(END_LIMIT);
+        Ok(image.map(|image| Self { part, image: image.trim().to_owned(), kill_after }))
+    }
+
+    fn is_replaced(&self, host: &Host) -> Result<bool, StepError> {
+        Ok(Self::read(host, self.part)?.is_some_and(|present| present.image != self.image))
+    }
+
+    /// Waits until kubeadm has replaced it. Returns the containers that ran before that: those of the new pod are never
+    /// among them.
+    async fn await_replaced(&self, host: &Host) -> Result<BTreeSet<String>, StepError> {
+        let (mut old, mut due) = (BTreeSet::new(), Instant::now());
+        while !self.is_replaced(host)? {
+            if Instant::now() >= due {
+                let present = running(host, self.part.name()).await?;
+                if self.is_replaced(host)? {
+                    break;
+                }
+                (old, due) = (present, Instant::now() + LISTING_PAUSE);
+            }
+            sleep(FILE_PAUSE).await;
+        }
+        Ok(old)
+    }
+}
+
+/// Awaits `kubeadm`, which does the upgrade `run`, and shortens its waits meanwhile. A failure of that is only logged. The
+/// pods of an adopted node are left to kubeadm: its load balancer and its kubelet are not qb's.
+pub(crate) async fn beside<T>(
+    host: &Host,
+    run: &Kubeadm,
+    upgrades_etcd: bool,
+    kubeadm: impl Future<Output = T>,
+) -> T {
+    let mut kubeadm = std::pin::pin!(kubeadm);
+    if !crate::adoption::is_adopted(&host.dir) {
+        tokio::select! {
+            // The manifests are read before kubeadm starts.
+            biased;
+            followed = follow(host, run, upgrades_etcd) => {
+                if let Err(error) = followed {
+                    eprintln!("the upgrade goes on at kubeadm's own pace, because {}", error.text);
+                }
+            }
+            output = &mut kubeadm => return output,
+        }
+    }
+    kubeadm.await
+}
+
+/// Follows kubeadm from part to part. It never returns if kubeadm leaves one out, as it does in a repeated upgrade.
+async fn follow(host: &Host, run: &Kubeadm, upgrades_etcd: bool) -> Result<(), StepError> {
+    let mut manifests = Vec::new();
+    for part in Part::ALL.into_iter().filter(|part| upgrades_etcd || *part != Part::Etcd) {
+        manifests.extend(Manifest::read(host, part)?);
+    }
+    for manifest in manifests {
+        let old = manifest.await_replaced(host).await?;
+        match manifest.part {
+            Part::Etcd => {
+                // Clients turn to the other API servers, instead of waiting for this one.
+                signal(host, "SIGTERM", &running(host, Part::ApiServer.name()).await?).await?;
+                restart_with_etcd(host, &old).await?;
+            }
+            Part::ApiServer => {
+                await_end(host, Part::ApiServer, &old, manifest.kill_after).await?;
+                // No request needs this member of etcd now.
+                if let Some((_, old)) = etcd_upgrade::take_newest_patch(host, run).await? {
+                    restart_with_etcd(host, &old).await?;
+                }
+            }
+            Part::ControllerManager | Part::Scheduler => wake(host, &manifest).await?,
+        }
+    }
+    Ok(())
+}
+
+/// Sends a signal to containers.
+pub(super) async fn signal(
+    host: &Host,
+    signal: &str,
+    containers: &BTreeSet<String>,
+) -> Result<(), StepError> {
+    for container in containers {
+        // It may have ended meanwhile, so the exit status does not matter.
+        host.programs.run(ctr(&["tasks", "kill", "--signal", signal, container])).await?;
+    }
+    Ok(())
+}
+
+/// Waits until none of the containers `old` of a part runs. They are killed after `kill_after`, if that is given.
+pub(super) async fn await_end(
+    host: &Host,
+    part: Part,
+    old: &BTreeSet<String>,
+    kill_after: Option<Duration>,
+) -> Result<(), StepError> {
+    let since = Instant::now();
+    while !running(host, part.name()).await?.is_disjoint(old) {
+        if kill_after.is_some_and(|limit| since.elapsed() >= limit) {
+            signal(host, "SIGKILL", old).await?;
+        }
+        sleep(ENDING_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Has etcd and the API server start at once, when the kubelet has ended the containers `old` of etcd. etcd is never killed.
+async fn restart_with_etcd(host: &Host, old: &BTreeSet<String>) -> Result<(), StepError> {
+    await_end(host, Part::Etcd, old, None).await?;
+    if !running(host, Part::Etcd.name()).await?.is_empty() {
+        return Ok(());
+    }
+    // Without etcd it answers no request, and would keep the kubelet waiting.
+    signal(host, "SIGKILL", &running(host, Part::ApiServer.name()).await?).await?;
+    // With its API server down, nothing else wakes the kubelet.
+    host.units.restart(HostUnit::Kubelet.name()).await
+}
+
+/// Changes the mirror pod of an old manifest until the kubelet has replaced it. Each change makes it try the new pod.
+async fn wake(host: &Host, manifest: &Manifest) -> Result<(), StepError> {
+    let pod = format!("{}-{}", manifest.part.name(), kubelet::node_name().await?);
+    loop {
+        let patch = json!([
+            {"op": "test", "path": "/spec/containers/0/image", "value": manifest.image},
+            {"op": "add", "path": WAKE_ANNOTATION, "value": clock::now().0.to_string()},
+        ]);
+        let patch = format!("--patch={patch}");
+        let call = kubectl(host, ["patch", "pod", &pod, "--namespace=kube-system", "--type=json", &patch])?;
+        // It fails when the pod is gone or has the new image. After any other failure, the kubelet wakes by itself.
+        if !host.programs.run(call).await?.is_ok() {
+            return Ok(());
+        }
+        sleep(WAKE_PAUSE).await;
+    }
+}
