@@ -5,7 +5,9 @@
 mod attach;
 mod join;
 mod power;
+mod rest;
 mod site;
+mod upgrade;
 
 use anyhow::{Context as _, Result};
 
@@ -18,6 +20,7 @@ type Figure = fn(&Site, u32) -> Result<()>;
 const FIGURES: &[(&str, Figure)] = &[
     ("attach", attach::measure),
     ("join", join::measure),
+    ("rest", rest::measure),
     ("power", power::measure),
     ("upgrade", upgrade::measure),
     ("upgrade-script", upgrade::measure_script),
