@@ -201,8 +201,7 @@ pub fn with_joining_taint(config: &str) -> Result<String, String> {
             }
             _ => {}
         }
-        // kubeadm reads YAML 1.1, in which a host called `no` needs its quotes. JSON always has them. Each field gets a
-        // line, so that further ones can be appended.
+        // kubeadm reads YAML 1.1, in which a host called `no` needs its quotes. JSON always has them.
         text.push_str("---\n");
         text.extend(
             document.as_object().into_iter().flatten().map(|(key, value)| format!("{key}: {value}\n")),

@@ -48,6 +48,14 @@ pub(super) struct InitConfiguration {
     pub(super) node_registration: NodeRegistration,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) timeouts: Option<Timeouts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) patches: Option<Patches>,
+}
+
+/// Where kubeadm finds patches for the control plane's manifests.
+#[derive(Debug, Serialize)]
+pub(super) struct Patches {
+    pub(super) directory: String,
 }
 
 /// How long kubeadm waits for a service to start. Its default of 4 minutes is too short for a slow machine. The executor
@@ -146,6 +154,8 @@ pub(super) struct JoinConfiguration {
     pub(super) control_plane: Option<JoinControlPlane>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) timeouts: Option<Timeouts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) patches: Option<Patches>,
 }
 
 /// How a joining node finds the cluster: from a file with its authority and a certificate that is valid for minutes.

@@ -72,9 +72,9 @@ pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) ->
     Ok(json!({"spec": {"containers": [{"name": "etcd", "image": image, "command": command}]}}).to_string())
 }
 
-/// The join configuration `config` with a folder of patches: kubeadm takes no `--patches` beside `--config`.
-pub fn with_patches(config: &str, folder: &str) -> String {
-    format!("{config}patches:\n  directory: {}\n", json!(folder))
+/// The name of the node in the join configuration `config`; none if it is not that of a control plane node.
+pub fn node_name(config: &str) -> Option<String> {
+    serde_yaml_ng::from_str::<Join>(config).ok().map(|join| join.node_registration.name)
 }
 
 #[cfg(test)]
@@ -102,11 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_of_patches_is_added_to_the_configuration() {
-        let config: Value = serde_yaml_ng::from_str(&with_patches(CONFIG, "/a b")).unwrap();
-        assert_eq!(
-            (&config["patches"]["directory"], &config["kind"]),
-            (&json!("/a b"), &json!("JoinConfiguration"))
-        );
+    fn only_a_control_plane_node_is_named() {
+        assert_eq!(node_name(CONFIG).as_deref(), Some("on"));
+        assert_eq!(node_name("nodeRegistration: {name: worker}"), None);
     }
 }

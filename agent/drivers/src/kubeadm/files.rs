@@ -7,13 +7,14 @@ use serde::Serialize;
 use super::config::{
     ApiServer, Args, BootstrapToken, ClusterConfiguration, Component, Conntrack, Discovery, Endpoint, Etcd,
     FileDiscovery, InitConfiguration, JoinConfiguration, JoinControlPlane, KubeProxyConfiguration,
-    KubeletConfiguration, LocalEtcd, Networking, NodeRegistration, Timeouts,
+    KubeletConfiguration, LocalEtcd, Networking, NodeRegistration, Patches, Timeouts,
 };
 use super::shutdown::GRACE;
-use super::{API_SERVER_PORT, BALANCER, Compiler, DISCOVERY};
+use super::{API_SERVER_PORT, BALANCER, Compiler, DISCOVERY, PATCHES, probes};
 use crate::DriverError;
-use crate::host_step::{HostFile, HostPlace};
+use crate::host_step::{HostFile, HostPlace, Part};
 use qb_model::action::NodeRole;
+use qb_model::assignment::Stage;
 
 /// The private container runtime's directory of images and containers.
 pub const CONTAINERD_ROOT: &str = "/var/lib/qb/containerd";
@@ -28,6 +29,9 @@ const CNI_CONF: &str = "/etc/cni/net.d";
 /// Timing of etcd: a dead or silent member is noticed within a second. With etcd's defaults (100 and 1000 ms) writes
 /// waited for more than a second after each measured loss of the leader.
 pub(super) const ETCD_TIMING: [(&str, &str); 2] = [("election-timeout", "500"), ("heartbeat-interval", "50")];
+/// Requests that a client of the controller manager may send at once; its rate stays at 20 a second. No controller works
+/// before some 40 have their service accounts, at four requests each. With the default of 30 that takes five seconds.
+const CONTROLLERS_BURST: (&str, &str) = ("kube-api-burst", "200");
 /// Kernel modules that every host of a cluster needs.
 pub(super) const MODULES: [&str; 3] = qb_model::preflight::survey::MODULES;
 /// Kernel settings that every host of a cluster needs.
@@ -102,6 +106,7 @@ impl Compiler<'_> {
             local_api_endpoint: self.endpoint(),
             node_registration: self.registration(),
             timeouts: Timeouts::of(self.release),
+            patches: self.patches(),
         };
         let mut text = self.documents("kubeadm.yaml", &[yaml(&init), yaml(&self.cluster_configuration())])?;
         text.push_str(&self.documents("kubeadm.yaml", &[yaml(&self.kubelet()), yaml(&self.proxy())])?);
@@ -120,6 +125,7 @@ impl Compiler<'_> {
             control_plane: (self.order.role == NodeRole::ControlPlane)
                 .then(|| JoinControlPlane { local_api_endpoint: self.endpoint() }),
             timeouts: Timeouts::of(self.release),
+            patches: self.patches(),
         };
         self.cluster_file(super::CONFIG, self.documents("kubeadm.yaml", &[yaml(&join)])?)
     }
@@ -128,7 +134,22 @@ impl Compiler<'_> {
     pub(super) fn store_patch(&self) -> Result<HostFile, DriverError> {
         let text = "spec:\n  containers:\n  - name: etcd\n    resources:\n      requests:\n        \
                     ephemeral-storage: null\n";
-        self.cluster_file(&format!("{}/etcd.yaml", super::PATCHES), text.to_owned())
+        self.cluster_file(&format!("{PATCHES}/etcd.yaml"), text.to_owned())
+    }
+
+    /// The folder of [`Self::probe_patches`]; none where kubeadm makes no control plane node, or takes no such folder.
+    fn patches(&self) -> Option<Patches> {
+        let makes_node = matches!(self.order.stage, Stage::Initialize | Stage::Join);
+        (makes_node && self.is_control_plane() && self.release.has_patches_setting())
+            .then(|| Patches { directory: format!("{}/{PATCHES}", self.home) })
+    }
+
+    /// The patches with which the control plane's pods are ready as soon as they work: see [`probes`].
+    pub(super) fn probe_patches(&self) -> Result<Vec<HostFile>, DriverError> {
+        let parts = Part::ALL.into_iter().filter(|_| self.patches().is_some());
+        parts
+            .map(|part| self.cluster_file(&format!("{PATCHES}/{}.json", part.name()), probes::patch(part)))
+            .collect()
     }
 
     fn endpoint(&self) -> Endpoint {
@@ -157,7 +178,7 @@ impl Compiler<'_> {
         // kubeadm stores the list in the cluster, where joins, upgrades and renewals read it.
         cert_sans.extend(settings.endpoints.iter().map(ToString::to_string));
         // Pods get their networks by slot, not from a controller.
-        let given = [("allocate-node-cidrs", "false")];
+        let given = [("allocate-node-cidrs", "false"), CONTROLLERS_BURST];
         ClusterConfiguration {
             api_version: self.release.api(),
             kind: "ClusterConfiguration",

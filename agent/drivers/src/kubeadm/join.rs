@@ -88,6 +88,7 @@ impl Compiler<'_> {
 
     fn configuration(&self, file: HostFile) -> Result<Action, DriverError> {
         let mut files = vec![file];
+        files.extend(self.probe_patches()?);
         if self.patches_store() {
             files.push(self.store_patch()?);
         }

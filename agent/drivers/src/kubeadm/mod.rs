@@ -27,6 +27,7 @@ mod join;
 pub mod manual_edits;
 pub mod own_services;
 mod prepare;
+mod probes;
 mod release;
 mod restore;
 pub mod rotation;
@@ -78,7 +79,7 @@ const TAKES: &str = "versions 1.20 to 1.36";
 /// kubeadm's configuration in the cluster's directory.
 const CONFIG: &str = "config/kubeadm.yaml";
 /// The folder of patches for the control plane's manifests, in the cluster's directory.
-const PATCHES: &str = "config/patches";
+pub const PATCHES: &str = "config/patches";
 /// The opened join secret, in the cluster's directory.
 const SECRET: &str = "secret/join.secret";
 /// The file by which a joining node finds the cluster.

@@ -83,6 +83,11 @@ impl Release {
         self.minor >= 22
     }
 
+    /// Whether the configuration can name a folder of patches: since v1beta3.
+    pub(super) fn has_patches_setting(self) -> bool {
+        self.minor >= 22
+    }
+
     /// Whether kubeadm requests disk space for the store's pod. A kubelet that has just started does not know its
     /// disks yet, rejects the pod, and never tries it again (kubernetes/kubernetes#99305).
     pub(super) fn store_requests_disk(self) -> bool {

@@ -122,11 +122,30 @@ pub(super) async fn renew_ended(host: &Host) -> Result<bool, StepError> {
         return bootstrap(host).await;
     }
     let pem = make(&host.root, (NODES, &held.user), now)?;
-    let name = format!("kubelet-client-renewed-{}.pem", now.0);
-    let disk = |e: std::io::Error| StepError::disk(format!("/{FOLDER}"), &e);
-    folder.write(&rel_path(&name)?, pem.as_bytes(), 0o600).map_err(disk)?;
-    folder.point(&rel_path(CURRENT)?, &name).map_err(disk)?;
+    select(&folder, &format!("kubelet-client-renewed-{}.pem", now.0), &pem)?;
     host.units.restart(HostUnit::Kubelet.name()).await.map(|()| true)
+}
+
+/// Gives the kubelet of the joining control plane node `node` its first certificate, unless it has a valid one.
+///
+/// # Errors
+/// The cluster's authority cannot be used, or a file cannot be written.
+pub(crate) fn issue_first(root: &Dir, node: &str) -> Result<(), StepError> {
+    let (at, now) = (rel_path(FOLDER)?, clock::now());
+    let folder = root.make_dirs(&at).and_then(|()| root.sub(&at));
+    let folder = folder.map_err(|e| StepError::disk(format!("/{FOLDER}"), &e))?;
+    if current(&folder)?.as_deref().and_then(|pem| held(pem)).is_some_and(|held| held.ends > now) {
+        return Ok(());
+    }
+    let pem = make(root, (NODES, &format!("system:node:{node}")), now)?;
+    select(&folder, "kubelet-client-first.pem", &pem)
+}
+
+/// Writes a certificate with its key to the file `name`, and points the kubelet's link at it.
+fn select(folder: &Dir, name: &str, pem: &str) -> Result<(), StepError> {
+    let disk = |e: std::io::Error| StepError::disk(format!("/{FOLDER}"), &e);
+    folder.write(&rel_path(name)?, pem.as_bytes(), 0o600).map_err(disk)?;
+    folder.point(&rel_path(CURRENT)?, name).map_err(disk)
 }
 
 /// The content of the file that the kubelet's link names.

@@ -18,7 +18,7 @@
 
 mod admin_credential;
 mod culprit;
-mod kubelet_certificate;
+pub(crate) mod kubelet_certificate;
 pub(crate) mod logs;
 pub(crate) mod on_host;
 mod record;

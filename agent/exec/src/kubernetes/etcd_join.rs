@@ -3,28 +3,23 @@
 //! kubeadm starts the version that it names, which is 3.6 since Kubernetes 1.34. An upgraded cluster may still run 3.5
 //! (see `etcd_upgrade.rs`), and a new member must not take the step that the upgrade held back.
 
-use std::time::Duration;
-
 use qb_drivers::RelPath;
 use qb_drivers::host_step::{Kubeadm, KubeadmVerb};
-use qb_drivers::kubeadm::etcd_member::{patch_for_3_5, with_patches};
+use qb_drivers::kubeadm::PATCHES;
+use qb_drivers::kubeadm::etcd_member::patch_for_3_5;
 
 use super::api::{has, minor};
 use super::etcd_upgrade::{MANIFEST, Version, named_by_kubeadm};
 use super::{etcd, images};
 use crate::host::Host;
 use crate::host::files::rel_path;
-use crate::host::programs::Call;
+use crate::options::stored::{read, write};
 use crate::progress::StepError;
 
 /// The first minor version of Kubernetes whose kubeadm names etcd 3.6.
 const FIRST_WITH_3_6: u32 = 34;
-/// The folder of the patch, and the join configuration that names it, in the cluster's directory.
-const PATCHES: &str = "config/etcd-patches";
-const CONFIG: &str = "config/kubeadm-etcd.yaml";
-const CONFIG_BYTES: u64 = 64 * 1024;
-/// Time limit of a phase of kubeadm that makes keys.
-const PHASE_LIMIT: Duration = Duration::from_secs(600);
+/// The patch for another image, among those of the join. kubeadm reads its target from the beginning of the name.
+const PATCH: &str = "etcd-version.json";
 
 /// The image that a new member takes beside members of these versions; none if kubeadm's own, `named`, is right.
 ///
@@ -56,8 +51,8 @@ fn unrepeatable_phase(minor: u32) -> Option<&'static str> {
     }
 }
 
-/// The run of kubeadm that gives a joining control plane node the store's version of etcd, or that keeps the member
-/// of an earlier try. Any other run is returned as it is.
+/// Gives a joining control plane node the store's version of etcd, by a patch, or returns the run of kubeadm that keeps
+/// the member of an earlier try. The node must have its keys: see `keys.rs`.
 ///
 /// # Errors
 /// No member of etcd answers, or the bundle lacks an image of their version.
@@ -81,7 +76,6 @@ pub(super) async fn adapt(host: &Host, run: &Kubeadm) -> Result<Kubeadm, StepErr
     let Some(named) = named_by_kubeadm(host, &run.version, run.tree.as_ref()).await? else {
         return Ok(run.clone());
     };
-    make_credentials(host, config).await?;
     let endpoints = etcd::client_urls(host).await?;
     let versions = etcd::answering_versions(host, &endpoints).await?;
     let versions = Vec::from_iter(versions.iter().filter_map(|text| Version::parse(text)));
@@ -98,42 +92,29 @@ pub(super) async fn adapt(host: &Host, run: &Kubeadm) -> Result<Kubeadm, StepErr
             ),
         )
     })?;
-    let Some(image) = image else { return Ok(run.clone()) };
+    let path = format!("{PATCHES}/{PATCH}");
+    let Some(image) = image else {
+        // The store may have been upgraded since an earlier try.
+        host.dir.remove(&rel_path(&path)?).map_err(|e| StepError::disk(&path, &e))?;
+        return Ok(run.clone());
+    };
     host.status.set(&format!("this node uses {image}, the version that the cluster runs"));
     let members = etcd::names_and_peer_urls(host, &endpoints).await?;
-    Ok(Kubeadm { config: Some(write_config(host, config, image, &members)?), ..run.clone() })
+    write_patch(host, config, &path, image, &members)?;
+    Ok(run.clone())
 }
 
-/// Runs the phases of the join that make this node's certificates for etcd and for the API. The join keeps them.
-async fn make_credentials(host: &Host, config: &RelPath) -> Result<(), StepError> {
-    let config = format!("--config={}", host.dir.path().join(config.as_str()).display());
-    for phase in ["certs", "kubeconfig"] {
-        let call = Call::tree("kubeadm", ["join", "phase", "control-plane-prepare", phase, &config]);
-        let doing = format!("kubeadm join phase control-plane-prepare {phase}");
-        let remedy = "it is tried again while a control plane node answers";
-        host.programs.run(call.limit(PHASE_LIMIT)).await?.success(&doing, remedy)?;
-    }
-    Ok(())
-}
-
-/// Writes the patch for `image`, and a copy of the join configuration that uses it. Returns the copy's path.
-fn write_config(
+/// Writes the patch for `image` to `path`.
+fn write_patch(
     host: &Host,
     config: &RelPath,
+    path: &str,
     image: &str,
     members: &[(String, String)],
-) -> Result<RelPath, StepError> {
-    let text = host.dir.read(config, CONFIG_BYTES).map_err(|e| StepError::disk(config, &e))?;
-    let text = String::from_utf8_lossy(&text.unwrap_or_default()).into_owned();
+) -> Result<(), StepError> {
+    let text = read(&host.dir, config.as_str())?.ok_or_else(|| StepError::damaged(config))?;
     let patch = patch_for_3_5(&text, image, members).map_err(|_| StepError::damaged(config))?;
-    let copy = with_patches(&text, &host.dir.path().join(PATCHES).display().to_string());
-    host.dir.make_dirs(&rel_path(PATCHES)?).map_err(|e| StepError::disk(PATCHES, &e))?;
-    for (path, content) in [(format!("{PATCHES}/etcd.json"), patch), (CONFIG.to_owned(), copy)] {
-        host.dir
-            .write(&rel_path(&path)?, content.as_bytes(), 0o600)
-            .map_err(|e| StepError::disk(&path, &e))?;
-    }
-    rel_path(CONFIG)
+    write(&host.dir, path, &patch)
 }
 
 #[cfg(test)]

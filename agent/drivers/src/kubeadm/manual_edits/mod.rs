@@ -11,11 +11,12 @@ mod tests;
 use qb_model::ids::Version;
 use serde_json::{Value, json};
 
-use super::CONTAINERD_SOCKET;
+use super::{CONTAINERD_SOCKET, probes};
 use crate::options::Published;
 use merge::{Merge, json_patch};
 
 const CONTAINER: &str = "/spec/containers/0";
+const STARTUP_PROBE: &str = "/spec/containers/0/startupProbe";
 /// Where kubeadm records the address and port of a node's API server.
 const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
 /// What kubeadm makes of the 30 minutes that the configuration of `init` and `join` allows for a start.
@@ -110,6 +111,7 @@ pub fn manifest(component: &str, texts: Manifests<'_>, options: &Published) -> R
     };
     let (base, mut live, mut new) =
         (with_options(texts.base)?, with_options(texts.live)?, with_options(texts.new)?);
+    keep_own_probe(&live, &mut new);
     reset_kubeadm_fields(&mut live, &base, is_etcd);
     // Not every upgrade writes etcd's manifest, so it may lack what `base` has without anybody's doing.
     let mut merge = Merge::new(!is_etcd);
@@ -179,6 +181,15 @@ fn repository(image: &str) -> &str {
 
 fn volume_names(pod: &Value) -> Vec<&str> {
     pod["spec"]["volumes"].as_array().into_iter().flatten().filter_map(|one| one["name"].as_str()).collect()
+}
+
+/// Gives `new` qb's startup probe if `live` has it. The merge names no field in which those two agree.
+fn keep_own_probe(live: &Value, new: &mut Value) {
+    if live.pointer(STARTUP_PROBE).is_some_and(probes::is_own)
+        && let Some(probe) = new.pointer_mut(STARTUP_PROBE).and_then(Value::as_object_mut)
+    {
+        probe.extend(probes::STARTUP.map(|(field, value)| (field.to_owned(), Value::from(value))));
+    }
 }
 
 /// Undoes the differences from `base` that kubeadm or qb made.

@@ -53,6 +53,22 @@ fn the_flags_of_an_older_kubeadm_for_etcd_are_not_edits() {
 }
 
 #[test]
+fn the_startup_probe_of_qb_stays_and_is_not_an_edit() {
+    let with = |failures: u32, seconds: u32| {
+        let fields =
+            format!("failureThreshold: {failures}, initialDelaySeconds: {seconds}, periodSeconds: {seconds}");
+        pod("", &format!("startupProbe: {{{fields}}}"), "")
+    };
+    let plain = with(24, 10);
+    for (live, edits, operations) in [(with(1_800, 1), 0, 3), (with(180, 10), 0, 0), (with(60, 1), 3, 3)] {
+        let texts = Manifests { base: &plain, live: &live, new: &plain };
+        let kept = manifest("kube-scheduler", texts, &Published::default()).unwrap();
+        let patch: Vec<Value> = serde_json::from_str(kept.patch.as_deref().unwrap_or("[]")).unwrap();
+        assert_eq!((kept.names.len(), patch.len()), (edits, operations), "{live}");
+    }
+}
+
+#[test]
 fn volumes_and_limits_stay_and_the_image_does_not() {
     let edited = "image: mine, startupProbe: {failureThreshold: 180}, resources: {limits: {a/b: 1}}";
     let plain = |image| {
