@@ -46,6 +46,8 @@ pub(crate) async fn install_missing(host: &Host) -> Result<(), StepError> {
         let is_disabled = host.units.status(service.unit().name()).await?.enabled == "disabled";
         if is_disabled || !services::was_started(&host.dir, service.unit())? {
             install(host, service).await?;
+            // So that systemd knows that its target wants the service. When a node joins, kubeadm does this.
+            host.units.reload().await?;
             eprintln!("installed {}, which keeps this node working without qb", service.unit().name());
         }
     }

@@ -45,11 +45,18 @@ pub(crate) async fn is_enabled(host: &Host, unit: HostUnit) -> Result<bool, Step
 }
 
 /// Makes a service start at boot. It is not started now: kubeadm configures and starts the kubelet.
+///
+/// systemd reads all its units again only where that is needed: it takes tenths of a second, and seconds with many mounts.
 pub(crate) async fn enable(host: &Host, unit: HostUnit) -> Result<(), StepError> {
     let name = unit.name();
     let ours = format!("/{UNITS}/{name}");
-    host.units.reload().await?;
-    let status = host.units.status(name).await?;
+    let mut status = host.units.status(name).await?;
+    // systemd reads the file of a new unit by itself. Of another, it notices a change only by the file's time.
+    let is_new = status.file == ours && status.active == "inactive" && status.enabled == "disabled";
+    if !is_new || status.stale {
+        host.units.reload().await?;
+        status = host.units.status(name).await?;
+    }
     if status.file != ours {
         let found =
             if status.file.is_empty() { "does not exist".to_owned() } else { format!("is {}", status.file) };
@@ -58,8 +65,14 @@ pub(crate) async fn enable(host: &Host, unit: HostUnit) -> Result<(), StepError>
             "remove the package that provides it, then the step runs again",
         ));
     }
-    host.units.enable(name, true).await?;
-    host.units.reload().await
+    if status.enabled != "enabled" {
+        host.units.enable(name, true).await?;
+        // Newer releases of systemd count the new link as a change of every unit.
+        if host.units.status(name).await?.stale {
+            host.units.reload().await?;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn start(host: &Host, unit: HostUnit) -> Result<(), StepError> {
