@@ -10,7 +10,7 @@ use qb_model::action::NodeRole;
 use qb_model::board::{MAX_BACKUPS, Upkeep};
 use qb_model::state::SiteState;
 use qb_model::statement::Observation;
-use qb_model::{Digest, NodeId};
+use qb_model::{Digest, Millis, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -21,6 +21,9 @@ use crate::context::node::Node;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The same while Kubernetes is not seen to work: somebody may be waiting for that.
 const CHECK_SOON: Duration = Duration::from_secs(1);
+/// The same for [`AWAITED_FOR`] after a change of the cluster, whose command ends with the report that it works.
+const CHECK_AWAITED: Duration = Duration::from_millis(200);
+const AWAITED_FOR: Duration = Duration::from_secs(10);
 /// Pause after a backup that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
@@ -31,6 +34,11 @@ fn due_backup(state: &SiteState, me: NodeId, upkeep: &Upkeep) -> Option<Digest> 
     let digest = cluster.backup.filter(|b| !state.held(&b.cites))?.cites.digest;
     let here = cluster.name == upkeep.cluster && upkeep.backups.iter().any(|b| b.asked == Some(digest));
     (!here).then_some(digest)
+}
+
+/// When this node's cluster last changed; none in the pool.
+fn last_change(state: &SiteState, me: NodeId) -> Option<Millis> {
+    Some(state.cluster(state.node(&me)?.phase.cluster()?)?.changed())
 }
 
 /// Signs the backups that fit into a report, so that no door can change which snapshot a restore names.
@@ -46,8 +54,12 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
     let Some(exec) = node.exec.get() else { return };
     let mut state = node.state.clone();
     let mut again: Option<(Digest, Instant)> = None;
+    let mut change = (None, Instant::now());
     loop {
         let now = state.latest();
+        if change.0 != last_change(&now, node.id()) {
+            change = (last_change(&now, node.id()), Instant::now());
+        }
         let phase =
             now.node(&node.id()).map(|n| &n.phase).filter(|phase| phase.role() != Some(NodeRole::Worker));
         let cluster = phase.and_then(|phase| phase.cluster().cloned());
@@ -60,11 +72,16 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
             None => CHECK_INTERVAL,
         };
         let due = found.as_ref().and_then(|upkeep| due_backup(&now, node.id(), upkeep));
-        shown.send_if_modified(|before| {
+        let is_news = shown.send_if_modified(|before| {
             let news = *before != found;
             *before = found;
             news
         });
+        let (is_awaited, is_starting) = (change.1.elapsed() < AWAITED_FOR, pause == CHECK_SOON);
+        if is_awaited && is_news && !is_starting {
+            node.report_now.notify_one();
+        }
+        let pause = if is_awaited && is_starting { CHECK_AWAITED } else { pause };
         let waits = |due: &Digest| again.is_some_and(|(what, until)| what == *due && Instant::now() < until);
         if let (Some(cluster), Some(requested)) = (cluster, due.filter(|due| !waits(due))) {
             let done =
@@ -97,8 +114,9 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
                 if changed.is_err() {
                     return;
                 }
-                // The state changes often, but seldom because of a backup: this limits the queries.
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                // The state changes often, but seldom because of a backup or the cluster: this limits the queries.
+                let changes = state.wait_for(|new| last_change(new, node.id()) != change.0);
+                let _ = tokio::time::timeout(pause.min(CHECK_SOON), changes).await;
             }
             () = node.cancel.cancelled() => return,
         }

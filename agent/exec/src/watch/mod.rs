@@ -56,7 +56,10 @@ use workloads::Kind;
 /// How often the lists are read.
 const READ_EVERY: Duration = Duration::from_secs(30);
 /// How often they are read after a change of the cluster while its own parts are unhealthy, and how many times so.
-const READ_SOON: (Duration, u32) = (Duration::from_secs(2), 90);
+const READ_SOON: (Duration, u32) = (Duration::from_secs(2), 105);
+/// The same for the first of those readings, which a command may wait for. A slow cluster is read no more than a fifth
+/// of the time.
+const READ_FIRST: (Duration, u32) = (Duration::from_millis(250), 20);
 /// How often the requests of all pods are added up, which takes reading each one whole.
 const REQUESTS_EVERY: Duration = Duration::from_secs(300);
 /// What the API server is called among troubles and services.
@@ -122,7 +125,7 @@ impl Exec {
 
     /// Reads a cluster once. Returns when to read it again.
     async fn read_cluster(&self, node: &ControlPlane, reader: &mut Reader) -> Duration {
-        let cluster = &node.cluster;
+        let (cluster, begun) = (&node.cluster, Instant::now());
         let (changed, is_recovering) = {
             let mut all = self.0.watched.lock();
             let observed = all.entry(cluster.clone()).or_default();
@@ -149,7 +152,11 @@ impl Exec {
         judge::date(&mut health, observed.health.as_ref());
         (observed.health, observed.workloads) = (Some(health), workloads);
         reader.changed.1 = if is_healthy { READ_SOON.1 } else { reader.changed.1.saturating_add(1) };
-        if reader.changed.1 < READ_SOON.1 { READ_SOON.0 } else { READ_EVERY }
+        match reader.changed.1 {
+            readings if readings < READ_FIRST.1 => (begun.elapsed() * 4).clamp(READ_FIRST.0, READ_SOON.0),
+            readings if readings < READ_SOON.1 => READ_SOON.0,
+            _ => READ_EVERY,
+        }
     }
 }
 

@@ -43,7 +43,7 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 /// How often the cluster's state is read.
 const POLL: Duration = Duration::from_millis(300);
 /// How often pods are listed: each time is a run of kubectl.
-const PODS_POLL: Duration = Duration::from_millis(700);
+const PODS_POLL: Duration = Duration::from_millis(300);
 
 /// Where Kubernetes comes from, by the arguments.
 ///
