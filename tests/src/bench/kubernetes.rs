@@ -1,16 +1,14 @@
-//! What real Kubernetes by qb costs on hosts of a laboratory: an attach of three control plane nodes with what of it
-//! is qb's own, the same work by a script, and how long clients are interrupted when such a node is lost.
+//! What real Kubernetes by qb costs on hosts of a laboratory: at rest and with many pods, and how long clients are
+//! interrupted when a control plane node is lost.
 
 mod costs;
-mod script;
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{ms, print, spread};
+use super::{print, spread};
 use crate::fleet::{ENTER, EXEC, Fleet, LATE};
 use crate::lab::Host;
 use crate::signals;
@@ -21,14 +19,11 @@ const CLUSTER: &str = "c1";
 const CONTROL: [u8; 3] = [2, 3, 4];
 /// The worker that clients are on.
 const WORKER: u8 = 5;
-/// Words in the titles of steps that are another's work: of kubeadm, containerd, kubelet, or a wait for those.
-const OTHERS: [&str; 6] =
-    ["import images", "create the cluster", "join c1", "enable the kubelet", "wait ", "container runtime"];
+/// Steps that took fewer milliseconds are not printed.
+const SHOWN_MS: u64 = 100;
 /// How long writers write before a fault, and after it.
 const BEFORE: Duration = Duration::from_secs(4);
 const AFTER: Duration = Duration::from_secs(12);
-/// Pause between two checks of what is awaited.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Where the writers' program is on the worker.
 const WRITERS: &str = "/root/qb-writers";
 /// Heartbeat and election timeout of etcd in milliseconds: as qb sets it, and as Kubernetes has it.
@@ -44,8 +39,7 @@ pub fn run(runs: u32) -> Result<()> {
         .and_then(|()| equip(&fleet, &hosts))
         .and_then(|()| costs::at_rest(&fleet, &hosts))
         .and_then(|()| if runs == 0 { Ok(()) } else { interruptions(&fleet, &hosts, runs) })
-        .and_then(|()| costs::of_many_pods(&fleet, &hosts))
-        .and_then(|()| script::measure(&fleet, &hosts));
+        .and_then(|()| costs::of_many_pods(&fleet, &hosts));
     measured
         .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
 }
@@ -53,17 +47,10 @@ pub fn run(runs: u32) -> Result<()> {
 /// A step of the executor, as its journal has it.
 #[derive(Debug, Clone)]
 pub(super) struct Step {
-    stage: String,
     pub(super) title: String,
     pub(super) ms: u64,
     /// When it ended, in microseconds since 1970.
     ended_us: u64,
-}
-
-impl Step {
-    fn is_others(&self) -> bool {
-        OTHERS.iter().any(|words| self.title.contains(words))
-    }
 }
 
 pub(super) fn steps(host: &Host) -> Result<Vec<Step>> {
@@ -71,8 +58,8 @@ pub(super) fn steps(host: &Host) -> Result<Vec<Step>> {
     let step = |line: &str| -> Option<Step> {
         let entry: Value = serde_json::from_str(line).ok()?;
         let text = |name: &str| entry[name].as_str().map(str::to_owned);
+        text("QB_STAGE")?;
         Some(Step {
-            stage: text("QB_STAGE")?,
             title: text("MESSAGE")?,
             ms: text("QB_MS")?.parse().ok()?,
             ended_us: text("_SOURCE_REALTIME_TIMESTAMP")?.parse().ok()?,
@@ -81,46 +68,28 @@ pub(super) fn steps(host: &Host) -> Result<Vec<Step>> {
     Ok(said.lines().filter_map(step).collect())
 }
 
-/// Three nodes become a cluster. What others' programs took on the way that all waited for is not qb's own: of the
-/// nodes that prepare side by side it is the last one's, then the first node's, then those of both joins.
+/// Prints the steps that hosts have taken since a time, each with when it ended, and the time that has passed in all.
+pub(super) fn print_steps(figure: &str, hosts: &[Host], since: SystemTime) -> Result<()> {
+    let all_ms = u64::try_from(since.elapsed()?.as_millis())?;
+    let since_us = u64::try_from(since.duration_since(UNIX_EPOCH)?.as_micros())?;
+    for host in hosts {
+        for step in steps(host)?.iter().filter(|step| step.ended_us >= since_us && step.ms >= SHOWN_MS) {
+            let ended_ms = (step.ended_us - since_us) / 1_000;
+            print(
+                figure,
+                &json!({ "host": host.name(), "ended_ms": ended_ms, "ms": step.ms, "what": step.title }),
+            )?;
+        }
+    }
+    print(figure, &json!({ "ended_ms": all_ms, "what": "the command" }))
+}
+
+/// Makes the cluster of three control plane nodes and a worker.
 fn attach(fleet: &Fleet, hosts: &[Host]) -> Result<()> {
     fleet.create_kubernetes(CLUSTER, &[])?;
-    let names = CONTROL.map(|i| format!("h{i}"));
-    let order = ["cluster", "attach", CLUSTER, "--control-plane", &names.join(","), "-y", "--no-wait"];
-    let began = Instant::now();
-    fleet.near(CONTROL[0], &order)?;
-    let through = |cluster: &Value| {
-        let all = cluster["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-        all.len() == CONTROL.len() && cluster["state"] == "ready"
-    };
-    while !through(&fleet.local(&hosts[0], &format!("/clusters/{CLUSTER}"))?) {
-        signals::check()?;
-        ensure!(began.elapsed() < ENTER, "the cluster is not ready after {ENTER:?}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    let total = began.elapsed();
-    let mut all: BTreeMap<u8, Vec<Step>> = BTreeMap::new();
-    for host in &hosts[..CONTROL.len()] {
-        all.insert(host.index(), steps(host)?);
-    }
-    let of = |i: &u8, stage: &str| -> Vec<&Step> { all[i].iter().filter(|s| s.stage == stage).collect() };
-    let end = |i: &u8| of(i, "prepare").iter().map(|s| s.ended_us).max();
-    let last = CONTROL.iter().max_by_key(|i| end(i)).context("nobody prepared")?;
-    let mut path = of(last, "prepare");
-    for i in &CONTROL {
-        path.extend(of(i, "initialize"));
-        path.extend(of(i, "join"));
-    }
-    let sum = |others: bool| -> u64 { path.iter().filter(|s| s.is_others() == others).map(|s| s.ms).sum() };
-    let total_ms = ms(total);
-    print(
-        "attach_3_real",
-        &json!({ "total_ms": total_ms, "others_ms": sum(true), "own_ms": (total_ms - sum(true) as f64).round(),
-            "own_steps_ms": sum(false) }),
-    )?;
-    for step in path {
-        print("step", &json!({ "others": step.is_others(), "ms": step.ms, "what": step.title }))?;
-    }
+    let names = CONTROL.map(|i| format!("h{i}")).join(",");
+    fleet.order(&["cluster", "attach", CLUSTER, "--control-plane", &names])?;
+    fleet.await_kubernetes(&hosts[0], CLUSTER, &CONTROL)?;
     fleet.order(&["cluster", "attach", CLUSTER, &format!("h{WORKER}")])?;
     fleet.await_kubernetes(&hosts[0], CLUSTER, &[2, 3, 4, 5])
 }

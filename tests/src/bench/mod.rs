@@ -19,6 +19,7 @@ pub mod preflight;
 pub mod relay;
 pub mod release;
 pub mod rest;
+mod script;
 mod serf;
 pub mod site;
 mod through;

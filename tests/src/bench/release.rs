@@ -1,23 +1,27 @@
 //! What a release of Kubernetes costs from its publishers to the first pod: `qb bundle build` beside `curl` and `skopeo`
-//! for the same files, and `qb up` beside the `kubeadm init` in it. The mirror is on the laboratory's segment.
+//! for the same files, and `qb up` beside plain `kubeadm init` and the whole script around it. The mirror is on the
+//! laboratory's segment.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use super::kubernetes::steps;
-use super::{ms, print, spread};
+use super::kubernetes::{print_steps, steps};
+use super::script::{self, ratio};
+use super::{print, spread};
 use crate::binaries::Binaries;
 use crate::fleet::{ENTER, Packages};
-use crate::kubernetes::{Mirror, Version};
+use crate::kubernetes::{Mirror, TOOLS, Version};
 use crate::lab::{Host, Kind, Lab};
 
 /// The host.
 const HOST: u8 = 1;
 /// The bundle that is built there.
 const BUNDLE: &str = "/root/release.qbb";
+/// Fails unless a pod of the DNS is ready.
+const RUNS_A_POD: &str = "k -n kube-system get pods -l k8s-app=kube-dns --no-headers | grep ' 1/1 '";
 
 /// Measures so many runs of each.
 ///
@@ -34,10 +38,6 @@ pub fn run(rounds: u32) -> Result<()> {
 
 fn measure(lab: &Lab, host: &Host, rounds: u32) -> Result<()> {
     let packages = Packages::find()?;
-    for name in ["qb-agent", "qb"] {
-        host.push(&packages.deb(name)?, &format!("/root/{name}.deb"))?;
-        host.apt_install(&format!("/root/{name}.deb"))?;
-    }
     let mirror = Mirror::of(lab, Version::first()?)?;
     let dir = tempfile::Builder::new().prefix("qb-bench-").tempdir()?;
     let (by_qb, by_others) = downloads(lab, &mirror, dir.path(), rounds)?;
@@ -45,18 +45,46 @@ fn measure(lab: &Lab, host: &Host, rounds: u32) -> Result<()> {
     spread("curl_and_skopeo", &by_others)?;
     print("bundle_build_ratio", &json!({ "ratio": ratio(&by_qb, &by_others) }))?;
 
-    host.push(&dir.path().join("release.qbb"), BUNDLE)?;
-    let (mut ups, mut inits) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        ups.push(shell(host, &format!("qb up --bundle {BUNDLE} --yes"))?);
+    let hosts = std::slice::from_ref(host);
+    let (mut ups, mut own_inits, mut inits, mut scripts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for round in 1..=rounds {
+        renew(lab, host)?;
+        for name in ["qb-agent", "qb"] {
+            host.push(&packages.deb(name)?, &format!("/root/{name}.deb"))?;
+            host.apt_install(&format!("/root/{name}.deb"))?;
+        }
+        host.push(&dir.path().join("release.qbb"), BUNDLE)?;
+        shell(host, "sync")?;
+        let since = SystemTime::now();
+        ups.push(shell(host, &format!("qb up --bundle {BUNDLE} --yes\n{TOOLS}{RUNS_A_POD}"))?);
+        if round == rounds {
+            print_steps("up_step", hosts, since)?;
+        }
         let all = steps(host)?;
-        let init = all.iter().rev().find(|step| step.title.contains("create the cluster"));
-        inits.push(Duration::from_millis(init.context("no step of kubeadm init")?.ms));
-        shell(host, "qb down --confirm h1")?;
+        let init = all.iter().find(|step| step.title.contains("create the cluster "));
+        own_inits.push(Duration::from_millis(init.context("no step of kubeadm init")?.ms));
+
+        renew(lab, host)?;
+        script::supply(lab, hosts)?;
+        let times = script::cluster(hosts)?;
+        inits.push(times.init);
+        scripts.push(times.total);
     }
     spread("up_with_a_bundle", &ups)?;
+    spread("kubeadm_init_in_up", &own_inits)?;
     spread("kubeadm_init", &inits)?;
-    print("up_ratio", &json!({ "ratio": ratio(&ups, &inits) }))
+    spread("script_until_pods_run", &scripts)?;
+    let (to_own_init, to_script) = (ratio(&ups, &own_inits), ratio(&ups, &scripts));
+    print(
+        "up_ratio",
+        &json!({ "ratio": ratio(&ups, &inits), "to_own_init": to_own_init, "to_script": to_script }),
+    )
+}
+
+/// Gives the host a new disk.
+fn renew(lab: &Lab, host: &Host) -> Result<()> {
+    host.wipe()?;
+    lab.boot([host.index()], &Kind::kubernetes()).map(drop)
 }
 
 /// Builds the bundle in an empty folder, and downloads the same files by other programs, in turns. Both run on this machine,
@@ -103,15 +131,4 @@ fn shell(host: &Host, script: &str) -> Result<Duration> {
     let begun = Instant::now();
     host.exec_within(ENTER, &["sh", "-euc", script])?.ended(0)?;
     Ok(begun.elapsed())
-}
-
-/// The first median over the second.
-fn ratio(one: &[Duration], other: &[Duration]) -> f64 {
-    (median(one) / median(other) * 100.0).round() / 100.0
-}
-
-fn median(all: &[Duration]) -> f64 {
-    let mut all: Vec<f64> = all.iter().map(|one| ms(*one)).collect();
-    all.sort_by(f64::total_cmp);
-    all.get(all.len() / 2).copied().unwrap_or_default()
 }
