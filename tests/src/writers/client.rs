@@ -21,8 +21,8 @@ use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Bytes of an answer: an object of these has some hundreds.
-const ANSWER_BYTES: usize = 64 * 1024;
+/// Bytes of an answer: the server's page of metrics has some millions.
+const ANSWER_BYTES: usize = 32 << 20;
 /// Bytes of a kubeconfig: three certificates and a key.
 const KUBECONFIG_BYTES: u64 = 256 * 1024;
 
@@ -123,14 +123,20 @@ impl Client {
         limit: Duration,
     ) -> Result<StatusCode, String> {
         match tokio::time::timeout(limit, self.exchange(method, path, body)).await {
-            Ok(Ok(status)) if status.is_success() => Ok(status),
-            Ok(Ok(status)) => Err(status.as_u16().to_string()),
+            Ok(Ok((status, _))) if status.is_success() => Ok(status),
+            Ok(Ok((status, _))) => Err(status.as_u16().to_string()),
             Ok(Err(_)) => Err("connection".to_owned()),
             Err(_) => Err("late".to_owned()),
         }
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: &str) -> Result<StatusCode> {
+    /// One request without a time limit. Returns status and body of the answer.
+    pub(crate) async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: &str,
+    ) -> Result<(StatusCode, Bytes)> {
         let kind = match method {
             Method::PATCH => "application/merge-patch+json",
             _ => "application/json",
@@ -181,11 +187,10 @@ impl Client {
     }
 }
 
-async fn whole(response: Response<hyper::body::Incoming>) -> Result<StatusCode> {
+async fn whole(response: Response<hyper::body::Incoming>) -> Result<(StatusCode, Bytes)> {
     let status = response.status();
     let body = Limited::new(response.into_body(), ANSWER_BYTES).collect().await;
-    ensure!(body.is_ok(), "the answer was cut off");
-    Ok(status)
+    Ok((status, body.ok().context("the answer was cut off")?.to_bytes()))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 mod attach;
 mod join;
+mod large;
 mod power;
 mod rest;
 mod site;
@@ -21,6 +22,7 @@ const FIGURES: &[(&str, Figure)] = &[
     ("attach", attach::measure),
     ("join", join::measure),
     ("rest", rest::measure),
+    ("large", large::measure),
     ("power", power::measure),
     ("upgrade", upgrade::measure),
     ("upgrade-script", upgrade::measure_script),
