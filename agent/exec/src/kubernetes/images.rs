@@ -1,7 +1,7 @@
 //! Imports images from a bundle tree into qb's own container runtime, if they are missing.
 //!
 //! ```text
-//!   images-unsynced: what is to come ──> ctr images import, each ──> on the disk ──> the file is deleted
+//!   images-unsynced: what is to come ──> ctr images import, side by side ──> on the disk ──> the file is deleted
 //! ```
 //! The runtime syncs its database, but not the files that it unpacks. After a power cut an image can exist whose files
 //! are empty. Therefore a file lists images until they are synced, and listed images are removed and imported again.
@@ -11,8 +11,12 @@ pub(crate) mod signed;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
 use qb_drivers::RelPath;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -37,7 +41,9 @@ const PINNED: &str = "io.cri-containerd.pinned=pinned";
 const EXPIRY_LABEL: &str = "containerd.io/gc.expire=";
 /// How long the runtime may take to answer after its start.
 const START_LIMIT: Duration = Duration::from_secs(120);
-const POLL_PAUSE: Duration = Duration::from_millis(100);
+const POLL_PAUSE: Duration = Duration::from_millis(25);
+/// Most imports at a time, if the machine has as many processors. More would only wait for the disk.
+const MAX_SIDE_BY_SIDE: usize = 4;
 /// For how long one import may make no progress.
 const IMPORT_LIMIT: Duration = Duration::from_secs(300);
 /// Bytes of the list of images.
@@ -116,20 +122,7 @@ async fn import_over(
         let new: Vec<&str> = new.map(String::as_str).collect();
         host.dir.write(&at, new.join("\n").as_bytes(), 0o600).map_err(disk)?;
         let folder = required.tree(host)?.path().join(IMAGES);
-        // The sizes are only shown: the import reports a file that cannot be read.
-        let size = |name: &RelPath| folder.join(name.as_str()).metadata().map_or(0, |file| file.len());
-        let (mut done, total) = (0, missing.iter().map(|(name, _)| size(name)).sum::<u64>() >> 20);
-        for (number, (name, _)) in (1..).zip(&missing) {
-            host.status.set(&format!(
-                "{name} ({number} of {}), {} of {total} MiB",
-                missing.len(),
-                done >> 20
-            ));
-            done += size(name);
-            let file = folder.join(name.as_str()).display().to_string();
-            let call = ctr(&["images", "import", &file]).limit(IMPORT_LIMIT);
-            host.programs.run(call).await?.success(&format!("ctr images import {name}"), REMEDY)?;
-        }
+        import_archives(host, &folder, missing.into_iter().map(|(name, _)| name).collect()).await?;
         host.status.set("flushing the images to the disk");
         sync(host)?;
     }
@@ -150,6 +143,47 @@ async fn import_over(
         )),
         _ => Ok(()),
     }
+}
+
+/// Imports archives side by side, the largest first. Older runtimes can fail when two imports share a layer, so an archive
+/// that fails beside others is imported once more alone.
+async fn import_archives(host: &Host, folder: &Path, names: Vec<RelPath>) -> Result<(), StepError> {
+    // The sizes only order and show the work: the import reports a file that cannot be read.
+    let size = |name: &RelPath| folder.join(name.as_str()).metadata().map_or(0, |file| file.len());
+    let mut waiting = names;
+    waiting.sort_by_cached_key(size);
+    let (count, total) = (waiting.len(), waiting.iter().map(size).sum::<u64>() >> 20);
+    let width = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_SIDE_BY_SIDE).min(count);
+    let (mut running, mut failed, mut done) = (FuturesUnordered::new(), Vec::new(), 0_u64);
+    loop {
+        while running.len() < width
+            && let Some(name) = waiting.pop()
+        {
+            let number = count - waiting.len();
+            host.status.set(&format!("{name} ({number} of {count}), {} of {total} MiB", done >> 20));
+            running.push(import_archive(host, folder, name));
+        }
+        let Some((name, imported)) = running.next().await else { break };
+        match imported {
+            Ok(()) => done += size(&name),
+            Err(error) if width == 1 => return Err(error),
+            Err(error) => {
+                eprintln!("{name} is imported again, since it failed beside other images: {}", error.text);
+                failed.push(name);
+            }
+        }
+    }
+    for name in failed {
+        import_archive(host, folder, name).await.1?;
+    }
+    Ok(())
+}
+
+async fn import_archive(host: &Host, folder: &Path, name: RelPath) -> (RelPath, Result<(), StepError>) {
+    let file = folder.join(name.as_str()).display().to_string();
+    let ran = host.programs.run(ctr(&["images", "import", &file]).limit(IMPORT_LIMIT)).await;
+    let imported = ran.and_then(|output| output.success(&format!("ctr images import {name}"), REMEDY));
+    (name, imported.map(drop))
 }
 
 /// Imports images again that the runtime has lost. Returns whether there were any.
@@ -209,11 +243,17 @@ pub(crate) async fn release(host: &Host, trees: &[RelPath]) -> Result<(), StepEr
 /// Marks images so that the kubelet does not delete them when the disk is full. containerd honours that since 1.6.22
 /// and 1.7.3.
 async fn protect(host: &Host, all: &[(RelPath, Vec<String>)]) -> Result<(), StepError> {
-    for tag in all.iter().flat_map(|(_, tags)| tags) {
-        host.status.set(&format!("pinning {tag}"));
-        output_of(host, &["images", "label", tag, PINNED]).await?;
+    host.status.set("pinning the images");
+    let tags: Vec<&str> = all.iter().flat_map(|(_, tags)| tags).map(String::as_str).collect();
+    for some in tags.chunks(MAX_SIDE_BY_SIDE) {
+        let pins: Vec<_> = some.iter().map(|tag| pin(host, tag)).collect();
+        try_join_all(pins).await?;
     }
     Ok(())
+}
+
+async fn pin(host: &Host, tag: &str) -> Result<(), StepError> {
+    output_of(host, &["images", "label", tag, PINNED]).await.map(drop)
 }
 
 /// Images whose import was interrupted before they were synced; none if there are none.
