@@ -78,6 +78,18 @@ impl Dir {
         Ok(rustix::fs::syncfs(&self.fd)?)
     }
 
+    /// Syncs the names in it.
+    pub(crate) fn sync_names(&self) -> io::Result<()> {
+        Ok(rustix::fs::fsync(&self.fd)?)
+    }
+
+    /// Gives a file of another directory the same path in this one, too. That is not synced.
+    pub(crate) fn hard_link(&self, at: &RelPath, of: &Self) -> io::Result<()> {
+        let (from, name) = of.parent(at)?.ok_or(io::ErrorKind::NotFound)?;
+        let (to, _) = self.parent(at)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok(rustix::fs::linkat(&from, name, &to, name, AtFlags::empty())?)
+    }
+
     /// Free bytes on its file system.
     pub(crate) fn free_bytes(&self) -> io::Result<u64> {
         let disk = rustix::fs::fstatvfs(&self.fd)?;

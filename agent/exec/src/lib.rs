@@ -157,6 +157,7 @@ pub use access::{
 };
 pub use addons::AddonRequest;
 pub use backup::{BackupRequest, ExportError, ExportRequest};
+pub use bundle::ahead::{AheadRequest, Unpacked};
 pub use bundle::{Bundle, TakeError, UnpackError, file_of};
 pub use drain::preview::DrainPreview;
 pub use drain::{ReleaseRequest, VerifiedDrain};

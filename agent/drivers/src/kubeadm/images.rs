@@ -1,6 +1,7 @@
 //! Compares the images in a bundle with those that its kubeadm names. Nodes pull nothing, so a cluster cannot start
 //! from a bundle that lacks one of them or has it under another name.
 
+use qb_model::action::NodeRole;
 use qb_model::ids::Version;
 
 use super::release::Release;
@@ -13,6 +14,9 @@ pub const COMPONENTS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler"];
 /// How the archive of CoreDNS is named in `images/`. Without one, the driver tells kubeadm to install no DNS.
 pub const DNS_ARCHIVE: &str = "coredns";
+/// Prefixes of the archives in `images/` that only control plane nodes need.
+pub(super) const CONTROL_PLANE_ARCHIVES: [&str; 4] =
+    ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// The arguments with which kubeadm prints its images, one a line. It reads [`list_configuration`].
 pub const LIST_ARGUMENTS: [&str; 4] = ["config", "images", "list", "--config=/dev/stdin"];
 /// Stands for the tag of a required image where only kubeadm knows it.
@@ -24,6 +28,14 @@ const ANY_TAG: &str = "*";
 pub struct MissingImages {
     version: Version,
     missing: Vec<String>,
+}
+
+/// Whether a node of this role never uses the file at this path of a bundle. `etcdutl` stays, for drills on any node.
+pub fn is_unused(role: NodeRole, path: &str) -> bool {
+    let is_of_control_plane =
+        |name: &str| CONTROL_PLANE_ARCHIVES.iter().any(|prefix| name.starts_with(prefix));
+    role == NodeRole::Worker
+        && (path == "bin/etcdctl" || path.strip_prefix("images/").is_some_and(is_of_control_plane))
 }
 
 /// The registry in the names that kubeadm of this version gives images. None if the driver does not support it.

@@ -73,10 +73,7 @@ impl Compiler<'_> {
         let without = if self.is_control_plane() {
             Vec::new()
         } else {
-            // Prefixes of the names of image files that only control plane nodes need.
-            ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-                .map(str::to_owned)
-                .to_vec()
+            super::images::CONTROL_PLANE_ARCHIVES.map(str::to_owned).to_vec()
         };
         host("import images", HostAction::Images { tree, without, pause: self.release.pause() })
     }

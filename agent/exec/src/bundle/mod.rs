@@ -1,7 +1,18 @@
 //! Bundles of software for clusters. The agent opens the bundle's file and hands it to the executor; it could still
-//! change the file. Therefore the head is verified and kept in memory, and each chunk is verified whenever it is read.
-//! Unpacking is in `unpack.rs`, its progress in `progress.rs`.
+//! change the file. Therefore the head is verified and kept in memory, and all other bytes are verified whenever they
+//! are read.
+//!
+//! | file | what |
+//! |---|---|
+//! | `unpack.rs` | makes the tree of a bundle |
+//! | `plain_files.rs` | writes its plain files, side by side |
+//! | `progress.rs` | one unpacking at a time, and how far it is |
+//! | `ahead.rs` | a tree that is made before an order needs it; removes stale trees |
+//! | `layers.rs` | compresses the layers of image archives in a tree |
 
+pub(crate) mod ahead;
+mod layers;
+mod plain_files;
 pub(crate) mod progress;
 pub(crate) mod unpack;
 
@@ -103,7 +114,12 @@ impl Bundle {
 
     /// Checks that the disk of this directory has room for its files.
     pub(crate) fn fits(&self, dir: &Dir) -> Result<(), TakeError> {
-        let (need, free) = (self.unpacked_bytes().saturating_add(SPARE_BYTES), dir.free_bytes()?);
+        self.leaves_free(dir, SPARE_BYTES)
+    }
+
+    /// Checks that so many bytes of that disk stay free besides its files.
+    fn leaves_free(&self, dir: &Dir, spare: u64) -> Result<(), TakeError> {
+        let (need, free) = (self.unpacked_bytes().saturating_add(spare), dir.free_bytes()?);
         if need > free {
             return Err(TakeError::Room { need: need >> 20, free: free >> 20 });
         }

@@ -8,13 +8,13 @@ use qb_drivers::RelPath;
 use tokio::sync::Mutex;
 
 use super::Bundle;
-use super::unpack::{self, Meter};
+use super::unpack::{self, Meter, Savings};
 use crate::dir::Dir;
 use crate::host::activity::Processes;
 use crate::host::stall::StallTimer;
 use crate::progress::StepError;
 
-/// Longest time without another MiB. The last flush waits for all that others wrote to the same disk, too.
+/// Longest time without another MiB. A flush may wait for what others wrote to the same disk, too.
 const STALL_LIMIT: Duration = Duration::from_secs(900);
 /// How often the progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -22,10 +22,14 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// Unpacks one bundle at a time. A thread that hangs on the disk cannot be ended, and the next attempt must not write beside
 /// it.
 #[derive(Debug, Default)]
-pub(crate) struct Unpacker(Arc<Mutex<()>>);
+pub(crate) struct Unpacker {
+    pub(super) turn: Arc<Mutex<()>>,
+    /// Of the work that has the turn. Whoever waits for it shows its progress, too.
+    meter: Arc<Meter>,
+}
 
 impl Unpacker {
-    /// Unpacks a bundle into `into` below `dir`. `on_status` gets lines such as "120 of 833 MiB".
+    /// Unpacks all of a bundle into `into` below `dir`. `on_status` gets lines such as "120 of 833 MiB".
     ///
     /// # Errors
     /// The bundle is damaged, or the disk fails or stands still.
@@ -35,27 +39,43 @@ impl Unpacker {
         bundle: &Bundle,
         on_status: impl Fn(&str),
     ) -> Result<(), StepError> {
-        let (meter, total) = (Arc::new(Meter::default()), bundle.unpacked_bytes());
-        let (dir, into, bundle, counted) =
-            (Arc::clone(dir), into.clone(), bundle.clone(), Arc::clone(&meter));
-        let work = async {
-            let turn = Arc::clone(&self.0).lock_owned().await;
-            let unpacked = tokio::task::spawn_blocking(move || {
-                let _turn = turn;
-                unpack::unpack(&dir, &into, &bundle, &counted)
-            });
-            let unpacked = unpacked.await.map_err(|_| StepError::cancelled())?;
-            unpacked.map_err(|e| StepError::new(e.to_string(), "nothing was installed"))
+        let (dir, into, bundle) = (Arc::clone(dir), into.clone(), bundle.clone());
+        let work = move |meter: &Meter| {
+            unpack::unpack(&dir, &into, &bundle, &Savings::default(), meter).map_err(failed)
         };
-        follow(work, &meter, total, on_status).await
+        self.run(work, on_status).await
+    }
+
+    /// Does work on trees when it has the turn. Once it has begun, it continues even if this future is dropped.
+    pub(super) async fn run(
+        &self,
+        work: impl FnOnce(&Meter) -> Result<(), StepError> + Send + 'static,
+        on_status: impl Fn(&str),
+    ) -> Result<(), StepError> {
+        let work = async {
+            let (turn, meter) = (Arc::clone(&self.turn).lock_owned().await, Arc::clone(&self.meter));
+            meter.written.store(0, Relaxed);
+            meter.total.store(0, Relaxed);
+            meter.abandoned.store(false, Relaxed);
+            let done = tokio::task::spawn_blocking(move || {
+                let _turn = turn;
+                work(&meter)
+            });
+            done.await.map_err(|_| StepError::cancelled())?
+        };
+        follow(work, &self.meter, on_status).await
     }
 }
 
-/// Waits for work that counts up to `total` bytes in `meter`.
+/// The error of a step for a bundle that was not unpacked.
+pub(super) fn failed(error: impl std::fmt::Display) -> StepError {
+    StepError::new(error.to_string(), "nothing was installed")
+}
+
+/// Waits for work that counts its bytes in `meter`.
 async fn follow(
     work: impl Future<Output = Result<(), StepError>>,
     meter: &Meter,
-    total: u64,
     on_status: impl Fn(&str),
 ) -> Result<(), StepError> {
     tokio::pin!(work);
@@ -64,7 +84,8 @@ async fn follow(
         if let Ok(ended) = tokio::time::timeout(REPORT_EVERY, &mut work).await {
             return ended;
         }
-        let line = format!("{} of {} MiB", meter.written.load(Relaxed) >> 20, total >> 20);
+        let line =
+            format!("{} of {} MiB", meter.written.load(Relaxed) >> 20, meter.total.load(Relaxed) >> 20);
         on_status(&line);
         timer.observe(&line);
         if let Err(stalled) = timer.check() {
@@ -83,6 +104,7 @@ mod tests {
     async fn a_slow_disk_is_waited_for_and_one_that_stands_still_is_not() {
         for hangs in [false, true] {
             let (meter, last) = (Meter::default(), std::cell::RefCell::new(String::new()));
+            meter.total.store(9 << 20, Relaxed);
             let work = async {
                 for _ in 0..5 {
                     meter.written.fetch_add(1 << 20, Relaxed);
@@ -90,7 +112,7 @@ mod tests {
                 }
                 if hangs { std::future::pending().await } else { Ok(()) }
             };
-            let ended = follow(work, &meter, 9 << 20, |line| drop(last.replace(line.to_owned()))).await;
+            let ended = follow(work, &meter, |line| drop(last.replace(line.to_owned()))).await;
             assert_eq!((last.take().as_str(), meter.abandoned.load(Relaxed)), ("5 of 9 MiB", hangs));
             let stalled = "unpacking made no progress for 900 s, since \"5 of 9 MiB\" at ";
             assert_eq!(ended.err().map(|error| error.text.starts_with(stalled)), hangs.then_some(true));

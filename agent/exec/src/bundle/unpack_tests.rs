@@ -84,7 +84,7 @@ fn files_and_archives_unpack_again_and_again_into_one_tree() {
     let into: RelPath = "bundle".parse().unwrap();
     for _ in 0..2 {
         let meter = Meter::default();
-        unpack(&dir, &into, &bundle, &meter).unwrap();
+        unpack(&dir, &into, &bundle, &Savings::default(), &meter).unwrap();
         assert_eq!(meter.written.load(Relaxed), (image.len() + 7 + 10 + 6) as u64);
         // The tree, and its head.
         assert_eq!(dir.sub(&into).unwrap().names().unwrap().len(), 2);
@@ -125,7 +125,7 @@ fn places_that_clash_are_refused_and_leave_nothing() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::open(temp.path()).unwrap();
         let into: RelPath = "bundle".parse().unwrap();
-        let result = unpack(&dir, &into, &bundle_of(&artifacts), &Meter::default());
+        let result = unpack(&dir, &into, &bundle_of(&artifacts), &Savings::default(), &Meter::default());
         assert!(matches!(result, Err(UnpackError::Entry { .. })), "{what}: {result:?}");
         assert_eq!(dir.sub(&into).unwrap().names().unwrap(), [], "{what}");
     }
@@ -139,7 +139,7 @@ fn a_file_that_changes_under_the_reader_is_refused() {
     let temp = tempfile::tempdir().unwrap();
     let dir = Dir::open(temp.path()).unwrap();
     let into: RelPath = "bundle".parse().unwrap();
-    let why = unpack(&dir, &into, &bundle, &Meter::default()).unwrap_err().to_string();
+    let why = unpack(&dir, &into, &bundle, &Savings::default(), &Meter::default()).unwrap_err().to_string();
     assert!(why.contains("chunk 1 of the bundle"), "{why}");
     assert_eq!(dir.sub(&into).unwrap().names().unwrap(), []);
 }
@@ -167,7 +167,13 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     for (name, archive) in cases {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::create(&temp.path().join("node")).unwrap();
-        let result = unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 512), &Meter::default());
+        let result = unpack(
+            &dir,
+            &"bundle".parse().unwrap(),
+            &bundle(&archive, 512),
+            &Savings::default(),
+            &Meter::default(),
+        );
         assert!(matches!(result, Err(UnpackError::Entry { .. })), "{name}: {result:?}");
         assert_eq!(dir.sub(&"bundle".parse().unwrap()).unwrap().names().unwrap(), [], "{name}");
         let outside = std::fs::read_dir(temp.path()).unwrap().count();
@@ -186,7 +192,14 @@ fn a_header_that_lies_about_its_size_is_refused() {
     let temp = tempfile::tempdir().unwrap();
     let dir = Dir::open(temp.path()).unwrap();
     assert!(
-        unpack(&dir, &"bundle".parse().unwrap(), &bundle(&archive, 100 << 10), &Meter::default()).is_err()
+        unpack(
+            &dir,
+            &"bundle".parse().unwrap(),
+            &bundle(&archive, 100 << 10),
+            &Savings::default(),
+            &Meter::default()
+        )
+        .is_err()
     );
 }
 
@@ -195,6 +208,58 @@ fn unpacking_that_was_given_up_stops_and_leaves_nothing() {
     let temp = tempfile::tempdir().unwrap();
     let (dir, into) = (Dir::open(temp.path()).unwrap(), "bundle".parse().unwrap());
     let meter = Meter { abandoned: true.into(), ..Meter::default() };
-    assert!(unpack(&dir, &into, &bundle_of(&[plain("VERSION", b"1.36.2", false)]), &meter).is_err());
+    assert!(
+        unpack(&dir, &into, &bundle_of(&[plain("VERSION", b"1.36.2", false)]), &Savings::default(), &meter)
+            .is_err()
+    );
     assert!(dir.sub(&into).unwrap().names().unwrap().is_empty());
+}
+
+#[test]
+fn a_file_must_have_the_digest_in_the_manifest_whatever_the_table_says() {
+    let honest = bundle_of(&[plain("bin/kubelet", b"honest", true)]);
+    let other = bundle_of(&[plain("bin/kubelet", b"forged", true)]);
+    let mut manifest = other.head().manifest().clone();
+    manifest.artifacts[0].sha256 = honest.head().manifest().artifacts[0].sha256;
+    let table = other.head_bytes()[other.head_bytes().len() - 32..].to_vec();
+    let unsigned = qb_drivers::bundle::Unsigned { manifest: serde_json::to_vec(&manifest).unwrap(), table };
+    let key = SecretKey::from_bytes(&[5; 32]);
+    let file = crate::file_of(&[unsigned.sign(&[&key]), b"forged".to_vec()].concat()).unwrap();
+    let digest = qb_drivers::bundle::manifest_digest(&unsigned.manifest);
+    let bundle = Bundle::open(file, &[key.public_key()], &digest).unwrap();
+    let temp = tempfile::tempdir().unwrap();
+    let (dir, into) = (Dir::open(temp.path()).unwrap(), "bundle".parse().unwrap());
+    let why = unpack(&dir, &into, &bundle, &Savings::default(), &Meter::default()).unwrap_err().to_string();
+    assert!(why.contains("does not match its digest in the manifest"), "{why}");
+    assert!(dir.sub(&into).unwrap().names().unwrap().is_empty());
+}
+
+#[test]
+fn a_worker_leaves_unused_files_out_and_equal_files_are_stored_once() {
+    use std::os::unix::fs::MetadataExt as _;
+    let release = |kubelet: &[u8]| {
+        bundle_of(&[
+            plain("bin/kubelet", kubelet, true),
+            plain("bin/runc", b"runc", true),
+            plain("images/etcd-3.6.tar", b"etcd", false),
+            plain("images/kube-proxy.tar", b"proxy", false),
+        ])
+    };
+    let temp = tempfile::tempdir().unwrap();
+    let (dir, into) = (Dir::open(temp.path()).unwrap(), "bundle".parse::<RelPath>().unwrap());
+    let tree =
+        |bundle: &Bundle| dir.sub(&into.join(&directory_name(&bundle.head().digest())).unwrap()).unwrap();
+    let (old, new) = (release(b"1.36.1"), release(b"1.36.2"));
+    unpack(&dir, &into, &old, &Savings::default(), &Meter::default()).unwrap();
+    std::fs::write(tree(&old).path().join("images/kube-proxy.tar"), "rotty").unwrap();
+    let savings = Savings { role: Some(NodeRole::Worker), earlier: Some(tree(&old)) };
+    unpack(&dir, &into, &new, &savings, &Meter::default()).unwrap();
+    let found = |path: &str| {
+        let path = tree(&new).path().join(path);
+        Some((std::fs::read_to_string(&path).ok()?, path.metadata().ok()?.nlink()))
+    };
+    assert_eq!(found("bin/runc"), Some(("runc".to_owned(), 2)));
+    assert_eq!(found("bin/kubelet"), Some(("1.36.2".to_owned(), 1)));
+    assert_eq!(found("images/kube-proxy.tar"), Some(("proxy".to_owned(), 1)));
+    assert_eq!(found("images/etcd-3.6.tar"), None);
 }

@@ -31,7 +31,10 @@ pub(crate) async fn check(host: &Host, action: &HostAction) -> Result<bool, Step
         HostAction::Install { service } => own_services::is_current(host, *service).await,
         HostAction::Stop { unit } => services::is_stopped(host, *unit).await,
         HostAction::Images { tree, without, pause } => {
-            image_check::verify(host, tree.as_ref()).await?;
+            // A worker's tree lacks the images of the control plane, whose nodes check the whole bundle.
+            if without.is_empty() {
+                image_check::verify(host, tree.as_ref()).await?;
+            }
             images::are_imported(host, &images::RequiredImages { tree: tree.as_ref(), without, pause }).await
         }
         HostAction::Network(network) => network::on_host::check(host, network).await,

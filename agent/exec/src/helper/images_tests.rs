@@ -98,14 +98,16 @@ async fn a_bundle_must_have_the_images_that_its_kubeadm_names() {
     let listed = Arc::clone(&named);
     let machine = with_images(move |call| match String::from_utf8_lossy(&call.input).lines().last() {
         Some("kubernetesVersion: v1.20.14") => ok(&listed.lock().unwrap()),
-        _ => ok(&format!("{PAUSE}\ndocker.io/library/web:1\n")),
+        _ => ok(&format!("{PAUSE}\ndocker.io/library/web:1\ndocker.io/x/etcd:3\n")),
     });
-    let images = selected(&machine).await;
+    let of_worker = selected(&machine).await;
+    let images = HostAction::Images { tree: None, without: Vec::new(), pause: PAUSE.into() };
     // Bundles of earlier releases state no version, and are taken as they are.
     assert!(machine.is(&images).await);
     fs::write(machine.base.join("cluster/bundle/t/kubernetes-version"), "1.20.14\n").unwrap();
     let error = format!("{:?}", check(&machine.host, &images).await.unwrap_err());
     assert!(error.contains("lacks: x/etcd:4 (it has docker.io/x/etcd:3)"), "{error}");
+    assert!(machine.is(&of_worker).await);
     *named.lock().unwrap() = format!("{PAUSE}\ndocker.io/x/etcd:3\nk8s.gcr.io/coredns:1.7.0\n");
     assert!(machine.is(&images).await);
 }

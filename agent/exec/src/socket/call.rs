@@ -16,6 +16,7 @@ use super::remote::RemoteError;
 use super::wire::{self, About, Order, Response, Session, WireError};
 use crate::addons::AddonRequest;
 use crate::backup::ExportRequest;
+use crate::bundle::ahead::AheadRequest;
 use crate::bundle::{Bundle, TakeError};
 use crate::exec::Exec;
 use crate::limits::{ALIVE, ANSWER_BYTES, BUNDLE_BYTES};
@@ -91,7 +92,7 @@ impl<'a> Call<'a> {
     }
 
     /// Receives an order's bundle as an open file. Its head must be the manifest that the order names, signed by a
-    /// publisher. The rest of the file is not trusted: each chunk is verified in memory when it is read, so that whoever
+    /// publisher. The rest of the file is not trusted: its bytes are verified as they are read, so that whoever
     /// changes the file can only make this order fail.
     async fn receive_bundle(
         &mut self,
@@ -158,6 +159,13 @@ impl<'a> Call<'a> {
         }
         let title = "import the images of an add-on";
         self.run(|_, stop| in_step(title, exec.import_addon(&addon, bundle, stop))).await
+    }
+
+    pub(super) async fn unpack_ahead(&mut self, request: AheadRequest, size: u64) -> Result<(), RemoteError> {
+        let (exec, AheadRequest { grounds, bundle, spare_bytes }) = (self.exec, request);
+        let publishers = self.verify(move |exec| exec.publishers(&grounds)).await?;
+        let bundle = self.receive_bundle(bundle, publishers, size).await?;
+        self.run(|_, _| in_step("unpack a bundle ahead", exec.unpack_ahead(bundle, spare_bytes))).await
     }
 
     pub(super) async fn export(&mut self, request: ExportRequest) -> Result<Description, RemoteError> {

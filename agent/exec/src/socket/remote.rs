@@ -15,6 +15,7 @@ use super::wire::{self, Order, Response, Session, WireError};
 use crate::access::{CitedIntent, TrustGrounds};
 use crate::addons::AddonRequest;
 use crate::backup::ExportRequest;
+use crate::bundle::ahead::AheadRequest;
 use crate::drain::ReleaseRequest;
 use crate::limits::{ANSWER_BYTES, FRAME_LIMIT, REQUEST_BYTES};
 use crate::progress::{StageDone, StageError, StepProgress};
@@ -136,6 +137,12 @@ impl RemoteExec {
     ) -> Result<(), RemoteError> {
         let size = bundle.map(size).transpose()?;
         self.send_import_addon(request, size, Attached { bundle, ..Attached::default() }).await
+    }
+
+    /// Unpacks a bundle before an order needs it, in place of the one that was unpacked like this before.
+    pub async fn unpack_ahead(&self, request: AheadRequest, bundle: &File) -> Result<(), RemoteError> {
+        let attached = Attached { bundle: Some(bundle), ..Attached::default() };
+        self.send_unpack_ahead(request, size(bundle)?, attached).await
     }
 
     /// Cordons this node for an upgrade and tries once to evict its pods. Returns what the drain waits for.

@@ -19,7 +19,7 @@ use qb_drivers::groups::rollout::GroupMember;
 use qb_model::action::{Holder, Label};
 use qb_model::audit_log::AuditLogHead;
 use qb_model::board::{MaintenanceProgress, Measure, PendingNode, Upkeep};
-use qb_model::ids::{HostName, Millis, Name, NodeId, Version};
+use qb_model::ids::{Digest, HostName, Millis, Name, NodeId, Version};
 use qb_model::inspection::{ServiceLog, Workloads};
 use qb_model::preflight::survey::Privileged;
 use qb_model::question::Reply;
@@ -33,6 +33,7 @@ use crate::access::{
 };
 use crate::addons::AddonRequest;
 use crate::backup::{BackupRequest, ExportRequest};
+use crate::bundle::ahead::{AheadRequest, Unpacked};
 use crate::drain::ReleaseRequest;
 use crate::drain::preview::DrainPreview;
 use crate::exec::ClusterNode;
@@ -315,6 +316,16 @@ requests! {
     /// answer out of their Services. Returns a sentence for each thing that was found or done.
     FailOver(cluster: Name, gone: Vec<HostName>) -> Findings(Vec<String>), pub fn fail_over, ANSWER_LIMIT
         => exec.fail_over(&cluster, &gone).await.map_err(failed)?;
+    /// The bundles of trusted publishers that are unpacked: ahead of an order, and for this cluster.
+    Unpacked(grounds: TrustGrounds, cluster: Option<Name>) -> Unpacked(Unpacked), pub fn unpacked_bundles, SILENCE
+        => call.verify(move |exec| exec.unpacked_bundles(&grounds, cluster.as_ref())).await?;
+    /// Unpacks a bundle of `size` bytes before an order needs it.
+    UnpackAhead(request: AheadRequest, size: u64), pub(super) fn send_unpack_ahead(attached), SILENCE
+        => call.unpack_ahead(request, size).await?;
+    /// Deletes the trees that neither run, nor can be gone back to, nor are to be kept. With `compress`, also compresses
+    /// the image archives of the tree that runs.
+    TidyBundles(keep: Vec<Digest>, compress: bool), pub fn tidy_bundles, SILENCE
+        => call.verify(move |exec| exec.tidy_bundles(&keep, compress)).await?;
 }
 
 #[cfg(test)]

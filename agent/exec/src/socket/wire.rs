@@ -170,6 +170,8 @@ pub(crate) enum Response {
     Rotated(Option<Vec<u8>>),
     /// What a check of lost members found and did.
     Findings(Vec<String>),
+    /// The bundles that are unpacked on this machine.
+    Unpacked(crate::bundle::ahead::Unpacked),
 }
 
 /// What an executor reports about itself.

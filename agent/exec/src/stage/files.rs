@@ -30,13 +30,9 @@ pub(super) fn is_unpacked(context: &Context, bundle: &Digest, into: &RelPath) ->
 }
 
 pub(super) async fn unpack(context: &Context, id: u16, into: &RelPath) -> Result<(), StepError> {
-    let bundle = context.bundle.as_ref().ok_or_else(|| {
-        let text =
-            format!("the bundle of {} {} is not on this node", context.order.driver, context.order.version);
-        StepError::new(text, "it is fetched from a node that has it; if none has, `qb bundle push FILE.qbb`")
-    })?;
     let on_status = |line: &str| context.report(id, StepState::Applying, line);
-    context.inner.unpacker.unpack((&context.dir, into), bundle, on_status).await
+    let (inner, to) = (&context.inner, (&context.dir, into));
+    crate::bundle::ahead::unpack_ordered(inner, &context.order, to, context.bundle.clone(), on_status).await
 }
 
 pub(super) fn are_written(context: &Context, files: &[FileSpec]) -> Result<bool, StepError> {

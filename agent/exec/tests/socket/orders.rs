@@ -1,6 +1,6 @@
 //! Honest callers: a whole life over the socket, through restarts.
 
-use qb_exec::{Order, RemoteError, StageDone, StepProgress};
+use qb_exec::{AheadRequest, Order, RemoteError, StageDone, StepProgress, TrustGrounds};
 use qb_model::assignment::Stage;
 use tokio::sync::watch;
 
@@ -94,6 +94,36 @@ async fn a_bundle_is_asked_for_until_it_is_unpacked() {
     program.kill();
     program.again().await;
     carry_out(&program, prepare(), Some(&nothing)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_takes_the_bundle_that_was_unpacked_ahead() {
+    let site = Signed::new(89, 1);
+    let temp = tempfile::tempdir().unwrap();
+    let program = Program::start(temp.path(), &site).await;
+    let (remote, file) = (&program.remote, qb_exec::file_of(&site.bundle).unwrap());
+    let prepare = site.order(1, Stage::Prepare, 1, remote.about().await.unwrap().seal_key);
+    let (bundle, blue) = (prepare.assignment.bundle, prepare.assignment.cluster.clone());
+    let grounds = TrustGrounds { charter: site.charter.envelope().to_vec(), trust_log: site.trust.clone() };
+    let request = AheadRequest { grounds: grounds.clone(), bundle, spare_bytes: 0 };
+
+    let no_publisher = TrustGrounds { trust_log: Vec::new(), ..grounds.clone() };
+    let refused = remote.unpack_ahead(AheadRequest { grounds: no_publisher, ..request.clone() }, &file).await;
+    assert!(refused.unwrap_err().to_string().contains("no publisher"));
+    let refused = remote.unpack_ahead(AheadRequest { spare_bytes: 1 << 60, ..request.clone() }, &file).await;
+    assert!(refused.unwrap_err().to_string().contains("make room"));
+    for keep in [vec![], vec![bundle]] {
+        remote.unpack_ahead(request.clone(), &file).await.unwrap();
+        remote.tidy_bundles(keep.clone(), false).await.unwrap();
+        assert_eq!(remote.unpacked_bundles(grounds.clone(), None).await.unwrap().bundles, keep);
+    }
+    assert!(program.clusters().is_empty());
+
+    carry_out(&program, prepare, None).await.unwrap();
+    // It is not unpacked a second time.
+    remote.unpack_ahead(request, &file).await.unwrap();
+    assert_eq!(std::fs::read_dir(program.root.join("ahead")).unwrap().count(), 0);
+    assert_eq!(remote.unpacked_bundles(grounds, Some(blue)).await.unwrap().bundles, [bundle]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
