@@ -260,6 +260,8 @@ impl Agent {
 
         // Software and relays.
         tasks.spawn(bundles::maintain(services.bundles.clone()));
+        let ahead = bundles::ahead::run(services.bundles.clone());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(ahead));
         tasks.spawn(uplink::run(self.uplink.clone()));
         self.start_fleet();
     }

@@ -219,6 +219,9 @@ pub struct BlobRequest {
     pub bundle: Digest,
     /// The requested part.
     pub part: BlobPart,
+    /// Whether the sender understands a compressed chunk.
+    #[serde(default)]
+    pub takes_packed: bool,
 }
 
 /// A part of a bundle that can be requested.
@@ -246,6 +249,9 @@ pub struct BlobAnswer {
     /// The requested head or chunk.
     #[serde(with = "qb_exec::raw")]
     pub bytes: Vec<u8>,
+    /// Whether the chunk is compressed, as [`qb_drivers::bundle::packed`] does it.
+    #[serde(default)]
+    pub is_packed: bool,
 }
 
 /// The site's alerts, which only the leader has.

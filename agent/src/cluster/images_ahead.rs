@@ -58,7 +58,8 @@ async fn import(node: &Arc<Node>, bundles: &Arc<Bundles>, order: Assignment) -> 
     let itself = |why: String| (why, String::new());
     let exec = node.exec.get().ok_or_else(|| itself("the executor is not up".to_owned()))?;
     let grounds = grounds(&node.site(), &order).map_err(|why| itself(why.to_owned()))?;
-    let bundle = Some(bundles::await_file(bundles, &order.bundle).await.map_err(itself)?);
+    let bundle = bundles::get_unless_unpacked(bundles, (&order.cluster, &order.bundle), |_| true).await;
+    let bundle = bundle.map_err(itself)?;
     let supplies = Supplies { bundle, ..Supplies::default() };
     exec.import_ahead(node, (order, grounds), supplies).await.map_err(|error| (error.text, error.remedy))
 }

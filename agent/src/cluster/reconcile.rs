@@ -265,10 +265,10 @@ async fn supplies(
                 set_work(reconciler, order, tries, (1, 1), (&title, Shown::Applying));
                 open_order(&reconciler.node.site(), reconciler).as_ref() == Some(order)
             };
-            let bundle = bundles::get_while(&reconciler.bundles, &order.bundle, go_on).await;
-            supplies.bundle = Some(
-                bundle.map_err(|why| StageFailure::new("download the bundle", why, "qb bundle push FILE"))?,
-            );
+            let ordered = (&order.cluster, &order.bundle);
+            let bundle = bundles::get_unless_unpacked(&reconciler.bundles, ordered, go_on).await;
+            supplies.bundle =
+                bundle.map_err(|why| StageFailure::new("download the bundle", why, "qb bundle push FILE"))?;
         }
         Stage::Join => {
             // First, because it can take longer than the join secret is valid.

@@ -149,10 +149,14 @@ pub struct Options {
     pub export_ca: Option<PathBuf>,
     /// Hours for which an unused bundle stays on this node's disk, or a time such as 7d [default: 24]
     ///
-    /// Never deleted are the bundle of each cluster and the one before it, to go back to.
+    /// The site keeps the bundle of each cluster and the one before it, to go back to.
     #[arg(long, value_name = "HOURS", env = "QB_BUNDLE_HOURS", value_parser = |text: &str| Unit::HOUR.read_or_number::<u32>(text))]
     #[serde(deserialize_with = "hours")]
     pub bundle_hours: Option<u32>,
+    /// Whether this node fetches and unpacks a bundle of Kubernetes before an order needs it, if its disk has ample
+    /// room [default: true]
+    #[arg(long, value_name = "BOOL", env = "QB_BUNDLES_AHEAD", value_parser = BoolishValueParser::new())]
+    pub bundles_ahead: Option<bool>,
     /// Whether publishers of the site may have this node download releases of Kubernetes [default: true]
     #[arg(long, value_name = "BOOL", env = "QB_RELEASE_DOWNLOADS", value_parser = BoolishValueParser::new())]
     pub release_downloads: Option<bool>,
@@ -314,6 +318,7 @@ impl Options {
             siem_token: self.siem_token.or(below.siem_token),
             export_ca: self.export_ca.or(below.export_ca),
             bundle_hours: self.bundle_hours.or(below.bundle_hours),
+            bundles_ahead: self.bundles_ahead.or(below.bundles_ahead),
             release_downloads: self.release_downloads.or(below.release_downloads),
             release_mirror: self.release_mirror.or(below.release_mirror),
             release_catalogue: self.release_catalogue.or(below.release_catalogue),

@@ -6,17 +6,25 @@
 //! | file | what it does |
 //! |---|---|
 //! | `bundles/fetch.rs` | fetches one bundle |
+//! | `bundles/ahead.rs` | gets a bundle ready before it is ordered, and lets go of files that others hold |
+//! | `bundles/offers.rs` | which bundles of Kubernetes the site has |
 //! | `bundles/fleet.rs` | downloads the bundles that orders of the fleet name |
 //! | `bundles/remote.rs` | lists the bundles of other members |
 //! | `bundles/backups.rs` | copies of clusters' backups on other machines |
-//! | `bundles/push.rs` | receives and sends bundles over the API |
+//! | `bundles/push.rs` | receives and sends whole files over the API |
+//! | `bundles/pieces.rs` | receives over the API only the chunks that the site lacks |
+//! | `bundles/copier.rs` | copies the other chunks from bundles that the site has |
 //! | `bundles/releases.rs` | downloads a release of Kubernetes for a publisher, and builds its bundle |
 //! | `bundles/origin.rs` | reads bundles from a mirror, or from a folder into which somebody copied them |
 
+pub mod ahead;
 pub(crate) mod backups;
+mod copier;
 mod fetch;
 pub mod fleet;
+mod offers;
 mod origin;
+pub(crate) mod pieces;
 pub(crate) mod push;
 pub(crate) mod releases;
 pub(crate) mod remote;
@@ -28,10 +36,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use qb_drivers::bundle::VerifiedHead;
+use qb_drivers::bundle::{VerifiedHead, packed};
 use qb_model::basics::driver::capabilities;
 use qb_model::state::{NodePhase, SiteState};
-use qb_model::{Digest, PublicKey};
+use qb_model::{Digest, Name, PublicKey};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -62,7 +70,7 @@ const DELETE_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_READS: usize = 6;
 /// Most received chunks that are verified and written at a time: each occupies a processor for some
 /// milliseconds, and a machine may have only two.
-const MAX_WRITES: usize = 1;
+const MAX_WRITES: usize = 2;
 
 /// The bundles of this node.
 pub struct Bundles {
@@ -71,6 +79,7 @@ pub struct Bundles {
     /// The bundles on its disk.
     pub store: Blobs,
     fetches: Fetches,
+    pushes: pieces::Pushes,
     remote_heads: RemoteHeads,
     downloads: releases::Downloads,
     /// The progress or last error of each download for the fleet.
@@ -84,6 +93,7 @@ impl Bundles {
             node,
             store,
             fetches: Fetches::default(),
+            pushes: pieces::Pushes::default(),
             remote_heads: RemoteHeads::default(),
             downloads: releases::Downloads::default(),
             fleet_progress: Mutex::default(),
@@ -240,6 +250,26 @@ pub async fn get_while(
     open()?.ok_or_else(|| stopped.unwrap_or_else(|| "fetching the bundle was interrupted".to_owned()))
 }
 
+/// As [`get_while`], for an order of this node's `cluster`. None if the file is missing and the executor has the bundle
+/// unpacked, so that it is not needed.
+///
+/// # Errors
+/// As for [`get`].
+pub async fn get_unless_unpacked(
+    bundles: &Arc<Bundles>,
+    (cluster, digest): (&Name, &Digest),
+    go_on: impl Fn(&str) -> bool,
+) -> Result<Option<Arc<File>>, String> {
+    if !bundles.store.path(digest).exists() {
+        // An executor that cannot say gets the file.
+        let unpacked = ahead::unpacked(&bundles.node, Some(cluster.clone())).await;
+        if unpacked.is_ok_and(|unpacked| unpacked.bundles.contains(digest)) {
+            return Ok(None);
+        }
+    }
+    get_while(bundles, digest, go_on).await.map(Some)
+}
+
 /// Starts to fetch a bundle in the background, unless that is under way.
 fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
     let mut all = bundles.fetches.running.lock();
@@ -296,6 +326,9 @@ fn answer(bundles: &Bundles, request: &BlobRequest) -> Result<BlobAnswer, String
             chunk.ok_or("this node does not have the chunk")?
         }
     };
+    let may_pack = request.takes_packed && matches!(request.part, BlobPart::Chunk(_));
+    let frame = may_pack.then(|| packed::pack(&bytes)).flatten();
+    let (is_packed, bytes) = (frame.is_some(), frame.unwrap_or(bytes));
     let wants = fetching.is_some();
     let shared = fetching.map(|fetching| fetching.shared().clone());
     let (reaches, coming) =
@@ -306,6 +339,7 @@ fn answer(bundles: &Bundles, request: &BlobRequest) -> Result<BlobAnswer, String
         wants,
         reaches,
         bytes,
+        is_packed,
     })
 }
 
@@ -327,7 +361,9 @@ pub async fn maintain(bundles: Arc<Bundles>) {
             let needed =
                 retention::needed(&references(&site), mine, votes || site.nodes().len() <= SMALL_SITE);
             let stored = bundles.store.list();
-            for bundle in needed.into_iter().filter(|bundle| !stored.contains(bundle)) {
+            let was_let_go = |bundle: &Digest| bundles.store.since_fetched(bundle).is_some();
+            for bundle in needed.into_iter().filter(|bundle| !stored.contains(bundle) && !was_let_go(bundle))
+            {
                 start_fetch(&bundles, &bundle);
                 missing = true;
             }

@@ -3,9 +3,10 @@
 //! transfer are lost.
 //!
 //! ```text
-//! DIGEST.qbb        a complete bundle, verified as a whole
+//! DIGEST.qbb        a complete bundle; each chunk was verified when it arrived
 //! DIGEST.part       the head, and the chunks that have arrived
 //! DIGEST.map        which chunks have arrived; they are verified again after a restart
+//! DIGEST.fetched    empty: it came from other nodes, so this one may let it go; stays when it has
 //! uses.json         the current and the previous bundle of each cluster
 //! backups.json      what was observed about the signer and the cluster of each copy of a backup
 //! ```
@@ -16,18 +17,20 @@
 //! | `bitmap.rs` | a set of chunks |
 //! | `chunk_sources.rs` | decides which chunk to request from which source |
 //! | `retention.rs` | decides which bundles to fetch and to delete |
+//! | `placement.rs` | decides which nodes hold a large bundle, and which one a node gets ahead of an order |
 
 pub mod bitmap;
 pub mod chunk_sources;
 mod entry;
+pub mod placement;
 pub mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use qb_drivers::bundle::{BACKUP_HEAD_BYTES, BUNDLE_BYTES, BundleError, HEAD_BYTES, VerifiedHead};
@@ -39,6 +42,8 @@ use retention::Uses;
 
 /// Most bytes of `uses.json`: enough for 1,000 clusters.
 const USES_BYTES: u64 = 256 * 1024;
+/// Bytes that stay free for the agent's state and log, which are on the same disk.
+const RESERVED_BYTES: u64 = 256 << 20;
 
 /// Why a bundle cannot be stored.
 #[derive(Debug, thiserror::Error)]
@@ -150,7 +155,7 @@ impl Blobs {
         {
             return Ok(self.insert_partial(digest, partial));
         }
-        self.has_room(head.file_size())?;
+        self.has_room(head.file_size(), RESERVED_BYTES)?;
         let partial = Partial::create(head, bytes, &part, map)?;
         Ok(self.insert_partial(digest, partial))
     }
@@ -171,10 +176,10 @@ impl Blobs {
         Arc::clone(self.0.open.lock().partial.entry(digest).or_insert_with(|| Arc::new(partial)))
     }
 
-    fn has_room(&self, size: u64) -> Result<(), BlobError> {
+    /// Checks that `spare` bytes stay free if `size` more are written.
+    pub fn has_room(&self, size: u64, spare: u64) -> Result<(), BlobError> {
         let free = files::free_bytes(&self.0.dir)?;
-        // The agent's state and log are on the same disk: 256 MiB are reserved for them.
-        let need = size.saturating_add(256 << 20);
+        let need = size.saturating_add(spare);
         if need <= free {
             return Ok(());
         }
@@ -182,14 +187,14 @@ impl Blobs {
         Err(BlobError::Room { need: need >> 20, free: free >> 20, path })
     }
 
-    /// Verifies a bundle with all chunks as a whole and renames its file. Damaged chunks are fetched again.
+    /// Flushes a bundle that has all chunks, and renames its file. After an error, its chunks are fetched again.
     pub fn finish(&self, partial: &Partial) -> Result<(), BlobError> {
         let digest = partial.head().digest();
         if self.path(&digest).exists() {
             self.0.open.lock().partial.remove(&digest);
             return Ok(());
         }
-        partial.verify()?;
+        partial.complete()?;
         files::rename(&self.file(&digest, "part"), &self.path(&digest))?;
         self.0.changes.fetch_add(1, Ordering::Relaxed);
         self.0.open.lock().partial.remove(&digest);
@@ -214,19 +219,23 @@ impl Blobs {
         names.iter().filter_map(|name| name.strip_suffix(kind)?.parse().ok()).collect()
     }
 
-    /// All bundles, complete or partial, with their age in milliseconds.
+    /// All bundles with their age in milliseconds: complete ones, partial ones, and those that were let go.
     pub fn ages(&self) -> Vec<(Digest, u64)> {
-        let all: BTreeSet<Digest> = self.of_kind(".qbb").into_iter().chain(self.of_kind(".part")).collect();
+        let all: BTreeSet<Digest> =
+            [".qbb", ".part", ".fetched"].into_iter().flat_map(|kind| self.of_kind(kind)).collect();
         all.into_iter().map(|digest| (digest, self.age(&digest))).collect()
     }
 
     fn age(&self, digest: &Digest) -> u64 {
-        let age = |path: &Path| {
-            let written = std::fs::metadata(path).and_then(|meta| meta.modified()).ok()?;
-            u64::try_from(SystemTime::now().duration_since(written).ok()?.as_millis()).ok()
-        };
+        let age = ["qbb", "part", "fetched"].into_iter().find_map(|kind| self.file_age(digest, kind));
         // If the age is unknown, the bundle counts as new and is not deleted.
-        age(&self.path(digest)).or_else(|| age(&self.file(digest, "part"))).unwrap_or_default()
+        age.and_then(|age| u64::try_from(age.as_millis()).ok()).unwrap_or_default()
+    }
+
+    /// The time since a file was written; zero if that is in the future. None if it is missing.
+    fn file_age(&self, digest: &Digest, kind: &str) -> Option<Duration> {
+        let written = std::fs::metadata(self.file(digest, kind)).and_then(|meta| meta.modified()).ok()?;
+        Some(SystemTime::now().duration_since(written).unwrap_or_default())
     }
 
     /// Deletes a bundle.
@@ -234,10 +243,29 @@ impl Blobs {
         let mut open = self.0.open.lock();
         open.whole.remove(digest);
         open.partial.remove(digest);
-        for kind in ["qbb", "map", "part"] {
+        for kind in ["qbb", "map", "part", "fetched"] {
             files::remove(&self.file(digest, kind))?;
             self.0.changes.fetch_add(1, Ordering::Relaxed);
         }
+        Ok(())
+    }
+
+    /// Records that a bundle came from other nodes or a mirror. Only such a bundle is let go while it is in use.
+    pub fn mark_fetched(&self, digest: &Digest) -> Result<(), FileError> {
+        files::write_atomic(&self.file(digest, "fetched"), &[], 0o600)
+    }
+
+    /// The time since [`Self::mark_fetched`]; none if the bundle was pushed to this node, or never was here.
+    pub fn since_fetched(&self, digest: &Digest) -> Option<Duration> {
+        self.file_age(digest, "fetched")
+    }
+
+    /// Deletes the file of a bundle that other nodes hold. Its mark stays, so that it is only fetched again for an order.
+    pub fn let_go(&self, digest: &Digest) -> Result<(), FileError> {
+        let mut open = self.0.open.lock();
+        files::remove(&self.path(digest))?;
+        open.whole.remove(digest);
+        self.0.changes.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 

@@ -290,7 +290,7 @@ impl Host {
                 -o -path /run/udev -o -path /run/log -o -path /run/lock -o -path /var/lib/systemd -o -path /run/qb \
                 -o -path /var/lib/private -o -path /var/tmp -o -path /run/user \) -prune -o -printf 'file %y %m %p %l\n'
             for dir in /var/lib/kubelet /var/lib/etcd; do find "$dir" -mindepth 1 -printf 'file %y %m %p %l\n'; done
-            find /var/lib/qb /run/qb -maxdepth 2 -mindepth 1 -printf 'qb %p\n' 2>/dev/null || true
+            find /var/lib/qb /run/qb -maxdepth 2 -mindepth 1 ! -path /var/lib/qb/exec/ahead -printf 'qb %p\n' 2>/dev/null || true
             awk '{print "mount", $5, $9, $10}' /proc/self/mountinfo
             ip -o link | sed 's/^[0-9]*: //; s/@.*//; s/:.*//; s/^/link /'
             ip -o -4 addr | awk '{print "address", $2, $4}'

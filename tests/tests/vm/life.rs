@@ -116,6 +116,11 @@ fn leave(site: &Site) -> Result<()> {
 }
 
 fn attach_again(site: &Site) -> Result<()> {
+    // A bundle that was unpacked ahead leaves no time to cut the power.
+    site.worker.shell(
+        "echo 'bundles_ahead = false' >>/etc/qb/agent.toml; systemctl stop qb-agent qb-exec
+        rm -rf /var/lib/qb/exec/ahead; sync; systemctl start qb-agent",
+    )?;
     site.attach()?;
     site.cut_power("while the bundle is unpacked", &format!("set -- {DIR}/bundle/.new-*/*/*; test -e $1"))?;
     let snapshots = "/var/lib/qb/containerd/io.containerd.snapshotter.v1.overlayfs/snapshots";

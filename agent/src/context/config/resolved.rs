@@ -49,6 +49,7 @@ impl Options {
             siem_token: self.siem_token,
             export_ca: self.export_ca,
             bundle_hours: self.bundle_hours.unwrap_or(BUNDLE_HOURS),
+            bundles_ahead: self.bundles_ahead.unwrap_or(true),
             release_downloads: self.release_downloads.unwrap_or(true),
             release_mirror: self.release_mirror,
             release_catalogue: self.release_catalogue,
@@ -126,6 +127,8 @@ pub struct Config {
     pub export_ca: Option<PathBuf>,
     /// Hours for which unused bundles are kept.
     pub bundle_hours: u32,
+    /// Whether bundles of Kubernetes are fetched and unpacked before an order needs them.
+    pub bundles_ahead: bool,
     /// Whether publishers may have this node download releases.
     pub release_downloads: bool,
     /// Mirror for these downloads.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use qb_drivers::bundle::packed;
 use qb_mesh::Lane;
+use qb_model::basics::driver::capabilities;
 use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -26,7 +28,7 @@ pub(super) const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest deadline, for slower lines: the most that the mesh allows.
 const SLOW_CHUNK_DEADLINE: Duration = Duration::from_secs(120);
 /// Deadline of a request for the status of a node.
-const STATUS_DEADLINE: Duration = Duration::from_secs(3);
+pub(super) const STATUS_DEADLINE: Duration = Duration::from_secs(3);
 /// Interval of these requests. Each takes 250 bytes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// Most nodes that are asked for their status. In any larger site, most voters have the bundle.
@@ -93,10 +95,16 @@ async fn try_fetch(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetch
     .await?;
     finish(bundles, &partial, fetching).await?;
     super::publish_arrival(bundles, digest);
+    if capabilities(partial.head().manifest().driver.as_str()).kubernetes
+        && let Err(error) = bundles.store.mark_fetched(digest)
+    {
+        // Without the mark, this node keeps the file.
+        tracing::warn!("{error}");
+    }
     Ok(())
 }
 
-/// Verifies the complete bundle, which reads all of it again, and publishes how far that is.
+/// Completes the bundle. A copy of a backup is read again for that: publishes how far that is.
 async fn finish(bundles: &Bundles, partial: &Arc<Partial>, fetching: &Fetching) -> Result<(), String> {
     let (blobs, complete, all) = (bundles.store.clone(), Arc::clone(partial), partial.head().chunks());
     let mut finished = tokio::task::spawn_blocking(move || blobs.finish(&complete));
@@ -175,7 +183,7 @@ pub(super) async fn start_partial(
     started.await.map_err(|e| e.to_string())?
 }
 
-fn host(node: &Node, peer: &NodeId) -> String {
+pub(super) fn host(node: &Node, peer: &NodeId) -> String {
     node.site().node(peer).map_or_else(|| peer.to_string(), |record| record.host.to_string())
 }
 
@@ -191,7 +199,7 @@ pub(super) async fn ask(
     part: BlobPart,
     deadline: Duration,
 ) -> Result<BlobAnswer, String> {
-    let request = BlobRequest { bundle: *bundle, part };
+    let request = BlobRequest { bundle: *bundle, part, takes_packed: true };
     node.request_on(lane, peer, kind::BLOB, &request, deadline).await.map_err(|e| e.to_string())
 }
 
@@ -316,7 +324,7 @@ impl Fetch<'_> {
 
     fn update_peer(&mut self, peer: NodeId, answer: BlobAnswer) {
         let now = self.now();
-        let BlobAnswer { have, coming, wants, reaches, bytes: _ } = answer;
+        let BlobAnswer { have, coming, wants, reaches, .. } = answer;
         if have.is_empty() && !wants {
             self.peers.remove(&peer);
             return;
@@ -336,12 +344,13 @@ impl Fetch<'_> {
     }
 
     /// Requests the next chunks. Waits first until all nodes were asked for their status, by which they learn
-    /// that this node needs the bundle.
+    /// that this node needs the bundle, and a little longer if others need it, too.
     fn request(&mut self) {
         let now = self.now();
-        let small = self.partial.head().chunks() < SETTLE_FROM;
+        let is_shared =
+            self.partial.head().chunks() >= SETTLE_FROM && self.peers.values().any(|peer| peer.wants);
         if !(self.all_answered || self.status_requests == 0 && self.peers.is_empty())
-            || now < SETTLE_MS && !small
+            || now < SETTLE_MS && is_shared
         {
             return;
         }
@@ -399,16 +408,18 @@ async fn write_chunk(
     answer: Result<BlobAnswer, String>,
 ) -> Result<BlobAnswer, String> {
     let mut answer = answer?;
-    let bytes = std::mem::take(&mut answer.bytes);
+    let (bytes, is_packed) = (std::mem::take(&mut answer.bytes), answer.is_packed);
     // The semaphore is never closed.
     let turn = bundles.fetches.writes.clone().acquire_owned().await;
     // Hashing and writing would block other tasks, and must not occupy all processors.
     let written = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        partial.write_chunk(chunk, &bytes)
+        let bytes = if is_packed { packed::unpack(&bytes) } else { Some(bytes) };
+        let bytes = bytes.ok_or_else(|| "the chunk cannot be decompressed".to_owned())?;
+        partial.write_chunk(chunk, &bytes).map_err(|e| e.to_string())
     });
     let written = written.await;
-    written.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+    written.map_err(|e| e.to_string())??;
     Ok(answer)
 }
 

@@ -90,8 +90,8 @@ enum Rank {
     Late,
 }
 
-/// How long a node waits before it requests seeds, in milliseconds. Meanwhile the others learn that it needs
-/// the bundle, and it learns what they have requested.
+/// How long a node waits before it requests seeds if others fetch the bundle, too, in milliseconds. Meanwhile
+/// they learn that it needs the bundle, and it learns what they have requested.
 pub const SETTLE_MS: u64 = 500;
 /// Bundles with fewer chunks are fetched without that wait.
 pub const SETTLE_FROM: u32 = 16;

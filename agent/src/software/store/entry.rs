@@ -6,8 +6,10 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use qb_drivers::bundle::limits::BACKUP_DRIVER;
 use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, peek};
 
 use super::BlobError;
@@ -85,8 +87,10 @@ pub struct Partial {
     stored: Arc<StoredBundle>,
     path: PathBuf,
     map: PathBuf,
-    /// Bytes that [`Self::verify`] has read so far.
+    /// Bytes that [`Self::complete`] has read so far.
     verified: AtomicU64,
+    /// The flush that runs while the next chunks are written.
+    flush: Mutex<Option<JoinHandle<io::Result<()>>>>,
 }
 
 impl Partial {
@@ -133,7 +137,14 @@ impl Partial {
     fn of(head: Arc<VerifiedHead>, file: File, have: Bitmap, path: &Path, map: PathBuf) -> Self {
         let (start, size) = (head.start(), head.file_size());
         let stored = Arc::new(StoredBundle { file, start, size, have: Mutex::new(have) });
-        Self { head, stored, path: path.to_owned(), map, verified: AtomicU64::new(0) }
+        Self {
+            head,
+            stored,
+            path: path.to_owned(),
+            map,
+            verified: AtomicU64::new(0),
+            flush: Mutex::default(),
+        }
     }
 
     /// The manifest and the table of chunks.
@@ -168,6 +179,14 @@ impl Partial {
     /// The bytes do not match the chunk's hash, or the disk cannot be written.
     pub fn write_chunk(&self, chunk: u32, bytes: &[u8]) -> Result<(), BlobError> {
         self.head.check_chunk(chunk, bytes)?;
+        self.write_received(chunk, bytes)
+    }
+
+    /// Writes a chunk that [`Intake`](qb_drivers::bundle::Intake) has verified, without hashing it again.
+    ///
+    /// # Errors
+    /// The disk cannot be written.
+    pub fn write_received(&self, chunk: u32, bytes: &[u8]) -> Result<(), BlobError> {
         let at = self.head.chunk(chunk).ok_or(BundleError::Chunk { chunk })?.start;
         self.stored.file.write_all_at(bytes, at).map_err(files::io("write", &self.path))?;
         let (count, bits) = {
@@ -175,25 +194,46 @@ impl Partial {
             bits.set(chunk);
             (bits.count(), bits.clone())
         };
-        if count % FLUSH_INTERVAL == 0 || count == self.head.chunks() {
-            self.stored.file.sync_data().map_err(files::io("write", &self.path))?;
+        if count % FLUSH_INTERVAL == 0 && count < self.head.chunks() {
+            // The lock also keeps two writers from replacing the bitmap's file at once.
+            let mut flush = self.flush.lock();
+            self.await_flush(flush.take())?;
+            let stored = self.stored();
+            let next = std::thread::Builder::new().spawn(move || stored.file.sync_data());
+            *flush = Some(next.map_err(files::io("write", &self.path))?);
             files::write_unsynced(&self.map, bits.bytes())?;
         }
         Ok(())
     }
 
-    /// Reads and verifies the whole bundle again, by chunk and by artifact, and flushes it to the disk. After
-    /// an error, all chunks count as missing.
-    pub(super) fn verify(&self) -> Result<(), BlobError> {
+    /// Waits for a flush. If it failed, nobody knows which chunks are on the disk, and all count as missing.
+    fn await_flush(&self, flush: Option<JoinHandle<io::Result<()>>>) -> Result<(), FileError> {
+        let Some(flush) = flush else { return Ok(()) };
+        let flushed = flush.join().unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
+        flushed.inspect_err(|_| self.forget_chunks()).map_err(files::io("write", &self.path))
+    }
+
+    fn forget_chunks(&self) {
+        *self.stored.have.lock() = Bitmap::empty(self.head.chunks());
+    }
+
+    /// Flushes the bundle to the disk. After an error, all chunks count as missing.
+    ///
+    /// A copy of a backup is also read and verified again, since its next reader is a restore. Software is verified by
+    /// the executor when it is unpacked.
+    pub(super) fn complete(&self) -> Result<(), BlobError> {
+        let mut flush = self.flush.lock();
+        self.await_flush(flush.take())?;
+        if !self.is_complete() {
+            return Err(BundleError::Damaged("some of its chunks are missing").into());
+        }
         let read = |to: &mut [u8], at: u64| {
             self.verified.store(at, Ordering::Relaxed);
             self.stored.file.read_exact_at(to, at)
         };
-        let verified = Contents::new(&self.head, Box::new(read)).verify();
+        let is_backup = self.head.manifest().driver.as_str() == BACKUP_DRIVER;
+        let verified = if is_backup { Contents::new(&self.head, Box::new(read)).verify() } else { Ok(()) };
         let synced = verified.and_then(|()| self.stored.file.sync_all());
-        if synced.is_err() {
-            *self.stored.have.lock() = Bitmap::empty(self.head.chunks());
-        }
-        Ok(synced.map_err(files::io("verify", &self.path))?)
+        Ok(synced.inspect_err(|_| self.forget_chunks()).map_err(files::io("verify", &self.path))?)
     }
 }

@@ -87,6 +87,11 @@ impl Uses {
         news
     }
 
+    /// The previous bundle of each user.
+    pub fn previous(&self) -> BTreeSet<Digest> {
+        self.0.values().filter_map(|used| used.before).collect()
+    }
+
     /// The bundles in use, and the previous one of each user, to go back to it.
     pub fn named(&self) -> BTreeSet<Digest> {
         self.0.values().flat_map(|used| [Some(used.now), used.before]).flatten().collect()

@@ -13,13 +13,17 @@ fn key() -> SecretKey {
 
 /// A signed bundle with one file of this size.
 pub(crate) fn bundle(size: usize) -> (Arc<VerifiedHead>, Vec<u8>) {
+    bundle_of("kubeadm", size)
+}
+
+fn bundle_of(driver: &str, size: usize) -> (Arc<VerifiedHead>, Vec<u8>) {
     let content: Vec<u8> = (0..size).map(|n| (n ^ (n >> 9) ^ (n >> 20)) as u8).collect();
     let mut tally = Tally::default();
     let kind = ArtifactKind::File(Place { path: "bin/kubelet".parse().unwrap(), executable: true });
     tally.add("kubelet".parse().unwrap(), kind, None, &mut content.as_slice()).unwrap();
     let label = Label {
         name: "kubeadm".parse().unwrap(),
-        driver: "kubeadm".parse().unwrap(),
+        driver: driver.parse().unwrap(),
         version: "1.36.2".parse().unwrap(),
         channel: "stable".parse().unwrap(),
         arch: "any".to_owned(),
@@ -82,9 +86,9 @@ fn a_bundle_on_its_way_goes_on_after_a_kill_and_only_verified_chunks_are_kept() 
 }
 
 #[test]
-fn a_bundle_that_went_bad_on_the_disk_gets_no_name() {
+fn a_backup_that_went_bad_on_the_disk_gets_no_name() {
     let temp = tempfile::tempdir().unwrap();
-    let (head, bytes) = bundle(2 * CHUNK_BYTES);
+    let (head, bytes) = bundle_of("backup", 2 * CHUNK_BYTES);
     let blobs = Blobs::open(temp.path().join("blobs")).unwrap();
     let partial = blobs.create(Arc::clone(&head), &bytes).unwrap();
     for n in 0..2 {
@@ -95,4 +99,23 @@ fn a_bundle_that_went_bad_on_the_disk_gets_no_name() {
     file.write_all_at(b"!", head.file_size() - 1).unwrap();
     assert!(blobs.finish(&partial).unwrap_err().to_string().contains("chunk 1 of the bundle"));
     assert!(blobs.list().is_empty() && partial.have().is_empty());
+}
+
+#[test]
+fn a_bundle_that_was_let_go_is_remembered_until_it_is_deleted() {
+    let temp = tempfile::tempdir().unwrap();
+    let (head, bytes) = bundle(CHUNK_BYTES + 1);
+    let (blobs, digest) = (Blobs::open(temp.path().join("blobs")).unwrap(), head.digest());
+    let partial = blobs.create(Arc::clone(&head), &bytes).unwrap();
+    partial.write_chunk(0, &chunk(&head, &bytes, 0)).unwrap();
+    assert!(blobs.finish(&partial).unwrap_err().to_string().contains("chunks are missing"));
+    partial.write_chunk(1, &chunk(&head, &bytes, 1)).unwrap();
+    blobs.finish(&partial).unwrap();
+    assert!(blobs.get(&digest).is_some() && blobs.since_fetched(&digest).is_none());
+    blobs.mark_fetched(&digest).unwrap();
+    blobs.let_go(&digest).unwrap();
+    assert!(blobs.get(&digest).is_none() && blobs.list().is_empty());
+    assert!(blobs.since_fetched(&digest).is_some() && blobs.ages().len() == 1);
+    blobs.remove(&digest).unwrap();
+    assert_eq!(std::fs::read_dir(temp.path().join("blobs")).unwrap().count(), 0);
 }

@@ -13,7 +13,7 @@ const fn until(level: u32, name: &'static str, fields: usize) -> Grown {
 
 /// One row for each struct and level at which it had fewer fields than now. Names are serde's: two structs of one
 /// name that both grow need `#[serde(rename)]`, which changes no bytes.
-const GROWN: [Grown; 18] = [
+const GROWN: [Grown; 20] = [
     until(2, "TrustState", 9),
     until(2, "TrustMembers", 10),
     until(1, "SiteState", 26),
@@ -32,6 +32,8 @@ const GROWN: [Grown; 18] = [
     until(1, "BindingsRequest", 2),
     until(1, "CredentialRequest", 4),
     until(1, "ReleaseRequest", 2),
+    until(1, "BlobRequest", 2),
+    until(1, "BlobAnswer", 5),
 ];
 
 /// How many of its `all` fields a struct has at a feature level.
