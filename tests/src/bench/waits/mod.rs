@@ -3,11 +3,13 @@
 //! All figures share one site of five hosts (`site.rs`). Each asks for the cluster that it needs, so they run in any order.
 
 mod attach;
+mod disk;
 mod join;
 mod large;
 mod power;
 mod rest;
 mod site;
+mod transfer;
 mod upgrade;
 
 use anyhow::{Context as _, Result};
@@ -21,11 +23,13 @@ type Figure = fn(&Site, u32) -> Result<()>;
 const FIGURES: &[(&str, Figure)] = &[
     ("attach", attach::measure),
     ("join", join::measure),
+    ("disk", disk::measure),
     ("rest", rest::measure),
     ("large", large::measure),
     ("power", power::measure),
     ("upgrade", upgrade::measure),
     ("upgrade-script", upgrade::measure_script),
+    ("transfer", transfer::measure),
 ];
 
 /// Measures the figures with these names, or all of them. One that fails does not stop the others.
