@@ -21,6 +21,8 @@
 //! | `build.rs` | a new one |
 //! | `merge.rs` | one for both architectures, made of two |
 //! | `packed.rs` | a chunk, compressed |
+//! | `piece.rs` | the body of one request of a push |
+//! | `reuse.rs` | the chunks that can be copied from stored bundles |
 
 mod build;
 mod contents;
@@ -31,6 +33,8 @@ pub mod limits;
 mod manifest;
 mod merge;
 pub mod packed;
+pub mod piece;
+pub mod reuse;
 
 pub use build::{Label, Tally, Unsigned};
 pub use contents::{ArtifactReader, Contents, ReadAt, from_memory, verify_bundle};
