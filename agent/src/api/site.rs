@@ -321,17 +321,17 @@ impl Site for AgentSite {
     async fn push_bundle_piece(
         &self,
         digest: qb_model::Digest,
-        offset: u64,
         piece: Bytes,
+        is_local: bool,
     ) -> Answer<BundleProgress> {
-        if let Some(next) = bundles::push::receive_piece(&self.with.bundles, digest, offset, piece).await? {
-            return Ok(BundleProgress { next, bundle: None });
+        if let Some(progress) = bundles::pieces::receive(&self.with.bundles, digest, piece, is_local).await? {
+            return Ok(progress);
         }
         let unreadable = || Problem::internal("the bundle cannot be read back");
         let (head, size) = self.with.bundles.store.head(&digest).ok().flatten().ok_or_else(unreadable)?;
         let (keys, state) = (bundles::publishers(&self.with.node), self.with.node.site());
         let bundle = bundle_list::bundle_view(&head, size, &keys, &state).ok_or_else(unreadable)?;
-        Ok(BundleProgress { next: size, bundle: Some(bundle) })
+        Ok(BundleProgress { begun: true, stored: 0, missing: Vec::new(), bundle: Some(bundle) })
     }
 
     async fn download(&self, request: DownloadRequest) -> Answer<DownloadView> {

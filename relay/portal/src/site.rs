@@ -262,9 +262,14 @@ pub trait Site: Send + Sync + 'static {
     /// Stores an uploaded bundle of at most [`crate::limits::BUNDLE_BYTES`] if the site accepts its publisher. May return an
     /// error before the whole file was read.
     async fn push_bundle(&self, upload: Upload) -> Answer<BundleView>;
-    /// Stores the piece of a bundle's file that begins at this byte. The one at 0 starts or resumes an upload.
-    async fn push_bundle_piece(&self, digest: Digest, offset: u64, piece: Bytes) -> Answer<BundleProgress> {
-        let _ = (digest, offset, piece);
+    /// Stores a [piece](crate::bundle_pieces) of a bundle. `is_local` says that the sender is on the door's machine.
+    async fn push_bundle_piece(
+        &self,
+        digest: Digest,
+        piece: Bytes,
+        is_local: bool,
+    ) -> Answer<BundleProgress> {
+        let _ = (digest, piece, is_local);
         Err(unsupported("Cannot store a piece of a bundle"))
     }
     /// Has a node download a release of Kubernetes, tells how far it is, or takes the publisher's signature of the bundle. The

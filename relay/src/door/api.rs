@@ -11,7 +11,6 @@ use qb_model::Name;
 use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use qb_model::sso::Person;
-use qb_portal::bundle_pieces;
 use qb_portal::paths;
 use qb_portal::tunnel::Upgrading;
 use qb_portal::view::{
@@ -203,11 +202,11 @@ impl Site for RelayDoor {
     async fn push_bundle_piece(
         &self,
         digest: qb_model::Digest,
-        offset: u64,
         piece: Bytes,
+        _is_local: bool,
     ) -> Answer<BundleProgress> {
         let site = self.site()?;
-        let path = bundle_pieces::path(&site.id().to_string(), &digest, offset);
+        let path = paths::bundle_file(&site.id().to_string(), &digest.to_string());
         request::fetch(site, LinkRequest::post(path, "application/octet-stream", piece), PUSH).await
     }
 

@@ -53,7 +53,8 @@ const DEADLINE: Duration = Duration::from_secs(240);
 /// The body of a request, from memory or as a stream.
 pub type Outgoing = UnsyncBoxBody<Bytes, std::io::Error>;
 
-fn whole(bytes: Bytes) -> Outgoing {
+/// A body from memory.
+pub(crate) fn whole(bytes: Bytes) -> Outgoing {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 

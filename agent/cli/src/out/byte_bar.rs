@@ -38,6 +38,12 @@ impl ByteBar {
         self.status.show(&[line]);
     }
 
+    /// Shows that all bytes are there, and removes the bar from the terminal, so that a line can follow.
+    pub(crate) fn finish(&mut self) {
+        self.set(self.of, self.of);
+        self.status.clear();
+    }
+
     /// Shows bytes that were counted elsewhere.
     pub(crate) fn set(&mut self, had: u64, of: u64) {
         self.of = of;

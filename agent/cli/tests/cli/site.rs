@@ -317,6 +317,10 @@ impl Site for FakeSite {
         let length = Some(file.len() as u64);
         Ok(Upload { length, body: futures::stream::iter([Ok(file.into())]).boxed() })
     }
+    /// As a door of 0.2.0, so that `qb` has to send whole files.
+    async fn push_bundle_piece(&self, _: Digest, _: Bytes, _: bool) -> Answer<BundleProgress> {
+        Err(Problem::method_not_allowed("POST", "/v1/sites/lyon/bundles/DIGEST"))
+    }
     async fn push_bundle(&self, mut upload: Upload) -> Answer<BundleView> {
         let stalls = {
             let state = self.lock();

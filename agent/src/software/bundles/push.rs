@@ -1,4 +1,4 @@
-//! Receives and sends bundles over the API. The signature of the manifest is checked first, and each chunk is
+//! Receives and sends whole bundle files over the API. The signature of the manifest is checked first, and each chunk is
 //! verified before it is written.
 
 use std::os::unix::fs::FileExt as _;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use qb_drivers::bundle::{BundleError, Intake, Received, VerifiedHead};
+use qb_drivers::bundle::{BundleError, Intake, Received};
 use qb_model::{Digest, PublicKey};
 use qb_portal::view::Problem;
 use qb_portal::{Answer, Upload};
@@ -37,60 +37,6 @@ pub(crate) async fn receive(bundles: &Arc<Bundles>, mut upload: Upload) -> Answe
         finished.map_err(|_| Problem::internal("receiving the bundle was interrupted"))?.map_err(problem)?;
     super::publish_arrival(bundles, &digest);
     Ok(digest)
-}
-
-/// Receives the piece of a bundle that begins at this byte. Returns the offset of the first missing one, or none once the
-/// bundle is complete.
-///
-/// # Errors
-/// As for [`receive`].
-pub(crate) async fn receive_piece(
-    bundles: &Arc<Bundles>,
-    digest: Digest,
-    offset: u64,
-    piece: Bytes,
-) -> Answer<Option<u64>> {
-    let (blobs, signers) = (bundles.store.clone(), publishers(&bundles.node));
-    let written =
-        tokio::task::spawn_blocking(move || write_piece(&blobs, &signers, &digest, offset, &piece)).await;
-    let next =
-        written.map_err(|_| Problem::internal("receiving the bundle was interrupted"))?.map_err(problem)?;
-    if next.is_none() {
-        super::publish_arrival(bundles, &digest);
-    }
-    Ok(next)
-}
-
-fn write_piece(
-    blobs: &Blobs,
-    signers: &[PublicKey],
-    digest: &Digest,
-    offset: u64,
-    piece: &[u8],
-) -> Result<Option<u64>, BlobError> {
-    let partial = if offset == 0 {
-        let head = VerifiedHead::verify(piece, signers)?;
-        head.is(digest)?;
-        if blobs.open_file(digest)?.is_some() {
-            return Ok(None);
-        }
-        blobs.create(Arc::new(head), piece)?
-    } else {
-        // After a restart, or if the relay has changed to this node, the head must come first.
-        let Some(partial) = blobs.partial(digest) else { return Ok(Some(0)) };
-        partial
-    };
-    let head = partial.head();
-    let start = |chunk: u32| head.chunk(chunk).map(|range| range.start);
-    if let Some(chunk) = (0..head.chunks()).find(|chunk| start(*chunk) == Some(offset)) {
-        partial.write_chunk(chunk, piece)?;
-    }
-    let have = partial.have();
-    let next = (0..head.chunks()).find(|chunk| !have.has(*chunk)).and_then(start);
-    if next.is_none() {
-        blobs.finish(&partial)?;
-    }
-    Ok(next)
 }
 
 /// Sends the file of a bundle in pieces.
@@ -166,7 +112,7 @@ impl Receiver {
                         self.partial = Some(self.blobs.create(Arc::clone(head), bytes)?);
                     }
                 }
-                (Received::Chunk(chunk, bytes), Some(partial)) => partial.write_chunk(chunk, bytes)?,
+                (Received::Chunk(chunk, bytes), Some(partial)) => partial.write_received(chunk, bytes)?,
                 (Received::Chunk(..), None) => {}
             }
         }
@@ -183,7 +129,8 @@ impl Receiver {
     }
 }
 
-fn problem(error: BlobError) -> Problem {
+/// The answer to a sender whose bundle was not stored.
+pub(super) fn problem(error: BlobError) -> Problem {
     match error {
         BlobError::Bundle(error) => {
             let remedy = match error {

@@ -244,8 +244,12 @@ pub struct AdminKeyView {
 /// The progress of an upload to a site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BundleProgress {
-    /// The offset of the first piece that the site lacks; the size of the file if it has all.
-    pub next: u64,
+    /// Whether the site has the bundle's head. If not, send it: chunks are ignored until then.
+    pub begun: bool,
+    /// How many chunks the site has of a bundle that is not complete yet.
+    pub stored: u32,
+    /// The numbers of the next chunks to send. If there are none, send an empty piece.
+    pub missing: Vec<u32>,
     /// The bundle, once it is complete and verified.
     #[schema(required)]
     pub bundle: Option<BundleView>,

@@ -14,6 +14,7 @@ mod merge;
 pub mod offer;
 mod on_site;
 mod origins;
+mod pieces;
 pub mod push;
 pub mod release;
 pub(super) mod signed;

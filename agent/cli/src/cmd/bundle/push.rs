@@ -1,7 +1,8 @@
-//! `qb bundle push`: sends a bundle file to the site while reading it, without loading it into memory.
+//! `qb bundle push`: sends a bundle to the site while reading it. It goes in pieces, or else as a whole file: if it is
+//! small, or the site is older than 0.3.0.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +11,13 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
-use qb_drivers::bundle::{HEAD_BYTES, Manifest, peek};
+use qb_drivers::bundle::{BundleError, HEAD_BYTES, Manifest, peek, piece};
 use qb_model::Digest;
-use qb_portal::bundle_pieces;
-use qb_portal::fleet_bundles::PIECE_BYTES;
-use qb_portal::view::{BundleProgress, BundleView};
+use qb_portal::view::BundleView;
 use tokio::sync::oneshot;
 
-use crate::client::Outgoing;
+use super::pieces::{self, BundleFile, Source};
+use crate::client::{Outgoing, whole};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
@@ -31,10 +31,6 @@ const PIECE: usize = 256 * 1024;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(700);
 /// The largest file in bytes that relays take in one request, which all releases support.
 const RELAY_BYTES: u64 = 48 << 20;
-/// Longest wait for the answer to a piece. After the last one, the site verifies the whole bundle.
-const PIECE_DEADLINE: Duration = Duration::from_secs(600);
-/// How often a site may ask for an earlier piece again, as after a restart.
-const MAX_REWINDS: u32 = 8;
 
 /// Sends a bundle file to the site.
 ///
@@ -46,11 +42,11 @@ pub async fn push(session: &Session<'_>, path: &Path) -> Result<BundleView, CliE
     let size = file.metadata().map_err(fail)?.len();
     let mut head = Vec::new();
     (&mut file).take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(fail)?;
-    let (digest, manifest) = peek(&head).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-    let what = format!("{} {}", manifest.name, manifest.version);
-    let bar = ByteBar::new(&session.ctx.out, what, size);
-    if (session.at_relay() && size > RELAY_BYTES) || session.ctx.globals.rollout.bandwidth.is_some() {
-        return as_sent(push_pieces(session, (path, &file), &digest, bar).await?, digest, manifest);
+    let (digest, manifest) = peek(&head).map_err(not_a_bundle)?;
+    let mut bar = ByteBar::new(&session.ctx.out, format!("{} {}", manifest.name, manifest.version), size);
+    if let Some(view) = in_pieces(session, Source::File(path.to_owned()), (&head[..], size), &mut bar).await?
+    {
+        return as_sent(view, digest, manifest);
     }
     let (sending, sent) = oneshot::channel();
     let verifying = async {
@@ -64,59 +60,38 @@ pub async fn push(session: &Session<'_>, path: &Path) -> Result<BundleView, CliE
     }
 }
 
-/// Sends the pieces that the site lacks, on average within `--bandwidth`.
-async fn push_pieces(
+/// Sends only what the site lacks of a bundle with this beginning and size. Returns none if the whole file is to be sent.
+async fn in_pieces(
     session: &Session<'_>,
-    (path, mut file): (&Path, &File),
-    digest: &Digest,
-    mut bar: ByteBar,
-) -> Result<BundleView, CliError> {
-    let fail = |e: io::Error| CliError::file("read", path, &e);
-    let (size, mut offset, mut rewinds) = (bar.of, 0, 0);
-    while rewinds <= MAX_REWINDS && offset < size {
-        let (mut piece, started) = (Vec::new(), tokio::time::Instant::now());
-        file.seek(SeekFrom::Start(offset)).map_err(fail)?;
-        let most = if offset == 0 { HEAD_BYTES as u64 } else { PIECE_BYTES };
-        let length = file.take(most).read_to_end(&mut piece).map_err(fail)? as u64;
-        let url = bundle_pieces::path(&session.api.site, digest, offset);
-        let sent = session.api.client.upload(&url, whole_body(piece), PIECE_DEADLINE).await;
-        let BundleProgress { next, bundle } = sent.map_err(explain_piece_error)?;
-        if let Some(bundle) = bundle {
-            return Ok(bundle);
-        }
-        if offset == 0 && next > PIECE_BYTES {
-            session
-                .ctx
-                .out
-                .hint(&format!("Continuing an earlier upload after {}.", crate::text::bytes(next)));
-        }
-        rewinds += u32::from(next <= offset);
-        offset = next;
-        bar.set(offset.min(size), size);
-        if let Some(kbit) = session.ctx.globals.rollout.bandwidth {
-            tokio::time::sleep_until(started + Duration::from_millis(length * 8 / u64::from(kbit.max(1))))
-                .await;
-        }
+    source: Source,
+    (beginning, size): (&[u8], u64),
+    bar: &mut ByteBar,
+) -> Result<Option<BundleView>, CliError> {
+    let is_limited = session.ctx.globals.rollout.bandwidth.is_some();
+    if size <= HEAD_BYTES as u64 && !is_limited {
+        return Ok(None);
     }
-    Err(CliError::failed("The site asks for pieces that were sent already or that the file does not have.")
-        .remedy("qb bundle verify FILE; then repeat the command"))
-}
-
-fn explain_piece_error(error: CliError) -> CliError {
-    match error.problem.as_ref().map(|problem| problem.status) {
-        Some(405) => CliError::failed(
+    let (digest, manifest) = peek(beginning).map_err(not_a_bundle)?;
+    let start = piece::head_size(beginning).map_err(not_a_bundle)?;
+    let expected = start + manifest.size();
+    if size != expected {
+        let why =
+            if size < expected { "it is truncated" } else { "it has extra data after its last artifact" };
+        let text = sentence(&BundleError::Damaged(why).to_string());
+        return Err(CliError::refused(text).remedy("qb bundle verify FILE"));
+    }
+    let pushed = pieces::push(session, &BundleFile { source, digest, start, size }, bar).await?;
+    if pushed.is_none() && (is_limited || (session.at_relay() && size > RELAY_BYTES)) {
+        return Err(CliError::failed(
             "Relay and agents must be of release 0.3 for --bandwidth, and for more than 48 MiB through a relay.",
         )
-        .remedy("send it to a machine of the site directly: qb --door https://ADDRESS:8443 bundle push FILE"),
-        None => error.remedy("repeat the command to continue the upload"),
-        Some(_) => error,
+        .remedy("send it to a machine of the site directly: qb --door https://ADDRESS:8443 bundle push FILE"));
     }
+    Ok(pushed)
 }
 
-/// A body from memory, with its length.
-fn whole_body(bytes: Vec<u8>) -> (u64, Outgoing) {
-    let size = bytes.len() as u64;
-    (size, http_body_util::Full::new(Bytes::from(bytes)).map_err(|never| match never {}).boxed_unsync())
+fn not_a_bundle(error: BundleError) -> CliError {
+    CliError::usage(sentence(&error.to_string()))
 }
 
 /// The site's answer, with the name and version of the file that was sent.
@@ -132,7 +107,7 @@ fn as_sent(view: BundleView, digest: Digest, manifest: Manifest) -> Result<Bundl
 /// # Errors
 /// The file cannot be read or is not a bundle.
 pub fn peek_file(path: &Path) -> Result<(Digest, Manifest), CliError> {
-    peek(&beginning(path)?).map_err(|e| CliError::usage(sentence(&e.to_string())))
+    peek(&beginning(path)?).map_err(not_a_bundle)
 }
 
 /// The beginning of a bundle file, with its signatures and its manifest.
@@ -146,13 +121,19 @@ pub(in crate::cmd) fn beginning(path: &Path) -> Result<Vec<u8>, CliError> {
     Ok(head)
 }
 
-/// Sends a small bundle from memory to the site.
+/// Sends a bundle from memory to the site.
 ///
 /// # Errors
 /// The site refuses it.
 pub async fn push_bytes(session: &Session<'_>, file: Vec<u8>) -> Result<BundleView, CliError> {
-    let (digest, manifest) = peek(&file).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-    as_sent(session.api.push_bundle(whole_body(file)).await?, digest, manifest)
+    let (digest, manifest) = peek(&file).map_err(not_a_bundle)?;
+    let (size, file) = (file.len() as u64, Bytes::from(file));
+    let mut bar = ByteBar::new(&session.ctx.out, format!("{} {}", manifest.name, manifest.version), size);
+    let view = match in_pieces(session, Source::Memory(file.clone()), (&file[..], size), &mut bar).await? {
+        Some(view) => view,
+        None => session.api.push_bundle((size, whole(file))).await?,
+    };
+    as_sent(view, digest, manifest)
 }
 
 fn body(file: File, head: Vec<u8>, bar: ByteBar, sending: oneshot::Sender<()>) -> Outgoing {
