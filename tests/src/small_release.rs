@@ -164,6 +164,20 @@ pub fn unpin(catalogue: &Path, image: &str) -> Result<()> {
     Ok(std::fs::write(path, kept.join("\n"))?)
 }
 
+/// Bytes that cannot be compressed, like the layers of published images. They are the same for the same seed.
+pub fn noise(seed: u8, size: usize) -> Vec<u8> {
+    // xorshift64
+    let (mut state, mut bytes) = (0x9e37_79b9_7f4a_7c15_u64 ^ u64::from(seed), Vec::with_capacity(size + 8));
+    while bytes.len() < size {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        bytes.extend_from_slice(&state.to_le_bytes());
+    }
+    bytes.truncate(size);
+    bytes
+}
+
 /// A docker archive that names the images of Kubernetes 1.36.2, CoreDNS aside, and holds `bytes` bytes in their place.
 ///
 /// # Errors
@@ -173,7 +187,7 @@ pub fn placeholder_images(bytes: usize) -> Result<Vec<u8>> {
     let names = own.iter().map(String::as_str).chain(["etcd:3.6.8-0", "pause:3.10.2"]);
     let names: Vec<String> = names.map(|name| format!("registry.k8s.io/{name}")).collect();
     let table = json!([{ "RepoTags": names }]).to_string().into_bytes();
-    let layer: Vec<u8> = (0..bytes).map(|n| (n ^ (n >> 8) ^ (n >> 20)) as u8).collect();
+    let layer = noise(0, bytes);
     let mut archive = tar::Builder::new(Vec::new());
     for (path, content) in [("manifest.json", table), ("layer", layer)] {
         let mut header = tar::Header::new_gnu();

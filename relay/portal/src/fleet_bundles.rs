@@ -27,7 +27,11 @@ pub const HEAD_BYTES: u64 = 4 + qb_model::limits::ENVELOPE_BYTES as u64;
 const PIECE_DEADLINE: Duration = Duration::from_secs(135);
 const REMEDY: &str = "qb fleet bundle push FILE";
 
-/// Where the nodes of a site download a bundle of its fleet, with range requests and without a session.
+/// The content type of a download that the relay has compressed: one zstd frame.
+pub const PACKED_TYPE: &str = "application/zstd";
+
+/// Where the nodes of a site download a bundle of its fleet, without a session. With the query `bytes=FIRST-LAST` the
+/// answer is compressed if that makes it shorter. With the same as header `Range`, it is that of a plain web server.
 pub fn download_path(site: &SiteId, digest: &Digest) -> String {
     format!("/packages/{site}/bundles/{digest}.qbb")
 }

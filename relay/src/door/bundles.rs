@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
@@ -15,14 +15,22 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_model::{Digest, SiteId};
 use qb_portal::Answer;
-use qb_portal::fleet_bundles::{FleetBundleView, FleetBundles, PIECE_BYTES, Piece, UploadView};
+use qb_portal::fleet_bundles::{FleetBundleView, FleetBundles, PACKED_TYPE, PIECE_BYTES, Piece, UploadView};
 use qb_portal::view::Problem;
+use tokio::sync::Semaphore;
 
 use super::downloads::not_found;
 use super::{RelayDoor, quota};
 use crate::limits::PACKAGE_CHUNK;
 use crate::relay::Relay;
 use crate::store::bundles::{BUNDLES_ORG, BundleRow, PieceResult};
+
+/// The content type of bytes that are not compressed.
+const PLAIN_TYPE: &str = "application/octet-stream";
+/// zstd's level: a MiB takes a few milliseconds.
+const LEVEL: i32 = 1;
+/// Downloads are compressed one at a time, so that a wave of sites takes at most one processor from the links.
+static PACKING: Semaphore = Semaphore::const_new(1);
 
 #[async_trait]
 impl FleetBundles for RelayDoor {
@@ -81,6 +89,7 @@ fn parse_range(text: &str) -> Option<(u64, u64)> {
 async fn download(
     State(relay): State<Arc<Relay>>,
     Path((site, file)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Answer<Response> {
     let missing = || not_found("The relay has no such bundle for this site.", "qb fleet bundle push FILE");
@@ -91,22 +100,40 @@ async fn download(
         file.strip_suffix(".qbb").and_then(|digest| digest.parse::<Digest>().ok()).ok_or_else(missing)?;
     let bad_range =
         || Problem::malformed("The header Range", "it names no bytes of the file", "send bytes=FIRST-LAST");
-    let range = headers.get(header::RANGE).and_then(|value| parse_range(value.to_str().ok()?));
+    // A compressed answer is not a range of the file, and proxies would cut it if the request had that header.
+    let packed_range = query.as_deref().and_then(parse_range);
+    let range = packed_range.or_else(|| parse_range(headers.get(header::RANGE)?.to_str().ok()?));
     let (from, length) = range.ok_or_else(bad_range)?;
     // Without this, a wave of a thousand sites would take all connections of the relay.
     let slot = quota::download(&relay, &site)?;
     let (bytes, size) = relay.store.bundle_range((fleet, digest), from, length).await?.ok_or_else(missing)?;
     let last = from + (bytes.len() as u64).checked_sub(1).ok_or_else(bad_range)?;
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_LENGTH, bytes.len().to_string()),
-        (header::CONTENT_RANGE, format!("bytes {from}-{last}/{size}")),
-    ];
+    let (kind, bytes) = if packed_range.is_some() { pack(bytes).await? } else { (PLAIN_TYPE, bytes) };
+    let headers =
+        [(header::CONTENT_TYPE, kind.to_owned()), (header::CONTENT_LENGTH, bytes.len().to_string())];
     let chunks = futures::stream::unfold((Bytes::from(bytes), slot), |(mut rest, slot)| async move {
         let chunk = rest.split_to(rest.len().min(PACKAGE_CHUNK));
         (!chunk.is_empty()).then_some((Ok::<_, Infallible>(chunk), (rest, slot)))
     });
-    Ok((StatusCode::PARTIAL_CONTENT, headers, Body::from_stream(chunks)).into_response())
+    if packed_range.is_some() {
+        return Ok((headers, Body::from_stream(chunks)).into_response());
+    }
+    let range = [(header::CONTENT_RANGE, format!("bytes {from}-{last}/{size}"))];
+    Ok((StatusCode::PARTIAL_CONTENT, headers, range, Body::from_stream(chunks)).into_response())
+}
+
+/// The shorter of the bytes and their zstd frame, with its content type.
+async fn pack(bytes: Vec<u8>) -> Answer<(&'static str, Vec<u8>)> {
+    // The semaphore is never closed.
+    let turn = PACKING.acquire().await;
+    let packed = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        match zstd::bulk::compress(&bytes, LEVEL) {
+            Ok(frame) if frame.len() < bytes.len() => (PACKED_TYPE, frame),
+            _ => (PLAIN_TYPE, bytes),
+        }
+    });
+    packed.await.map_err(|_| Problem::internal("Compressing the bundle"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Downloads the bundles that orders of the fleet name, from the mirror or else from a relay. Only one node of a site does
 //! this, so a bundle crosses the site's line once and a bandwidth limit holds for the whole site. The other nodes fetch it
-//! from that node.
+//! from that node. Chunks that the site has in other bundles are copied instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +10,11 @@ use qb_drivers::bundle::CHUNK_BYTES;
 use qb_model::Digest;
 use tokio::time::Instant;
 
-use super::origin::Origin;
+use super::copier::Copier;
+use super::origin::{Origin, Transfer};
 use super::{Bundles, CHECK_INTERVAL, fetch, publish_arrival, publishers, remote};
 use crate::context::events;
+use crate::software::store::Partial;
 use crate::uplink::RelayRoute;
 use crate::uplink::table::Uplinks;
 
@@ -20,6 +22,8 @@ use crate::uplink::table::Uplinks;
 const MAX_PAUSE: Duration = Duration::from_secs(300);
 /// Smallest request in bytes: below this, the handshakes of the requests would cost too much of the bandwidth.
 const MIN_REQUEST: u64 = 64 * 1024;
+/// Most chunks that are downloaded between two steps of copying.
+const ROUND_CHUNKS: usize = 8;
 
 /// The last failure to download a bundle.
 struct Failure {
@@ -136,17 +140,25 @@ impl Downloader {
         let partial = fetch::start_partial(bundles, digest, origin.head().await?).await?;
         let (have, all) = (partial.have(), partial.head().chunks());
         tracing::info!(%digest, "downloading a bundle, of which {} of {all} MiB are here", have.count());
-        for chunk in (0..all).filter(|chunk| !have.has(*chunk)) {
-            let wanted = bundles.node.site().fleet_bundles().remove(digest);
-            let Some(limit) = wanted.filter(|_| self.is_responsible()) else { return Ok(()) };
-            let progress = format!("{} of {all} MiB downloaded", partial.have().count());
-            bundles.fleet_progress.lock().insert(*digest, progress);
-            let range = partial.head().chunk(chunk).ok_or("the bundle has no such chunk")?;
-            let bytes = read_limited(range, limit, |part| origin.read(part)).await?;
-            let partial = Arc::clone(&partial);
-            let written = tokio::task::spawn_blocking(move || partial.write_chunk(chunk, &bytes)).await;
-            written.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+        let (mut copier, mut sent) = (Copier::with_members(bundles).await, 0);
+        while !partial.is_complete() {
+            let (back, missing) = copy_stored(bundles, &partial, copier).await?;
+            copier = back;
+            for chunk in missing.into_iter().take(ROUND_CHUNKS) {
+                let wanted = bundles.node.site().fleet_bundles().remove(digest);
+                let Some(limit) = wanted.filter(|_| self.is_responsible()) else { return Ok(()) };
+                let progress = format!("{} of {all} MiB downloaded", partial.have().count());
+                bundles.fleet_progress.lock().insert(*digest, progress);
+                let range = partial.head().chunk(chunk).ok_or("the bundle has no such chunk")?;
+                let transfer = read_limited(range, limit, |part| origin.transfer(part)).await?;
+                sent += transfer.sent;
+                let partial = Arc::clone(&partial);
+                let write = move || partial.write_chunk(chunk, &transfer.bytes);
+                let written = tokio::task::spawn_blocking(write).await;
+                written.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+            }
         }
+        tracing::info!(%digest, "downloaded {} MiB for a bundle of {all} MiB", u64::div_ceil(sent, 1 << 20));
         let store = bundles.store.clone();
         let finished = tokio::task::spawn_blocking(move || store.finish(&partial)).await;
         finished.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
@@ -156,24 +168,36 @@ impl Downloader {
     }
 }
 
-/// Reads a range with at most `kbit` kbit/s on average. Each request takes about a second of that bandwidth, so that the line
-/// is never full for long.
-async fn read_limited<F: Future<Output = Result<Vec<u8>, String>>>(
+/// One step of copying. Returns the copier, and the chunks that have to be downloaded.
+async fn copy_stored(
+    bundles: &Arc<Bundles>,
+    partial: &Arc<Partial>,
+    mut copier: Copier,
+) -> Result<(Copier, Vec<u32>), String> {
+    let (bundles, partial) = (Arc::clone(bundles), Arc::clone(partial));
+    let step = move || copier.step(&bundles, &partial).map(|missing| (copier, missing));
+    tokio::task::spawn_blocking(step).await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+}
+
+/// Reads a range with at most `kbit` kbit/s on average, counting the bytes as they are sent. Each request takes at most about
+/// a second of that bandwidth, so that the line is never full for long.
+async fn read_limited<F: Future<Output = Result<Transfer, String>>>(
     range: std::ops::Range<u64>,
     kbit: Option<u32>,
     read: impl Fn(std::ops::Range<u64>) -> F,
-) -> Result<Vec<u8>, String> {
+) -> Result<Transfer, String> {
     let Some(kbit) = kbit else { return read(range).await };
     let per_second = u64::from(kbit.max(1)) * 125;
-    let (mut bytes, mut from) = (Vec::with_capacity(CHUNK_BYTES), range.start);
+    let (mut all, mut from) = (Transfer { bytes: Vec::with_capacity(CHUNK_BYTES), sent: 0 }, range.start);
     while from < range.end {
-        let to = range.end.min(from + per_second.max(MIN_REQUEST));
-        let next = Instant::now() + Duration::from_micros((to - from) * 1_000_000 / per_second);
-        bytes.extend(read(from..to).await?);
-        tokio::time::sleep_until(next).await;
+        let (to, begun) = (range.end.min(from + per_second.max(MIN_REQUEST)), Instant::now());
+        let Transfer { bytes, sent } = read(from..to).await?;
+        all.bytes.extend(bytes);
+        all.sent += sent;
+        tokio::time::sleep_until(begun + Duration::from_micros(sent * 1_000_000 / per_second)).await;
         from = to;
     }
-    Ok(bytes)
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -185,19 +209,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_download_stays_within_its_bandwidth() {
         let content = |range: std::ops::Range<u64>| Vec::from_iter(range.map(|at| at.to_le_bytes()[1]));
-        // The limit, and the seconds that a request takes; then the seconds and requests for a million bytes.
-        for (kbit, line, expected) in
-            [(None, 0, (0, 1)), (Some(1_000), 0, (8, 8)), (Some(1_000), 3, (24, 8)), (Some(100), 0, (80, 16))]
-        {
+        // The limit, the seconds that a request takes, and the factor of compression; then the seconds and requests for a
+        // million bytes.
+        for (kbit, line, factor, expected) in [
+            (None, 0, 1, (0, 1)),
+            (Some(1_000), 0, 1, (8, 8)),
+            (Some(1_000), 0, 4, (2, 8)),
+            (Some(1_000), 3, 1, (24, 8)),
+            (Some(100), 0, 1, (80, 16)),
+        ] {
             let (begun, requests) = (Instant::now(), Cell::new(0));
             let read = |range| {
                 requests.set(requests.get() + 1);
                 async move {
                     tokio::time::sleep(Duration::from_secs(line)).await;
-                    Ok(content(range))
+                    let bytes: Vec<u8> = content(range);
+                    Ok(Transfer { sent: bytes.len() as u64 / factor, bytes })
                 }
             };
-            assert!(read_limited(7..1_000_007, kbit, read).await == Ok(content(7..1_000_007)));
+            let whole = Transfer { bytes: content(7..1_000_007), sent: 1_000_000 / factor };
+            assert!(read_limited(7..1_000_007, kbit, read).await == Ok(whole));
             assert_eq!((begun.elapsed().as_secs(), requests.get()), expected, "{kbit:?}");
         }
     }

@@ -14,10 +14,11 @@ use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use qb_drivers::bundle::{CHUNK_BYTES, HEAD_BYTES};
+use qb_drivers::bundle::{CHUNK_BYTES, HEAD_BYTES, packed};
 use qb_link::backoff;
 use qb_link::dial::{self, DialConfig, Target};
 use qb_model::Digest;
+use qb_portal::fleet_bundles::PACKED_TYPE;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -43,7 +44,7 @@ const PIECE: usize = 256 * 1024;
 pub(crate) enum Origin {
     /// A file in the configured folder.
     File(Arc<File>),
-    /// A web server that supports range requests.
+    /// A web server that supports range requests, or a relay, which compresses what it sends.
     Http(Box<Server>),
 }
 
@@ -54,6 +55,20 @@ pub(crate) struct Server {
     head: Vec<u8>,
     /// For a relay: the proxy and certificates of its link.
     relay: Option<DialConfig>,
+}
+
+/// Bytes of a bundle's file that were read from an origin.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Transfer {
+    pub(super) bytes: Vec<u8>,
+    /// How many bytes the origin has sent for them: fewer if they were compressed.
+    pub(super) sent: u64,
+}
+
+impl Transfer {
+    fn plain(bytes: Vec<u8>) -> Self {
+        Self { sent: bytes.len() as u64, bytes }
+    }
 }
 
 impl Origin {
@@ -80,7 +95,7 @@ impl Origin {
     pub(super) async fn at_relay(relay: DialConfig, path: String) -> Result<Self, String> {
         let target = Target::parse(&relay.url).map_err(|e| e.to_string())?;
         let mut server = Server { target, path, head: Vec::new(), relay: Some(relay) };
-        server.head = server.read(0, HEAD_BYTES).await?;
+        server.head = server.read(0, HEAD_BYTES).await?.bytes;
         Ok(Self::Http(Box::new(server)))
     }
 
@@ -94,9 +109,14 @@ impl Origin {
 
     /// Reads a range of the bundle's file.
     pub(super) async fn read(&self, range: Range<u64>) -> Result<Vec<u8>, String> {
+        Ok(self.transfer(range).await?.bytes)
+    }
+
+    /// As [`Self::read`], and tells how much was sent.
+    pub(super) async fn transfer(&self, range: Range<u64>) -> Result<Transfer, String> {
         let size = usize::try_from(range.end - range.start).map_err(|e| e.to_string())?;
         match self {
-            Self::File(file) => read_file(file, range.start, size).await,
+            Self::File(file) => read_file(file, range.start, size).await.map(Transfer::plain),
             Self::Http(server) => server.read(range.start, size.min(CHUNK_BYTES)).await,
         }
     }
@@ -129,12 +149,12 @@ impl Server {
             head: Vec::new(),
             relay: None,
         };
-        server.head = server.read(0, HEAD_BYTES).await?;
+        server.head = server.read(0, HEAD_BYTES).await?.bytes;
         Ok(server)
     }
 
     /// Reads at most this many bytes from an offset.
-    async fn read(&self, from: u64, most: usize) -> Result<Vec<u8>, String> {
+    async fn read(&self, from: u64, most: usize) -> Result<Transfer, String> {
         if let Some(relay) = &self.relay {
             // In a large wave, the sites take turns at the relay.
             for attempt in 0..BUSY_ATTEMPTS {
@@ -160,17 +180,19 @@ impl Server {
         self.ask(stream.map_err(|e| e.to_string())?, from, most).await
     }
 
-    async fn ask<S>(&self, stream: S, from: u64, most: usize) -> Result<Vec<u8>, String>
+    async fn ask<S>(&self, stream: S, from: u64, most: usize) -> Result<Transfer, String>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = handshake.map_err(|e| e.to_string())?;
-        let request = Request::get(&self.path)
-            .header("host", &self.target.authority)
-            .header("range", format!("bytes={from}-{}", from + most as u64 - 1))
-            .body(Empty::<Bytes>::new())
-            .map_err(|e| e.to_string())?;
+        let range = format!("bytes={from}-{}", from + most as u64 - 1);
+        let (request, expected) = match self.relay {
+            Some(_) => (Request::get(format!("{}?{range}", self.path)), StatusCode::OK),
+            None => (Request::get(&self.path).header("range", range), StatusCode::PARTIAL_CONTENT),
+        };
+        let request = request.header("host", &self.target.authority).body(Empty::<Bytes>::new());
+        let request = request.map_err(|e| e.to_string())?;
         let exchange = async {
             let answer = unless_silent(sender.send_request(request)).await?.map_err(|e| e.to_string())?;
             if answer.status() == StatusCode::NOT_FOUND {
@@ -180,14 +202,22 @@ impl Server {
                 return Err(BUSY.to_owned());
             }
             // A server without support for ranges would send the whole file for each chunk.
-            if answer.status() != StatusCode::PARTIAL_CONTENT {
-                return Err(format!("the server answers {} to a range request, not 206", answer.status()));
+            if answer.status() != expected {
+                let (status, expected) = (answer.status(), expected.as_u16());
+                return Err(format!("the server answers {status} to a range request, not {expected}"));
             }
+            let kind = answer.headers().get("content-type");
+            let is_packed = self.relay.is_some() && kind.is_some_and(|kind| kind == PACKED_TYPE);
             let (mut body, mut bytes) = (Limited::new(answer.into_body(), most), Vec::new());
             while let Some(frame) = unless_silent(body.frame()).await? {
                 bytes.extend_from_slice(&frame.map_err(|e| e.to_string())?.into_data().unwrap_or_default());
             }
-            Ok(bytes)
+            if !is_packed {
+                return Ok(Transfer::plain(bytes));
+            }
+            let plain = packed::unpack(&bytes).filter(|plain| plain.len() <= most);
+            let plain = plain.ok_or_else(|| "the server's answer cannot be decompressed".to_owned())?;
+            Ok(Transfer { bytes: plain, sent: bytes.len() as u64 })
         };
         tokio::pin!(connection);
         tokio::select! {
@@ -278,9 +308,10 @@ mod tests {
             head: Vec::new(),
             relay: None,
         };
-        for (sent, expected) in
-            [(5, Ok(vec![7; 5])), (4, Err("the server has sent nothing for 20 s".to_owned()))]
-        {
+        for (sent, expected) in [
+            (5, Ok(Transfer::plain(vec![7; 5]))),
+            (4, Err("the server has sent nothing for 20 s".to_owned())),
+        ] {
             let (near, mut far) = tokio::io::duplex(4_096);
             let mirror = async {
                 far.read_u8().await.unwrap();
