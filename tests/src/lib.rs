@@ -11,6 +11,7 @@
 //!             relay.rs  hostile.rs  browser.rs      the relay, one in the wrong hands, a real Chromium
 //!             oidc/                                 a real OpenID provider, and a browser that logs in there
 //!             lying_door/                           a proxy that alters answers, and compares what gets signed
+//!             meter.rs                              a proxy that counts what a relay sends
 //!             many_sites/                           a fleet of real and played sites behind relays over PostgreSQL
 //!             segment.rs                            machines on a segment of a test's own, which it cuts
 //!             lab/  fleet/                          hosts with systemd, a site on them from its packages
@@ -45,6 +46,7 @@ pub mod kubernetes;
 pub mod lab;
 pub mod lying_door;
 pub mod many_sites;
+pub mod meter;
 pub mod oidc;
 pub mod packages;
 pub mod process;

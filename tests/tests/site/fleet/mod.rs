@@ -8,6 +8,7 @@ mod orders;
 mod rollouts;
 mod secrets;
 mod ssh_agent;
+mod transfers;
 mod trust;
 mod view;
 
