@@ -7,12 +7,14 @@
 //! | `keyring.rs` | the keys for Secrets, before and after rotations of the key for service accounts |
 //! | `published.rs` | what the cluster tells its nodes, and the order in which keys for Secrets change |
 //! | `render.rs` | flags, files and the kubelet's settings of one node |
+//! | `restart.rs` | what shortens the restart of a pod whose manifest changes |
 //! | `runtime.rs` | mirror and proxy of its container runtime |
 
 pub mod endpoints;
 pub mod keyring;
 mod published;
 pub mod render;
+pub mod restart;
 pub(crate) mod runtime;
 mod table;
 

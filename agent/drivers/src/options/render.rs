@@ -5,9 +5,9 @@
 
 use serde_json::{Value, json};
 
-use super::Published;
 use super::keyring::Keyring;
 use super::table::{AUDIT, CIS, IMAGE_CLEANUP, KUBELET_CERTIFICATES, POD_SECURITY, PROFILING};
+use super::{Published, restart};
 
 /// The components that options concern, as kubeadm names their manifests. The API server comes first.
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -188,13 +188,34 @@ impl Published {
         })
     }
 
-    /// A component's manifest with these options; none if it has them.
+    /// A component's manifest with these options; none if it has them. An API server that they concern also gets the flag
+    /// that ends its watches at a shutdown.
     ///
     /// # Errors
     /// It is not a manifest of kubeadm, or somebody set up encryption by hand.
     pub fn manifest(&self, component: &str, text: &str) -> Result<Option<String>, String> {
+        self.edit_manifest(component, text, component == COMPONENTS[0] && self.concerns(component))
+    }
+
+    /// The same as [`Self::manifest`], but none if only that flag is missing. It is not worth a restart, and all nodes would
+    /// take that at the same time, after an upgrade of qb.
+    ///
+    /// # Errors
+    /// As for [`Self::manifest`].
+    pub fn due_manifest(&self, component: &str, text: &str) -> Result<Option<String>, String> {
+        self.edit_manifest(component, text, false)?.map_or(Ok(None), |_| self.manifest(component, text))
+    }
+
+    fn edit_manifest(
+        &self,
+        component: &str,
+        text: &str,
+        ends_watches: bool,
+    ) -> Result<Option<String>, String> {
         let flags = self.flags(component);
         edit(text, |pod| {
+            restart::remove_interim_label(pod);
+            let watches = restart::watches_argument(pod).filter(|_| ends_watches);
             let command = list(pod, COMMAND)?;
             let has = |argument: &Value, flag: &str| {
                 argument.as_str().is_some_and(|text| text.split('=').next() == Some(&format!("--{flag}")))
@@ -207,7 +228,7 @@ impl Published {
                 ));
             }
             command.retain(|argument| !flags.iter().any(|(flag, _)| has(argument, flag)));
-            command.extend(arguments(&flags));
+            command.extend(watches.into_iter().chain(arguments(&flags)));
             for (path, value) in volume().into_iter().filter(|_| component == COMPONENTS[0]) {
                 let all = list(pod, path)?;
                 all.retain(|one| one["name"] != VOLUME);
@@ -289,7 +310,10 @@ fn list<'a>(pod: &'a mut Value, path: &str) -> Result<&'a mut Vec<Value>, String
 }
 
 /// Changes a document in YAML. None if that leaves it as it is.
-fn edit(text: &str, change: impl FnOnce(&mut Value) -> Result<(), String>) -> Result<Option<String>, String> {
+pub(super) fn edit(
+    text: &str,
+    change: impl FnOnce(&mut Value) -> Result<(), String>,
+) -> Result<Option<String>, String> {
     let before: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
     let mut after = before.clone();
     change(&mut after)?;

@@ -114,7 +114,8 @@ fn options_come_and_go_and_leave_the_flags_of_others() {
     assert_eq!(read(&kubelet), read("{podPidsLimit: 999, maxPods: 200, systemReserved: {cpu: 500m}}"));
 
     let reset = settled(&set, "");
-    assert_eq!(read(&reset.manifest(COMPONENTS[0], &with).unwrap().unwrap()), read(SERVER));
+    let left = SERVER.replace("6443]", "6443, --shutdown-watch-termination-grace-period=2s]");
+    assert_eq!(read(&reset.manifest(COMPONENTS[0], &with).unwrap().unwrap()), read(&left));
     assert_eq!(
         read(&reset.kubelet(&kubelet).unwrap().unwrap()),
         read("{podPidsLimit: 999, systemReserved: {}}")

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `mod.rs` | in every executor: reads what is published |
 //! | `round.rs` | in every executor: applies it when it is this node's turn |
+//! | `turns.rs` | on control plane nodes: ends the pause between rounds when a change advances |
 //! | `publish.rs` | in one executor: publishes, waits for all nodes, writes Secrets anew |
 //! | `kubelets.rs` | in the same executor: compares the configuration of the running kubelets with the options |
 //! | `hardening.rs` | on control plane nodes: approves certificates of kubelets, closes `cluster-info` |
@@ -21,16 +22,19 @@
 //! | `stored.rs` | what was applied last |
 //! | `processes.rs` | in the helper: compares the running processes with the options |
 //! | `on_host.rs` | in the helper: changes the files, and puts them back if the API server or the kubelet does not start |
+//! | `pods.rs` | in the helper: ends old pods of the control plane, so that the new ones start at once |
 
 pub(crate) mod audit_log;
 mod endpoints;
 mod hardening;
 mod kubelets;
 pub(crate) mod on_host;
+mod pods;
 pub(crate) mod processes;
 pub(crate) mod publish;
 mod round;
 pub(crate) mod stored;
+mod turns;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -55,6 +59,7 @@ use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS};
 use crate::progress::StepError;
 use crate::watch::connect;
 use crate::watch::kubelet::{connect_as_kubelet, node_name};
+use round::Outcome;
 
 /// The ConfigMap's namespace and name.
 const MAP: (&str, &str) = ("kube-system", "qb-options");
@@ -106,8 +111,8 @@ fn has_applied(node: &Value, published: &Published) -> bool {
 /// Follows the options of this machine's cluster for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
     let (mut hurry_until, mut next, mut was_busy) = (Instant::now(), Instant::now(), false);
-    let mut failed = None;
-    while let Some(exec) = ticker.next_tick(READ_EVERY.0).await {
+    let (mut failed, mut turns, mut pause) = (None, turns::Turns::default(), READ_EVERY.0);
+    while let Some(exec) = ticker.next_tick(std::mem::replace(&mut pause, READ_EVERY.0)).await {
         // An order may rewrite manifests. Other work holds the lock only for a moment.
         let is_busy = exec.0.running.try_lock().is_err();
         if exec.0.options_changed.swap(false, Ordering::Relaxed)
@@ -132,11 +137,20 @@ pub(crate) async fn run(ticker: Ticker) {
             || exec.stored_options(cluster).is_some()
             || matches!(signed_options(&exec.0, cluster), Ok(Some(_)))
         {
-            match exec.follow_options(cluster, &mut failed).await {
-                Ok(true) => hurry_until = Instant::now() + HURRY,
-                Ok(false) => {}
+            let mut outcome = exec.follow_options(cluster, &mut failed).await;
+            if matches!(outcome, Ok(Outcome::Applied(Ok(())))) {
+                hurry_until = Instant::now() + HURRY;
+                // The next node waits for this one's confirmation.
+                outcome = exec.follow_options(cluster, &mut failed).await;
+            }
+            match outcome {
+                Ok(Outcome::Idle) => {}
+                Ok(Outcome::InProgress | Outcome::Applied(_)) => hurry_until = Instant::now() + HURRY,
                 // An API that does not answer has alerts of its own.
                 Err(error) => tracing::debug!(%cluster, "cannot read the cluster's options: {error}"),
+            }
+            if Instant::now() < hurry_until && ControlPlane::find(&exec.0, cluster).is_some() {
+                pause = turns.await_news(&exec.0, cluster).await;
             }
         }
     }
@@ -147,13 +161,13 @@ impl Exec {
         stored::stored(&self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?).ok()?
     }
 
-    /// Applies the signed options if it is this node's turn. Returns whether something is going on. `failed` is what could
-    /// not be applied, and when it may be tried again: each try restarts the API server twice.
+    /// Applies the signed options if it is this node's turn. `failed` is what could not be applied, and when it may be tried
+    /// again: each try restarts the API server twice.
     async fn follow_options(
         &self,
         cluster: &Name,
         failed: &mut Option<(Published, Instant)>,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<Outcome, ApiError> {
         let control = ControlPlane::find(&self.0, cluster);
         // The balancer passes over an API server that cannot read Secrets, and it may be the only one.
         let open = async || match &control {
@@ -182,14 +196,14 @@ impl Exec {
         );
         let is_signed = map.is_object() && signed.as_ref() == Some(&published.options);
         if !is_signed && wanted == Published::default() {
-            return Ok(false);
+            return Ok(Outcome::Idle);
         }
         let name = node_name().await?;
         if let Some(node) = &control {
             hardening::keep(&self.0, node, &name, &mut api, &wanted).await?;
         }
         let round = round::Round { cluster, name, control, api, published, is_signed, wanted, failed };
-        Ok(!matches!(self.reconcile(round).await?, round::Outcome::Idle))
+        self.reconcile(round).await
     }
 
     async fn apply_options(

@@ -14,15 +14,14 @@ use qb_model::board::Measure;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::processes;
 use super::stored::{read, store, stored, write};
+use super::{pods, processes};
 use crate::certificates::on_host::check_others;
 use crate::dir::Dir;
 use crate::groups;
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
-use crate::kubernetes::containers::running;
 use crate::kubernetes::kubeadm::MANIFESTS;
 use crate::kubernetes::{api, stray_manifests};
 use crate::progress::StepError;
@@ -44,19 +43,20 @@ const KUBELET_LIMIT: Duration = Duration::from_secs(60);
 const KUBELET_CHECKS: u32 = 4;
 /// The port of the kubelet's health on the loopback, as kubeadm sets it.
 const KUBELET_PORT: u16 = 10248;
-const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const KUBELET_PAUSE: Duration = Duration::from_secs(1);
+const CHECK_PAUSE: Duration = Duration::from_millis(200);
 /// The remedy after the old manifests were put back. Its wording is fixed: executors of other releases compare it.
 pub(super) const PUT_BACK: &str =
     "the options of before are in force again; correct them with `qb cluster set`";
 
 /// A file that is to change.
 pub(super) struct Change {
-    path: String,
-    before: Option<Zeroizing<String>>,
-    after: Zeroizing<String>,
+    pub(super) path: String,
+    pub(super) before: Option<Zeroizing<String>>,
+    pub(super) after: Zeroizing<String>,
 }
 
-fn manifest_path(component: &str) -> String {
+pub(super) fn manifest_path(component: &str) -> String {
     format!("{MANIFESTS}/{component}.yaml")
 }
 
@@ -123,7 +123,7 @@ pub(super) fn changes(root: &Dir, home: &Path, published: &Published) -> Result<
         Ok::<_, StepError>(())
     };
     for component in COMPONENTS {
-        edit(manifest_path(component), &|text| published.manifest(component, text))?;
+        edit(manifest_path(component), &|text| published.due_manifest(component, text))?;
     }
     edit(below_home(RUNTIME_CONFIG), &|text| Ok(published.runtime_config(text, &home)))?;
     edit(RUNTIME_UNIT.to_owned(), &|text| Ok(published.runtime_unit(text)))?;
@@ -158,15 +158,23 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
     };
     stray_manifests::check(&host.root, &Vec::from_iter(programs.iter().copied().filter(is_stale)))?;
     let restarted = server.filter(|_| changes(&manifest_path(COMPONENTS[0])));
-    let (mut served, mut old) = (false, Default::default());
+    let mut served = false;
     if let Some(server) = restarted {
         served = !is_locked_out(&host.root, published) && api::is_ready(host, server, None).await?;
         if served {
             check_others(host).await?;
         }
-        old = running(host, COMPONENTS[0]).await?;
     }
+    let old = processes::ids(host.root.path(), COMPONENTS[0]);
     let watches_kubelet = changes(KUBELET) && healthy_kubelet(host).await.is_some();
+    // A kubelet that restarts does not wait for old pods.
+    if let Some(server) = server.filter(|_| !changes(KUBELET)) {
+        let mut named = all.iter().filter(|change| change.path.starts_with(FILES));
+        named.try_for_each(|change| write(&host.root, &change.path, &change.after))?;
+        if let Err(error) = pods::replace(host, &all, server).await {
+            eprintln!("the kubelet replaces the pods at its own pace, because {}", error.text);
+        }
+    }
     write_and_restart(host, &all).await?;
     if watches_kubelet && !kubelet_starts(host).await {
         put_back(host, &all, |path| path.starts_with(MANIFESTS) || path == KUBELET)?;
@@ -178,9 +186,11 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
     }
     if let Some(server) = restarted {
         let until = Instant::now() + START_LIMIT;
-        while running(host, COMPONENTS[0]).await?.is_subset(&old)
-            || !api::is_ready(host, server, None).await?
-        {
+        let is_replaced = || {
+            let present = processes::ids(host.root.path(), COMPONENTS[0]);
+            !present.is_empty() && present.is_disjoint(&old)
+        };
+        while !is_replaced() || !api::is_ready(host, server, None).await? {
             if Instant::now() > until {
                 return Err(give_up(host, &all, served)?);
             }
@@ -294,7 +304,7 @@ pub(crate) async fn kubelet_starts(host: &Host) -> bool {
             return true;
         }
         last = id;
-        sleep(CHECK_PAUSE).await;
+        sleep(KUBELET_PAUSE).await;
     }
     false
 }

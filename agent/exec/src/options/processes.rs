@@ -1,6 +1,7 @@
 //! Compares the running control plane and kubelet with the options. Only the helper can: the executor's sandbox hides other
 //! processes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -24,6 +25,20 @@ pub(crate) fn find(root: &Path, program: &str) -> Vec<(u32, Vec<String>)> {
         Some((id, String::from_utf8_lossy(&line).split('\0').map(str::to_owned).collect()))
     };
     fs::read_dir(root.join("proc")).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+/// The ids of those processes.
+pub(super) fn ids(root: &Path, program: &str) -> BTreeSet<u32> {
+    find(root, program).into_iter().map(|(id, _)| id).collect()
+}
+
+/// The slice in which systemd keeps the pod of a program; none unless exactly one process of it runs in such a slice.
+pub(super) fn pod_slice(root: &Path, program: &str) -> Option<String> {
+    let [(id, _)] = find(root, program)[..] else { return None };
+    let groups = fs::read_to_string(root.join(format!("proc/{id}/cgroup"))).ok()?;
+    let is_of_pod =
+        |name: &&str| name.starts_with("kubepods") && name.contains("-pod") && name.ends_with(".slice");
+    groups.split(['/', '\n']).find(is_of_pod).map(str::to_owned)
 }
 
 /// How a running process of `program` differs from the options; none if none does.
@@ -53,6 +68,14 @@ mod tests {
         start("7", "host", "x\0--profiling=false\0");
         start("8", "pod", "x\0");
         assert_eq!(found(), None);
+        let slice = |groups: &str| {
+            fs::write(root.path().join("proc/7/cgroup"), groups).unwrap();
+            pod_slice(root.path(), "kube-controller-manager")
+        };
+        assert_eq!(slice("0::/kubepods/burstable/pod1a/2b\n"), None, "the driver cgroupfs");
+        let groups =
+            "1:cpu:/\n0::/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod1a.slice/2b.scope\n";
+        assert_eq!(slice(groups).unwrap(), "kubepods-burstable-pod1a.slice");
         start("9", "host", "x\0");
         assert_eq!(found().unwrap(), "kube-controller-manager runs without --profiling=false");
     }

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::stored::stored;
+use super::turns::Turns;
 use super::{
-    CONTROL_PLANE, MAP, MIXED, READ_EVERY, has_applied, kubelets, name_of, nodes, read_published,
-    signed_options,
+    CONTROL_PLANE, MAP, MIXED, has_applied, kubelets, name_of, nodes, read_published, signed_options,
 };
 use crate::exec::Inner;
 use crate::kube_api::Resource::{ConfigMaps, Nodes, Secrets};
@@ -36,7 +36,7 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
     let node =
         node.ok_or_else(|| StepError::new("this machine is not a control plane node", "it is tried again"))?;
     let minor = minor(&running_version(&node.root)?);
-    let until = Instant::now() + PATIENCE;
+    let (until, mut turns) = (Instant::now() + PATIENCE, Turns::default());
     loop {
         // Read in each round, since nodes no longer confirm options that newer ones have replaced.
         let (wanted, record) = signed_options(inner, cluster)?.ok_or_else(|| {
@@ -56,7 +56,7 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
                 "the rollout continues; `qb alert list` shows nodes on which it fails",
             ));
         }
-        sleep(READ_EVERY.0).await;
+        sleep(turns.await_news(inner, cluster).await).await;
     }
 }
 
