@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use qb_exec::{MaintenanceRequest, RemoteError};
 use qb_model::action::Task;
 use qb_model::assignment::Citation;
@@ -15,14 +16,25 @@ use tokio::sync::watch;
 
 use super::grounds;
 use crate::context::executor::seal_record;
-use crate::context::files;
 use crate::context::node::Node;
+use crate::context::{events, files};
+use crate::messages::{BoardAnswer, kind};
 use crate::monitor::board;
 
-/// Pause between two checks while this machine is at work.
+/// Shortest pause between two checks.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// Longest pause while this machine is at work.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Between the two, the pause is this part of the time at the present step.
+const PART_OF_STEP: u64 = 200;
 /// Added for each machine of the site while this one waits: every check fetches the reports of all.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(50);
+/// Machines before this [place](Turns::place) pause for less, in proportion.
+const NEAR: u32 = 15;
+/// Milliseconds for which voters are asked whether they know of a restart. The executor does not wait longer.
+const ANNOUNCE_MS: u64 = 5_000;
+/// Deadline of that request.
+const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(1);
 /// Pause after this machine has joined its cluster. Others skipped it until then, and one that has just begun needs time
 /// to report that.
 const PAUSE_AFTER_JOIN: Duration = Duration::from_secs(15);
@@ -53,11 +65,30 @@ struct Own {
     switches_off: bool,
 }
 
+/// Whether this machine may begin.
+enum Turn {
+    Now(Own),
+    /// With its [place](Turns::place) in an order that advances.
+    Later(Option<usize>),
+}
+
+/// The pause of a machine that has been at a step for `ms`.
+fn pause_at_work(ms: u64) -> Duration {
+    Duration::from_millis(ms / PART_OF_STEP).clamp(SHORT_PAUSE, PAUSE)
+}
+
+/// The pause of a machine that waits for its turn in a site of so many `nodes`.
+fn pause_in_line(nodes: usize, place: Option<usize>) -> Duration {
+    let small = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let longest = PAUSE + PAUSE_PER_NODE * small(nodes);
+    (longest / NEAR * place.map_or(NEAR, small).min(NEAR)).max(SHORT_PAUSE)
+}
+
 /// Runs until it is dropped.
 pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>) {
     // An executor may be at an order that was stopped meanwhile, so it is asked once in any case.
     let (mut state, mut refused, mut is_open) = (node.state.clone(), Vec::new(), true);
-    let mut was_skipped = false;
+    let (mut was_skipped, mut announced) = (false, None);
     loop {
         let (site, now) = (state.latest(), node.site_now());
         let mut orders = site.maintenance(now);
@@ -78,16 +109,27 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
         refused.retain(|one: &MaintenanceProgress| own.iter().any(|order| order.round == one.cites));
         let has_changed = !own.iter().map(|order| order.round).eq(shown.borrow().iter().map(|one| one.cites));
         if site.founded() && (is_open || has_changed) {
-            match advance(&node, &own, &mut refused).await {
-                Ok(progress) => {
-                    let is_at_work = progress.iter().any(|one| !one.step.is_final());
-                    is_open = is_at_work || progress.len() < own.len();
+            let restarts = shown.borrow().iter().find(|one| is_about_to_restart(one)).map(|one| one.cites);
+            if let Some(round) = restarts.filter(|_| restarts != announced)
+                && voters_know_of_restart(&node, round).await
+            {
+                announced = restarts;
+            }
+            match advance(&node, &own, &mut refused, announced).await {
+                Ok((progress, place)) => {
+                    let at_work = progress.iter().find(|one| !one.step.is_final()).map(|one| one.since);
+                    is_open = at_work.is_some() || progress.len() < own.len();
                     if shown.send_replace(progress) != *shown.borrow() {
                         node.report_now.notify_one();
                     }
-                    let others =
-                        if is_at_work { 0 } else { u32::try_from(site.nodes().len()).unwrap_or(u32::MAX) };
-                    tokio::time::sleep(PAUSE + PAUSE_PER_NODE * others).await;
+                    let pause = match at_work {
+                        // Each check fetches the reports of all, to learn when to switch off.
+                        Some(_) if own.iter().any(|order| order.switches_off) => PAUSE,
+                        Some(since) => pause_at_work(events::now().since(since)),
+                        None if is_open => pause_in_line(site.nodes().len(), place),
+                        None => SHORT_PAUSE,
+                    };
+                    tokio::time::sleep(pause).await;
                 }
                 Err(error) => {
                     tracing::debug!("cannot ask the executor about maintenance: {error}");
@@ -105,18 +147,38 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
     }
 }
 
-/// Begins the first order whose turn has come, unless one is under way. Returns the progress of all that were begun.
+fn is_about_to_restart(progress: &MaintenanceProgress) -> bool {
+    progress.step == MaintenanceStep::Rebooting && events::now().since(progress.since) < ANNOUNCE_MS
+}
+
+/// Whether there are other voters, and each has the report that this machine restarts in this round of an order.
+async fn voters_know_of_restart(node: &Node, round: Digest) -> bool {
+    let knows = |voter| async move {
+        let answer = node.request::<_, BoardAnswer>(voter, kind::BOARD, &(), ANNOUNCE_DEADLINE).await;
+        answer.is_ok_and(|answer| {
+            let mut reported =
+                answer.board.get(&node.id()).into_iter().flat_map(|own| &own.report.maintenance);
+            reported.any(|one| one.cites == round && one.step == MaintenanceStep::Rebooting)
+        })
+    };
+    let answers = join_all(node.voters().into_iter().filter(|voter| *voter != node.id()).map(knows)).await;
+    !answers.is_empty() && !answers.contains(&false)
+}
+
+/// Begins the first order whose turn has come, unless one is under way. Returns the progress of all that were begun, and
+/// this machine's [place](Turns::place) if it waits. `announced` is the round whose restart the voters know of.
 async fn advance(
     node: &Node,
     own: &[Own],
     refused: &mut Vec<MaintenanceProgress>,
-) -> Result<Vec<MaintenanceProgress>, RemoteError> {
+    announced: Option<Digest>,
+) -> Result<(Vec<MaintenanceProgress>, Option<usize>), RemoteError> {
     let (exec, standing) =
         (node.exec.get().and_then(|exec| exec.remote()), Vec::from_iter(own.iter().map(|order| order.round)));
     let mut all = match exec {
         Some(exec) => {
-            exec.maintain(MaintenanceRequest { standing: standing.clone(), begin: None, drain_policy: None })
-                .await?
+            let standing = standing.clone();
+            exec.maintain(MaintenanceRequest { standing, begin: None, drain_policy: None, announced }).await?
         }
         None => Vec::new(),
     };
@@ -126,7 +188,8 @@ async fn advance(
     let mut left: Vec<Own> =
         own.iter().copied().filter(|order| !is_begun(order) && (is_free || order.switches_off)).collect();
     left.sort_by_key(|order| !order.switches_off);
-    if let Some(order) = whose_turn(node, left).await {
+    let turn = whose_turn(node, left).await;
+    if let Some(Turn::Now(order)) = turn {
         let state = node.site();
         let begun = match (exec, grounds::cited(&state, &order.cites).zip(seal_record(node))) {
             (None, _) => Err(RemoteError::Refused(
@@ -138,6 +201,7 @@ async fn advance(
                     standing,
                     begin,
                     drain_policy: super::standing::drain_policy(Some(exec), &state).await,
+                    announced,
                 })
                 .await
             }
@@ -156,10 +220,11 @@ async fn advance(
     }
     all.extend(refused.iter().cloned());
     all.sort_by_key(|one| own.iter().position(|order| order.round == one.cites));
-    Ok(all)
+    Ok((all, if let Some(Turn::Later(place)) = turn { place } else { None }))
 }
 
-async fn whose_turn(node: &Node, mut left: Vec<Own>) -> Option<Own> {
+/// None if no order's window is open, or the reports are old.
+async fn whose_turn(node: &Node, mut left: Vec<Own>) -> Option<Turn> {
     let (state, now) = (node.site(), node.site_now());
     let orders = state.maintenance(now);
     left.retain(|own| {
@@ -178,5 +243,26 @@ async fn whose_turn(node: &Node, mut left: Vec<Own>) -> Option<Own> {
     // Reports that are old hide who has begun since; this node's own shows whether they are.
     board.present(&node.id(), now)?;
     let turns = Turns { state: &state, board: &board, now, check_window: &|text| check_window(text, now) };
-    left.into_iter().find(|order| turns.check(own, &order.cites.digest).is_ok())
+    let due = left.iter().copied().find(|order| turns.check(own, &order.cites.digest).is_ok());
+    let place = || left.iter().filter_map(|order| turns.place(&node.id(), &order.cites.digest)).min();
+    Some(due.map_or_else(|| Turn::Later(place()), Turn::Now))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_machines_whose_turn_is_near_fetch_the_reports_often() {
+        for (nodes, place, ms) in [
+            (4, Some(1), 100),
+            (4, None, 1_200),
+            (250, Some(2), 1_800),
+            (250, Some(99), 13_500),
+            (250, None, 13_500),
+        ] {
+            assert_eq!(pause_in_line(nodes, place), Duration::from_millis(ms), "{nodes} {place:?}");
+        }
+        assert_eq!([0, 60_000, 86_400_000].map(pause_at_work), [SHORT_PAUSE, SHORT_PAUSE * 3, PAUSE]);
+    }
 }

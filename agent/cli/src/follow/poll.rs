@@ -12,7 +12,11 @@ use crate::error::CliError;
 use crate::interrupt::interrupted;
 use crate::text::{clean, span};
 
+/// Longest pause between two questions, and the shortest.
 const PAUSE: Duration = Duration::from_secs(1);
+const SHORT_PAUSE: Duration = Duration::from_millis(250);
+/// Between the two, the pause is so many times as long as the answer took: a distant or large site is asked less often.
+const TIMES_THE_ANSWER: u32 = 20;
 
 /// Asks until nothing is left to wait for, as long as `--wait` says, or else until nothing is new for `usual`. `observe`
 /// returns lines that say what goes on, each of which is printed once, and whether all is done.
@@ -37,6 +41,7 @@ pub async fn until_done(
     let follow = async {
         let (mut printed, mut answered) = (Vec::new(), Instant::now());
         loop {
+            let asked = Instant::now();
             match observe(session).await {
                 Ok((lines, is_done)) => {
                     lines
@@ -52,7 +57,7 @@ pub async fn until_done(
                 // The machine with this door may be the one that restarts.
                 Err(error) => reconnect(session, error, answered, limit).await?,
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep((asked.elapsed() * TIMES_THE_ANSWER).clamp(SHORT_PAUSE, PAUSE)).await;
         }
     };
     let unfinished = |waited: Duration| {

@@ -1,16 +1,18 @@
 //! Carries out the decisions of a [`Drain`] at the API server.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use qb_model::ids::Millis;
 use qb_model::words::abridged;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blockers::Options;
 use super::objects::{Node, Pod, Workload};
 use super::state::{Action, Drain, Replacements, Snapshot, Status};
-use crate::kube_api::{Api, ApiError, Refusal, Resource};
+use crate::kube_api::{Api, ApiError, ObjectRef, Refusal, Resource};
 use crate::progress::StepError;
 use crate::watch::kubelet::{connect_as_kubelet, node_name};
 
@@ -18,11 +20,15 @@ use crate::watch::kubelet::{connect_as_kubelet, node_name};
 const DECISIONS: usize = 3;
 /// Most bytes of the reason for which an eviction is refused. An admission webhook can send any text: the log gets a longer one.
 const REASON_BYTES: usize = 240;
+/// Pause between two readings of a terminating pod.
+const TERMINATING_PAUSE: Duration = Duration::from_millis(150);
 
 /// One node of a cluster, at its API server.
 pub(crate) struct NodeApi {
     api: Api,
     name: String,
+    /// The pods that the last round of evictions left terminating, each with its UID.
+    terminating: Vec<(ObjectRef, String)>,
 }
 
 fn parse<T: DeserializeOwned>(object: Value) -> Result<T, ApiError> {
@@ -49,7 +55,7 @@ fn if_allowed<T: Default>(drain: &mut Drain, what: &str, read: Result<T, ApiErro
 
 impl NodeApi {
     pub(super) fn new(api: Api, name: &str) -> Self {
-        Self { api, name: name.to_owned() }
+        Self { api, name: name.to_owned(), terminating: Vec::new() }
     }
 
     /// This machine's node. Kubernetes lets every kubelet cordon its own node and evict its pods.
@@ -120,12 +126,34 @@ impl NodeApi {
                     store(&drain)?;
                     let refusals =
                         self.evict_all(&mut drain, &pods, seen.node.policy_version(), options).await?;
+                    let accepted =
+                        pods.iter().map(|pod| &pod.metadata).filter(|pod| !refusals.contains_key(&pod.uid));
+                    self.terminating = accepted
+                        .map(|pod| (Resource::Pods.within(&pod.namespace).named(&pod.name), pod.uid.clone()))
+                        .collect();
                     let text = drain.record_evictions(&pods, &refusals, options, now);
                     return store(&drain).map(|()| Status::Waiting(text));
                 }
             }
         }
         Ok(Status::Waiting(format!("something else keeps changing the cordon of {}", self.name)))
+    }
+
+    /// The pause after [`Status::Waiting`]. It lasts for `limit`, or until the pods that were terminating have gone. They are
+    /// read by name, one after the other: a list of a node's pods can make the API server read those of all nodes.
+    pub(crate) async fn await_terminated(&mut self, limit: Duration) {
+        let (until, mut left) = (Instant::now() + limit, std::mem::take(&mut self.terminating));
+        sleep(TERMINATING_PAUSE).await;
+        while let Some((pod, uid)) = left.last().filter(|_| Instant::now() < until).cloned() {
+            match self.api.get(&pod).await {
+                Ok(found) if found["metadata"]["uid"] == uid => sleep(TERMINATING_PAUSE).await,
+                // The next round reports it. A refusal is no error: a kubelet may only read the pods of its node.
+                Err(error) if !error.is_forbidden() => break,
+                _ if left.len() == 1 => return,
+                _ => _ = left.pop(),
+            }
+        }
+        sleep_until(until).await;
     }
 
     /// Checks once whether the evicted pods have been replaced. The first call starts the time limit.

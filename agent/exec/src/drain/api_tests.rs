@@ -47,6 +47,9 @@ impl Cluster {
             ("POST", ["api", "v1", "namespaces", "shop", "pods", name, "eviction"]) => {
                 return self.evict(name, body);
             }
+            ("GET", ["api", "v1", "namespaces", "shop", "pods", name]) => {
+                self.pods.iter().find(|pod| pod["metadata"]["name"] == *name).cloned().unwrap_or_default()
+            }
             ("DELETE", ["api", "v1", "namespaces", "shop", "pods", name]) => {
                 self.changes.push(format!("delete {name}"));
                 self.pods.retain(|pod| pod["metadata"]["uid"] != body["preconditions"]["uid"]);
@@ -162,6 +165,18 @@ impl Fixture {
         )
         .await
     }
+}
+
+#[tokio::test]
+async fn the_pause_of_a_drain_ends_when_its_pods_have_gone() {
+    let mut site = Fixture::new(vec![pod("web", 1), pod("web", 2)], vec![]).await;
+    assert!(matches!(site.drain(0).await, Status::Waiting(_)));
+    // One pod is still there. The other has a successor of the same name, as in a StatefulSet.
+    site.cluster().pods = vec![pod("web", 1), patched(pod("web", 2), &json!({"metadata": {"uid": "next"}}))];
+    let mut pause = std::pin::pin!(site.api.await_terminated(TIMEOUT * 100));
+    assert!(tokio::time::timeout(TIMEOUT / 60, &mut pause).await.is_err());
+    site.cluster.lock().unwrap().pods.remove(0);
+    tokio::time::timeout(TIMEOUT, pause).await.unwrap();
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use qb_model::ids::{Digest, Name};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::api::NodeApi;
 use super::blockers::{CLUSTER, Options};
@@ -15,7 +15,7 @@ use crate::progress::StepError;
 
 /// How long one attempt waits for pods. Then the next node has its turn, and the leader asks for this one again.
 const ATTEMPT: Duration = Duration::from_secs(60);
-/// Pause between two rounds of evictions.
+/// Longest pause between two rounds of evictions.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Held during an attempt. Workers that leave together are drained in turn, since not every workload has a budget.
@@ -47,7 +47,7 @@ pub(super) async fn drain(
                 ));
             }
         }
-        sleep(PAUSE).await;
+        node.await_terminated(PAUSE).await;
     }
     Ok(())
 }

@@ -59,6 +59,9 @@ pub struct MaintenanceRequest {
     /// With `begin`: the site's policy for drains, if it has one.
     #[serde(default)]
     pub drain_policy: Option<CitedIntent>,
+    /// The round whose step `rebooting` has reached all voters. Its restart need not wait any longer.
+    #[serde(default)]
+    pub announced: Option<Digest>,
 }
 
 impl Exec {
@@ -103,6 +106,15 @@ impl Exec {
             }
             for run in runs.iter_mut().filter(|run| !stands(run) && run.progress.step == Step::Failed) {
                 run.is_stopped = true;
+            }
+            let is_news = |run: &Run| {
+                !run.is_announced
+                    && run.progress.step == Step::Rebooting
+                    && request.announced == Some(run.progress.cites)
+            };
+            for run in runs.iter_mut().filter(|run| is_news(run)) {
+                run.is_announced = true;
+                self.0.maintenance_begun.notify_one();
             }
             // A restart may be waiting for an inhibitor lock, which does not hold a power-off back.
             let gives_way = |run: &Run| match run.progress.step {

@@ -4,13 +4,16 @@ use qb_model::action::Task;
 use qb_model::board::MaintenanceStep as Step;
 
 use super::record::Run;
-use super::steps::StepOutcome;
+use super::steps::{PAUSE, StepOutcome};
 use crate::clock;
 use crate::drain::api::NodeApi;
 use crate::drain::blockers::Options;
 use crate::drain::state::{Drain, Replacements, Status};
 use crate::exec::Exec;
+use crate::kube_api::ApiError;
+use crate::kubernetes::control_plane::ControlPlane;
 use crate::progress::StepError;
+use crate::watch::connect_for_probe;
 
 impl Exec {
     /// Advances the step `draining`. A drain that is taken back fails the run.
@@ -38,21 +41,40 @@ impl Exec {
         });
         Ok(match status.await? {
             Status::Drained => StepOutcome::Next(run.after_drain()),
-            Status::Waiting(text) => StepOutcome::Waits(text),
+            Status::Waiting(text) => {
+                run.progress.text = text;
+                store(run)?;
+                api.await_terminated(PAUSE).await;
+                StepOutcome::Again
+            }
             Status::Blocked(report) => StepOutcome::Waits(report.text()),
             Status::TakenBack(report) => StepOutcome::Next(run.fail(report.text())),
         })
     }
 }
 
+/// Whether this machine runs an API server that is not ready. One is ready only with its member of etcd.
+async fn awaits_api_server(exec: &Exec) -> bool {
+    let clusters = exec.clusters().unwrap_or_default();
+    let Some(node) = clusters.iter().find_map(|cluster| ControlPlane::find(&exec.0, cluster)) else {
+        return false;
+    };
+    let answer: Result<_, ApiError> = async { connect_for_probe(&node).await?.readiness().await }.await;
+    !answer.is_ok_and(|(status, _)| status.is_success())
+}
+
 /// Advances the step `returning`. Replacements that are not ready in time fail the run, so that the next machine does not
 /// take down the remaining replicas.
-pub(super) async fn return_to_service(run: &mut Run) -> Result<StepOutcome, StepError> {
+pub(super) async fn return_to_service(exec: &Exec, run: &mut Run) -> Result<StepOutcome, StepError> {
     let mut api = NodeApi::own().await?;
     let node = api.node().await?;
     // The kubelet's status from before the restart may still stand.
     if run.boot.is_some() && (node.boot_id() == run.kubelet_boot || !node.is_ready()) {
         return Ok(StepOutcome::Waits("the node is not Ready in Kubernetes yet".to_owned()));
+    }
+    // The next control plane node may go before this one's health has been probed.
+    if run.boot.is_some() && awaits_api_server(exec).await {
+        return Ok(StepOutcome::Waits("the node's API server is not ready yet".to_owned()));
     }
     let awaits_replacements = run.awaits_replacements();
     let Some(drain) = &mut run.drain else {

@@ -43,6 +43,9 @@ pub(super) struct Run {
     /// What an update has left out, for the final text.
     #[serde(default)]
     pub(super) note: String,
+    /// Whether the voters know that this machine is about to restart.
+    #[serde(default)]
+    pub(super) is_announced: bool,
 }
 
 fn default_options() -> DrainOptions {
@@ -66,6 +69,7 @@ impl Run {
             options,
             prepared: None,
             note: String::new(),
+            is_announced: false,
         }
     }
 

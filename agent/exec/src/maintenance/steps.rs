@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use qb_model::action::Task;
 use qb_model::board::{MaintenanceStep as Step, REBOOT_MS};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::pods;
 use super::record::Run;
@@ -16,9 +16,12 @@ use crate::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::jobs::runner;
 use crate::progress::StepError;
 
-/// Pause between two checks of what a step waits for.
-const PAUSE: Duration = Duration::from_secs(2);
-/// Milliseconds between the step `rebooting` and the restart: time for the site to hear that the silence is planned.
+/// Longest pause between two checks of what a step waits for.
+pub(super) const PAUSE: Duration = Duration::from_secs(2);
+/// Shortest pause while a node returns to service. It grows to this part of the time that has passed.
+const RETURN_PAUSE: (Duration, u64) = (Duration::from_millis(100), 40);
+/// Milliseconds between the step `rebooting` or `off` and the shutdown: time for the site to hear that the silence is
+/// planned. A restart waits only until the agent has seen that.
 const NOTICE_MS: u64 = 5_000;
 /// Milliseconds after which a machine that has not begun to switch off stays on.
 const OFF_MS: u64 = 30_000;
@@ -33,6 +36,8 @@ pub(super) enum StepOutcome {
     Next(Step),
     /// The step waits for this.
     Waits(String),
+    /// The attempt has waited by itself, and the next one follows at once.
+    Again,
 }
 
 /// Carries out maintenance for as long as the executor runs.
@@ -41,8 +46,8 @@ pub(crate) async fn run(ticker: Ticker) {
         let (advanced, begun) = (advance(&exec).await, Arc::clone(&exec.0.maintenance_begun));
         drop(exec);
         match advanced {
-            Ok(false) => begun.notified().await,
-            Ok(true) => sleep(PAUSE).await,
+            Ok(None) => begun.notified().await,
+            Ok(Some(pause)) => _ = timeout(pause, begun.notified()).await,
             Err(error) => {
                 tracing::warn!("maintenance cannot continue: {}", error.text);
                 sleep(PAUSE * 30).await;
@@ -51,13 +56,21 @@ pub(crate) async fn run(ticker: Ticker) {
     }
 }
 
-/// Makes one attempt at the current step. Returns whether there is one.
-async fn advance(exec: &Exec) -> Result<bool, StepError> {
+/// Makes one attempt at the current step. Returns the pause before the next attempt; none if no order is under way.
+async fn advance(exec: &Exec) -> Result<Option<Duration>, StepError> {
     let open = exec.with_runs(|runs| runs.iter().find(|run| !run.progress.step.is_final()).cloned())?;
-    let Some(mut run) = open else { return Ok(false) };
+    let Some(mut run) = open else { return Ok(None) };
     let step = run.progress.step;
-    _ = exec.reconcile(Attempt(&mut run)).await;
-    exec.save_run(&run, step).map(|_| true)
+    let outcome = exec.reconcile(Attempt(&mut run)).await;
+    let pause = match outcome {
+        Ok(StepOutcome::Next(_) | StepOutcome::Again) => Duration::ZERO,
+        _ if step == Step::Returning => {
+            let waited = clock::now().since(run.progress.since);
+            Duration::from_millis(waited / RETURN_PAUSE.1).clamp(RETURN_PAUSE.0, PAUSE)
+        }
+        _ => PAUSE,
+    };
+    exec.save_run(&run, step).map(|_| Some(pause))
 }
 
 struct Attempt<'a>(&'a mut Run);
@@ -67,6 +80,7 @@ struct Observed {
     task: Task,
     has_pods: bool,
     is_downloading: bool,
+    is_announced: bool,
     /// Milliseconds at this step.
     waited: u64,
     /// Start time of the boot in which the shutdown was requested, if it was.
@@ -105,12 +119,21 @@ impl Reconciler for Attempt<'_> {
             boot = Some(exec.0.supervisor.systemd().ok_or_else(missing)?.started().await?);
         }
         let waited = clock::now().since(self.0.progress.since);
-        let is_downloading = self.0.is_downloading();
-        Ok(Observed { step, task, has_pods, is_downloading, waited, requested_in: self.0.boot, boot })
+        let (is_downloading, is_announced) = (self.0.is_downloading(), self.0.is_announced);
+        Ok(Observed {
+            step,
+            task,
+            has_pods,
+            is_downloading,
+            is_announced,
+            waited,
+            requested_in: self.0.boot,
+            boot,
+        })
     }
 
     fn decide(
-        Observed { step, task, has_pods, is_downloading, waited, requested_in, boot }: Observed,
+        Observed { step, task, has_pods, is_downloading, is_announced, waited, requested_in, boot }: Observed,
     ) -> Plan {
         match step {
             // Its pods have nowhere to go. The kubelet stops them gracefully when the machine shuts down.
@@ -124,7 +147,7 @@ impl Reconciler for Attempt<'_> {
                 Some(_) if waited > REBOOT_MS => Plan::FailShutdownIgnored,
                 // The power may have failed first, and somebody has switched the machine on since.
                 None if task == Task::PowerOff && waited > OFF_MS => Plan::FailTooLate,
-                None if waited >= NOTICE_MS => Plan::ShutDown { boot },
+                None if is_announced || waited >= NOTICE_MS => Plan::ShutDown { boot },
                 _ => Plan::Wait,
             },
             Step::Returning if has_pods => Plan::ReturnToService,
@@ -174,7 +197,7 @@ impl Reconciler for Attempt<'_> {
                 run.fail(format!("the machine was not switched off in time. {}", run.progress.text))
             }
             Plan::ContinueAfterBoot => Step::Returning,
-            Plan::ReturnToService => return pods::return_to_service(run).await,
+            Plan::ReturnToService => return pods::return_to_service(exec, run).await,
             Plan::End => run.end(),
         }))
     }
@@ -184,6 +207,7 @@ impl Reconciler for Attempt<'_> {
         match result {
             // The API may be unreachable for a while, above all after a restart.
             Ok(StepOutcome::Waits(text)) | Err(StepError { text, .. }) => run.progress.text.clone_from(text),
+            Ok(StepOutcome::Again) => {}
             Ok(StepOutcome::Next(step)) => {
                 tracing::info!("maintenance ({}): {}", run.task.word(), step.word());
                 run.go_to(*step, clock::now());
@@ -213,6 +237,7 @@ mod tests {
                 task,
                 has_pods: true,
                 is_downloading: false,
+                is_announced: false,
                 waited,
                 requested_in,
                 boot,
@@ -224,5 +249,26 @@ mod tests {
         assert_eq!(plan(OFF_MS + 1, None), Plan::FailTooLate);
         assert_eq!(plan(REBOOT_MS + 1, boot), Plan::FailShutdownIgnored);
         assert_eq!(plan(REBOOT_MS + 1, Some(1)), Plan::ContinueAfterBoot);
+    }
+
+    #[test]
+    fn a_restart_that_the_voters_know_of_begins_at_once_and_once() {
+        let boot = Some(2);
+        for (is_announced, requested_in, expected) in
+            [(false, None, Plan::Wait), (true, None, Plan::ShutDown { boot }), (true, boot, Plan::Wait)]
+        {
+            let (step, task, has_pods, is_downloading) = (Step::Rebooting, Task::Reboot, true, false);
+            let seen = Observed {
+                step,
+                task,
+                has_pods,
+                is_downloading,
+                is_announced,
+                waited: 0,
+                requested_in,
+                boot,
+            };
+            assert_eq!(Attempt::decide(seen), expected);
+        }
     }
 }

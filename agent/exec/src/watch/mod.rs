@@ -48,7 +48,7 @@ use crate::kubernetes::control_plane::ControlPlane;
 use crate::network;
 use crate::nodes::membership::Membership;
 use crate::reachability::answers::OtherPod;
-pub(crate) use identity::{connect, connect_balanced};
+pub(crate) use identity::{connect, connect_balanced, connect_for_probe};
 use judge::{Lists, Waiting};
 use table::Table;
 use workloads::Kind;

@@ -13,8 +13,8 @@ pub use queue::Queue;
 
 use crate::basics::ids::{Digest, Millis, NodeId};
 pub use crate::orders::action::POWER_OFF_LIFE_MS;
-use crate::orders::action::{Maintenance, NodeRole, SITE_WINDOW, Task};
-use crate::reports::board::{Board, MaintenanceProgress};
+use crate::orders::action::{Maintenance, NodeRole, SITE_WINDOW};
+use crate::reports::board::{Board, MaintenanceProgress, MaintenanceStep, REBOOT_MS};
 use crate::site::state::{NodePhase, NodeRecord, SiteState};
 
 use super::{text, why};
@@ -68,6 +68,29 @@ impl Turns<'_> {
 
     fn progress_in(&self, node: &NodeId, round: &Digest) -> Option<&MaintenanceProgress> {
         self.board.get(node)?.report.maintenance.iter().find(|progress| progress.cites == *round)
+    }
+
+    /// How near a node's turn is: the number of machines in its own wave, and of earlier ones that are not done. None if
+    /// the waves before it have not begun, have halted, or have not advanced for [`REBOOT_MS`].
+    pub fn place(&self, node: &NodeId, intent: &Digest) -> Option<usize> {
+        let orders = self.state.maintenance(self.now);
+        let (order, _) = orders.iter().find(|(_, cites)| cites.digest == *intent)?;
+        let (round, mut ahead, mut advances) = (order.round(intent, self.now), 0, false);
+        for wave in waves(self.state, order) {
+            if wave.iter().any(|one| one.node == *node) {
+                return advances.then_some(ahead + wave.len());
+            }
+            for one in wave {
+                let progress = self.progress_in(&one.node, &round);
+                advances |= progress.is_some_and(|progress| self.now.since(progress.since) < REBOOT_MS);
+                match progress.map(|progress| progress.step) {
+                    Some(MaintenanceStep::Failed) => return None,
+                    Some(MaintenanceStep::Done) => {}
+                    _ => ahead += 1,
+                }
+            }
+        }
+        None
     }
 
     /// When somebody on site consented to maintenance; none if nobody did within [`CONSENT_MS`].

@@ -320,6 +320,31 @@ fn a_rejection_is_stored_as_released_and_displayed_in_plain_words() {
 }
 
 #[test]
+fn a_machine_knows_how_near_its_turn_is_while_the_order_advances() {
+    let mut site = blue();
+    let m1 = ordered(&mut site, "m1", Task::Reboot, &ALL, "");
+    let waves = {
+        let orders = site.state.maintenance(site.now);
+        qb_model::plan::maintenance::waves(&site.state, orders[0].0)
+    };
+    let seed =
+        |wave: usize| ALL.into_iter().find(|seed| site.record(*seed).node == waves[wave][0].node).unwrap();
+    let (first, third) = (seed(0), waves[2][0].node);
+    for (step, age, expected) in [
+        (None, 0, None),
+        (Some(Step::Rebooting), 0, Some(4)),
+        (Some(Step::Done), 0, Some(3)),
+        (Some(Step::Failed), 0, None),
+        (Some(Step::Draining), qb_model::board::REBOOT_MS, None),
+    ] {
+        may_begin(&mut site, m1, &[], &Vec::from_iter(step.map(|step| (first, m1, step))));
+        let now = site.now.plus(age);
+        let turns = Turns { state: &site.state, board: &site.board, now, check_window: &|_| Ok(()) };
+        assert_eq!(turns.place(&third, &m1), expected, "{step:?}");
+    }
+}
+
+#[test]
 fn a_queue_reads_an_order_once_for_all_its_machines() {
     let mut site = blue();
     let m1 = ordered(&mut site, "m1", Task::Reboot, &ALL, "");
