@@ -123,24 +123,6 @@ fn reboot(site: &Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// What people do without qb.
-fn script(site: &Site<'_>) -> Result<()> {
-    let one = |host: &Host| {
-        let (name, boot) = (host.name(), "-o jsonpath={.status.nodeInfo.bootID}");
-        let drain = format!(
-            "k get node {name} {boot} >/tmp/boot; k drain {name} --ignore-daemonsets --delete-emptydir-data >&2"
-        );
-        run(site.first, "kubectl drain", &drain)?;
-        host.shell("systemd-run --on-active=0.1 --timer-property=AccuracySec=10ms systemctl reboot")?;
-        site.restart(std::slice::from_ref(host))?;
-        let back = format!(
-            "test $(k get node {name} {boot}) != $(cat /tmp/boot); k wait --for=condition=Ready node/{name} --timeout=1s"
-        );
-        until(site.first, "the node is back", &format!("{back}; k uncordon {name}"))
-    };
-    site.under_load("kubectl drain and reboot", || site.workers.iter().try_for_each(one)).map(drop)
-}
-
 fn lost(site: &Site<'_>) -> Result<()> {
     site.first.shell("qb node reboot h2 h3 -y --no-wait")?;
     Site::is_off(&site.workers[0])?;
@@ -238,11 +220,10 @@ fn healing(site: &Site<'_>) -> Result<()> {
 
 type Stage = fn(&Site<'_>) -> Result<()>;
 
-const STAGES: [(&str, Stage); 7] = [
+const STAGES: [(&str, Stage); 6] = [
     ("questions", questions),
     ("update", update),
     ("reboot", reboot),
-    ("script", script),
     ("lost", lost),
     ("power", power),
     ("healing", healing),

@@ -6,7 +6,9 @@ mod attach;
 mod disk;
 mod join;
 mod large;
+mod options;
 mod power;
+mod reboot;
 mod rest;
 mod site;
 mod transfer;
@@ -27,6 +29,10 @@ const FIGURES: &[(&str, Figure)] = &[
     ("rest", rest::measure),
     ("large", large::measure),
     ("power", power::measure),
+    // The next figure must not find their options: `reboot` makes another cluster.
+    ("options", options::measure),
+    ("secrets-key", options::measure_key),
+    ("reboot", reboot::measure),
     ("upgrade", upgrade::measure),
     ("upgrade-script", upgrade::measure_script),
     ("transfer", transfer::measure),
