@@ -1,6 +1,6 @@
 //! Fetches one bundle: requests nodes which chunks they have, requests chunks, verifies and writes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const SLOW_CHUNK_DEADLINE: Duration = Duration::from_secs(120);
 pub(super) const STATUS_DEADLINE: Duration = Duration::from_secs(3);
 /// Interval of these requests. Each takes 250 bytes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
-/// Most nodes that are asked for their status. In any larger site, most voters have the bundle.
+/// Most nodes that are asked for their status.
 const MAX_ASKED: usize = 32;
 /// How long a source is not used after an error, in milliseconds.
 const REST_MS: u64 = 3_000;
@@ -73,6 +73,10 @@ async fn fetch_until<F: Future<Output = Result<(), String>>>(
 }
 
 async fn try_fetch(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetching>) -> Result<(), String> {
+    // It may have been pushed to this node since it was found missing, or since the last attempt.
+    if bundles.store.path(digest).exists() {
+        return Ok(());
+    }
     let origin = Origin::of(&bundles.node, digest).await;
     let partial = partial(bundles, digest, &origin, fetching).await?;
     Fetch {
@@ -146,9 +150,9 @@ async fn partial(
     let mut peers: Vec<_> =
         holders(&bundles.node).await.remove(digest).unwrap_or_default().into_iter().collect();
     peers.truncate(MAX_ASKED);
-    peers.extend(
-        connected(&bundles.node).into_iter().filter(|peer| !peers.contains(peer)).collect::<Vec<_>>(),
-    );
+    let mut near = connected(&bundles.node, digest);
+    near.retain(|peer| !peers.contains(peer));
+    peers.append(&mut near);
     for peer in peers {
         asked += 1;
         let bytes = match ask(&bundles.node, Lane::Blob, peer, digest, BlobPart::Head, CHUNK_DEADLINE).await {
@@ -187,8 +191,24 @@ pub(super) fn host(node: &Node, peer: &NodeId) -> String {
     node.site().node(peer).map_or_else(|| peer.to_string(), |record| record.host.to_string())
 }
 
-fn connected(node: &Node) -> Vec<NodeId> {
-    node.connected().into_iter().take(MAX_ASKED).collect()
+/// The connected nodes that are asked for a bundle.
+fn connected(node: &Node, digest: &Digest) -> Vec<NodeId> {
+    let voters = node.voters();
+    let reporting: BTreeSet<NodeId> = {
+        let board = node.board();
+        let reports = board.iter().map(|entry| &entry.report);
+        reports.filter(|report| report.bundles.contains(digest)).map(|report| report.node).collect()
+    };
+    likeliest(node.connected(), &voters, &reporting)
+}
+
+/// At most [`MAX_ASKED`] nodes: voters first, then those that report the bundle. A voter is connected to all nodes of its
+/// site, of which only a few keep the file.
+fn likeliest(connected: BTreeSet<NodeId>, voters: &[NodeId], reporting: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let mut all = Vec::from_iter(connected);
+    all.sort_by_key(|peer| (!voters.contains(peer), !reporting.contains(peer)));
+    all.truncate(MAX_ASKED);
+    all
 }
 
 pub(super) async fn ask(
@@ -245,7 +265,7 @@ impl Fetch<'_> {
 
     /// Requests the status of all connected nodes, and publishes the progress.
     fn request_status(&mut self) -> Result<(), String> {
-        let near = connected(&self.bundles.node);
+        let near = connected(&self.bundles.node, self.digest);
         self.peers.retain(|peer, _| near.contains(peer));
         self.publish_progress();
         let idle = self.now().saturating_sub(self.progressed) > 5 * SILENCE_MS;
@@ -433,6 +453,14 @@ mod tests {
     fn a_slow_line_gets_longer_deadlines() {
         let next = |seconds| next_deadline(Duration::from_secs(seconds)).as_secs();
         assert_eq!([0, 10, 30, 90].map(next), [30, 30, 90, 120]);
+    }
+
+    #[test]
+    fn the_few_nodes_that_keep_a_bundle_are_asked_in_a_large_site() {
+        let node = |n: u8| NodeId([n; 32]);
+        let asked = likeliest((0..250).map(node).collect(), &[node(249)], &BTreeSet::from([node(200)]));
+        assert_eq!(asked.len(), MAX_ASKED);
+        assert_eq!(asked[..3], [249, 200, 0].map(node));
     }
 
     #[tokio::test(start_paused = true)]
