@@ -32,6 +32,8 @@ fn open_firewall(host: &Host) -> Result<()> {
 
 fn story(lab: &Lab, host: &Host) -> Result<()> {
     up::install(host, &Packages::find()?, &["qb-agent", "qb"])?;
+    // A bundle that was unpacked ahead has no status line.
+    host.shell("echo 'bundles_ahead = false' >>/etc/qb/agent.toml")?;
     build_bundle(lab, host)?;
     open_firewall(host)?;
     host.limit_cpu(CPU_PERCENT)?;

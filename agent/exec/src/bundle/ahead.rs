@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use qb_drivers::RelPath;
 use qb_drivers::bundle::{ArtifactKind, HEAD_BYTES, VerifiedHead, directory_name, peek};
+use qb_drivers::kubeadm::adoption::found;
 use qb_model::assignment::Assignment;
 use qb_model::basics::driver::capabilities;
 use qb_model::ids::{Digest, Name, PublicKey};
@@ -31,6 +32,8 @@ use crate::progress::StepError;
 const BEFORE: (&str, u64) = ("before.json", 8 << 20);
 /// Exists while a kubelet of kubeadm belongs to a cluster.
 const JOINED: &str = "/etc/kubernetes/kubelet.conf";
+/// That kubelet's configuration.
+const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
 /// A bundle to unpack before an order needs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +42,7 @@ pub struct AheadRequest {
     pub grounds: TrustGrounds,
     /// The bundle.
     pub bundle: Digest,
-    /// Bytes of the disk that must stay free.
+    /// Bytes of the disk that must stay free, besides [`Unpacked::evicts_below`].
     pub spare_bytes: u64,
 }
 
@@ -51,6 +54,8 @@ pub struct Unpacked {
     /// Whether a bundle may be put on this machine without an order. Not while it is held, and not beside a kubelet that qb
     /// did not install, which may evict pods from a disk that has plenty of room.
     pub takes_more: bool,
+    /// The free bytes below which this machine's kubelet evicts pods; 0 without a kubelet.
+    pub evicts_below: u64,
 }
 
 /// The directories of this machine's clusters.
@@ -172,6 +177,16 @@ fn tidy(root: &Dir, keep: &[Digest], compress: bool) -> io::Result<()> {
     Ok(())
 }
 
+/// The free bytes on the disk of `root` below which the kubelet with the configuration in this file evicts pods.
+fn evicts_below(root: &Dir, config: &Path) -> u64 {
+    let size = rustix::fs::statvfs(root.path()).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+    match std::fs::read_to_string(config) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => 0,
+        // For a file that cannot be read, the kubelet's default counts.
+        text => found::evicts_below(&text.unwrap_or_default(), size),
+    }
+}
+
 impl Inner {
     fn takes_bundles_ahead(&self) -> bool {
         let is_own = |cluster: &Dir| selected(cluster).is_some() && !crate::adoption::is_adopted(cluster);
@@ -203,7 +218,8 @@ impl Exec {
             let names = folder.names().unwrap_or_default();
             bundles.extend(names.iter().filter(|name| name.as_str().ends_with(".head")).filter_map(verified));
         }
-        Ok(Unpacked { bundles, takes_more: self.0.takes_bundles_ahead() })
+        let evicts_below = evicts_below(self.root(), Path::new(KUBELET_CONFIG));
+        Ok(Unpacked { bundles, takes_more: self.0.takes_bundles_ahead(), evicts_below })
     }
 
     /// Unpacks a bundle in place of the one that was unpacked ahead before, unless this machine has its tree.
@@ -221,6 +237,7 @@ impl Exec {
             if let Some(ahead) = &ahead {
                 remove_trees(ahead, |_| false).map_err(disk)?;
             }
+            let spare_bytes = spare_bytes.saturating_add(evicts_below(root, Path::new(KUBELET_CONFIG)));
             bundle.leaves_free(root, spare_bytes).map_err(failed)?;
             let savings = Savings { role: None, earlier: clusters.iter().find_map(selected) };
             unpack::unpack(root, &clean(AHEAD).map_err(disk)?, &bundle, &savings, meter).map_err(failed)
@@ -244,6 +261,15 @@ impl Exec {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn the_room_that_a_kubelet_needs_is_read_from_its_configuration() {
+        let temp = tempfile::tempdir().unwrap();
+        let (root, config) = (Dir::open(temp.path()).unwrap(), temp.path().join("config.yaml"));
+        assert_eq!(evicts_below(&root, &config), 0);
+        std::fs::write(&config, "evictionHard: {nodefs.available: 20Gi}").unwrap();
+        assert_eq!(evicts_below(&root, &config), 20 << 30);
+    }
 
     #[test]
     fn only_trees_that_nothing_needs_are_deleted() {

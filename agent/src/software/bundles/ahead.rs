@@ -216,7 +216,10 @@ fn check_room(bundles: &Bundles, unpacked: &Unpacked, bytes: u64) -> Result<(), 
     if !unpacked.takes_more {
         return Err("this machine is held, or runs a Kubernetes that qb did not install".to_owned());
     }
-    bundles.store.has_room(bytes, SPARE_BYTES).map_err(|e| e.to_string())
+    bundles
+        .store
+        .has_room(bytes, SPARE_BYTES.saturating_add(unpacked.evicts_below))
+        .map_err(|e| e.to_string())
 }
 
 /// Deletes the file of a bundle if each of its holders says that it has all of it now.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use qb_mesh::Lane;
 use qb_model::basics::driver::capabilities;
-use qb_model::{Digest, NodeId, Version};
+use qb_model::{Digest, NodeId, PublicKey, Version};
 
 use super::{Bundles, fetch, verify_head};
 use crate::context::node::Node;
@@ -39,6 +39,8 @@ pub(super) struct Offers {
     others: BTreeMap<Digest, NodeId>,
     /// What the heads of all these say; none for bundles of anything else than Kubernetes.
     heads: BTreeMap<Digest, Option<Offer>>,
+    /// The publishers with which those heads were verified.
+    publishers: Vec<PublicKey>,
     /// Those that were on this node's disk, each with whether they have expired there. If two nodes fetched an expired bundle
     /// from each other, it would stay for ever.
     had: BTreeMap<Digest, bool>,
@@ -52,7 +54,9 @@ impl Offers {
         }
         self.own = bundles.store.list();
         let all: BTreeSet<Digest> = self.own.iter().chain(self.others.keys()).copied().collect();
-        self.heads.retain(|digest, _| all.contains(digest));
+        let publishers: Vec<PublicKey> = bundles.node.site().trust().publishers().keys().copied().collect();
+        self.heads.retain(|digest, _| all.contains(digest) && publishers == self.publishers);
+        self.publishers = publishers;
         self.had.retain(|digest, _| all.contains(digest));
         self.had.extend(self.own.iter().map(|digest| (*digest, false)));
         for (digest, has_expired) in &mut self.had {
