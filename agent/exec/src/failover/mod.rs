@@ -182,7 +182,7 @@ async fn take_out(api: &mut Api, nodes: &[&Node], version: &str) -> Result<Vec<S
         0 => {}
         1 => news.push(format!("no answer from {names}, so 1 pod was taken out of its Services")),
         count => {
-            news.push(format!("no answer from {names}, so {count} pods were taken out of their Services"))
+            news.push(format!("no answer from {names}, so {count} pods were taken out of their Services"));
         }
     }
     if let Some(error) = refusal {

@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -141,18 +141,17 @@ fn request(to: SocketAddr) -> Result<()> {
 
 /// Sends requests until they succeed again, and returns how long after `cut` the last failed one began.
 fn last_failure(to: SocketAddr, cut: Instant) -> Result<Duration> {
-    let (failed, failures) = mpsc::channel();
-    let mut last = Duration::ZERO;
+    let last_ms = &AtomicU64::new(0);
+    let last = || Duration::from_millis(last_ms.load(Ordering::Relaxed));
     // These threads have the network of the one that starts them.
     std::thread::scope(|scope| {
-        while cut.elapsed() < (last + CALM + LIMIT).min(LONGEST) {
-            let (failed, begun) = (failed.clone(), cut.elapsed());
-            scope.spawn(move || request(to).or_else(|_| failed.send(begun)));
+        while cut.elapsed() < (last() + CALM + LIMIT).min(LONGEST) {
+            let begun_ms = (cut.elapsed().as_millis() as u64).max(1);
+            scope.spawn(move || request(to).map_err(|_| last_ms.fetch_max(begun_ms, Ordering::Relaxed)));
             std::thread::sleep(PACE);
-            last = failures.try_iter().fold(last, Duration::max);
         }
     });
-    last = failures.try_iter().fold(last, Duration::max);
+    let last = last();
     ensure!(!last.is_zero(), "no request to {to} failed, so none went to the lost pod");
     ensure!(last + CALM + LIMIT < LONGEST, "requests to {to} still fail after {} s", last.as_secs());
     Ok(last)
