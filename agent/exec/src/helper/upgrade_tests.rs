@@ -58,6 +58,9 @@ async fn only_the_replaced_api_server_is_killed_and_only_after_its_time() {
     for (old, killed) in [
         ("image: old", vec!["SIGKILL kube-apiserver:old"]),
         ("image: old\n- --shutdown-delay-duration=20s", vec![]),
+        ("image: old\n- --shutdown-watch-termination-grace-period=20s", vec![]),
+        // Options add this one.
+        ("image: old\n- --shutdown-watch-termination-grace-period=2s", vec!["SIGKILL kube-apiserver:old"]),
     ] {
         let (machine, containers) = control_plane();
         write_manifest(&machine, "kube-apiserver", old);

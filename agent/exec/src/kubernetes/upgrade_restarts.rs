@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use qb_drivers::host_step::{HostUnit, Kubeadm, Part};
+use qb_drivers::options::restart::has_own_grace_period;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -30,8 +31,8 @@ use crate::progress::StepError;
 /// How long an API server that takes no new requests may finish its last ones. It has to end before the kubelet tries the
 /// new pod again, or another 10 to 15 s pass.
 const END_LIMIT: Duration = Duration::from_secs(8);
-/// Settings of an API server with which an administrator has chosen how long it takes to end.
-const OWN_END_SETTINGS: [&str; 3] = ["--shutdown-delay-duration", "terminationGracePeriodSeconds", "preStop"];
+/// Settings with which an administrator delays the end of an API server.
+const DELAYS: [&str; 2] = ["--shutdown-delay-duration", "preStop"];
 /// Pause between two readings of a manifest.
 const FILE_PAUSE: Duration = Duration::from_millis(50);
 /// Pause between two listings of containers that are about to end, and of others.
@@ -46,7 +47,7 @@ const WAKE_ANNOTATION: &str = "/metadata/annotations/qb.io~1replaced-at";
 pub(super) struct Manifest {
     part: Part,
     image: String,
-    /// When a container that was told to end is killed; none if the manifest has one of [`OWN_END_SETTINGS`].
+    /// When a container that was told to end is killed; none if the manifest has its own grace period or one of [`DELAYS`].
     pub(super) kill_after: Option<Duration>,
 }
 
@@ -57,7 +58,7 @@ impl Manifest {
             return Ok(None);
         };
         let image = text.lines().find_map(|line| line.trim().trim_start_matches("- ").strip_prefix("image:"));
-        let has_own_end = OWN_END_SETTINGS.iter().any(|setting| text.contains(setting));
+        let has_own_end = has_own_grace_period(&text) || DELAYS.iter().any(|setting| text.contains(setting));
         let kill_after = (!has_own_end).then_some(END_LIMIT);
         Ok(image.map(|image| Self { part, image: image.trim().to_owned(), kill_after }))
     }
