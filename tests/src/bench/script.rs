@@ -18,6 +18,8 @@ pub(super) const ARCHIVE: &str = "/root/kubernetes.tar";
 
 /// How long a run took.
 pub(super) struct Times {
+    /// Until all hosts had unpacked [`ARCHIVE`].
+    pub(super) unpack: Duration,
     /// Until all hosts had their programs and images.
     pub(super) prepare: Duration,
     /// `kubeadm init` alone.
@@ -47,11 +49,16 @@ pub(super) fn cluster(hosts: &[Host]) -> Result<Times> {
             format!("address={address} first={first} slot={slot} version={version}\n{FUNCTIONS}{commands}");
         Ok(host.exec_within(ENTER, &["sh", "-euc", &script])?.ended(0)?.stdout)
     };
+    let on_all = |commands: &'static str| -> Result<()> {
+        std::thread::scope(|scope| {
+            let all: Vec<_> = hosts.iter().map(|host| scope.spawn(move || run(host, commands))).collect();
+            all.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a thread failed"))?.map(drop))
+        })
+    };
     let begun = Instant::now();
-    std::thread::scope(|scope| {
-        let all: Vec<_> = hosts.iter().map(|host| scope.spawn(move || run(host, "prepare"))).collect();
-        all.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a thread failed"))?.map(drop))
-    })?;
+    on_all("unpack")?;
+    let unpack = begun.elapsed();
+    on_all("prepare")?;
     run(first, "configure")?;
     let prepare = begun.elapsed();
     let arguments = run(first, "initialize")?;
@@ -60,7 +67,7 @@ pub(super) fn cluster(hosts: &[Host]) -> Result<Times> {
         run(host, &format!("join {arguments}"))?;
     }
     run(first, &format!("await {}", hosts.len()))?;
-    Ok(Times { prepare, init, total: begun.elapsed() })
+    Ok(Times { unpack, prepare, init, total: begun.elapsed() })
 }
 
 /// Removes the cluster from the hosts, with a reboot of each.

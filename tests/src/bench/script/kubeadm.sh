@@ -15,9 +15,13 @@ unit() {
         '[Install]' WantedBy=multi-user.target >"/etc/systemd/system/$name.service"
 }
 
-prepare() {
-    mkdir -p $home /opt/cni/bin /etc/cni/net.d
+unpack() {
+    mkdir -p $home
     tar -xf /root/kubernetes.tar -C $home
+}
+
+prepare() {
+    mkdir -p /opt/cni/bin /etc/cni/net.d
     cp $home/cni/* /opt/cni/bin/
     sysctl -q net.ipv4.ip_forward=1 net.bridge.bridge-nf-call-iptables=1
     cat >/etc/cni/net.d/10-script.conflist <<END

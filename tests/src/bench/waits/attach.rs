@@ -42,7 +42,10 @@ pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
     spread("attach_three_by_script", &totals)?;
     spread("attach_three_by_script_prepare", &part(|times| times.prepare))?;
     spread("attach_three_by_script_init", &part(|times| times.init))?;
-    print("attach_three_ratio", &json!({ "ratio": ratio(&by_qb, &totals) }))
+    // qb's machines have unpacked their files before the order.
+    let (whole, unpacked) =
+        (ratio(&by_qb, &totals), ratio(&by_qb, &part(|times| times.total - times.unpack)));
+    print("attach_three_ratio", &json!({ "ratio": whole, "ratio_both_unpacked": unpacked }))
 }
 
 /// Waits until these machines of the pool have unpacked the site's bundle.
