@@ -49,7 +49,7 @@ fn gone_members(node: &Node) -> Option<(Name, Vec<HostName>)> {
 /// Asks the executor after each change, until it is dropped. That includes a member's return, which the executor has to see
 /// before it acts on that member again.
 pub async fn run(node: Arc<Node>) {
-    let Some(exec) = node.exec.get().and_then(|exec| exec.remote()) else { return };
+    let Some((link, exec)) = node.exec.get().and_then(|link| Some((link, link.remote()?))) else { return };
     let mut verdicts = Verdicts::of(&node);
     let (mut last, mut until, mut published) = (None, Instant::now(), Vec::new());
     loop {
@@ -61,7 +61,12 @@ pub async fn run(node: Arc<Node>) {
         let mut is_repeated = false;
         if let Some((cluster, gone)) = last.as_ref().filter(|_| Instant::now() < until) {
             is_repeated = !gone.is_empty();
-            let news = match exec.fail_over(cluster.clone(), gone.clone()).await {
+            let answer = if link.is_since_0_3() {
+                exec.fail_over(cluster.clone(), gone.clone()).await
+            } else {
+                Ok(Vec::new())
+            };
+            let news = match answer {
                 Ok(news) => news,
                 // An executor that does not answer has an alert of its own.
                 Err(_) if gone.is_empty() => Vec::new(),

@@ -90,6 +90,12 @@ impl Executor {
         self.status.borrow().version.clone()
     }
 
+    /// Whether a separate executor answers, and knows the requests that came with 0.3.0. An older one logs a warning for each.
+    pub fn is_since_0_3(&self) -> bool {
+        let version = self.version();
+        !version.is_empty() && !version.starts_with("0.1.") && !version.starts_with("0.2.")
+    }
+
     /// The executor's current status, and all changes of it.
     pub fn link(&self) -> watch::Receiver<ExecutorStatus> {
         self.status.subscribe()

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use qb_tests::fleet::Packages;
+use qb_tests::kubernetes::load;
 use qb_tests::lab::{Host, Kind, Lab};
 use qb_tests::releases;
 
 use super::shell::{run, until};
 use super::unmanaged::{ABSENCES, SERVER, new_pods_follow_the_policy};
-use super::{load, up};
+use super::up;
 
 /// Both programs are killed every 15 seconds. Any faster, and eight starting programs starve a cluster that shares two cores.
 const CRASH_LOOP: &str =

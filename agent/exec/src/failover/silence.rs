@@ -17,8 +17,8 @@ const PORTS: [u16; 2] = [7443, 10250];
 const ATTEMPTS: u32 = 8;
 /// Time from one attempt to the next.
 const PACE: Duration = Duration::from_millis(100);
-/// Time limit of an attempt. All of them together take one second.
-const LIMIT: Duration = Duration::from_millis(300);
+/// Time from the first attempt to the end of all.
+const LIMIT: Duration = Duration::from_secs(1);
 
 /// Those of the machines that answer no attempt to connect. Nothing is sent on a connection.
 ///
@@ -45,7 +45,7 @@ async fn has_answered(address: Ipv4Addr, ports: [u16; 2]) -> io::Result<bool> {
 
 async fn attempt(to: SocketAddr, after: Duration) -> io::Result<bool> {
     sleep(after).await;
-    match timeout(LIMIT, TcpStream::connect(to)).await {
+    match timeout(LIMIT.saturating_sub(after), TcpStream::connect(to)).await {
         Ok(connected) => is_answer(connected.map(drop)),
         Err(_) => Ok(false),
     }

@@ -248,11 +248,9 @@ pub(super) async fn unpacked(node: &Node, cluster: Option<Name>) -> Result<Unpac
     executor(node)?.unpacked_bundles(trust(node), cluster).await.map_err(|e| e.to_string())
 }
 
-/// The separate executor, if it knows the requests of this file. An older one would log a warning for each.
+/// The separate executor, if it knows the requests of this file.
 fn executor(node: &Node) -> Result<&RemoteExec, String> {
-    let is_older =
-        |version: &str| version.is_empty() || version.starts_with("0.1.") || version.starts_with("0.2.");
-    let exec = node.exec.get().filter(|exec| !is_older(&exec.version())).and_then(|exec| exec.remote());
+    let exec = node.exec.get().filter(|exec| exec.is_since_0_3()).and_then(|exec| exec.remote());
     exec.ok_or_else(|| "the executor does not answer, or is older than 0.3.0".to_owned())
 }
 
