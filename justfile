@@ -449,6 +449,14 @@ bench-kubernetes RUNS="10": build
     QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench release
     QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench --kubernetes {{ RUNS }}
 
+# What people wait for, beside scripts of kubeadm and kubectl, as root; over an hour, so choose: just bench-waits join reboot
+[group('measure and search')]
+[positional-arguments]
+bench-waits *ARGS: build
+    @.ci/setup bench lab package zig kubernetes
+    @.ci/packages
+    QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench waits "$@"
+
 # libFuzzer on one decoder, a file of fuzz/fuzz_targets; needs a nightly toolchain and cargo-fuzz
 [group('measure and search')]
 fuzz TARGET *ARGS:
