@@ -16,7 +16,7 @@ const OPT_OUT: (&str, &str) = ("qb.io/failover", "off");
 const SERVICE: &str = "kubernetes.io/service-name";
 /// The reason in the condition `Ready` of a pod that was taken out.
 const REASON: &str = "MachineUnreachable";
-const MESSAGE: &str = "qb gets no answer from the machine of this pod.";
+const MESSAGE: &str = "The machine of this pod does not answer the control plane.";
 
 parts! {
     Meta { name: String, namespace: String, uid: String, resource_version: String, labels: BTreeMap<String, String>, }
