@@ -263,7 +263,7 @@ fn a_rolling_drain_of_ten_times_the_nodes_is_ten_times_the_work() {
         }
         let waves = Vec::from_iter(names.chunks(1).map(<[_]>::to_vec));
         crate::comparisons::of(|| {
-            assert_eq!(lines::of(&cluster, "main", &waves, &Options::MAINTENANCE).len(), 1)
+            assert_eq!(lines::of(&cluster, "main", &waves, &Options::MAINTENANCE).len(), 1);
         })
     });
     assert!(large <= 11 * small, "{small} {large}");

@@ -331,12 +331,16 @@ export interface components {
         };
         /** @description The progress of an upload to a site. */
         BundleProgress: {
+            /** @description Whether the site has the bundle's head. If not, send it: chunks are ignored until then. */
+            begun: boolean;
             bundle: components["schemas"]["BundleView"] | null;
+            /** @description The numbers of the next chunks to send. If there are none, send an empty piece. */
+            missing: number[];
             /**
-             * Format: int64
-             * @description The offset of the first piece that the site lacks; the size of the file if it has all.
+             * Format: int32
+             * @description How many chunks the site has of a bundle that is not complete yet.
              */
-            next: number;
+            stored: number;
         };
         /** @description A bundle that the site stores or refers to. */
         BundleView: {
