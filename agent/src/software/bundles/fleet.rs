@@ -11,8 +11,9 @@ use qb_model::Digest;
 use tokio::time::Instant;
 
 use super::copier::Copier;
+use super::maintenance::CHECK_INTERVAL;
 use super::origin::{Origin, Transfer};
-use super::{Bundles, CHECK_INTERVAL, fetch, publish_arrival, publishers, remote};
+use super::{Bundles, fetch, publish_arrival, publishers, remote};
 use crate::context::events;
 use crate::software::store::Partial;
 use crate::uplink::RelayRoute;
