@@ -22,6 +22,16 @@ const DECISIONS: usize = 3;
 const REASON_BYTES: usize = 240;
 /// Pause between two readings of a terminating pod.
 const TERMINATING_PAUSE: Duration = Duration::from_millis(150);
+/// Seconds after its deletion from which a pod is read only once in a round: it may stay for hours.
+const LINGERS_S: i64 = 60;
+
+/// Whether a pod was deleted more than [`LINGERS_S`] before `now_s`, in seconds since 1970.
+pub(super) fn lingers(pod: &Value, now_s: i64) -> bool {
+    let metadata = &pod["metadata"];
+    let end = metadata["deletionTimestamp"].as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let grace_s = metadata["deletionGracePeriodSeconds"].as_i64().unwrap_or_default();
+    end.is_some_and(|end| (now_s - end.as_second()).saturating_add(grace_s) > LINGERS_S)
+}
 
 /// One node of a cluster, at its API server.
 pub(crate) struct NodeApi {
@@ -146,7 +156,12 @@ impl NodeApi {
         sleep(TERMINATING_PAUSE).await;
         while let Some((pod, uid)) = left.last().filter(|_| Instant::now() < until).cloned() {
             match self.api.get(&pod).await {
-                Ok(found) if found["metadata"]["uid"] == uid => sleep(TERMINATING_PAUSE).await,
+                Ok(found) if found["metadata"]["uid"] == uid => {
+                    if lingers(&found, jiff::Timestamp::now().as_second()) {
+                        break;
+                    }
+                    sleep(TERMINATING_PAUSE).await;
+                }
                 // The next round reports it. A refusal is no error: a kubelet may only read the pods of its node.
                 Err(error) if !error.is_forbidden() => break,
                 _ if left.len() == 1 => return,

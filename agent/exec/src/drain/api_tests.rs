@@ -316,3 +316,14 @@ async fn a_dead_or_deleted_node_leaves_without_evictions() {
     site.detach(2).await.unwrap();
     assert_eq!(site.cluster().changes, ["unschedulable=true"]);
 }
+
+#[test]
+fn a_pod_lingers_a_minute_after_its_deletion_whatever_its_grace_period() {
+    let pod = |grace_s: i64| json!({"metadata": {"deletionTimestamp": "1970-01-01T01:00:00Z", "deletionGracePeriodSeconds": grace_s}});
+    for (grace_s, now_s, expected) in
+        [(30, 3_600, false), (30, 3_631, true), (3_600, 60, false), (3_600, 61, true)]
+    {
+        assert_eq!(crate::drain::api::lingers(&pod(grace_s), now_s), expected, "{grace_s} s at {now_s}");
+    }
+    assert!(!crate::drain::api::lingers(&json!({}), 9_999));
+}

@@ -165,7 +165,7 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
             check_others(host).await?;
         }
     }
-    let old = processes::ids(host.root.path(), COMPONENTS[0]);
+    let mut old = processes::ids(host.root.path(), COMPONENTS[0]);
     let watches_kubelet = changes(KUBELET) && healthy_kubelet(host).await.is_some();
     // A kubelet that restarts does not wait for old pods.
     if let Some(server) = server.filter(|_| !changes(KUBELET)) {
@@ -173,6 +173,12 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
         named.try_for_each(|change| write(&host.root, &change.path, &change.after))?;
         if let Err(error) = pods::replace(host, &all, server).await {
             eprintln!("the kubelet replaces the pods at its own pace, because {}", error.text);
+        }
+        // Until its last manifest is written, a server that has started is an interim one.
+        let path = manifest_path(COMPONENTS[0]);
+        let present = read(&host.root, &path)?;
+        if all.iter().any(|change| change.path == path && present.as_ref() != Some(&change.after)) {
+            old.extend(processes::ids(host.root.path(), COMPONENTS[0]));
         }
     }
     write_and_restart(host, &all).await?;
