@@ -21,6 +21,7 @@ use super::site::{Site, run, timed, until};
 use crate::bench::idle::leave_alone;
 use crate::bench::site::Spread;
 use crate::bench::{ms, print};
+use crate::fleet::ENTER;
 use crate::lab::Host;
 use kubelets::Kubelets;
 use objects::{APPS, LABEL, PODS_OF_NODE};
@@ -96,9 +97,13 @@ fn at_size(site: &Site, kubelets: &mut Kubelets, nodes: usize, rounds: u32) -> R
 
     let mut costs = count(site, kubelets, "at rest", |_| leave_alone(SPAN))?;
     costs.extend(count(site, kubelets, "under churn", |kubelets| kubelets.churn(CHURN, SPAN))?);
-    let shown: Value = serde_json::from_str(&run(first, "qb cluster show main -o json")?)?;
-    let seen = shown["kubernetes"]["pods_ready"].as_u64().unwrap_or_default();
-    ensure!(seen >= pods as u64, "qb sees {seen} of {pods} pods ready: {}", shown["kubernetes"]);
+    // A reading from the time of the churn lacks the pods that were being replaced.
+    first.eventually(ENTER, "qb sees all pods", |first| {
+        let shown: Value = serde_json::from_str(&run(first, "qb cluster show main -o json")?)?;
+        let seen = shown["kubernetes"]["pods_ready"].as_u64().unwrap_or_default();
+        ensure!(seen >= pods as u64, "it sees {seen} of {pods} ready");
+        Ok(())
+    })?;
 
     costs.extend(of_rules(worker, kubelets, rounds)?);
     costs.extend(of_views(first, rounds)?);
