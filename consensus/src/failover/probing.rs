@@ -73,7 +73,7 @@ async fn watch(seat: &Arc<Seat>) {
                     && seat.last_append() == last
                 {
                     expects = false;
-                    look_into(seat, leader, since, &mut caution).await;
+                    probe_late_leader(seat, leader, since, &mut caution).await;
                 }
                 continue;
             }
@@ -111,7 +111,7 @@ async fn trial(seat: &Seat, node: NodeId) -> Option<Duration> {
 }
 
 /// Probes a leader whose last append came at `since`, until it is heard or replaced, or [`LONGEST_STALL`] is over.
-async fn look_into(seat: &Arc<Seat>, leader: &Leader, since: Instant, caution: &mut Caution) {
+async fn probe_late_leader(seat: &Arc<Seat>, leader: &Leader, since: Instant, caution: &mut Caution) {
     let end = since + LONGEST_STALL;
     while Instant::now() < end && seat.last_append() == Some(since) && seat.now().vote == leader.vote {
         // A leader that hands over sends no more heartbeats, however well it answers.

@@ -176,7 +176,7 @@ impl Played {
     /// Hears a member's report, with its progress in orders for maintenance.
     fn report(&mut self, node: NodeId, maintenance: &Value) -> Result<()> {
         self.sequence += 1;
-        let record = self.state.node(&node).context("a played machine is no member")?;
+        let record = self.state.node(&node).context("a played machine is not a member")?;
         let health = KubernetesHealth { read: self.now, nodes: self.keys.len() as u32, ..Default::default() };
         let upkeep = (record.phase.role() == Some(NodeRole::ControlPlane)).then(|| {
             json!({"cluster": self.cluster, "certificate": "", "ends": 0, "backups": [], "trouble": ["", ""], "kubernetes": health})
