@@ -10,6 +10,8 @@ export RUST_BACKTRACE := env("RUST_BACKTRACE", "1")
 
 # Everything, whatever is wanted of it: cargo compiles a library anew for each set of features that is asked for.
 all := "--locked --workspace --features qb-tests/lab"
+# The same for programs alone: one test among the targets gives the libraries the features that tests ask for.
+programs := all + " --test arm"
 
 _list:
     @just --list --unsorted
@@ -58,7 +60,7 @@ renew-catalogue:
 # Runs a site with relay and portal on this machine; --populated fills it; as root, --kubernetes runs real Kubernetes
 [group('build and run')]
 demo *ARGS: web
-    cargo build --locked -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests -p qb-package --bins
+    cargo build {{ programs }} --bins
     @case " {{ ARGS }} " in *" --kubernetes "*) .ci/setup lab package zig kubernetes; .ci/packages;; esac
     target/debug/qb-demo {{ ARGS }}
 
@@ -66,7 +68,7 @@ demo *ARGS: web
 [group('build and run')]
 [positional-arguments]
 lab *ARGS:
-    @cargo build --locked --quiet -p qb-tests --bin qb-lab
+    @cargo build {{ programs }} --quiet --bin qb-lab
     @target/debug/qb-lab "$@"
 
 # Writes the generated pages of docs/ anew: what the programs say of themselves
@@ -206,14 +208,13 @@ smoke: build
 # Every decoder under N seeded mutations of valid inputs, on any toolchain
 [group('test')]
 test-decoders N="100000":
-    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-model --test main -- decoders
-    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-consensus --lib -- fuzzing
-    QB_FUZZ_RUNS={{ N }} .ci/cargo-test --locked -p qb-mesh --lib -- frame
+    QB_FUZZ_RUNS={{ N }} .ci/cargo-test {{ all }} --test main -- decoders
+    QB_FUZZ_RUNS={{ N }} .ci/cargo-test {{ all }} --lib -- fuzzing frame::
 
 # Whole sites in one thread, one process for each seed; then schedules of a hostile relay. A seed that fails says how to repeat it
 [group('test')]
 simulate SEEDS="1000" SCHEDULES="10000":
-    QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test --locked -p qb-consensus --lib -- simulation
+    QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test {{ all }} --lib -- simulation::
     QB_RELAY_SCHEDULES={{ SCHEDULES }} .ci/cargo-test {{ all }} --test relay -- whatever_a_relay_does
 
 # Every changing command and form behind a door that alters each field in turn; COMMANDS chooses some: 'cluster set,apply'
