@@ -512,3 +512,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_some_releases_patch_the_dns_or_wait_for_a_joining_api_server() {
+    for (node, stage, version, patches_dns, request_limit) in [
+        (1, Stage::Initialize, "1.30.14", false, None),
+        (1, Stage::Initialize, "1.31.0", true, Some("4m0s")),
+        (2, Stage::Join, "1.32.9", false, Some("4m0s")),
+        (2, Stage::Join, "1.33.4", false, Some("30m0s")),
+        (4, Stage::Join, "1.33.4", false, Some("4m0s")),
+    ] {
+        let steps = kubeadm().compile(&order(node, stage, version), &observed()).unwrap();
+        let text = serde_json::to_string(&steps).unwrap();
+        assert_eq!(text.contains("corednsdeployment.json"), patches_dns, "node {node} of {version}");
+        let limit = text.split_once("kubernetesAPICall: ").and_then(|(_, rest)| rest.split('\\').next());
+        assert_eq!(limit, request_limit, "node {node} of {version}");
+    }
+}

@@ -89,6 +89,11 @@ impl Timeouts {
         })
     }
 
+    /// The limits for a join in which kubeadm repeats a request for its Node until the node's own API server has started.
+    pub(super) fn while_api_server_starts(self) -> Self {
+        Self { kubernetes_api_call: START_TIMEOUT, ..self }
+    }
+
     /// The one limit that older configurations have: see [`ApiServer::timeout_for_control_plane`].
     pub(super) fn for_control_plane(release: Release) -> Option<&'static str> {
         Self::of(release).is_none().then_some(START_TIMEOUT)

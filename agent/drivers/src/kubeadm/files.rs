@@ -31,7 +31,7 @@ const CNI_CONF: &str = "/etc/cni/net.d";
 pub(super) const ETCD_TIMING: [(&str, &str); 2] = [("election-timeout", "500"), ("heartbeat-interval", "50")];
 /// Requests that a client of the controller manager may send at once; its rate stays at 20 a second. No controller works
 /// before some 40 have their service accounts, at four requests each. With the default of 30 that takes five seconds.
-const CONTROLLERS_BURST: (&str, &str) = ("kube-api-burst", "200");
+pub(super) const CONTROLLERS_BURST: (&str, &str) = ("kube-api-burst", "200");
 /// Kernel modules that every host of a cluster needs.
 pub(super) const MODULES: [&str; 3] = qb_model::preflight::survey::MODULES;
 /// Kernel settings that every host of a cluster needs.
@@ -115,6 +115,9 @@ impl Compiler<'_> {
 
     /// The configuration of `kubeadm join`.
     pub(super) fn join_file(&self) -> Result<HostFile, DriverError> {
+        let awaits_own_server = self.is_control_plane() && self.release.joins_through_own_api_server();
+        let timeouts = Timeouts::of(self.release)
+            .map(|usual| if awaits_own_server { usual.while_api_server_starts() } else { usual });
         let join = JoinConfiguration {
             api_version: self.release.api(),
             kind: "JoinConfiguration",
@@ -124,7 +127,7 @@ impl Compiler<'_> {
             node_registration: self.registration(),
             control_plane: (self.order.role == NodeRole::ControlPlane)
                 .then(|| JoinControlPlane { local_api_endpoint: self.endpoint() }),
-            timeouts: Timeouts::of(self.release),
+            timeouts,
             patches: self.patches(),
         };
         self.cluster_file(super::CONFIG, self.documents("kubeadm.yaml", &[yaml(&join)])?)
@@ -144,11 +147,14 @@ impl Compiler<'_> {
             .then(|| Patches { directory: format!("{}/{PATCHES}", self.home) })
     }
 
-    /// The patches with which the control plane's pods are ready as soon as they work: see [`probes`].
+    /// The patches with which the control plane's pods and the DNS are ready as soon as they work: see [`probes`].
     pub(super) fn probe_patches(&self) -> Result<Vec<HostFile>, DriverError> {
         let parts = Part::ALL.into_iter().filter(|_| self.patches().is_some());
+        let has_dns_patch = self.order.stage == Stage::Initialize && self.release.patches_dns();
         parts
-            .map(|part| self.cluster_file(&format!("{PATCHES}/{}.json", part.name()), probes::patch(part)))
+            .map(|part| (part.name(), probes::patch(part)))
+            .chain(has_dns_patch.then(|| ("corednsdeployment", probes::dns_patch())))
+            .map(|(target, patch)| self.cluster_file(&format!("{PATCHES}/{target}.json"), patch))
             .collect()
     }
 

@@ -88,6 +88,16 @@ impl Release {
         self.minor >= 22
     }
 
+    /// Whether kubeadm takes patches for the Deployment of CoreDNS.
+    pub(super) fn patches_dns(self) -> bool {
+        self.minor >= 31
+    }
+
+    /// Whether the kubelet of a joining control plane node talks to its own API server only.
+    pub(super) fn joins_through_own_api_server(self) -> bool {
+        self.minor >= 33
+    }
+
     /// Whether kubeadm requests disk space for the store's pod. A kubelet that has just started does not know its
     /// disks yet, rejects the pod, and never tries it again (kubernetes/kubernetes#99305).
     pub(super) fn store_requests_disk(self) -> bool {
