@@ -16,6 +16,13 @@ struct Join {
     control_plane: ControlPlane,
 }
 
+/// What that has in common with `InitConfiguration`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Node {
+    node_registration: Registration,
+}
+
 #[derive(Deserialize)]
 struct Registration {
     name: String,
@@ -72,9 +79,10 @@ pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) ->
     Ok(json!({"spec": {"containers": [{"name": "etcd", "image": image, "command": command}]}}).to_string())
 }
 
-/// The name of the node in the join configuration `config`; none if it is not that of a control plane node.
+/// The name of the node in `config`, the configuration of `kubeadm init` or `join`; none if its first document names none.
 pub fn node_name(config: &str) -> Option<String> {
-    serde_yaml_ng::from_str::<Join>(config).ok().map(|join| join.node_registration.name)
+    let first = serde_yaml_ng::Deserializer::from_str(config).next()?;
+    Node::deserialize(first).ok().map(|node| node.node_registration.name)
 }
 
 #[cfg(test)]
@@ -102,8 +110,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_control_plane_node_is_named() {
+    fn the_first_document_names_the_node() {
         assert_eq!(node_name(CONFIG).as_deref(), Some("on"));
-        assert_eq!(node_name("nodeRegistration: {name: worker}"), None);
+        assert_eq!(node_name("---\nnodeRegistration: {name: a}\n---\nkind: B\n").as_deref(), Some("a"));
+        assert_eq!(node_name("kind: B"), None);
     }
 }

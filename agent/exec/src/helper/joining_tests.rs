@@ -67,6 +67,38 @@ async fn only_a_kubelet_that_waits_for_its_own_api_server_is_given_a_certificate
 }
 
 #[tokio::test]
+async fn a_kubelet_that_never_ran_gets_a_serving_certificate_with_its_key() {
+    let (key, certificate) = ("pki/kubelet.key", "pki/kubelet.crt");
+    for (found, is_made) in [
+        (vec![], true),
+        (vec![key], true),
+        (vec![certificate], true),
+        (vec![key, certificate], false),
+        (vec!["config.yaml"], false),
+    ] {
+        let machine = Machine::new(|_| ok(""));
+        machine.write("cluster/config/kubeadm.yaml", "nodeRegistration: {name: h4}\n");
+        for name in &found {
+            machine.write(&format!("root/var/lib/kubelet/{name}"), "earlier");
+        }
+        machine.apply(&of_version(KubeadmVerb::JoinWorker, "1.33.4")).await.unwrap();
+        let asked = machine.asked();
+        assert!(asked.len() == 1 && !asked[0].contains("phase"), "{asked:?}");
+        let [key, certificate] = [key, certificate].map(|name| {
+            fs::read_to_string(machine.base.join("root/var/lib/kubelet").join(name)).unwrap_or_default()
+        });
+        assert_eq!([&key, &certificate].map(|pem| pem.contains("BEGIN")), [is_made; 2], "{found:?}");
+        if is_made {
+            let (_, block) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).unwrap();
+            let parsed = block.parse_x509().unwrap();
+            assert_eq!(parsed.subject().to_string(), "CN=h4");
+            let key = rcgen::KeyPair::from_pem(&key).unwrap();
+            assert_eq!(&*parsed.public_key().subject_public_key.data, key.public_key_raw());
+        }
+    }
+}
+
+#[tokio::test]
 async fn systemd_reads_all_units_again_unless_the_unit_is_new() {
     for (active, enabled, stale, reloads) in [
         ("inactive", "disabled", false, 0),

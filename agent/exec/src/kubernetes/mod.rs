@@ -3,13 +3,14 @@
 //! | file | what |
 //! |---|---|
 //! | `kubeadm_run.rs`, `kubeadm.rs` | runs kubeadm; finds out from the disk what it has done |
-//! | `keys.rs` | the keys of a new control plane node, made side by side |
+//! | `keys.rs` | the keys of a new node, made side by side |
 //! | `api.rs` | kubectl; waits for API servers and nodes; applies the bundle's manifests |
 //! | `etcd.rs` | members of the cluster's etcd, with etcdctl |
 //! | `etcd_join.rs` | the etcd member of a joining node: its version, and a repeated join |
 //! | `etcd_upgrade.rs` | which version of etcd a node takes in an upgrade |
 //! | `upgrade_restarts.rs` | shortens the restarts of the control plane's pods in an upgrade |
 //! | `upgrade_kubelet.rs` | starts the new kubelet, which may replace those pods once more |
+//! | `old_server.rs` | kills an API server that is replaced and takes too long to end |
 //! | `manual_edits.rs` | keeps manual edits and options through `kubeadm upgrade`, and names the edits for its plan |
 //! | `stray_manifests.rs` | finds copies of the control plane's manifests that the kubelet would run |
 //! | `runtime_socket.rs` | lets `kubeadm upgrade` find the container runtime after a rollback |
@@ -38,6 +39,7 @@ pub(crate) mod kubeadm;
 pub(crate) mod kubeadm_run;
 pub(crate) mod kubelet;
 pub(crate) mod manual_edits;
+pub(crate) mod old_server;
 pub(crate) mod own_services;
 mod runtime_socket;
 pub(crate) mod sandboxes;

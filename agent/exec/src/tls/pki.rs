@@ -1,5 +1,5 @@
 //! Certificates of rehearsal clusters (one authority for each cluster, one serving certificate for each API server),
-//! and TLS configurations.
+//! self-signed ones for kubelets, and TLS configurations.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -108,6 +108,18 @@ pub(crate) fn serving(name: &str, authority_key: &SecretString, address: IpAddr)
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let certificate = params.signed_by(&key, &issuer)?.pem();
+    Ok(Pair { key: key.serialize_pem().into(), certificate })
+}
+
+/// Makes a self-signed serving certificate for a host name.
+pub(crate) fn self_signed_serving(host: &str) -> Result<Pair, PkiError> {
+    let key = KeyPair::generate()?;
+    let mut params = CertificateParams::new(vec![host.to_owned()])?;
+    validity(&mut params);
+    params.distinguished_name.push(DnType::CommonName, host);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let certificate = params.self_signed(&key)?.pem();
     Ok(Pair { key: key.serialize_pem().into(), certificate })
 }
 
