@@ -142,6 +142,20 @@ impl Dir {
 
     /// Writes a file atomically: readers see the old or the new content, also after a crash. The directory must exist.
     pub(crate) fn write(&self, at: &RelPath, bytes: &[u8], mode: u32) -> io::Result<()> {
+        self.replace(at, mode, &mut |file| file.write_all(bytes))
+    }
+
+    /// Like [`Self::write`], with the rest of an open file, which the kernel copies where it can.
+    pub(crate) fn copy(&self, at: &RelPath, from: &mut File, mode: u32) -> io::Result<()> {
+        self.replace(at, mode, &mut |file| io::copy(from, file).map(drop))
+    }
+
+    fn replace(
+        &self,
+        at: &RelPath,
+        mode: u32,
+        fill: &mut dyn FnMut(&mut File) -> io::Result<()>,
+    ) -> io::Result<()> {
         let (parent, name) = self.parent(at)?.ok_or(io::ErrorKind::NotFound)?;
         let temporary = format!(".{name}.new");
         match rustix::fs::unlinkat(&parent, &temporary, AtFlags::empty()) {
@@ -150,7 +164,7 @@ impl Dir {
         }
         let mut file = File::from(create_new(&parent, &temporary, mode)?);
         crate::selinux_label::inherit(&file, &parent)?;
-        file.write_all(bytes)?;
+        fill(&mut file)?;
         file.sync_all()?;
         rustix::fs::renameat(&parent, &temporary, &parent, name)?;
         rustix::fs::fsync(&parent)?;

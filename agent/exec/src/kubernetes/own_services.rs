@@ -3,6 +3,9 @@
 //! Each runs a copy of one of qb's programs. An upgrade of the agents therefore neither restarts nor changes it: the copy
 //! is renewed when Kubernetes is upgraded on the node, which happens one node at a time.
 
+use std::fs::File;
+use std::io::{self, Read as _};
+
 use qb_drivers::kubeadm::own_services::{OwnService, PROGRAMS};
 
 use super::services;
@@ -14,6 +17,8 @@ use crate::progress::StepError;
 const RUNNING: &str = "run/qb/bin";
 /// Mode of the copies and their directory: the user `qb` runs one.
 const MODE: u32 = 0o755;
+/// Bytes that are compared at a time.
+const PIECE: u64 = 256 * 1024;
 
 /// Whether the service runs, with a copy of the present program.
 pub(crate) async fn is_current(host: &Host, service: OwnService) -> Result<bool, StepError> {
@@ -23,19 +28,33 @@ pub(crate) async fn is_current(host: &Host, service: OwnService) -> Result<bool,
         return Ok(false);
     }
     let program = original(host, service)?;
-    let copy = host.root.read_beginning(&rel_path(&service.program())?, program.len() + 1);
     // A copy that cannot be read is written again.
-    Ok(copy.is_ok_and(|copy| copy == program))
+    let Ok(Some(copy)) = host.root.file(&rel_path(&service.program())?) else { return Ok(false) };
+    Ok(are_equal(&program, &copy).unwrap_or(false))
+}
+
+/// Compares what is left to read of two files, without holding either in memory.
+fn are_equal(one: &File, other: &File) -> io::Result<bool> {
+    let (mut left, mut right) = (Vec::new(), Vec::new());
+    loop {
+        for (file, piece) in [(one, &mut left), (other, &mut right)] {
+            piece.clear();
+            file.take(PIECE).read_to_end(piece)?;
+        }
+        if left != right || left.is_empty() {
+            return Ok(left == right);
+        }
+    }
 }
 
 /// Copies the present program, and starts or restarts the service.
 pub(crate) async fn install(host: &Host, service: OwnService) -> Result<(), StepError> {
-    let (at, program) = (rel_path(&service.program())?, original(host, service)?);
+    let (at, mut program) = (rel_path(&service.program())?, original(host, service)?);
     let error = |e| StepError::disk(format!("/{at}"), &e);
     // First, so that a step that is interrupted after the copy is repeated.
     services::forget_start(host, service.unit())?;
     host.root.make_dirs_for(&rel_path(PROGRAMS)?, MODE).map_err(error)?;
-    host.root.write(&at, &program, MODE).map_err(error)?;
+    host.root.copy(&at, &mut program, MODE).map_err(error)?;
     files::write(host, &[service.unit_file().map_err(StepError::damaged)?])?;
     services::start(host, service.unit()).await
 }
@@ -54,12 +73,36 @@ pub(crate) async fn install_missing(host: &Host) -> Result<(), StepError> {
     Ok(())
 }
 
-fn original(host: &Host, service: OwnService) -> Result<Vec<u8>, StepError> {
+fn original(host: &Host, service: OwnService) -> Result<File, StepError> {
     let name = service.original();
-    std::fs::read(host.root.path().join(RUNNING).join(name)).map_err(|error| {
+    File::open(host.root.path().join(RUNNING).join(name)).map_err(|error| {
         StepError::new(
             format!("cannot copy /{RUNNING}/{name} for {}: {error}", service.unit().name()),
             format!("run `systemctl restart {name}` on this host; the step is tried again"),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::dir::Dir;
+
+    #[test]
+    fn a_copy_equals_its_original_and_nothing_else() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = Dir::open(temp.path()).unwrap();
+        let open = |name: &str| File::open(temp.path().join(name)).unwrap();
+        let program = vec![7_u8; 2 * usize::try_from(PIECE).unwrap()];
+        std::fs::write(temp.path().join("original"), &program).unwrap();
+        dir.copy(&rel_path("copy").unwrap(), &mut open("original"), MODE).unwrap();
+        assert!(are_equal(&open("original"), &open("copy")).unwrap());
+        let (all, shorter) = (program.as_slice(), &program[1..]);
+        for other in [Vec::new(), shorter.to_vec(), [shorter, b"x".as_slice()].concat(), [all, all].concat()]
+        {
+            std::fs::write(temp.path().join("copy"), other).unwrap();
+            assert!(!are_equal(&open("original"), &open("copy")).unwrap());
+        }
+    }
 }
