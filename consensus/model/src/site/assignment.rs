@@ -100,7 +100,8 @@ pub struct Assignment {
     pub role: NodeRole,
     /// What to do.
     pub stage: Stage,
-    /// All members of the cluster, sorted by node, this one included.
+    /// The members of the cluster, sorted by node, this one included. From feature level 3 on, a worker of Kubernetes finds
+    /// the other workers only in the stages [`Stage::Prepare`] and [`Stage::HandBack`].
     pub members: Vec<Member>,
     /// The member that initializes, or did.
     pub first: NodeId,

@@ -3,9 +3,10 @@
 use qb_model::assignment::Stage;
 use qb_model::command::{Assign, Command};
 use qb_model::plan::why;
+use qb_model::state::SiteState;
 
 use crate::support::site::{Site, attach_explicit, create_with, detach, has_work};
-use crate::support::{OPAL, node};
+use crate::support::{OPAL, charter, node};
 
 /// Nodes whose order is to join and not done.
 fn joining(site: &Site) -> Vec<u8> {
@@ -58,6 +59,34 @@ fn one_that_is_taken_out_holds_nobody_up() {
     site.must("opal", detach("blue", &[103, 104]), &[OPAL]);
     site.settle();
     assert_eq!(site.blue().phase.word(), "ready");
+}
+
+#[test]
+fn from_level_3_on_a_worker_is_told_of_other_workers_only_to_prepare() {
+    let all = [102, 103, 104];
+    for (level, driver, joins) in
+        [(2, "kubeadm", &all[..]), (3, "kubeadm", &[102, 103][..]), (3, "rehearsal", &all[..])]
+    {
+        let mut site = Site::with_pool(7);
+        site.propose(Command::Level(level));
+        site.must("opal", create_with("blue", driver), &[OPAL]);
+        site.must("opal", attach_explicit("blue", &[102], &[103, 104]), &[OPAL]);
+        let named = |site: &Site, of: u8| {
+            let members = site.order_of(of).members;
+            Vec::from_iter(all.into_iter().filter(|n| members.iter().any(|member| member.node == node(*n))))
+        };
+        for _ in 0..2 {
+            site.lead(&[]);
+        }
+        assert_eq!(site.order_of(103).stage, Stage::Prepare);
+        assert_eq!(named(&site, 103), all);
+        site.settle();
+        assert_eq!(site.order_of(103).stage, Stage::Join);
+        assert_eq!(named(&site, 103), joins, "{driver} at level {level}");
+        assert_eq!(named(&site, 102), all);
+        let fresh = SiteState::new(charter().envelope()).unwrap();
+        assert!(SiteState::from_snapshot(&site.state.to_snapshot(), &fresh).unwrap() == site.state);
+    }
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl SiteState {
 }
 
 /// A node as a member of its cluster. None if it never announced an address, since it got no orders then.
-fn as_member(node: &NodeRecord) -> Option<Member> {
+pub(super) fn as_member(node: &NodeRecord) -> Option<Member> {
     Some(Member {
         node: node.node,
         host: node.host.clone(),

@@ -1,6 +1,7 @@
 //! Orders to nodes, and the results that nodes sign. An order must follow from an intent.
 
 use super::nodes::NodePhase;
+use super::release::as_member;
 use super::{Cluster, NodeRecord, SecretOffer, SiteState};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Digest, Generation, Name, NodeId};
@@ -17,6 +18,8 @@ use crate::site::command::Assign;
 pub(super) const MAX_PUBLIC: usize = 16 * 1024;
 /// Longest life of an offered join secret, in milliseconds: 15 minutes, and 5 more for clocks that differ.
 pub(super) const MAX_OFFER_MS: u64 = 20 * 60_000;
+/// The feature level from which on orders to workers leave the other workers out.
+const SHORT_ORDERS_LEVEL: u32 = 3;
 
 /// The event for accesses to a cluster. They are recorded in the audit chain and change nothing else.
 fn accessed(records: &[AccessRecord]) -> Result<String, String> {
@@ -101,11 +104,29 @@ impl SiteState {
             settings: cluster.settings.clone(),
             role,
             stage,
-            members: self.cluster_members(&cluster.name),
+            members: self.members_in_order(cluster, node, (role, stage)),
             first: cluster.first.unwrap_or(*node),
             cites,
             created_by,
         }
+    }
+
+    /// The members that an order names. The state holds each member's last order, so its size is linear only if most orders
+    /// are short. A worker needs the other workers only to prepare its pod network: later, its agent reports them.
+    fn members_in_order(
+        &self,
+        cluster: &Cluster,
+        node: &NodeId,
+        (role, stage): (NodeRole, Stage),
+    ) -> Vec<Member> {
+        let is_short = self.feature_level >= SHORT_ORDERS_LEVEL
+            && capabilities(cluster.driver.as_str()).kubernetes
+            && role == NodeRole::Worker
+            && matches!(stage, Stage::Join | Stage::Upgrade | Stage::Leave | Stage::Adopt | Stage::Manage);
+        let is_named = |other: &&NodeRecord| {
+            !is_short || other.node == *node || other.phase.role() == Some(NodeRole::ControlPlane)
+        };
+        self.members(&cluster.name).filter(is_named).filter_map(as_member).collect()
     }
 
     /// Whether preflight has passed for the node's attach, and the other members have reached what the stage needs.
@@ -141,17 +162,7 @@ impl SiteState {
 
     /// Members of a cluster as orders name them, those that leave included, sorted by node.
     pub fn cluster_members(&self, cluster: &Name) -> Vec<Member> {
-        self.members(cluster)
-            .filter_map(|n| {
-                Some(Member {
-                    node: n.node,
-                    host: n.host.clone(),
-                    address: n.address.clone()?,
-                    role: n.phase.role()?,
-                    slot: n.slot?,
-                })
-            })
-            .collect()
+        self.members(cluster).filter_map(as_member).collect()
     }
 
     pub(super) fn assign(&mut self, assign: &Assign) -> Result<(), String> {
