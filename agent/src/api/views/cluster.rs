@@ -8,7 +8,7 @@ use qb_model::basics::driver::capabilities;
 use qb_model::basics::words::listed;
 use qb_model::board::KubernetesHealth;
 use qb_model::ids::Name;
-use qb_model::plan::why;
+use qb_model::plan::{rotation, why};
 use qb_model::preflight::Finding;
 use qb_model::state::{Cluster, ClusterPhase, NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
@@ -52,8 +52,9 @@ impl SiteData<'_> {
 
     /// The view of one cluster.
     pub fn cluster(&self, cluster: &Cluster) -> ClusterView {
+        let mut turns = rotation::of_members(self.state, self.board, cluster, self.now);
         let mut members: Vec<MemberView> =
-            self.state.members(&cluster.name).map(|n| self.member(n)).collect();
+            self.state.members(&cluster.name).map(|n| self.member(n, turns.remove(&n.node))).collect();
         members.sort_by(|a, b| (a.role, &a.host).cmp(&(b.role, &b.host)));
         let serves = matches!(cluster.phase, ClusterPhase::Ready);
         ClusterView {
@@ -147,7 +148,8 @@ impl SiteData<'_> {
         cause
     }
 
-    fn member(&self, record: &NodeRecord) -> MemberView {
+    /// `turn` is where the member is in a rotation.
+    fn member(&self, record: &NodeRecord, turn: Option<WaitingOn>) -> MemberView {
         let done = match &record.phase {
             NodePhase::Attached { done: Some(done), .. } => done.word(),
             _ => "none",
@@ -166,7 +168,7 @@ impl SiteData<'_> {
             labels: addons::labels(self.state, record),
             taints: addons::taints(self.state, record),
             waiting_on: why::of_node(self.state, self.board, record, self.now)
-                .or_else(|| qb_model::plan::rotation::of_member(self.state, self.board, record, self.now))
+                .or(turn)
                 .or_else(|| self.never_reported(record)),
             upkeep: self.upkeep(record),
         }

@@ -35,7 +35,7 @@ pub enum Wait {
 pub fn turns<'a>(state: &'a SiteState, cluster: &Cluster) -> Vec<&'a NodeRecord> {
     let stays = |n: &&NodeRecord| matches!(n.phase, NodePhase::Attached { .. });
     let mut all: Vec<&NodeRecord> = state.members(&cluster.name).filter(stays).collect();
-    all.sort_by_key(|n| (n.phase.role(), cluster.first != Some(n.node), n.host.clone(), n.node));
+    all.sort_by_key(|&n| (n.phase.role(), cluster.first != Some(n.node), &n.host, n.node));
     all
 }
 
@@ -56,11 +56,10 @@ pub(super) fn next(
         }
         return;
     }
-    if unhealthy_done(state, board, cluster, upgrade, now).is_some() {
-        return;
-    }
     let turns = turns(state, cluster);
-    if without_images(board, upgrade, &turns, now).is_some() {
+    if unhealthy_done(state, board, upgrade, &turns, now).is_some()
+        || without_images(board, upgrade, &turns, now).is_some()
+    {
         return;
     }
     let is_busy = |n: &NodeRecord| n.phase.role() == Some(NodeRole::Worker) && upgrade.is_upgrading(&n.node);
@@ -87,10 +86,10 @@ pub(super) fn next(
 /// Why the upgrade of a cluster does not go on; none if nothing is in its way.
 pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<Wait> {
     let upgrade = cluster.upgrade.as_ref().filter(|u| u.rolling())?;
-    if let Some(node) = unhealthy_done(state, board, cluster, upgrade, now) {
+    let turns = turns(state, cluster);
+    if let Some(node) = unhealthy_done(state, board, upgrade, &turns, now) {
         return Some(Wait::Unwell(node));
     }
-    let turns = turns(state, cluster);
     if let Some(node) = turns.iter().find(|n| upgrade.is_upgrading(&n.node)) {
         return Some(Wait::Works(node.node));
     }
@@ -105,11 +104,11 @@ pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) ->
 fn unhealthy_done(
     state: &SiteState,
     board: &Board,
-    cluster: &Cluster,
     upgrade: &ClusterUpgrade,
+    turns: &[&NodeRecord],
     now: Millis,
 ) -> Option<NodeId> {
-    let done = turns(state, cluster).into_iter().filter(|n| upgrade.is_done(&n.node));
+    let done = turns.iter().filter(|n| upgrade.is_done(&n.node));
     done.filter(|n| !board.answers(&n.node, now) || unhealthy(state, board, n, now).is_some())
         .map(|n| n.node)
         .next()

@@ -133,6 +133,10 @@ impl Turns<'_> {
         if self.started_after(&node.node, intent) {
             return Err(text::stays_on());
         }
+        // Most machines are of the first group, and need not look at the others.
+        if !is_critical(node) {
+            return Ok(());
+        }
         // Everybody needs a voter to learn whose turn it is. If a control plane node is one, workers that vote can go first.
         let has_late_voter =
             self.state.nodes().values().any(|one| one.seat.is_some() && is_control_plane(one));

@@ -1,6 +1,8 @@
 //! Whose turn it is in a rotation of certificate authorities, and what the others wait for. Every member works that out
 //! from the state, in which the members before it have signed their step.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::waiting::WaitingOn;
 use super::{text, why};
 use crate::basics::ids::{Millis, Name, NodeId};
@@ -31,8 +33,18 @@ pub enum Turn<'a> {
 /// Decides what a member does. Whatever restarts a service runs on one node at a time.
 pub fn turn<'a>(state: &'a SiteState, cluster: &Cluster, node: &NodeId, now: Millis) -> Turn<'a> {
     let queue = state.rotation_queue(cluster);
-    let own = queue.iter().find(|member| member.node == *node);
-    let (Some(rotation), Some(own), Some(first)) = (cluster.rotating(), own, queue.first()) else {
+    let own = queue.iter().copied().find(|member| member.node == *node);
+    turn_of(state, cluster, own.zip(queue.first().copied()), now)
+}
+
+/// The same for a member in the queue and the first one in it; none stands for a member that is not in the queue.
+fn turn_of<'a>(
+    state: &SiteState,
+    cluster: &Cluster,
+    queued: Option<(&NodeRecord, &'a NodeRecord)>,
+    now: Millis,
+) -> Turn<'a> {
+    let (Some(rotation), Some((own, first))) = (cluster.rotating(), queued) else {
         return Turn::Idle;
     };
     let changes_etcd = cluster.releases.values().any(|release| release.member.role == NodeRole::ControlPlane);
@@ -49,7 +61,7 @@ pub fn turn<'a>(state: &'a SiteState, cluster: &Cluster, node: &NodeId, now: Mil
         RotationStep::Distrust => is_control_plane(own) || rotation.done.is_empty(),
         _ => true,
     };
-    if goes_alone && first.node != *node { Turn::After(first) } else { Turn::Take(rotation.step) }
+    if goes_alone && first.node != own.node { Turn::After(first) } else { Turn::Take(rotation.step) }
 }
 
 /// A member that has begun maintenance. It may restart at any moment, so no step begins meanwhile.
@@ -92,12 +104,35 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
     Ok(())
 }
 
-/// Where a member is in its cluster's rotation; none if there is none.
-pub fn of_member(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
+/// Where each member is in the cluster's rotation. Empty if there is none.
+pub fn of_members(
+    state: &SiteState,
+    board: &Board,
+    cluster: &Cluster,
+    now: Millis,
+) -> BTreeMap<NodeId, WaitingOn> {
+    let queue = state.rotation_queue(cluster);
+    let queued: BTreeSet<NodeId> = queue.iter().map(|member| member.node).collect();
+    let all = state.members(&cluster.name).filter_map(|node| {
+        let first = queue.first().copied().filter(|_| queued.contains(&node.node));
+        let turn = turn_of(state, cluster, first.map(|first| (node, first)), now);
+        Some((node.node, of_member(state, board, node, turn, now)?))
+    });
+    all.collect()
+}
+
+/// Words a member's turn; none if its cluster has no rotation.
+fn of_member(
+    state: &SiteState,
+    board: &Board,
+    node: &NodeRecord,
+    turn: Turn<'_>,
+    now: Millis,
+) -> Option<WaitingOn> {
     let cluster = state.cluster(node.phase.cluster().filter(|_| node.phase.serves())?)?;
     let (rotation, host) = (cluster.rotating()?, node.host.as_str());
     let (n, all, step) = (rotation.step as usize + 1, RotationStep::ALL.len(), rotation.step.word());
-    let text = match turn(state, cluster, &node.node, now) {
+    let text = match turn {
         Turn::Blocked if state.held(&rotation.cites) => {
             return Some(why::held(state, host, &rotation.cites.digest, rotation.since));
         }
@@ -132,8 +167,9 @@ pub(super) fn of_cluster(
     now: Millis,
 ) -> Option<WaitingOn> {
     let (first, subject) = (*state.rotation_queue(cluster).first()?, cluster.name.to_string());
-    let own = of_member(state, board, first, now)?;
-    if !matches!(turn(state, cluster, &first.node, now), Turn::Take(_)) {
+    let turn = turn_of(state, cluster, Some((first, first)), now);
+    let own = of_member(state, board, first, turn, now)?;
+    if !matches!(turn, Turn::Take(_)) {
         return Some(WaitingOn { subject, ..own });
     }
     let cause = why::silence(board, first, now).unwrap_or(own);

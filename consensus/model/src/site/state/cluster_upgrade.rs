@@ -7,7 +7,7 @@
 //! ```
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -328,7 +328,7 @@ impl SiteState {
     pub(super) fn settle_cluster_upgrade(&mut self, name: &Name) {
         let staying: Vec<NodeId> = self.staying(name).map(|n| n.node).collect();
         // Leaving members count too: their order to leave names the version that they run.
-        let members: Vec<NodeId> = self.members(name).map(|n| n.node).collect();
+        let members: BTreeSet<NodeId> = self.members(name).map(|n| n.node).collect();
         let now = self.log_time;
         let Some(cluster) = self.clusters.get_mut(name) else { return };
         let deleted = cluster.deleting.is_some();
