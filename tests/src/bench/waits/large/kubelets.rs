@@ -13,14 +13,14 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
 
-use super::objects::{self, LABEL, LEASES, NODES, PODS_OF_NAMESPACE, PODS_OF_NODE, Pod, Request};
+use super::objects::{self, PODS_OF_NAMESPACE, PODS_OF_NODE, Pod, Request};
 use crate::lab::Host;
 use crate::signals;
 use crate::writers::client::{Client, Connections, Credentials};
 
 /// Requests under way at a time.
 const LANES: usize = 8;
-/// Time limit of a request. One may delete 250 objects.
+/// Time limit of a request.
 const LIMIT: Duration = Duration::from_secs(60);
 /// How often a kubelet renews its lease.
 const RENEW: Duration = Duration::from_secs(10);
@@ -173,15 +173,5 @@ impl Kubelets {
                 page.lines().filter(|line| line.starts_with(metric) && line.contains("verb=\"LIST\""));
             lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>()
         }))
-    }
-
-    /// Deletes all that was made. Kubernetes needs a moment more for the namespaces.
-    pub(super) fn remove(mut self) -> Result<()> {
-        let emptied = self.send_all((0..self.namespaces.len()).map(objects::remove));
-        self.leases.abort_all();
-        for all in [NODES, LEASES] {
-            self.send((Method::DELETE, format!("{all}?labelSelector={LABEL}"), Value::Null))?;
-        }
-        emptied
     }
 }

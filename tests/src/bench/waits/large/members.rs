@@ -2,14 +2,13 @@
 //! do each order at once, and always report that they are well.
 
 use std::collections::BTreeMap;
-use std::hint::black_box;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use qb_model::action::{
     Action, AuthorizedNode, KeyClass, Maintenance, NewKey, NodeRole, PlacedNode, Placement, Task,
 };
-use qb_model::assignment::{Assignment, NodeResult};
+use qb_model::assignment::{Assignment, KUBEADM, NodeResult};
 use qb_model::board::{Board, KubernetesHealth};
 use qb_model::charter::{CharterBody, Founder};
 use qb_model::command::{Command, Found, PreflightDone};
@@ -17,8 +16,8 @@ use qb_model::dsse::{SecretKey, Signer as _};
 use qb_model::intent::Anchor;
 use qb_model::limits::{DAY_MS, FEATURE_LEVEL};
 use qb_model::outcome::Outcome;
-use qb_model::plan::maintenance::{Queue, Turns};
-use qb_model::plan::{self, Effect, why};
+use qb_model::plan::maintenance::Turns;
+use qb_model::plan::{self, Effect};
 use qb_model::state::{Applied, SiteState};
 use qb_model::statement::{NodeCommand, SealKeyRecord, Statement as _};
 use qb_model::wire::{self, Form};
@@ -26,11 +25,14 @@ use qb_model::{Digest, Millis, Name, NodeId, Nonce16, SealKey};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{Costs, median};
+use super::Costs;
+use crate::bench::site::Spread;
 use crate::signing::{Signatory, now};
 use crate::views::Head;
 
 const CONTROL_PLANES: usize = 3;
+/// The feature level of a site that can still return to release 0.2.0.
+const OLD_LEVEL: u32 = 2;
 /// The bundle of the upgrade, whose images every member has.
 const NEXT_BUNDLE: Digest = Digest([2; 32]);
 
@@ -46,33 +48,34 @@ struct Played {
     sequence: u64,
 }
 
+/// A site in the middle of a rolling reboot.
+pub(super) struct Scene {
+    /// A snapshot of its state.
+    pub(super) state: Vec<u8>,
+    /// Its reports, as a voter sends them.
+    pub(super) board: Vec<u8>,
+}
+
+fn median(values: Vec<f64>) -> f64 {
+    Spread::new(values).at(500).unwrap_or_default()
+}
+
 fn micros(begun: Instant) -> f64 {
     begun.elapsed().as_secs_f64() * 1e6
 }
 
 /// Measures a cluster of so many members.
-pub(super) fn costs(members: usize) -> Result<Costs> {
-    let mut site = Played::found(members)?;
-    let (cluster, driver): (Name, Name) = (site.cluster.clone(), "kubeadm".parse()?);
-    site.order(Action::ClusterCreate {
-        cluster: cluster.clone(),
-        driver: driver.clone(),
-        version: "1.33.4".parse()?,
-        bundle: Digest([1; 32]),
-        settings: None,
-    })?;
-    let role = |at: usize| if at < CONTROL_PLANES { NodeRole::ControlPlane } else { NodeRole::Worker };
+pub(super) fn costs(members: usize) -> Result<(Costs, Scene)> {
+    let old = Played::attached(members, OLD_LEVEL)?.state.to_snapshot().len();
+    let mut site = Played::attached(members, FEATURE_LEVEL)?;
+    let (cluster, new) = (site.cluster.clone(), site.state.to_snapshot().len());
     let nodes = Vec::from_iter(site.keys.keys().copied());
-    let placed = nodes.iter().enumerate().map(|(at, node)| PlacedNode { node: *node, role: role(at) });
-    let placement = Placement::Explicit { nodes: placed.collect() };
-    site.order(Action::ClusterAttach { cluster: cluster.clone(), placement, ignore: None })?;
-    site.settle()?;
     for node in &nodes {
         site.report(*node, &json!([]))?;
     }
     site.order(Action::ClusterUpgrade {
         cluster: cluster.clone(),
-        driver,
+        driver: KUBEADM.parse()?,
         version: "1.34.3".parse()?,
         bundle: NEXT_BUNDLE,
         batch: 1,
@@ -82,20 +85,39 @@ pub(super) fn costs(members: usize) -> Result<Costs> {
     let upgrade = site.settle()?;
     let is_upgraded = site.state.cluster(&cluster).is_some_and(|cluster| cluster.bundle == NEXT_BUNDLE);
     ensure!(is_upgraded, "the planner did not finish the upgrade");
-    let [turn, views] = site.reboot(nodes)?;
+    let (turn, scene) = site.reboot(nodes)?;
     let costs = [
         ("a round of the planner in an upgrade, µs", upgrade),
         ("a machine's check of its turn in a rolling reboot, µs", turn),
-        ("the reports that it fetches for that, bytes", wire::encode(Form::Sized, &site.board)?.len() as f64),
-        ("what views decide about all members in a rolling reboot, µs", views),
-        ("the state, bytes", wire::plain(FEATURE_LEVEL, &site.state, Vec::new())?.len() as f64),
+        ("the reports that it fetches for that, bytes", scene.board.len() as f64),
+        ("the state after the attach, bytes", new as f64),
+        ("the same below feature level 3, bytes", old as f64),
     ];
-    Ok(costs.map(|(name, value)| (name.to_owned(), value)).into())
+    Ok((costs.map(|(name, value)| (name.to_owned(), value)).into(), scene))
 }
 
 impl Played {
+    /// A site of this feature level whose machines have all joined its cluster.
+    fn attached(members: usize, level: u32) -> Result<Self> {
+        let mut site = Self::found(members, level)?;
+        site.order(Action::ClusterCreate {
+            cluster: site.cluster.clone(),
+            driver: KUBEADM.parse()?,
+            version: "1.33.4".parse()?,
+            bundle: Digest([1; 32]),
+            settings: None,
+        })?;
+        let role = |at: usize| if at < CONTROL_PLANES { NodeRole::ControlPlane } else { NodeRole::Worker };
+        let placed =
+            site.keys.keys().enumerate().map(|(at, node)| PlacedNode { node: *node, role: role(at) });
+        let placement = Placement::Explicit { nodes: placed.collect() };
+        site.order(Action::ClusterAttach { cluster: site.cluster.clone(), placement, ignore: None })?;
+        site.settle()?;
+        Ok(site)
+    }
+
     /// A site with so many machines in its pool.
-    fn found(members: usize) -> Result<Self> {
+    fn found(members: usize, level: u32) -> Result<Self> {
         let owner = Signatory::fresh("ada")?;
         let keys = vec![NewKey { key: owner.public_key(), class: KeyClass::Cli, expires_ms: None }];
         let charter = CharterBody {
@@ -122,7 +144,7 @@ impl Played {
         let mut site = Self { state, board: Board::default(), now: now(), cluster, owner, keys, sequence: 0 };
         let envelope = site.sign(Action::SiteFound { nodes: nodes[..1].to_vec() })?;
         site.apply(&Command::Found(Found { charter, envelope, at: now() }))?;
-        site.apply(&Command::Level(FEATURE_LEVEL))?;
+        site.apply(&Command::Level(level))?;
         site.order(Action::NodeAuthorize { nodes: nodes[1..].to_vec() })?;
         for (at, AuthorizedNode { node, .. }) in nodes.into_iter().enumerate() {
             let (key, not_after) = (SealKey(node.0), site.now.plus(DAY_MS));
@@ -229,9 +251,9 @@ impl Played {
         bail!("the planner does not stop")
     }
 
-    /// Reboots all members, one at a time. Returns the medians of one machine's check of its turn, and of what the views of
-    /// nodes and cluster ask the model, in microseconds.
-    fn reboot(&mut self, nodes: Vec<NodeId>) -> Result<[f64; 2]> {
+    /// Reboots all members, one at a time. Returns the median of one machine's check of its turn in microseconds, and the
+    /// site when half of them are done.
+    fn reboot(&mut self, nodes: Vec<NodeId>) -> Result<(f64, Scene)> {
         let order = Maintenance {
             name: "reboot".parse()?,
             task: Task::Reboot,
@@ -244,31 +266,21 @@ impl Played {
         self.order(Action::NodeMaintain(order.clone()))?;
         let intent = self.state.maintenance(self.now).first().context("the order is not in force")?.1.digest;
         let done = json!([{"cites": order.round(&intent, self.now), "step": "done", "since": 0, "text": ""}]);
-        let (mut checks, mut views) = (Vec::new(), Vec::new());
+        let (mut checks, mut half_done) = (Vec::new(), Vec::new());
         // Names are in the order of keys, and the first members are the control plane: this is the order of turns.
         for (at, node) in order.nodes.iter().enumerate() {
             let (state, board, now) = (&self.state, &self.board, self.now);
             let turns = Turns { state, board, now, check_window: &|_| Ok(()) };
-            let (own, cluster) = state.node(node).zip(state.cluster(&self.cluster)).context("no member")?;
+            let own = state.node(node).context("no member")?;
             let begun = Instant::now();
             turns.check(own, &intent).map_err(|cause| anyhow::anyhow!("{} waits {cause}", own.host))?;
             checks.push(micros(begun));
-
-            let begun = Instant::now();
-            let (queue, mut free) = (Queue::of(&turns, &intent), 0);
-            for member in state.members(&cluster.name) {
-                black_box(why::of_node(state, board, member, now));
-                free += usize::from(
-                    turns.progress(&member.node, &intent).is_none() && queue.check(member).is_ok(),
-                );
+            if at == order.nodes.len() / 2 {
+                half_done = wire::encode(Form::Sized, board)?;
             }
-            black_box(why::of_cluster(state, board, cluster, now));
-            black_box(why::Planned::new(state, board, cluster, now).is_degraded());
-            views.push(micros(begun));
-            ensure!(free == 1, "{free} machines may begin in turn {at}");
             self.report(*node, &done)?;
         }
-        Ok([median(checks), median(views)])
+        Ok((median(checks), Scene { state: self.state.to_snapshot(), board: half_done }))
     }
 }
 
@@ -276,6 +288,6 @@ impl Played {
 mod tests {
     #[test]
     fn played_members_get_through_an_attach_an_upgrade_and_a_reboot() {
-        assert!(super::costs(6).unwrap().iter().all(|(_, value)| *value > 0.0));
+        assert!(super::costs(6).unwrap().0.iter().all(|(_, value)| *value > 0.0));
     }
 }

@@ -8,7 +8,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 /// Marks all that is made here. It is also the key of the taint that keeps other pods off played nodes.
-pub(super) const LABEL: &str = "qb-played";
+const LABEL: &str = "qb-played";
 pub(super) const PODS_OF_NODE: usize = 20;
 pub(super) const PODS_OF_NAMESPACE: usize = 100;
 /// Applications of a namespace. The pods of the first one, in all namespaces, may connect to the real pods.
@@ -17,9 +17,9 @@ const NODES_OF_BLOCK: usize = 25;
 const PODS_OF_BLOCK: usize = NODES_OF_BLOCK * PODS_OF_NODE;
 /// The first /24 of the pod network that no host of the site can have.
 const FIRST_SLOT: usize = 5;
-pub(super) const NODES: &str = "/api/v1/nodes";
-pub(super) const NAMESPACES: &str = "/api/v1/namespaces";
-pub(super) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+const NODES: &str = "/api/v1/nodes";
+const NAMESPACES: &str = "/api/v1/namespaces";
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
 /// Method, path and body; null for no body.
 pub(super) type Request = (Method, String, Value);
@@ -90,16 +90,6 @@ pub(super) fn furnish(namespace: usize) -> Vec<Request> {
     all
 }
 
-/// Removes a namespace. No kubelet confirms the end of its pods, so they get no time for it.
-pub(super) fn remove(namespace: usize) -> Vec<Request> {
-    let paths = [
-        policies(namespace),
-        format!("{}?gracePeriodSeconds=0", pods(namespace)),
-        format!("{NAMESPACES}/{}", namespace_name(namespace)),
-    ];
-    paths.map(|path| (Method::DELETE, path, Value::Null)).into()
-}
-
 /// A pod that is bound to its node from the start.
 pub(super) struct Pod {
     name: String,
@@ -158,9 +148,10 @@ impl Pod {
             "name": "main", "image": image, "imagePullPolicy": "Never",
             "ports": [{"name": "http", "containerPort": 8080}], "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}},
         });
+        // A busy controller may take a played node for lost. Its pods then stay all the same.
         let spec = json!({
             "nodeName": self.node, "serviceAccountName": "played", "containers": [container],
-            "tolerations": [{"key": LABEL, "operator": "Exists"}],
+            "tolerations": [{"operator": "Exists"}],
         });
         let metadata = json!({"name": self.name, "labels": labels, "ownerReferences": [owner]});
         (Method::POST, pods(self.namespace), json!({"metadata": metadata, "spec": spec}))
