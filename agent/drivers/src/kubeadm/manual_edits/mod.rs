@@ -11,14 +11,16 @@ mod tests;
 use qb_model::ids::Version;
 use serde_json::{Value, json};
 
+use super::files::CONTROLLERS_BURST;
 use super::{CONTAINERD_SOCKET, probes};
 use crate::options::Published;
 use merge::{Merge, json_patch};
 
 const CONTAINER: &str = "/spec/containers/0";
+const COMMAND: &str = "/spec/containers/0/command";
 const STARTUP_PROBE: &str = "/spec/containers/0/startupProbe";
 /// Where kubeadm records the address and port of a node's API server.
-const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
+pub(crate) const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
 /// What kubeadm makes of the 30 minutes that the configuration of `init` and `join` allows for a start.
 const STARTUP_FAILURES: u32 = 180;
 /// Beginnings of kubeadm's own flags that `base` may lack: those of a member that joined, or that stayed at etcd 3.5.
@@ -109,9 +111,12 @@ pub fn manifest(component: &str, texts: Manifests<'_>, options: &Published) -> R
         let changed = if is_etcd { None } else { options.manifest(component, text)? };
         parse(changed.as_deref().unwrap_or(text))
     };
-    let (base, mut live, mut new) =
+    let (mut base, mut live, mut new) =
         (with_options(texts.base)?, with_options(texts.live)?, with_options(texts.new)?);
     keep_own_probe(&live, &mut new);
+    if component == "kube-controller-manager" {
+        keep_own_burst(&mut base, &mut live, &mut new);
+    }
     reset_kubeadm_fields(&mut live, &base, is_etcd);
     // Not every upgrade writes etcd's manifest, so it may lack what `base` has without anybody's doing.
     let mut merge = Merge::new(!is_etcd);
@@ -190,6 +195,24 @@ fn keep_own_probe(live: &Value, new: &mut Value) {
     {
         probe.extend(probes::STARTUP.map(|(field, value)| (field.to_owned(), Value::from(value))));
     }
+}
+
+/// Takes qb's own value of the controller manager's burst out of the merge, so that neither it nor its absence is an edit.
+/// After a restore, kubeadm's configuration can be from another release of qb than the manifest. `new` gets that value if
+/// `live` has it and the configuration names none.
+fn keep_own_burst(base: &mut Value, live: &mut Value, new: &mut Value) {
+    let flag = format!("--{}=", CONTROLLERS_BURST.0);
+    let own = Value::from(format!("{flag}{}", CONTROLLERS_BURST.1));
+    let (Some(base), Some(live), Some(new)) = (command(base), command(live), command(new)) else { return };
+    if live.contains(&own) && !new.iter().filter_map(Value::as_str).any(|word| word.starts_with(&flag)) {
+        new.push(own.clone());
+    }
+    base.retain(|word| *word != own);
+    live.retain(|word| *word != own);
+}
+
+fn command(pod: &mut Value) -> Option<&mut Vec<Value>> {
+    pod.pointer_mut(COMMAND)?.as_array_mut()
 }
 
 /// Undoes the differences from `base` that kubeadm or qb made.

@@ -53,6 +53,23 @@ fn the_flags_of_an_older_kubeadm_for_etcd_are_not_edits() {
 }
 
 #[test]
+fn the_burst_of_qb_stays_and_is_not_an_edit() {
+    let (own, theirs, none) = ("--kube-api-burst=200", "--kube-api-burst=50", Published::default());
+    for (component, configured, live, expected, is_listed) in [
+        ("kube-controller-manager", own, "", own, false),
+        ("kube-controller-manager", "", own, own, false),
+        ("kube-controller-manager", own, own, own, false),
+        ("kube-controller-manager", own, theirs, theirs, true),
+        ("kube-scheduler", "", own, own, true),
+    ] {
+        assert_eq!(upgraded(component, ["", live, configured], &none), expected, "{live}");
+        let (written, live) = (pod(configured, "", ""), pod(live, "", ""));
+        let lines = preview("a", component, (&written, &live), &none).unwrap();
+        assert_eq!(!lines.is_empty(), is_listed, "{live}: {lines:?}");
+    }
+}
+
+#[test]
 fn the_startup_probe_of_qb_stays_and_is_not_an_edit() {
     let with = |failures: u32, seconds: u32| {
         let fields =
