@@ -1,8 +1,11 @@
 //! What shortens the restart of a control plane pod whose manifest changes.
 
+use std::net::SocketAddr;
+
 use serde_json::{Value, json};
 
 use super::render::edit;
+use crate::kubeadm::manual_edits::ENDPOINT;
 
 /// With this flag an API server ends its watches when it is told to stop, and exits once its other requests are answered.
 /// Without it, the watches keep it running until it is killed.
@@ -53,8 +56,14 @@ fn labels(pod: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
     pod.pointer_mut("/metadata/labels")?.as_object_mut()
 }
 
-/// Whether an administrator has chosen in an API server's manifest how long it may take to end.
-pub fn has_own_grace_period(manifest: &str) -> bool {
+/// Where the API server with this manifest listens until it ends. None if it must not be killed early: an administrator has
+/// chosen how long it may take to end, or the manifest is not kubeadm's.
+pub fn address_to_watch(manifest: &str) -> Option<SocketAddr> {
+    let pod: Value = serde_yaml_ng::from_str(manifest).ok().filter(|_| !has_own_grace_period(manifest))?;
+    pod["metadata"]["annotations"][ENDPOINT].as_str()?.parse().ok()
+}
+
+fn has_own_grace_period(manifest: &str) -> bool {
     let ours = format!("{WATCHES_FLAG}={WATCHES_PERIOD}");
     manifest.contains("terminationGracePeriodSeconds") || manifest.replace(&ours, "").contains(WATCHES_FLAG)
 }

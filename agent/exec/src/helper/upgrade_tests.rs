@@ -1,12 +1,15 @@
-//! What is done beside `kubeadm upgrade`, with a runtime that is played and in virtual time.
+//! How an upgrade and a change of options restart the control plane, with a runtime that is played and in virtual time.
 
 use std::time::Duration;
 
+use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 use super::*;
 use crate::kubernetes::upgrade_kubelet;
 use crate::kubernetes::upgrade_restarts::beside;
+use crate::options::on_host::Change;
+use crate::options::pods;
 
 /// The running containers. The id of each is its part, a colon and more.
 type Containers = Arc<Mutex<Vec<&'static str>>>;
@@ -55,15 +58,25 @@ async fn pass(seconds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_replaced_api_server_is_killed_and_only_after_its_time() {
-    for (old, killed) in [
-        ("image: old", vec!["SIGKILL kube-apiserver:old"]),
-        ("image: old\n- --shutdown-delay-duration=20s", vec![]),
-        ("image: old\n- --shutdown-watch-termination-grace-period=20s", vec![]),
+    for (setting, listens, killed) in [
+        ("--v=1", false, vec!["SIGKILL kube-apiserver:old"]),
+        // The kubelet is down, or the server waits for a load balancer.
+        ("--v=1", true, vec![]),
+        ("terminationGracePeriodSeconds", false, vec![]),
+        ("--shutdown-watch-termination-grace-period=20s", false, vec![]),
         // Options add this one.
-        ("image: old\n- --shutdown-watch-termination-grace-period=2s", vec!["SIGKILL kube-apiserver:old"]),
+        ("--shutdown-watch-termination-grace-period=2s", false, vec!["SIGKILL kube-apiserver:old"]),
     ] {
         let (machine, containers) = control_plane();
-        write_manifest(&machine, "kube-apiserver", old);
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap();
+        let _listener = if listens { Some(socket.listen(1_024).unwrap()) } else { None };
+        let endpoint = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
+        let old = format!(
+            "image: old\nsetting: '{setting}'\nmetadata: {{annotations: {{{endpoint}: '{address}'}}}}"
+        );
+        write_manifest(&machine, "kube-apiserver", &old);
         let kubeadm = async {
             pass(60).await;
             write_manifest(&machine, "kube-apiserver", "image: new");
@@ -73,7 +86,7 @@ async fn only_the_replaced_api_server_is_killed_and_only_after_its_time() {
             pass(60).await;
         };
         beside(&machine.host, &run_of(KubeadmVerb::UpgradeNode), false, kubeadm).await;
-        assert_eq!(signals(&machine), killed);
+        assert_eq!(signals(&machine), killed, "{setting}, {listens}");
         assert!(machine.units.done().is_empty());
     }
 }
@@ -127,4 +140,46 @@ async fn only_a_kubelet_that_an_upgrade_has_stopped_is_started_again() {
         upgrade_kubelet::resume(&machine.host).await.unwrap();
     }
     assert_eq!(machine.units.done(), ["restart kubelet.service"]);
+}
+
+/// Plays a process of a part in the slice of its pod, and returns the name of that slice.
+fn start_process(machine: &Machine, id: u32, part: &str) -> String {
+    let slice = format!("kubepods-pod{id}.slice");
+    for (file, text) in [("comm", part), ("cmdline", part), ("cgroup", slice.as_str())] {
+        machine.write(&format!("root/proc/{id}/{file}"), text);
+    }
+    let unit = UnitStatus { active: "active".to_owned(), ..UnitStatus::default() };
+    machine.units.units.lock().unwrap().insert(slice.clone(), unit);
+    slice
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_api_server_of_the_interim_manifest_never_counts_as_the_new_one() {
+    const LAST: &str = "{metadata: {labels: {tier: a}}, spec: {containers: [{image: 'a:v1.33.4'}]}}";
+    for (old_pod_ends, outdated) in [(true, vec![1]), (false, vec![1, 3])] {
+        let machine = Machine::new(|_| ok(""));
+        let slice = start_process(&machine, 1, "kube-apiserver");
+        // Its pod never ends, so the call lasts until its time limit.
+        start_process(&machine, 2, "kube-scheduler");
+        let all = ["kube-apiserver", "kube-scheduler"].map(|part| Change {
+            path: format!("etc/kubernetes/manifests/{part}.yaml"),
+            before: None,
+            after: LAST.to_owned().into(),
+        });
+        let manifest = machine.base.join("root").join(&all[0].path);
+        let is_last = || fs::read_to_string(&manifest).unwrap() == LAST;
+        let kubelet = async {
+            pass(2).await;
+            if old_pod_ends {
+                machine.units.units.lock().unwrap().remove(&slice);
+            }
+            sleep(Duration::from_millis(400)).await;
+            assert!(!is_last(), "the kubelet may not have noted the end yet");
+            pass(1).await;
+            assert_eq!(is_last(), old_pod_ends);
+            start_process(&machine, 3, "kube-apiserver");
+        };
+        let (found, ()) = tokio::join!(pods::replace(&machine.host, &all), kubelet);
+        assert_eq!(Vec::from_iter(found.unwrap()), outdated);
+    }
 }

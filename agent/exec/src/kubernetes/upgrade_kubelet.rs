@@ -11,7 +11,8 @@ use tokio::time::timeout;
 
 use super::api::minor;
 use super::containers::running;
-use super::upgrade_restarts::{Manifest, await_end, signal};
+use super::old_server::signal;
+use super::upgrade_restarts::{Manifest, await_end};
 use super::{etcd, kubelet, services};
 use crate::host::Host;
 use crate::host::files::{CURRENT, rel_path};
@@ -51,7 +52,7 @@ pub(crate) async fn start(host: &Host) -> Result<(), StepError> {
     services::start(host, HostUnit::Kubelet).await?;
     host.dir.remove(&rel_path(STOPPED)?).map_err(|e| StepError::disk(STOPPED, &e))?;
     for (part, old) in old {
-        match timeout(END_LIMIT, await_end(host, part, &old, None)).await {
+        match timeout(END_LIMIT, await_end(host, part, &old)).await {
             Ok(ended) => ended?,
             Err(_) => eprintln!("the new kubelet has not restarted {}", part.name()),
         }
@@ -92,8 +93,8 @@ async fn end_in_order(host: &Host, api_server: &Manifest) -> Result<(), StepErro
         signal(host, "SIGTERM", &old).await?;
         match part {
             Part::Scheduler | Part::ControllerManager => {}
-            Part::ApiServer => await_end(host, part, &old, api_server.kill_after).await?,
-            Part::Etcd => await_end(host, part, &old, None).await?,
+            Part::ApiServer => api_server.await_server_end(host, &old).await?,
+            Part::Etcd => await_end(host, part, &old).await?,
         }
     }
     Ok(())

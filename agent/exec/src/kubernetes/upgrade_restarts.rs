@@ -4,7 +4,7 @@
 //!
 //! | what is waited for | what is done beside kubeadm |
 //! |---|---|
-//! | an API server with open watches runs until the kubelet kills it, after 30 s | it is killed after [`END_LIMIT`] |
+//! | an API server with open watches runs until the kubelet kills it, after 30 s | it is killed earlier, by [`limit_end`] |
 //! | the kubelet tries a new pod only every 10 to 15 s | a change of the mirror pod wakes it |
 //! | before it starts etcd, the kubelet waits 34 s for an API server that has no etcd | both restart together |
 //!
@@ -15,24 +15,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use qb_drivers::host_step::{HostUnit, Kubeadm, Part};
-use qb_drivers::options::restart::has_own_grace_period;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use zeroize::Zeroizing;
 
 use super::api::kubectl;
-use super::containers::{ctr, running};
+use super::containers::running;
 use super::kubeadm::MANIFESTS;
+use super::old_server::{limit_end, signal};
 use super::{etcd_upgrade, kubelet};
 use crate::clock;
 use crate::host::Host;
 use crate::options::stored::read;
 use crate::progress::StepError;
 
-/// How long an API server that takes no new requests may finish its last ones. It has to end before the kubelet tries the
-/// new pod again, or another 10 to 15 s pass.
-const END_LIMIT: Duration = Duration::from_secs(8);
-/// Settings with which an administrator delays the end of an API server.
-const DELAYS: [&str; 2] = ["--shutdown-delay-duration", "preStop"];
 /// Pause between two readings of a manifest.
 const FILE_PAUSE: Duration = Duration::from_millis(50);
 /// Pause between two listings of containers that are about to end, and of others.
@@ -47,8 +43,7 @@ const WAKE_ANNOTATION: &str = "/metadata/annotations/qb.io~1replaced-at";
 pub(super) struct Manifest {
     part: Part,
     image: String,
-    /// When a container that was told to end is killed; none if the manifest has its own grace period or one of [`DELAYS`].
-    pub(super) kill_after: Option<Duration>,
+    text: Zeroizing<String>,
 }
 
 impl Manifest {
@@ -58,9 +53,17 @@ impl Manifest {
             return Ok(None);
         };
         let image = text.lines().find_map(|line| line.trim().trim_start_matches("- ").strip_prefix("image:"));
-        let has_own_end = has_own_grace_period(&text) || DELAYS.iter().any(|setting| text.contains(setting));
-        let kill_after = (!has_own_end).then_some(END_LIMIT);
-        Ok(image.map(|image| Self { part, image: image.trim().to_owned(), kill_after }))
+        let image = image.map(|image| image.trim().to_owned());
+        Ok(image.map(|image| Self { part, image, text }))
+    }
+
+    /// Waits until the containers `old` of this API server have ended. They are killed if that takes too long.
+    pub(super) async fn await_server_end(
+        &self,
+        host: &Host,
+        old: &BTreeSet<String>,
+    ) -> Result<(), StepError> {
+        limit_end(host, &self.text, old, await_end(host, self.part, old)).await
     }
 
     fn is_replaced(&self, host: &Host) -> Result<bool, StepError> {
@@ -124,7 +127,7 @@ async fn follow(host: &Host, run: &Kubeadm, upgrades_etcd: bool) -> Result<(), S
                 restart_with_etcd(host, &old).await?;
             }
             Part::ApiServer => {
-                await_end(host, Part::ApiServer, &old, manifest.kill_after).await?;
+                manifest.await_server_end(host, &old).await?;
                 // No request needs this member of etcd now.
                 if let Some((_, old)) = etcd_upgrade::take_newest_patch(host, run).await? {
                     restart_with_etcd(host, &old).await?;
@@ -136,31 +139,9 @@ async fn follow(host: &Host, run: &Kubeadm, upgrades_etcd: bool) -> Result<(), S
     Ok(())
 }
 
-/// Sends a signal to containers.
-pub(super) async fn signal(
-    host: &Host,
-    signal: &str,
-    containers: &BTreeSet<String>,
-) -> Result<(), StepError> {
-    for container in containers {
-        // It may have ended meanwhile, so the exit status does not matter.
-        host.programs.run(ctr(&["tasks", "kill", "--signal", signal, container])).await?;
-    }
-    Ok(())
-}
-
-/// Waits until none of the containers `old` of a part runs. They are killed after `kill_after`, if that is given.
-pub(super) async fn await_end(
-    host: &Host,
-    part: Part,
-    old: &BTreeSet<String>,
-    kill_after: Option<Duration>,
-) -> Result<(), StepError> {
-    let since = Instant::now();
+/// Waits until none of the containers `old` of a part runs.
+pub(super) async fn await_end(host: &Host, part: Part, old: &BTreeSet<String>) -> Result<(), StepError> {
     while !running(host, part.name()).await?.is_disjoint(old) {
-        if kill_after.is_some_and(|limit| since.elapsed() >= limit) {
-            signal(host, "SIGKILL", old).await?;
-        }
         sleep(ENDING_PAUSE).await;
     }
     Ok(())
@@ -168,7 +149,7 @@ pub(super) async fn await_end(
 
 /// Has etcd and the API server start at once, when the kubelet has ended the containers `old` of etcd. etcd is never killed.
 async fn restart_with_etcd(host: &Host, old: &BTreeSet<String>) -> Result<(), StepError> {
-    await_end(host, Part::Etcd, old, None).await?;
+    await_end(host, Part::Etcd, old).await?;
     if !running(host, Part::Etcd.name()).await?.is_empty() {
         return Ok(());
     }

@@ -29,7 +29,7 @@ mod endpoints;
 mod hardening;
 mod kubelets;
 pub(crate) mod on_host;
-mod pods;
+pub(crate) mod pods;
 pub(crate) mod processes;
 pub(crate) mod publish;
 mod round;

@@ -1,6 +1,7 @@
 //! Writes what published options mean on this host. They count as applied once the running processes have them. If the
 //! API server or the kubelet was healthy before and is not with them, the old files are put back.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
 use crate::kubernetes::kubeadm::MANIFESTS;
-use crate::kubernetes::{api, stray_manifests};
+use crate::kubernetes::{api, containers, old_server, stray_manifests};
 use crate::progress::StepError;
 use crate::tls::client::Connection;
 
@@ -50,10 +51,10 @@ pub(super) const PUT_BACK: &str =
     "the options of before are in force again; correct them with `qb cluster set`";
 
 /// A file that is to change.
-pub(super) struct Change {
-    pub(super) path: String,
-    pub(super) before: Option<Zeroizing<String>>,
-    pub(super) after: Zeroizing<String>,
+pub(crate) struct Change {
+    pub(crate) path: String,
+    pub(crate) before: Option<Zeroizing<String>>,
+    pub(crate) after: Zeroizing<String>,
 }
 
 pub(super) fn manifest_path(component: &str) -> String {
@@ -158,51 +159,20 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
     };
     stray_manifests::check(&host.root, &Vec::from_iter(programs.iter().copied().filter(is_stale)))?;
     let restarted = server.filter(|_| changes(&manifest_path(COMPONENTS[0])));
-    let mut served = false;
+    let (mut served, mut old) = (false, BTreeSet::new());
     if let Some(server) = restarted {
         served = !is_locked_out(&host.root, published) && api::is_ready(host, server, None).await?;
         if served {
             check_others(host).await?;
         }
-    }
-    let mut old = processes::ids(host.root.path(), COMPONENTS[0]);
-    let watches_kubelet = changes(KUBELET) && healthy_kubelet(host).await.is_some();
-    // A kubelet that restarts does not wait for old pods.
-    if let Some(server) = server.filter(|_| !changes(KUBELET)) {
-        let mut named = all.iter().filter(|change| change.path.starts_with(FILES));
-        named.try_for_each(|change| write(&host.root, &change.path, &change.after))?;
-        if let Err(error) = pods::replace(host, &all, server).await {
-            eprintln!("the kubelet replaces the pods at its own pace, because {}", error.text);
-        }
-        // Until its last manifest is written, a server that has started is an interim one.
-        let path = manifest_path(COMPONENTS[0]);
-        let present = read(&host.root, &path)?;
-        if all.iter().any(|change| change.path == path && present.as_ref() != Some(&change.after)) {
-            old.extend(processes::ids(host.root.path(), COMPONENTS[0]));
+        // A broken container runtime must not hold up options that may repair it.
+        match containers::running(host, COMPONENTS[0]).await {
+            Ok(running) => old = running,
+            Err(error) => eprintln!("the old API server ends at its own pace, because {}", error.text),
         }
     }
-    write_and_restart(host, &all).await?;
-    if watches_kubelet && !kubelet_starts(host).await {
-        put_back(host, &all, |path| path.starts_with(MANIFESTS) || path == KUBELET)?;
-        host.units.restart(HostUnit::Kubelet.name()).await?;
-        return Err(StepError::new(
-            "the kubelet does not start with the new options; its log shows why",
-            PUT_BACK,
-        ));
-    }
-    if let Some(server) = restarted {
-        let until = Instant::now() + START_LIMIT;
-        let is_replaced = || {
-            let present = processes::ids(host.root.path(), COMPONENTS[0]);
-            !present.is_empty() && present.is_disjoint(&old)
-        };
-        while !is_replaced() || !api::is_ready(host, server, None).await? {
-            if Instant::now() > until {
-                return Err(give_up(host, &all, served)?);
-            }
-            sleep(CHECK_PAUSE).await;
-        }
-    }
+    let manifest = read(&host.root, &manifest_path(COMPONENTS[0]))?.unwrap_or_default();
+    old_server::limit_end(host, &manifest, &old, put_in_force(host, &all, server, served)).await?;
     // Orders of this node wait meanwhile, so a repeated attempt only checks.
     let restarts_pods = all.iter().any(|change| change.path.starts_with(MANIFESTS));
     let until = Instant::now() + if restarts_pods { START_LIMIT } else { Duration::ZERO };
@@ -219,6 +189,49 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
         super::endpoints::apply(host, published, server).await?;
     }
     store(&host.dir, published)
+}
+
+/// Writes the files, and waits for the kubelet and the API server if they restart. `served` says that the API server was ready
+/// before, so that its old manifest is worth putting back.
+async fn put_in_force(
+    host: &Host,
+    all: &[Change],
+    server: Option<&str>,
+    served: bool,
+) -> Result<(), StepError> {
+    let changes = |path: &str| all.iter().any(|change| change.path == path);
+    let watches_kubelet = changes(KUBELET) && healthy_kubelet(host).await.is_some();
+    // A kubelet that restarts does not wait for old pods.
+    let outdated = if server.is_some() && !changes(KUBELET) {
+        for change in all.iter().filter(|change| change.path.starts_with(FILES)) {
+            write(&host.root, &change.path, &change.after)?;
+        }
+        pods::replace(host, all).await?
+    } else {
+        processes::ids(host.root.path(), COMPONENTS[0])
+    };
+    write_and_restart(host, all).await?;
+    if watches_kubelet && !kubelet_starts(host).await {
+        put_back(host, all, |path| path.starts_with(MANIFESTS) || path == KUBELET)?;
+        host.units.restart(HostUnit::Kubelet.name()).await?;
+        return Err(StepError::new(
+            "the kubelet does not start with the new options; its log shows why",
+            PUT_BACK,
+        ));
+    }
+    let Some(server) = server.filter(|_| changes(&manifest_path(COMPONENTS[0]))) else { return Ok(()) };
+    let until = Instant::now() + START_LIMIT;
+    let is_replaced = || {
+        let present = processes::ids(host.root.path(), COMPONENTS[0]);
+        !present.is_empty() && present.is_disjoint(&outdated)
+    };
+    while !is_replaced() || !api::is_ready(host, server, None).await? {
+        if Instant::now() > until {
+            return Err(give_up(host, all, served)?);
+        }
+        sleep(CHECK_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// The programs of this node that the options concern.
@@ -273,7 +286,8 @@ async fn write_and_restart(host: &Host, all: &[Change]) -> Result<(), StepError>
             _ => write(&host.root, &change.path, &change.after)?,
         }
     }
-    if changes(&KUBELET_UNIT) {
+    // A restart of the kubelet reloads, too.
+    if changes(&KUBELET_UNIT) && !changes(&KUBELET) {
         host.units.reload().await?;
     }
     for (unit, marker, _) in services {
@@ -300,7 +314,7 @@ async fn healthy_kubelet(host: &Host) -> Option<u32> {
 /// Waits until a restarted kubelet stays healthy. False if it keeps ending, or makes no progress.
 pub(crate) async fn kubelet_starts(host: &Host) -> bool {
     const MOST_STARTS: usize = 5;
-    let (mut timer, mut starts) = (host.stall_timer(KUBELET_LIMIT), std::collections::BTreeSet::new());
+    let (mut timer, mut starts) = (host.stall_timer(KUBELET_LIMIT), BTreeSet::new());
     let (mut last, mut checks) = (None, 0);
     while timer.check().is_ok() && starts.len() < MOST_STARTS {
         starts.extend(processes::find(host.root.path(), "kubelet").first().map(|(id, _)| *id));
