@@ -1,7 +1,7 @@
 //! The steps of maintenance that happen in Kubernetes: this node is drained, and later takes pods again.
 
 use qb_model::action::Task;
-use qb_model::board::{MaintenanceStep as Step, REBOOT_MS};
+use qb_model::board::MaintenanceStep as Step;
 
 use super::record::Run;
 use super::steps::{PAUSE, StepOutcome};
@@ -73,11 +73,11 @@ pub(super) async fn return_to_service(exec: &Exec, run: &mut Run) -> Result<Step
         return Ok(StepOutcome::Waits("the node is not Ready in Kubernetes yet".to_owned()));
     }
     // The next control plane node may go before this one's health has been probed.
-    if run.boot.is_some() && run.awaits_replacements() && awaits_api_server(exec).await {
-        if clock::now().since(run.progress.since) <= REBOOT_MS {
+    if run.needs_api_server() && awaits_api_server(exec).await {
+        run.miss_api_server(clock::now());
+        if run.needs_api_server() {
             return Ok(StepOutcome::Waits("the node's API server is not ready yet".to_owned()));
         }
-        run.fail("the node's API server did not become ready; `qb cluster health` shows why".to_owned());
     }
     let awaits_replacements = run.awaits_replacements();
     let Some(drain) = &mut run.drain else {

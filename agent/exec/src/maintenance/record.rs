@@ -1,7 +1,7 @@
 //! The orders for maintenance that this machine has begun. They outlast its restart, and none is carried out twice.
 
 use qb_model::action::{Maintenance, Task};
-use qb_model::board::{MaintenanceProgress, MaintenanceStep as Step};
+use qb_model::board::{MaintenanceProgress, MaintenanceStep as Step, REBOOT_MS};
 use qb_model::drain::{DrainKind, DrainOptions};
 use qb_model::ids::{Digest, Millis};
 use serde::{Deserialize, Serialize};
@@ -109,6 +109,18 @@ impl Run {
         self.failure.is_none() && !self.is_stopped
     }
 
+    /// Whether the run goes on only once this machine's API server, if it has one, is ready.
+    pub(super) fn needs_api_server(&self) -> bool {
+        self.boot.is_some() && self.awaits_replacements()
+    }
+
+    /// Notes that this API server is not ready `now`. The run fails once the step has taken as long as a restart may.
+    pub(super) fn miss_api_server(&mut self, now: Millis) {
+        if now.since(self.progress.since) > REBOOT_MS {
+            self.fail("the node's API server did not become ready; `qb cluster health` shows why".to_owned());
+        }
+    }
+
     /// The last step.
     pub(super) fn end(&self) -> Step {
         if self.failure.is_some() { Step::Failed } else { Step::Done }
@@ -154,14 +166,32 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_run_of_0_2_0_opens_and_a_drain_without_rights_is_reported() {
+    fn rebooted() -> Run {
         let stored = json!({
             "progress": {"cites": Digest([1; 32]), "step": "returning", "since": 1, "text": ""},
             "task": "reboot", "until": 9, "was_cordoned": false, "kubelet_boot": "a", "boot": 5,
             "is_stopped": false, "failure": null,
         });
-        let mut run: Run = serde_json::from_value(stored).expect("a run");
+        serde_json::from_value(stored).expect("a run")
+    }
+
+    #[test]
+    fn an_api_server_is_awaited_after_a_restart_until_the_run_fails() {
+        for (boot, is_stopped, waited_ms, waits, end) in [
+            (Some(5), false, REBOOT_MS, true, Step::Done),
+            (Some(5), false, REBOOT_MS + 1, false, Step::Failed),
+            (Some(5), true, 0, false, Step::Done),
+            (None, false, 0, false, Step::Done),
+        ] {
+            let mut run = Run { boot, is_stopped, ..rebooted() };
+            run.miss_api_server(Millis(run.progress.since.0 + waited_ms));
+            assert_eq!((run.needs_api_server(), run.end()), (waits, end), "{run:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_of_0_2_0_opens_and_a_drain_without_rights_is_reported() {
+        let mut run = rebooted();
         assert_eq!((run.was_cordoned, &run.drain), (Some(false), &None));
 
         run.drain.get_or_insert_default().lacks_rights = true;
