@@ -7,9 +7,11 @@
 //! | file | what |
 //! |---|---|
 //! | `mod.rs` | checks the machines, reads the cluster and sends the patches |
+//! | `machines.rs` | which machines are checked, and which of them are lost. Pure |
 //! | `silence.rs` | whether a machine answers at all |
 //! | `rule.rs` | which pods and endpoints change. Pure |
 
+mod machines;
 mod rule;
 mod silence;
 
@@ -17,7 +19,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use qb_model::ids::{HostName, Name};
+use qb_model::ids::{HostName, Name, Version};
 use tokio::sync::Mutex;
 
 use crate::exec::Exec;
@@ -58,26 +60,14 @@ impl Exec {
         let Some(own) = own else { return Ok(Vec::new()) };
         let peers = self.0.reported_peers().get(cluster).cloned().unwrap_or_default();
         let mut handled = HANDLED.lock().await;
-        let (mut suspects, mut asked) = (Vec::new(), Vec::new());
-        for peer in &peers {
-            let Ok(address) = peer.address.parse::<Ipv4Addr>() else { continue };
-            match (gone.contains(&peer.host), handled.contains(&address)) {
-                (true, false) => suspects.push((&peer.host, address)),
-                // It may be back.
-                (false, true) => {}
-                _ => continue,
-            }
-            asked.push(address);
-        }
-        let silent = silent_among(&asked).await?;
-        handled.retain(|address| !asked.contains(address) || silent.contains(address));
-        let (mut lost, mut news) = (Vec::new(), Vec::new());
-        for (host, address) in suspects {
-            if silent.contains(&address) {
-                lost.push(address);
-            } else {
-                news.push(format!("the machine {host} still answers, so its pods stay in their Services"));
-            }
+        let members = Vec::from_iter(peers.iter().map(|peer| (&peer.host, peer.address.as_str())));
+        let checked = machines::to_check(&members, gone, &handled);
+        let addresses = Vec::from_iter(checked.iter().map(|(_, address)| *address));
+        let silent = silent_among(&addresses).await?;
+        let machines::Findings { lost, answering } = machines::judge(&checked, &silent, &mut handled);
+        let mut news = Vec::new();
+        for host in answering {
+            news.push(format!("the machine {host} still answers, so its pods stay in their Services"));
         }
         if lost.is_empty() {
             return Ok(news);
@@ -100,12 +90,17 @@ impl Exec {
             lost_nodes.retain(|node| !node.has_opted_out());
         }
         if !lost_nodes.is_empty() {
-            let version = if minor(&running_version(&own.root)?) < FIRST_WITH_V1 { "v1beta1" } else { "v1" };
+            let version = version_of_slices(&running_version(&own.root)?);
             news.extend(take_out(&mut api, &lost_nodes, version).await?);
         }
         handled.extend(lost);
         Ok(news)
     }
+}
+
+/// The API version of EndpointSlices in this version of Kubernetes. The fields that are read and patched are the same in both.
+fn version_of_slices(kubernetes: &Version) -> &'static str {
+    if minor(kubernetes) < FIRST_WITH_V1 { "v1beta1" } else { "v1" }
 }
 
 async fn silent_among(machines: &[Ipv4Addr]) -> Result<Vec<Ipv4Addr>, StepError> {
@@ -191,4 +186,73 @@ async fn take_out(api: &mut Api, nodes: &[&Node], version: &str) -> Result<Vec<S
         ));
     }
     Ok(news)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use axum::Json;
+    use axum::http::{Method, StatusCode, Uri};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::kubernetes::control_plane::ROLE_LABELS;
+    use crate::tls::client::Connection;
+
+    /// A pod of a lost node, and an EndpointSlice with it and another pod.
+    fn objects() -> (Value, Value) {
+        let pod = json!({
+            "metadata": {"name": "a", "namespace": "n", "uid": "a"},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+        });
+        let endpoint = |uid: &str| json!({"targetRef": {"uid": uid}, "conditions": {"ready": true}, "topology": {"zone": "z"}});
+        let labels = json!({"kubernetes.io/service-name": "web"});
+        let metadata = json!({"name": "web-1", "namespace": "n", "labels": labels});
+        (pod, json!({"metadata": metadata, "endpoints": [endpoint("a"), endpoint("b")]}))
+    }
+
+    #[tokio::test]
+    async fn endpoints_are_patched_in_the_version_that_the_api_server_has() {
+        for (kubernetes, served) in [("1.20.3", "v1beta1"), ("1.21.0", "v1"), ("1.36.2", "v1")] {
+            let stored = Arc::new(std::sync::Mutex::new(objects()));
+            let shared = Arc::clone(&stored);
+            let router = axum::Router::new().fallback(move |method: Method, uri: Uri, body: String| {
+                let mut objects = shared.lock().unwrap();
+                let patch: Value = serde_json::from_str(&body).unwrap_or_default();
+                let group = format!("/apis/discovery.k8s.io/{served}/");
+                let (mut status, mut items) = (StatusCode::OK, Vec::new());
+                match (method.as_str(), uri.path().trim_start_matches(group.as_str())) {
+                    ("GET", "/api/v1/pods") => items.push(objects.0.clone()),
+                    ("GET", "endpointslices") => items.push(objects.1.clone()),
+                    ("PATCH", "/api/v1/namespaces/n/pods/a/status") => {
+                        objects.0["status"] = patch["status"].clone();
+                    }
+                    ("PATCH", "namespaces/n/endpointslices/web-1") => {
+                        objects.1["endpoints"] = patch["endpoints"].clone();
+                    }
+                    _ => status = StatusCode::NOT_FOUND,
+                }
+                std::future::ready((
+                    status,
+                    Json(json!({"metadata": {"resourceVersion": "1"}, "items": items})),
+                ))
+            });
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            tokio::spawn(async move { axum::serve(listener, router).await });
+            let mut api = Api::new(Connection::open_plain(address, LIMIT).await.unwrap());
+            let role = ROLE_LABELS[1];
+            let node = json!({"metadata": {"name": "h1", "labels": {role: ""}}});
+            let node: Node = serde_json::from_value(node).unwrap();
+            let version = version_of_slices(&kubernetes.parse().unwrap());
+            let news = take_out(&mut api, &[&node], version).await.unwrap();
+            assert_eq!(news, ["no answer from h1, so 1 pod was taken out of its Services"]);
+            let endpoints = stored.lock().unwrap().1["endpoints"].clone();
+            assert_eq!(endpoints[0]["conditions"]["ready"], false, "{kubernetes}");
+            assert_eq!(endpoints[1]["conditions"]["ready"], true);
+            assert_eq!(endpoints[0]["topology"]["zone"], "z");
+        }
+    }
 }
