@@ -1,20 +1,22 @@
 //! The upgrade of three control plane nodes and two workers, by qb and by a script of kubeadm (`upgrade.sh`).
 //!
-//! Both do the same work under the same load: a backup, images, drains, a patch release of etcd, and a new container runtime.
-//! The script has its files on each host already, while qb's bundle is only on the first one.
+//! Both clocks start when each host has the new files unpacked. Both sides then take a backup, import images, drain, run
+//! kubeadm and replace the container runtime, under the same load. Only qb also takes a patch release of etcd.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use serde_json::json;
 
 use super::site::{BUNDLES, Site, run, until};
 use crate::bench::kubernetes::print_steps;
+use crate::bench::script::ratio;
 use crate::bench::{ms, print, spread};
 use crate::kubernetes::load::{SHOP, await_service, during};
 use crate::kubernetes::{Version, ensure_folder};
 use crate::lab::Host;
+use crate::wait::eventually;
 
 const CONTROL_PLANES: usize = 3;
 const SCRIPT: &str = include_str!("upgrade.sh");
@@ -32,21 +34,25 @@ END
 systemd-run --quiet --collect --unit=bench-client sh /root/client.sh"#;
 const STOP_CLIENT: &str = "systemctl stop bench-client; cat /root/client.log";
 
-/// The median of qb's upgrades in this run.
-static BY_QB: OnceLock<Duration> = OnceLock::new();
+/// Succeeds if the executor has unpacked another bundle than the one that runs.
+const IS_UNPACKED: &str = r#"ls /var/lib/qb/exec/ahead | grep -Ex 'sha256-[0-9a-f]{64}' |
+    grep -vqxF "$(basename "$(readlink $own/current)")""#;
+/// How long that is waited for.
+const UNPACK_LIMIT: Duration = Duration::from_secs(180);
+const UNPACK_PAUSE: Duration = Duration::from_secs(1);
 
-fn median(mut times: Vec<Duration>) -> Result<Duration> {
-    times.sort_unstable();
-    times.get(times.len() / 2).copied().context("no round was measured")
-}
+/// The times of qb's upgrades in this run, and the longest that its hosts took to get and unpack the bundle.
+static BY_QB: OnceLock<(Vec<Duration>, Duration)> = OnceLock::new();
 
 /// Measures qb's upgrade, from its order.
 pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
-    let order = format!("qb cluster upgrade main --version {} -y 2>&1", Version::second()?);
-    let mut times = Vec::new();
+    let order = format!("timeout 600 qb cluster upgrade main --version {} -y 2>&1", Version::second()?);
+    let (mut times, mut distribution) = (Vec::new(), Duration::ZERO);
     for round in 0..rounds {
-        prepare(site)?;
-        run(site.first(), &format!("qb bundle push {}", BUNDLES[1]))?;
+        phase("make the cluster", || prepare(site))?;
+        phase("push the bundle", || run(site.first(), &format!("qb bundle push {}", BUNDLES[1])).map(drop))?;
+        // Only a bundle that is new to the site travels now. In later rounds that begins with the cluster.
+        distribution = distribution.max(phase("qb distributes the bundle", || await_unpacked(site))?);
         let since = SystemTime::now();
         // What it prints has the times of the drains, and of the waits between nodes.
         times.push(under_load(site, "upgrade_qb", || {
@@ -57,36 +63,69 @@ pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
         }
     }
     spread("upgrade_qb", &times)?;
-    let median = median(times)?;
-    BY_QB.get_or_init(|| median);
+    BY_QB.get_or_init(|| (times, distribution));
     Ok(())
 }
 
 /// Measures the script, and compares it with qb if that was measured before.
 pub(super) fn measure_script(site: &Site, rounds: u32) -> Result<()> {
-    let (mut times, mut without_etcd) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        prepare(site)?;
-        bring_files(site)?;
-        let mut etcd = Duration::ZERO;
-        let time = on_all(site, "systemctl stop qb-agent qb-exec")
-            .and_then(|()| under_load(site, "upgrade_script", || by_script(site, &mut etcd)));
+    let mut times = Vec::new();
+    for round in 0..rounds {
+        phase("make the cluster", || prepare(site))?;
+        // After each round, so that a later failure loses no result.
+        let measured = script_round(site, round == 0).and_then(|time| {
+            times.push(time);
+            print_comparison(&times)
+        });
         // qb does not know of this upgrade, so the cluster is of no further use.
-        on_all(site, "return_to_qb")?;
-        until(site.first(), "the site has a leader", "qb cluster delete main --plan")?;
-        site.without_cluster()?;
-        let time = time?;
-        times.push(time);
-        without_etcd.push(time.saturating_sub(etcd));
+        let deleted = phase("delete the cluster", || {
+            on_all(site, "return_to_qb")?;
+            until(site.first(), "the site has a leader", "qb cluster delete main --plan")?;
+            site.without_cluster()
+        });
+        measured?;
+        deleted?;
     }
-    spread("upgrade_script", &times)?;
-    spread("upgrade_script_without_etcd", &without_etcd)?;
-    let Some(by_qb) = BY_QB.get() else { return Ok(()) };
-    let ratio = |times| median(times).map(|script| (by_qb.div_duration_f64(script) * 100.0).round() / 100.0);
-    print("upgrade", &json!({ "ratio": ratio(times)?, "ratio_without_etcd": ratio(without_etcd)? }))
+    on_all(site, r#"rm -rf "$new""#)
+}
+
+fn script_round(site: &Site, is_first: bool) -> Result<Duration> {
+    phase("bring the script's files", || {
+        on_all(site, "systemctl stop qb-agent qb-exec")?;
+        if is_first {
+            bring_files(site)?;
+        }
+        on_all(site, "link_programs")?;
+        script(site.first(), "annotate; sync")?;
+        await_service(&site.lab, site.first())
+    })?;
+    under_load(site, "upgrade_script", || by_script(site))
+}
+
+fn print_comparison(by_script: &[Duration]) -> Result<()> {
+    spread("upgrade_script", by_script)?;
+    let Some((by_qb, distribution)) = BY_QB.get() else { return Ok(()) };
+    let from_push = Vec::from_iter(by_qb.iter().map(|time| *time + *distribution));
+    let ratios = json!({ "ratio": ratio(by_qb, by_script), "ratio_if_only_qb_distributes": ratio(&from_push, by_script) });
+    print("upgrade", &ratios)
+}
+
+/// Says what begins, and prints how long it took.
+fn phase(what: &str, work: impl FnOnce() -> Result<()>) -> Result<Duration> {
+    eprintln!("upgrade: {what} ...");
+    let begun = Instant::now();
+    work()?;
+    let time = begun.elapsed();
+    print("upgrade_phase", &json!({ "what": what, "ms": ms(time) }))?;
+    Ok(time)
 }
 
 fn prepare(site: &Site) -> Result<()> {
+    // The script would drop the flags of options, and they shorten the restarts of API servers.
+    let has_options = "grep -qE 'pki/qb/|shutdown-watch' /etc/kubernetes/manifests/kube-apiserver.yaml";
+    if run(site.first(), has_options).is_ok() {
+        site.without_cluster()?;
+    }
     site.with_cluster(CONTROL_PLANES, site.hosts.len() - CONTROL_PLANES)?;
     if run(site.first(), "k get deployment web").is_err() {
         run(site.first(), SHOP)?;
@@ -94,8 +133,19 @@ fn prepare(site: &Site) -> Result<()> {
     await_service(&site.lab, site.first())
 }
 
+/// Waits until all hosts have unpacked the pushed bundle. If they do not, that is printed, and the upgrade has that work, too.
+fn await_unpacked(site: &Site) -> Result<()> {
+    let check = || {
+        let checked = site.hosts.iter().try_for_each(|host| run(host, IS_UNPACKED).map(drop));
+        checked.inspect_err(|_| std::thread::sleep(UNPACK_PAUSE))
+    };
+    let is_unpacked = eventually(UNPACK_LIMIT, "all hosts have unpacked the bundle", check).is_ok();
+    print("upgrade_files", &json!({ "unpacked_before_the_order": is_unpacked }))
+}
+
 /// Times `work`, and prints how many requests failed meanwhile: to a Service, and to the API on each control plane node.
 fn under_load(site: &Site, figure: &str, work: impl FnOnce() -> Result<()>) -> Result<Duration> {
+    eprintln!("upgrade: the clock of {figure} starts");
     let control = &site.hosts[..CONTROL_PLANES];
     control.iter().try_for_each(|host| run(host, START_CLIENT).map(drop))?;
     let begun = Instant::now();
@@ -122,7 +172,7 @@ fn bring_files(site: &Site) -> Result<()> {
             }
         }
     }
-    run(site.first(), "sync").map(drop)
+    Ok(())
 }
 
 /// Runs commands that may call the functions of [`SCRIPT`].
@@ -139,29 +189,18 @@ fn on_all(site: &Site, commands: &str) -> Result<()> {
     })
 }
 
-/// Upgrades all nodes, and adds the time that the patch release of etcd takes to `etcd`.
-fn by_script(site: &Site, etcd: &mut Duration) -> Result<()> {
-    on_all(site, "import_images")?;
-    script(site.first(), r#"etcd snapshot save "$new/backup.db""#)?;
+/// Upgrades all nodes, one at a time, as qb does.
+fn by_script(site: &Site) -> Result<()> {
+    let step = |host: &Host, commands: &str| {
+        phase(&format!("{}: {commands}", host.name()), || script(host, commands)).map(drop)
+    };
+    phase("all hosts: import_images", || on_all(site, "import_images"))?;
+    step(site.first(), "back_up")?;
     for (at, host) in site.hosts.iter().enumerate() {
-        let (name, begun) = (host.name(), Instant::now());
-        script(host, if at == 0 { r#"upgrade apply "$version" --yes"# } else { "upgrade node" })?;
-        let kubeadm = begun.elapsed();
-        if at < CONTROL_PLANES {
-            script(host, "patch_etcd")?;
-        }
-        let patched = begun.elapsed();
-        *etcd += patched - kubeadm;
-        script(
-            site.first(),
-            &format!("await k drain {name} --ignore-daemonsets --delete-emptydir-data --force"),
-        )?;
-        let drained = begun.elapsed();
-        script(host, "restart_node")?;
-        script(site.first(), &format!("finish {name}"))?;
-        let times = json!({ "host": name, "kubeadm_ms": ms(kubeadm), "etcd_ms": ms(patched - kubeadm),
-            "drain_ms": ms(drained - patched), "restart_ms": ms(begun.elapsed() - drained) });
-        print("script_node", &times)?;
+        step(host, if at == 0 { "upgrade apply $version --yes" } else { "upgrade node" })?;
+        step(site.first(), &format!("drain {}", host.name()))?;
+        step(host, "restart_node")?;
+        step(site.first(), &format!("finish {}", host.name()))?;
     }
     Ok(())
 }

@@ -4,64 +4,83 @@
 
 socket=/run/qb/containerd/containerd.sock
 ignore=--ignore-preflight-errors=CoreDNSMigration,CoreDNSUnsupportedPlugins,CreateJob,ImagePull,SystemVerification
-# As in qb's upgrade: the bundle brings a patch release of etcd if kubeadm's own is out of reach.
-etcd_patch=$new/images/etcd-patch.tar
+# qb finds a cluster's processes by this directory when it deletes the cluster.
+installed=$own/script
 
-await() { until "$@" >/dev/null 2>&1; do sleep 0.25; done; }
+# await COMMAND...: repeats it until it succeeds, for three minutes at most.
+await() {
+    end=$(($(date +%s) + 180))
+    until said=$("$@" 2>&1); do
+        if test "$(date +%s)" -ge "$end"; then
+            echo "still fails after three minutes: $*: $said" >&2
+            return 1
+        fi
+        sleep 0.25
+    done
+}
+
 is_gone() { ! kill -0 "$1"; }
-await_api() { await curl -skf -m 2 "https://$address:6443/readyz"; }
+is_upgraded() { k get node "$1" --no-headers --request-timeout=5s | grep " Ready.* $version\$"; }
+
+# Before the clock starts. kubeadm finds the container runtime by this annotation.
+annotate() {
+    await k annotate node --all --overwrite --request-timeout=5s "kubeadm.alpha.kubernetes.io/cri-socket=unix://$socket"
+}
+
+# Before the clock starts.
+link_programs() {
+    mkdir -p "$installed/bin"
+    ln -f "$new"/bin/* "$installed/bin/" 2>/dev/null || cp "$new"/bin/* "$installed/bin/"
+    readlink "$own/current" >"$installed/before"
+}
 
 import_images() {
-    for image in "$new"/images/*; do "$bin/ctr" -a "$socket" -n k8s.io images import "$image" >/dev/null; done
+    for archive in "$new"/images/*; do
+        timeout 180 "$bin/ctr" -a "$socket" -n k8s.io images import "$archive" >/dev/null
+    done
 }
+
+back_up() { etcd --command-timeout=60s snapshot save "$installed/backup.db"; }
 
 # upgrade VERB...
 upgrade() {
-    if test -e "$etcd_patch"; then set -- "$@" --etcd-upgrade=false; fi
-    PATH=$new/bin:$PATH kubeadm upgrade "$@" "$ignore"
+    for _ in $(seq 30); do
+        if PATH=$installed/bin:$PATH timeout 480 "$installed/bin/kubeadm" upgrade "$@" --etcd-upgrade=false "$ignore" \
+            >"$installed/kubeadm.log" 2>&1; then
+            return 0
+        fi
+        # An API server that has just started refuses everybody for some seconds. qb tries again, too.
+        grep -q 'unable to fetch the kubeadm-config' "$installed/kubeadm.log" || break
+        sleep 1
+    done
+    tail -n 40 "$installed/kubeadm.log" >&2
+    return 1
 }
 
-patch_etcd() {
-    test -e "$etcd_patch" || return 0
-    image=$(tar -xOf "$etcd_patch" manifest.json | tr -d ' \n' | sed 's/.*"RepoTags":\["\([^"]*\)".*/\1/')
-    old=$(pgrep -xo etcd)
-    sed "s|image: .*|image: $image|" /etc/kubernetes/manifests/etcd.yaml >"$new/etcd.yaml"
-    cp "$new/etcd.yaml" /etc/kubernetes/manifests/.etcd.yaml
-    mv /etc/kubernetes/manifests/.etcd.yaml /etc/kubernetes/manifests/etcd.yaml
-    await is_gone "$old"
-    await etcd endpoint health
-    await_api
-}
+# drain NODE
+drain() { await k drain "$1" --ignore-daemonsets --delete-emptydir-data --force --timeout=90s; }
 
-# The swap of the folders stands for the package manager.
+# The change of the link stands for the package manager.
 restart_node() {
     before=$("$bin/kubelet" --version | cut -d . -f 2)
     server=$(pgrep -xo kube-apiserver || true)
-    mv "$bin" "$own/old-bin"
-    mv "$new/bin" "$bin"
-    systemctl restart qb-containerd
-    systemctl restart kubelet
+    ln -sfn "$installed" "$own/current"
+    timeout 120 systemctl restart qb-containerd
+    timeout 120 systemctl restart kubelet
     test -n "$server" || return 0
     # A kubelet of another minor version restarts the control plane.
     if test "$before" != "$(echo "$version" | cut -d . -f 2)"; then await is_gone "$server"; fi
-    await_api
+    await curl -sSkf -m 2 "https://$address:6443/readyz"
 }
-
-is_upgraded() { k get node "$1" --no-headers | grep " Ready.* $version\$"; }
 
 # finish NODE
 finish() {
     await is_upgraded "$1"
-    await k uncordon "$1"
-    await k rollout status deployment/web
+    await k uncordon "$1" --request-timeout=5s
+    await k rollout status deployment/web --timeout=30s
 }
 
-# qb gets its programs back. It finds processes by the cluster's directory, so the new programs stay in there.
 return_to_qb() {
-    if test -e "$own/old-bin"; then
-        mv "$bin" "$own/new-bin"
-        mv "$own/old-bin" "$bin"
-    fi
-    rm -r "$new"
+    if test -s "$installed/before"; then ln -sfn "$(cat "$installed/before")" "$own/current"; fi
     systemctl start qb-exec qb-agent
 }
