@@ -35,6 +35,15 @@ const JOINED: &str = "/etc/kubernetes/kubelet.conf";
 /// That kubelet's configuration.
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
+/// The trees that [`BEFORE`] names.
+#[derive(Deserialize)]
+struct UpgradeTrees {
+    /// The one that the upgrade installs.
+    target: RelPath,
+    /// The one to go back to.
+    tree: RelPath,
+}
+
 /// A bundle to unpack before an order needs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AheadRequest {
@@ -158,7 +167,17 @@ fn remove_trees(folder: &Dir, is_kept: impl Fn(&str) -> bool) -> io::Result<()> 
     Ok(())
 }
 
-fn tidy(root: &Dir, keep: &[Digest], compress: bool) -> io::Result<()> {
+/// The paths of the trees that the rollback of a cluster's last upgrade needs. Fails if that is not known.
+fn trees_of_rollback(cluster: &Dir) -> io::Result<Vec<RelPath>> {
+    let Some(bytes) = cluster.read(&clean(BEFORE.0)?, BEFORE.1)? else { return Ok(Vec::new()) };
+    let damaged = |e: serde_json::Error| {
+        io::Error::other(format!("{} is damaged: {e}", cluster.path().join(BEFORE.0).display()))
+    };
+    let UpgradeTrees { target, tree } = serde_json::from_slice(&bytes).map_err(damaged)?;
+    Ok(vec![target, tree])
+}
+
+fn tidy(root: &Dir, keep: &[Digest]) -> io::Result<()> {
     let keep: Vec<String> = keep.iter().map(directory_name).collect();
     let is_kept = |tree: &str| keep.iter().any(|kept| kept == tree);
     if let Some(ahead) = open(root, AHEAD) {
@@ -167,12 +186,10 @@ fn tidy(root: &Dir, keep: &[Digest], compress: bool) -> io::Result<()> {
     for cluster in clusters(root) {
         // Without a selected tree the node is being prepared, or runs no Kubernetes.
         let Some((current, trees)) = selected_path(&cluster).zip(open(&cluster, TREES)) else { continue };
-        let before = cluster.read(&clean(BEFORE.0)?, BEFORE.1)?.unwrap_or_default();
-        let before = String::from_utf8_lossy(&before);
-        remove_trees(&trees, |tree| is_kept(tree) || current.ends_with(tree) || before.contains(tree))?;
-        if compress && let Some(images) = open(&cluster, &format!("{current}/images")) {
-            layers::compress_all(&images)?;
-        }
+        let of_rollback = trees_of_rollback(&cluster)?;
+        let needed: Vec<&str> = of_rollback.iter().map(RelPath::as_str).chain([current.as_str()]).collect();
+        let is_needed = |tree: &str| needed.iter().any(|path| path.rsplit('/').next() == Some(tree));
+        remove_trees(&trees, |tree| is_kept(tree) || is_needed(tree))?;
     }
     Ok(())
 }
@@ -188,6 +205,23 @@ fn evicts_below(root: &Dir, config: &Path) -> u64 {
 }
 
 impl Inner {
+    /// Compresses the image archives of the trees that run. Blocks. Orders do not wait for it; it waits for them.
+    fn compress_images(&self) -> io::Result<()> {
+        // An agent that has restarted asks again.
+        let _alone = self.unpacker.compressing.lock();
+        let between_orders = || -> io::Result<_> {
+            let running = self.running.blocking_lock();
+            self.check_not_held().map_err(|held| io::Error::other(held.text))?;
+            Ok(running)
+        };
+        for tree in clusters(&self.root).iter().filter_map(selected) {
+            if let Some(images) = open(&tree, "images") {
+                layers::compress_all(&images, &between_orders)?;
+            }
+        }
+        Ok(())
+    }
+
     fn takes_bundles_ahead(&self) -> bool {
         let is_own = |cluster: &Dir| selected(cluster).is_some() && !crate::adoption::is_adopted(cluster);
         self.check_not_held().is_ok()
@@ -245,13 +279,16 @@ impl Exec {
         self.0.unpacker.run(work, |_| ()).await
     }
 
-    /// Deletes the trees that neither run, nor can be gone back to, nor are in `keep`. With `compress`, also compresses the
-    /// image archives of the tree that runs. Blocks, and orders wait meanwhile.
+    /// Deletes the trees that neither run, nor can be gone back to, nor are in `keep`; orders wait meanwhile. With `compress`,
+    /// then compresses the image archives of the tree that runs. Blocks.
     pub(crate) fn tidy_bundles(&self, keep: &[Digest], compress: bool) -> Result<(), String> {
-        let (Some(_running), Ok(_turn)) = (self.0.lock_if_idle(), self.0.unpacker.turn.try_lock()) else {
-            return Err("this machine is held or busy, so unused bundles stay for now".to_owned());
+        let tidied = {
+            let (Some(_running), Ok(_turn)) = (self.0.lock_if_idle(), self.0.unpacker.turn.try_lock()) else {
+                return Err("this machine is held or busy, so unused bundles stay for now".to_owned());
+            };
+            tidy(self.root(), keep)
         };
-        tidy(self.root(), keep, compress).map_err(|e| {
+        tidied.and_then(|()| if compress { self.0.compress_images() } else { Ok(()) }).map_err(|e| {
             format!("cannot tidy up unpacked bundles: {e}; check the disk of this machine (`df -h`, `dmesg`)")
         })
     }
@@ -284,17 +321,22 @@ mod tests {
         root.make_dirs(&clean(&format!("{trees}/.new-{}/bin", name(1))).unwrap()).unwrap();
         let blue = open(&root, "clusters/blue").unwrap();
         blue.point(&clean(CURRENT).unwrap(), &format!("bundle/{}", name(3))).unwrap();
-        let before = format!(r#"{{"tree":"bundle/{}"}}"#, name(2));
-        blue.write(&clean(BEFORE.0).unwrap(), before.as_bytes(), 0o600).unwrap();
+        // The text of a stored file may name any tree.
+        let (target, tree, other) = (name(3), name(2), name(1));
+        let before =
+            format!(r#"{{"v":1,"target":"bundle/{target}","tree":"bundle/{tree}","files":["{other}"]}}"#);
         let left = |folder: &str| -> Vec<String> {
             open(&root, folder).unwrap().names().unwrap().iter().map(ToString::to_string).collect()
         };
         let with_heads = |all: &[u8]| -> Vec<String> {
             all.iter().flat_map(|n| [name(*n), format!("{}.head", name(*n))]).collect()
         };
-        tidy(&root, &[Digest([4; 32]), Digest([5; 32])], true).unwrap();
+        blue.write(&clean(BEFORE.0).unwrap(), &before.as_bytes()[..99], 0o600).unwrap();
+        assert!(tidy(&root, &[Digest([5; 32])]).is_err() && left(trees).len() == 9);
+        blue.write(&clean(BEFORE.0).unwrap(), before.as_bytes(), 0o600).unwrap();
+        tidy(&root, &[Digest([4; 32]), Digest([5; 32])]).unwrap();
         assert_eq!([trees, AHEAD].map(left), [with_heads(&[2, 3, 4]), with_heads(&[5])]);
-        tidy(&root, &[], true).unwrap();
+        tidy(&root, &[]).unwrap();
         assert_eq!([trees, AHEAD, preparing].map(left), [with_heads(&[2, 3]), Vec::new(), with_heads(&[6])]);
     }
 }

@@ -35,24 +35,32 @@ struct Image {
 }
 
 /// Compresses the archives in a folder. Each is replaced atomically, and only once.
-pub(super) fn compress_all(folder: &Dir) -> io::Result<()> {
+///
+/// `turn` waits until no order runs, and its result keeps orders waiting. That is held only while a name in the folder is
+/// made. It is also asked for after each [`SYNC_EVERY`] bytes, so that compressing pauses during an order.
+pub(super) fn compress_all<G>(folder: &Dir, turn: &dyn Fn() -> io::Result<G>) -> io::Result<()> {
     let temporary = clean(TEMPORARY)?;
     for name in folder.names()?.iter().filter(|name| name.as_str().ends_with(".tar")) {
-        let compressed = compress(folder, name, &temporary);
+        let compressed = compress(folder, name, &temporary, turn);
         folder.remove(&temporary)?;
         compressed.map_err(|e| io::Error::new(e.kind(), format!("images/{name}: {e}")))?;
     }
     Ok(())
 }
 
-fn compress(folder: &Dir, name: &RelPath, temporary: &RelPath) -> io::Result<()> {
+fn compress<G>(
+    folder: &Dir,
+    name: &RelPath,
+    temporary: &RelPath,
+    turn: &dyn Fn() -> io::Result<G>,
+) -> io::Result<()> {
     let mut from = folder.file(name)?.ok_or(io::ErrorKind::NotFound)?;
     let layers = plain_layers(&from)?;
     if layers.is_empty() {
         return Ok(());
     }
     folder.remove(temporary)?;
-    let mut to = folder.create_new(temporary, 0o644)?;
+    let mut to = turn().and_then(|_turn| folder.create_new(temporary, 0o644))?;
     from.rewind()?;
     // Raw: entries that extend the next one are copied like all others.
     for entry in tar::Archive::new(BufReader::with_capacity(1 << 20, from)).entries()?.raw(true) {
@@ -63,6 +71,7 @@ fn compress(folder: &Dir, name: &RelPath, temporary: &RelPath) -> io::Result<()>
             let mut packer = GzEncoder::new(&to, Compression::fast());
             while io::copy(&mut (&mut entry).take(SYNC_EVERY), &mut packer)? > 0 {
                 to.sync_data()?;
+                turn()?;
             }
             packer.finish()?;
             header.set_size(to.stream_position()? - start - BLOCK);
@@ -76,7 +85,7 @@ fn compress(folder: &Dir, name: &RelPath, temporary: &RelPath) -> io::Result<()>
     }
     io::copy(&mut io::repeat(0).take(2 * BLOCK), &mut to)?;
     to.sync_all()?;
-    folder.rename(temporary, name)
+    turn().and_then(|_turn| folder.rename(temporary, name))
 }
 
 /// Where the layers of a docker archive begin that are not compressed. None of an OCI layout.
@@ -130,8 +139,13 @@ mod tests {
         std::fs::write(temp.path().join("docker.tar"), archive(&docker)).unwrap();
         std::fs::write(temp.path().join("oci.tar"), &oci).unwrap();
         let folder = Dir::open(temp.path()).unwrap();
+        // The machine is held after the first turn.
+        let turns = std::cell::Cell::new(0);
+        let once = || if turns.replace(1) == 0 { Ok(()) } else { Err(io::Error::other("held")) };
+        assert!(compress_all(&folder, &once).is_err() && folder.names().unwrap().len() == 2);
+        assert!(std::fs::read(temp.path().join("docker.tar")).unwrap() == archive(&docker));
         for _ in 0..2 {
-            compress_all(&folder).unwrap();
+            compress_all(&folder, &|| Ok(())).unwrap();
             let mut found = tar::Archive::new(File::open(temp.path().join("docker.tar")).unwrap());
             let mut entries = found.entries().unwrap();
             for (name, content) in docker {

@@ -24,6 +24,8 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(crate) struct Unpacker {
     pub(super) turn: Arc<Mutex<()>>,
+    /// Held while image archives are compressed, which does not take the turn.
+    pub(super) compressing: parking_lot::Mutex<()>,
     /// Of the work that has the turn. Whoever waits for it shows its progress, too.
     meter: Arc<Meter>,
 }
