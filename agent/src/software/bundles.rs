@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `bundles/fetch.rs` | fetches one bundle |
 //! | `bundles/maintenance.rs` | fetches what this node has to store, and deletes what is not used any more |
-//! | `bundles/ahead.rs` | gets a bundle ready before it is ordered, and lets go of files that others hold |
+//! | `bundles/ahead.rs` | gets a bundle ready before it is ordered; compresses files, and lets go of those that others hold |
 //! | `bundles/offers.rs` | which bundles of Kubernetes the site has |
 //! | `bundles/fleet.rs` | downloads the bundles that orders of the fleet name |
 //! | `bundles/remote.rs` | lists the bundles of other members |
@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use qb_drivers::bundle::{VerifiedHead, packed};
+use qb_drivers::bundle::VerifiedHead;
 use qb_model::{Digest, Name, PublicKey};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -209,7 +209,7 @@ fn publish_arrival(bundles: &Bundles, digest: &Digest) {
     bundles.node.events.publish(crate::context::events::now(), "bundle", &name, "was received and verified");
 }
 
-/// Opens a bundle's file. Fetches the bundle from other nodes first if it is missing.
+/// Opens a bundle's file. Fetches the bundle from other nodes first if it is missing, and expands it if it is compressed.
 ///
 /// # Errors
 /// The bundle is not complete yet: the progress, or why it cannot be fetched.
@@ -244,8 +244,8 @@ pub async fn get_while(
     open()?.ok_or_else(|| stopped.unwrap_or_else(|| "fetching the bundle was interrupted".to_owned()))
 }
 
-/// As [`get_while`], for an order of this node's `cluster`. None if the file is missing and the executor has the bundle
-/// unpacked, so that it is not needed.
+/// As [`get_while`], for an order of this node's `cluster`. None if the file is missing or compressed and the executor has
+/// the bundle unpacked, so that it is not needed.
 ///
 /// # Errors
 /// As for [`get`].
@@ -311,18 +311,19 @@ pub async fn serve(bundles: &Arc<Bundles>, request: BlobRequest) -> Result<BlobA
 fn answer(bundles: &Bundles, request: &BlobRequest) -> Result<BlobAnswer, String> {
     let fetching = bundles.fetches.get(&request.bundle);
     let stored = bundles.store.get(&request.bundle);
-    let bytes = match (request.part, &stored) {
-        (BlobPart::Have, _) => Vec::new(),
+    let (bytes, is_packed) = match (request.part, &stored) {
+        (BlobPart::Have, _) => (Vec::new(), false),
         (_, None) => return Err("this node does not have the bundle".into()),
-        (BlobPart::Head, Some(stored)) => stored.head_bytes().map_err(|e| e.to_string())?,
+        (BlobPart::Head, Some(stored)) => (stored.head_bytes().map_err(|e| e.to_string())?, false),
         (BlobPart::Chunk(chunk), Some(stored)) => {
-            let chunk = stored.chunk(chunk).map_err(|e| e.to_string())?;
-            chunk.ok_or("this node does not have the chunk")?
+            let chunk = if request.takes_packed {
+                stored.packed_chunk(chunk)
+            } else {
+                stored.chunk(chunk).map(|plain| plain.map(|plain| (plain, false)))
+            };
+            chunk.map_err(|e| e.to_string())?.ok_or("this node does not have the chunk")?
         }
     };
-    let may_pack = request.takes_packed && matches!(request.part, BlobPart::Chunk(_));
-    let frame = may_pack.then(|| packed::pack(&bytes)).flatten();
-    let (is_packed, bytes) = (frame.is_some(), frame.unwrap_or(bytes));
     let wants = fetching.is_some();
     let shared = fetching.map(|fetching| fetching.shared().clone());
     let (reaches, coming) =

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::binaries::Binaries;
+use qb_tests::kubernetes::sham_folder;
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 
@@ -56,6 +57,41 @@ fn killed(site: &mut Site) -> Result<()> {
         let left = agent.cluster_dirs();
         ensure!(left.is_empty(), "{}: {left:?}", agent.spec.name);
     }
+    Ok(())
+}
+
+#[test]
+fn a_machine_in_the_pool_fetches_and_unpacks_a_pushed_bundle_without_an_order() {
+    let mut fixture = apart(203).and_then(started).and_then(pooled).expect("a site starts");
+    let result = ahead(&mut fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn ahead(site: &mut Site) -> Result<()> {
+    let disk = rustix::fs::statvfs(&site.dir)?;
+    if disk.f_bavail * disk.f_frsize < 10 << 30 {
+        qb_tests::skipped("less than 10 GiB are free, so agents fetch nothing ahead");
+        return Ok(());
+    }
+    let (from, file) = (site.dir.join("files"), site.dir.join("k8s.qbb").display().to_string());
+    sham_folder(&from, 1_000)?;
+    let from = from.display().to_string();
+    let build = ["bundle", "build", "--driver=kubeadm", "--version=1.36.2", "--from", &from, "-o", &file];
+    let digest: qb_model::Digest = site.qb.ok(&build)?.stdout.trim().parse()?;
+    let key = site.qb.ok(&["key", "export-public", "lyon-publisher"])?.stdout;
+    site.qb.ok(&["bundle", "trust", "acme", key.trim(), "-y"])?;
+    let door = format!("unix:{}", site.agent("node-1")?.socket().display());
+    site.qb.ok(&["--door", &door, "bundle", "push", &file])?;
+    let tree = format!("exec/ahead/{}/bin/kubelet", qb_drivers::bundle::directory_name(&digest));
+    eventually(2 * SOON, "the door and another machine have unpacked it", || {
+        let unpacked = site.agents.iter().filter(|agent| agent.state.join(&tree).is_file()).count();
+        ensure!(unpacked >= 2, "{unpacked} have");
+        Ok(())
+    })?;
+    // Only a file that was fetched may be deleted for the sake of other copies.
+    let mark = format!("blobs/{digest}.fetched");
+    ensure!(!site.agent("node-1")?.state.join(&mark).exists(), "the door may let go of the pushed file");
+    ensure!(site.agents.iter().any(|agent| agent.state.join(&mark).exists()), "no machine may");
     Ok(())
 }
 

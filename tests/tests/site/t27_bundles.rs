@@ -1,6 +1,7 @@
 //! A large bundle goes through a site: to those that install from it, and beside everything else.
 
 use anyhow::{Result, ensure};
+use qb_drivers::bundle::{CHUNK_BYTES, packed, piece};
 use qb_tests::http;
 use qb_tests::kubernetes::sham_folder;
 use qb_tests::site::Site;
@@ -70,5 +71,27 @@ fn travels(site: &mut Site) -> Result<()> {
         let line = log.lines().find(|line| TURNED_AWAY.iter().any(|words| line.contains(words)));
         ensure!(line.is_none(), "{}: {}", agent.spec.name, line.unwrap_or_default());
     }
+
+    // A node whose file is compressed exports the bundle from that, and has it back as it was after a push.
+    let (plain, back) = (std::fs::read(&file)?, format!("{file}.back"));
+    let blobs = site.agent("node-5")?.state.join("blobs");
+    std::fs::write(blobs.join(format!("{digest}.qbz")), compressed(&plain)?)?;
+    site.qb.ok(&["--door", &other, "bundle", "export", &digest, "-o", &back])?;
+    ensure!(std::fs::read(&back)? == plain && !holds(site, "node-5", &digest)?, "it was not read from there");
+    site.qb.ok(&["--door", &other, "bundle", "push", &file])?;
+    ensure!(std::fs::read(blobs.join(format!("{digest}.qbb")))? == plain, "the file differs");
+    ensure!(!blobs.join(format!("{digest}.qbz")).exists(), "it is stored twice");
     Ok(())
+}
+
+/// A bundle in the form in which its holders keep it.
+fn compressed(bundle: &[u8]) -> Result<Vec<u8>> {
+    let (head, rest) = bundle.split_at(usize::try_from(piece::head_size(bundle)?)?);
+    let (mut lengths, mut chunks) = (Vec::new(), Vec::new());
+    for chunk in rest.chunks(CHUNK_BYTES) {
+        let stored = packed::pack(chunk).unwrap_or_else(|| chunk.to_vec());
+        lengths.extend_from_slice(&u32::try_from(stored.len())?.to_be_bytes());
+        chunks.extend_from_slice(&stored);
+    }
+    Ok([head, lengths.as_slice(), chunks.as_slice()].concat())
 }

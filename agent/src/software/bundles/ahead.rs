@@ -1,12 +1,15 @@
 //! Gets the bundle of Kubernetes that this node is likely to need ready before it is ordered, and keeps the disk small.
 //!
 //! ```text
-//!   each round: offers, state ──> plan ──changed, or due again──> the executor removes what is stale
+//!   each round: offers, state ──> plan ──changed, or due again──> the executor removes what is stale, and compresses images
 //!                                                                 a holder fetches what it lacks
 //!                                                                 any other node lets go of what is unpacked
+//!                                                                 files that stay are compressed
 //!                                                                 the likely bundle is fetched and unpacked
 //! ```
-//! Orders do not depend on any of this: they fetch and unpack what they lack.
+//! Orders do not depend on any of this: they fetch and unpack what they lack. `ahead/plan.rs` decides.
+
+mod plan;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,77 +23,78 @@ use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::{Digest, Name, NodeId};
 
 use super::offers::Offers;
-use super::{Bundles, await_file, fetch, start_fetch};
+use super::{Bundles, await_file, fetch, start_fetch, verify_head};
 use crate::context::node::Node;
 use crate::messages::BlobPart;
 use crate::software::store::placement::{self, Holders};
+use plan::{Arrival, Calm, Known, Pace, Plan, Position, Task};
 
 /// Time between two looks at the site.
 const ROUND: Duration = Duration::from_secs(15);
-/// Most rounds that are skipped after an attempt that failed: ten minutes.
-const MAX_SKIPPED: u32 = 40;
+/// The feature level from which no agent can return to a release that reads no compressed file.
+const COMPRESSED_LEVEL: u32 = 3;
 /// Bytes that must stay free after something was fetched without an order: well above what preflight requires of a node.
 const SPARE_BYTES: u64 = 8 << 30;
 /// How long a fetched file stays at least. Nodes that began later fetch from it, and so does an export that waited for it.
 const MIN_STAY: Duration = Duration::from_secs(60);
 
-/// What this node should have. Nothing is done while it stays the same.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Plan {
-    /// The cluster that this node is in.
-    cluster: Option<Name>,
-    /// The bundle of that cluster, and that of its upgrade.
-    ordered: Vec<Digest>,
-    /// Whether this node is a worker that has joined, and no upgrade is ordered.
-    is_settled_worker: bool,
-    /// The bundle to unpack ahead.
-    likely: Option<Digest>,
-    /// Its bytes, once a node is known to have it.
-    likely_size: Option<u64>,
-    /// The files that this node should hold and lacks, with their bytes if a node is known to have them.
-    lacking: Vec<(Digest, Option<u64>)>,
-    /// The files that it need not keep, each with the nodes that should hold it.
-    surplus: Vec<(Digest, Vec<NodeId>)>,
+/// The plan for the site as it is now; none while this node is not a member of it.
+fn current_plan(bundles: &Bundles, offers: &Offers, is_calm: bool) -> Option<Plan> {
+    let (node, site) = (&bundles.node, bundles.node.site());
+    let phase = &site.node(&node.id()).filter(|_| !*node.revoked.borrow())?.phase;
+    let own = phase.cluster().and_then(|name| site.cluster(name)).filter(|own| is_kubernetes(own));
+    let ordered: Vec<Digest> = own.into_iter().flat_map(bundles_of).collect();
+    let clusters = site.clusters().values().filter(|cluster| is_kubernetes(cluster));
+    let used: BTreeSet<Digest> = clusters.flat_map(bundles_of).collect();
+    let is_settled = phase.serves() && ordered.len() == 1;
+    let likely = match own {
+        _ if !node.config.bundles_ahead => None,
+        Some(own) if is_settled => likely_pushed(bundles, offers, &used, Some(own)),
+        _ if *phase == NodePhase::Pool => {
+            of_newest_cluster(&site).or_else(|| likely_pushed(bundles, offers, &used, None))
+        }
+        _ => None,
+    };
+    let unused = offers.own.iter().filter(|digest| !used.contains(*digest) && offers.get(digest).is_some());
+    let mut known = Vec::new();
+    for digest in used.iter().chain(unused) {
+        let is_here = offers.own.contains(digest);
+        known.push(Known {
+            digest: *digest,
+            size: offers.get(digest).map(|offer| offer.size),
+            holders: used.contains(digest).then(|| holders(node, &site, digest)),
+            arrival: if is_here { arrival(bundles, digest) } else { Arrival::Missing },
+            is_compressed: is_here && !bundles.store.path(digest).exists(),
+        });
+    }
+    let position = Position {
+        cluster: phase.cluster().cloned(),
+        ordered,
+        is_settled,
+        likely,
+        likely_size: likely.and_then(|digest| offers.size_if_fit(&digest)),
+        fetches_ahead: node.config.bundles_ahead,
+        can_return: site.feature_level() < COMPRESSED_LEVEL,
+        is_calm,
+    };
+    Some(Plan::of(&node.id(), &position, &known))
 }
 
-impl Plan {
-    /// None while this node is not a member of the site.
-    fn of(bundles: &Bundles, offers: &Offers) -> Option<Self> {
-        let (node, site) = (&bundles.node, bundles.node.site());
-        let phase = &site.node(&node.id()).filter(|_| !*node.revoked.borrow())?.phase;
-        let own = phase.cluster().and_then(|name| site.cluster(name)).filter(|own| is_kubernetes(own));
-        let ordered: Vec<Digest> = own.into_iter().flat_map(bundles_of).collect();
-        let clusters = site.clusters().values().filter(|cluster| is_kubernetes(cluster));
-        let used: BTreeSet<Digest> = clusters.flat_map(bundles_of).collect();
-        let is_settled = phase.serves() && ordered.len() == 1;
-        let likely = match own {
-            _ if !node.config.bundles_ahead => None,
-            Some(own) if is_settled => likely_pushed(bundles, offers, &used, Some(own)),
-            _ if *phase == NodePhase::Pool => {
-                of_newest_cluster(&site).or_else(|| likely_pushed(bundles, offers, &used, None))
-            }
-            _ => None,
-        };
-        let (mut lacking, mut surplus) = (Vec::new(), Vec::new());
-        for digest in used {
-            let holders = holders(node, &site, &digest);
-            if !offers.own.contains(&digest) {
-                let size = offers.get(&digest).map(|offer| offer.size);
-                lacking.extend(holders.include(&node.id()).then_some((digest, size)));
-            } else if bundles.store.since_fetched(&digest).is_some_and(|since| since >= MIN_STAY) {
-                surplus.extend(holders.in_place_of(&node.id()).map(|holders| (digest, holders)));
-            }
-        }
-        Some(Self {
-            cluster: phase.cluster().cloned(),
-            ordered,
-            is_settled_worker: is_settled && phase.role() == Some(NodeRole::Worker),
-            likely,
-            likely_size: likely.and_then(|digest| offers.size_if_fit(&digest)),
-            lacking,
-            surplus,
-        })
+/// How the file of a bundle came here.
+fn arrival(bundles: &Bundles, digest: &Digest) -> Arrival {
+    match bundles.store.since_fetched(digest) {
+        None => Arrival::Pushed,
+        Some(since) if since < MIN_STAY => Arrival::JustFetched,
+        Some(_) => Arrival::Fetched,
     }
+}
+
+/// How many machines serve a cluster, and whether one joins, leaves or is upgraded.
+fn activity(site: &SiteState) -> (usize, bool) {
+    let phases = || site.nodes().values().map(|record| &record.phase);
+    let is_changing = phases().any(|phase| *phase != NodePhase::Pool && !phase.serves());
+    let is_upgraded = site.clusters().values().any(|cluster| bundles_of(cluster).len() > 1);
+    (phases().filter(|phase| phase.serves()).count(), is_changing || is_upgraded)
 }
 
 fn is_kubernetes(cluster: &Cluster) -> bool {
@@ -143,72 +147,87 @@ pub async fn run(bundles: Arc<Bundles>) {
     if node.config.exec_socket.is_none() {
         return;
     }
-    let (mut offers, mut last) = (Offers::default(), None::<Plan>);
-    // The rounds until the next attempt at the last plan, none once it is done; and those after another failure.
-    let (mut wait, mut pause): (Option<u32>, u32) = (None, 0);
+    let (mut offers, mut calm, mut pace) = (Offers::default(), Calm::default(), Pace::default());
     loop {
         node.next_round(ROUND).await;
         offers.refresh(&bundles).await;
-        let Some(plan) = Plan::of(&bundles, &offers) else { continue };
-        if last.as_ref() != Some(&plan) {
-            (last, wait, pause) = (Some(plan.clone()), Some(0), 0);
+        let (serving, is_busy) = activity(&node.site());
+        let Some(plan) = current_plan(&bundles, &offers, calm.observe(serving, is_busy)) else { continue };
+        if pace.is_due(&plan)
+            && let Err(why) = follow(&bundles, &offers, &plan).await
+            && pace.fail()
+        {
+            tracing::info!("bundles are not in place yet, which is tried again: {why}");
         }
-        wait = match wait {
-            Some(0) => follow(&bundles, &offers, &plan).await.err().map(|why| {
-                if pause == 0 {
-                    tracing::info!("bundles are not in place yet, which is tried again: {why}");
-                }
-                let skipped = pause;
-                pause = (pause * 2).clamp(1, MAX_SKIPPED);
-                skipped
-            }),
-            wait => wait.map(|rounds| rounds - 1),
-        };
     }
 }
 
 /// Does all parts of a plan, and returns the first failure.
 async fn follow(bundles: &Arc<Bundles>, offers: &Offers, plan: &Plan) -> Result<(), String> {
-    // A member that holds its cluster's bundle needs no permission: copies would otherwise only become fewer.
-    for (digest, _) in plan.lacking.iter().filter(|(digest, _)| plan.ordered.contains(digest)) {
-        start_fetch(bundles, digest);
+    // These do not wait for the executor.
+    for task in &plan.tasks {
+        if let Task::Hold(digest) = task {
+            start_fetch(bundles, digest);
+        }
     }
     let exec = executor(&bundles.node)?;
-    let keep: Vec<Digest> = plan.ordered.iter().copied().chain(plan.likely).collect();
-    let tidied = exec.tidy_bundles(keep.clone(), plan.is_settled_worker).await.map_err(|e| e.to_string());
-    if plan.likely.is_none() && plan.lacking.is_empty() && plan.surplus.is_empty() {
-        return tidied;
+    let tidied = exec.tidy_bundles(plan.keep.clone(), plan.compresses_images).await;
+    let mut result = tidied.map_err(|e| e.to_string());
+    if plan.tasks.is_empty() {
+        return result;
     }
     let unpacked = unpacked(&bundles.node, plan.cluster.clone()).await?;
-    let mut results = vec![tidied];
-    for (digest, size) in &plan.lacking {
-        if let Some(size) =
-            size.filter(|_| bundles.node.config.bundles_ahead && !plan.ordered.contains(digest))
-        {
-            results.push(check_room(bundles, &unpacked, size).map(|()| drop(start_fetch(bundles, digest))));
-        }
+    for task in &plan.tasks {
+        let done = match task {
+            Task::Hold(_) => Ok(()),
+            Task::HoldForOthers(digest, size) => {
+                check_room(bundles, &unpacked, *size).map(|()| drop(start_fetch(bundles, digest)))
+            }
+            Task::LetGo(digest, _) | Task::Compress(digest) if plan.needs_file(digest, &unpacked.bundles) => {
+                Err(format!("bundle {} stays until it is unpacked", digest.short()))
+            }
+            Task::LetGo(digest, holders) => let_go(bundles, *digest, holders).await,
+            Task::Compress(digest) => compress(bundles, *digest, unpacked.evicts_below).await,
+            Task::Unpack(digest, _) if unpacked.bundles.contains(digest) => Ok(()),
+            Task::Unpack(digest, size) => unpack(bundles, offers, &unpacked, (*digest, *size)).await,
+        };
+        result = result.and(done);
     }
-    for (digest, holders) in &plan.surplus {
-        results.push(if keep.contains(digest) && !unpacked.bundles.contains(digest) {
-            Err(format!("bundle {} stays until it is unpacked", digest.short()))
-        } else {
-            let_go(bundles, *digest, holders).await
-        });
-    }
-    if let Some((digest, size)) = plan.likely.zip(plan.likely_size)
-        && !unpacked.bundles.contains(&digest)
+    result
+}
+
+/// Fetches a bundle of so many bytes, and has the executor unpack it.
+async fn unpack(
+    bundles: &Arc<Bundles>,
+    offers: &Offers,
+    unpacked: &Unpacked,
+    (digest, size): (Digest, u64),
+) -> Result<(), String> {
+    check_room(bundles, unpacked, if bundles.store.path(&digest).exists() { size } else { 2 * size })?;
+    let file = await_file(bundles, &digest).await?;
+    // An order may have come meanwhile, and unpacks only what its role needs.
+    if current_plan(bundles, offers, false).is_some_and(|now| now.tasks.contains(&Task::Unpack(digest, size)))
     {
-        check_room(bundles, &unpacked, if offers.own.contains(&digest) { size } else { 2 * size })?;
-        let file = await_file(bundles, &digest).await?;
-        // An order may have come meanwhile, and unpacks only what its role needs.
-        if Plan::of(bundles, offers).is_some_and(|now| now.likely == plan.likely) {
-            let request =
-                AheadRequest { grounds: trust(&bundles.node), bundle: digest, spare_bytes: SPARE_BYTES };
-            exec.unpack_ahead(request, &file).await.map_err(|e| e.to_string())?;
-            tracing::info!(%digest, "a bundle was unpacked ahead of an order");
-        }
+        let request =
+            AheadRequest { grounds: trust(&bundles.node), bundle: digest, spare_bytes: SPARE_BYTES };
+        executor(&bundles.node)?.unpack_ahead(request, &file).await.map_err(|e| e.to_string())?;
+        tracing::info!(%digest, "a bundle was unpacked ahead of an order");
     }
-    results.into_iter().collect()
+    Ok(())
+}
+
+/// Compresses the file of a bundle, if `spare` bytes of the disk stay free meanwhile.
+async fn compress(bundles: &Arc<Bundles>, digest: Digest, spare: u64) -> Result<(), String> {
+    let bundles = Arc::clone(bundles);
+    let work = move || -> Result<(), String> {
+        let Some((bytes, _)) = bundles.store.head(&digest).map_err(|e| e.to_string())? else { return Ok(()) };
+        let head = verify_head(&bytes, &bundles.node)?;
+        head.is(&digest).map_err(|e| e.to_string())?;
+        bundles.store.compress(&head, spare).map_err(|e| e.to_string())?;
+        tracing::info!(%digest, "compressed the file of a bundle");
+        Ok(())
+    };
+    tokio::task::spawn_blocking(work).await.map_err(|e| e.to_string())?
 }
 
 /// Checks that this machine can take so many bytes that no order needs yet.

@@ -66,6 +66,21 @@ impl Copier {
         let have = partial.have();
         reuse.step(&|chunk| have.has(chunk), &read, &mut write)
     }
+
+    /// Repeats [`Self::step`] for as long as it copies something.
+    ///
+    /// # Errors
+    /// The disk cannot be written.
+    pub(super) fn copy_all(&mut self, bundles: &Bundles, partial: &Partial) -> Result<(), BlobError> {
+        while !partial.is_complete() {
+            let before = partial.have().count();
+            self.step(bundles, partial)?;
+            if partial.have().count() <= before {
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// A chunk from the first member that sends it; none if no member is left. It is not verified.

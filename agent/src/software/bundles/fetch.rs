@@ -12,6 +12,7 @@ use qb_model::basics::driver::capabilities;
 use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 
+use super::copier::Copier;
 use super::maintenance::references;
 use super::origin::Origin;
 use super::remote::holders;
@@ -68,16 +69,37 @@ async fn try_fetch(bundles: &Arc<Bundles>, digest: &Digest, fetching: &Arc<Fetch
     }
     let origin = Origin::of(&bundles.node, digest).await;
     let partial = partial(bundles, digest, &origin, fetching).await?;
+    copy_own(bundles, &partial, fetching).await?;
     chunks::fetch(bundles, digest, origin, &partial, fetching).await?;
+    // It is not new if its compressed file was expanded, or if it was pushed here meanwhile.
+    let is_new = !bundles.store.has(digest);
     finish(bundles, &partial, fetching).await?;
+    if !is_new {
+        return Ok(());
+    }
     super::publish_arrival(bundles, digest);
     if capabilities(partial.head().manifest().driver.as_str()).kubernetes
+        && !partial.is_pushed()
         && let Err(error) = bundles.store.mark_fetched(digest)
     {
         // Without the mark, this node keeps the file.
         tracing::warn!("{error}");
     }
     Ok(())
+}
+
+/// Fills in the chunks that this node has: in the bundle's compressed file, or in the equal files of other bundles.
+async fn copy_own(bundles: &Arc<Bundles>, partial: &Arc<Partial>, fetching: &Fetching) -> Result<(), String> {
+    if partial.head().manifest().driver.as_str() == qb_backup::DRIVER {
+        return Ok(());
+    }
+    let (bundles, partial) = (Arc::clone(bundles), Arc::clone(partial));
+    let copy = move || {
+        bundles.store.expand(&partial)?;
+        Copier::default().copy_all(&bundles, &partial)
+    };
+    fetching.active.store(true, Ordering::Relaxed);
+    tokio::task::spawn_blocking(copy).await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
 /// Completes the bundle. A copy of a backup is read again for that: publishes how far that is.
@@ -101,7 +123,7 @@ fn next_deadline(took: Duration) -> Duration {
     took.saturating_mul(3).clamp(CHUNK_DEADLINE, SLOW_CHUNK_DEADLINE)
 }
 
-/// Opens the partial bundle. If there is none, fetches its head from another node or the mirror.
+/// Opens the partial bundle. If there is none, takes its head from its compressed file, another node or the mirror.
 async fn partial(
     bundles: &Arc<Bundles>,
     digest: &Digest,
@@ -118,6 +140,12 @@ async fn partial(
         return Ok(partial);
     }
     let (mut asked, mut why) = (0, String::new());
+    if let Some(Ok(bytes)) = bundles.store.compressed(digest).map(|stored| stored.head_bytes()) {
+        match start_partial(bundles, digest, bytes).await {
+            Ok(partial) => return Ok(partial),
+            Err(error) => why = format!("; this node's compressed copy cannot be expanded: {error}"),
+        }
+    }
     // First the nodes that report the bundle, then connected ones, which may have just received it.
     let mut peers: Vec<_> =
         holders(&bundles.node).await.remove(digest).unwrap_or_default().into_iter().collect();

@@ -68,7 +68,7 @@ impl Downloader {
     async fn download_missing(&mut self) {
         let node = self.bundles.node.clone();
         let mut wanted = node.site().fleet_bundles();
-        wanted.retain(|digest, _| self.is_responsible() && !self.bundles.store.path(digest).exists());
+        wanted.retain(|digest, _| self.is_responsible() && !self.bundles.store.has(digest));
         if !wanted.is_empty() {
             let holders = remote::holders(&node).await;
             wanted.retain(|digest, _| !holders.contains_key(digest));
@@ -139,6 +139,8 @@ impl Downloader {
     async fn copy(&self, origin: &Origin, digest: &Digest) -> Result<(), String> {
         let bundles = &self.bundles;
         let partial = fetch::start_partial(bundles, digest, origin.head().await?).await?;
+        // It enters the site here, as with a push.
+        partial.mark_pushed();
         let (have, all) = (partial.have(), partial.head().chunks());
         tracing::info!(%digest, "downloading a bundle, of which {} of {all} MiB are here", have.count());
         let (mut copier, mut sent) = (Copier::with_members(bundles).await, 0);

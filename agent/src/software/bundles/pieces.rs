@@ -100,7 +100,7 @@ fn write(bundles: &Bundles, digest: &Digest, bytes: &[u8]) -> Result<Content, Bl
             if bundles.store.open_file(digest)?.is_some() {
                 return Ok(Content::Nothing);
             }
-            bundles.store.create(Arc::new(head), bytes)?;
+            bundles.store.create(Arc::new(head), bytes)?.mark_pushed();
             Ok(Content::Head)
         }
         Piece::Chunks(chunks) if chunks.is_empty() => Ok(Content::Nothing),

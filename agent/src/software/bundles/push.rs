@@ -1,6 +1,7 @@
 //! Receives and sends whole bundle files over the API. The signature of the manifest is checked first, and each chunk is
 //! verified before it is written.
 
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
@@ -44,6 +45,9 @@ pub(crate) async fn receive(bundles: &Arc<Bundles>, mut upload: Upload) -> Answe
 /// # Errors
 /// This node does not have the bundle, or cannot read it.
 pub(crate) async fn send(bundles: &Arc<Bundles>, digest: &Digest) -> Answer<Upload> {
+    if let Some(stored) = bundles.store.compressed(digest) {
+        return Ok(read_all(Some(stored.size()), Arc::new(move |at| stored.part_at(at))));
+    }
     let mut here = bundles.store.open_file(digest).map_err(|e| problem(e.into()))?;
     if here.is_none() && super::remote::holders(&bundles.node).await.contains_key(digest) {
         // Another node has it: whoever asks here need not know which one.
@@ -59,28 +63,36 @@ pub(crate) async fn send(bundles: &Arc<Bundles>, digest: &Digest) -> Answer<Uplo
     let shown = digest.to_string();
     let file = here.ok_or_else(|| Problem::not_found::<&str>("bundle", &shown, &[], "qb bundle list"))?;
     let length = file.metadata().ok().map(|meta| meta.len());
-    let body = futures::stream::unfold(Some((file, 0u64)), |state| async move {
-        let (file, at) = state?;
-        let from = Arc::clone(&file);
-        let read = tokio::task::spawn_blocking(move || {
-            let mut piece = vec![0; PIECE];
-            from.read_at(&mut piece, at).map(|read| {
-                piece.truncate(read);
-                Bytes::from(piece)
-            })
-        });
-        match read.await.unwrap_or_else(|e| Err(std::io::Error::other(e))) {
+    let read = move |at: u64| -> io::Result<Vec<u8>> {
+        let mut piece = vec![0; PIECE];
+        let filled = file.read_at(&mut piece, at)?;
+        piece.truncate(filled);
+        Ok(piece)
+    };
+    Ok(read_all(length, Arc::new(read)))
+}
+
+/// Reads the next bytes of a bundle from an offset; none at its end.
+type ReadFrom = dyn Fn(u64) -> io::Result<Vec<u8>> + Send + Sync;
+
+/// The body with all bytes of a bundle.
+fn read_all(length: Option<u64>, read: Arc<ReadFrom>) -> Upload {
+    let body = futures::stream::unfold(Some((read, 0u64)), |state| async move {
+        let (read, at) = state?;
+        let from = Arc::clone(&read);
+        let piece = tokio::task::spawn_blocking(move || from(at).map(Bytes::from));
+        match piece.await.unwrap_or_else(|e| Err(io::Error::other(e))) {
             Ok(piece) if piece.is_empty() => None,
             Ok(piece) => {
                 let at = at + piece.len() as u64;
-                Some((Ok(piece), Some((file, at))))
+                Some((Ok(piece), Some((read, at))))
             }
             Err(error) => {
                 Some((Err(Problem::unavailable("the bundle folder", error, "check this node's disk")), None))
             }
         }
     });
-    Ok(Upload { length, body: body.boxed() })
+    Upload { length, body: body.boxed() }
 }
 
 /// A bundle that is being received.
@@ -109,7 +121,7 @@ impl Receiver {
                     let here = self.blobs.open_file(&head.digest())?.is_some();
                     // A complete copy exists: the rest is only read to check that it is the same bundle.
                     if !here {
-                        self.partial = Some(self.blobs.create(Arc::clone(head), bytes)?);
+                        self.partial.insert(self.blobs.create(Arc::clone(head), bytes)?).mark_pushed();
                     }
                 }
                 (Received::Chunk(chunk, bytes), Some(partial)) => partial.write_received(chunk, bytes)?,

@@ -155,7 +155,7 @@ fn job(bundles: &Arc<Bundles>, wanted: &Download) -> Answer<Arc<Job>> {
     if let Some(job) = &*current {
         let stage = job.stage.lock().clone();
         let same = (&job.version, &job.arch) == (&wanted.version, &wanted.arch);
-        let deleted = matches!(stage, Stage::Stored(digest) if !bundles.store.path(&digest).exists());
+        let deleted = matches!(stage, Stage::Stored(digest) if !bundles.store.has(&digest));
         // Read before this request counts: else no download would ever be abandoned.
         let idle = bundles.downloads.last_request.lock().elapsed();
         match next(&stage, same && !deleted, idle) {

@@ -4,22 +4,23 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use qb_drivers::bundle::limits::BACKUP_DRIVER;
-use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, peek};
+use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, VerifiedHead, packed, peek};
 
-use super::BlobError;
 use super::bitmap::{self, Bitmap};
+use super::frames::Frames;
+use super::{BlobError, compressed};
 use crate::context::files::{self, FileError};
 
 /// Number of chunks after which the bitmap is written and the data is flushed. A chunk that the bitmap misses
 /// is fetched again. Without flushing, the kernel would collect hundreds of MiB, and the site's log on the
 /// same disk would have to wait for them.
-const FLUSH_INTERVAL: u32 = 16;
+pub(super) const FLUSH_INTERVAL: u32 = 16;
 
 /// The head and the chunks of a bundle, to send them to other nodes.
 #[derive(Debug)]
@@ -27,14 +28,17 @@ pub struct StoredBundle {
     file: File,
     /// Bytes before the first chunk.
     start: u64,
-    /// Size of the whole file in bytes.
+    /// Size of the whole bundle in bytes, not compressed.
     size: u64,
     have: Mutex<Bitmap>,
+    /// In a [`compressed`] file: where each chunk begins, and where the last one ends.
+    offsets: Option<Vec<u64>>,
+    frames: OnceLock<Frames>,
 }
 
 impl StoredBundle {
     /// A complete bundle, which was verified when it was stored.
-    pub(super) fn whole(file: File) -> io::Result<Self> {
+    pub(super) fn whole(file: File, is_compressed: bool) -> io::Result<Self> {
         let mut beginning = vec![0; HEAD_BYTES];
         let mut filled = 0;
         while filled < beginning.len() {
@@ -50,7 +54,13 @@ impl StoredBundle {
         // The manifest was checked to have at most 10,240 chunks.
         let chunks = u32::try_from(manifest.size().div_ceil(CHUNK_BYTES as u64)).map_err(io::Error::other)?;
         let have = Mutex::new(Bitmap::full(chunks));
-        Ok(Self { file, start, size: start + manifest.size(), have })
+        let offsets = is_compressed.then(|| compressed::offsets(&file, start, chunks)).transpose()?;
+        Ok(Self { file, start, size: start + manifest.size(), have, offsets, frames: OnceLock::new() })
+    }
+
+    /// Size of the whole bundle in bytes, not compressed.
+    pub fn size(&self) -> u64 {
+        self.size
     }
 
     /// The chunks that are present.
@@ -65,12 +75,45 @@ impl StoredBundle {
 
     /// The bytes of a chunk; none if it is missing.
     pub fn chunk(&self, chunk: u32) -> io::Result<Option<Vec<u8>>> {
-        if !self.have.lock().has(chunk) {
-            return Ok(None);
+        let Some((bytes, is_packed)) = self.stored_chunk(chunk)? else { return Ok(None) };
+        let plain = if is_packed { packed::unpack(&bytes) } else { Some(bytes) };
+        plain.map(Some).ok_or_else(|| io::Error::other(BundleError::Chunk { chunk }))
+    }
+
+    /// A chunk, [`packed`] if that makes it shorter, and whether it is; none if it is missing.
+    pub fn packed_chunk(&self, chunk: u32) -> io::Result<Option<(Vec<u8>, bool)>> {
+        if self.offsets.is_some() {
+            return self.stored_chunk(chunk);
         }
+        if let Some(frames) = self.frames.get()
+            && let Some(frame) = frames.get(chunk)?
+        {
+            return Ok(Some((frame, true)));
+        }
+        let Some(plain) = self.chunk(chunk)? else { return Ok(None) };
+        Ok(Some(packed::pack(&plain).map_or((plain, false), |frame| (frame, true))))
+    }
+
+    /// The head or the chunk that begins at this offset of the bundle; empty at its end.
+    pub fn part_at(&self, offset: u64) -> io::Result<Vec<u8>> {
+        let Some(behind_head) = offset.checked_sub(self.start) else { return self.head_bytes() };
+        let chunk = u32::try_from(behind_head.div_ceil(CHUNK_BYTES as u64)).map_err(io::Error::other)?;
+        Ok(self.chunk(chunk)?.unwrap_or_default())
+    }
+
+    /// A chunk as it is in the file, and whether that is [`packed`].
+    fn stored_chunk(&self, chunk: u32) -> io::Result<Option<(Vec<u8>, bool)>> {
         let from = self.start + u64::from(chunk) * CHUNK_BYTES as u64;
         let to = (from + CHUNK_BYTES as u64).min(self.size);
-        if from >= to { Ok(None) } else { self.read(from, to).map(Some) }
+        if from >= to || !self.have.lock().has(chunk) {
+            return Ok(None);
+        }
+        let bytes = match self.offsets.as_ref().and_then(|offsets| offsets.get(chunk as usize..)) {
+            Some([begin, end, ..]) => self.read(*begin, *end)?,
+            _ => self.read(from, to)?,
+        };
+        let is_packed = (bytes.len() as u64) < to - from;
+        Ok(Some((bytes, is_packed)))
     }
 
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<u8>> {
@@ -91,6 +134,7 @@ pub struct Partial {
     verified: AtomicU64,
     /// The flush that runs while the next chunks are written.
     flush: Mutex<Option<JoinHandle<io::Result<()>>>>,
+    is_pushed: AtomicBool,
 }
 
 impl Partial {
@@ -136,7 +180,8 @@ impl Partial {
 
     fn of(head: Arc<VerifiedHead>, file: File, have: Bitmap, path: &Path, map: PathBuf) -> Self {
         let (start, size) = (head.start(), head.file_size());
-        let stored = Arc::new(StoredBundle { file, start, size, have: Mutex::new(have) });
+        let (have, frames) = (Mutex::new(have), OnceLock::new());
+        let stored = Arc::new(StoredBundle { file, start, size, have, offsets: None, frames });
         Self {
             head,
             stored,
@@ -144,7 +189,23 @@ impl Partial {
             map,
             verified: AtomicU64::new(0),
             flush: Mutex::default(),
+            is_pushed: AtomicBool::new(false),
         }
+    }
+
+    /// Records that it is being pushed to this node, which may be fetching it at the same time.
+    pub fn mark_pushed(&self) {
+        self.is_pushed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::mark_pushed`] was called.
+    pub fn is_pushed(&self) -> bool {
+        self.is_pushed.load(Ordering::Relaxed)
+    }
+
+    /// From now on, keeps what [`Self::write_packed`] gets in these [`Frames`].
+    pub(super) fn keep_frames(&self, frames: Frames) {
+        self.stored.frames.get_or_init(|| frames);
     }
 
     /// The manifest and the table of chunks.
@@ -180,6 +241,18 @@ impl Partial {
     pub fn write_chunk(&self, chunk: u32, bytes: &[u8]) -> Result<(), BlobError> {
         self.head.check_chunk(chunk, bytes)?;
         self.write_received(chunk, bytes)
+    }
+
+    /// Decompresses, verifies and writes a chunk.
+    ///
+    /// # Errors
+    /// As for [`Self::write_chunk`].
+    pub fn write_packed(&self, chunk: u32, frame: &[u8]) -> Result<(), BlobError> {
+        self.write_chunk(chunk, &packed::unpack(frame).ok_or(BundleError::Chunk { chunk })?)?;
+        if let Some(Err(error)) = self.stored.frames.get().map(|frames| frames.keep(chunk, frame)) {
+            tracing::debug!(chunk, "a chunk will be compressed again for other nodes: {error}");
+        }
+        Ok(())
     }
 
     /// Writes a chunk that [`Intake`](qb_drivers::bundle::Intake) has verified, without hashing it again.

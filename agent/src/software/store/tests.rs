@@ -17,7 +17,10 @@ pub(crate) fn bundle(size: usize) -> (Arc<VerifiedHead>, Vec<u8>) {
 }
 
 fn bundle_of(driver: &str, size: usize) -> (Arc<VerifiedHead>, Vec<u8>) {
-    let content: Vec<u8> = (0..size).map(|n| (n ^ (n >> 9) ^ (n >> 20)) as u8).collect();
+    bundle_with(driver, (0..size).map(|n| (n ^ (n >> 9) ^ (n >> 20)) as u8).collect())
+}
+
+fn bundle_with(driver: &str, content: Vec<u8>) -> (Arc<VerifiedHead>, Vec<u8>) {
     let mut tally = Tally::default();
     let kind = ArtifactKind::File(Place { path: "bin/kubelet".parse().unwrap(), executable: true });
     tally.add("kubelet".parse().unwrap(), kind, None, &mut content.as_slice()).unwrap();
@@ -118,4 +121,95 @@ fn a_bundle_that_was_let_go_is_remembered_until_it_is_deleted() {
     assert!(blobs.since_fetched(&digest).is_some() && blobs.ages().len() == 1);
     blobs.remove(&digest).unwrap();
     assert_eq!(std::fs::read_dir(temp.path().join("blobs")).unwrap().count(), 0);
+}
+
+/// Three chunks of which the second does not shrink, in a store.
+fn stored_bundle(dir: &std::path::Path) -> (Blobs, Arc<VerifiedHead>, Vec<u8>) {
+    use sha2::{Digest as _, Sha256};
+    let noise = (0..CHUNK_BYTES / 32).flat_map(|n| Sha256::digest(n.to_be_bytes()).to_vec());
+    let content = vec![1; CHUNK_BYTES].into_iter().chain(noise).chain([2; 999]).collect();
+    let (head, bytes) = bundle_with("kubeadm", content);
+    std::fs::write(dir.join(format!("{}.qbb", head.digest())), &bytes).unwrap();
+    (Blobs::open(dir.to_owned()).unwrap(), head, bytes)
+}
+
+fn damage(path: &std::path::Path) {
+    let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
+    file.write_all_at(b"damaged", file.metadata().unwrap().len() - 1_000_000).unwrap();
+}
+
+#[test]
+fn a_compressed_bundle_is_served_and_expanded_as_the_same() {
+    let temp = tempfile::tempdir().unwrap();
+    let (blobs, head, bytes) = stored_bundle(temp.path());
+    let (digest, day) = (head.digest(), Duration::from_secs(86_400));
+    blobs.open_file(&digest).unwrap().unwrap().set_modified(SystemTime::now() - day).unwrap();
+    assert!(blobs.get(&digest).is_some() && blobs.compress(&head, 1 << 60).is_err());
+    blobs.compress(&head, 0).unwrap();
+    assert!(blobs.has(&digest) && blobs.list() == [digest] && blobs.open_file(&digest).unwrap().is_none());
+    assert!(blobs.file(&digest, "qbz").metadata().unwrap().len() < CHUNK_BYTES as u64 + 9_000);
+    assert!(u128::from(blobs.ages()[0].1) >= day.as_millis());
+    let (beginning, size) = blobs.head(&digest).unwrap().unwrap();
+    assert_eq!((beginning.len() as u64, size), (head.start(), head.file_size()));
+
+    // It serves all chunks also while it is expanded.
+    let partial = blobs.create(Arc::clone(&head), &beginning).unwrap();
+    let (stored, mut exported) = (blobs.get(&digest).unwrap(), Vec::new());
+    assert_eq!([0, 1, 2].map(|n| stored.packed_chunk(n).unwrap().unwrap().1), [true, false, true]);
+    for _ in 0..5 {
+        exported.extend(stored.part_at(exported.len() as u64).unwrap());
+    }
+    assert!(exported == bytes);
+    blobs.expand(&partial).unwrap();
+    blobs.finish(&partial).unwrap();
+    assert!(std::fs::read(blobs.path(&digest)).unwrap() == bytes);
+    assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 1);
+
+    // An older release has fetched it again.
+    blobs.compress(&head, 0).unwrap();
+    std::fs::write(blobs.path(&digest), &bytes).unwrap();
+    let blobs = Blobs::open(temp.path().to_owned()).unwrap();
+    assert!(blobs.compressed(&digest).is_none() && blobs.path(&digest).exists());
+    blobs.compress(&head, 0).unwrap();
+    blobs.let_go(&digest).unwrap();
+    assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn damage_is_neither_compressed_nor_expanded() {
+    let temp = tempfile::tempdir().unwrap();
+    let (blobs, head, bytes) = stored_bundle(temp.path());
+    let digest = head.digest();
+    damage(&blobs.path(&digest));
+    assert!(blobs.compress(&head, 0).unwrap_err().to_string().contains("chunk 1 of the bundle"));
+    assert!(blobs.path(&digest).exists() && std::fs::read_dir(temp.path()).unwrap().count() == 1);
+
+    std::fs::write(blobs.path(&digest), &bytes).unwrap();
+    blobs.compress(&head, 0).unwrap();
+    damage(&blobs.file(&digest, "qbz"));
+    let partial = blobs.create(Arc::clone(&head), &bytes).unwrap();
+    blobs.expand(&partial).unwrap();
+    assert_eq!([0, 1, 2].map(|n| partial.have().has(n)), [true, false, true]);
+    assert!(blobs.finish(&partial).is_err() && blobs.has(&digest));
+}
+
+#[test]
+fn a_chunk_is_passed_on_as_it_arrived_and_a_pushed_bundle_is_not_let_go() {
+    let temp = tempfile::tempdir().unwrap();
+    let (head, bytes) = bundle_with("kubeadm", vec![1; 999]);
+    let blobs = Blobs::open(temp.path().to_owned()).unwrap();
+    let partial = blobs.create(Arc::clone(&head), &bytes).unwrap();
+    blobs.keep_frames(&partial).unwrap();
+    let pack = qb_drivers::bundle::packed::pack;
+    assert!(partial.write_packed(0, &pack(&[2; 999]).unwrap()).is_err());
+    assert_eq!(partial.stored().packed_chunk(0).unwrap(), None);
+    // This node would have made one frame of it.
+    let frames = [pack(&[1; 900]).unwrap(), pack(&[1; 99]).unwrap()].concat();
+    partial.write_packed(0, &frames).unwrap();
+    assert_eq!(partial.stored().packed_chunk(0).unwrap(), Some((frames, true)));
+
+    blobs.mark_fetched(&head.digest()).unwrap();
+    partial.mark_pushed();
+    blobs.finish(&partial).unwrap();
+    assert!(blobs.since_fetched(&head.digest()).is_none());
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use qb_drivers::bundle::packed;
 use qb_mesh::Lane;
 use qb_model::{Digest, NodeId};
 use tokio::task::JoinSet;
@@ -52,6 +51,7 @@ pub(super) async fn fetch(
         requested: BTreeMap::new(),
         status_requests: 0,
         all_answered: false,
+        was_shared: false,
         progressed: 0,
         deadline: CHUNK_DEADLINE,
         running: JoinSet::new(),
@@ -76,6 +76,8 @@ struct Fetch<'a> {
     status_requests: usize,
     /// Whether all nodes have answered a status request once.
     all_answered: bool,
+    /// Whether another node was seen to fetch the bundle, too.
+    was_shared: bool,
     progressed: u64,
     /// The deadline of the next request for a chunk.
     deadline: Duration,
@@ -206,6 +208,12 @@ impl Fetch<'_> {
         let now = self.now();
         let is_shared =
             self.partial.head().chunks() >= SETTLE_FROM && self.peers.values().any(|peer| peer.wants);
+        if is_shared
+            && !std::mem::replace(&mut self.was_shared, true)
+            && let Err(error) = self.bundles.store.keep_frames(&self.partial)
+        {
+            tracing::debug!("chunks will be compressed again for other nodes: {error}");
+        }
         if !(self.all_answered || self.status_requests == 0 && self.peers.is_empty())
             || now < SETTLE_MS && is_shared
         {
@@ -271,11 +279,9 @@ async fn write_chunk(
     // Hashing and writing would block other tasks, and must not occupy all processors.
     let written = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        let bytes = if is_packed { packed::unpack(&bytes) } else { Some(bytes) };
-        let bytes = bytes.ok_or_else(|| "the chunk cannot be decompressed".to_owned())?;
-        partial.write_chunk(chunk, &bytes).map_err(|e| e.to_string())
+        if is_packed { partial.write_packed(chunk, &bytes) } else { partial.write_chunk(chunk, &bytes) }
     });
     let written = written.await;
-    written.map_err(|e| e.to_string())??;
+    written.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
     Ok(answer)
 }
