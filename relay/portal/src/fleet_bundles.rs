@@ -55,6 +55,9 @@ pub struct FleetBundleView {
 pub struct UploadView {
     /// The bytes that the relay has, and so the offset of the next piece.
     pub received: u64,
+    /// Whether a piece may be compressed, or copied from another bundle. Relays before 0.3.0 leave it out.
+    #[serde(default)]
+    pub takes_packed: bool,
 }
 
 /// A piece of an upload.
@@ -68,8 +71,26 @@ pub struct Piece {
     pub sha256: Digest,
     /// Where in the file it begins.
     pub offset: u64,
-    /// Its content; empty to ask for the progress only.
+    /// Its content; empty to ask for the progress only. If it is shorter than [`Self::length`], it is a zstd frame.
     pub bytes: Vec<u8>,
+}
+
+impl Piece {
+    /// Its bytes in the file: 1 MiB, or the rest.
+    pub fn length(&self) -> u64 {
+        self.size.saturating_sub(self.offset).min(PIECE_BYTES)
+    }
+}
+
+/// Where another bundle of the fleet has the content of a piece.
+#[derive(Debug, Clone, Copy)]
+pub struct PieceSource {
+    /// The digest of that bundle's manifest.
+    pub bundle: Digest,
+    /// Where in its file the content begins.
+    pub offset: u64,
+    /// The SHA-256 of the content.
+    pub sha256: Digest,
 }
 
 /// Stores the bundles of fleets. The router has checked the caller's role in the fleet.
@@ -78,8 +99,13 @@ pub trait FleetBundles {
     /// The bundles of a fleet, complete or not.
     async fn list_fleet_bundles(&self, fleet: Digest) -> Answer<Vec<FleetBundleView>>;
 
-    /// Stores a piece if it continues its file.
-    async fn put_fleet_bundle(&self, fleet: Digest, piece: Piece) -> Answer<UploadView>;
+    /// Stores a piece if it continues its file. With a `source` its content is copied, and it is ignored if that differs.
+    async fn put_fleet_bundle(
+        &self,
+        fleet: Digest,
+        piece: Piece,
+        source: Option<PieceSource>,
+    ) -> Answer<UploadView>;
 
     /// Deletes a bundle, if it exists.
     async fn remove_fleet_bundle(&self, fleet: Digest, digest: Digest) -> Answer<()>;
@@ -91,6 +117,9 @@ pub(crate) struct PieceQuery {
     size: String,
     sha256: String,
     offset: Option<String>,
+    copy_bundle: Option<String>,
+    copy_offset: Option<String>,
+    copy_sha256: Option<String>,
 }
 
 /// List the bundles of a fleet.
@@ -107,8 +136,11 @@ pub(crate) async fn list(State(door): State<Arc<Door>>, by: Member) -> JsonAnswe
     params(("digest" = String, Path, description = "Digest of the bundle's manifest."),
         ("size" = u64, Query, description = "Size of the whole file in bytes."),
         ("sha256" = String, Query, description = "SHA-256 of the first piece, as base64url."),
-        ("offset" = Option<u64>, Query, description = "Where the piece begins; 0 by default.")),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "1 MiB, or the rest of the file, or nothing."),
+        ("offset" = Option<u64>, Query, description = "Where the piece begins; 0 by default."),
+        ("copy_bundle" = Option<String>, Query, description = "Copy the piece from this bundle of the fleet, in place of a body."),
+        ("copy_offset" = Option<u64>, Query, description = "Where it begins in that bundle's file; 0 by default."),
+        ("copy_sha256" = Option<String>, Query, description = "Its SHA-256, as base64url. A copy that differs is ignored.")),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "1 MiB or the rest of the file, the same as a shorter zstd frame, or nothing."),
     responses((status = 200, body = UploadView)))]
 pub(crate) async fn put(
     State(door): State<Arc<Door>>,
@@ -126,11 +158,16 @@ pub(crate) async fn put(
     let bytes =
         read(request, "The piece", "application/octet-stream", (PIECE_BYTES as usize, PIECE_DEADLINE))
             .await?;
-    if !bytes.is_empty() && bytes.len() as u64 != size.saturating_sub(offset).min(PIECE_BYTES) {
-        return Err(Problem::malformed("The piece", "it is neither 1 MiB nor the rest of the file", REMEDY));
-    }
+    let source = match query.copy_bundle.as_deref() {
+        Some(bundle) => Some(PieceSource {
+            bundle: parse("copy_bundle", bundle, REMEDY)?,
+            offset: number("copy_offset", query.copy_offset.as_deref(), 0)?,
+            sha256: parse("copy_sha256", query.copy_sha256.as_deref().unwrap_or_default(), REMEDY)?,
+        }),
+        None => None,
+    };
     let piece = Piece { digest, size, sha256, offset, bytes: bytes.into() };
-    orgs(&door)?.put_fleet_bundle(by.fleet()?, piece).await.map(Json)
+    orgs(&door)?.put_fleet_bundle(by.fleet()?, piece, source).await.map(Json)
 }
 
 /// Delete a bundle of a fleet from the relay.

@@ -15,8 +15,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_model::{Digest, SiteId};
 use qb_portal::Answer;
-use qb_portal::fleet_bundles::{FleetBundleView, FleetBundles, PACKED_TYPE, PIECE_BYTES, Piece, UploadView};
+use qb_portal::fleet_bundles::{
+    FleetBundleView, FleetBundles, PACKED_TYPE, PIECE_BYTES, Piece, PieceSource, UploadView,
+};
 use qb_portal::view::Problem;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
 use super::downloads::not_found;
@@ -44,8 +47,23 @@ impl FleetBundles for RelayDoor {
         Ok(self.relay.store.bundles(fleet).await?.into_iter().map(view).collect())
     }
 
-    async fn put_fleet_bundle(&self, fleet: Digest, piece: Piece) -> Answer<UploadView> {
+    async fn put_fleet_bundle(
+        &self,
+        fleet: Digest,
+        mut piece: Piece,
+        source: Option<PieceSource>,
+    ) -> Answer<UploadView> {
         let org = self.relay.fleets.require(fleet)?.org.clone();
+        let length = piece.length();
+        if let Some(source) = source {
+            let found = self.relay.store.bundle_range((fleet, source.bundle), source.offset, length).await?;
+            let is_same = |bytes: &Vec<u8>| {
+                bytes.len() as u64 == length && Digest(Sha256::digest(bytes).into()) == source.sha256
+            };
+            piece.bytes = found.map(|(bytes, _)| bytes).filter(is_same).unwrap_or_default();
+        } else if !piece.bytes.is_empty() && piece.bytes.len() as u64 != length {
+            piece.bytes = unpack(&piece.bytes, length)?;
+        }
         let (mib, id) = (self.relay.settings().quota(&org).bundle_mib, piece.digest.short());
         match self
             .relay
@@ -53,7 +71,7 @@ impl FleetBundles for RelayDoor {
             .put_bundle_piece((org.clone(), mib.saturating_mul(1 << 20)), fleet, piece)
             .await?
         {
-            PieceResult::Received(received) => Ok(UploadView { received }),
+            PieceResult::Received(received) => Ok(UploadView { received, takes_packed: true }),
             PieceResult::Conflict => Err(Problem::refused(
                 "bundle",
                 format!("The relay already has a different file for bundle {id}."),
@@ -72,6 +90,15 @@ impl FleetBundles for RelayDoor {
     async fn remove_fleet_bundle(&self, fleet: Digest, digest: Digest) -> Answer<()> {
         Ok(self.relay.store.remove_bundle(fleet, digest).await?)
     }
+}
+
+/// The `length` bytes in a zstd frame, of which there are at most [`PIECE_BYTES`]. That takes about a millisecond.
+fn unpack(frame: &[u8], length: u64) -> Answer<Vec<u8>> {
+    let plain = zstd::bulk::decompress(frame, PIECE_BYTES as usize).ok();
+    plain.filter(|plain| plain.len() as u64 == length).ok_or_else(|| {
+        let why = "it is neither 1 MiB nor the rest of the file";
+        Problem::malformed("The piece", why, "qb fleet bundle push FILE")
+    })
 }
 
 /// The route of downloads.
@@ -139,6 +166,15 @@ async fn pack(bytes: Vec<u8>) -> Answer<(&'static str, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_compressed_piece_has_its_length() {
+        let frame = zstd::bulk::compress(&[7; 999], LEVEL).expect("it compresses");
+        assert_eq!(unpack(&frame, 999).ok(), Some(vec![7; 999]));
+        assert!(
+            unpack(&frame, 998).is_err() && unpack(&frame, 1_000).is_err() && unpack(&[7; 99], 999).is_err()
+        );
+    }
 
     #[test]
     fn a_range_has_both_ends_and_a_limit() {

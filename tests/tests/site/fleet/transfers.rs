@@ -55,9 +55,12 @@ fn a_patch_release_is_pushed_and_downloaded_without_what_the_site_has() {
         fleet.join("nice", 2, &["way=push"])?;
         (1..=3).try_for_each(|patch| build(fleet, patch))?;
 
+        // The relay gets the new layer with its archive, and the pieces that `same.tar` shares with others.
         let create = |patch: u8| {
+            let uploaded = if patch == 1 { "13" } else { r"[789]\.[0-9]" };
             format!(
-                "qb cluster create c{patch} --bundle {patch}.qbb --sites way=download -y --wait=60s
+                "fails 0 'Uploaded {uploaded} MiB for a bundle of 21 MiB' qb fleet bundle push {patch}.qbb
+                qb cluster create c{patch} --bundle {patch}.qbb --sites way=download -y --wait=60s
                 cmp {patch}.qbb $(find lyon -name \"$(cat {patch}.digest).qbb\")"
             )
         };

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
-use qb_drivers::bundle::{BundleError, Manifest, claimed_keys, peek, signed_by};
+use qb_drivers::bundle::{BundleError, Manifest, claimed_keys, packed, peek, signed_by};
 use qb_model::{Digest, Name, PublicKey, Version};
 use qb_portal::fleet_bundles::{FleetBundleView, PIECE_BYTES, UploadView};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
+use super::same_files::{self, Places};
 use super::{push, tree};
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
@@ -147,7 +148,7 @@ pub async fn resolve(
     Ok(bundle)
 }
 
-/// Verifies a file, and uploads what the relay lacks of it. Sends nothing with `--plan`.
+/// Verifies a file, and uploads what the relay lacks of it, compressed. Sends nothing with `--plan`.
 ///
 /// # Errors
 /// The file is damaged, the org's quota is used up, or the connection fails. A second call continues the upload.
@@ -188,26 +189,67 @@ async fn send(
     let path = fleet.path(&format!("/bundles/{}?size={size}&sha256={sha256}", bundle.digest));
     let mut bar = ByteBar::new(&fleet.ctx.out, format!("{} {}", bundle.name, bundle.version), size);
     // The first request has no bytes, and only asks where to continue.
-    let (mut offset, mut piece) = (0, Vec::new());
-    loop {
-        let (url, is_first) = (format!("{path}&offset={offset}"), piece.is_empty() && offset == 0);
-        let UploadView { received } =
-            fleet.client.send(&url, "application/octet-stream", piece.into()).await?;
-        if received == size {
-            return Ok(bundle);
-        }
-        if received > size || received <= offset && !is_first {
-            return Err(CliError::failed(
-                "The upload was deleted or replaced at the relay while it was running.",
-            )
-            .remedy("repeat the command"));
-        }
-        if is_first && received > 0 {
-            fleet.ctx.out.hint(&format!("Continuing an earlier upload after {}.", bytes(received)));
-        }
-        bar.set(received, size);
-        (offset, piece) = (received, read_piece(&mut file, received).map_err(unreadable)?);
+    let UploadView { received: mut offset, takes_packed } =
+        put(fleet, format!("{path}&offset=0"), Vec::new(), size).await?;
+    if (1..size).contains(&offset) {
+        fleet.ctx.out.hint(&format!("Continuing an earlier upload after {}.", bytes(offset)));
     }
+    let is_large = size - offset > PIECE_BYTES;
+    let mut stored = if takes_packed && is_large { places_of_stored(fleet).await? } else { Vec::new() };
+    let (places, mut sent) = (same_files::places(&bundle.manifest, size), 0);
+    while offset < size {
+        bar.set(offset, size);
+        let piece = read_piece(&mut file, offset).map_err(unreadable)?;
+        if let Some((other, at)) = same_files::find(&places, &(offset..offset + piece.len() as u64), &stored)
+        {
+            let sha256 = Digest(Sha256::digest(&piece).into());
+            let url =
+                format!("{path}&offset={offset}&copy_bundle={other}&copy_offset={at}&copy_sha256={sha256}");
+            match put(fleet, url, Vec::new(), size).await?.received {
+                received if received > offset => offset = received,
+                // That bundle is damaged, or was deleted.
+                _ => stored.retain(|(digest, _)| *digest != other),
+            }
+            continue;
+        }
+        let body = if takes_packed { packed::pack(&piece).unwrap_or(piece) } else { piece };
+        sent += body.len() as u64;
+        let received = put(fleet, format!("{path}&offset={offset}"), body, size).await?.received;
+        if received <= offset {
+            return Err(replaced());
+        }
+        offset = received;
+    }
+    if is_large {
+        bar.finish();
+        fleet.ctx.out.hint(&format!("Uploaded {} for a bundle of {}.", bytes(sent), bytes(size)));
+    }
+    Ok(bundle)
+}
+
+/// Sends one request of the upload of a file with `size` bytes. The answer names no more than that.
+async fn put(
+    fleet: &FleetSession<'_>,
+    url: String,
+    body: Vec<u8>,
+    size: u64,
+) -> Result<UploadView, CliError> {
+    let view: UploadView = fleet.client.send(&url, "application/octet-stream", body.into()).await?;
+    if view.received > size { Err(replaced()) } else { Ok(view) }
+}
+
+fn replaced() -> CliError {
+    CliError::failed("The upload was deleted or replaced at the relay while it was running.")
+        .remedy("repeat the command")
+}
+
+/// Where the files of the fleet's complete bundles are.
+async fn places_of_stored(fleet: &FleetSession<'_>) -> Result<Vec<(Digest, Places)>, CliError> {
+    let places = |view: &FleetBundleView| {
+        let bundle = FleetBundle::of_view(view).filter(|_| view.received == view.size)?;
+        Some((bundle.digest, same_files::places(&bundle.manifest, view.size)))
+    };
+    Ok(views(fleet).await?.iter().filter_map(places).collect())
 }
 
 async fn list(fleet: &FleetSession<'_>) -> Result<(), CliError> {

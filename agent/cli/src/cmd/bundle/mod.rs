@@ -17,6 +17,7 @@ mod origins;
 mod pieces;
 pub mod push;
 pub mod release;
+mod same_files;
 pub(super) mod signed;
 pub mod tree;
 pub mod trust;
