@@ -7,10 +7,10 @@ use super::site::{BUNDLES, Site, run, until};
 use crate::bench::print;
 use crate::lab::Host;
 
-/// Sets `tree` and `file` to the unpacked bundle of `main` and the agent's file of it.
+/// Sets `tree` to the unpacked bundle of `main`, and `file` to the agent's files of it without their endings.
 const PATHS: &str = r#"tree=$(readlink -f /var/lib/qb/exec/clusters/main/current)
     digest=$(echo "${tree##*-}" | tr a-f A-F | basenc --base16 -d | basenc --base64url | tr -d =)
-    file=/var/lib/qb/agent/blobs/$digest.qbb
+    file=/var/lib/qb/agent/blobs/$digest
     mib() { du -xsm "$@" 2>/dev/null | awk '{sum += $1} END {print sum + 0}'; }
 "#;
 
@@ -19,12 +19,20 @@ pub(super) fn measure(site: &Site, _rounds: u32) -> Result<()> {
     // Three voters and one worker hold the file: only with four workers is one sure to be left.
     site.with_cluster(1, 4)?;
     let workers = &site.hosts[1..];
-    let is_compressed =
-        format!(r#"{PATHS}tar -xOf "$tree/images/kube-proxy.tar" --wildcards '*/layer.tar' | gzip -t"#);
-    for worker in workers {
-        until(worker, "its image archives are compressed", &is_compressed)?;
+    // That archive is the last. Nodes begin a minute after the last machine has joined.
+    let is_compressed = format!(
+        r#"{PATHS}tar -xOf "$tree/images/web.tar" --wildcards '*/layer.tar' | gzip -t &&
+        test ! -e "$file.fetched" -o ! -e "$file.qbb""#
+    );
+    for host in &site.hosts {
+        until(
+            host,
+            "its image archives, and a file that it fetched and keeps, are compressed",
+            &is_compressed,
+        )?;
     }
-    let has_file = |host: &Host| run(host, &format!(r#"{PATHS}test -e "$file""#)).is_ok();
+    let has_file =
+        |host: &Host| run(host, &format!(r#"{PATHS}test -e "$file.qbb" -o -e "$file.qbz""#)).is_ok();
     site.first().eventually(crate::fleet::ENTER, "a worker lets go of the bundle's file", |_| {
         let done = !workers.iter().all(has_file);
         if !done {
@@ -34,7 +42,8 @@ pub(super) fn measure(site: &Site, _rounds: u32) -> Result<()> {
     })?;
     let bundle: u64 = run(site.first(), &format!("stat -c %s {}", BUNDLES[0]))?.trim().parse()?;
     for host in &site.hosts {
-        let sizes = r#"mib "$tree"; mib "$tree/images"; mib "$file"; mib /var/lib/qb/agent /var/lib/qb/exec"#;
+        let sizes =
+            r#"mib "$tree"; mib "$tree/images"; mib "$file".qb?; mib /var/lib/qb/agent /var/lib/qb/exec"#;
         let shown = run(host, &format!("{PATHS}{sizes}"))?;
         let sizes = shown.split_whitespace().map(str::parse).collect::<Result<Vec<u64>, _>>()?;
         let [tree, archives, file, all] =
@@ -42,7 +51,8 @@ pub(super) fn measure(site: &Site, _rounds: u32) -> Result<()> {
         let role = if host.index() == site.first().index() { "control plane" } else { "worker" };
         print(
             "disk",
-            &json!({ "host": host.name(), "role": role, "holder": file > 0, "bundle_mib": bundle >> 20,
+            &json!({ "host": host.name(), "role": role, "holder": file > 0,
+                "as_pushed": file >= bundle >> 20, "bundle_mib": bundle >> 20,
                 "mib": tree + file, "tree_mib": tree, "archives_in_tree_mib": archives, "file_mib": file,
                 "all_of_agent_and_executor_mib": all }),
         )?;
