@@ -2,8 +2,7 @@
 //!
 //! ```text
 //!   policies ── none: nothing else is read, and there is no rule
-//!       └─ with the own pods; once one is selected, with all pods and namespaces
-//!              └──> Rules of this node ── changed? ──> helper: policies.json, iptables
+//!       └─ with namespaces and pods ──> Rules of this node ── changed? ──> helper: policies.json, iptables
 //! ```
 //! Each node decides for its own pods. It reads the API with its kubelet's certificate, to which control plane nodes give
 //! the right.

@@ -91,12 +91,6 @@ impl Cluster {
         found.map(|(address, _)| address).collect()
     }
 
-    /// Whether a policy selects any pod of the pod network, also one that has no address yet.
-    pub(super) fn has_selected_pod(&self) -> bool {
-        let mut pods = self.pods.iter().filter(|pod| !pod.spec.host_network);
-        pods.any(|pod| self.policies.iter().any(|policy| selects(policy, pod)))
-    }
-
     fn placed(&self) -> impl Iterator<Item = Placed<'_>> {
         self.pods.iter().filter_map(|pod| Some((pod.address()?, &**pod)))
     }
@@ -310,28 +304,6 @@ mod tests {
         });
         assert!(large[0] <= 10 * small[0] && large[1] <= 10 * small[1], "{small:?} {large:?}");
         assert!(large[0] < 2 * 5_000, "a rule reads the pods of other namespaces: {large:?}");
-    }
-
-    #[test]
-    fn a_node_without_a_selected_pod_has_the_same_rules_by_its_own_pods() {
-        // The pods of the node 4 are all of the application without a policy.
-        for (node, is_selected) in [(0, true), (4, false)] {
-            let (all, own) = (cluster_of(25), format!("0.0.{node}.0/24").parse::<Subnet>().unwrap());
-            let is_own = |pod: &Arc<Pod>| own.holds(Subnet::host(pod.address().unwrap()));
-            let pods = all.pods.iter().filter(|pod| is_own(pod)).cloned().collect();
-            let part = Cluster { policies: all.policies.clone(), namespaces: Vec::new(), pods };
-            assert_eq!(part.has_selected_pod(), is_selected);
-            assert_eq!(part.rules(own) == all.rules(own), !is_selected);
-        }
-    }
-
-    #[test]
-    fn a_pod_is_selected_before_it_has_an_address_unless_it_is_on_the_hosts_network() {
-        for (pod, is_selected) in [(json!({}), true), (json!({"spec": {"hostNetwork": true}}), false)] {
-            let policies = vec![from_value(json!({"spec": {"policyTypes": ["Ingress"]}})).unwrap()];
-            let cluster = Cluster { policies, namespaces: Vec::new(), pods: vec![from_value(pod).unwrap()] };
-            assert_eq!(cluster.has_selected_pod(), is_selected);
-        }
     }
 
     #[test]
