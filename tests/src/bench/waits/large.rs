@@ -3,7 +3,7 @@
 //!
 //! | lines | real | played |
 //! |---|---|---|
-//! | `large` | Kubernetes' control plane on h1, the worker h2 with five pods that policies select, the worker h3 without any, and qb on all three | the kubelets of all other nodes (`kubelets.rs`, `objects.rs`). They are not members of the site |
+//! | `large` | Kubernetes' control plane on h1, the worker h2 with five pods that policies select, and qb on both | the kubelets of all other nodes (`kubelets.rs`, `objects.rs`). They are not members of the site |
 //! | `large_members` | state machine and planner | all members and their reports (`members.rs`). There is no Raft or mesh |
 //! | `large_portal` | the agent's views of that site and their JSON, by its example `qb-views` | the same. There is no HTTP or browser |
 //!
@@ -57,7 +57,7 @@ pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
     if run(site.first(), foreign).is_ok_and(|pods| !pods.trim().is_empty()) {
         site.without_cluster()?;
     }
-    site.with_cluster(1, 2)?;
+    site.with_cluster(1, 1)?;
     let mut costs = [Costs::new(), Costs::new()];
     let measured = site.lab.in_net(|| {
         let mut kubelets = Kubelets::connect(site.first())?;
@@ -190,9 +190,7 @@ fn at_size(
 /// The lines of [`USAGE`] on the real nodes.
 fn usage(site: &Site) -> Result<Vec<(String, f64, f64)>> {
     let mut all = Vec::new();
-    for (role, host) in
-        ["control plane", "worker", "worker without selected pods"].into_iter().zip(&site.hosts)
-    {
+    for (role, host) in ["control plane", "worker"].into_iter().zip(&site.hosts) {
         for line in run(host, USAGE)?.lines() {
             let words: Vec<&str> = line.split(' ').collect();
             let [service, micros, kib] = words[..] else { anyhow::bail!("a service's usage is {line:?}") };
