@@ -211,6 +211,9 @@ impl Inner {
         let _alone = self.unpacker.compressing.lock();
         let between_orders = || -> io::Result<_> {
             let running = self.running.blocking_lock();
+            if self.unpacker.closed.is_cancelled() {
+                return Err(io::Error::other("the executor is stopping"));
+            }
             self.check_not_held().map_err(|held| io::Error::other(held.text))?;
             Ok(running)
         };

@@ -26,6 +26,8 @@ pub(crate) struct Unpacker {
     pub(super) turn: Arc<Mutex<()>>,
     /// Held while image archives are compressed, which does not take the turn.
     pub(super) compressing: parking_lot::Mutex<()>,
+    /// Cancelled when the executor ends. Its process would otherwise wait until all archives are compressed.
+    pub(crate) closed: tokio_util::sync::CancellationToken,
     /// Of the work that has the turn. Whoever waits for it shows its progress, too.
     meter: Arc<Meter>,
 }

@@ -252,6 +252,7 @@ impl Exec {
 
     /// Stops all units and ends. The next [`Exec::open`] starts them again.
     pub async fn close(&self) {
+        self.0.unpacker.closed.cancel();
         let _running = self.0.running.lock().await;
         self.0.supervisor.close().await;
     }
