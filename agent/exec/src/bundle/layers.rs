@@ -20,6 +20,8 @@ use crate::dir::Dir;
 
 /// The file that is written, and then renamed. Its name does not end like that of an archive.
 const TEMPORARY: &str = ".compressing";
+/// Bytes that stay free while an archive exists twice. etcd and the site's log may be on the same disk.
+const RESERVED_BYTES: u64 = 256 << 20;
 /// Bytes of a block of a tar archive.
 const BLOCK: u64 = 512;
 /// Bytes of an archive's `manifest.json`.
@@ -60,6 +62,9 @@ fn compress<G>(
         return Ok(());
     }
     folder.remove(temporary)?;
+    if folder.free_bytes()? < from.metadata()?.len().saturating_add(RESERVED_BYTES) {
+        return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is too full to compress it"));
+    }
     let mut to = turn().and_then(|_turn| folder.create_new(temporary, 0o644))?;
     from.rewind()?;
     // Raw: entries that extend the next one are copied like all others.
