@@ -109,7 +109,10 @@ impl Blobs {
         let blobs = Self(Arc::new(Inner { dir, open, changes: AtomicU64::new(0), replacing }));
         // Both forms exist after a crash, and after an older release has fetched the bundle again.
         let doubles = blobs.of_kinds(&["qbb"]).into_iter().map(|digest| blobs.file(&digest, "qbz"));
-        for leftover in doubles.chain([blobs.0.dir.join(COMPRESSING)]) {
+        // An expansion or a second push that broke off would stay for as long as the bundle is in use.
+        let begun =
+            blobs.list().into_iter().flat_map(|digest| ["part", "map"].map(|kind| blobs.file(&digest, kind)));
+        for leftover in doubles.chain(begun).chain([blobs.0.dir.join(COMPRESSING)]) {
             if let Err(error) = files::remove(&leftover) {
                 tracing::warn!("{error}");
             }
@@ -242,6 +245,12 @@ impl Blobs {
         }
         partial.complete()?;
         let _replacing = self.0.replacing.lock();
+        // A push and a fetch share a partial bundle, and the other may have finished it. A file with its name is then that of
+        // a later expansion, which must not replace the compressed one before it is complete.
+        let is_open = self.partial(&digest).is_some_and(|open| std::ptr::eq(Arc::as_ptr(&open), partial));
+        if !is_open && self.has(&digest) {
+            return Ok(());
+        }
         files::rename(&self.file(&digest, "part"), &self.path(&digest))?;
         self.0.changes.fetch_add(1, Ordering::Relaxed);
         self.0.open.lock().partial.remove(&digest);

@@ -176,6 +176,24 @@ fn a_compressed_bundle_is_served_and_expanded_as_the_same() {
 }
 
 #[test]
+fn an_expansion_that_is_not_complete_neither_replaces_the_bundle_nor_stays() {
+    let temp = tempfile::tempdir().unwrap();
+    let (blobs, head, bytes) = stored_bundle(temp.path());
+    blobs.compress(&head, 0).unwrap();
+    let shared = blobs.create(Arc::clone(&head), &bytes).unwrap();
+    blobs.expand(&shared).unwrap();
+    blobs.finish(&shared).unwrap();
+    blobs.compress(&head, 0).unwrap();
+    blobs.create(Arc::clone(&head), &bytes).unwrap();
+    // A slow push that wrote to the first one ends now.
+    blobs.finish(&shared).unwrap();
+    assert!(blobs.compressed(&head.digest()).is_some() && !blobs.path(&head.digest()).exists());
+
+    let blobs = Blobs::open(temp.path().to_owned()).unwrap();
+    assert!(blobs.has(&head.digest()) && std::fs::read_dir(temp.path()).unwrap().count() == 1);
+}
+
+#[test]
 fn damage_is_neither_compressed_nor_expanded() {
     let temp = tempfile::tempdir().unwrap();
     let (blobs, head, bytes) = stored_bundle(temp.path());
