@@ -42,6 +42,8 @@ pub const PROXY_WAIT: Duration = Duration::from_secs(5);
 pub const PROXY_QUEUE: usize = 8_192;
 /// Milliseconds after a start in which handshakes go before the reading of views. Later, strangers could delay views that way.
 pub const RUSH_MS: u64 = 5 * 60_000;
+/// Time for each site over which the reads are spread that have waited for handshakes.
+pub const RUSH_SPREAD: Duration = Duration::from_millis(3);
 /// Unfinished handshakes of one address by default: as many as the machines of a site that may wait behind it.
 pub const GREETING_ADDRESS: NonZeroU32 = NonZeroU32::new(64).expect("not zero");
 /// Requests a second of one address by default: an office whose people all have the portal open.
@@ -111,6 +113,8 @@ pub const OUTBOX_SITE: usize = 4_096;
 pub const HANDING: usize = 8;
 /// How long a gateway may take to answer a delivery. It waits for the outcome itself.
 pub const HAND: Duration = Duration::from_secs(15);
+/// How long the relay waits for a receipt before it stores that a gateway has the intent. A receipt saves that write.
+pub const RECEIPT_SOON: Duration = Duration::from_millis(25);
 /// Time without a receipt after which an intent is also delivered to the standby.
 pub const STANDBY_AFTER: Duration = Duration::from_secs(10);
 /// Longest pause between two deliveries of an intent.
@@ -151,10 +155,16 @@ pub const LINE_OPEN: Duration = Duration::from_secs(10);
 /// The longest life of such a tunnel: 150 MiB, the largest file of a release, at 128 kbit/s.
 pub const LENT_FOR: Duration = Duration::from_secs(3 * 3_600);
 
-/// Sites that are read and verified at the same time when the relay starts.
+/// Groups of sites that are read and verified at the same time when the relay starts.
 pub const LOADING: usize = 16;
+/// Sites of such a group. They share one job of the database and one thread.
+pub const LOADING_GROUP: usize = 16;
 /// Jobs that wait for the database. Whoever has another waits for room.
 pub const DATABASE_QUEUE: usize = 4_096;
+/// KiB of pages that SQLite keeps in memory at most.
+pub const DATABASE_CACHE_KIB: i64 = 8 * 1024;
+/// Pages in SQLite's write-ahead log, of 4 KiB each, before it copies them to the database's file.
+pub const DATABASE_LOG_PAGES: i64 = 4_096;
 /// Writes that share one transaction of SQLite. Reads wait for it.
 pub const DATABASE_BATCH: usize = 256;
 /// Connections of an instance to PostgreSQL, besides the one that listens: ten instances fit its default of 100.

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use qb_model::SiteId;
+use qb_link::NextRecord;
+use qb_link::limits::RECORD_BYTES;
+use qb_model::statement::Receipt;
 use qb_portal::limits::AUDIT_RECORDS;
 use qb_portal::view::{AuditExport, AuditView, BundleView, Head, ManifestView, Problem};
 use qb_portal::{Answer, paths};
@@ -12,7 +14,7 @@ use crate::limits::{ANSWER_BYTES, ASK_LONG, AUDIT_COPY_BYTES, AUDIT_COPY_PAGES};
 use crate::link::request::{self, LinkRequest};
 use crate::site::LiveSite;
 use crate::site::views::ViewKind;
-use crate::store::Store;
+use crate::store::{NewRecord, Store, StoreError};
 
 /// How long the outcome of an intent waits for the copy of its record.
 const COPY_WAIT: Duration = Duration::from_secs(2);
@@ -28,7 +30,7 @@ impl Copier {
     /// Fetches what is new. Call it after the views were read. What fails is tried again at the next call.
     pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) {
         let head = site.views.get::<Head>(ViewKind::Head).map_or(u64::MAX, |(head, _)| head.index);
-        let audit = copy_audit(&mut *site.views.audit_room.lock().await, store, site, head).await;
+        let audit = copy_audit(store, site, head).await;
         let results = [audit, self.copy_manifests(store, site).await];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::debug!(site = %site.name, "cannot copy the site's signed documents: {}", problem.detail);
@@ -48,11 +50,21 @@ impl Copier {
     }
 }
 
+/// The record that came with a receipt, if it is valid and the one that the receipt names.
+pub(crate) fn record_of(receipt: &Receipt, NextRecord { previous, json }: NextRecord) -> Option<NewRecord> {
+    let view: AuditView = serde_json::from_slice(&json).ok().filter(|_| json.len() <= RECORD_BYTES)?;
+    let is_named = (view.number, view.head) == (receipt.index, receipt.head);
+    is_named.then_some(NewRecord { number: view.number, previous, json })
+}
+
 /// Copies the audit up to a record before a client learns of it, so that the client can build on its own change even if
 /// the site goes offline at once. A failure is only logged: the client must still get its outcome.
 pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
+    if store.came_with_receipt(site.id(), record) {
+        return;
+    }
     let copy = async {
-        let mut room = site.views.audit_room.lock().await;
+        let _copying = site.views.copying.lock().await;
         let last = store.last_audit_record(site.id(), u64::MAX).await?;
         let is_copied = match &last {
             Some(last) if last.number > record => {
@@ -61,7 +73,7 @@ pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
             last => last.as_ref().is_some_and(|last| last.number == record),
         };
         let is_empty = last.is_none();
-        if is_copied { Ok(()) } else { copy_after(&mut room, store, site, last, is_empty).await }
+        if is_copied { Ok(()) } else { copy_after(store, site, last, is_empty).await }
     };
     if !matches!(tokio::time::timeout(COPY_WAIT, Box::pin(copy)).await, Ok(Ok(()))) {
         tracing::debug!(site = %site.name, record, "the audit record of an outcome is not copied yet");
@@ -69,17 +81,17 @@ pub(crate) async fn copy_through(store: &Store, site: &LiveSite, record: u64) {
 }
 
 /// Continues from the last copied record whose number is at most `known`.
-async fn copy_audit(room: &mut usize, store: &Store, site: &LiveSite, known: u64) -> Answer<()> {
+async fn copy_audit(store: &Store, site: &LiveSite, known: u64) -> Answer<()> {
+    let _copying = site.views.copying.lock().await;
     // A restored site can have fewer records than the copy.
     let last = store.last_audit_record(site.id(), known).await?;
     let is_empty = last.is_none() && store.last_audit_record(site.id(), u64::MAX).await?.is_none();
-    copy_after(room, store, site, last, is_empty).await
+    copy_after(store, site, last, is_empty).await
 }
 
 /// Continues from `last`, or begins anew. A copy that `is_empty` is not cleared first: another instance may be filling it
 /// at the same time.
 async fn copy_after(
-    room: &mut usize,
     store: &Store,
     site: &LiveSite,
     mut last: Option<AuditView>,
@@ -101,7 +113,7 @@ async fn copy_after(
         }
         let Some(newest) = records.last().cloned() else { return Ok(()) };
         let added = store.put_audit(site.id(), records).await?;
-        limit_size(room, store, site.id(), added).await?;
+        limit_size(store, site, added).await?;
         if newest.head == head {
             return Ok(());
         }
@@ -111,11 +123,16 @@ async fn copy_after(
     Ok(())
 }
 
-async fn limit_size(room: &mut usize, store: &Store, site: SiteId, added: usize) -> Answer<()> {
-    *room = room.saturating_sub(added);
-    if *room == 0 {
-        store.trim_audit(site, AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
-        *room = ANSWER_BYTES;
+/// Counts bytes that were added to the copy of the audit, and deletes its oldest records if it may be too large.
+pub(crate) async fn limit_size(store: &Store, site: &LiveSite, added: usize) -> Result<(), StoreError> {
+    let is_full = {
+        let mut room = site.views.audit_room.lock();
+        *room = room.saturating_sub(added);
+        added > 0 && *room == 0
+    };
+    if is_full {
+        store.trim_audit(site.id(), AUDIT_COPY_BYTES - ANSWER_BYTES).await?;
+        *site.views.audit_room.lock() = ANSWER_BYTES;
     }
     Ok(())
 }

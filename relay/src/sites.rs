@@ -7,15 +7,20 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use qb_model::SiteId;
 use tracing::Instrument as _;
 
+use crate::limits::{LOADING, LOADING_GROUP};
 use crate::link::refresh;
 use crate::outbox;
 use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::LiveSite;
-use crate::site::trust::{VerifiedSite, VerifyError};
+use crate::site::trust::VerifiedSite;
 use crate::site::views::StoredViews;
-use crate::store::StoreError;
+use crate::store::{Revision, SiteRow, StoreError, ViewRow};
 use crate::this_instance::Note;
+
+fn invalid(site: SiteId) -> String {
+    format!("site {site} in the database does not verify")
+}
 
 impl Relay {
     /// Starts to serve a site: delivers its intents and fleet entries, and reads its views.
@@ -47,11 +52,15 @@ impl Relay {
         self.load(id).await
     }
 
-    /// The same for all sites of the database, on all cores.
+    /// Verifies and starts the sites of the database that are not served yet, on all cores.
     pub(crate) async fn load_sites(self: &Arc<Self>) -> Result<()> {
         let _registry = self.registry.lock().await;
-        let sites = futures::stream::iter(self.store.revisions().await?).map(Ok);
-        sites.try_for_each_concurrent(crate::limits::LOADING, |(site, _)| self.load(site)).await
+        let all = self.store.revisions().await?.into_iter().map(|(site, _)| site);
+        let new = Vec::from_iter(all.filter(|site| self.site(site).is_none()));
+        let groups =
+            futures::stream::iter(Vec::from_iter(new.chunks(LOADING_GROUP).map(<[_]>::to_vec))).map(Ok);
+        let load = |group| async move { self.start_stored(self.store.whole_sites(group).await?).await };
+        groups.try_for_each_concurrent(LOADING, load).await
     }
 
     async fn load(self: &Arc<Self>, id: SiteId) -> Result<()> {
@@ -73,23 +82,37 @@ impl Relay {
             row = self.store.site(id, (0, 0)).await?;
         }
         let Some(row) = row else { return Ok(()) };
-        let (revision, invalid) = (row.revision, || format!("site {id} in the database does not verify"));
+        let revision = row.revision;
         let site = match held {
-            Some(site) => site.adopt(row).await.map(|()| site).with_context(invalid)?,
-            None => {
-                let verified = tokio::task::spawn_blocking(move || {
-                    let mut verified = VerifiedSite::verify(&row.charter, &row.trust)?;
-                    verified.extend_roster(row.roster)?;
-                    Ok::<_, VerifyError>(verified)
-                });
-                let (verified, views) = (verified.await?.with_context(invalid)?, StoredViews::default());
-                views.store_rows(self.store.views(id, 0).await?);
-                self.start_site(Scope::new(row.org, id), verified, views)
-            }
+            Some(site) => site.adopt(row).await.map(|()| site).with_context(|| invalid(id))?,
+            None => return self.start_stored(vec![(id, row, self.store.views(id, 0).await?)]).await,
         };
         self.index(&site);
+        self.finish_loading(&site, revision).await
+    }
+
+    /// Verifies and starts sites of the database that are not served yet.
+    async fn start_stored(self: &Arc<Self>, rows: Vec<(SiteId, SiteRow, Vec<ViewRow>)>) -> Result<()> {
+        let verify = |(id, row, stored): (SiteId, SiteRow, Vec<ViewRow>)| {
+            let (mut verified, views) = (
+                VerifiedSite::verify(&row.charter, &row.trust).with_context(|| invalid(id))?,
+                StoredViews::default(),
+            );
+            verified.extend_roster(row.roster).with_context(|| invalid(id))?;
+            views.store_rows(stored);
+            Ok((Scope::new(row.org, id), verified, views, row.revision))
+        };
+        let verified =
+            tokio::task::spawn_blocking(move || rows.into_iter().map(verify).collect::<Result<Vec<_>>>());
+        for (scope, verified, views, revision) in verified.await?? {
+            self.finish_loading(&self.start_site(scope, verified, views), revision).await?;
+        }
+        Ok(())
+    }
+
+    async fn finish_loading(&self, site: &LiveSite, revision: Revision) -> Result<()> {
         if let Some(instance) = &self.instance {
-            site.set_elsewhere(self.store.presence(id, instance.id).await?);
+            site.set_elsewhere(self.store.presence(site.id(), instance.id).await?);
         }
         site.set_revision(revision);
         Ok(())

@@ -160,7 +160,10 @@ impl LinkReporter {
         let (mut due, mut earliest) = (None, Instant::now());
         loop {
             let site = state.latest();
-            self.receipts.sign_outcomes(&site, own, |receipt| self.handle.receipt(receipt));
+            self.receipts.sign_outcomes(&site, own, |receipt, record| match record {
+                Some(record) => self.handle.receipt_with_record(receipt, record),
+                None => self.handle.receipt(receipt),
+            });
             tokio::select! {
                 changed = state.changed() => {
                     if changed.is_err() {

@@ -23,6 +23,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::hello::{LinkAgent, LinkRelay, NoiseKey, check_host, check_versions, common};
 use crate::limits::{HANDSHAKE, PREFACE_BYTES};
 use crate::noise::{NoiseStream, StaticKey};
+use crate::signed::open_known;
 
 /// The beginning of each Noise prologue.
 const DOMAIN: &[u8] = b"qb-link/1\0";
@@ -194,11 +195,14 @@ where
     let greet = async {
         let preface = Preface { host: end.host.to_owned(), versions: end.versions.to_vec() };
         preface.check()?;
-        write(&mut io, &encode(&preface)).await?;
         let mut noise = end.noise.initiator(&preface.prologue())?;
-        send(&mut io, &mut noise, &[]).await?;
+        // Both in one packet.
+        let first = [framed(&encode(&preface))?, framed(&seal(&mut noise, &[])?)?].concat();
+        io.write_all(&first).await?;
+        io.flush().await?;
         let hello = receive(&mut io, &mut noise).await?;
-        let relay = open::<LinkRelay>(&hello, &noise, |hello| hello.noise)?;
+        // A weak key cannot be pinned: the trust log refuses it.
+        let relay = open::<LinkRelay>(&hello, &noise, |hello| hello.noise, |hello| hello.relay == end.relay)?;
         let version = check_relay(&relay, end)?;
         send(&mut io, &mut noise, &agent_hello(end).to_bytes()).await?;
         let channel = channel_of(&noise)?;
@@ -237,7 +241,7 @@ where
         let hello = relay_hello(end, &preface.host);
         send(&mut io, &mut noise, &hello.to_bytes()).await?;
         let hello = receive(&mut io, &mut noise).await?;
-        let agent = open::<LinkAgent>(&hello, &noise, |hello| hello.noise)?;
+        let agent = open::<LinkAgent>(&hello, &noise, |hello| hello.noise, |_| false)?;
         let version = check_agent(&agent, end, &preface)?;
         let channel = channel_of(&noise)?;
         let stream = NoiseStream::new(io, noise.into_transport_mode()?);
@@ -276,7 +280,7 @@ fn agent_hello(end: &AgentEnd<'_>) -> SignedBytes {
         relay: end.relay,
         versions: end.versions.to_vec(),
     };
-    hello.sign(end.signer)
+    end.noise.sign_hello(&hello, end.signer)
 }
 
 fn relay_hello(end: &RelayEnd<'_>, host: &str) -> SignedBytes {
@@ -287,7 +291,7 @@ fn relay_hello(end: &RelayEnd<'_>, host: &str) -> SignedBytes {
         host: host.to_owned(),
         versions: end.versions.to_vec(),
     };
-    hello.sign(end.signer)
+    end.noise.sign_hello(&hello, end.signer)
 }
 
 /// Reads a hello whose Noise key is the one of this handshake.
@@ -295,8 +299,9 @@ fn open<T: Statement>(
     bytes: &[u8],
     noise: &HandshakeState,
     key_of: impl FnOnce(&T) -> NoiseKey,
+    is_checked: impl FnOnce(&T) -> bool,
 ) -> Result<T, LinkError> {
-    let hello = SignedBytes::from_bytes(T::PURPOSE, bytes, T::MAX)?.open::<T>()?.into_value();
+    let hello = open_known(&SignedBytes::from_bytes(T::PURPOSE, bytes, T::MAX)?, is_checked)?;
     if noise.get_remote_static() == Some(&key_of(&hello)[..]) {
         return Ok(hello);
     }
@@ -351,9 +356,21 @@ async fn send<S>(io: &mut S, noise: &mut HandshakeState, payload: &[u8]) -> Resu
 where
     S: AsyncWrite + Unpin,
 {
+    Ok(write(io, &seal(noise, payload)?).await?)
+}
+
+/// The next message of a handshake.
+fn seal(noise: &mut HandshakeState, payload: &[u8]) -> Result<Vec<u8>, LinkError> {
     let mut message = vec![0; MESSAGE_BYTES];
     let length = noise.write_message(payload, &mut message)?;
-    Ok(write(io, &message[..length]).await?)
+    message.truncate(length);
+    Ok(message)
+}
+
+/// Bytes with their length.
+fn framed(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let length = u16::try_from(bytes.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+    Ok([&length.to_be_bytes()[..], bytes].concat())
 }
 
 async fn receive<S>(io: &mut S, noise: &mut HandshakeState) -> Result<Vec<u8>, LinkError>
@@ -369,10 +386,7 @@ where
 
 /// Writes bytes with their length, at once.
 pub(crate) async fn write<S: AsyncWrite + Unpin>(io: &mut S, bytes: &[u8]) -> io::Result<()> {
-    let length = u16::try_from(bytes.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    let mut out = length.to_be_bytes().to_vec();
-    out.extend_from_slice(bytes);
-    io.write_all(&out).await?;
+    io.write_all(&framed(bytes)?).await?;
     io.flush().await
 }
 

@@ -16,6 +16,7 @@
 //! | [`limits`] | all limits, with their reasons |
 //! | [`hello`] | what both ends sign: `link-agent.v1`, `link-relay.v1` |
 //! | [`handshake`] | preface, Noise XX, hellos, verdict: [`handshake::connect`], [`handshake::accept`] |
+//! | [`signed`] | verifying statements by keys that are known already |
 //! | [`noise`] | keys, and the encrypted stream |
 //! | [`mux`] | streams inside one connection |
 //! | `gather` | sends the small writes of those streams together |
@@ -47,6 +48,7 @@ pub mod limits;
 pub mod mux;
 pub mod noise;
 pub mod push;
+pub mod signed;
 pub mod tcp;
 pub mod tunnel;
 pub mod uplink;
@@ -55,5 +57,5 @@ pub mod ws;
 pub use dial::{DialConfig, OuterTls, Proxy};
 pub use handshake::{AgentEnd, AgentPeer, LinkError, RelayEnd, RelayPeer, Verdict};
 pub use mux::{Mux, MuxEnd, Stream};
-pub use push::{Admission, Hints, Push, RelayMessage, RosterEntry};
+pub use push::{Admission, Hints, NextRecord, Push, RelayMessage, RosterEntry};
 pub use uplink::{LinkState, Source, Uplink, UplinkConfig, UplinkHandle};

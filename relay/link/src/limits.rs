@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 /// The protocol versions that this program supports, sorted. They differ in the encoding of the push stream: 1 is that of
-/// release 0.1.0; from 2 on, fields are added as [`qb_model::wire`] describes.
-pub const SPOKEN: [u16; 2] = [1, 2];
+/// release 0.1.0; from 2 on, fields are added as [`qb_model::wire`] describes; from 3 on, a receipt may bring its record.
+pub const SPOKEN: [u16; 3] = [1, 2, 3];
+/// The first version that knows [`crate::Push::ReceiptWithRecord`].
+pub const RECORDS_SINCE: u16 = 3;
+/// Bytes of an audit record that goes with its receipt. The relay requests a larger one.
+pub const RECORD_BYTES: usize = 32 * 1024;
 /// Versions that one end may offer: more than are ever in use at the same time.
 pub const VERSIONS: usize = 8;
 /// Bytes of a host with its port: the longest DNS name, a colon, five digits.

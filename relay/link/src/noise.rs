@@ -2,10 +2,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use curve25519_dalek::MontgomeryPoint;
+use qb_model::dsse::Signer;
+use qb_model::statement::{SignedBytes, Statement};
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, RingResolver};
 use snow::types::{Cipher, Dh, Hash, Random};
@@ -25,6 +27,8 @@ const PATTERN: &str = "Noise_XX_25519_ChaChaPoly_SHA256";
 pub struct StaticKey {
     secret: Arc<Zeroizing<[u8; 32]>>,
     public: NoiseKey,
+    /// The last hello that was signed for this key.
+    hello: Arc<Mutex<Option<SignedBytes>>>,
 }
 
 impl std::fmt::Debug for StaticKey {
@@ -42,12 +46,21 @@ impl StaticKey {
         let mut secret = Zeroizing::new([0; 32]);
         getrandom::fill(secret.as_mut_slice()).map_err(io::Error::other)?;
         let public = public_of(&secret);
-        Ok(Self { secret: Arc::new(secret), public })
+        Ok(Self { secret: Arc::new(secret), public, hello: Arc::default() })
     }
 
     /// The public half.
     pub fn public(&self) -> NoiseKey {
         self.public
+    }
+
+    /// Signs a hello, unless it is the same as the last. A hello names this key and no connection, so it rarely changes.
+    pub(crate) fn sign_hello(&self, hello: &impl Statement, signer: &dyn Signer) -> SignedBytes {
+        let (body, mut last) = (hello.to_body(), self.hello.lock().unwrap_or_else(PoisonError::into_inner));
+        match &*last {
+            Some(signed) if signed.body == body => signed.clone(),
+            _ => last.insert(hello.sign(signer)).clone(),
+        }
     }
 
     /// The agent's end of a bare handshake, for what checks the relay's.

@@ -14,7 +14,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::limits::{ENTRY_BYTES, HINT_ADDRESSES, HINT_BYTES, HINTS, PUSH_BATCH_BYTES, PUSH_BYTES};
+use crate::limits::{
+    ENTRY_BYTES, HINT_ADDRESSES, HINT_BYTES, HINTS, PUSH_BATCH_BYTES, PUSH_BYTES, RECORD_BYTES, RECORDS_SINCE,
+};
 
 /// An accepted intent that changed memberships: `site.found`, `node.authorize` or `node.revoke`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +60,15 @@ pub struct Admission {
     pub envelope: Vec<u8>,
     /// Members to connect to.
     pub hints: Hints,
+}
+
+/// The audit record that a receipt names. With it, the relay extends its copy of the audit without a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextRecord {
+    /// The head of the audit chain before it.
+    pub previous: Digest,
+    /// The record as the API shows it.
+    pub json: Vec<u8>,
 }
 
 /// Messages of the agent.
@@ -106,6 +117,22 @@ pub enum Push {
     Knock(SignedBytes),
     /// Addresses of members, for nodes that are authorized through the relay.
     Members(Hints),
+    /// A receipt with its audit record.
+    ReceiptWithRecord(SignedBytes, NextRecord),
+}
+
+impl Push {
+    /// The message for a relay that speaks `version`: a record that is too new or too large is left out.
+    pub(crate) fn for_version(self, version: u16) -> Self {
+        match self {
+            Self::ReceiptWithRecord(receipt, record)
+                if version < RECORDS_SINCE || record.json.len() > RECORD_BYTES =>
+            {
+                Self::Receipt(receipt)
+            }
+            other => other,
+        }
+    }
 }
 
 /// Messages of the relay.

@@ -20,7 +20,7 @@ use crate::handshake::{self, AgentEnd, LinkError, RelayPeer};
 use crate::limits::{ADMIT_BYTES, BEAT, PUSH_QUEUE, SILENCE, SPOKEN, STEADY};
 use crate::mux::{self, MuxEnd, Stream};
 use crate::noise::StaticKey;
-use crate::push::{self, Admission, Hints, Push, RelayMessage, RosterEntry};
+use crate::push::{self, Admission, Hints, NextRecord, Push, RelayMessage, RosterEntry};
 
 /// The data of the site that the uplink sends. Each method reads a local copy.
 pub trait Source: Send + Sync + 'static {
@@ -92,6 +92,11 @@ impl UplinkHandle {
     /// sends the intent again.
     pub fn receipt(&self, receipt: SignedBytes) -> bool {
         self.queue.try_send(Push::Receipt(receipt)).is_ok()
+    }
+
+    /// The same with the receipt's audit record, which a relay of an earlier release requests instead.
+    pub fn receipt_with_record(&self, receipt: SignedBytes, record: NextRecord) -> bool {
+        self.queue.try_send(Push::ReceiptWithRecord(receipt, record)).is_ok()
     }
 
     /// Sends an event. False if the queue is full. Events may get lost, because the relay reads the views as well.
@@ -314,7 +319,7 @@ impl Pushing<'_> {
                     Some(message) => {
                         // What a receipt rests on goes first.
                         self.catch_up(to, &mut held).await?;
-                        to.write(&message).await?;
+                        to.write(&message.for_version(peer.version)).await?;
                     }
                     None => return Err(Ended::Mux("the uplink was shut down".into())),
                 },

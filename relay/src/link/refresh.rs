@@ -9,7 +9,7 @@ use qb_model::attest::Attestation;
 use tokio::time::{sleep, timeout};
 
 use crate::clock::now;
-use crate::limits::{ASK, FLEET_REFRESH_FACTOR, FLEET_REFRESH_SPREAD, REFRESH_MIN, RUSH_MS};
+use crate::limits::{ASK, FLEET_REFRESH_FACTOR, FLEET_REFRESH_SPREAD, REFRESH_MIN, RUSH_MS, RUSH_SPREAD};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
@@ -50,8 +50,10 @@ async fn wait(relay: &Relay, site: &LiveSite, every: Duration) {
         let sites = fleet.map_or(0, |fleet| fleet.log().sites().len());
         sleep(delay(sites, site.id().0.0[0], every)).await;
     }
-    if now().saturating_sub(relay.started) < RUSH_MS {
-        Box::pin(relay.limiters.turns.give_way(every)).await;
+    if now().saturating_sub(relay.started) < RUSH_MS && Box::pin(relay.limiters.turns.give_way(every)).await {
+        // Otherwise all sites would be read at the same moment, now and in every interval after.
+        let spread = RUSH_SPREAD.mul_f64(relay.count(None) as f64).min(every);
+        sleep(spread * u32::from(site.id().0.0[0]) / 256).await;
     }
     // The read that follows covers the changes that were announced in the meantime.
     site.views.refresh_requested().now_or_never();

@@ -15,7 +15,8 @@ use qb_link::handshake::{accept, answer};
 use qb_link::limits::{SILENCE, SPOKEN};
 use qb_link::mux::streams;
 use qb_link::{
-    AgentPeer, LinkError, MuxEnd, Push, RelayEnd, RelayMessage, RosterEntry, Stream, Verdict, push,
+    AgentPeer, LinkError, MuxEnd, NextRecord, Push, RelayEnd, RelayMessage, RosterEntry, Stream, Verdict,
+    push,
 };
 use qb_model::statement::{Knock, SignedBytes};
 use qb_model::trust::TrustEntry;
@@ -269,7 +270,8 @@ impl Session<'_> {
             }
             Push::Knock(knock) => self.knock(&knock, outgoing),
             _ if !self.proven => Err(link_end("unproven", "only a node of the roster may send this message")),
-            Push::Receipt(receipt) => self.receipt(receipt).await,
+            Push::Receipt(receipt) => self.receipt(receipt, None).await,
+            Push::ReceiptWithRecord(receipt, record) => self.receipt(receipt, Some(record)).await,
             Push::Event { at, kind, subject, text } => {
                 // The standby sends the same events.
                 if self.site.links.gateway().is_some_and(|gateway| gateway.serial == self.link.serial) {
@@ -382,12 +384,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn receipt(&self, bytes: SignedBytes) -> Result<(), LinkEnd> {
+    async fn receipt(&self, bytes: SignedBytes, record: Option<NextRecord>) -> Result<(), LinkEnd> {
         let receipt = open_receipt(&bytes, self.peer.node).map_err(|e| link_end("receipt", e.to_string()))?;
         if receipt.site != self.site.id() || self.site.verified().roster.host(&receipt.node).is_none() {
             return Err(link_end("receipt", "the receipt was not signed by a node of this site's roster"));
         }
-        receipts::store_receipt(self.relay, self.site, &receipt, &bytes)
+        receipts::store_receipt(self.relay, self.site, (&receipt, &bytes), record)
             .await
             .map_err(|e| link_end("relay_failed", e.to_string()))
     }

@@ -27,7 +27,7 @@ use qb_portal::view::{IntentState, IntentView, Problem};
 use tokio::time::Instant;
 
 use crate::clock::now;
-use crate::limits::{AGAIN_MAX, HAND, HANDING};
+use crate::limits::{AGAIN_MAX, HAND, HANDING, RECEIPT_SOON};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::request_id;
@@ -317,6 +317,10 @@ async fn deliver(
         Ok(answer) => (None, Some(describe_refusal(&answer)), answer.status.is_client_error()),
         Err(error) => (None, Some(format!("the gateway did not receive it: {error}")), false),
     };
+    if taken.is_some() {
+        let is_over = || std::future::ready((!relay.store.is_only_open(&scope, digest)).then_some(()));
+        site.wait_for(RECEIPT_SOON, is_over).await;
+    }
     relay.store.handed(&scope, digest, taken, result).await?;
     // Its author was removed meanwhile. It must not wait for the day on which they are added again.
     if is_answered

@@ -93,9 +93,10 @@ impl ViewKind {
 pub(crate) struct StoredViews {
     views: Mutex<BTreeMap<ViewKind, (Bytes, u64)>>,
     refresh: Notify,
-    /// Bytes of audit records that may be copied before their total size is checked again, which reads all rows. Locked
-    /// while records are copied.
-    pub(crate) audit_room: tokio::sync::Mutex<usize>,
+    /// Bytes of audit records that may be copied before their total size is checked again, which reads all rows.
+    pub(crate) audit_room: Mutex<usize>,
+    /// Locked while audit records are requested and copied.
+    pub(crate) copying: tokio::sync::Mutex<()>,
 }
 
 impl StoredViews {

@@ -6,6 +6,7 @@
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
 //! | `hosts` `primary` | connections to PostgreSQL's hosts; which of them accepts writes |
 //! | `orgs` `sites` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
+//! | `recent` | what is known of each outbox without a query |
 //! | `instances` | the queries that only PostgreSQL gets |
 //! | `transfer` | export and import |
 
@@ -18,6 +19,7 @@ mod orgs;
 mod outbox;
 mod postgres;
 mod primary;
+mod recent;
 mod reports;
 mod sessions;
 mod signed_copies;
@@ -40,11 +42,13 @@ use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
 pub(crate) use channels::ChannelRow;
 pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet};
 pub(crate) use orgs::{KeyChange, OrgRow};
-pub(crate) use outbox::{Due, Item, NewItem};
+pub(crate) use outbox::{Due, Item, NewItem, NewReceipt, PutReceipt};
 pub(crate) use postgres::Server;
+use recent::Recent;
 pub(crate) use reports::NewReport;
 pub(crate) use sessions::{OrgSeniority, SessionRow};
-pub(crate) use sites::{NewSite, Revision, SiteRow};
+pub(crate) use signed_copies::NewRecord;
+pub(crate) use sites::{NewSite, Revision, SiteRow, ViewRow};
 use sql::Db;
 
 /// The database's file in the state directory.
@@ -127,9 +131,13 @@ trait Job: Send {
     fn finish(self: Box<Self>, result: Result<(), StoreError>);
 }
 
+/// Gets the value of a write after its commit, or none if it failed.
+type Note<T> = Box<dyn FnOnce(Option<&T>) + Send>;
+
 struct Work<T, F> {
     work: F,
     writes: bool,
+    note: Option<Note<T>>,
     value: Option<T>,
     answer: oneshot::Sender<Result<T, StoreError>>,
 }
@@ -148,8 +156,12 @@ impl<T: Send, F: Fn(&mut Db<'_>) -> Result<T, StoreError> + Send> Job for Work<T
     }
 
     fn finish(self: Box<Self>, result: Result<(), StoreError>) {
+        let result = result.and(self.value.ok_or(StoreError::Lost));
+        if let Some(note) = self.note {
+            note(result.as_ref().ok());
+        }
         // Whoever asked may be gone.
-        let _ = self.answer.send(result.and(self.value.ok_or(StoreError::Lost)));
+        let _ = self.answer.send(result);
     }
 }
 
@@ -167,6 +179,8 @@ struct Workers {
     jobs: mpsc::Sender<Box<dyn Job>>,
     errors: AtomicU64,
     generation: watch::Receiver<u64>,
+    /// None with PostgreSQL, where others write, too.
+    recent: Option<Arc<Mutex<Recent>>>,
     _threads: Threads,
 }
 
@@ -182,11 +196,12 @@ fn spawn(work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, StoreEr
 impl Store {
     /// Opens the database of a directory and brings it up to date.
     pub(crate) fn open(state: &Path) -> Result<Self, StoreError> {
-        let (connection, (jobs, queue)) =
+        let (mut connection, (jobs, queue)) =
             (sqlite::Sqlite::open(&state.join(FILE))?, mpsc::channel(DATABASE_QUEUE));
+        let recent = Some(Arc::new(Mutex::new(Recent::new(outbox::open_sites(&mut connection)?))));
         let threads = Threads(vec![spawn(move || connection.serve(queue))?]);
         let generation = watch::channel(0).1;
-        Ok(Self(Arc::new(Workers { jobs, errors: AtomicU64::new(0), generation, _threads: threads })))
+        Ok(Self(Arc::new(Workers { jobs, errors: AtomicU64::new(0), generation, recent, _threads: threads })))
     }
 
     /// Connects to PostgreSQL and brings the database up to date.
@@ -206,7 +221,7 @@ impl Store {
             spawn(move || server.serve(&queue))?;
         }
         let (errors, generation) = (AtomicU64::new(0), server.generation());
-        Ok(Self(Arc::new(Workers { jobs, errors, generation, _threads: Threads(Vec::new()) })))
+        Ok(Self(Arc::new(Workers { jobs, errors, generation, recent: None, _threads: Threads(Vec::new()) })))
     }
 
     /// A number that changes when PostgreSQL has a new primary, which may lack the last commits. Whoever remembers what it
@@ -230,7 +245,7 @@ impl Store {
         &self,
         work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.send(false, work).await
+        self.send(false, work, None).await
     }
 
     /// Runs a transaction. It is finished even if nobody waits for it, and may run twice: if a connection is lost, or another
@@ -239,17 +254,35 @@ impl Store {
         &self,
         work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.send(true, work).await
+        self.send(true, work, None).await
+    }
+
+    /// The same for a write that changes what [`Recent`] knows. `note` gets the value, or none if the write failed.
+    async fn write_and_note<T: Send + 'static>(
+        &self,
+        work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+        note: impl FnOnce(&mut Recent, Option<&T>) + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let bind = |recent: Arc<Mutex<Recent>>| -> Note<T> {
+            Box::new(move |value| note(&mut recent.lock(), value))
+        };
+        self.send(true, work, self.0.recent.clone().map(bind)).await
+    }
+
+    /// What is known without a query.
+    fn recall<T>(&self, find: impl FnOnce(&Recent) -> Option<T>) -> Option<T> {
+        find(&self.0.recent.as_ref()?.lock())
     }
 
     async fn send<T: Send + 'static>(
         &self,
         writes: bool,
         work: impl Fn(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+        note: Option<Note<T>>,
     ) -> Result<T, StoreError> {
         let (answer, answered) = oneshot::channel();
         // Without threads the job is dropped, and with it its answer.
-        let _ = self.0.jobs.send(Box::new(Work { work, writes, value: None, answer })).await;
+        let _ = self.0.jobs.send(Box::new(Work { work, writes, note, value: None, answer })).await;
         let result = answered.await.unwrap_or(Err(StoreError::Lost));
         self.0.errors.fetch_add(u64::from(result.is_err()), Ordering::Relaxed);
         result

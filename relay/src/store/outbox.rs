@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use qb_model::limits::{ISSUED_AHEAD_MS, LIFETIME_MANY_MS};
 use qb_model::{Digest, IntentId, NodeId, SiteId};
 
-use super::sql::{Row, values};
+use super::recent::ENVELOPE_BYTES;
+use super::signed_copies::{NewRecord, append};
+use super::sql::{Db, Row, values};
 use super::{Store, StoreError};
 use crate::scope::Scope;
 
@@ -16,6 +18,22 @@ pub(crate) struct NewItem {
     pub(crate) envelope: Vec<u8>,
     pub(crate) queued: u64,
     pub(crate) expires: u64,
+}
+
+/// A verified receipt.
+pub(crate) struct NewReceipt {
+    pub(crate) digest: Digest,
+    pub(crate) signed: Vec<u8>,
+    pub(crate) is_final: bool,
+    pub(crate) record: Option<NewRecord>,
+}
+
+/// What became of a receipt.
+pub(crate) enum PutReceipt {
+    /// It was stored, and so many bytes of its record.
+    Stored { record_bytes: usize },
+    /// This final receipt was there before.
+    Held(Vec<u8>),
 }
 
 /// An intent that has to be delivered.
@@ -68,6 +86,11 @@ fn item(row: &Row) -> Result<Item, StoreError> {
     })
 }
 
+/// The sites that have an intent that is not done.
+pub(super) fn open_sites(db: &mut Db<'_>) -> Result<Vec<SiteId>, StoreError> {
+    db.all("SELECT DISTINCT site FROM outbox WHERE is_done = 0", &[], |row| row.site(0))
+}
+
 impl Store {
     /// Adds an intent. False if it exists already, none if `most` intents wait.
     pub(crate) async fn queue(
@@ -76,15 +99,24 @@ impl Store {
         new: NewItem,
         most: usize,
     ) -> Result<Option<bool>, StoreError> {
-        let (org, site) = scope.parts();
-        self.write(move |db| {
-            let known = "SELECT 1 FROM outbox WHERE org = ?1 AND site = ?2 AND digest = ?3";
-            if db.first(known, values![&org, site, new.digest])?.is_some() {
-                return Ok(Some(false));
-            }
-            let waiting = format!("SELECT count(*) FROM outbox o WHERE {WAITING} AND org = ?2 AND site = ?3");
-            if db.count(&waiting, values![new.queued, &org, site])? >= most as u64 {
-                return Ok(None);
+        let ((org, site), scope) = (scope.parts(), scope.clone());
+        let (digest, queued, expires) = (new.digest, new.queued, new.expires);
+        let small = (new.envelope.len() <= ENVELOPE_BYTES).then(|| new.envelope.clone());
+        let add = move |db: &mut Db<'_>| {
+            let others =
+                "SELECT (SELECT count(*) FROM outbox WHERE site = ?1 AND is_done = 0 AND expires_ms >= 0)
+                          + (SELECT count(*) FROM receipts WHERE site = ?1 AND digest = ?2)";
+            let is_alone = most > 0 && db.count(others, values![site, digest])? == 0;
+            if !is_alone {
+                let known = "SELECT 1 FROM outbox WHERE org = ?1 AND site = ?2 AND digest = ?3";
+                if db.first(known, values![&org, site, digest])?.is_some() {
+                    return Ok((Some(false), false));
+                }
+                let waiting =
+                    format!("SELECT count(*) FROM outbox o WHERE {WAITING} AND org = ?2 AND site = ?3");
+                if db.count(&waiting, values![queued, &org, site])? >= most as u64 {
+                    return Ok((None, false));
+                }
             }
             let added = db.execute(
                 "INSERT INTO outbox (org, site, digest, label, envelope, queued_ms, expires_ms, is_done)
@@ -100,9 +132,34 @@ impl Store {
                     new.expires
                 ],
             )?;
-            Ok(Some(added > 0))
-        })
-        .await
+            Ok((Some(added > 0), is_alone))
+        };
+        let added = self.write_and_note(add, move |recent, added| match (added, small) {
+            (Some((Some(true), true)), Some(envelope)) => {
+                let item = Item {
+                    digest,
+                    envelope,
+                    queued,
+                    expires,
+                    handed: None,
+                    last_result: None,
+                    receipt: None,
+                };
+                recent.queued_alone(scope, item);
+            }
+            (Some((Some(false) | None, _)), _) => {}
+            _ => recent.forget(site),
+        });
+        Ok(added.await?.0)
+    }
+
+    /// Runs a write after which nothing is known of a site's outbox without a query.
+    async fn change_outbox(
+        &self,
+        site: SiteId,
+        work: impl Fn(&mut Db<'_>) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), StoreError> {
+        self.write_and_note(work, move |recent, _| recent.forget(site)).await
     }
 
     /// Replaces a pending intent with one that has more signatures, so that it is delivered again.
@@ -113,7 +170,7 @@ impl Store {
         envelope: Vec<u8>,
     ) -> Result<(), StoreError> {
         let (org, site) = scope.parts();
-        self.write(move |db| {
+        self.change_outbox(site, move |db| {
             db.execute(
                 "DELETE FROM receipts WHERE site = ?1 AND digest = ?2 AND is_final = 0",
                 values![site, digest],
@@ -127,6 +184,9 @@ impl Store {
 
     /// The intents without a final receipt that have not expired, oldest first.
     pub(crate) async fn due(&self, scope: &Scope, now: u64) -> Result<Vec<Due>, StoreError> {
+        if let Some(due) = self.recall(|recent| recent.due(scope, now)) {
+            return Ok(due);
+        }
         let (org, site) = scope.parts();
         let sql = "SELECT o.digest, r.digest IS NOT NULL, length(o.envelope) FROM outbox o
                    LEFT JOIN receipts r ON r.site = o.site AND r.digest = o.digest
@@ -168,6 +228,10 @@ impl Store {
         now: u64,
         most: usize,
     ) -> Result<Vec<Item>, StoreError> {
+        let is_in_time = |item: &Item| item.expires > now && item.expires <= item.queued + LONGEST_MS;
+        if self.recall(|recent| Some(recent.open(scope)?.is_none_or(is_in_time))) == Some(true) {
+            return Ok(Vec::new());
+        }
         let (org, site) = scope.parts();
         // Without a bound on the time, SQLite reads all intents of the site instead of the index of the open ones.
         let sql = format!(
@@ -180,8 +244,7 @@ impl Store {
 
     /// The sites that have an intent that is not done, whether it has expired or not.
     pub(crate) async fn sites_with_open_intents(&self) -> Result<BTreeSet<SiteId>, StoreError> {
-        let sql = "SELECT DISTINCT site FROM outbox WHERE is_done = 0";
-        Ok(self.read(move |db| db.all(sql, &[], |row| row.site(0))).await?.into_iter().collect())
+        Ok(self.read(open_sites).await?.into_iter().collect())
     }
 
     /// Marks an intent as expired without success, so that it is not delivered again and raises an alert.
@@ -189,18 +252,21 @@ impl Store {
         let (org, site) = scope.parts();
         let sql =
             "UPDATE outbox SET is_done = 0, expires_ms = ?4 WHERE org = ?1 AND site = ?2 AND digest = ?3";
-        self.write(move |db| db.execute(sql, values![&org, site, digest, now]).map(drop)).await
+        self.change_outbox(site, move |db| db.execute(sql, values![&org, site, digest, now]).map(drop)).await
     }
 
     /// Marks an intent as done, which ends its alert.
     pub(crate) async fn close(&self, scope: &Scope, digest: Digest) -> Result<(), StoreError> {
         let (org, site) = scope.parts();
         let sql = "UPDATE outbox SET is_done = 1 WHERE org = ?1 AND site = ?2 AND digest = ?3";
-        self.write(move |db| db.execute(sql, values![&org, site, digest]).map(drop)).await
+        self.change_outbox(site, move |db| db.execute(sql, values![&org, site, digest]).map(drop)).await
     }
 
     /// An intent by its digest.
     pub(crate) async fn item(&self, scope: &Scope, digest: Digest) -> Result<Option<Item>, StoreError> {
+        if let Some(item) = self.recall(|recent| recent.item(scope, digest).cloned()) {
+            return Ok(Some(item));
+        }
         let ((org, site), sql) = (scope.parts(), format!("{ITEM} AND o.digest = ?3"));
         self.read(move |db| Ok(db.all(&sql, values![&org, site, digest], item)?.pop())).await
     }
@@ -218,7 +284,7 @@ impl Store {
         self.read(move |db| db.all(&sql, values![&org, site, most], item)).await
     }
 
-    /// Stores the result of a delivery.
+    /// Stores the result of a delivery, unless the intent is known to have a final receipt, which says more.
     pub(crate) async fn handed(
         &self,
         scope: &Scope,
@@ -226,12 +292,19 @@ impl Store {
         taken: Option<(NodeId, u64)>,
         last_result: Option<String>,
     ) -> Result<(), StoreError> {
-        let (org, site) = scope.parts();
+        if self.recall(|recent| Some(recent.item(scope, digest)?.receipt.is_some())) == Some(true) {
+            return Ok(());
+        }
+        let ((org, site), scope, result) = (scope.parts(), scope.clone(), last_result.clone());
         let (gateway, at) = taken.map(|(node, at)| (node.0, at)).unzip();
         let sql = "UPDATE outbox SET gateway = coalesce(?4, gateway), handed_ms = coalesce(?5, handed_ms), said = ?6
                    WHERE org = ?1 AND site = ?2 AND digest = ?3";
-        self.write(move |db| {
+        let put = move |db: &mut Db<'_>| {
             db.execute(sql, values![&org, site, digest, gateway, at, last_result.as_deref()]).map(drop)
+        };
+        self.write_and_note(put, move |recent, stored| match stored {
+            Some(()) => recent.handed(&scope, digest, taken, result),
+            None => recent.forget(site),
         })
         .await
     }
@@ -242,29 +315,35 @@ impl Store {
         self.read(move |db| Ok(db.all(sql, values![site, digest], |row| row.bytes(0))?.pop())).await
     }
 
-    /// Stores a receipt and whether it is final, unless a final one is stored: then it returns that one. Keeps about the
-    /// newest `most` receipts.
+    /// Stores a receipt, unless a final one is stored. Keeps about the newest `most` receipts.
     pub(crate) async fn put_receipt(
         &self,
         site: SiteId,
-        digest: Digest,
-        (receipt, is_final): (Vec<u8>, bool),
+        new: NewReceipt,
         (now, most): (u64, usize),
-    ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.write(move |db| {
+    ) -> Result<PutReceipt, StoreError> {
+        let (digest, is_final, signed) = (new.digest, new.is_final, new.signed.clone());
+        let number = new.record.as_ref().map(|record| record.number);
+        let put = move |db: &mut Db<'_>| {
             let stored = db.execute(
                 "INSERT INTO receipts (site, digest, receipt, at_ms, is_final) VALUES (?1, ?2, ?3, ?4, ?5)
                  ON CONFLICT (site, digest) DO UPDATE SET receipt = ?3, at_ms = ?4, is_final = ?5 WHERE receipts.is_final = 0",
-                values![site, digest, &receipt, now, is_final],
+                values![site, digest, &new.signed, now, is_final],
             )?;
-            if is_final && stored > 0 {
-                let sql = "UPDATE outbox SET is_done = 1, expires_ms = CASE WHEN expires_ms > ?3 THEN ?3 ELSE expires_ms END
-                           WHERE site = ?1 AND digest = ?2";
-                db.execute(sql, values![site, digest, now + LONGEST_MS])?;
-            }
             if stored == 0 {
                 let sql = "SELECT receipt FROM receipts WHERE site = ?1 AND digest = ?2";
-                return Ok(db.all(sql, values![site, digest], |row| row.bytes(0))?.pop());
+                let held = db.all(sql, values![site, digest], |row| row.bytes(0))?.pop();
+                return Ok(PutReceipt::Held(held.unwrap_or_default()));
+            }
+            if is_final {
+                let sql =
+                    "UPDATE outbox SET is_done = 1 WHERE site = ?1 AND digest = ?2 AND expires_ms <= ?3";
+                // Setting the time rewrites an index, so that is done only for the few that would expire too late.
+                if db.execute(sql, values![site, digest, now + LONGEST_MS])? == 0 {
+                    let sql =
+                        "UPDATE outbox SET is_done = 1, expires_ms = ?3 WHERE site = ?1 AND digest = ?2";
+                    db.execute(sql, values![site, digest, now + LONGEST_MS])?;
+                }
             }
             // Finding the oldest means counting all: one time in 64 is enough.
             if now % 64 == u64::from(digest.0[0] % 64) {
@@ -272,16 +351,34 @@ impl Store {
                            AND at_ms < (SELECT at_ms FROM receipts WHERE site = ?1 ORDER BY at_ms DESC LIMIT 1 OFFSET ?2)";
                 db.execute(sql, values![site, most])?;
             }
-            Ok(None)
+            let record_bytes = new.record.as_ref().map_or(Ok(0), |record| append(db, site, record))?;
+            Ok(PutReceipt::Stored { record_bytes })
+        };
+        self.write_and_note(put, move |recent, put| match put {
+            Some(PutReceipt::Held(_)) => {}
+            Some(PutReceipt::Stored { record_bytes }) if is_final => {
+                recent.done(site, digest, (signed, now + LONGEST_MS), number.filter(|_| *record_bytes > 0));
+            }
+            _ => recent.forget(site),
         })
         .await
     }
 
+    /// Whether it is known without a query that this audit record was stored with its receipt.
+    pub(crate) fn came_with_receipt(&self, site: SiteId, record: u64) -> bool {
+        self.recall(|recent| Some(recent.has_record(site, record))) == Some(true)
+    }
+
+    /// Whether it is known without a query that this intent, and no other of its site, is not done.
+    pub(crate) fn is_only_open(&self, scope: &Scope, digest: Digest) -> bool {
+        self.recall(|recent| Some(recent.open(scope)??.digest)) == Some(digest)
+    }
+
     /// Deletes intents that expired before a time.
     pub(crate) async fn forget_intents(&self, before: u64) -> Result<(), StoreError> {
-        self.write(move |db| {
+        let delete = move |db: &mut Db<'_>| {
             db.execute("DELETE FROM outbox WHERE expires_ms < ?1", values![before]).map(drop)
-        })
-        .await
+        };
+        self.write_and_note(delete, move |recent, _| recent.forget_expired(before)).await
     }
 }

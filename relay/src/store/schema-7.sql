@@ -34,3 +34,15 @@ INSERT INTO new_receipts SELECT site, digest, at_ms, is_final, receipt FROM rece
 DROP TABLE receipts;
 ALTER TABLE new_receipts RENAME TO receipts;
 CREATE INDEX receipts_by_age ON receipts (site, at_ms);
+
+-- The same for views and audit records. Without a rowid, each of more than 1,000 bytes also took a page of its own.
+CREATE TABLE new_views (
+    site BLOB NOT NULL REFERENCES sites (id) ON DELETE CASCADE,
+    part TEXT NOT NULL,
+    at_ms INTEGER NOT NULL,
+    json BLOB NOT NULL,
+    PRIMARY KEY (site, part)
+) STRICT;
+INSERT INTO new_views SELECT site, part, at_ms, json FROM views;
+DROP TABLE views;
+ALTER TABLE new_views RENAME TO views;

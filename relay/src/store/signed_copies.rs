@@ -3,12 +3,13 @@
 //! They are rows of `views` with the time 0, which [`Store::views`] never loads into memory. A relay of release 0.2.0 can
 //! therefore share or reopen the database.
 
-use qb_model::SiteId;
+use qb_model::{Digest, SiteId};
 use qb_portal::limits::AUDIT_LINK_BYTES;
 use qb_portal::view::{AuditView, ManifestView};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::sql::{Row, damaged, values};
+use super::sql::{Db, Row, damaged, values};
 use super::{Store, StoreError};
 
 const MANIFESTS: &str = "manifests";
@@ -18,12 +19,42 @@ const PUT: &str = "INSERT INTO views (site, part, json, at_ms) VALUES (?1, ?2, ?
 const RECORDS: &str = "FROM views WHERE site = ?1 AND part BETWEEN ?2 AND ?3";
 
 /// The name of a record's row. The fixed width sorts rows by number.
-fn part(number: u64) -> String {
+pub(super) fn part(number: u64) -> String {
     format!("audit{number:020}")
 }
 
 fn decode<T: DeserializeOwned>(row: &Row) -> Result<T, StoreError> {
     serde_json::from_slice(&row.bytes(0)?).map_err(|_| damaged(0, "JSON document"))
+}
+
+/// An audit record that came with its receipt.
+pub(crate) struct NewRecord {
+    pub(crate) number: u64,
+    /// The head of the chain before it.
+    pub(crate) previous: Digest,
+    /// A valid [`AuditView`].
+    pub(crate) json: Vec<u8>,
+}
+
+/// The place of a record in the chain.
+#[derive(Deserialize)]
+struct Place {
+    number: u64,
+    head: Digest,
+}
+
+/// Stores a record if it follows the last of the copy, and returns its size in bytes; otherwise 0.
+pub(super) fn append(db: &mut Db<'_>, site: SiteId, record: &NewRecord) -> Result<usize, StoreError> {
+    let sql = format!("SELECT json {RECORDS} ORDER BY part DESC LIMIT 1");
+    // A damaged copy must not keep the receipt out.
+    let last =
+        db.first(&sql, values![site, part(0), part(u64::MAX)])?.and_then(|row| decode::<Place>(&row).ok());
+    if last.map(|last| (last.number.checked_add(1), last.head))
+        != Some((Some(record.number), record.previous))
+    {
+        return Ok(0);
+    }
+    db.execute(PUT, values![site, part(record.number), &record.json]).map(|_| record.json.len())
 }
 
 impl Store {
@@ -83,7 +114,9 @@ impl Store {
                  SELECT part, sum(length(json)) OVER (ORDER BY part DESC) AS total {RECORDS}
              ) AS sums WHERE total > ?4)"
         );
-        self.write(move |db| db.execute(&sql, values![site, part(0), part(u64::MAX), bytes]).map(drop)).await
+        let trim =
+            move |db: &mut Db<'_>| db.execute(&sql, values![site, part(0), part(u64::MAX), bytes]).map(drop);
+        self.write_and_note(trim, move |recent, _| recent.forget_record(site)).await
     }
 
     /// The manifests as last read; none if they never were.

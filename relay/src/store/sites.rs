@@ -6,6 +6,7 @@ use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
 use super::orgs::{self, put_org};
+use super::signed_copies::part;
 use super::sql::{Db, damaged, values};
 use super::{Store, StoreError};
 
@@ -27,6 +28,9 @@ pub(crate) struct SiteRow {
     /// Whether the database has less of trust log or roster than the caller, because it has lost commits.
     pub(crate) is_behind: bool,
 }
+
+/// Name, JSON and time of a view.
+pub(crate) type ViewRow = (String, Vec<u8>, u64);
 
 /// A site that registers.
 pub(crate) struct NewSite {
@@ -67,34 +71,42 @@ impl Store {
         id: SiteId,
         (trust, roster): (usize, u64),
     ) -> Result<Option<SiteRow>, StoreError> {
+        self.read(move |db| read_site(db, id, (trust, roster))).await
+    }
+
+    /// Whole sites with their views. Those that are gone are left out.
+    pub(crate) async fn whole_sites(
+        &self,
+        ids: Vec<SiteId>,
+    ) -> Result<Vec<(SiteId, SiteRow, Vec<ViewRow>)>, StoreError> {
         self.read(move |db| {
-            // In this order, whatever is written meanwhile: the trust log covers the roster, and both cover the revision.
-            let sql = format!("SELECT org, made_ms, revision, charter, ({TRUST_LENGTH}), ({ROSTER_LAST}) FROM sites WHERE id = ?1");
-            let Some(head) = db.first(&sql, values![id])? else { return Ok(None) };
-            let is_behind = head.number(4)? < trust as u64 || head.number(5)? < roster;
-            let sql = "SELECT number, log_time, envelope FROM roster WHERE site = ?1 AND number > ?2 ORDER BY number";
-            let roster = db.all(sql, values![id, roster], |row| {
-                Ok(RosterEntry { index: row.number(0)?, log_time: Millis(row.number(1)?), envelope: row.bytes(2)? })
-            })?;
-            let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
-            let trust = db.all(sql, values![id, trust], |row| {
-                postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
-            })?;
-            let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
-            Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust, roster, is_behind }))
+            let mut all = Vec::new();
+            for id in &ids {
+                if let Some(row) = read_site(db, *id, (0, 0))? {
+                    all.push((*id, row, read_views(db, *id, 0)?));
+                }
+            }
+            Ok(all)
         })
         .await
     }
 
     /// Deletes a site with all that is stored of it.
     pub(crate) async fn remove_site(&self, site: SiteId) -> Result<(), StoreError> {
-        self.write(move |db| db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop)).await
+        let delete =
+            move |db: &mut Db<'_>| db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop);
+        self.write_and_note(delete, move |recent, deleted| match deleted {
+            Some(()) => recent.remove(site),
+            None => recent.forget(site),
+        })
+        .await
     }
 
     /// Registers a site, or moves it, with all that was verified of it. False if the org exists without any of the signers:
     /// somebody else has just founded it.
     pub(crate) async fn register(&self, site: NewSite) -> Result<bool, StoreError> {
-        self.write(move |db| {
+        let id = site.id;
+        let register = move |db: &mut Db<'_>| {
             db.exclusive()?;
             let role = match orgs::find(db, &site.org)? {
                 Some(_) if site.signers.is_empty() => OrgRole::Member,
@@ -116,8 +128,8 @@ impl Store {
             )?;
             db.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", values![site.id, &site.org])?;
             put_trust(db, site.id, 0, &site.trust).map(|()| true)
-        })
-        .await
+        };
+        self.write_and_note(register, move |recent, _| recent.forget_latest(id)).await
     }
 
     /// Stores the entries of a whole trust log from number `from` on, and earlier ones that the database has lost. Fails if
@@ -158,17 +170,9 @@ impl Store {
         self.read(move |db| Ok(db.all(sql, values![site, index], |row| row.bytes(0))?.pop())).await
     }
 
-    /// Name, JSON and time of each view of a site that was read after a time.
-    pub(crate) async fn views(
-        &self,
-        site: SiteId,
-        after: u64,
-    ) -> Result<Vec<(String, Vec<u8>, u64)>, StoreError> {
-        let sql = "SELECT part, json, at_ms FROM views WHERE site = ?1 AND at_ms > ?2";
-        self.read(move |db| {
-            db.all(sql, values![site, after], |row| Ok((row.text(0)?, row.bytes(1)?, row.number(2)?)))
-        })
-        .await
+    /// The views of a site that were read after a time.
+    pub(crate) async fn views(&self, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
+        self.read(move |db| read_views(db, site, after)).await
     }
 
     /// Stores the last views of a site.
@@ -186,6 +190,38 @@ impl Store {
         })
         .await
     }
+}
+
+fn read_site(
+    db: &mut Db<'_>,
+    id: SiteId,
+    (trust, roster): (usize, u64),
+) -> Result<Option<SiteRow>, StoreError> {
+    // In this order, whatever is written meanwhile: the trust log covers the roster, and both cover the revision.
+    let sql = format!(
+        "SELECT org, made_ms, revision, charter, ({TRUST_LENGTH}), ({ROSTER_LAST}) FROM sites WHERE id = ?1"
+    );
+    let Some(head) = db.first(&sql, values![id])? else { return Ok(None) };
+    let is_behind = head.number(4)? < trust as u64 || head.number(5)? < roster;
+    let sql = "SELECT number, log_time, envelope FROM roster WHERE site = ?1 AND number > ?2 ORDER BY number";
+    let roster = db.all(sql, values![id, roster], |row| {
+        Ok(RosterEntry { index: row.number(0)?, log_time: Millis(row.number(1)?), envelope: row.bytes(2)? })
+    })?;
+    let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
+    let trust = db.all(sql, values![id, trust], |row| {
+        postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
+    })?;
+    let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
+    Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust, roster, is_behind }))
+}
+
+fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
+    // Audit records are left out by their names, which the index has, so that their rows are not read.
+    let sql =
+        "SELECT part, json, at_ms FROM views WHERE site = ?1 AND part NOT BETWEEN ?3 AND ?4 AND at_ms > ?2";
+    db.all(sql, values![site, after, part(0), part(u64::MAX)], |row| {
+        Ok((row.text(0)?, row.bytes(1)?, row.number(2)?))
+    })
 }
 
 fn put_trust(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]) -> Result<(), StoreError> {

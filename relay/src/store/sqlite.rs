@@ -9,7 +9,7 @@ use tokio::sync::mpsc::Receiver;
 
 use super::sql::{Connection, Db, Row, Value, damaged, values};
 use super::{FILE, Job, StoreError};
-use crate::limits::DATABASE_BATCH;
+use crate::limits::{DATABASE_BATCH, DATABASE_CACHE_KIB, DATABASE_LOG_PAGES};
 
 /// The migrations of the database, in order. Never change a released one; add another instead.
 const MIGRATIONS: [&str; 7] = [
@@ -74,6 +74,9 @@ impl Sqlite {
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "FULL")?;
         connection.pragma_update(None, "foreign_keys", true)?;
+        // Each site that gets intents has a page of every index that is written again and again.
+        connection.pragma_update(None, "cache_size", -DATABASE_CACHE_KIB)?;
+        connection.pragma_update(None, "wal_autocheckpoint", DATABASE_LOG_PAGES)?;
         connection.set_prepared_statement_cache_capacity(128);
         let mut db = Self(connection);
         for (at, step) in MIGRATIONS.iter().enumerate().skip(db.version()?) {
@@ -190,7 +193,7 @@ mod tests {
                 names.into_iter().try_for_each(|name| db.execute(insert, values![name]).map(drop))
             };
             let (answer, answered) = oneshot::channel();
-            jobs.push(Box::new(Work { work, writes: true, value: None, answer }));
+            jobs.push(Box::new(Work { work, writes: true, note: None, value: None, answer }));
             answers.push(answered);
         }
         db.write(jobs);
