@@ -432,7 +432,9 @@ bench *ARGS: web
     [ "${1:-}" != fleet ] || .ci/setup postgres browser; \
     case "${1:-}" in site | relay) .ci/setup bench;; leader | rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
-    exec unshare --map-root-user --net sh -euc 'ip link set lo up; exec "$0" "$@"' target/release/qb-bench "$@"
+    exec unshare --map-root-user --net sh -euc 'ip link set lo up; \
+        [ "$1" != relay ] || echo 20000 65535 > /proc/sys/net/ipv4/ip_local_port_range || echo "With few local ports, the played sites connect slowly." >&2; \
+        exec "$0" "$@"' target/release/qb-bench "$@"
 
 # Figures of the packages and of bundles on hosts of the laboratory, as JSON lines, as root
 [group('measure and search')]

@@ -6,6 +6,10 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use qb_tests::bench::{self};
 
+/// Played sites share one heap, in which the C library's allocator gets slow. A real site has its own.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Makes sites of five agents, measures, removes them; one JSON line a figure on stdout
 ///
 /// Measures the programs beside it, or those in QB_BIN_DIR.

@@ -8,7 +8,6 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use qb_link::ws::{WsIo, request_key};
 use qb_link::{Stream, UplinkHandle};
-use qb_model::envelope::Envelope;
 use serde_json::json;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -63,13 +62,23 @@ async fn http_message(wire: &mut impl Wire) -> Result<(String, Vec<u8>)> {
     Ok((first, bytes(wire, length).await?))
 }
 
-/// Answers a delivery with a receipt, and all else with 404.
+/// Answers a delivery with a receipt and its record, serves the audit, and answers all else with 404.
 async fn gateway(site: Arc<Idle>, link: UplinkHandle, stream: Stream) -> Result<()> {
     let mut wire = BufReader::new(stream);
     let (first, body) = http_message(&mut wire).await?;
-    let is_taken = first.starts_with("POST") && link.receipt(site.receipt(Envelope::parse(&body)?.digest()));
-    let status = if is_taken { "200 OK" } else { "404 Not Found" };
-    send(&mut wire, &[format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").as_bytes()]).await
+    let (status, body) = if first.starts_with("POST") {
+        let (receipt, record) = site.accept(&body)?;
+        ensure!(link.receipt_with_record(receipt, record), "the link takes no receipt");
+        ("200 OK", String::new())
+    } else if let Some((from, _)) =
+        first.split_once("/audit?from=").and_then(|(_, rest)| rest.split_once('&'))
+    {
+        ("200 OK", site.audit_from(from.parse()?))
+    } else {
+        ("404 Not Found", String::new())
+    };
+    let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n", body.len());
+    send(&mut wire, &[head.as_bytes(), body.as_bytes()]).await
 }
 
 async fn through_relay(site: Arc<Idle>, token: String, intents: Vec<Vec<u8>>) -> Result<()> {
@@ -127,9 +136,10 @@ async fn through_broker(site: Arc<Idle>, intents: Vec<Vec<u8>>) -> Result<()> {
         (format!("intents.{}", site.id()), format!("receipts.{}", site.id()), intents.len());
     let (mut responder, mut client) = (subscribe(&there).await?, subscribe(&back).await?);
     let respond = async {
+        let mut audit = Vec::new();
         for _ in 0..count {
-            let receipt = site.receipt(Envelope::parse(&next_message(&mut responder).await?)?.digest());
-            publish(&mut responder, &back, &receipt.to_bytes()).await?;
+            let (receipt, record) = site.accept_into(&mut audit, &next_message(&mut responder).await?)?;
+            publish(&mut responder, &back, &[receipt.to_bytes(), record.json].concat()).await?;
         }
         anyhow::Ok(())
     };
@@ -192,11 +202,13 @@ pub(super) fn measure(binaries: &Binaries, rounds: u32) -> Result<()> {
         let [own, own_us, sites_us] = rate(&runtime, relay.pid()?, own)?;
         let [other, other_us, _] =
             rate(&runtime, broker.id(), each().map(|(site, intents)| through_broker(site, intents)))?;
-        all.push([own, other, own / other, own_us, other_us, sites_us]);
+        all.push([own, other, own / other, own_us, other_us, sites_us, 1e6 / own_us]);
     }
     let mut line = json!({ "clients": CLIENTS, "rounds": rounds, "of": ["min", "median", "max"] });
     for (at, name) in
-        ["per_s", "nats_per_s", "ratio", "cpu_us", "nats_cpu_us", "sites_cpu_us"].into_iter().enumerate()
+        ["per_s", "nats_per_s", "ratio", "cpu_us", "nats_cpu_us", "sites_cpu_us", "per_relay_core_s"]
+            .into_iter()
+            .enumerate()
     {
         let spread = Spread::new(all.iter().map(|round| round[at]).collect());
         line[name] = json!([0, 500, 1_000].map(|part| spread.at(part)));

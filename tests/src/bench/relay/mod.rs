@@ -1,5 +1,8 @@
 //! What a relay costs and carries: memory and processor time of idle links, their return after a restart, and intents beside
 //! a message broker. The sites are played by this program, on the same cores.
+//!
+//! All links share one source address. Linux searches long for a port once half of `net.ipv4.ip_local_port_range` is in use,
+//! so `just bench relay` widens that range in the network that it makes.
 
 mod forward;
 pub(super) mod site;
@@ -104,9 +107,10 @@ fn one(relay: &mut Relay, sites: &[Arc<Idle>], (empty, tls): (u64, bool)) -> Res
     if tls {
         answers(relay)?;
     }
-    let (listens, mut half) = (began.elapsed(), None);
+    let (listens, start_ticks, mut half) = (began.elapsed(), ticks(&[relay.pid()?])?, None);
+    let states = Vec::from_iter(links.iter().map(UplinkHandle::state));
     loop {
-        let up = links.iter().filter(|link| is_up(link)).count();
+        let up = states.iter().filter(|state| matches!(*state.borrow(), LinkState::Up { .. })).count();
         half = half.or((up * 2 >= links.len()).then(|| began.elapsed()));
         if up == links.len() {
             break;
@@ -118,6 +122,7 @@ fn one(relay: &mut Relay, sites: &[Arc<Idle>], (empty, tls): (u64, bool)) -> Res
         "relay_restart",
         &json!({ "tls": tls, "links": links.len(), "listens_ms": ms(listens), "half_back_ms": half.map(ms),
                  "all_back_ms": ms(began.elapsed()), "relay_cpu_ms": ticks(&[relay.pid()?])? as f64 * tick_ms(),
+                 "relay_start_cpu_ms": start_ticks as f64 * tick_ms(),
                  "sites_cpu_ms": (ticks(&[std::process::id()])? - played) as f64 * tick_ms() }),
     )
 }

@@ -1,15 +1,19 @@
 //! A site that exists only towards a relay: two keys of nodes, and a founding that an owner signed.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use qb_link::{
-    Admission, DialConfig, Hints, OuterTls, RosterEntry, Source, Uplink, UplinkConfig, UplinkHandle,
+    Admission, DialConfig, Hints, NextRecord, OuterTls, RosterEntry, Source, Uplink, UplinkConfig,
+    UplinkHandle,
 };
 use qb_model::action::{Action, AuthorizedNode, KeyClass, Label, NewKey};
 use qb_model::charter::{CharterBody, CharterRelay, Founder};
 use qb_model::command::{Command, Found};
 use qb_model::dsse::{SecretKey, Signer as _};
+use qb_model::envelope::Envelope;
 use qb_model::intent::{Anchor, Intent};
 use qb_model::outcome::Outcome;
 use qb_model::state::SiteState;
@@ -31,6 +35,8 @@ pub(in crate::bench) struct Idle {
     relay: PublicKey,
     /// An org belongs to whoever founds it: each site has its own.
     org: Name,
+    /// Head and JSON of each audit record.
+    audit: Mutex<Vec<(Digest, String)>>,
 }
 
 fn key(site: u16, part: u8) -> SecretKey {
@@ -70,7 +76,7 @@ impl Idle {
         state.apply(1, &entry)?;
         ensure!(state.founded(), "a site of the bench is not founded");
         let org = format!("org-{number}").parse()?;
-        Ok(Self { nodes, owner, number, state, founding, relay, org })
+        Ok(Self { nodes, owner, number, state, founding, relay, org, audit: Mutex::default() })
     }
 
     /// Its id.
@@ -99,11 +105,38 @@ impl Idle {
         Ok(order(&self.state, number, action)?.sign(&[&self.owner])?.to_bytes())
     }
 
-    /// The first node's word that an intent was accepted.
-    pub(super) fn receipt(&self, intent: Digest) -> SignedBytes {
+    /// Adds an intent to the audit. Returns the first node's word that it was accepted, and a record of the real size.
+    pub(super) fn accept(&self, envelope: &[u8]) -> Result<(SignedBytes, NextRecord)> {
+        self.accept_into(&mut self.audit.lock().unwrap_or_else(PoisonError::into_inner), envelope)
+    }
+
+    /// The same with another audit.
+    pub(super) fn accept_into(
+        &self,
+        audit: &mut Vec<(Digest, String)>,
+        envelope: &[u8],
+    ) -> Result<(SignedBytes, NextRecord)> {
+        let intent = Envelope::parse(envelope)?.digest();
+        let (previous, index) = (audit.last().map_or(self.id().0, |(head, _)| *head), audit.len() as u64 + 1);
+        let record = STANDARD.encode([envelope, &intent.0, &intent.0, &[0; 16]].concat());
+        let json =
+            json!({ "number": index, "index": index, "at": now(), "by": "bench", "outcome": "accepted",
+            "sentence": "set the label rack of n0", "digest": intent, "head": intent, "record": record })
+            .to_string();
+        audit.push((intent, json.clone()));
         let (node, outcome) =
             (NodeId(self.nodes[0].public_key().0), Outcome::Accepted { generation: Generation(1) });
-        Receipt { v: 1, site: self.id(), node, intent, outcome, index: 2, head: intent }.sign(&*self.nodes[0])
+        let receipt = Receipt { v: 1, site: self.id(), node, intent, outcome, index, head: intent };
+        Ok((receipt.sign(&*self.nodes[0]), NextRecord { previous, json: json.into_bytes() }))
+    }
+
+    /// The JSON of its audit from a record on.
+    pub(super) fn audit_from(&self, number: usize) -> String {
+        let audit = self.audit.lock().unwrap_or_else(PoisonError::into_inner);
+        let records =
+            Vec::from_iter(audit.iter().skip(number.saturating_sub(1)).map(|(_, json)| json.as_str()));
+        let (site, head) = (json!(self.id()), json!(audit.last().map_or(self.id().0, |(head, _)| *head)));
+        format!(r#"{{"v":1,"site":{site},"charter":"","records":[{}],"head":{head}}}"#, records.join(","))
     }
 
     /// The link of a node, which is not started yet.
