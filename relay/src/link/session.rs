@@ -271,10 +271,13 @@ impl Session<'_> {
             Push::Knock(knock) => self.knock(&knock, outgoing),
             _ if !self.proven => Err(link_end("unproven", "only a node of the roster may send this message")),
             Push::Receipt(receipt) => self.receipt(receipt, None).await,
-            Push::ReceiptWithRecord(receipt, record) => self.receipt(receipt, Some(record)).await,
+            Push::ReceiptWithRecord(receipt, record) => {
+                // The relay does not verify records, so only the link that it requests them from may add one.
+                self.receipt(receipt, self.is_gateway().then_some(record)).await
+            }
             Push::Event { at, kind, subject, text } => {
                 // The standby sends the same events.
-                if self.site.links.gateway().is_some_and(|gateway| gateway.serial == self.link.serial) {
+                if self.is_gateway() {
                     self.site.add_event(qb_portal::view::Event { seq: 0, at, kind, subject, text });
                 }
                 self.site.views.refresh_soon();
@@ -382,6 +385,10 @@ impl Session<'_> {
         outgoing.knocked.send_replace(true);
         self.site.notify_changed();
         Ok(())
+    }
+
+    fn is_gateway(&self) -> bool {
+        self.site.links.gateway().is_some_and(|gateway| gateway.serial == self.link.serial)
     }
 
     async fn receipt(&self, bytes: SignedBytes, record: Option<NextRecord>) -> Result<(), LinkEnd> {
