@@ -17,7 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use crate::backoff;
 use crate::dial::{self, DialConfig, DialError};
 use crate::handshake::{self, AgentEnd, LinkError, RelayPeer};
-use crate::limits::{ADMIT_BYTES, BEAT, PUSH_QUEUE, SILENCE, SPOKEN, STEADY};
+use crate::limits::{ADMIT_BYTES, BEAT, PUSH_QUEUE, RECORDS_SINCE, SILENCE, SPOKEN, STEADY};
 use crate::mux::{self, MuxEnd, Stream};
 use crate::noise::StaticKey;
 use crate::push::{self, Admission, Hints, NextRecord, Push, RelayMessage, RosterEntry};
@@ -96,7 +96,8 @@ impl UplinkHandle {
 
     /// The same with the receipt's audit record, which a relay of an earlier release requests instead.
     pub fn receipt_with_record(&self, receipt: SignedBytes, record: NextRecord) -> bool {
-        self.queue.try_send(Push::ReceiptWithRecord(receipt, record)).is_ok()
+        // A record that no relay takes must not wait in the queue, which counts messages and not bytes.
+        self.queue.try_send(Push::ReceiptWithRecord(receipt, record).for_version(RECORDS_SINCE)).is_ok()
     }
 
     /// Sends an event. False if the queue is full. Events may get lost, because the relay reads the views as well.
