@@ -232,6 +232,7 @@ fn run(given: CliOptions) -> Result<()> {
 
 fn run_balancer(service: Service) -> Result<()> {
     qb_service::log("qb-balancer", "info", &[]);
+    qb_service::release_memory_at_rest();
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (mut term, cancel) = (signal(SignalKind::terminate())?, CancellationToken::new());
         let stop = cancel.clone();

@@ -5,7 +5,7 @@
 //!   agent, executor, relay ──> log()                      journal, or standard error
 //!                          ──> ready, status, stopping,   NOTIFY_SOCKET
 //!                              extend, alive
-//!   agent, executor        ──> release_memory_at_rest()   the kernel (`memory.rs`)
+//!   services of a node     ──> release_memory_at_rest()   the kernel (`memory.rs`)
 //! ```
 //!
 //! # Invariants

@@ -81,6 +81,8 @@ fn main() -> ExitCode {
         }
         Command::Host { file } => qb_exec::host(&file).map_err(anyhow::Error::from),
         Command::Network => {
+            qb_service::log("qb-network", "info", &[]);
+            qb_service::release_memory_at_rest();
             qb_exec::run_network_standby("/var/lib/qb/exec".as_ref(), "/etc/qb/hold".as_ref())
                 .map(drop)
                 .map_err(anyhow::Error::from)
