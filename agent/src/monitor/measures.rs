@@ -31,11 +31,13 @@ const SOURCE_DEADLINE: Duration = Duration::from_secs(2);
 /// The measures of one source, with its device number if it is a file system.
 type Reading = (Option<u64>, Vec<Measure>);
 
+/// Starts a measurement, which yields none if it fails. It gets the devices that this round has measured already.
+type Start = dyn Fn(&BTreeSet<u64>) -> JoinHandle<Option<Reading>> + Send + Sync;
+
 /// Something that is measured on its own, because it can hang. It never has more than one thread or task.
 struct Source {
     name: String,
-    /// Starts a measurement, which yields none if it fails.
-    start: Box<dyn Fn() -> JoinHandle<Option<Reading>> + Send + Sync>,
+    start: Box<Start>,
     query: Pending<Option<Reading>>,
     /// Stays while the source hangs or fails, so that its alerts do not end.
     last: Reading,
@@ -43,19 +45,21 @@ struct Source {
 }
 
 impl Source {
-    fn new(name: &str, start: impl Fn() -> JoinHandle<Option<Reading>> + Send + Sync + 'static) -> Self {
+    fn new(
+        name: &str,
+        start: impl Fn(&BTreeSet<u64>) -> JoinHandle<Option<Reading>> + Send + Sync + 'static,
+    ) -> Self {
         let (name, start) = (name.to_owned(), Box::new(start));
         Self { name, start, query: Pending::default(), last: Reading::default(), missed_rounds: 0 }
     }
 
-    fn blocking(name: &str, read: impl FnOnce() -> Option<Reading> + Clone + Send + Sync + 'static) -> Self {
-        Self::new(name, move || tokio::task::spawn_blocking(read.clone()))
-    }
-
     fn file_system(folder: PathBuf, with_space: bool) -> Self {
-        Self::blocking(&folder.display().to_string(), move || {
-            let (device, measures) = vitals::file_system(&folder, with_space).unzip();
-            Some((device, measures.unwrap_or_default()))
+        Self::new(&folder.display().to_string(), move |measured| {
+            let (folder, measured) = (folder.clone(), measured.clone());
+            tokio::task::spawn_blocking(move || {
+                let (device, measures) = vitals::file_system(&folder, with_space, &measured).unzip();
+                Some((device, measures.unwrap_or_default()))
+            })
         })
     }
 }
@@ -66,8 +70,8 @@ fn sources(node: Arc<Node>) -> Vec<Source> {
     all.extend(vitals::FOLDERS.map(|folder| Source::file_system(folder.into(), true)));
     let counters = Arc::new(Mutex::new(Vitals::default()));
     let kernel = move || Some((None, counters.lock().measure(Path::new("/"), Instant::now())));
-    all.push(Source::blocking("/proc", kernel));
-    all.push(Source::new("qb-exec", move || tokio::spawn(of_executor(node.clone()))));
+    all.push(Source::new("/proc", move |_| tokio::task::spawn_blocking(kernel.clone())));
+    all.push(Source::new("qb-exec", move |_| tokio::spawn(of_executor(node.clone()))));
     all
 }
 
@@ -80,7 +84,7 @@ async fn of_executor(node: Arc<Node>) -> Option<Reading> {
 async fn measure(sources: &mut [Source], wait: Duration) -> Vec<Measure> {
     let (mut all, mut devices) = (Vec::new(), BTreeSet::new());
     for Source { start, query, last, missed_rounds, .. } in sources {
-        if let Some(Some(reading)) = query.result_within(wait, &*start).await {
+        if let Some(Some(reading)) = query.result_within(wait, || start(&devices)).await {
             *last = reading;
         }
         *missed_rounds = if query.is_running() { missed_rounds.saturating_add(1) } else { 0 };
@@ -145,7 +149,7 @@ mod tests {
         // Each value is the number of measurements that its source has started; each takes one permit.
         let source = |permits: Arc<tokio::sync::Semaphore>| {
             let starts = std::sync::atomic::AtomicU64::new(1);
-            Source::new("disk", move || {
+            Source::new("disk", move |_| {
                 let (permits, value) =
                     (permits.clone(), starts.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
                 tokio::spawn(async move {

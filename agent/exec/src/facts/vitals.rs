@@ -1,6 +1,6 @@
 //! What is measured on every machine for its alerts, without privileges. The alerts are in `qb_model::alerts`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -86,9 +86,14 @@ fn cards(table: &str) -> BTreeMap<String, (u64, u64)> {
 }
 
 /// The device number and the measures of a directory's file system; none if the directory cannot be read. Blocks for as
-/// long as the file system does: on a dead NFS mount, for ever.
-pub fn file_system(folder: &Path, with_space: bool) -> Option<(u64, Vec<Measure>)> {
-    let (device, disk) = (fs::metadata(folder).ok()?.dev(), rustix::fs::statvfs(folder).ok()?);
+/// long as the file system does: on a dead NFS mount, for ever. A device that was `measured` already yields no measures:
+/// they need the list of mounts, which grows with every pod.
+pub fn file_system(folder: &Path, with_space: bool, measured: &BTreeSet<u64>) -> Option<(u64, Vec<Measure>)> {
+    let device = fs::metadata(folder).ok()?.dev();
+    if measured.contains(&device) {
+        return Some((device, Vec::new()));
+    }
+    let disk = rustix::fs::statvfs(folder).ok()?;
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let (name, used) = (folder.display().to_string(), disk.f_blocks.saturating_sub(disk.f_bfree));
     let all = [
@@ -138,6 +143,14 @@ mod tests {
         assert_eq!(at(0, 7, 1_000, 500), [96, 0, 80], "what was counted before is no news");
         assert_eq!(at(1, 9, 1_950, 550), [96, 2, 80, 5]);
         assert_eq!(at(16, 9, 1_951, 551), [96, 0, 80]);
+    }
+
+    #[test]
+    fn a_device_is_measured_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let (device, measures) = file_system(folder.path(), true, &BTreeSet::new()).unwrap();
+        assert!(!measures.is_empty());
+        assert_eq!(file_system(folder.path(), true, &[device].into()), Some((device, Vec::new())));
     }
 
     #[test]
