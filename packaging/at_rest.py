@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Prints a linker script that puts the functions which run at rest side by side. See packaging/README.md.
+
+It sets a breakpoint at each function of running processes and notes which are reached. That needs root and x86-64, and
+is for a laboratory only: a process whose recording is killed crashes.
+"""
+
+from __future__ import annotations
+
+import argparse
+import bisect
+import concurrent.futures
+import ctypes
+import itertools
+import os
+import re
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+#: Bytes of unused code that may be taken in to save one pattern. More gives a shorter list, and takes more memory.
+PATTERN_BYTES = 8000
+#: Requests of ptrace, its option to follow new threads, and the flag of waitpid for all threads.
+CONTINUE, GET_REGISTERS, SET_REGISTERS, SEIZE, INTERRUPT = 7, 12, 13, 0x4206, 0x4207
+TRACE_CLONE, ALL_THREADS = 8, 0x40000000
+#: How many registers ptrace reads, and which is the instruction pointer.
+REGISTERS, POINTER = 27, 16
+BREAKPOINT = 0xCC
+
+#: The name and the size in bytes of each function, by its address.
+Functions = dict[int, tuple[str, int]]
+
+
+def functions(program: str) -> Functions:
+    """The Rust functions of a program. Names end before their first hash, which changes from build to build."""
+    found = {}
+    for line in subprocess.check_output(["nm", "--defined-only", "--print-size", program], text=True).splitlines():
+        match = re.match(r"(\w+) (\w+) [tT] (_R|_ZN.*?17h(?=[0-9a-f]{16}E))", line)
+        if match:
+            found[int(match[1], 16)] = (match[3], int(match[2], 16))
+    if not found:
+        raise SystemExit(f"{program} has no symbols: build it with the profile `release`")
+    return found
+
+
+def ptrace(request: int, thread: int, data: object = 0) -> None:
+    """Makes one request. Raises OSError if it fails."""
+    call = ctypes.CDLL(None, use_errno=True).ptrace
+    call.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
+    if call(request, thread, None, data) < 0:
+        raise OSError(ctypes.get_errno(), f"cannot trace thread {thread}")
+
+
+def build_id(program: str) -> list[str]:
+    """What identifies a build, with or without its symbols."""
+    return re.findall(r"Build ID: (\w+)", subprocess.check_output(["readelf", "--notes", program], text=True))
+
+
+def record(pid: int, addresses: set[int], seconds: int) -> set[int]:
+    """The addresses that a process reaches in so many seconds."""
+    process = Path(f"/proc/{pid}")
+    base = int((process / "maps").read_text().split("-")[0], 16)
+    memory = os.open(process / "mem", os.O_RDWR)
+    first = min(addresses)
+    code = os.pread(memory, max(addresses) + 1 - first, base + first)
+    marked = bytearray(code)
+    for address in addresses:
+        marked[address - first] = BREAKPOINT
+    reached = set()
+
+    def serve(until: float) -> None:
+        while time.monotonic() < until:
+            thread, status = os.waitpid(-1, ALL_THREADS | os.WNOHANG)
+            if not thread:
+                time.sleep(0.0002)
+            elif os.WIFSTOPPED(status):
+                passed = 0 if status >> 16 else os.WSTOPSIG(status)
+                if passed == signal.SIGTRAP:
+                    registers, passed = (ctypes.c_ulong * REGISTERS)(), 0
+                    ptrace(GET_REGISTERS, thread, registers)
+                    registers[POINTER] -= 1
+                    address = registers[POINTER] - base
+                    os.pwrite(memory, code[address - first : address - first + 1], base + address)
+                    ptrace(SET_REGISTERS, thread, registers)
+                    reached.add(address)
+                ptrace(CONTINUE, thread, passed)
+
+    for task in (process / "task").iterdir():
+        ptrace(SEIZE, int(task.name), TRACE_CLONE)
+        # This thread would unmap the program, and the breakpoints with it. It stays stopped until this script ends.
+        if (task / "comm").read_text().strip() == "qb-memory":
+            ptrace(INTERRUPT, int(task.name))
+            os.waitpid(int(task.name), ALL_THREADS)
+    try:
+        os.pwrite(memory, marked, base + first)
+        serve(time.monotonic() + seconds)
+    finally:
+        os.pwrite(memory, code, base + first)
+        # A thread may have just reached a breakpoint.
+        serve(time.monotonic() + 0.1)
+    return reached
+
+
+def prefixes(known: Functions, reached: set[int]) -> list[str]:
+    """Few beginnings of names that cover the reached functions and little else."""
+    ordered = sorted(known.values())
+    names, sums = [name for name, _ in ordered], [0, *itertools.accumulate(size for _, size in ordered)]
+
+    def size(prefix: str) -> int:
+        return sums[bisect.bisect(names, prefix + "\x7f")] - sums[bisect.bisect_left(names, prefix)]
+
+    def cheapest(wanted: list[str]) -> tuple[int, list[str]]:
+        common = os.path.commonprefix(wanted)
+        if len(wanted) == 1:
+            # A shorter prefix outlives more changes of the code.
+            most = size(common) + PATTERN_BYTES // 8
+            short = next(common[:end] for end in range(1, len(common) + 1) if size(common[:end]) <= most)
+            return size(short) + PATTERN_BYTES, [short]
+        parts = [cheapest(list(part)) for _, part in itertools.groupby(wanted, lambda name: name[: len(common) + 1])]
+        apart = sum(cost for cost, _ in parts), [prefix for _, found in parts for prefix in found]
+        return min((size(common) + PATTERN_BYTES, [common]), apart)
+
+    return cheapest(sorted({known[address][0] for address in reached}))[1]
+
+
+def script(groups: list[list[str]]) -> str:
+    """The linker script. A function goes to the first group that matches it, and within a group keeps its order."""
+    lines = ["/* The functions that run at rest. Written by packaging/at_rest.py. */", "SECTIONS { .text.rest : {"]
+    for group in groups:
+        lines += ["*(", *(f".text.{prefix}*" for prefix in group), ")"]
+    # Functions that the compiler takes for rare have other sections, although some run all the time.
+    return "\n".join([*lines, "*(.text.unlikely.*)", "} } INSERT BEFORE .text;"])
+
+
+def main() -> None:
+    """Records the processes and prints the script."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", help="the program that the processes run, with its symbols")
+    parser.add_argument("pids", type=int, nargs="+", help="the processes, first the one that needs least")
+    parser.add_argument("--seconds", type=int, default=130, help="how long each is recorded")
+    given = parser.parse_args()
+    known = functions(given.program)
+    for pid in given.pids:
+        if build_id(f"/proc/{pid}/exe") != build_id(given.program):
+            raise SystemExit(f"process {pid} does not run {given.program}: name the build that is installed")
+    # A tracer of its own for each process, whose end lets all threads go.
+    with concurrent.futures.ProcessPoolExecutor(len(given.pids)) as pool:
+        recordings = [pool.submit(record, pid, set(known), given.seconds) for pid in given.pids]
+    groups, placed = [], set()
+    for recording in recordings:
+        reached = {address for address in recording.result() if not known[address][0].startswith(tuple(placed))}
+        if reached:
+            groups.append(prefixes(known, reached))
+            placed.update(groups[-1])
+    print(script(groups))
+
+
+if __name__ == "__main__":
+    main()
