@@ -132,7 +132,8 @@ pub(crate) async fn run(ticker: Ticker) {
             continue;
         };
         let has_alert = exec.0.watched.lock().get(cluster).is_some_and(|own| own.unsigned_options.is_some());
-        if is_hurried
+        // Without options a worker has nothing to follow, unless an order is making it a control plane node.
+        if (is_hurried && (is_busy || ControlPlane::find(&exec.0, cluster).is_some()))
             || has_alert
             || exec.stored_options(cluster).is_some()
             || matches!(signed_options(&exec.0, cluster), Ok(Some(_)))
