@@ -15,6 +15,8 @@ use crate::progress::StepError;
 
 /// The links to qb's programs that run. Only root writes the links and their targets.
 const RUNNING: &str = "run/qb/bin";
+/// Where systemd links the services when they are enabled.
+const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
 /// Mode of the copies and their directory: the user `qb` runs one.
 const MODE: u32 = 0o755;
 /// Bytes that are compared at a time.
@@ -62,12 +64,16 @@ pub(crate) async fn install(host: &Host, service: OwnService) -> Result<(), Step
 /// Installs the services on a node that an older release attached, or where they were disabled for a return to one.
 pub(crate) async fn install_missing(host: &Host) -> Result<(), StepError> {
     for service in OwnService::ALL {
-        let is_disabled = host.units.status(service.unit().name()).await?.enabled == "disabled";
+        let name = service.unit().name();
+        // systemd reads all its directories for each such question, so it is asked only if the usual link is missing.
+        let is_linked =
+            host.root.link(&rel_path(&format!("{WANTS}/{name}"))?).is_ok_and(|link| link.is_some());
+        let is_disabled = !is_linked && host.units.status(name).await?.enabled == "disabled";
         if is_disabled || !services::was_started(&host.dir, service.unit())? {
             install(host, service).await?;
             // So that systemd knows that its target wants the service. When a node joins, kubeadm does this.
             host.units.reload().await?;
-            eprintln!("installed {}, which keeps this node working without qb", service.unit().name());
+            eprintln!("installed {name}, which keeps this node working without qb");
         }
     }
     Ok(())
