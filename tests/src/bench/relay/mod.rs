@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use qb_link::limits::STEADY;
 use qb_link::{LinkState, UplinkHandle};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
@@ -42,7 +43,7 @@ pub fn run(links: u16, rounds: u32) -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })?;
     let links = u64::from(links).min(most.unwrap_or(u64::MAX).saturating_sub(SPARE_FILES));
     forward::measure(&binaries, rounds)?;
-    idle_links(&binaries, u16::try_from(links / 2)?)
+    idle_links(&binaries, u16::try_from(links / 2)?, rounds)
 }
 
 /// Starts a relay and registers sites at it.
@@ -57,7 +58,7 @@ fn relay_with(dir: &std::path::Path, binaries: &Binaries, count: u16) -> Result<
 }
 
 /// Once without TLS and once with it, on the same sites. Each has a gateway and a standby.
-fn idle_links(binaries: &Binaries, count: u16) -> Result<()> {
+fn idle_links(binaries: &Binaries, count: u16, rounds: u32) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb-bench-").tempdir()?;
     let empty = pss_kib(Relay::open(&dir.path().join("empty"), PORT, binaries)?.pid()?)?;
     let (mut relay, sites) = relay_with(dir.path(), binaries, count)?;
@@ -68,13 +69,13 @@ fn idle_links(binaries: &Binaries, count: u16) -> Result<()> {
     // Both begin with a relay that has read the sites from its store.
     relay.kill();
     relay.start()?;
-    one(&mut relay, &sites, (empty, false)).inspect_err(|_| eprintln!("{}", relay.tail(15)))?;
+    one(&mut relay, &sites, (empty, false), rounds).inspect_err(|_| eprintln!("{}", relay.tail(15)))?;
     relay.restart_with_tls(files)?;
     answers(&relay)?;
-    one(&mut relay, &sites, (empty, true)).inspect_err(|_| eprintln!("{}", relay.tail(15)))
+    one(&mut relay, &sites, (empty, true), rounds).inspect_err(|_| eprintln!("{}", relay.tail(15)))
 }
 
-fn one(relay: &mut Relay, sites: &[Arc<Idle>], (empty, tls): (u64, bool)) -> Result<()> {
+fn one(relay: &mut Relay, sites: &[Arc<Idle>], (empty, tls): (u64, bool), rounds: u32) -> Result<()> {
     let (pid, runtime, mut links) = (relay.pid()?, Runtime::new()?, Vec::new());
     let with_sites = pss_kib(pid)?;
     for some in sites.chunks(100) {
@@ -99,7 +100,16 @@ fn one(relay: &mut Relay, sites: &[Arc<Idle>], (empty, tls): (u64, bool)) -> Res
                  "kib_per_site": each(with_sites.saturating_sub(empty), sites.len()),
                  "kib_per_link": each(full.saturating_sub(with_sites), links.len()), "relay_kib": full }),
     )?;
+    for round in 0..rounds {
+        // A link that is younger waits longer before its next attempt.
+        leave_alone(if round == 0 { STEADY - IDLE } else { STEADY })?;
+        restart(relay, &links, tls)?;
+    }
+    Ok(())
+}
 
+/// Kills the relay, starts it again, and prints how soon the links are back.
+fn restart(relay: &mut Relay, links: &[UplinkHandle], tls: bool) -> Result<()> {
     let played = ticks(&[std::process::id()])?;
     relay.kill();
     let began = Instant::now();
