@@ -55,9 +55,6 @@ pub struct FleetBundleView {
 pub struct UploadView {
     /// The bytes that the relay has, and so the offset of the next piece.
     pub received: u64,
-    /// Whether a piece may be compressed, or copied from another bundle. Relays before 0.3.0 leave it out.
-    #[serde(default)]
-    pub takes_packed: bool,
 }
 
 /// A piece of an upload.

@@ -71,7 +71,7 @@ impl FleetBundles for RelayDoor {
             .put_bundle_piece((org.clone(), mib.saturating_mul(1 << 20)), fleet, piece)
             .await?
         {
-            PieceResult::Received(received) => Ok(UploadView { received, takes_packed: true }),
+            PieceResult::Received(received) => Ok(UploadView { received }),
             PieceResult::Conflict => Err(Problem::refused(
                 "bundle",
                 format!("The relay already has a different file for bundle {id}."),

@@ -189,13 +189,12 @@ async fn send(
     let path = fleet.path(&format!("/bundles/{}?size={size}&sha256={sha256}", bundle.digest));
     let mut bar = ByteBar::new(&fleet.ctx.out, format!("{} {}", bundle.name, bundle.version), size);
     // The first request has no bytes, and only asks where to continue.
-    let UploadView { received: mut offset, takes_packed } =
-        put(fleet, format!("{path}&offset=0"), Vec::new(), size).await?;
+    let mut offset = put(fleet, format!("{path}&offset=0"), Vec::new(), size).await?.received;
     if (1..size).contains(&offset) {
         fleet.ctx.out.hint(&format!("Continuing an earlier upload after {}.", bytes(offset)));
     }
     let is_large = size - offset > PIECE_BYTES;
-    let mut stored = if takes_packed && is_large { places_of_stored(fleet).await? } else { Vec::new() };
+    let mut stored = if is_large { places_of_stored(fleet).await? } else { Vec::new() };
     let (places, mut sent) = (same_files::places(&bundle.manifest, size), 0);
     while offset < size {
         bar.set(offset, size);
@@ -212,7 +211,7 @@ async fn send(
             }
             continue;
         }
-        let body = if takes_packed { packed::pack(&piece).unwrap_or(piece) } else { piece };
+        let body = packed::pack(&piece).unwrap_or(piece);
         sent += body.len() as u64;
         let received = put(fleet, format!("{path}&offset={offset}"), body, size).await?.received;
         if received <= offset {

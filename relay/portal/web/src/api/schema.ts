@@ -2580,8 +2580,6 @@ export interface components {
              * @description The bytes that the relay has, and so the offset of the next piece.
              */
             received: number;
-            /** @description Whether a piece may be compressed, or copied from another bundle. Relays before 0.3.0 leave it out. */
-            takes_packed?: boolean;
         };
         /** @description Signature of a voter. */
         VoterSignature: {
