@@ -53,14 +53,19 @@ pub(super) fn register(number: usize) -> Vec<Request> {
         "metadata": metadata, "spec": {"taints": [{"key": LABEL, "effect": "NoSchedule"}]},
         "status": {"capacity": room, "allocatable": room, "images": images, "conditions": conditions},
     });
-    let lease = json!({"metadata": metadata, "spec": {"holderIdentity": name, "leaseDurationSeconds": 40}});
-    vec![(Method::POST, NODES.to_owned(), node), (Method::POST, LEASES.to_owned(), lease), renew(number, 0)]
+    // A controller that has once seen a lease without a time never takes a later one for a renewal.
+    let spec = json!({"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": lease_time(0)});
+    let lease = json!({"metadata": metadata, "spec": spec});
+    vec![(Method::POST, NODES.to_owned(), node), (Method::POST, LEASES.to_owned(), lease)]
+}
+
+fn lease_time(seconds: u64) -> String {
+    format!("2025-01-01T{:02}:{:02}:{:02}.000000Z", seconds / 3_600, seconds / 60 % 60, seconds % 60)
 }
 
 /// Renews a node's lease, so many seconds after the first time. Kubernetes only checks that the time has advanced.
 pub(super) fn renew(number: usize, seconds: u64) -> Request {
-    let time =
-        format!("2025-01-01T{:02}:{:02}:{:02}.000000Z", seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let time = lease_time(seconds);
     (Method::PATCH, format!("{LEASES}/{}", node_name(number)), json!({"spec": {"renewTime": time}}))
 }
 
