@@ -45,6 +45,8 @@ pub(crate) struct Door {
     pub(crate) took: AtomicUsize,
     /// Requests for audit records.
     pub(crate) audit_reads: AtomicUsize,
+    /// Whether it refuses them.
+    pub(crate) hides_audit: AtomicBool,
     /// What the relay brought when it said that the node was let in.
     pub(crate) let_in: Mutex<Option<(Admission, Vec<TrustEntry>)>>,
     /// What the relay brought when it said that the node was revoked.
@@ -89,6 +91,7 @@ impl FakeAgent {
             member,
             honest: AtomicBool::new(honest),
             audit_reads: AtomicUsize::new(0),
+            hides_audit: AtomicBool::new(false),
             took: AtomicUsize::new(0),
             let_in: Mutex::default(),
             put_out: Mutex::default(),
@@ -305,6 +308,9 @@ impl Site for Door {
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         self.audit_reads.fetch_add(1, Ordering::SeqCst);
         let state = self.site.lock();
+        if self.hides_audit.load(Ordering::SeqCst) {
+            return Err(Problem::unavailable("The audit", "the test hides it", "none"));
+        }
         let records =
             state.audit().iter().filter(|r| r.index >= from).take(limit as usize).map(|r| AuditView {
                 number: r.index,

@@ -3,13 +3,15 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use qb_model::Digest;
-use qb_portal::view::{AuditExport, ManifestView};
+use qb_link::NextRecord;
+use qb_model::statement::{Receipt, Statement as _};
+use qb_model::{Digest, Millis};
+use qb_portal::view::{AuditExport, AuditView, ManifestView};
 use qb_relay::Timing;
 
 use crate::agent::FakeAgent;
 use crate::client::{Client, eventually};
-use crate::site::{FakeSite, OLGA};
+use crate::site::{FakeSite, OLGA, key};
 use crate::world::{World, timing};
 
 fn heads(site: &FakeSite) -> Vec<Digest> {
@@ -71,4 +73,47 @@ async fn a_change_is_copied_before_its_outcome_is_returned() {
     drop(agent);
     world.restart().await;
     assert_eq!(page(&world, "from=1").await.0, heads(&plant));
+}
+
+#[tokio::test]
+async fn the_record_in_a_receipt_is_copied_from_the_gateway_and_not_from_the_standby() {
+    for (sender, is_copied) in [(101, true), (102, false)] {
+        let mut world = World::with(Timing { refresh: Duration::from_secs(30), ..timing() }).await;
+        let plant = world.site(1, "plant", "acme").await;
+        let olga = Client::log_in(&world, 1, OLGA).await;
+        let gateway = FakeAgent::start(&plant, 101, &world.url).up().await;
+        olga.submit("plant", plant.sign("olga", plant.label("r1"), OLGA), "10s").await;
+        let standby = FakeAgent::start(&plant, 102, &world.url).up().await;
+        for agent in [&gateway, &standby] {
+            agent.door.honest.store(false, Ordering::SeqCst);
+            agent.door.hides_audit.store(true, Ordering::SeqCst);
+        }
+
+        let (before, envelope) = (heads(&plant), plant.sign("olga", plant.label("r2"), OLGA));
+        let (intent, outcome, _) = plant.judge(envelope.clone()).unwrap();
+        let after = heads(&plant);
+        let (index, head) = plant.lock().chain_head();
+        let view = AuditView {
+            number: index,
+            index,
+            at: Millis(0),
+            by: String::new(),
+            sentence: String::new(),
+            outcome: String::new(),
+            digest: intent,
+            head,
+            record: String::new(),
+        };
+        let record =
+            NextRecord { previous: *before.last().unwrap(), json: serde_json::to_vec(&view).unwrap() };
+        let receipt =
+            Receipt { v: 1, site: plant.id(), node: plant.node(sender), intent, outcome, index, head };
+        let link = if sender == 101 { &gateway.link } else { &standby.link };
+        assert!(link.receipt_with_record(receipt.sign(&key(plant.base, sender)), record));
+        assert!(olga.submit("plant", envelope, "10s").await.receipt.is_some());
+
+        drop((gateway, standby));
+        world.restart().await;
+        assert_eq!(page(&world, "from=1").await.0, if is_copied { after } else { before }, "from {sender}");
+    }
 }
