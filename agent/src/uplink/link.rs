@@ -5,9 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_link::{LinkState, Uplink as Connection, UplinkConfig, UplinkHandle};
+use qb_link::{LinkState, NextRecord, Uplink as Connection, UplinkConfig, UplinkHandle};
 use qb_model::PublicKey;
 use qb_model::dsse::SecretKey;
+use qb_model::state::SiteState;
 use qb_portal::door::{Access, DoorConfig};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
@@ -18,11 +19,12 @@ use super::Uplink;
 use super::receipts::Receipts;
 use super::source::OwnState;
 use super::table::Uplinks;
-use crate::api::fleet_report;
 use crate::api::services::Services;
 use crate::api::site::AgentSite;
+use crate::api::{audit, fleet_report};
 use crate::context::events;
 use crate::context::node::Node;
+use crate::site::records::by_index;
 
 /// Most requests of a relay that wait to be served.
 const REQUESTS: usize = qb_link::limits::STREAM_QUEUE;
@@ -160,7 +162,7 @@ impl LinkReporter {
         let (mut due, mut earliest) = (None, Instant::now());
         loop {
             let site = state.latest();
-            self.receipts.sign_outcomes(&site, own, |receipt, record| match record {
+            self.receipts.sign_outcomes(&site, own, |receipt, index| match next_record(&site, index) {
                 Some(record) => self.handle.receipt_with_record(receipt, record),
                 None => self.handle.receipt(receipt),
             });
@@ -192,4 +194,11 @@ impl LinkReporter {
             }
         }
     }
+}
+
+/// An audit record for the relay's copy, if the state has it and the one before.
+fn next_record(state: &SiteState, index: u64) -> Option<NextRecord> {
+    let previous = by_index(state, index.checked_sub(1)?)?.head;
+    let json = serde_json::to_vec(&audit::view(state, by_index(state, index)?)).ok()?;
+    Some(NextRecord { previous, json })
 }

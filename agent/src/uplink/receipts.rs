@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use qb_link::NextRecord;
 use qb_model::dsse::SecretKey;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
@@ -15,7 +14,6 @@ use qb_model::trust::revocation::UNTIL_DELIVERED;
 use qb_model::{Digest, Millis, NodeId};
 use tokio::sync::Notify;
 
-use crate::api::audit;
 use crate::site::records::by_index;
 
 /// Most intents that wait for a receipt: as many as a relay stores for a site.
@@ -67,14 +65,14 @@ impl Receipts {
         self.added.notify_one();
     }
 
-    /// Signs a receipt for every intent with a new outcome and passes it with its audit record to `send`, which
-    /// returns whether it was queued for sending. An intent without a valid signature never gets an outcome: it
-    /// is removed when it has expired.
+    /// Signs a receipt for every intent with a new outcome and passes it with its audit record's number to `send`,
+    /// which returns whether it was queued for sending. An intent without a valid signature never gets an outcome:
+    /// it is removed when it has expired.
     pub(super) fn sign_outcomes(
         &self,
         state: &SiteState,
         (node, key): (NodeId, &SecretKey),
-        mut send: impl FnMut(SignedBytes, Option<NextRecord>) -> bool,
+        mut send: impl FnMut(SignedBytes, u64) -> bool,
     ) {
         let mut pending = self.pending.lock();
         pending.retain(|digest, pending| {
@@ -83,7 +81,7 @@ impl Receipts {
                 return state.log_time() <= pending.expires || pending.arrived.elapsed() < LATE_WAIT;
             };
             let is_new = pending.signed != Some(receipt.index);
-            let sent = !is_new || send(receipt.sign(key), next_record(state, receipt.index));
+            let sent = !is_new || send(receipt.sign(key), receipt.index);
             if sent {
                 pending.signed = Some(receipt.index);
             }
@@ -104,13 +102,6 @@ fn receipt(state: &SiteState, node: NodeId, intent: &Digest, depth: usize) -> Op
     };
     let head = by_index(state, index).map_or_else(|| state.chain_head().1, |record| record.head);
     Some(Receipt { v: 1, site: state.site(), node, intent: *intent, outcome: shorten(outcome), index, head })
-}
-
-/// An audit record for the relay's copy, if the state has it and the one before.
-fn next_record(state: &SiteState, index: u64) -> Option<NextRecord> {
-    let previous = by_index(state, index.checked_sub(1)?)?.head;
-    let json = serde_json::to_vec(&audit::view(state, by_index(state, index)?)).ok()?;
-    Some(NextRecord { previous, json })
 }
 
 /// Cuts the text of a rejection, which is the only part without a limit.
