@@ -35,7 +35,7 @@ fn main() -> Result<()> {
     };
     let state = SiteState::from_own_snapshot(&std::fs::read(state)?)?;
     let board: Board = wire::decode(&std::fs::read(board)?)?;
-    let now = board.iter().map(|heard| heard.at).max().context("there is no report")?;
+    let now = board.iter().map(|report| report.at).max().context("there is no report")?;
     let (raft, connected) = (RaftView::default(), BTreeSet::new());
     let data =
         SiteData { state: &state, board: &board, raft: &raft, waiting: &[], connected: &connected, now };
