@@ -3,10 +3,8 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::{Mutex, OnceLock, PoisonError};
-use std::thread;
 
-use qb_drivers::bundle::{ANY_ARCH, CHUNK_BYTES, VerifiedHead, claimed_keys, peek};
+use qb_drivers::bundle::{ANY_ARCH, Contents, VerifiedHead, claimed_keys, peek};
 use qb_model::Version;
 use qb_model::preflight::{self, Finding, Severity};
 use qb_model::settings::{Settings, Subnet};
@@ -24,8 +22,6 @@ use super::{UpArgs, again, machine};
 
 /// Bytes that are reckoned for a bundle that is yet to be downloaded: those of Kubernetes have up to 1 GiB.
 const DOWNLOAD_BYTES: u64 = 1 << 30;
-/// Most threads that hash a bundle. More would wait for the disk.
-const MAX_THREADS: usize = 4;
 
 /// Checks everything that a new cluster needs, and prints the findings.
 ///
@@ -148,46 +144,14 @@ fn read_head(path: &Path) -> Result<VerifiedHead, CliError> {
     Ok(head)
 }
 
-/// Compares every byte of the file with its signed table of chunks, which finds any change since it was signed. The file is
-/// read from front to back, and hashed on several processors.
-fn verify_contents(path: &Path, head: &VerifiedHead, bar: ByteBar) -> Result<(), CliError> {
-    let unreadable = |e: std::io::Error| CliError::file("read", path, &e);
-    let shared = Mutex::new((File::open(path).map_err(unreadable)?, 0..head.chunks(), bar));
-    let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
-    let read_next = |to: &mut Vec<u8>| -> Result<Option<u32>, CliError> {
-        let mut guard = lock();
-        let (file, waiting, bar) = &mut *guard;
-        let Some((chunk, range)) = waiting.next().and_then(|chunk| Some((chunk, head.chunk(chunk)?))) else {
-            return Ok(None);
-        };
-        to.resize(usize::try_from(range.end - range.start).unwrap_or(CHUNK_BYTES), 0);
-        system::read_at(file, to, range.start).map_err(unreadable)?;
-        bar.add(range.end - range.start);
-        Ok(Some(chunk))
+/// Compares every byte of the file with its manifest.
+fn verify_contents(path: &Path, head: &VerifiedHead, mut bar: ByteBar) -> Result<(), CliError> {
+    let file = File::open(path).map_err(|e| CliError::file("read", path, &e))?;
+    let read = |to: &mut [u8], offset: u64| {
+        bar.add(to.len() as u64);
+        system::read_at(&file, to, offset)
     };
-    let verify = || -> Result<(), CliError> {
-        let mut piece = Vec::new();
-        while let Some(chunk) = read_next(&mut piece)? {
-            head.check_chunk(chunk, &piece).map_err(|e| damaged(path, &e.to_string()))?;
-        }
-        Ok(())
-    };
-    let failure = OnceLock::new();
-    let work = || {
-        if let Err(error) = verify() {
-            failure.get_or_init(|| error);
-            // The other threads stop, too.
-            lock().1 = 0..0;
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 1..thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS) {
-            // If the system has no thread left, the others do its share.
-            drop(thread::Builder::new().spawn_scoped(scope, work));
-        }
-        work();
-    });
-    failure.into_inner().map_or(Ok(()), Err)
+    Contents::new(head, Box::new(read)).verify().map_err(|e| damaged(path, &e.to_string()))
 }
 
 /// Has the agent's program examine this machine, and prints what it finds.
