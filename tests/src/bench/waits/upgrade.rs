@@ -2,6 +2,8 @@
 //!
 //! Both clocks start when each host has the new files unpacked. Both sides then take a backup, import images, drain, run
 //! kubeadm and replace the container runtime, under the same load. Only qb also takes a patch release of etcd.
+//!
+//! Each side runs once, whatever the number of rounds: a site does not unpack a bundle ahead that it has used before.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime};
@@ -41,60 +43,40 @@ const IS_UNPACKED: &str = r#"ls /var/lib/qb/exec/ahead | grep -Ex 'sha256-[0-9a-
 const UNPACK_LIMIT: Duration = Duration::from_secs(180);
 const UNPACK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The times of qb's upgrades in this run, and the longest that its hosts took to get and unpack the bundle.
-static BY_QB: OnceLock<(Vec<Duration>, Duration)> = OnceLock::new();
+/// The time of qb's upgrade in this run, and how long its hosts took to get and unpack the bundle.
+static BY_QB: OnceLock<(Duration, Duration)> = OnceLock::new();
 
 /// Measures qb's upgrade, from its order.
-pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
+pub(super) fn measure(site: &Site, _rounds: u32) -> Result<()> {
     let order = format!("timeout 600 qb cluster upgrade main --version {} -y 2>&1", Version::second()?);
-    let (mut times, mut distribution) = (Vec::new(), Duration::ZERO);
-    for round in 0..rounds {
-        phase("make the cluster", || prepare(site))?;
-        phase("push the bundle", || run(site.first(), &format!("qb bundle push {}", BUNDLES[1])).map(drop))?;
-        // Only a bundle that is new to the site travels now. In later rounds that begins with the cluster.
-        distribution = distribution.max(phase("qb distributes the bundle", || await_unpacked(site))?);
-        let since = SystemTime::now();
-        // What it prints has the times of the drains, and of the waits between nodes.
-        times.push(under_load(site, "upgrade_qb", || {
-            run(site.first(), &order).map(|said| eprint!("{said}"))
-        })?);
-        if round == 0 {
-            print_steps("upgrade_step", &site.hosts, since)?;
-        }
-    }
-    spread("upgrade_qb", &times)?;
-    BY_QB.get_or_init(|| (times, distribution));
-    Ok(())
+    phase("make the cluster", || prepare(site))?;
+    phase("push the bundle", || run(site.first(), &format!("qb bundle push {}", BUNDLES[1])).map(drop))?;
+    let distribution = phase("qb distributes the bundle", || await_unpacked(site))?;
+    let since = SystemTime::now();
+    // What it prints has the times of the drains, and of the waits between nodes.
+    let time = under_load(site, "upgrade_qb", || run(site.first(), &order).map(|said| eprint!("{said}")))?;
+    print_steps("upgrade_step", &site.hosts, since)?;
+    BY_QB.get_or_init(|| (time, distribution));
+    spread("upgrade_qb", &[time])
 }
 
 /// Measures the script, and compares it with qb if that was measured before.
-pub(super) fn measure_script(site: &Site, rounds: u32) -> Result<()> {
-    let mut times = Vec::new();
-    for round in 0..rounds {
-        phase("make the cluster", || prepare(site))?;
-        // After each round, so that a later failure loses no result.
-        let measured = script_round(site, round == 0).and_then(|time| {
-            times.push(time);
-            print_comparison(&times)
-        });
-        // qb does not know of this upgrade, so the cluster is of no further use.
-        let deleted = phase("delete the cluster", || {
-            on_all(site, "return_to_qb")?;
-            until(site.first(), "the site has a leader", "qb cluster delete main --plan")?;
-            site.without_cluster()
-        });
-        measured?;
-        deleted?;
-    }
-    on_all(site, r#"rm -rf "$new""#)
+pub(super) fn measure_script(site: &Site, _rounds: u32) -> Result<()> {
+    phase("make the cluster", || prepare(site))?;
+    let measured = time_script(site).and_then(print_comparison);
+    // qb does not know of this upgrade, so the cluster is of no further use.
+    let deleted = phase("delete the cluster", || {
+        on_all(site, r#"rm -rf "$new"; return_to_qb"#)?;
+        until(site.first(), "the site has a leader", "qb cluster delete main --plan")?;
+        site.without_cluster()
+    });
+    measured.and(deleted.map(drop))
 }
 
-fn script_round(site: &Site, is_first: bool) -> Result<Duration> {
+fn time_script(site: &Site) -> Result<Duration> {
     phase("bring the script's files", || {
         on_all(site, "systemctl stop qb-agent qb-exec")?;
-        if is_first {
-            bring_files(site)?;
-        }
+        bring_files(site)?;
         on_all(site, "link_programs")?;
         script(site.first(), "annotate; sync")?;
         await_service(&site.lab, site.first())
@@ -102,12 +84,11 @@ fn script_round(site: &Site, is_first: bool) -> Result<Duration> {
     under_load(site, "upgrade_script", || by_script(site))
 }
 
-fn print_comparison(by_script: &[Duration]) -> Result<()> {
-    spread("upgrade_script", by_script)?;
-    let Some((by_qb, distribution)) = BY_QB.get() else { return Ok(()) };
-    let from_push = Vec::from_iter(by_qb.iter().map(|time| *time + *distribution));
-    let ratios = json!({ "ratio": ratio(by_qb, by_script), "ratio_if_only_qb_distributes": ratio(&from_push, by_script) });
-    print("upgrade", &ratios)
+fn print_comparison(by_script: Duration) -> Result<()> {
+    spread("upgrade_script", &[by_script])?;
+    let Some(&(by_qb, distribution)) = BY_QB.get() else { return Ok(()) };
+    let of = |time| ratio(&[time], &[by_script]);
+    print("upgrade", &json!({ "ratio": of(by_qb), "ratio_if_only_qb_distributes": of(by_qb + distribution) }))
 }
 
 /// Says what begins, and prints how long it took.
