@@ -134,8 +134,8 @@ fn other_network(fleet: &Fleet, host: &Host, before: &BTreeSet<String>) -> Resul
     const OTHER: &str = "c2";
     let name = host.name();
     fleet.create_kubernetes(OTHER, &["--cni", "none"])?;
-    fleet.order(&["cluster", "attach", OTHER, &name])?;
-    fleet.await_kubernetes(host, OTHER, &[host.index()])?;
+    let said = fleet.far(&["cluster", "attach", OTHER, &name, "-y"])?.ended(0)?.stderr;
+    ensure!(said.contains("install a pod network"), "the attach ended with: {said}");
     let ask = ["get", "nodes", "-o", "jsonpath={.items[0].status.conditions[?(@.type=='Ready')].status}"];
     let ready = host.kubectl(OTHER, &ask)?.ended(0)?.stdout;
     ensure!(ready == "False", "without a pod network its node is ready: {ready}");
@@ -145,6 +145,7 @@ fn other_network(fleet: &Fleet, host: &Host, before: &BTreeSet<String>) -> Resul
     eventually(ENTER, "the add-on's network makes the node ready", || {
         fleet.await_nodes(host, OTHER, &[host.index()], Version::first()?)
     })?;
+    fleet.await_kubernetes(host, OTHER, &[host.index()])?;
     fleet.deploy_web(host, OTHER)?;
     fleet.await_paths(host, OTHER, &[host.index()])?;
     fleet.order(&["cluster", "delete", OTHER, "--confirm", OTHER])?;

@@ -4,14 +4,16 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Stdio};
 
-use qb_cli::cmd::cluster::follow::{Goal, check_stopped};
+use qb_cli::cmd::cluster::follow::{Goal, check_stopped, reached};
 use qb_cli::error::Exit;
 use qb_model::action::Action;
 use qb_model::dsse::{SecretKey, Signer as _};
-use qb_portal::view::{ClusterState, ClusterView, NodeState};
+use qb_model::settings::{Cni, Settings};
+use qb_portal::view::{AddonState, ClusterState, ClusterView, IntentState, KubernetesView, NodeState};
 
 use crate::door::{Lab, Ran, command, qb};
-use crate::made::{intent, preflight};
+use crate::kept::addon;
+use crate::made::{advance, ago, intent, preflight};
 use crate::texts::{attached, made_up};
 
 /// `qb` at work, and its lines on stdout as they come.
@@ -49,6 +51,41 @@ fn findings_stop_a_cluster_that_serves_too() {
     assert!(stop(&Goal::Left(vec![c.members[1].node]), &c).is_ok());
     c.findings.clear();
     assert!(stop(&Goal::Serves, &c).is_ok());
+}
+
+#[test]
+fn an_attach_does_not_wait_for_a_pod_network_that_nobody_ordered() {
+    for (cni, addons, nodes_ready, ends) in [
+        (Cni::None, vec![], None, false),
+        (Cni::None, vec![], Some(0), true),
+        (Cni::None, vec![("metrics-server", false), ("flannel", true)], Some(0), true),
+        (Cni::None, vec![("calico", false)], Some(0), false),
+        (Cni::None, vec![], Some(2), false),
+        (Cni::Qb, vec![], Some(0), false),
+    ] {
+        let mut c = attached();
+        advance(&mut c, 5);
+        (c.state, c.settings) = (ClusterState::Degraded, Some(Settings { cni, ..Settings::default() }));
+        c.addons =
+            addons.iter().map(|(name, removed)| addon(name, AddonState::Applied, *removed, "")).collect();
+        c.kubernetes = nodes_ready.map(|nodes_ready| KubernetesView {
+            read: ago(1_000),
+            nodes_ready,
+            nodes: 3,
+            pods_ready: 0,
+            pods: 0,
+            troubles: Vec::new(),
+            more: 0,
+            allocatable: Default::default(),
+            requested: Default::default(),
+        });
+        assert_eq!(
+            reached(&Goal::Serves, Some(&c), IntentState::Done),
+            ends,
+            "{cni} {addons:?} {nodes_ready:?}"
+        );
+        assert!(!reached(&Goal::Serves, Some(&c), IntentState::Doing));
+    }
 }
 
 #[test]

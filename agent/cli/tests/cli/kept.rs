@@ -26,7 +26,7 @@ fn strings(words: &[&str]) -> Vec<String> {
     words.iter().map(|w| (*w).to_owned()).collect()
 }
 
-fn addon(name: &str, state: AddonState, removed: bool, text: &str) -> AddonView {
+pub(crate) fn addon(name: &str, state: AddonState, removed: bool, text: &str) -> AddonView {
     AddonView {
         name: name.parse().unwrap(),
         intent: Digest([1; 32]),

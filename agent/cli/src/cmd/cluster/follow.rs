@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use qb_model::settings::Cni;
 use qb_model::{Digest, Millis, Name, NodeId, Version};
 use qb_portal::view::{ClusterState, ClusterUpgradeState, ClusterView, IntentState, IntentView, MemberView};
 use tokio::time::Instant;
 
+use super::create::PodNetwork;
 use crate::change::outcome;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -30,7 +32,7 @@ const UPGRADE_TIMEOUT: Duration = Duration::from_secs(7_200);
 /// The state that ends the following.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Goal {
-    /// The cluster is ready with all its nodes.
+    /// The cluster is ready with all its nodes. Without a pod network: they have joined.
     Serves,
     /// All nodes run this version.
     Upgraded(Version),
@@ -54,6 +56,15 @@ pub enum Goal {
     Managed,
 }
 
+/// Whether the nodes wait for the user to install a pod network: qb sets up none, and no node is ready.
+fn lacks_pod_network(cluster: &ClusterView) -> bool {
+    let is_network =
+        |name: &Name| name.as_str().parse::<PodNetwork>().is_ok_and(|named| named.addon.is_some());
+    cluster.settings.as_ref().is_some_and(|settings| settings.cni == Cni::None)
+        && !cluster.addons.iter().any(|addon| !addon.removed && is_network(&addon.name))
+        && cluster.kubernetes.as_ref().is_some_and(|seen| seen.nodes > 0 && seen.nodes_ready == 0)
+}
+
 /// Whether the goal is reached. `cluster` is `None` if it does not exist, `intent` is the state of the intent.
 pub fn reached(goal: &Goal, cluster: Option<&ClusterView>, intent: IntentState) -> bool {
     match (goal, cluster) {
@@ -61,6 +72,7 @@ pub fn reached(goal: &Goal, cluster: Option<&ClusterView>, intent: IntentState) 
         (_, None) => false,
         // Its health is not the work of these orders.
         (Goal::Adopted | Goal::Managed, Some(_)) => intent == IntentState::Done,
+        (Goal::Serves, Some(c)) if lacks_pod_network(c) => intent == IntentState::Done,
         (Goal::Serves | Goal::Upgraded(_) | Goal::Restored, Some(c)) if super::health::is_starting(c) => {
             false
         }
@@ -320,7 +332,9 @@ fn report_done(
     let out = &session.ctx.out;
     let took = span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
     let mark = out.err.marked(Tone::Good);
+    let needs_network = *goal == Goal::Serves && cluster.is_some_and(lacks_pod_network);
     let what = match goal {
+        _ if needs_network => format!("the nodes have joined {name}"),
         Goal::Serves => {
             let endpoint = cluster.and_then(|c| c.endpoint.as_ref()).map(|e| format!(" at {}", clean(e)));
             format!("{name} is ready{}", endpoint.unwrap_or_default())
@@ -336,6 +350,11 @@ fn report_done(
         Goal::Managed => format!("these nodes of {name} are managed"),
     };
     let next = match goal {
+        _ if needs_network => {
+            format!(
+                "install a pod network, without which no node is ready: qb cluster addon set {name} calico"
+            )
+        }
         Goal::Gone | Goal::Forgotten => "qb node list".to_owned(),
         Goal::Adopted => format!("qb cluster health {name}"),
         Goal::HandedBack => "read /etc/kubernetes/RELEASED.md on one of its nodes".to_owned(),
