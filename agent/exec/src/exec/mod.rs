@@ -109,6 +109,7 @@ impl Exec {
             problems,
             watched,
             read_now,
+            order_done: Arc::default(),
             pod_networks,
             options_changed: Arc::default(),
             maintenance: Mutex::default(),

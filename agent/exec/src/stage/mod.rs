@@ -154,7 +154,7 @@ impl Exec {
         // Dropping this future cancels the task. The task holds a lock until its step has stopped, so that the next run
         // waits for it.
         let _cancel_on_drop = cancel.drop_guard();
-        blocking::spawn(run_steps(Arc::clone(&self.0), run)).await.unwrap_or_else(|error| {
+        let result = blocking::spawn(run_steps(Arc::clone(&self.0), run)).await.unwrap_or_else(|error| {
             Err(StageError {
                 step: 0,
                 title: "run the order".to_owned(),
@@ -162,7 +162,8 @@ impl Exec {
                 remedy: "the order is run again; if this repeats, see `qb node logs NODE qb-exec`".to_owned(),
                 returned: false,
             })
-        })
+        });
+        result.inspect(|_| self.0.order_done.notify_one())
     }
 
     /// Whether the bundle of an order is unpacked on this machine, signed by one of these publishers.

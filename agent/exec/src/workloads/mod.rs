@@ -2,7 +2,7 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `mod.rs` | a moment after it joined, and after upgrades: gives this node the taints of the oldest, so that all take workloads, or none |
+//! | `mod.rs` | when it has joined, and after upgrades: gives this node the taints of the oldest, so that all take workloads, or none |
 //! | `rule.rs` | decides that. Pure |
 //! | `ended_pods.rs` | every minute: deletes pods that ended because their machine shut down |
 
@@ -10,6 +10,7 @@ mod ended_pods;
 mod rule;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::ids::Name;
@@ -30,11 +31,14 @@ const LIMIT: Duration = Duration::from_secs(10);
 impl Exec {
     /// Starts to maintain the workloads of clusters whose control plane node this is. It ends with this executor.
     pub(crate) fn start_workloads(&self) {
+        let order_done = Arc::clone(&self.0.order_done);
         self.spawn_loop(|ticker| async move {
             // By cluster, the bundle tree with which this node was compared: an upgrade selects another one.
             let mut settled: BTreeMap<Name, String> = BTreeMap::new();
             for turn in 1_u32.. {
-                let Some(exec) = ticker.next_tick(EVERY).await else { return };
+                // The next control plane node joins within seconds, and copies what this one has decided.
+                let _ = tokio::time::timeout(EVERY, order_done.notified()).await;
+                let Some(exec) = ticker.exec() else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 // A node that left and came back is new.
                 settled.retain(|cluster, _| clusters.contains(cluster));
