@@ -266,7 +266,8 @@ async fn pods(
             }
             Err(error) => error.text,
         };
-        status.show(&[format!("start pods ({}): {}", status.elapsed(), clean(why.trim_end_matches('.')))]);
+        let shown = clean(super::workloads::status(&why));
+        status.show(&[format!("start pods ({}): {shown}", status.elapsed())]);
         deadline.check(|waited| unfinished(waited, &why))?;
         tokio::time::sleep(PODS_POLL).await;
     }

@@ -36,6 +36,16 @@ pub fn ready_pods(list: &Value) -> (usize, usize) {
     (pods.clone().filter(|pod| is_ready(pod)).count(), pods.count())
 }
 
+/// What the status line says of a reason to wait. The role bindings of administrators are made after the API server
+/// answers, so a refusal is no failure yet.
+pub fn status(why: &str) -> &str {
+    if why.contains("(Forbidden)") {
+        "waiting for your role in the cluster"
+    } else {
+        why.trim_end_matches('.')
+    }
+}
+
 fn name(object: &Value) -> String {
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
 }
@@ -80,6 +90,13 @@ mod tests {
             "kind": "Deployment", "metadata": { "name": "coredns" }, "spec": { "replicas": 2 },
             "status": { "readyReplicas": ready },
         })
+    }
+
+    #[test]
+    fn a_missing_role_is_shown_as_a_wait_and_other_errors_as_they_are() {
+        let refused = "`kubectl get pods` failed: Error from server (Forbidden): pods is forbidden.";
+        assert_eq!(status(refused), "waiting for your role in the cluster");
+        assert_eq!(status("Cannot run kubectl: not found."), "Cannot run kubectl: not found");
     }
 
     #[test]
