@@ -41,11 +41,11 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
     host.write_file("/root/web.yaml", WORKLOAD.replace("IMAGE", &image).as_bytes(), 0o600)?;
     kubectl(host, &["apply", "-f", "/root/web.yaml"])?;
     kubectl(host, &["rollout", "status", "deployment/web", "--timeout=60s"])?;
-    host.eventually(RECOVERY, "load balancers may use the only node", |host| {
-        let labels = kubectl(host, &["get", "node", "h1", "-o", "jsonpath={.metadata.labels}"])?;
-        ensure!(!labels.contains("exclude-from-external-load-balancers"), "its labels are {labels}");
-        Ok(())
-    })?;
+    let labels = kubectl(host, &["get", "node", "h1", "-o", "jsonpath={.metadata.labels}"])?;
+    ensure!(
+        !labels.contains("exclude-from-external-load-balancers"),
+        "load balancers pass it over: {labels}"
+    );
 
     host.power_off()?;
     lab.boot_again([1])?;
