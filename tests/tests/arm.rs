@@ -31,7 +31,7 @@ fn machines_of_both_architectures_agree_on_one_state() -> Result<()> {
     site.agent("node-3")?.program = emulated;
     site.ports_free()?;
     site.create()?;
-    story(&mut site).map_err(|e| anyhow::anyhow!("{e:#}\n{}", site.tails(25)))
+    story(&mut site).map_err(|e| anyhow::anyhow!("{}\n{e:#}", site.tails(25)))
 }
 
 fn story(site: &mut Site) -> Result<()> {

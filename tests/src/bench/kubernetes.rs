@@ -41,7 +41,7 @@ pub fn run(runs: u32) -> Result<()> {
         .and_then(|()| if runs == 0 { Ok(()) } else { interruptions(&fleet, &hosts, runs) })
         .and_then(|()| costs::of_many_pods(&fleet, &hosts));
     measured
-        .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
+        .map_err(|e| anyhow::anyhow!("{}\n{}\n{e:#}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
 }
 
 /// A step of the executor, as its journal has it.

@@ -33,7 +33,7 @@ pub fn run(rounds: u32) -> Result<()> {
     let measured = measure(&lab, &hosts[0], rounds);
     let journals = if measured.is_err() { lab.journals(30) } else { String::new() };
     lab.destroy()?;
-    measured.map_err(|e| anyhow::anyhow!("{e:#}\n{journals}"))
+    measured.map_err(|e| anyhow::anyhow!("{journals}\n{e:#}"))
 }
 
 fn measure(lab: &Lab, host: &Host, rounds: u32) -> Result<()> {

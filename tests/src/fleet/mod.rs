@@ -114,7 +114,7 @@ impl Fleet {
     /// Those of what is done.
     pub fn explained<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let done = work(self);
-        done.map_err(|e| anyhow::anyhow!("{e:#}\n{}", self.journals()))
+        done.map_err(|e| anyhow::anyhow!("{}\n{e:#}", self.journals()))
     }
 
     /// The relay's address.

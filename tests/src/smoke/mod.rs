@@ -113,7 +113,7 @@ pub fn run(keep: bool) -> Result<ExitCode> {
         let result = stage(&mut smoke);
         print(name, began.elapsed(), result.as_ref().err())?;
         if let Err(e) = result {
-            eprintln!("{name}: {e:#}\n{}", smoke.site.tails(TAIL));
+            eprintln!("{}\n{name}: {e:#}", smoke.site.tails(TAIL));
             drop(smoke);
             eprintln!("everything is stopped; its files stay in {}", temp.keep().display());
             return Ok(ExitCode::FAILURE);

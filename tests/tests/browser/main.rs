@@ -98,7 +98,7 @@ impl Fixture {
                 let picture = pictures().join("failed.png");
                 let taken = self.browser.picture(&picture).is_ok();
                 let taken = if taken { picture.display().to_string() } else { "no picture".to_owned() };
-                panic!("{e:#}\npicture: {taken}\n{}", self.site.tails(10));
+                panic!("picture: {taken}\n{}\n{e:#}", self.site.tails(10));
             }
         }
     }

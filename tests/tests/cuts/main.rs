@@ -91,6 +91,6 @@ impl Fixture {
 fn play(agents: u8, test: impl FnOnce(&mut Fixture) -> Result<()>) {
     let mut fixture = Fixture::new(agents).expect("a segment and a site");
     if let Err(e) = test(&mut fixture) {
-        panic!("{e:#}\n{}", fixture.site.tails(25));
+        panic!("{}\n{e:#}", fixture.site.tails(25));
     }
 }

@@ -90,7 +90,7 @@ impl Proof {
                 );
                 Ok(applied)
             });
-            let applied = applied.map_err(|error| anyhow!("{error:#}\n{}", member.diagnosis()))?;
+            let applied = applied.map_err(|error| anyhow!("{}\n{error:#}", member.diagnosis()))?;
             ensure!(
                 applied == *expected,
                 "{name} applied {applied:?}, not {expected:?}\n{}",
@@ -332,7 +332,7 @@ fn no_site_applies_an_order_unmeant_twice_or_early() -> Result<()> {
     for (name, stage) in stages {
         let begun = Instant::now();
         stage(&mut proof)
-            .map_err(|error| anyhow!("{name}: {error:#}\n{}", proof.company.service.tails(15)))?;
+            .map_err(|error| anyhow!("{}\n{name}: {error:#}", proof.company.service.tails(15)))?;
         eprintln!("fleet: {name}: {} s", begun.elapsed().as_secs());
     }
     Ok(())

@@ -145,6 +145,6 @@ fn each_task_is_one_command_and_one_confirmation() -> Result<()> {
     let mut sites = machines.collect::<Result<Vec<_>>>()?;
     tasks(&company, &mut sites).map_err(|error| {
         let agents = String::from_iter(sites.iter().map(|site| site.tails(10)));
-        anyhow!("{error:#}\n{agents}{}", company.service.tails(10))
+        anyhow!("{agents}{}\n{error:#}", company.service.tails(10))
     })
 }

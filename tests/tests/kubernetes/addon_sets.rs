@@ -209,5 +209,5 @@ fn the_publishers_manifests_of_add_ons_are_applied() -> Result<()> {
             "qb cluster addon set main traefik --plan=full | qb kubectl main -- apply --dry-run=client -f -",
         );
     }
-    story(&hosts[0], &mirror).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&hosts[0], &mirror).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -281,5 +281,5 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 fn add_ons_serve_while_options_change() -> Result<()> {
     let lab = Lab::create("t-addons")?;
     let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
-    story(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -103,5 +103,5 @@ fn kubernetes_own_conformance_specs_pass() -> Result<()> {
     };
     let lab = Lab::create("t-conformance")?;
     let hosts = ready::two_machines(&lab)?;
-    story(&lab, &hosts, &programs).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts, &programs).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -127,7 +127,7 @@ fn a_lost_cluster_comes_back_on_another_machine() -> Result<()> {
     let lab = Lab::create("t-disaster")?;
     let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
     // The server is started in the hosts' network.
-    lab.in_net(|| story(&lab, &hosts)).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    lab.in_net(|| story(&lab, &hosts)).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 fn across_an_upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {

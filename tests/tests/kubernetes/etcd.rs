@@ -120,7 +120,7 @@ fn run(hosts: u8, story: fn(&Fleet, &[Host], [&str; 2]) -> Result<()>) -> Result
     );
     let (fleet, nodes) = Fleet::of_kubernetes("t-etcd", "lyon", 2..=hosts + 1)?;
     story(&fleet, &nodes, [&old.version, &new.version])
-        .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
+        .map_err(|e| anyhow::anyhow!("{}\n{}\n{e:#}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 fn machines_are_repaired() -> Result<()> {
     let lab = Lab::create("t-events")?;
     let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
-    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 #[test]
@@ -181,5 +181,5 @@ fn machines_survive_all_events() -> Result<()> {
     story(&lab, &hosts)
         .and_then(|()| fill_the_disk_for_a_moment(&hosts))
         .and_then(|()| leave_with_a_busy_volume(&hosts))
-        .map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+        .map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -108,5 +108,5 @@ fn prometheus_and_a_siem_hear_of_a_site_that_is_administered() -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 93] };
     let mut site = Site::open_of(&layout, &Binaries::find()?, 1)?;
-    story(&mut site).map_err(|e| anyhow!("{e:#}\n{}", site.tails(12)))
+    story(&mut site).map_err(|e| anyhow!("{}\n{e:#}", site.tails(12)))
 }

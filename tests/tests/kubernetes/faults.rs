@@ -164,5 +164,5 @@ fn a_cluster_comes_about_in_spite_of_kills() -> Result<()> {
     let (fleet, nodes) = Fleet::of_kubernetes("t-k8s-faults", "lyon", 2..=4)?;
     let done = ragged(&fleet, &nodes);
     eprintln!("{:>16} {:6.1} s", "faults", begun.elapsed().as_secs_f32());
-    done.map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
+    done.map_err(|e| anyhow::anyhow!("{}\n{}\n{e:#}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
 }

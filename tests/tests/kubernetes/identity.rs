@@ -63,5 +63,5 @@ fn new_agents_heal_a_locked_out_cluster() -> Result<()> {
         return Ok(());
     }
     let (mut fleet, nodes) = Fleet::of_kubernetes_by(&old, "t-locked", "lyon", 2..=3)?;
-    upgrade_locked_out(&mut fleet, &nodes, &new).map_err(|e| anyhow!("{e:#}\n{}", fleet.journals()))
+    upgrade_locked_out(&mut fleet, &nodes, &new).map_err(|e| anyhow!("{}\n{e:#}", fleet.journals()))
 }

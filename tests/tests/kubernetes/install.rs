@@ -35,5 +35,5 @@ fn measure(lab: &Lab, host: &Host) -> Result<()> {
 fn the_install_line_leads_to_a_running_pod() -> Result<()> {
     let lab = Lab::create("t-line")?;
     let host = lab.boot([1], &Kind { kubernetes: true, ..Kind::of(Release::Trixie) })?.remove(0);
-    measure(&lab, &host).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    measure(&lab, &host).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -77,7 +77,7 @@ fn a_cluster_lives_on_real_hosts() -> Result<()> {
         eprintln!("{name:>16} {:6.1} s", began.elapsed().as_secs_f32());
         if let Err(e) = done {
             bail!(
-                "{name}: {e:#}\n{}\n{}\n{}",
+                "{}\n{}\n{}\n{name}: {e:#}",
                 life.fleet.journals(),
                 life.fleet.kubernetes_journals(CLUSTER),
                 stages(&life.fleet, &life.nodes[0], CLUSTER).unwrap_or_default()

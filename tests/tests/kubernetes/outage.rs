@@ -145,5 +145,5 @@ fn a_cluster_outlasts_an_outage_of_qb() -> Result<()> {
         on_all(&hosts, "systemctl enable --now --no-block qb-exec qb-agent")?;
         until(&hosts[0], "qb reads the cluster again", "qb cluster health main | grep '4 of 4 nodes ready'")
     };
-    story().map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    story().map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

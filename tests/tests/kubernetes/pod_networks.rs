@@ -85,5 +85,5 @@ fn add_ons_for_pod_networks_run_and_leave_nothing() -> Result<()> {
     hosts.iter().try_for_each(|host| host.shell(mounts).map(drop))?;
     up::with_pool(&lab, &hosts)?;
     let ended = addons.iter().try_for_each(|addon| life(&lab, [&hosts[0], &hosts[1]], addon));
-    ended.map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    ended.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

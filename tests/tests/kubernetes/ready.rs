@@ -40,7 +40,7 @@ pub(super) fn on_machines(
     }
     let lab = Lab::create(name)?;
     let hosts = if count == 2 { two_machines(&lab) } else { cluster(&lab, count, up::with_workers) }?;
-    test(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    test(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 fn cluster(lab: &Lab, count: u8, make: fn(&Lab, &[Host]) -> Result<()>) -> Result<Vec<Host>> {
@@ -56,7 +56,7 @@ fn cluster(lab: &Lab, count: u8, make: fn(&Lab, &[Host]) -> Result<()>) -> Resul
     let hosts = lab.boot_saved(&setup, |hosts| make(lab, hosts).and_then(|()| serves(hosts)));
     let hosts = hosts.and_then(|hosts| serves(&hosts).map(|()| hosts));
     eprintln!("waited {} s for the cluster", begun.elapsed().as_secs());
-    hosts.map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    hosts.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 /// Waits until every node has reported since its host booted and the cluster's own pods run. Until then the API shows what

@@ -64,5 +64,5 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
 fn pods_end_in_order_when_their_machine_restarts() -> Result<()> {
     let lab = Lab::create("t-restart")?;
     let hosts = lab.boot(1..=1, &Kind::kubernetes())?;
-    story(&lab, &hosts[0]).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts[0]).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -144,5 +144,5 @@ fn people_have_the_rights_of_their_groups() -> Result<()> {
     let hosts = lab.boot(1..=1, &Kind::kubernetes())?;
     let done =
         up::with_pool(&lab, &hosts).and_then(|()| lab.in_net(|| story(&hosts[0], &binaries, &kubectl)));
-    done.map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    done.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

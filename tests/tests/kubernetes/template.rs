@@ -97,5 +97,5 @@ fn story(fleet: &mut Fleet) -> Result<()> {
 #[test]
 fn a_site_starts_from_a_template() -> Result<()> {
     let mut fleet = Fleet::create("t-row", "lyon")?;
-    fleet.explained(story).map_err(|error| anyhow!("{error:#}\n{}", fleet.kubernetes_journals("main")))
+    fleet.explained(story).map_err(|error| anyhow!("{}\n{error:#}", fleet.kubernetes_journals("main")))
 }

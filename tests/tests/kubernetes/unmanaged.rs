@@ -99,5 +99,5 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 fn a_cluster_needs_neither_agent_nor_executor() -> Result<()> {
     let lab = Lab::create("t-unmanaged")?;
     let hosts = super::ready::two_machines(&lab)?;
-    story(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -170,5 +170,5 @@ fn one_command_makes_a_cluster_and_another_undoes_it() -> Result<()> {
     let lab = Lab::create("t-up")?;
     // Nothing but the dependencies of the packages: with more, a missing one would not show.
     let hosts = lab.boot(1..=2, &Kind::stock(Release::Trixie))?;
-    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{e:#}\n{}", lab.journals(40)))
+    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

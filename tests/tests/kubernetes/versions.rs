@@ -102,7 +102,7 @@ fn story(fleet: &Fleet, nodes: &[Host]) -> Result<()> {
 fn short_life(hosts: u8) -> Result<()> {
     let (fleet, nodes) = Fleet::of_kubernetes(&format!("t-versions-{hosts}"), "lyon", 2..=hosts + 1)?;
     story(&fleet, &nodes)
-        .map_err(|e| anyhow::anyhow!("{e:#}\n{}\n{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
+        .map_err(|e| anyhow::anyhow!("{}\n{}\n{e:#}", fleet.journals(), fleet.kubernetes_journals(CLUSTER)))
 }
 
 #[test]

@@ -234,11 +234,11 @@ fn two_sites_upgrade_in_waves() -> Result<()> {
     let mut fleet = Fleet::create("t-waves", SITES[0])?;
     let hosts = fleet
         .explained(prepare)
-        .map_err(|error| anyhow!("{error:#}\n{}", fleet.kubernetes_journals(CLUSTER)))?;
+        .map_err(|error| anyhow!("{}\n{error:#}", fleet.kubernetes_journals(CLUSTER)))?;
     for (name, stage) in stages {
         let begun = Instant::now();
         if let Err(error) = stage(&fleet, &hosts).and_then(|()| sites_work(&fleet, &hosts)) {
-            eprintln!("{name} FAILED: {error:#}\n{}{}", fleet.journals(), fleet.kubernetes_journals(CLUSTER));
+            eprintln!("{}{}\n{name} FAILED: {error:#}", fleet.journals(), fleet.kubernetes_journals(CLUSTER));
             failed.push(*name);
         }
         eprintln!("{name}: {} s", begun.elapsed().as_secs());

@@ -67,7 +67,7 @@ fn each_fault_says_what_to_do_and_loses_nothing() -> Result<()> {
         let done = stage(&mut faults).and_then(|()| faults.as_before());
         eprintln!("{name:>16} {:6.1} s", began.elapsed().as_secs_f32());
         if let Err(e) = done {
-            bail!("{name}: {e:#}\n{}", faults.fleet.journals());
+            bail!("{}\n{name}: {e:#}", faults.fleet.journals());
         }
     }
     Ok(())

@@ -223,7 +223,7 @@ fn each_fault_is_named_and_nothing_beside() -> Result<()> {
         let said = said.and_then(|()| cured());
         eprintln!("{:>16} {:6.1} s", fault.name, began.elapsed().as_secs_f32());
         if let Err(e) = said {
-            bail!("{}: {e:#}\n{}", fault.name, site.fleet.journals());
+            bail!("{}\n{}: {e:#}", site.fleet.journals(), fault.name);
         }
     }
     identity(&site)?;

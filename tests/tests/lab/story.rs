@@ -60,7 +60,7 @@ fn a_site_lives_on_real_hosts() -> Result<()> {
         let done = stage(&mut story);
         eprintln!("{name:>16} {:6.1} s", began.elapsed().as_secs_f32());
         if let Err(e) = done {
-            bail!("{name}: {e:#}\n{}", story.fleet.journals());
+            bail!("{}\n{name}: {e:#}", story.fleet.journals());
         }
     }
     Ok(())

@@ -52,7 +52,7 @@ fn hosts_of_the_previous_release_are_upgraded_while_a_cluster_serves() -> Result
         let done = stage(&mut up);
         eprintln!("hosts: {name} {:.1} s", began.elapsed().as_secs_f32());
         if let Err(e) = done {
-            bail!("{name}: {e:#}\n{}", up.fleet.journals());
+            bail!("{}\n{name}: {e:#}", up.fleet.journals());
         }
     }
     Ok(())

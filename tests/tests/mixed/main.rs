@@ -103,7 +103,7 @@ fn live(net: u8, release: fn() -> Result<Option<Release>>, old: usize) {
     for (name, stage) in LIFE {
         let began = Instant::now();
         if let Err(e) = stage(&mut mixed) {
-            panic!("{name}: {e:#}\n{}--- relay\n{}", mixed.site.tails(25), mixed.relay.tail(15));
+            panic!("{}--- relay\n{}\n{name}: {e:#}", mixed.site.tails(25), mixed.relay.tail(15));
         }
         eprintln!("127.0.{net}: {name} {:.1} s", began.elapsed().as_secs_f32());
     }

@@ -61,5 +61,5 @@ fn with_three_voters(net: u8, story: fn(&mut Site) -> Result<()>) -> Result<()> 
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, net] };
     let mut site = Site::open_of(&layout, &Binaries::find()?, 3)?;
-    found(&mut site).and_then(|()| story(&mut site)).map_err(|e| anyhow::anyhow!("{e:#}\n{}", site.tails(12)))
+    found(&mut site).and_then(|()| story(&mut site)).map_err(|e| anyhow::anyhow!("{}\n{e:#}", site.tails(12)))
 }

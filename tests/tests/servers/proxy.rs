@@ -251,5 +251,5 @@ fn everything_leaves_through_the_proxy() -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 95] };
     let mut site = Site::open_of(&layout, &Binaries::find()?, 1)?;
-    found(&mut site).and_then(|()| story(&mut site)).map_err(|e| anyhow!("{e:#}\n{}", site.tails(12)))
+    found(&mut site).and_then(|()| story(&mut site)).map_err(|e| anyhow!("{}\n{e:#}", site.tails(12)))
 }

@@ -128,6 +128,6 @@ fn cluster_is(site: &mut Site, name: &str, state: &str) -> Result<()> {
 fn or_logs<T>(fixture: &Fixture, result: Result<T>) -> T {
     match result {
         Ok(value) => value,
-        Err(e) => panic!("{e:#}\n{}", fixture.site.tails(15)),
+        Err(e) => panic!("{}\n{e:#}", fixture.site.tails(15)),
     }
 }

@@ -62,7 +62,7 @@ impl Linked {
             in_pool(&door, 3)?;
             Ok(door)
         };
-        let door = begin().map_err(|e: anyhow::Error| anyhow::anyhow!("{e:#}\n{}", linked.last_words()))?;
+        let door = begin().map_err(|e: anyhow::Error| anyhow::anyhow!("{}\n{e:#}", linked.last_words()))?;
         Ok((linked, door))
     }
 
@@ -81,7 +81,7 @@ impl Linked {
 
     pub(super) fn or_logs(&self, result: Result<()>) {
         if let Err(e) = result {
-            panic!("{e:#}\n{}", self.last_words());
+            panic!("{}\n{e:#}", self.last_words());
         }
     }
 

@@ -70,7 +70,7 @@ impl Taken {
 
     pub(super) fn or_logs(&self, result: Result<()>) {
         if let Err(e) = result {
-            panic!("{e:#}\n{}", self.site.tails(15));
+            panic!("{}\n{e:#}", self.site.tails(15));
         }
     }
 

@@ -47,7 +47,7 @@ impl Site {
         worker.write_file("/etc/qb/agent.toml", b"relay_outer_tls = \"system\"\n", 0o644)?;
         let site = Self { fleet, control: nodes.remove(0), worker };
         test(&site).map_err(|e| {
-            anyhow::anyhow!("{e:#}\n{}\n{}", site.fleet.journals(), site.fleet.kubernetes_journals(CLUSTER))
+            anyhow::anyhow!("{}\n{}\n{e:#}", site.fleet.journals(), site.fleet.kubernetes_journals(CLUSTER))
         })
     }
 

@@ -57,7 +57,7 @@ pub fn run(names: &[String], rounds: u32) -> Result<()> {
     let mut failed = Vec::new();
     for (name, measure) in chosen {
         if let Err(e) = measure(&site, rounds) {
-            eprintln!("{name}: {e:#}\n{}", site.lab.journals(20));
+            eprintln!("{}\n{name}: {e:#}", site.lab.journals(20));
             failed.push(*name);
         }
     }

@@ -47,7 +47,7 @@ impl Site {
         }
         let lab = Lab::create("bench-waits")?;
         let site = Self { hosts: lab.boot(1..=5, &Kind::kubernetes())?, lab };
-        site.found().map_err(|e| anyhow::anyhow!("{e:#}\n{}", site.lab.journals(20)))?;
+        site.found().map_err(|e| anyhow::anyhow!("{}\n{e:#}", site.lab.journals(20)))?;
         Ok(site)
     }
 

@@ -228,6 +228,6 @@ fn a_released_cluster_runs_without_qb() -> Result<()> {
     let count = std::env::var("QB_HOSTS").ok().map(|count| count.parse::<u8>()).transpose()?;
     ensure!(count.is_none_or(|count| count >= 2), "QB_HOSTS must be at least 2");
     on_machines("t-release", count.unwrap_or(2), |lab, hosts| {
-        story(lab, hosts, count.is_none()).map_err(|error| anyhow::anyhow!("{error:#}\n{}", explain(lab)))
+        story(lab, hosts, count.is_none()).map_err(|error| anyhow::anyhow!("{}\n{error:#}", explain(lab)))
     })
 }

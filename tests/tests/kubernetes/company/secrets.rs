@@ -140,7 +140,7 @@ fn a_secret_arrives_changes_and_goes_and_is_stored_nowhere_else() -> Result<()> 
 fn a_new_control_plane_gets_the_keys_from_the_old_one() -> Result<()> {
     let lab = Lab::create("t-secret-keys")?;
     let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
-    replace_control_plane(&lab, &hosts).map_err(|e| anyhow!("{e:#}\n{}", lab.journals(40)))
+    replace_control_plane(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 fn replace_control_plane(lab: &Lab, hosts: &[Host]) -> Result<()> {

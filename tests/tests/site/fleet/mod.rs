@@ -47,7 +47,7 @@ impl Fleet {
             qb fleet create acme --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y"#;
         if let Err(error) = fleet.shell(create).and_then(|()| test(&mut fleet)) {
             let agents: String = fleet.sites.iter().map(|site| site.tails(15)).collect();
-            panic!("{error:#}\n{agents}--- relay\n{}", fleet.relay.tail(15));
+            panic!("{agents}--- relay\n{}\n{error:#}", fleet.relay.tail(15));
         }
     }
 
