@@ -167,7 +167,7 @@ def planted():
 def build(arguments):
     """The programs of one build by their short names, each with the folder that it runs in."""
     env = {**os.environ, "RUSTC_WORKSPACE_WRAPPER": str(ROOT / ".ci/mutant-rustc")}
-    command = ["cargo", "test", "--locked", "--quiet", "--no-run", "--message-format=json", *arguments.split()]
+    command = f"cargo test --locked --quiet --no-run --message-format=json-render-diagnostics {arguments}".split()
     out = subprocess.run(command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, check=False)
     if out.returncode != 0:
         sys.exit(f"mutants: {' '.join(command)} failed")
