@@ -16,7 +16,7 @@ use std::time::Duration;
 use qb_model::ids::Name;
 
 use crate::exec::Exec;
-use crate::kube_api::{ApiError, Resource};
+use crate::kube_api::{Api, ApiError, Resource};
 use crate::kubernetes::api::minor;
 use crate::kubernetes::control_plane::{ControlPlane, running_version};
 use crate::watch::connect;
@@ -25,6 +25,8 @@ use crate::watch::connect;
 const EVERY: Duration = Duration::from_secs(20);
 /// Every so many times ended pods are deleted, too, and the nodes' rights for drains are checked.
 const DELETE_EVERY: u32 = 3;
+/// How often a round tries to change the node. Right after a join, the kubelet and controllers write it, too.
+const ATTEMPTS: u32 = 5;
 /// Time limit of a request.
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -86,12 +88,58 @@ async fn grant_drain_rights(node: &ControlPlane) -> Result<(), ApiError> {
 async fn settle(node: &ControlPlane) -> Result<bool, ApiError> {
     let own = node.own_member()?.address.to_string();
     let minor = minor(&running_version(&node.root)?);
-    let mut api = connect(node).await?.with_timeout(LIMIT);
+    set_taints(&mut connect(node).await?.with_timeout(LIMIT), &own, minor).await
+}
+
+/// Patches the node with the address `own`, and reads it again after a conflict. Returns whether nothing is left to do.
+async fn set_taints(api: &mut Api, own: &str, minor: u32) -> Result<bool, ApiError> {
     let control_plane = Resource::Nodes.all().labels("node-role.kubernetes.io/control-plane");
-    let nodes = rule::Nodes { items: api.list(&control_plane).await? };
-    let Some(patch) = rule::patch(&nodes, &own, minor) else { return Ok(nodes.has(&own)) };
-    match api.patch(&Resource::Nodes.named(&patch.node), &patch.body).await {
-        Err(error) if error.is_conflict() => Ok(false),
-        patched => patched.map(|()| true),
+    for _ in 0..ATTEMPTS {
+        let nodes = rule::Nodes { items: api.list(&control_plane).await? };
+        let Some(patch) = rule::patch(&nodes, own, minor) else { return Ok(nodes.has(own)) };
+        match api.patch(&Resource::Nodes.named(&patch.node), &patch.body).await {
+            Err(error) if error.is_conflict() => {}
+            patched => return patched.map(|()| true),
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use hyper::{Method, StatusCode};
+    use serde_json::json;
+
+    use super::*;
+    use crate::tls::client::Connection;
+
+    #[tokio::test]
+    async fn a_node_that_others_write_is_read_and_patched_again() {
+        for (conflicts, is_done) in [(0, true), (ATTEMPTS - 1, true), (ATTEMPTS, false)] {
+            // Each read is followed by a write of the kubelet, until it has written `conflicts` times.
+            let version = Arc::new(AtomicU32::new(0));
+            let router = axum::Router::new().fallback(move |method: Method, body: String| async move {
+                let now = version.load(Ordering::SeqCst);
+                if method == Method::PATCH {
+                    let is_current = body.contains(&format!(r#""resourceVersion":"{now}""#));
+                    return (if is_current { StatusCode::OK } else { StatusCode::CONFLICT }, String::new());
+                }
+                version.store(conflicts.min(now + 1), Ordering::SeqCst);
+                let node = json!({
+                    "metadata": { "name": "h1", "resourceVersion": now.to_string(), "creationTimestamp": "" },
+                    "status": { "addresses": [{ "address": "10.0.0.1" }] },
+                });
+                (StatusCode::OK, json!({ "items": [node] }).to_string())
+            });
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            tokio::spawn(async move { axum::serve(listener, router).await });
+            let mut api = Api::new(Connection::open_plain(address, LIMIT).await.unwrap());
+            assert_eq!(set_taints(&mut api, "10.0.0.1", 33).await.unwrap(), is_done, "{conflicts} conflicts");
+        }
     }
 }

@@ -108,8 +108,8 @@ pub(crate) fn patch(nodes: &Nodes, own: &str, minor: u32) -> Option<Patch> {
             Patch { node: node.metadata.name.clone(), body }
         });
     }
-    let others = nodes.items.iter().filter(|other| other.metadata.name != node.metadata.name);
-    let oldest = others.min_by_key(|other| (&other.metadata.creation_timestamp, &other.metadata.name));
+    let oldest =
+        nodes.items.iter().min_by_key(|other| (&other.metadata.creation_timestamp, &other.metadata.name));
     // In a cluster of a release without this rule, every node stays as it is.
     let leads = oldest.filter(|oldest| oldest.metadata.annotations.contains_key(CHOSEN)).unwrap_or(node);
     let mut taints: Vec<_> = node.spec.taints.iter().filter(|taint| !is_role_taint(taint)).cloned().collect();
@@ -203,6 +203,8 @@ mod tests {
         assert_eq!(third(&[node(1, &[], true)]), None, "the node is not there yet");
         let old = third(&[node(1, &[], false), node(3, &[role], false)]).unwrap();
         assert_eq!(old.get("spec"), None, "a cluster of an older release");
+        let late = third(&[node(3, &[], false), node(4, &[role], true)]).unwrap();
+        assert_eq!(late.get("spec"), None, "the oldest does not follow a node that decided before it");
         let first = third(&[node(3, &[], false)]).unwrap();
         assert_eq!((first.get("spec"), &first["metadata"]["annotations"]), (None, &json!({ CHOSEN: "yes" })));
     }
