@@ -352,7 +352,8 @@ fn report_done(
     let next = match goal {
         _ if needs_network => {
             format!(
-                "install a pod network, without which no node is ready: qb cluster addon set {name} calico"
+                "install a pod network, which nodes need to become ready, unless your bundle or your own add-on \
+                 has one: qb cluster addon set {name} calico"
             )
         }
         Goal::Gone | Goal::Forgotten => "qb node list".to_owned(),
