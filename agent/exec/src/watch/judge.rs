@@ -135,6 +135,21 @@ impl Lists {
         }
     }
 
+    /// Whether a pod of this namespace has failed.
+    pub(super) fn has_failed_pods(&self, namespace: &str) -> bool {
+        self.unhealthy
+            .iter()
+            .any(|(pod, state, _)| pod.0 == namespace && matches!(state, PodState::Failed(_)))
+    }
+
+    /// Neither reports nor counts these unhealthy pods, which qb is about to delete.
+    pub(super) fn remove_pods(&mut self, ended: &BTreeSet<PodName>) {
+        for ((namespace, _), ..) in self.unhealthy.extract_if(.., |(pod, ..)| ended.contains(pod)) {
+            self.pods -= 1;
+            self.namespaces.entry(namespace).and_modify(|counts| counts.pods -= 1);
+        }
+    }
+
     /// Some pods of each node, among those whose address `is_asked`.
     pub(super) fn pods_to_ask(&self, is_asked: impl Fn(Ipv4Addr) -> bool) -> Vec<OtherPod> {
         let of = |(node, all): (&String, &BTreeSet<Ipv4Addr>)| -> Vec<OtherPod> {

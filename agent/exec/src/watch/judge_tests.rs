@@ -223,6 +223,21 @@ fn what_the_cluster_needs_stands_before_workloads_and_the_rest_is_counted() {
 }
 
 #[test]
+fn a_pod_that_a_shutdown_ended_is_neither_reported_nor_counted() {
+    let mut lists = nodes("Ready");
+    pod(&mut lists, "ended", "0/1", "Error", "web");
+    pod(&mut lists, "till/ended", "0/1", "Error", "web");
+    pod(&mut lists, "next", "0/1", "ContainerCreating", "web");
+    assert!(lists.has_failed_pods("shop"));
+    lists.remove_pods(&[("shop".to_owned(), "ended".to_owned())].into());
+    assert!(!lists.has_failed_pods("shop"));
+    let (health, workloads) = lists.judge(&mut Waiting::new(), Instant::now(), Millis(1));
+    assert_eq!(health.troubles.iter().map(Trouble::to_string).collect::<Vec<_>>(), ["pod till/ended: Error"]);
+    assert_eq!(health.pods, 2);
+    assert_eq!(workloads.namespaces.iter().map(|namespace| namespace.pods).collect::<Vec<_>>(), [1, 1]);
+}
+
+#[test]
 fn two_pods_of_each_node_are_asked() {
     let mut lists = nodes("Ready");
     for at in 0..9 {

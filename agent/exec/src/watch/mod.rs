@@ -48,6 +48,7 @@ use crate::kubernetes::control_plane::ControlPlane;
 use crate::network;
 use crate::nodes::membership::Membership;
 use crate::reachability::answers::OtherPod;
+use crate::workloads::ended_pods;
 pub(crate) use identity::{connect, connect_balanced, connect_for_probe};
 use judge::{Lists, Waiting};
 use table::Table;
@@ -239,6 +240,10 @@ async fn read(
             break;
         }
         list(api, Resource::Pods.within(&namespace), None, |page| lists.add_pods(&namespace, page)).await?;
+        if lists.has_failed_pods(&namespace) {
+            // The table says `Error` of a pod that a shutdown ended, as of one that crashed.
+            lists.remove_pods(&ended_pods::list(api, Resource::Pods.within(&namespace)).await?);
+        }
     }
     for kind in Kind::ALL {
         let mut names = BTreeSet::new();

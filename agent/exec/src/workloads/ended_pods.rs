@@ -3,10 +3,12 @@
 //! The kubelet marks such pods as failed, and a ReplicaSet makes new ones. The old ones would stay in all lists until
 //! Kubernetes has 12,500 ended pods, and look like a fault.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 
 use super::LIMIT;
-use crate::kube_api::{ApiError, List, Pages, Resource};
+use crate::kube_api::{Api, ApiError, Collection, Resource};
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::watch::connect;
 
@@ -55,15 +57,20 @@ impl Pod {
     }
 }
 
+/// Namespace and name of the pods of a collection that a shutdown ended and that others replace.
+pub(crate) async fn list(api: &mut Api, pods: Collection) -> Result<BTreeSet<(String, String)>, ApiError> {
+    let mut ended = BTreeSet::new();
+    let take =
+        |pod: Pod| ended.extend(pod.is_replaced().then_some((pod.metadata.namespace, pod.metadata.name)));
+    api.for_each(pods.fields("status.phase=Failed"), PAGE, take).await?;
+    Ok(ended)
+}
+
 /// Deletes them in the whole cluster.
 pub(super) async fn delete(node: &ControlPlane) -> Result<(), ApiError> {
     let mut api = connect(node).await?.with_timeout(LIMIT);
-    let mut pages = Pages::objects(Resource::Pods.all().fields("status.phase=Failed"), PAGE);
-    while let Some(page) = pages.next::<List<Pod>>(&mut api).await? {
-        for pod in page.items.iter().filter(|pod| pod.is_replaced()) {
-            let Meta { name, namespace, .. } = &pod.metadata;
-            api.delete(&Resource::Pods.within(namespace).named(name)).await?;
-        }
+    for (namespace, name) in list(&mut api, Resource::Pods.all()).await? {
+        api.delete(&Resource::Pods.within(&namespace).named(&name)).await?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 //! | `rule.rs` | decides that. Pure |
 //! | `ended_pods.rs` | every minute: deletes pods that ended because their machine shut down |
 
-mod ended_pods;
+pub(crate) mod ended_pods;
 mod rule;
 
 use std::collections::BTreeMap;
