@@ -97,6 +97,14 @@ impl Qb {
     /// # Errors
     /// See [`Self::run`].
     pub fn run_with(&self, args: &[&str], input: Stdio) -> Result<Ran> {
+        self.run_within(LIMIT, args, input)
+    }
+
+    /// The same for a command that follows a long order, and counts as hanging only after `limit`.
+    ///
+    /// # Errors
+    /// See [`Self::run`].
+    pub fn run_within(&self, limit: Duration, args: &[&str], input: Stdio) -> Result<Ran> {
         let line = format!("qb {}", args.join(" "));
         let mut child = self
             .command(args)
@@ -112,12 +120,12 @@ impl Qb {
             if let Some(status) = child.try_wait()? {
                 break status;
             }
-            if signals::is_interrupted() || begun.elapsed() >= LIMIT {
+            if signals::is_interrupted() || begun.elapsed() >= limit {
                 // It may have ended just now.
                 let _ = child.kill();
                 let _ = child.wait();
                 signals::check()?;
-                bail!("{line} hangs: stopped after {} s", LIMIT.as_secs());
+                bail!("{line} hangs: stopped after {} s", limit.as_secs());
             }
             std::thread::sleep(PAUSE);
         };

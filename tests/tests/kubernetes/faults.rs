@@ -1,6 +1,7 @@
 //! A cluster that comes about in spite of what happens meanwhile.
 
 use std::collections::BTreeSet;
+use std::process::Stdio;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -134,7 +135,8 @@ fn other_network(fleet: &Fleet, host: &Host, before: &BTreeSet<String>) -> Resul
     const OTHER: &str = "c2";
     let name = host.name();
     fleet.create_kubernetes(OTHER, &["--cni", "none"])?;
-    let said = fleet.far(&["cluster", "attach", OTHER, &name, "-y"])?.ended(0)?.stderr;
+    let attach = [&format!("--door=relay:{}", fleet.url()), "cluster", "attach", OTHER, &name, "-y"];
+    let said = fleet.lab.in_net(|| fleet.qb.run_within(ENTER, &attach, Stdio::null()))?.ended(0)?.stderr;
     ensure!(said.contains("install a pod network"), "the attach ended with: {said}");
     let ask = ["get", "nodes", "-o", "jsonpath={.items[0].status.conditions[?(@.type=='Ready')].status}"];
     let ready = host.kubectl(OTHER, &ask)?.ended(0)?.stdout;
