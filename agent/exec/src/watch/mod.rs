@@ -12,6 +12,7 @@
 //! | `mod.rs` | reads the lists |
 //! | `identity.rs` | the executor's own user and role at the API server |
 //! | `judge.rs` | what is wrong by these lists, and since when something waits. Pure |
+//! | `ended_pods.rs` | which failed pods a shutdown ended |
 //! | `member.rs` | what is known of this node's member of the store. Pure |
 //! | `probes.rs` | asks kubelet, runtime, API server and that member whether they work |
 //! | `observed.rs` | the latest results of all that. Pure |
@@ -20,6 +21,7 @@
 //! | `table.rs` | the form of the lists, and how a pod is. Pure |
 //! | `workloads.rs` | deployments and their like, and claims of volumes. Pure |
 
+pub(crate) mod ended_pods;
 mod identity;
 mod inspect;
 mod judge;
@@ -48,7 +50,6 @@ use crate::kubernetes::control_plane::ControlPlane;
 use crate::network;
 use crate::nodes::membership::Membership;
 use crate::reachability::answers::OtherPod;
-use crate::workloads::ended_pods;
 pub(crate) use identity::{connect, connect_balanced, connect_for_probe};
 use judge::{Lists, Waiting};
 use table::Table;

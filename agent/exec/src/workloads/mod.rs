@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `mod.rs` | when it has joined, and after upgrades: gives this node the taints of the oldest, so that all take workloads, or none |
 //! | `rule.rs` | decides that. Pure |
-//! | `ended_pods.rs` | every minute: deletes pods that ended because their machine shut down |
+//!
+//! Every minute it also deletes pods that ended because their machine shut down.
 
-pub(crate) mod ended_pods;
 mod rule;
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::exec::Exec;
 use crate::kube_api::{Api, ApiError, Resource};
 use crate::kubernetes::api::minor;
 use crate::kubernetes::control_plane::{ControlPlane, running_version};
-use crate::watch::connect;
+use crate::watch::{connect, ended_pods};
 
 /// Interval of the attempts.
 const EVERY: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ impl Exec {
                     let is_adopted = crate::adoption::is_adopted(&node.dir);
                     if turn % DELETE_EVERY == 0
                         && !is_adopted
-                        && let Err(error) = ended_pods::delete(&node).await
+                        && let Err(error) = delete_ended_pods(&node).await
                     {
                         tracing::debug!(%cluster, "cannot delete pods that a shutdown ended: {error}");
                     }
@@ -78,6 +78,15 @@ impl Exec {
             }
         });
     }
+}
+
+/// Deletes the pods that a shutdown ended, in the whole cluster.
+async fn delete_ended_pods(node: &ControlPlane) -> Result<(), ApiError> {
+    let mut api = connect(node).await?.with_timeout(LIMIT);
+    for (namespace, name) in ended_pods::list(&mut api, Resource::Pods.all()).await? {
+        api.delete(&Resource::Pods.within(&namespace).named(&name)).await?;
+    }
+    Ok(())
 }
 
 async fn grant_drain_rights(node: &ControlPlane) -> Result<(), ApiError> {

@@ -1,4 +1,4 @@
-//! Deletes pods that ended because their machine shut down, once others run in their place.
+//! Finds pods that ended because their machine shut down, and that others replace.
 //!
 //! The kubelet marks such pods as failed, and a ReplicaSet makes new ones. The old ones would stay in all lists until
 //! Kubernetes has 12,500 ended pods, and look like a fault.
@@ -7,10 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::LIMIT;
-use crate::kube_api::{Api, ApiError, Collection, Resource};
-use crate::kubernetes::control_plane::ControlPlane;
-use crate::watch::connect;
+use crate::kube_api::{Api, ApiError, Collection};
 
 /// Pods of a page: a pod has some KiB.
 const PAGE: usize = 50;
@@ -64,15 +61,6 @@ pub(crate) async fn list(api: &mut Api, pods: Collection) -> Result<BTreeSet<(St
         |pod: Pod| ended.extend(pod.is_replaced().then_some((pod.metadata.namespace, pod.metadata.name)));
     api.for_each(pods.fields("status.phase=Failed"), PAGE, take).await?;
     Ok(ended)
-}
-
-/// Deletes them in the whole cluster.
-pub(super) async fn delete(node: &ControlPlane) -> Result<(), ApiError> {
-    let mut api = connect(node).await?.with_timeout(LIMIT);
-    for (namespace, name) in list(&mut api, Resource::Pods.all()).await? {
-        api.delete(&Resource::Pods.within(&namespace).named(&name)).await?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
