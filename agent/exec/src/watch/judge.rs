@@ -25,6 +25,10 @@ const DEADLINE: Duration = Duration::from_secs(600);
 const DNS_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a lease may stand still: another scheduler or controller manager takes over after 15 s.
 const LEASE_PATIENCE: Duration = Duration::from_secs(25);
+/// How long after its node became ready a pod may still show how it ended when the machine went down, in milliseconds.
+const RESTART_MS: u64 = 120_000;
+/// The states of such a pod: its container exited with an error on SIGTERM, or was lost with the power.
+const ENDED: [&str; 2] = ["Error", "Unknown"];
 /// Most troubles that are kept for an inspection.
 const MOST_LISTED: usize = 200;
 /// Pods of each other node that are asked whether they answer.
@@ -65,6 +69,8 @@ pub(super) struct Lists {
     pub(super) claims: Vec<Claim>,
     /// Nodes that lack memory, disk or the like.
     pub(super) pressed: Vec<Trouble>,
+    /// When each node that is ready became so.
+    pub(super) ready_since: BTreeMap<String, Millis>,
     /// The leases of scheduler and controller manager, with when each was renewed.
     pub(super) leases: Vec<(String, String)>,
     namespaces: BTreeMap<String, Namespace>,
@@ -196,16 +202,21 @@ impl Lists {
         let mut pods = Vec::new();
         for (pod, state, restarts) in &self.unhealthy {
             let about = format!("pod {}/{}", pod.0, pod.1);
-            let reason = match state {
+            let node_since = self.pod_nodes.get(&about).and_then(|node| self.ready_since.get(node));
+            let is_node_back = node_since.is_some_and(|since| since.0.abs_diff(read.0) < RESTART_MS);
+            let (reason, is_starting) = match state {
                 PodState::Healthy => continue,
-                PodState::Waits(reason) if !waits(&about, PATIENCE) => {
-                    if pod.0 == CORE && reason != "Terminating" {
-                        starting.get_or_insert(Trouble::of_core(about, reason));
-                    }
-                    continue;
+                PodState::Waits(reason) => (reason.clone(), !waits(&about, PATIENCE)),
+                PodState::Failed(reason) => {
+                    (reason.clone(), is_node_back && ENDED.contains(&reason.as_str()))
                 }
-                PodState::Waits(reason) | PodState::Failed(reason) => reason.clone(),
             };
+            if is_starting {
+                if pod.0 == CORE && reason != "Terminating" {
+                    starting.get_or_insert(Trouble::of_core(about, reason));
+                }
+                continue;
+            }
             reported.insert(pod);
             pods.push(Trouble { about, reason, restarts: *restarts, core: pod.0 == CORE, since: None });
         }

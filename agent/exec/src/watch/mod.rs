@@ -262,6 +262,7 @@ async fn read(
     let mut allocatable = Capacity::default();
     api.for_each(Resource::Nodes.all(), 50, |node: objects::Node| {
         lists.pressed.extend(node.judge(&mut allocatable));
+        lists.ready_since.extend(node.ready_since());
     })
     .await?;
     let leases = Resource::Leases.within("kube-system");

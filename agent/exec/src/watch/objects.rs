@@ -2,6 +2,7 @@
 //! leases, events. Pure.
 
 use qb_model::board::{Capacity, Trouble};
+use qb_model::ids::Millis;
 use qb_model::inspection::Warning;
 use qb_model::words::beginning;
 use serde::Deserialize;
@@ -49,6 +50,13 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// Its name and the time at which it became ready; none if it is not.
+    pub(super) fn ready_since(&self) -> Option<(String, Millis)> {
+        let ready = self.status.conditions.iter().find(|c| c.kind == "Ready" && c.status == "True")?;
+        let since: jiff::Timestamp = ready.since.as_ref()?.parse().ok()?;
+        Some((self.metadata.name.clone(), Millis(since.as_millisecond().try_into().ok()?)))
+    }
+
     /// Adds what it offers to pods, and returns the conditions under which it takes none or evicts them.
     pub(super) fn judge(&self, allocatable: &mut Capacity) -> Option<Trouble> {
         const BAD: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];

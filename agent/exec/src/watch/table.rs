@@ -34,7 +34,10 @@ parts! {
     Object { metadata: ObjectMetadata, status: ObjectStatus, }
     ObjectMetadata { namespace: String, }
     ObjectStatus { conditions: Vec<Condition>, }
-    Condition { #[serde(rename = "type")] kind: String, status: String, message: String, }
+    Condition {
+        #[serde(rename = "type")] kind: String, status: String, message: String,
+        #[serde(rename = "lastTransitionTime")] since: Option<String>,
+    }
 }
 
 impl AsRef<ListMeta> for Table {
