@@ -42,7 +42,7 @@ def functions(program: str) -> Functions:
     if not found:
         raise SystemExit(f"{program} has no symbols: build it with the profile `release`")
     if not any(name.startswith("_ZN") for name, _ in found.values()):
-        raise SystemExit(f"{program} has only v0 symbol names, which cannot be ordered: build it with Rust 1.96 or older")
+        raise SystemExit(f"{program} has only v0 names, which cannot be ordered: build it with Rust 1.96 or older")
     return found
 
 
