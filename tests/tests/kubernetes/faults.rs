@@ -82,6 +82,10 @@ fn ragged(fleet: &Fleet, nodes: &[Host]) -> Result<()> {
     fleet.await_paths(first, CLUSTER, &[2, 3, 4])?;
     has_settings(fleet, first)?;
 
+    // Until a link is back, the relay shows the cluster as it was before the WAN went.
+    eventually(LATE, "the relay shows the nodes that joined", || {
+        fleet.far(&["cluster", "detach", CLUSTER, "h4", "--plan"])?.ended(0)
+    })?;
     fleet.order(&["cluster", "detach", CLUSTER, "h4"])?;
     third.eventually(ENTER, "it is in the pool", |host| {
         let node = fleet.node_at(host, "h4")?;
