@@ -42,7 +42,7 @@ const CORE: &str = "kube-system";
 pub(super) type Waiting = BTreeMap<String, Instant>;
 
 /// A pod, by namespace and name.
-type PodName = (String, String);
+pub(super) type PodName = (String, String);
 
 /// The lists of one reading.
 #[derive(Default)]
@@ -141,14 +141,13 @@ impl Lists {
         }
     }
 
-    /// Whether a pod of this namespace has failed.
-    pub(super) fn has_failed_pods(&self, namespace: &str) -> bool {
-        self.unhealthy
-            .iter()
-            .any(|(pod, state, _)| pod.0 == namespace && matches!(state, PodState::Failed(_)))
+    /// The pods on ready nodes that have failed.
+    pub(super) fn failed_pods(&self) -> BTreeSet<PodName> {
+        let failed = self.unhealthy.iter().filter(|(_, state, _)| matches!(state, PodState::Failed(_)));
+        failed.map(|(pod, ..)| pod.clone()).collect()
     }
 
-    /// Neither reports nor counts these unhealthy pods, which qb is about to delete.
+    /// Neither reports nor counts these unhealthy pods, which others have replaced.
     pub(super) fn remove_pods(&mut self, ended: &BTreeSet<PodName>) {
         for ((namespace, _), ..) in self.unhealthy.extract_if(.., |(pod, ..)| ended.contains(pod)) {
             self.pods -= 1;

@@ -228,9 +228,9 @@ fn a_pod_that_a_shutdown_ended_is_neither_reported_nor_counted() {
     pod(&mut lists, "ended", "0/1", "Error", "web");
     pod(&mut lists, "till/ended", "0/1", "Error", "web");
     pod(&mut lists, "next", "0/1", "ContainerCreating", "web");
-    assert!(lists.has_failed_pods("shop"));
+    assert_eq!(lists.failed_pods().len(), 2);
     lists.remove_pods(&[("shop".to_owned(), "ended".to_owned())].into());
-    assert!(!lists.has_failed_pods("shop"));
+    assert_eq!(lists.failed_pods(), [("till".to_owned(), "ended".to_owned())].into());
     let (health, workloads) = lists.judge(&mut Waiting::new(), Instant::now(), Millis(1));
     assert_eq!(health.troubles.iter().map(Trouble::to_string).collect::<Vec<_>>(), ["pod till/ended: Error"]);
     assert_eq!(health.pods, 2);

@@ -79,6 +79,7 @@ const MOST_NAMES: usize = 16;
 #[derive(Default)]
 struct Reader {
     waiting: Waiting,
+    failed: ended_pods::Known,
     /// The requests of all pods, and when they were added up.
     requested: Option<(Capacity, Instant)>,
     /// The cluster's last change, and the readings since.
@@ -241,11 +242,9 @@ async fn read(
             break;
         }
         list(api, Resource::Pods.within(&namespace), None, |page| lists.add_pods(&namespace, page)).await?;
-        if lists.has_failed_pods(&namespace) {
-            // The table says `Error` of a pod that a shutdown ended, as of one that crashed.
-            lists.remove_pods(&ended_pods::list(api, Resource::Pods.within(&namespace)).await?);
-        }
     }
+    // The table says `Error` of a pod that a shutdown ended, as of one that crashed.
+    lists.remove_pods(&reader.failed.ended(api, &lists.failed_pods()).await?);
     for kind in Kind::ALL {
         let mut names = BTreeSet::new();
         let unready = |page: &Table| workloads::unready(kind, page);

@@ -83,7 +83,7 @@ impl Exec {
 /// Deletes the pods that a shutdown ended, in the whole cluster.
 async fn delete_ended_pods(node: &ControlPlane) -> Result<(), ApiError> {
     let mut api = connect(node).await?.with_timeout(LIMIT);
-    for (namespace, name) in ended_pods::list(&mut api, Resource::Pods.all()).await? {
+    for (namespace, name) in ended_pods::list(&mut api).await? {
         api.delete(&Resource::Pods.within(&namespace).named(&name)).await?;
     }
     Ok(())
