@@ -1,5 +1,6 @@
 //! Agents are replaced where they are: there and back, as by an upgrade that fails its trial, and for good.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -7,7 +8,7 @@ use qb_tests::wait::eventually;
 use qb_tests::{process, releases};
 use serde_json::Value;
 
-use super::{Mixed, SOON};
+use super::{LATE, Mixed, SOON};
 
 impl Mixed {
     /// Ends a node's agent and starts that of a release in its place: it goes on with all it had.
@@ -29,7 +30,7 @@ impl Mixed {
         let now = self.site.desired()?;
         ensure!(now == before, "the site is another: {before} {now}");
         ensure!(self.site.agent(node)?.cluster_dirs() == clusters, "{node} has other clusters");
-        ensure!(self.votes(node)? == voted, "{node} voted: {voted}, and now does not");
+        ensure!(self.votes(node)? == voted, "the restart changed whether {node} votes; before: {voted}");
         self.settled().map(drop)
     }
 
@@ -112,6 +113,14 @@ pub(super) fn recovered(mixed: &mut Mixed) -> Result<()> {
         })?;
     }
     mixed.all_report(5)?;
+    // The epoch begins with one voter. The site adds others, and replaces them until each rack has one.
+    eventually(LATE, "each rack has a voter again", || {
+        let voters = Vec::from_iter(mixed.site.view()?.voters.into_iter().map(|voter| voter.host));
+        let voting = mixed.site.agents.iter().filter(|agent| voters.contains(&agent.spec.name));
+        let racks = BTreeSet::from_iter(voting.map(|agent| &agent.spec.zone));
+        ensure!(voters.len() == 3 && racks.len() == 3, "{voters:?} vote");
+        Ok(())
+    })?;
     mixed.labelled("epoch")
 }
 
