@@ -31,6 +31,8 @@ pub(super) struct State {
     pub(super) ending: Ending,
     /// The shapes of the lies that made an answer unparsable in any check.
     pub(super) unparsable: BTreeSet<String>,
+    /// The digest of the bundle that was sent last, and the digest that it had when its answer was recorded.
+    rebuilt: Option<(String, String)>,
     /// Connections that carry another protocol.
     links: Vec<Box<dyn Stream>>,
     refuses_links: bool,
@@ -142,6 +144,7 @@ impl State {
     fn answer(&mut self, key: &RequestKey, request: &Message) -> Option<Message> {
         if let Some(recorded) = self.recorded.get(key) {
             let mut answer = recorded.clone();
+            self.acknowledge_bundle(request, &mut answer);
             self.lies.iter().for_each(|lie| lie.apply(&key.0, &mut answer));
             return Some(answer);
         }
@@ -151,10 +154,27 @@ impl State {
         // A publisher's key has signed this bundle, and the honest run did not send it.
         let is_new_bundle = key.0 == "POST /bundles" && !self.lies.is_empty();
         let payload = if is_new_bundle { json!({"bundle": key.1}) } else { signed::payload(&request.body)? };
+        let payload = match &self.rebuilt {
+            Some((sent, first)) => serde_json::from_str(&payload.to_string().replace(sent, first)).ok()?,
+            None => payload,
+        };
         self.signed.push(payload);
         let mut answer = Message::problem(422, "captured", CAPTURED);
         self.lies.iter().for_each(|lie| lie.apply(SUBMIT, &mut answer));
         Some(answer)
+    }
+
+    /// Puts the digest of the bundle in `request`, if it has one, into the recorded answer. The same files get another digest
+    /// in each run, and `qb` refuses an answer about another bundle.
+    fn acknowledge_bundle(&mut self, request: &Message, answer: &mut Message) {
+        if let Ok((sent, _)) = qb_drivers::bundle::peek(&request.body)
+            && let Ok(view) = serde_json::from_slice::<Value>(&answer.body)
+            && let Some(first) = view["digest"].as_str()
+        {
+            let sent = sent.to_string();
+            answer.body = String::from_utf8_lossy(&answer.body).replace(first, &sent).into_bytes();
+            self.rebuilt = Some((sent, first.to_owned()));
+        }
     }
 
     /// Records the door's answer, and alters it for the client.
