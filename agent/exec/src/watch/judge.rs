@@ -141,9 +141,9 @@ impl Lists {
         }
     }
 
-    /// The pods on ready nodes that have failed.
+    /// The pods on ready nodes that may have failed.
     pub(super) fn failed_pods(&self) -> BTreeSet<PodName> {
-        let failed = self.unhealthy.iter().filter(|(_, state, _)| matches!(state, PodState::Failed(_)));
+        let failed = self.unhealthy.iter().filter(|(_, state, _)| state.may_have_failed());
         failed.map(|(pod, ..)| pod.clone()).collect()
     }
 

@@ -244,7 +244,7 @@ async fn read(
         list(api, Resource::Pods.within(&namespace), None, |page| lists.add_pods(&namespace, page)).await?;
     }
     // The table says `Error` of a pod that a shutdown ended, as of one that crashed.
-    lists.remove_pods(&reader.failed.ended(api, &lists.failed_pods()).await?);
+    lists.remove_pods(&reader.failed.ended(api, &lists.failed_pods(), Instant::now()).await?);
     for kind in Kind::ALL {
         let mut names = BTreeSet::new();
         let unready = |page: &Table| workloads::unready(kind, page);

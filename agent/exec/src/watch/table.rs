@@ -76,6 +76,18 @@ pub(super) enum PodState {
     Failed(String),
 }
 
+impl PodState {
+    /// Whether the pod may be in the phase `Failed`. A kubelet that ends a pod gives `ContainerStatusUnknown` to the containers
+    /// that it no longer finds.
+    pub(super) fn may_have_failed(&self) -> bool {
+        match self {
+            Self::Healthy => false,
+            Self::Waits(status) => status.ends_with("ContainerStatusUnknown"),
+            Self::Failed(_) => true,
+        }
+    }
+}
+
 /// Judges the columns READY and STATUS of a pod.
 pub(super) fn pod_state(ready: &str, status: &str) -> PodState {
     let all_ready = ready.split_once('/').is_some_and(|(ready, all)| ready == all);
@@ -106,6 +118,16 @@ pub(super) fn restarts(cell: &str) -> u32 {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_pod_with_a_lost_container_may_have_failed() {
+        for status in ["Error", "ContainerStatusUnknown", "Init:ContainerStatusUnknown"] {
+            assert!(pod_state("0/1", status).may_have_failed(), "{status}");
+        }
+        for status in ["Pending", "Running", "Completed"] {
+            assert!(!pod_state("0/1", status).may_have_failed(), "{status}");
+        }
+    }
 
     #[test]
     fn states_of_pods() {
