@@ -126,8 +126,9 @@ fn route(request: &Message) -> Option<String> {
 
 fn body_key(body: &[u8]) -> String {
     // A bundle that the command builds has a new time in each run.
-    if let Ok((_, manifest)) = qb_drivers::bundle::peek(body) {
-        return format!("{} {} {:?}", manifest.name, manifest.version, manifest.artifacts);
+    if let Ok((_, mut manifest)) = qb_drivers::bundle::peek(body) {
+        manifest.created_ms = qb_model::ids::Millis(0);
+        return format!("{manifest:?}");
     }
     // A request for a plan contains a draft with a new id and time.
     let draft = serde_json::from_slice::<Value>(body)
