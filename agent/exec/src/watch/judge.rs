@@ -12,6 +12,7 @@ use qb_model::ids::Millis;
 use qb_model::inspection::{Namespace, Workloads};
 use tokio::time::Instant;
 
+use super::ended_pods::REASONS;
 use super::table::{PodState, Table, pod_state, restarts};
 use super::workloads::{Claim, Workload};
 use crate::nodes::membership::Membership;
@@ -27,7 +28,8 @@ const DNS_PATIENCE: Duration = Duration::from_secs(60);
 const LEASE_PATIENCE: Duration = Duration::from_secs(25);
 /// How long after its node became ready a pod may still show how it ended when the machine went down, in milliseconds.
 const RESTART_MS: u64 = 120_000;
-/// The states of such a pod: its container exited with an error on SIGTERM, or was lost with the power.
+/// The states of such a pod: its container exited with an error on SIGTERM, or was lost with the power. A pod without such a
+/// container shows one of the kubelet's [`REASONS`].
 const ENDED: [&str; 2] = ["Error", "Unknown"];
 /// Most troubles that are kept for an inspection.
 const MOST_LISTED: usize = 200;
@@ -207,7 +209,8 @@ impl Lists {
                 PodState::Healthy => continue,
                 PodState::Waits(reason) => (reason.clone(), !waits(&about, PATIENCE)),
                 PodState::Failed(reason) => {
-                    (reason.clone(), is_node_back && ENDED.contains(&reason.as_str()))
+                    let word = reason.strip_prefix("Init:").unwrap_or(reason);
+                    (reason.clone(), is_node_back && (ENDED.contains(&word) || REASONS.contains(&word)))
                 }
             };
             if is_starting {

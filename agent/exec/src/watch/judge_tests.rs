@@ -245,6 +245,10 @@ fn pods_of_a_node_that_just_came_back_get_time_to_start_again() {
     for (status, on, seconds, is_reported) in [
         ("Error", "web", 119, false),
         ("Unknown", "web", 0, false),
+        ("Init:Unknown", "web", 0, false),
+        ("Terminated", "web", 0, false),
+        ("NodeShutdown", "web", 0, false),
+        ("Terminated", "web", 120, true),
         ("Error", "web", 120, true),
         ("Error", "cp", 0, true),
         ("CrashLoopBackOff", "web", 0, true),
