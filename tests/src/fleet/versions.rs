@@ -1,6 +1,7 @@
 //! Upgrades of agents on hosts: what brings them, and what runs then.
 
 use std::path::Path;
+use std::process::Stdio;
 
 use anyhow::{Result, bail, ensure};
 
@@ -47,8 +48,12 @@ impl Fleet {
         self.await_version(last, &release.version)?;
         self.qb.program.clone_from(&release.binaries.qb);
         let file = self.agent_bundle(&release.version, &release.binaries.dir)?;
-        let args = ["agent", "upgrade", &file, "--first", &first.name(), "-y", "--wait=85s"];
-        self.near(last.index(), &args)?.ended(0)?;
+        // The nodes take turns.
+        let limit = LATE * u32::try_from(hosts.len())?;
+        let door = format!("--door=https://{}:8443", last.address());
+        let wait = format!("--wait={}s", limit.as_secs());
+        let args = [&door, "agent", "upgrade", &file, "--first", &first.name(), "-y", &wait];
+        self.lab.in_net(|| self.qb.run_within(limit + LATE, &args, Stdio::null()))?.ended(0)?;
         hosts.iter().try_for_each(|host| self.await_version(host, &release.version))
     }
 
