@@ -4,6 +4,8 @@
 mod samples;
 
 use crate::config::Flags;
+use crate::scope::Scope;
+use crate::store::Store;
 use crate::{Relay, Settings};
 
 #[tokio::test]
@@ -24,10 +26,7 @@ async fn a_database_of_every_release_opens_whole() {
         assert_eq!(admins, ["ana", "mira"], "{version}");
         assert!(verified.roster.last() > 0 && views.iter().any(|(part, ..)| part == "nodes"), "{version}");
         assert!(verified.trust.relays().contains_key(&relay.public_key()), "{version}: another key");
-        // The order that was signed while nobody was there still waits.
-        assert_eq!(relay.store.latest(&live.scope(), 10).await.expect("intents").len(), 1, "{version}");
-        // The later steps of the schema: the intent is counted until it expires, and the org keeps its key.
-        assert_eq!(relay.store.waiting(0).await.expect("counts").get(&id), Some(&1), "{version}");
+        // A later step of the schema: the org keeps its key.
         let members = relay.store.orgs(None).await.expect("orgs").remove(0).members;
         assert_eq!(
             members.iter().map(|member| member.role.word()).collect::<Vec<_>>(),
@@ -35,8 +34,24 @@ async fn a_database_of_every_release_opens_whole() {
             "{version}"
         );
         let since_0_2 = usize::from(version != samples::FIRST);
-        assert_eq!(relay.store.invitations(0).await.expect("invitations").len(), since_0_2, "{version}");
         assert_eq!(relay.store.channels(id).await.expect("channels").len(), since_0_2, "{version}");
         relay.close().await;
+    }
+}
+
+/// Without a relay: it deletes what has expired by today's clock, and the samples age.
+#[tokio::test]
+async fn intents_and_invitations_of_every_release_are_kept() {
+    for (version, dir) in samples::of("relay") {
+        let store = Store::open(dir.path()).unwrap_or_else(|e| panic!("of {version}: {e:#}"));
+        let [(id, _)] = store.revisions().await.expect("sites")[..] else {
+            panic!("{version}: not one site")
+        };
+        // The order that was signed while nobody was there still waits, and is counted until it expires.
+        let scope = Scope::new("acme".parse().expect("a name"), id);
+        assert_eq!(store.latest(&scope, 10).await.expect("intents").len(), 1, "{version}");
+        assert_eq!(store.waiting(0).await.expect("counts").get(&id), Some(&1), "{version}");
+        let invitations = store.invitations(0).await.expect("invitations");
+        assert_eq!(invitations.len(), usize::from(version != samples::FIRST), "{version}");
     }
 }
