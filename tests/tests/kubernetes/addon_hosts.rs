@@ -123,7 +123,7 @@ fn install_longhorn(lab: &Lab, [first, second, third]: [&Host; 3]) -> Result<()>
     until(first, "it waits for open-iscsi", waits)?;
     run(first, "nothing is applied", "fails 1 NotFound k -n longhorn-system get deployment ui")?;
     third.shell(INSTALL_ISCSI)?;
-    until(first, "it goes on by itself", "qb cluster addon list main | grep 'longhorn .*applied'")
+    until(first, "it goes on by itself", "qb cluster addon list main | grep 'longhorn  *[^ ]* applied'")
 }
 
 fn leave(first: &Host, third: &Host) -> Result<()> {

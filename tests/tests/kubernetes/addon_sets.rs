@@ -96,7 +96,7 @@ END
 /// A Job does not run again, and a removal deletes only what the add-on created, as its plan says.
 fn of_a_manifest(host: &Host) -> Result<()> {
     let (applied, no_job) = (
-        "qb cluster addon list main | grep 'shop .*applied'",
+        "qb cluster addon list main | grep 'shop  *[^ ]* applied'",
         "fails 1 NotFound k -n theirs get job migrate",
     );
     run(host, "a manifest of one's own", MANIFEST)?;
@@ -165,8 +165,9 @@ fn story(host: &Host, mirror: &AddonMirror) -> Result<()> {
     )?;
     for (name, values, shows) in APPLIED {
         run(host, name, &format!("qb cluster addon set main {name} {values} {flags} -y --no-wait"))?;
-        let list = format!("qb cluster addon list main -o wide | grep -E '{name} .*");
-        until(host, "its objects are applied", &format!("{list}(pods ready|applied|failed)'"))?;
+        let list = format!("qb cluster addon list main -o wide | grep -E '{name} +");
+        // The state, not the message "its objects are being applied".
+        until(host, "its objects are applied", &format!("{list}([^ ]+ (applied|failed)|.*pods ready)'"))?;
         run(
             host,
             "they have its values",

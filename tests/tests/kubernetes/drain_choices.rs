@@ -120,7 +120,7 @@ fn addon(_: &Lab, hosts: &[Host]) -> Result<()> {
 END
         qb cluster addon set main named -f /tmp/named.yaml -y"#;
     run(&hosts[0], "an add-on", set)?;
-    let applied = r#"qb cluster addon list main | grep 'named .*applied'; k get pvc named | grep Bound
+    let applied = r#"qb cluster addon list main | grep 'named  *[^ ]* applied'; k get pvc named | grep Bound
         echo '{"apiVersion": "example.com/v1", "kind": "Note", "metadata": {"name": "theirs"}}' | k apply -f -"#;
     until(&hosts[0], "it is applied", applied)?;
     let remove = "k -n named-new create configmap theirs

@@ -49,7 +49,7 @@ fn life(lab: &Lab, [first, second]: [&Host; 2], addon: &str) -> Result<()> {
         mirror.flags
     );
     run(first, addon, &create)?;
-    until(first, "it runs", &format!("qb cluster addon list main | grep '{addon} .*applied'"))?;
+    until(first, "it runs", &format!("qb cluster addon list main | grep '{addon}  *[^ ]* applied'"))?;
     let join =
         "qb cluster attach main h2 --control-planes 1 -y; k wait node h2 --for=condition=Ready --timeout=200s
         test -z \"$(k get events -A -o name --field-selector reason=Pulling)\"";
