@@ -49,7 +49,7 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
     let text = lines.join("\n");
     eprintln!("{text}");
     ensure!(!text.contains("failed"), "it reports a failure");
-    for step in ["unpack", "image", "create the cluster"] {
+    for step in ["unpack", "image", "create the cluster main"] {
         let is_live = |line: &&str| line.contains(step) && line.ends_with("\x1b[K");
         ensure!(lines.iter().any(is_live), "no status line shows {step:?}");
     }
