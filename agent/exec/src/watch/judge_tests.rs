@@ -225,7 +225,7 @@ fn what_the_cluster_needs_stands_before_workloads_and_the_rest_is_counted() {
 #[test]
 fn a_pod_that_a_shutdown_ended_is_neither_reported_nor_counted() {
     let mut lists = nodes("Ready");
-    pod(&mut lists, "ended", "0/1", "Error", "web");
+    pod(&mut lists, "ended", "0/1", "ContainerStatusUnknown", "web");
     pod(&mut lists, "till/ended", "0/1", "Error", "web");
     pod(&mut lists, "next", "0/1", "ContainerCreating", "web");
     assert_eq!(lists.failed_pods().len(), 2);
