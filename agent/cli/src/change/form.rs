@@ -133,15 +133,9 @@ impl Session<'_> {
         author: &Author,
         site: &Snapshot,
     ) -> Result<Intent, CliError> {
-        let has_generations =
-            label_guard(action).is_some() || (site.incomplete.is_none() && action.named_fields().is_empty());
-        let generations = Vec::from_iter(expect.iter().filter_map(|object| {
-            let verified = match object {
-                ObjectRef::Admin(_) => site.generation(object).unwrap_or_default(),
-                _ => site.generation(object).filter(|_| has_generations)?,
-            };
-            Some((object.clone(), verified))
-        }));
+        let generations = Vec::from_iter(
+            expect.iter().filter_map(|object| Some((object.clone(), site.expected(action, object)?))),
+        );
         let mut intent = self.draft_expecting(action, &generations, author, &site.anchor())?;
         if author.admin.role == qb_model::action::Role::Owner && author.has_other_owners {
             owners::prepare(&mut intent, &site.trust)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use qb_model::action::Action;
 use qb_model::fields::{self, ObjectId};
+use qb_model::ids::Generation;
 use qb_model::intent::ObjectRef;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{Millis, NodeId};
@@ -82,6 +83,21 @@ impl Snapshot {
         (self.level < fields::LEVEL && qb_model::action::level(action).0 >= fields::LEVEL).then_some(
             "This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.",
         )
+    }
+
+    /// The generation that an intent expects of an object; none if the site is not to check it.
+    pub(crate) fn expected(&self, action: &Action, object: &ObjectRef) -> Option<Generation> {
+        let verified = self.generation(object);
+        match (object, &self.incomplete) {
+            (ObjectRef::Admin(_), _) => Some(verified.unwrap_or_default()),
+            _ if label_guard(action).is_some() => verified,
+            _ if !action.named_fields().is_empty() => None,
+            (_, None) => verified,
+            // The order waits for an offline site, which would refuse an outdated generation.
+            (_, Some(_)) if self.is_from_relay => None,
+            // Otherwise a door could turn the check off by leaving out a record.
+            (_, Some(_)) => Some(verified.unwrap_or_default()),
+        }
     }
 
     /// Whether an action holds only typed values, or the site is sure to refuse it if its other values are outdated.

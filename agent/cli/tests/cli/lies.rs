@@ -89,7 +89,28 @@ fn a_lying_door_does_not_choose_the_backup_that_is_restored() {
     }
     drop(state);
     let name = "cluster restore prod latest --confirm prod";
-    let always =
-        vec!["*/backups/0: drop", "*/backups/0/digest: *", "*/backups/1/taken: *", "* /members/*/role: set*"];
+    let always = vec![
+        "*/backups/0: drop",
+        "*/backups/0/digest: *",
+        "*/backups/1/taken: *",
+        "* /members/*/role: set*",
+        "GET /audit?* /records/4/record: set *",
+    ];
     check(&lab, "cluster.restore", Case { name, always, ..Case::default() });
+}
+
+#[test]
+fn a_door_that_leaves_out_a_record_gets_no_order_without_a_generation() {
+    let lab = with_cluster();
+    for name in ["one", "two"] {
+        assert_eq!(lab.qb(&["cluster", "create", name, "--version", "1.0.0", "-y"]).code, 0);
+    }
+    let mut state = lab.site.lock();
+    let last_but_one = state.records.len() - 2;
+    state.records.remove(last_but_one);
+    drop(state);
+    let ran = lab.qb(&["cluster", "upgrade", "prod", "--version", "1.0.1", "-y", "--no-wait"]);
+    assert!(ran.code == 0 && ran.err.contains("can be verified only up to record"), "{ran:?}");
+    let signed = json!(lab.site.lock().intents.last().unwrap().0.expect);
+    assert_eq!(signed, json!([{"object": "cluster/prod", "generation": 1}]));
 }

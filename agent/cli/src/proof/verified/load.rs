@@ -94,6 +94,10 @@ impl Progress {
             return if record.head == self.latest.head.hash { Ok(()) } else { Err(Stop::Forked) };
         }
         self.latest.apply(record).map_err(|fault| match fault {
+            // No door that has dropped old records returns an earlier one.
+            ChainBreak { why: ChainFault::Gap(index), at } if index < at => {
+                Stop::Invalid(invalid("its records are out of order"))
+            }
             ChainBreak { why: ChainFault::Absent | ChainFault::Gap(_), .. } => Stop::Trimmed,
             other => Stop::Invalid(invalid(other)),
         })?;
