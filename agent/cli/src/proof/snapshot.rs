@@ -88,15 +88,17 @@ impl Snapshot {
     /// The generation that an intent expects of an object; none if the site is not to check it.
     pub(crate) fn expected(&self, action: &Action, object: &ObjectRef) -> Option<Generation> {
         let verified = self.generation(object);
-        match (object, &self.incomplete) {
-            (ObjectRef::Admin(_), _) => Some(verified.unwrap_or_default()),
+        match object {
+            ObjectRef::Admin(_) => Some(verified.unwrap_or_default()),
             _ if label_guard(action).is_some() => verified,
             _ if !action.named_fields().is_empty() => None,
-            (_, None) => verified,
             // The order waits for an offline site, which would refuse an outdated generation.
-            (_, Some(_)) if self.is_from_relay => None,
-            // Otherwise a door could turn the check off by leaving out a record.
-            (_, Some(_)) => Some(verified.unwrap_or_default()),
+            _ if self.is_from_relay && self.incomplete.is_some() => None,
+            // The door may withhold the cluster's creation. The site refuses 0 for a cluster that exists.
+            ObjectRef::Cluster(name) if !self.clusters.contains_key(name) => {
+                Some(verified.unwrap_or_default())
+            }
+            _ => verified,
         }
     }
 

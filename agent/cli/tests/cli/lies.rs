@@ -100,7 +100,7 @@ fn a_lying_door_does_not_choose_the_backup_that_is_restored() {
 }
 
 #[test]
-fn a_door_that_leaves_out_a_record_gets_no_order_without_a_generation() {
+fn a_door_that_leaves_out_a_record_gets_the_last_verified_generation() {
     let lab = with_cluster();
     for name in ["one", "two"] {
         assert_eq!(lab.qb(&["cluster", "create", name, "--version", "1.0.0", "-y"]).code, 0);
@@ -113,4 +113,27 @@ fn a_door_that_leaves_out_a_record_gets_no_order_without_a_generation() {
     assert!(ran.code == 0 && ran.err.contains("can be verified only up to record"), "{ran:?}");
     let signed = json!(lab.site.lock().intents.last().unwrap().0.expect);
     assert_eq!(signed, json!([{"object": "cluster/prod", "generation": 1}]));
+}
+
+#[test]
+fn a_door_that_withholds_the_creation_of_a_cluster_gets_an_order_that_the_site_refuses() {
+    let lab = with_cluster();
+    assert_eq!(lab.qb(&["cluster", "create", "one", "--version", "1.0.0", "-y"]).code, 0);
+    lab.site.lock().records.pop();
+    std::fs::remove_file(lab.folder.path().join("config/known/lyon.json")).unwrap();
+    let ran = lab.qb(&["cluster", "delete", "one", "--confirm", "one", "-y", "--no-wait"]);
+    let signed = json!(lab.site.lock().intents.last().unwrap().0.expect);
+    assert_eq!(signed[0], json!({"object": "cluster/one", "generation": 0}), "{ran:?}");
+}
+
+#[test]
+fn nothing_is_signed_if_records_are_out_of_order() {
+    let lab = with_cluster();
+    let mut state = lab.site.lock();
+    let (first, last, signed) = (state.records[0].clone(), state.records.len() - 1, state.intents.len());
+    state.records.insert(last, first);
+    drop(state);
+    let ran = lab.qb(&["cluster", "upgrade", "prod", "--version", "1.0.1", "-y", "--no-wait"]);
+    assert!(ran.code == 3 && ran.err.contains("its records are out of order"), "{ran:?}");
+    assert_eq!(lab.site.lock().intents.len(), signed);
 }
