@@ -111,8 +111,8 @@ async fn read_named(
     Ok(failed)
 }
 
-/// What was read of the pods that seemed to have failed at the last reading. Jobs leave thousands of failed pods, so each
-/// is read whole only once.
+/// What was read of the pods that seemed to have failed at the last reading. Jobs leave thousands of failed pods, so one
+/// that has ended is remembered. It is read again only with its namespace, if that has more than [`MOST_BY_NAME`] pods to read.
 #[derive(Default)]
 pub(super) struct Known(BTreeMap<PodName, Seen>);
 
