@@ -116,7 +116,7 @@ fn a_door_that_leaves_out_a_record_gets_the_last_verified_generation() {
 }
 
 #[test]
-fn a_door_that_withholds_the_creation_of_a_cluster_gets_an_order_that_the_site_refuses() {
+fn a_door_that_withholds_the_creation_of_a_cluster_gets_generation_0() {
     let lab = with_cluster();
     assert_eq!(lab.qb(&["cluster", "create", "one", "--version", "1.0.0", "-y"]).code, 0);
     lab.site.lock().records.pop();

@@ -30,8 +30,8 @@ use crate::progress::StepError;
 /// How long a part may take to end. By then an API server has answered all requests but watches, for which it would wait
 /// a minute.
 const END_LIMIT: Duration = Duration::from_secs(10);
-/// How long a part may be without a container before the kubelet is restarted. A kubelet that has not reached an API server
-/// since its start, as after a boot, keeps the old pod of a changed manifest and never starts the new one.
+/// How long after an attempt began a part without a container causes a restart of the kubelet. A kubelet that has not reached
+/// an API server since its start, as after a boot, keeps the old pod of a changed manifest and never starts the new one.
 const KUBELET_LIMIT: Duration = Duration::from_secs(60);
 /// How long a part may take to serve again while nothing advances.
 const START_LIMIT: Duration = Duration::from_secs(180);
