@@ -2,7 +2,7 @@
 //! of the stages. Those whose programs are not in `QB_ADDONS` say so.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -51,7 +51,7 @@ struct Site<'a> {
 
 fn request(to: &SocketAddr) -> Result<()> {
     let (limit, mut answer) = (Duration::from_secs(5), String::new());
-    let mut stream = TcpStream::connect_timeout(to, limit)?;
+    let mut stream = qb_tests::kubernetes::load::connect(to, limit)?;
     stream.set_read_timeout(Some(limit))?;
     stream.write_all(b"GET / HTTP/1.0\r\nHost: shop.example\r\n\r\n")?;
     stream.read_to_string(&mut answer)?;

@@ -1,7 +1,7 @@
 //! How long requests to a Service fail after a node with one of its pods lost power, beside Kubernetes alone.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -131,7 +131,7 @@ fn await_cluster(site: &Site) -> Result<()> {
 }
 
 fn request(to: SocketAddr) -> Result<()> {
-    let (mut stream, mut answer) = (TcpStream::connect_timeout(&to, LIMIT)?, String::new());
+    let (mut stream, mut answer) = (crate::kubernetes::load::connect(&to, LIMIT)?, String::new());
     stream.set_read_timeout(Some(LIMIT))?;
     stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut answer)?;
