@@ -41,6 +41,7 @@ mod signed_addresses;
 mod signed_options;
 mod slow;
 mod sso;
+mod static_pods;
 mod template;
 mod unfit;
 mod unmanaged;

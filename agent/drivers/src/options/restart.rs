@@ -63,7 +63,9 @@ pub fn address_to_watch(manifest: &str) -> Option<SocketAddr> {
     pod["metadata"]["annotations"][ENDPOINT].as_str()?.parse().ok()
 }
 
-fn has_own_grace_period(manifest: &str) -> bool {
+/// Whether an administrator has chosen how long the API server of this manifest may take to end.
+#[must_use]
+pub fn has_own_grace_period(manifest: &str) -> bool {
     let ours = format!("{WATCHES_FLAG}={WATCHES_PERIOD}");
     manifest.contains("terminationGracePeriodSeconds") || manifest.replace(&ours, "").contains(WATCHES_FLAG)
 }

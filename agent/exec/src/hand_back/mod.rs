@@ -24,6 +24,7 @@ use crate::groups::on_host::{RECORD, record_at};
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::kubernetes::kubeadm::MANIFESTS;
+use crate::kubernetes::static_pods::Watchdog;
 use crate::options::processes;
 use crate::options::stored::{read, write};
 use crate::progress::StepError;
@@ -104,7 +105,8 @@ async fn allocate_ranges(host: &Host) -> Result<(), StepError> {
         let all = processes::find(host.root.path(), CONTROLLER_MANAGER);
         !all.is_empty() && all.iter().all(|(_, arguments)| !arguments.contains(&off))
     };
-    wait(host, "the controller manager to restart", "`qb node logs NODE kubelet` shows why", runs).await
+    let remedy = "`qb node logs NODE kubelet` shows why";
+    wait(host, "the controller manager to restart", remedy, Some(Watchdog::start()), runs).await
 }
 
 async fn start_network(host: &Host) -> Result<(), StepError> {
@@ -115,13 +117,23 @@ async fn start_network(host: &Host) -> Result<(), StepError> {
     host.units.restart(NETWORK_UNIT).await?;
     let is_ready = || host.root.path().join(NETWORK_READY).exists();
     let remedy = format!("a control plane node must be on; `journalctl -u {NETWORK_UNIT}` here shows more");
-    wait(host, &format!("{NETWORK_UNIT} to read the Nodes"), &remedy, is_ready).await
+    wait(host, &format!("{NETWORK_UNIT} to read the Nodes"), &remedy, None, is_ready).await
 }
 
-async fn wait(host: &Host, what: &str, remedy: &str, is_done: impl Fn() -> bool) -> Result<(), StepError> {
+/// Waits for a service, or with a `watchdog` for a static pod.
+async fn wait(
+    host: &Host,
+    what: &str,
+    remedy: &str,
+    mut watchdog: Option<Watchdog>,
+    is_done: impl Fn() -> bool,
+) -> Result<(), StepError> {
     let mut timer = host.stall_timer(START_LIMIT);
     host.status.set(&format!("waiting for {what}"));
     while !is_done() {
+        if let Some(watchdog) = &mut watchdog {
+            watchdog.pod_is_missing(host).await?;
+        }
         if let Err(stalled) = timer.check() {
             let remedy = format!("{remedy}; the step is tried again");
             return Err(StepError::new(format!("this node waits for {what}, and {stalled}"), remedy));

@@ -6,6 +6,7 @@ use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 use super::*;
+use crate::kubernetes::static_pods::Watchdog;
 use crate::kubernetes::upgrade_kubelet;
 use crate::kubernetes::upgrade_restarts::beside;
 use crate::options::on_host::Change;
@@ -182,4 +183,27 @@ async fn an_api_server_of_the_interim_manifest_never_counts_as_the_new_one() {
         let (found, ()) = tokio::join!(pods::replace(&machine.host, &all), kubelet);
         assert_eq!(Vec::from_iter(found.unwrap()), outdated);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kubelet_that_is_late_with_a_pod_is_restarted_once() {
+    let (machine, _) = control_plane();
+    let mut watchdog = Watchdog::start();
+    for (seconds, restarts) in [(59, 0), (2, 1), (600, 0)] {
+        pass(seconds).await;
+        watchdog.pod_is_missing(&machine.host).await.unwrap();
+        assert_eq!(machine.units.done(), vec!["restart kubelet.service"; restarts]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_kills_only_what_the_kubelet_does_not_stop() {
+    let (machine, containers) = control_plane();
+    containers.lock().unwrap().push("web:1");
+    let kubelet = async {
+        pass(31).await;
+        containers.lock().unwrap().retain(|id| *id != "etcd:old");
+    };
+    tokio::join!(crate::restore::stop_control_plane(&machine.host, 120), kubelet).0.unwrap();
+    assert_eq!(signals(&machine), ["SIGKILL kube-apiserver:old"]);
 }

@@ -39,3 +39,16 @@ pub(crate) async fn running(host: &Host, name: &str) -> Result<BTreeSet<String>,
         .collect();
     Ok(named.lines().map(str::trim).filter(|id| running.contains(id)).map(str::to_owned).collect())
 }
+
+/// Sends a signal to containers.
+pub(crate) async fn signal(
+    host: &Host,
+    signal: &str,
+    containers: &BTreeSet<String>,
+) -> Result<(), StepError> {
+    for container in containers {
+        // It may have ended meanwhile, so the exit status does not matter.
+        host.programs.run(ctr(&["tasks", "kill", "--signal", signal, container])).await?;
+    }
+    Ok(())
+}

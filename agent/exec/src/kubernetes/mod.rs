@@ -11,6 +11,7 @@
 //! | `upgrade_restarts.rs` | shortens the restarts of the control plane's pods in an upgrade |
 //! | `upgrade_kubelet.rs` | starts the new kubelet, which may replace those pods once more |
 //! | `old_server.rs` | kills an API server that is replaced and takes too long to end |
+//! | `static_pods.rs` | restarts a kubelet that ignores changed manifests |
 //! | `manual_edits.rs` | keeps manual edits and options through `kubeadm upgrade`, and names the edits for its plan |
 //! | `stray_manifests.rs` | finds copies of the control plane's manifests that the kubelet would run |
 //! | `runtime_socket.rs` | lets `kubeadm upgrade` find the container runtime after a rollback |
@@ -44,6 +45,7 @@ pub(crate) mod own_services;
 mod runtime_socket;
 pub(crate) mod sandboxes;
 pub(crate) mod services;
+pub(crate) mod static_pods;
 pub(crate) mod stray_manifests;
 pub(crate) mod upgrade_kubelet;
 pub(crate) mod upgrade_restarts;

@@ -12,7 +12,7 @@ use qb_drivers::options::restart::address_to_watch;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::containers::ctr;
+use super::containers::signal;
 use crate::host::Host;
 use crate::progress::StepError;
 
@@ -60,17 +60,4 @@ async fn kill_when_late(
 async fn is_closed(address: SocketAddr) -> bool {
     let answer = timeout(CHECK_PAUSE, TcpStream::connect(address)).await;
     matches!(answer, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
-}
-
-/// Sends a signal to containers.
-pub(super) async fn signal(
-    host: &Host,
-    signal: &str,
-    containers: &BTreeSet<String>,
-) -> Result<(), StepError> {
-    for container in containers {
-        // It may have ended meanwhile, so the exit status does not matter.
-        host.programs.run(ctr(&["tasks", "kill", "--signal", signal, container])).await?;
-    }
-    Ok(())
 }

@@ -10,8 +10,7 @@ use qb_drivers::host_step::{HostUnit, Part};
 use tokio::time::timeout;
 
 use super::api::minor;
-use super::containers::running;
-use super::old_server::signal;
+use super::containers::{running, signal};
 use super::upgrade_restarts::{Manifest, await_end};
 use super::{etcd, kubelet, services};
 use crate::host::Host;

@@ -20,9 +20,9 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::api::kubectl;
-use super::containers::running;
+use super::containers::{running, signal};
 use super::kubeadm::MANIFESTS;
-use super::old_server::{limit_end, signal};
+use super::old_server::limit_end;
 use super::{etcd_upgrade, kubelet};
 use crate::clock;
 use crate::host::Host;

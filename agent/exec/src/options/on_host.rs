@@ -24,6 +24,7 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
 use crate::kubernetes::kubeadm::MANIFESTS;
+use crate::kubernetes::static_pods::{Watchdog, restart_kubelet};
 use crate::kubernetes::{api, containers, old_server, stray_manifests};
 use crate::progress::StepError;
 use crate::tls::client::Connection;
@@ -176,10 +177,12 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
     // Orders of this node wait meanwhile, so a repeated attempt only checks.
     let restarts_pods = all.iter().any(|change| change.path.starts_with(MANIFESTS));
     let until = Instant::now() + if restarts_pods { START_LIMIT } else { Duration::ZERO };
+    let mut watchdog = Watchdog::start();
     while let Some(why) = programs.iter().find_map(|program| not_in_force(host, program, published)) {
         if Instant::now() >= until {
             return Err(StepError::new(why, "it is checked again"));
         }
+        watchdog.pod_is_missing(host).await?;
         sleep(CHECK_PAUSE).await;
     }
     if restarted.is_some() {
@@ -225,9 +228,19 @@ async fn put_in_force(
         let present = processes::ids(host.root.path(), COMPONENTS[0]);
         !present.is_empty() && present.is_disjoint(&outdated)
     };
+    let has_own_grace = all.iter().any(|change| {
+        change.path == manifest_path(COMPONENTS[0]) && options::restart::has_own_grace_period(&change.after)
+    });
+    let (mut watchdog, mut has_started) = (Watchdog::start(), false);
     while !is_replaced() || !api::is_ready(host, server, None).await? {
         if Instant::now() > until {
-            return Err(give_up(host, all, served)?);
+            return Err(give_up(host, all, server, served).await?);
+        }
+        has_started = has_started || is_replaced();
+        let is_draining =
+            has_own_grace && !processes::ids(host.root.path(), COMPONENTS[0]).is_disjoint(&outdated);
+        if !has_started && !is_draining {
+            watchdog.pod_is_missing(host).await?;
         }
         sleep(CHECK_PAUSE).await;
     }
@@ -330,7 +343,7 @@ pub(crate) async fn kubelet_starts(host: &Host) -> bool {
 }
 
 /// The error for an API server that does not start, after what was there is put back if that served.
-fn give_up(host: &Host, all: &[Change], served: bool) -> Result<StepError, StepError> {
+async fn give_up(host: &Host, all: &[Change], server: &str, served: bool) -> Result<StepError, StepError> {
     let text = format!(
         "the API server is not ready with the new options after {} s; /var/log/pods shows why",
         START_LIMIT.as_secs()
@@ -339,7 +352,24 @@ fn give_up(host: &Host, all: &[Change], served: bool) -> Result<StepError, StepE
         return Ok(StepError::new(text, "it is tried again"));
     }
     put_back(host, all, |path| path.starts_with(MANIFESTS))?;
+    // Any other error would hide that the options were taken back.
+    if let Err(error) = start_old_server(host, server).await {
+        eprintln!("the kubelet may not start the old API server, because {}", error.text);
+    }
     Ok(StepError::new(text, PUT_BACK))
+}
+
+/// Has the kubelet run the manifest that was put back. If it has restarted since the change, it has reached no API server,
+/// and would neither end the failing pod nor start another.
+async fn start_old_server(host: &Host, server: &str) -> Result<(), StepError> {
+    if api::is_ready(host, server, None).await? {
+        return Ok(());
+    }
+    let killed = match containers::running(host, COMPONENTS[0]).await {
+        Ok(failing) => containers::signal(host, "SIGKILL", &failing).await,
+        Err(error) => Err(error),
+    };
+    restart_kubelet(host).await.and(killed)
 }
 
 fn put_back(host: &Host, all: &[Change], is_chosen: impl Fn(&str) -> bool) -> Result<(), StepError> {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use qb_drivers::RelPath;
 use qb_drivers::kubeadm::upkeep::backup_name;
 use qb_model::ids::{Digest, Generation, HostName, Version};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::backup;
 use crate::backup::on_host::{FOLDER, SNAPSHOT};
@@ -27,7 +27,7 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
 use crate::kubernetes::api::{has, kubectl, minor};
-use crate::kubernetes::containers::running;
+use crate::kubernetes::containers::{running, signal};
 use crate::kubernetes::etcd;
 use crate::kubernetes::kubeadm::{MANIFESTS, PARTS};
 use crate::progress::StepError;
@@ -46,6 +46,8 @@ const RESTORING: &str = "var/lib/etcd/restoring";
 const BEFORE: &str = "before-";
 /// Time limit for unpacking: 8 GiB at 16 MiB/s.
 const UNPACK_LIMIT: Duration = Duration::from_secs(500);
+/// How long the kubelet has to end the control plane: the pods' 30 s, and a margin.
+const STOP_LIMIT: Duration = Duration::from_secs(40);
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 /// The revision of a restored store is raised by this number times the order's generation. No cluster writes that much
 /// between a backup and its restore, so that revisions never go back.
@@ -125,6 +127,9 @@ pub(crate) async fn is_control_plane_stopped(host: &Host, order: Generation) -> 
 }
 
 /// Moves the manifests away from the kubelet, and waits until all parts have ended.
+///
+/// What still runs after [`STOP_LIMIT`] is killed: a kubelet that started while etcd was broken ends no pod. etcd loses no
+/// acknowledged write by that.
 pub(crate) async fn stop_control_plane(host: &Host, limit_s: u16) -> Result<(), StepError> {
     let folder = rel_path(PARKED)?;
     host.dir.make_dirs(&folder).map_err(|e| StepError::disk(&folder, &e))?;
@@ -140,7 +145,12 @@ pub(crate) async fn stop_control_plane(host: &Host, limit_s: u16) -> Result<(), 
         host.root.remove(&from).map_err(error)?;
     }
     let mut timer = host.stall_timer(Duration::from_secs(limit_s.into()));
+    let since = Instant::now();
     while let Some(part) = running_part(host).await? {
+        if since.elapsed() >= STOP_LIMIT {
+            eprintln!("killing {part}, which the kubelet has not stopped");
+            signal(host, "SIGKILL", &running(host, part).await?).await?;
+        }
         if let Err(stalled) = timer.check() {
             return Err(StepError::new(format!("{part} still runs, and {stalled}"), REMEDY));
         }

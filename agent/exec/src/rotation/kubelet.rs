@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use qb_drivers::host_step::HostUnit;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
@@ -44,8 +43,7 @@ pub(super) async fn renew(host: &Host, authority: &str) -> Result<(), StepError>
         replace(host, authority, "server", "kubelet-serving").await?;
     }
     let (ready, old) = (ready_pods().await?, tokens(host));
-    crate::kubernetes::sandboxes::protect(host.root.path());
-    host.units.restart(HostUnit::Kubelet.name()).await?;
+    crate::kubernetes::static_pods::restart_kubelet(host).await?;
     if !kubelet_starts(host).await {
         return Err(StepError::new("the kubelet does not start with its new certificates", REMEDY));
     }

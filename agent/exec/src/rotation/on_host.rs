@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use qb_drivers::host_step::{HostUnit, Part};
+use qb_drivers::host_step::Part;
 use qb_drivers::kubeadm::rotation::{SIGNER, blocks, restarted};
 use qb_model::assignment::Citation;
 use qb_model::state::RotationStep;
@@ -24,15 +24,13 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::kubernetes::containers::{REMEDY, ctr, running};
 use crate::kubernetes::kubeadm::MANIFESTS;
-use crate::kubernetes::{api, etcd, sandboxes};
+use crate::kubernetes::static_pods::Watchdog;
+use crate::kubernetes::{api, etcd};
 use crate::progress::StepError;
 
 /// How long a part may take to end. By then an API server has answered all requests but watches, for which it would wait
 /// a minute.
 const END_LIMIT: Duration = Duration::from_secs(10);
-/// How long after an attempt began a part without a container causes a restart of the kubelet. A kubelet that has not reached
-/// an API server since its start, as after a boot, keeps the old pod of a changed manifest and never starts the new one.
-const KUBELET_LIMIT: Duration = Duration::from_secs(60);
 /// How long a part may take to serve again while nothing advances.
 const START_LIMIT: Duration = Duration::from_secs(180);
 const POLL_PAUSE: Duration = Duration::from_millis(500);
@@ -143,7 +141,7 @@ async fn restart(
     }
     files::write((&host.root, &host.dir), &manifests)?;
     let (since, mut timer) = (Instant::now(), host.stall_timer(START_LIMIT));
-    let mut may_restart_kubelet = true;
+    let mut watchdog = Watchdog::start();
     loop {
         let (mut awaited, mut is_one_absent) = (None, false);
         for (part, old) in &old {
@@ -160,10 +158,8 @@ async fn restart(
         }
         let Some(name) = awaited else { return Ok(()) };
         host.status.set(&format!("restarting {name}"));
-        if is_one_absent && since.elapsed() > KUBELET_LIMIT && std::mem::take(&mut may_restart_kubelet) {
-            tracing::warn!("restarting the kubelet, which has not started all pods of the control plane");
-            sandboxes::protect(host.root.path());
-            host.units.restart(HostUnit::Kubelet.name()).await?;
+        if is_one_absent {
+            watchdog.pod_is_missing(host).await?;
         }
         if let Err(stalled) = timer.check() {
             return Err(StepError::new(
