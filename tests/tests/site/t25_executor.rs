@@ -122,3 +122,25 @@ fn late(site: &mut Site) -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn orders_for_a_cluster_that_is_being_deleted_say_so() {
+    let mut fixture = apart(195).and_then(started).and_then(pooled).expect("a site starts");
+    let result = half_deleted(&mut fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn half_deleted(site: &mut Site) -> Result<()> {
+    site.qb.ok(&["cluster", "create", "old", "-y"])?;
+    site.qb.ok(&["cluster", "attach", "old", "node-2", "-y"])?;
+    site.agent("node-2")?.kill_executor();
+    site.qb.ok(&["cluster", "delete", "old", "--confirm", "old", "--no-wait"])?;
+    for order in
+        ["delete old --confirm old", "delete old --plan", "detach old node-2 -y", "attach old node-3 -y"]
+    {
+        let ran = site.qb.run(&Vec::from_iter(["cluster"].into_iter().chain(order.split(' '))))?.ended(3)?;
+        let said = ran.stdout + &ran.stderr;
+        ensure!(said.contains("being deleted"), "{order}: {said}");
+    }
+    Ok(())
+}

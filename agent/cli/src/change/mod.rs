@@ -144,10 +144,12 @@ impl Session<'_> {
             self.print_difference(&change.action).await?;
         }
         self.confirm(&author, &sentence::of(&change.action, &hosts), &change.confirm)?;
-        self.send_change(intent, change, &author, &site).await.map(Some).map_err(|error| {
-            // The user should see the new plan first.
-            if is_conflict(&error) { error.remedy(format!("{} --plan", change.command)) } else { error }
-        })
+        match self.send_change(intent.clone(), change, &author, &site).await {
+            Err(error) if is_conflict(&error) => {
+                Err(self.explain_conflict(error, &intent, &change.command).await)
+            }
+            sent => sent.map(Some),
+        }
     }
 
     /// Prints on stderr what an action changes, old and new. Whoever is asked sees it even with `--quiet`.
