@@ -30,7 +30,7 @@ impl Session<'_> {
     /// The plan with the real cause, if an intent was refused as stale because its cluster is being deleted or released.
     ///
     /// The verified site no longer has such a cluster, so the intent expects generation 0. The intent without that expectation
-    /// is never signed. None in all other cases, also if the door makes no plan: the first refusal then stands.
+    /// is never signed. None unless the site would refuse that one, too, or if the door makes no plan: the first refusal then stands.
     async fn plan_of_leaving_cluster(&self, intent: &Intent) -> Option<PlanView> {
         let at = intent.expect.iter().position(|expect| {
             matches!(expect, Expect::Generation { object: ObjectRef::Cluster(_), generation: Generation(0) })
@@ -44,9 +44,12 @@ impl Session<'_> {
     pub(super) async fn explain_conflict(&self, error: CliError, intent: &Intent, command: &str) -> CliError {
         match self.plan_of_leaving_cluster(intent).await.and_then(|plan| plan.rejected) {
             // The refusal of a signed intent has a reason, and no error document.
-            Some(cause) => {
-                CliError { reason: Some(cause.code.clone()), problem: None, ..CliError::from_problem(cause) }
-            }
+            Some(cause) => CliError {
+                exit: error.exit,
+                reason: Some(cause.code.clone()),
+                problem: None,
+                ..CliError::from_problem(cause)
+            },
             // The user should see the new plan first.
             None => error.remedy(format!("{command} --plan")),
         }
