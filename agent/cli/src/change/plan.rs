@@ -30,7 +30,7 @@ impl Session<'_> {
     /// The plan with the real cause, if an intent was refused as stale because its cluster is being deleted or released.
     ///
     /// The verified site no longer has such a cluster, so the intent expects generation 0. The intent without that expectation
-    /// is never signed. None unless the site would refuse that one, too, or if the door makes no plan: the first refusal then stands.
+    /// is never signed. Returns `None` if the site would accept it, or if the door makes no plan.
     async fn plan_of_leaving_cluster(&self, intent: &Intent) -> Option<PlanView> {
         let at = intent.expect.iter().position(|expect| {
             matches!(expect, Expect::Generation { object: ObjectRef::Cluster(_), generation: Generation(0) })
