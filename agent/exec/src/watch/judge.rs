@@ -13,7 +13,7 @@ use qb_model::inspection::{Namespace, Workloads};
 use tokio::time::Instant;
 
 use super::ended_pods::REASONS;
-use super::table::{PodState, Table, pod_state, restarts};
+use super::table::{PodState, Table, pod_state, restarts, short_age_ms};
 use super::workloads::{Claim, Workload};
 use crate::nodes::membership::Membership;
 use crate::reachability::answers::OtherPod;
@@ -55,6 +55,8 @@ pub(super) struct Lists {
     non_members: BTreeSet<String>,
     /// The node of each pod that is unhealthy.
     pod_nodes: BTreeMap<String, String>,
+    /// The age of those among them that are less than two minutes old, in milliseconds, rounded up.
+    pod_ages: BTreeMap<String, u64>,
     pods: u32,
     pods_ready: u32,
     /// Nodes that are not ready, with their state.
@@ -113,8 +115,8 @@ impl Lists {
 
     /// Takes over a page of a namespace's pods.
     pub(super) fn add_pods(&mut self, namespace: &str, page: &Table) {
-        let columns = ["Name", "Ready", "Status", "Restarts", "IP", "Node"];
-        for [name, ready, status, restarted, address, node] in page.cells(columns) {
+        let columns = ["Name", "Ready", "Status", "Restarts", "Age", "IP", "Node"];
+        for [name, ready, status, restarted, age, address, node] in page.cells(columns) {
             self.pods += 1;
             let counts = self
                 .namespaces
@@ -136,7 +138,9 @@ impl Lists {
                     }
                 }
                 state => {
-                    self.pod_nodes.insert(format!("pod {namespace}/{name}"), node);
+                    let about = format!("pod {namespace}/{name}");
+                    self.pod_ages.extend(short_age_ms(&age).map(|age| (about.clone(), age)));
+                    self.pod_nodes.insert(about, node);
                     self.unhealthy.push(((namespace.to_owned(), name), state, restarts(&restarted)));
                 }
             }
@@ -164,6 +168,14 @@ impl Lists {
             asked.map(|address| OtherPod { node: node.clone(), address: *address }).collect()
         };
         self.running.iter().flat_map(of).collect()
+    }
+
+    /// Whether the node of an unhealthy pod has just become ready, and the pod is from before that.
+    fn may_show_shutdown(&self, pod: &str, read: Millis) -> bool {
+        self.pod_nodes.get(pod).and_then(|node| self.ready_since.get(node)).is_some_and(|since| {
+            let is_newer = self.pod_ages.get(pod).is_some_and(|age| *age <= read.0.saturating_sub(since.0));
+            since.0.abs_diff(read.0) < RESTART_MS && !is_newer
+        })
     }
 
     /// What is wrong, the most harmful first: short for reports, and at length. `waiting` is what waited at the reading before.
@@ -203,14 +215,13 @@ impl Lists {
         let mut pods = Vec::new();
         for (pod, state, restarts) in &self.unhealthy {
             let about = format!("pod {}/{}", pod.0, pod.1);
-            let node_since = self.pod_nodes.get(&about).and_then(|node| self.ready_since.get(node));
-            let is_node_back = node_since.is_some_and(|since| since.0.abs_diff(read.0) < RESTART_MS);
             let (reason, is_starting) = match state {
                 PodState::Healthy => continue,
                 PodState::Waits(reason) => (reason.clone(), !waits(&about, PATIENCE)),
                 PodState::Failed(reason) => {
                     let word = reason.strip_prefix("Init:").unwrap_or(reason);
-                    (reason.clone(), is_node_back && (ENDED.contains(&word) || REASONS.contains(&word)))
+                    let has_ended = ENDED.contains(&word) || REASONS.contains(&word);
+                    (reason.clone(), has_ended && self.may_show_shutdown(&about, read))
                 }
             };
             if is_starting {

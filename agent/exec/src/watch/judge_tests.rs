@@ -263,6 +263,20 @@ fn pods_of_a_node_that_just_came_back_get_time_to_start_again() {
 }
 
 #[test]
+fn a_pod_that_is_newer_than_the_start_of_its_node_is_reported_at_once() {
+    for (age, is_reported) in
+        [("0s", true), ("59s", true), ("60s", false), ("2m3s", false), ("<invalid>", false)]
+    {
+        let mut lists = nodes("Ready");
+        lists
+            .add_pods("shop", &table(&PODS, vec![json!(["a", "0/1", "Error", 1, age, "10.244.1.2", "web"])]));
+        lists.ready_since.insert("web".to_owned(), Millis(600_000));
+        let health = lists.judge(&mut Waiting::new(), Instant::now(), Millis(660_000)).0;
+        assert_eq!(!health.troubles.is_empty(), is_reported, "{age}");
+    }
+}
+
+#[test]
 fn two_pods_of_each_node_are_asked() {
     let mut lists = nodes("Ready");
     for at in 0..9 {

@@ -114,6 +114,12 @@ pub(super) fn restarts(cell: &str) -> u32 {
     cell.split(' ').next().and_then(|n| n.parse().ok()).unwrap_or_default()
 }
 
+/// The column AGE in milliseconds, rounded up. None from two minutes on, where the API server prints `2m` instead of `120s`.
+pub(super) fn short_age_ms(cell: &str) -> Option<u64> {
+    let seconds: u8 = cell.strip_suffix('s')?.parse().ok()?;
+    Some((u64::from(seconds) + 1) * 1_000)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
