@@ -132,7 +132,7 @@ async fn wait(
     host.status.set(&format!("waiting for {what}"));
     while !is_done() {
         if let Some(watchdog) = &mut watchdog {
-            watchdog.pod_is_missing(host).await?;
+            watchdog.pod_is_missing(host).await;
         }
         if let Err(stalled) = timer.check() {
             let remedy = format!("{remedy}; the step is tried again");

@@ -191,7 +191,7 @@ async fn a_kubelet_that_is_late_with_a_pod_is_restarted_once() {
     let mut watchdog = Watchdog::start();
     for (seconds, restarts) in [(59, 0), (2, 1), (600, 0)] {
         pass(seconds).await;
-        watchdog.pod_is_missing(&machine.host).await.unwrap();
+        watchdog.pod_is_missing(&machine.host).await;
         assert_eq!(machine.units.done(), vec!["restart kubelet.service"; restarts]);
     }
 }

@@ -29,16 +29,16 @@ impl Watchdog {
         Self { due: Some(Instant::now() + REPLACE_LIMIT) }
     }
 
-    /// Notes that a new pod is still missing.
-    ///
-    /// # Errors
-    /// systemd cannot restart the kubelet.
-    pub(crate) async fn pod_is_missing(&mut self, host: &Host) -> Result<(), StepError> {
+    /// Notes that a new pod is still missing. A failed restart is only logged: the caller must reach its own time limit, where it
+    /// reports the missing pod and may take its change back.
+    pub(crate) async fn pod_is_missing(&mut self, host: &Host) {
         if self.due.take_if(|due| Instant::now() >= *due).is_none() {
-            return Ok(());
+            return;
         }
         eprintln!("restarting the kubelet, which has not started all new pods of the control plane");
-        restart_kubelet(host).await
+        if let Err(error) = restart_kubelet(host).await {
+            eprintln!("the kubelet was not restarted, because {}", error.text);
+        }
     }
 }
 

@@ -182,7 +182,7 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
         if Instant::now() >= until {
             return Err(StepError::new(why, "it is checked again"));
         }
-        watchdog.pod_is_missing(host).await?;
+        watchdog.pod_is_missing(host).await;
         sleep(CHECK_PAUSE).await;
     }
     if restarted.is_some() {
@@ -240,7 +240,7 @@ async fn put_in_force(
         let is_draining =
             has_own_grace && !processes::ids(host.root.path(), COMPONENTS[0]).is_disjoint(&outdated);
         if !has_started && !is_draining {
-            watchdog.pod_is_missing(host).await?;
+            watchdog.pod_is_missing(host).await;
         }
         sleep(CHECK_PAUSE).await;
     }

@@ -22,7 +22,7 @@ use crate::certificates::serving;
 use crate::clock;
 use crate::host::Host;
 use crate::host::files::rel_path;
-use crate::kubernetes::containers::{REMEDY, ctr, running};
+use crate::kubernetes::containers::{REMEDY, running, signal};
 use crate::kubernetes::kubeadm::MANIFESTS;
 use crate::kubernetes::static_pods::Watchdog;
 use crate::kubernetes::{api, etcd};
@@ -146,9 +146,8 @@ async fn restart(
         let (mut awaited, mut is_one_absent) = (None, false);
         for (part, old) in &old {
             let present = running(host, part.name()).await?;
-            for container in present.intersection(old).filter(|_| since.elapsed() > END_LIMIT) {
-                // It may have ended meanwhile. If it stays, the next round sees it.
-                host.programs.run(ctr(&["tasks", "kill", "--signal", "SIGKILL", container])).await?;
+            if since.elapsed() > END_LIMIT {
+                signal(host, "SIGKILL", &(&present & old)).await?;
             }
             is_one_absent |= present.is_empty();
             let is_replaced = !present.is_empty() && present.is_disjoint(old);
@@ -159,7 +158,7 @@ async fn restart(
         let Some(name) = awaited else { return Ok(()) };
         host.status.set(&format!("restarting {name}"));
         if is_one_absent {
-            watchdog.pod_is_missing(host).await?;
+            watchdog.pod_is_missing(host).await;
         }
         if let Err(stalled) = timer.check() {
             return Err(StepError::new(
