@@ -14,10 +14,26 @@ fn restart_kubelet(host: &Host) -> Result<()> {
     until(host, "it has read the manifests", &format!("{log} | grep -q 'for volume.*kube-apiserver-h1'"))
 }
 
+/// Starts a pod beside the control plane, in the host's network, whose container is named as a part. Its process is named
+/// `kube-controller`, and has its id in `/tmp/workload`.
+fn start_workload(host: &Host, part: &str) -> Result<()> {
+    let pod = format!(
+        r#"k -n kube-system run {part} --image=$(image) --overrides='{{"spec":{{"nodeName":"h1","hostNetwork":true}}}}' \
+            --command -- busybox sh -c 'printf kube-controller >/proc/self/comm; busybox sleep 9999; exit 1'"#
+    );
+    run(host, "a workload looks like a part", &pod)?;
+    until(
+        host,
+        "it runs",
+        "pgrep -f '^busybox sh -c printf' >/tmp/workload && grep kube /proc/$(cat /tmp/workload)/comm",
+    )
+}
+
 #[test]
 fn a_cluster_comes_back_from_a_damaged_store() -> Result<()> {
     on_machines("t-damaged-store", 2, |_, hosts| {
         let first = &hosts[0];
+        start_workload(first, "etcd")?;
         let damage = "k create configmap before; qb cluster backup main --yes; k create configmap after
             db=/var/lib/etcd/member/snap/db; rm $db; yes | head -c 65536 >$db; pkill -KILL -x 'etcd.*|kube-apiserver|kube-scheduler'";
         run(first, "etcd's database is damaged", damage)?;
@@ -27,7 +43,8 @@ fn a_cluster_comes_back_from_a_damaged_store() -> Result<()> {
         let restore = r#"record=$own/backups/$(ls $own/backups | tail -n 1)/record.json
             qb cluster restore main $(sed 's/.*"digest":"\([^"]*\)".*/\1/' $record) --confirm main
             k get configmap before; fails 1 NotFound k get configmap after; journalctl | grep 'killing kube-scheduler'"#;
-        run(first, "the backup is restored", restore)
+        run(first, "the backup is restored", restore)?;
+        run(first, "the workload was left alone", "kill -0 $(cat /tmp/workload)")
     })
 }
 
@@ -51,6 +68,7 @@ fn the_api_server_comes_back_when_an_option_is_taken_back() -> Result<()> {
 fn a_node_is_administered_before_its_kubelet_reaches_the_api() -> Result<()> {
     on_machines("t-early-option", 2, |_, hosts| {
         let first = &hosts[0];
+        start_workload(first, "kube-apiserver")?;
         let file = "/etc/kubernetes/kubelet.conf";
         let cut = format!("sed -i.good 's|server: .*|server: https://127.0.0.1:1|' {file}");
         run(first, "the next kubelet has no API server", &cut)?;
@@ -59,6 +77,7 @@ fn a_node_is_administered_before_its_kubelet_reaches_the_api() -> Result<()> {
             "mv {file}.good {file}; qb cluster set main profiling=off --yes
             test $(pgrep -cf '^[^ ]*kube-.* --profiling=false') = 3; journalctl | grep 'restarting the kubelet, which'"
         );
-        run(first, "all three pods are replaced", &order)
+        run(first, "all three pods are replaced", &order)?;
+        run(first, "the workload was left alone", "kill -0 $(cat /tmp/workload)")
     })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::pod_identity::{POD_NAMESPACE, static_pod_name};
 use crate::host::Host;
 use crate::host::programs::Call;
 use crate::progress::StepError;
@@ -10,8 +11,6 @@ use crate::progress::StepError;
 pub(crate) const SOCKET: &str = "/run/qb/containerd/containerd.sock";
 /// The kubelet's namespace in the runtime.
 const RUNTIME_NAMESPACE: &str = "k8s.io";
-/// The Kubernetes namespace of the control plane's pods.
-const POD_NAMESPACE: &str = "kube-system";
 /// What to do if `ctr` fails.
 pub(crate) const REMEDY: &str =
     "`qb node logs NODE kubelet` shows why, or else the files in /var/log/pods there; it is tried again";
@@ -23,8 +22,13 @@ pub(crate) fn ctr(args: &[&str]) -> Call {
 
 /// Ids of the running containers of a control plane part. Containers of workloads with the same name do not count.
 pub(crate) async fn running(host: &Host, name: &str) -> Result<BTreeSet<String>, StepError> {
+    let pod = match static_pod_name(host.root.path(), name) {
+        Some(pod) => format!("labels.\"io.kubernetes.pod.name\"=={pod}"),
+        // A damaged unit must not hold up a repair. The UID of a static pod is a hash, and all others have hyphens.
+        None => r#"labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$""#.to_owned(),
+    };
     let filter = format!(
-        "labels.\"io.kubernetes.container.name\"=={name},labels.\"io.kubernetes.pod.namespace\"=={POD_NAMESPACE}"
+        "labels.\"io.kubernetes.container.name\"=={name},{pod},labels.\"io.kubernetes.pod.namespace\"=={POD_NAMESPACE}"
     );
     let named = host.programs.run(ctr(&["containers", "list", "-q", &filter])).await?;
     let named = named.success("ctr containers list", REMEDY)?;

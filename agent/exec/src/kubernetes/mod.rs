@@ -42,6 +42,7 @@ pub(crate) mod kubelet;
 pub(crate) mod manual_edits;
 pub(crate) mod old_server;
 pub(crate) mod own_services;
+pub(crate) mod pod_identity;
 mod runtime_socket;
 pub(crate) mod sandboxes;
 pub(crate) mod services;

@@ -24,6 +24,7 @@ use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
 use crate::kubernetes::kubeadm::MANIFESTS;
+use crate::kubernetes::pod_identity::KUBELET_UNIT;
 use crate::kubernetes::static_pods::{Watchdog, restart_kubelet};
 use crate::kubernetes::{api, containers, old_server, stray_manifests};
 use crate::progress::StepError;
@@ -31,7 +32,6 @@ use crate::tls::client::Connection;
 
 const KUBELET: &str = "var/lib/kubelet/config.yaml";
 const STORE: &str = "var/lib/etcd";
-const KUBELET_UNIT: &str = "etc/systemd/system/kubelet.service";
 const RUNTIME_UNIT: &str = "etc/systemd/system/qb-containerd.service";
 /// The runtime's configuration, below the cluster's directory.
 const RUNTIME_CONFIG: &str = "config/containerd.toml";

@@ -7,11 +7,12 @@ use std::path::Path;
 
 use qb_drivers::options::Published;
 
+use crate::kubernetes::pod_identity::is_workload;
+
 /// The kernel keeps so many bytes of a process's name.
 const NAME_BYTES: usize = 15;
 
-/// The id and the arguments of each process of a program in the host's network. Control planes that run as workloads have
-/// networks of their own.
+/// The id and the arguments of each process of a program in the host's network, except those of workloads.
 pub(crate) fn find(root: &Path, program: &str) -> Vec<(u32, Vec<String>)> {
     let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     let (own, name) = (network(&root.join("proc/self")), program.get(..NAME_BYTES).unwrap_or(program));
@@ -19,6 +20,9 @@ pub(crate) fn find(root: &Path, program: &str) -> Vec<(u32, Vec<String>)> {
     let read = |entry: fs::DirEntry| {
         let (id, path) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
         if fs::read_to_string(path.join("comm")).ok()?.trim_end() != name || network(&path) != own {
+            return None;
+        }
+        if fs::read_to_string(path.join("cgroup")).is_ok_and(|cgroups| is_workload(root, program, &cgroups)) {
             return None;
         }
         let line = fs::read(path.join("cmdline")).ok().filter(|line| !line.is_empty())?;
