@@ -12,6 +12,7 @@
 pub(crate) mod adopt;
 pub(crate) mod catch_up;
 
+use std::fs::TryLockError;
 use std::io;
 use std::time::Duration;
 
@@ -42,6 +43,8 @@ const FILE_BYTES: u64 = 256 * 1024;
 const STORE: &str = "var/lib/etcd";
 const DATA: &str = "var/lib/etcd/member";
 const RESTORING: &str = "var/lib/etcd/restoring";
+/// The file on which etcd holds an exclusive `flock` while it runs.
+const DATABASE: &str = "var/lib/etcd/member/snap/db";
 /// Prefix of the old data's name; the order's number follows.
 const BEFORE: &str = "before-";
 /// Time limit for unpacking: 8 GiB at 16 MiB/s.
@@ -113,6 +116,32 @@ async fn running_part(host: &Host) -> Result<Option<&'static str>, StepError> {
     Ok(None)
 }
 
+/// Whether a process has etcd's database open for writing. This also finds an etcd whose pod was renamed by hand.
+///
+/// A file that cannot be opened does not count, since a restore is the remedy for that.
+fn is_database_locked(host: &Host) -> Result<bool, StepError> {
+    let opened = host.root.file(&rel_path(DATABASE)?).map_err(TryLockError::Error);
+    match opened.and_then(|file| file.map_or(Ok(()), |file| file.try_lock_shared())) {
+        Ok(()) => Ok(false),
+        Err(TryLockError::WouldBlock) => Ok(true),
+        Err(TryLockError::Error(error)) => {
+            eprintln!("cannot check whether /{DATABASE} is in use: {error}");
+            Ok(false)
+        }
+    }
+}
+
+/// The error for a database that is locked although all known containers have ended.
+fn database_locked() -> StepError {
+    StepError::new(
+        format!("a process still holds the lock on /{DATABASE}"),
+        format!(
+            "find it with `lslocks` on that node, move its manifest out of /{MANIFESTS} if it has one, and stop it; \
+             it is tried again"
+        ),
+    )
+}
+
 pub(crate) async fn is_control_plane_stopped(host: &Host, order: Generation) -> Result<bool, StepError> {
     if is_restored(host, order)? {
         return Ok(true);
@@ -123,13 +152,13 @@ pub(crate) async fn is_control_plane_stopped(host: &Host, order: Generation) -> 
             return Ok(false);
         }
     }
-    Ok(running_part(host).await?.is_none())
+    Ok(running_part(host).await?.is_none() && !is_database_locked(host)?)
 }
 
 /// Moves the manifests away from the kubelet, and waits until all parts have ended.
 ///
 /// What still runs after [`STOP_LIMIT`] is killed: a kubelet that started while etcd was broken ends no pod. etcd loses no
-/// acknowledged write by that.
+/// acknowledged write by that. Another process that holds etcd's database is not killed: it gets `limit_s` seconds to end.
 pub(crate) async fn stop_control_plane(host: &Host, limit_s: u16) -> Result<(), StepError> {
     let folder = rel_path(PARKED)?;
     host.dir.make_dirs(&folder).map_err(|e| StepError::disk(&folder, &e))?;
@@ -155,6 +184,15 @@ pub(crate) async fn stop_control_plane(host: &Host, limit_s: u16) -> Result<(), 
             return Err(StepError::new(format!("{part} still runs, and {stalled}"), REMEDY));
         }
         host.status.set(&format!("waiting for {part} to stop"));
+        sleep(POLL_PAUSE).await;
+    }
+    // Not by the stall timer, for which a busy etcd is progress.
+    let deadline = Instant::now() + Duration::from_secs(limit_s.into());
+    while is_database_locked(host)? {
+        if Instant::now() >= deadline {
+            return Err(database_locked());
+        }
+        host.status.set("waiting for etcd to close its database");
         sleep(POLL_PAUSE).await;
     }
     Ok(())
@@ -217,6 +255,10 @@ async fn install(
     }
     let store = host.root.sub(&rel_path(STORE)?).map_err(error)?;
     store.sync_all().map_err(error)?;
+    // As late as possible: the kubelet can start a pod of another manifest while the snapshot is unpacked.
+    if is_database_locked(host)? {
+        return Err(database_locked());
+    }
     let aside = rel_path(&format!("{STORE}/{BEFORE}{order}"))?;
     if !host.root.has_dir(&aside) {
         for name in store.names().map_err(error)?.iter().filter(|name| name.as_str().starts_with(BEFORE)) {

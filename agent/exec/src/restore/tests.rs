@@ -289,3 +289,33 @@ async fn a_cluster_begins_with_what_root_put_beside_the_executor() {
     assert_eq!(*machine.played.nodes.lock().unwrap(), ["h1"]);
     assert!(!adopted.exists(), "its secrets are gone");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_data_stays_while_an_etcd_in_an_unknown_container_has_it_open() {
+    let machine = machine();
+    let path = machine.base.join("root/var/lib/etcd/member/snap/db");
+    write(&path, "in use");
+    let etcd = fs::File::open(&path).unwrap();
+    etcd.lock().unwrap();
+    let waited = machine.run(9).await.unwrap_err();
+    let refused = apply(&machine.host, &steps(9)[2]).await.unwrap_err();
+    for error in [waited, refused] {
+        assert!(error.text.starts_with("a process still holds the lock on /var/lib/etcd/"), "{error:?}");
+    }
+    assert_eq!(machine.read("var/lib/etcd/member/snap/db"), "in use");
+
+    let ends = async {
+        sleep(Duration::from_secs(2)).await;
+        etcd.unlock().unwrap();
+    };
+    tokio::join!(machine.run(9), ends).0.unwrap();
+    assert_eq!(machine.read("var/lib/etcd/member/db"), "restored");
+}
+
+#[tokio::test]
+async fn a_database_that_cannot_be_opened_is_replaced() {
+    let machine = machine();
+    write(&machine.base.join("root/var/lib/etcd/member/snap"), "not a directory");
+    machine.run(9).await.unwrap();
+    assert_eq!(machine.read("var/lib/etcd/member/db"), "restored");
+}

@@ -25,6 +25,7 @@ use crate::host::files::{CURRENT, rel_path};
 use crate::host::owned_files::OwnedFiles;
 use crate::host::programs::Call;
 use crate::kubernetes::kubeadm::{MANIFESTS, PARTS, UPGRADED};
+use crate::kubernetes::pod_identity::KUBELET_UNIT;
 use crate::kubernetes::{api, etcd_upgrade, kubeadm, services};
 use crate::network;
 use crate::progress::StepError;
@@ -42,8 +43,7 @@ const KUBELET_FILES: [&str; 3] = [
     "var/lib/kubelet/kubeadm-flags.env",
 ];
 /// Unit files that the driver changes.
-const UNIT_FILES: [&str; 2] =
-    ["etc/systemd/system/kubelet.service", "etc/systemd/system/qb-containerd.service"];
+const UNIT_FILES: [&str; 2] = [KUBELET_UNIT, "etc/systemd/system/qb-containerd.service"];
 /// The other files outside the cluster's directory that an upgrade writes. They fit every version of Kubernetes.
 const OTHER_FILES: [&str; 4] = [
     "etc/modules-load.d/qb-kubernetes.conf",
