@@ -5,10 +5,11 @@ set -eu
 net=$1 tap=$2 mac=$3 options=$4
 
 # In place of a boot loader: the newest kernel on the disk, so that an update counts at the next boot.
-kernel="$(debugfs -R 'ls -p /boot' disk.img 2>/dev/null | cut -d/ -f6 | grep -E '^vmlinuz-.*-amd64$' | sort -V | tail -n 1)"
+# -c skips the allocation bitmaps, whose checksums can be wrong after a power cut until the guest replays its journal.
+kernel="$(debugfs -c -R 'ls -p /boot' disk.img | cut -d/ -f6 | grep -E '^vmlinuz-.*-amd64$' | sort -V | tail -n 1)"
 rm -f vmlinuz
-[ -z "$kernel" ] || debugfs -R "dump /boot/$kernel vmlinuz" disk.img 2>/dev/null
-[ -s vmlinuz ] || { echo "the disk has no kernel in /boot" >&2; exit 1; }
+[ -z "$kernel" ] || debugfs -c -R "dump /boot/$kernel vmlinuz" disk.img
+[ -s vmlinuz ] || { echo "debugfs read no kernel from /boot on the disk" >&2; exit 1; }
 
 # cache=unsafe: what the guest has sent to its disk is in this machine's page cache, and outlives qemu. What is only in
 # the guest's page cache is lost when qemu is killed.
