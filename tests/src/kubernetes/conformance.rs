@@ -56,7 +56,7 @@ pub fn write_images(lab: &Lab, agnhost: &Path, names: &[String], to: &Path) -> R
     for name in names {
         let last = name.rsplit('/').next().unwrap_or_default();
         let image = match last.split_once(':').map(|(name, _)| name) {
-            Some("busybox") => base.clone().file("usr/bin/busybox", &busybox).runs(&[], &["sh"]),
+            Some("busybox") => base.clone().file("usr/local/bin/sh", &busybox).runs(&[], &["sh"]),
             Some("glibc-dns-testing") => with_libraries(&tree, base.clone(), &tools)?.runs(&[], &["sh"]),
             Some("nginx") => {
                 let image = base.clone().folder("var/lib/nginx", 0o1777).folder("var/log/nginx", 0o1777);
@@ -78,7 +78,8 @@ pub fn write_images(lab: &Lab, agnhost: &Path, names: &[String], to: &Path) -> R
 }
 
 /// Unpacks the busybox of Debian 14 below `scratch`. The shells of Debian's older ones drop variables such as `data-1`,
-/// which specs expect to see.
+/// which specs expect to see when they run `sh`. It cannot be `/bin/sh` as well: a spec compares that shell's error message,
+/// to which busybox 1.38 adds a line number.
 fn newer_busybox(lab: &Lab, scratch: &Path) -> Result<PathBuf> {
     let to = scratch.join("busybox");
     fs::create_dir_all(&to)?;
