@@ -4,8 +4,12 @@
 set -eu
 net=$1 tap=$2 mac=$3 options=$4
 
+# In place of an initramfs: replays the journal after a power cut. If the guest does that, the NVMe controller of qemu 7.2
+# sometimes stops answering. Exit code 1 means that errors were corrected.
+e2fsck -p -E journal_only disk.img || [ $? = 1 ]
+
 # In place of a boot loader: the newest kernel on the disk, so that an update counts at the next boot.
-# -c skips the allocation bitmaps, whose checksums can be wrong after a power cut until the guest replays its journal.
+# -c skips the allocation bitmaps, as a boot loader does: otherwise debugfs refuses a disk for one wrong checksum.
 kernel="$(debugfs -c -R 'ls -p /boot' disk.img | cut -d/ -f6 | grep -E '^vmlinuz-.*-amd64$' | sort -V | tail -n 1)"
 rm -f vmlinuz
 [ -z "$kernel" ] || debugfs -c -R "dump /boot/$kernel vmlinuz" disk.img

@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(1200);
 /// Size of a disk. Its file is sparse.
 const DISK_SIZE: &str = "32G";
 /// Programs of this machine that virtual machines need.
-const TOOLS: [&str; 5] = ["debugfs", "mke2fs", "qemu-system-x86_64", "ssh", "ssh-keygen"];
+const TOOLS: [&str; 6] = ["debugfs", "e2fsck", "mke2fs", "qemu-system-x86_64", "ssh", "ssh-keygen"];
 /// Packages that a virtual machine has besides those of its kind. This kernel mounts an NVMe disk without modules.
 const PACKAGES: [&str; 4] = ["linux-image-cloud-amd64", "openssh-server", "tiny-initramfs", "udev"];
 
