@@ -25,6 +25,7 @@
 //! | `fleet_report` | the signed report for the fleet |
 //! | `fleet_sync` | takes the fleet log from a relay, and answers with results and the report |
 //! | `services` | the parts of the agent that answer requests |
+//! | `first_reports` | lets plans and preflight wait for new members |
 //! | `hand_back` | the plan of releasing a cluster |
 //! | `peers` | answers the requests of other members |
 //! | `member_knocks` | asks other members for the machines that knock there |
@@ -35,6 +36,7 @@ mod adoption;
 pub mod audit;
 mod drain_plan;
 mod export;
+mod first_reports;
 pub mod fleet_report;
 mod fleet_sync;
 mod hand_back;

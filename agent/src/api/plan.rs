@@ -68,7 +68,7 @@ impl Planner<'_> {
             return Err(refused("feature_level", text.to_owned()));
         }
         if intent.action.is_about_proposal() {
-            crate::site::screening::check_level_may_rise(self.state, self.board, intent)?;
+            crate::site::level::check_level_may_rise(self.state, self.board, intent)?;
         }
         let after = self.state.preview(intent);
         crate::site::addons::check(self.state, intent.action.base())?;

@@ -29,6 +29,7 @@ pub async fn on_demand(
     preflight: &Arc<Preflight>,
     request: PreflightRequest,
 ) -> Result<PreflightView, Problem> {
+    super::first_reports::of_pool(&preflight.node).await;
     let spec = run_spec(&preflight.node, request)?;
     let runs = preflight.clone();
     // If the client disconnects, the run continues, and its ports are closed.

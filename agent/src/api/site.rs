@@ -278,6 +278,7 @@ impl Site for AgentSite {
     async fn plan(&self, request: PlanRequest) -> Answer<PlanView> {
         let intent = Intent::parse(request.payload.as_bytes())
             .map_err(|e| Problem::malformed("payload", e, "send the payload that `qb` would sign"))?;
+        super::first_reports::for_plan(&self.with.node, &intent.action).await;
         let mut view = self
             .with_data(false, |data| {
                 let (state, board, raft, now) = (data.state, data.board, data.raft, data.now);

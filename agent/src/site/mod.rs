@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `proposals` | submits intents and commands to the leader until there is an outcome |
 //! | `screening` `rejections` | the leader's check before anything enters the log, and its limit on refused intents |
+//! | `level` | whether the feature level may rise |
 //! | `addons` | the versions of add-ons of the catalogue, and whether they fit their cluster |
 //! | `settings` | the leader's checks of concurrent changes to a setting |
 //! | `held_options` | the options of a cluster that a compromised key changed |
@@ -23,6 +24,7 @@ pub mod clocks;
 pub mod epochs;
 pub mod held_options;
 pub mod leader;
+pub(crate) mod level;
 pub mod node_commands;
 pub mod proposals;
 pub mod read_index;

@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use qb_model::action::{Action, KeyClass, Role};
-use qb_model::board::Board;
+use qb_model::action::{Action, KeyClass};
 use qb_model::command::{Command, FleetCommand};
 use qb_model::envelope::Envelope;
 use qb_model::intent::{Intent, ObjectRef};
@@ -18,6 +17,7 @@ use qb_model::trust::revocation;
 use qb_model::{Digest, HostName, Millis};
 use tokio::time::Instant;
 
+use super::level::{self, check_level_may_rise, too_old};
 use super::proposals::{Proposer, refused};
 use super::rejections::Author;
 use super::seats;
@@ -64,6 +64,10 @@ impl Proposer {
     /// A question is no intent, yet its record in the audit needs feature level 2.
     async fn screen_node_command(&self, bytes: Vec<u8>, deadline: Duration) -> ProposeAnswer {
         if self.node.site().feature_level() < 2 && records_question(&bytes) {
+            if let Some(why) = level::undecided(&self.node, 2) {
+                // After this answer the sender tries again until its deadline.
+                return ProposeAnswer::Unavailable(why);
+            }
             let below = self.raise_if_known(deadline).await;
             if !below.is_empty() {
                 return too_old("questions", &below, "");
@@ -92,6 +96,9 @@ impl Proposer {
             if let Verdict::Rejected { reason, .. } = as_if {
                 return refused(reason.code(), reason.to_string(), reason.remedy());
             }
+            if let Some(why) = level::undecided(node, *needs) {
+                return ProposeAnswer::Held(why);
+            }
             if let Some(intent) = parse(&envelope)
                 && let Err(reason) = check_level_may_rise(&state, &node.board(), &intent)
             {
@@ -110,7 +117,8 @@ impl Proposer {
             }
         }
         if needs_revocation_rules(&state, &verdict, &envelope, self.clocks.time(&state)) {
-            // A logged rejection would be final. After a refusal, a relay sends the revocation again.
+            // A logged rejection would be final. After a refusal, a relay sends the revocation again. It is not held
+            // for first reports, since newer revocations would wait behind it.
             let below = state.below_level(&node.board(), revocation::LEVEL);
             if !below.is_empty() {
                 return too_old("revocations that arrive late", &below, "; or sign the revocation again");
@@ -124,8 +132,11 @@ impl Proposer {
         }
         // Nodes are drained for an upgrade from feature level 2 on. A site with older agents upgrades without drains.
         if state.feature_level() < 2
-            && matches!(&verdict, Verdict::Pass(verified) if matches!(verified.intent().action, qb_model::action::Action::ClusterUpgrade { .. }))
+            && matches!(&verdict, Verdict::Pass(verified) if level::wanted_by(&verified.intent().action) == 2)
         {
+            if let Some(why) = level::undecided(node, 2) {
+                return ProposeAnswer::Held(why);
+            }
             self.raise_if_known(deadline).await;
         }
         if let Some(refusal) = share_is_used(&state, &verdict) {
@@ -253,26 +264,6 @@ impl Proposer {
     }
 }
 
-/// Refuses a proposal, or any intent of a viewer, for which the site must not rise to feature level 3. That cannot be
-/// undone, so it is not a viewer's decision.
-pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &Intent) -> Result<(), Reason> {
-    let (needs, what) = qb_model::action::level(&intent.action);
-    if needs < proposals::LEVEL || state.feature_level() >= proposals::LEVEL {
-        return Ok(());
-    }
-    let is_upgrading = state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling());
-    let is_mixed = is_upgrading || !state.below_level(board, proposals::LEVEL).is_empty();
-    let (why, remedy) = if is_mixed && intent.action.is_about_proposal() {
-        ("some agents are too old, unreachable or being upgraded", "qb agent list")
-    } else if state.trust().admins().get(&intent.by).is_none_or(|admin| admin.role == Role::Viewer) {
-        ("a viewer cannot raise it", "ask an operator or an owner to sign or propose this")
-    } else {
-        return Ok(());
-    };
-    let text = format!("{what} needs feature level 3, and {why}");
-    Err(Reason::Precondition { code: "feature_level".into(), text, remedy: Some(remedy.into()) })
-}
-
 /// Whether a revocation is rejected only because the site's feature level is too low to accept it until it is delivered.
 fn needs_revocation_rules(state: &SiteState, verdict: &Verdict, envelope: &[u8], now: Millis) -> bool {
     state.feature_level() < revocation::LEVEL
@@ -330,9 +321,6 @@ fn share_is_used(state: &SiteState, verdict: &Verdict) -> Option<ProposeAnswer> 
 const DRAIN_BY_HAND: &str =
     "; or give the flags to kubectl: qb kubectl CLUSTER -- drain NODE --ignore-daemonsets";
 
-/// Largest number of agents that a refusal names.
-const MAX_NAMED: usize = 5;
-
 /// Whether a node's signed command records a question of an operator.
 fn records_question(bytes: &[u8]) -> bool {
     use qb_model::assignment::NodeResult;
@@ -342,25 +330,6 @@ fn records_question(bytes: &[u8]) -> bool {
         .and_then(|signed| signed.open::<NodeCommand>());
     let result = command.ok().and_then(|command| postcard::from_bytes(&command.into_value().result).ok());
     matches!(result, Some(NodeResult::Access(records)) if records.iter().any(|one| matches!(one.what, Access::Asked { .. })))
-}
-
-/// The refusal of an intent that not all agents understand. `below` lists the agents that are too old, or
-/// that have not reported since this node leads.
-fn too_old(action: &str, below: &[HostName], alternative: &str) -> ProposeAnswer {
-    let mut names: Vec<&str> = below.iter().take(MAX_NAMED).map(HostName::as_str).collect();
-    let more = format!("{} more", below.len().saturating_sub(MAX_NAMED));
-    if below.len() > MAX_NAMED {
-        names.push(&more);
-    }
-    let text = format!(
-        "not all agents of the site support {action}; these are too old or unreachable: {}",
-        names.join(", ")
-    );
-    refused(
-        "feature_level",
-        text,
-        Some("upgrade these agents, or revoke nodes that are gone: qb agent list".to_owned() + alternative),
-    )
 }
 
 fn too_many() -> ProposeAnswer {

@@ -1,7 +1,6 @@
 //! Pages with the longest names, on screens of every size, and a hasty hand.
 
 use anyhow::{Result, ensure};
-use qb_tests::wait::eventually;
 use serde_json::json;
 
 use super::{Fixture, SOON, access, founded, pictures};
@@ -25,7 +24,7 @@ fn nothing_covers_anything_and_nothing_typed_is_lost() {
 fn long_names(f: &mut Fixture) -> Result<()> {
     f.sign_in()?;
     f.site.qb.ok(&["node", "authorize", "node-2", "node-3", "-y"])?;
-    eventually(SOON, "the machine is renamed", || f.site.qb.ok(&["node", "rename", "node-1", LONG, "-y"]))?;
+    f.site.qb.ok(&["node", "rename", "node-1", LONG, "-y"])?;
     f.site.qb.ok(&["cluster", "create", "shop", "-y"])?;
     f.site.qb.ok(&["cluster", "attach", "shop", LONG, "node-2", "-y"])?;
     let mut wrong = Vec::new();

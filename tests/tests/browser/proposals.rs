@@ -24,10 +24,7 @@ fn fails_with(f: &Fixture, args: &[&str], text: &str) -> Result<()> {
 
 fn approved_by_qb(f: &mut Fixture) -> Result<()> {
     f.site.qb.ok(&["cluster", "create", "shop", "-y"])?;
-    // The feature level rises once the agent has reported its version.
-    eventually(SOON, "the site takes proposals", || {
-        fails_with(f, &["cluster", "delete", "shop", "--propose", "-y"], "qb intent approve")
-    })?;
+    fails_with(f, &["cluster", "delete", "shop", "--propose", "-y"], "qb intent approve")?;
     f.sign_in()?;
     f.browser.go(&format!("{}/lyon/maintenance", f.door))?;
     f.browser.click(SOON, "button", "Edit healing policy")?;

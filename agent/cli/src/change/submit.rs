@@ -112,7 +112,7 @@ impl Session<'_> {
         }
         let slow = async {
             tokio::time::sleep(SLOW).await;
-            self.ctx.out.hint("The site has not decided yet: it may have no leader. To see: qb site status");
+            self.ctx.out.hint("The site has not decided yet: it may be waiting for a leader or an agent. To see: qb site status");
             crate::interrupt::interrupted().await;
         };
         let mut view = tokio::select! {

@@ -7,6 +7,7 @@
 
 use qb_model::action::Eligible;
 use qb_model::board::Work;
+use qb_model::plan::level::FIRST_REPORT_MS;
 use qb_model::plan::why;
 use qb_model::state::{NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
@@ -15,9 +16,6 @@ use qb_portal::view::{MaintenanceView, NodeState, NodeView, WorkView};
 use super::{SiteData, rehearsal};
 use crate::api::upgrades;
 use crate::messages::Waiting;
-
-/// Milliseconds after the start of a voter within which all running nodes have reported to it.
-const FIRST_REPORT_MS: u64 = 15_000;
 
 impl SiteData<'_> {
     /// Says that a node is silent if it has not reported since the voters started, as after a power cut. Reports are

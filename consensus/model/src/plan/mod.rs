@@ -5,7 +5,7 @@ pub mod cluster_upgrade;
 pub mod fleet;
 pub mod hand_back;
 pub mod healing;
-mod level;
+pub mod level;
 pub mod maintenance;
 pub mod place;
 pub mod registration;

@@ -1,9 +1,11 @@
 //! Feature levels: what a release brings is the site's only once every agent knows it, and until then all is written as
 //! the release before writes it.
 
+use qb_model::Millis;
 use qb_model::action::Action;
 use qb_model::command::Command;
 use qb_model::limits::FEATURE_LEVEL;
+use qb_model::plan::level::FIRST_REPORT_MS;
 use qb_model::state::{Applied, SiteState, SnapshotError};
 
 use crate::support::site::{Site, label};
@@ -35,6 +37,30 @@ fn the_level_rises_once_and_never_falls() {
         assert!(site.ignored(Command::Level(late)).contains("at feature level 2 already"));
     }
     site.must("opal", rename(102, "web-7"), &[OPAL]);
+}
+
+#[test]
+fn a_first_report_is_awaited_only_while_it_can_decide() {
+    let (early, late) = (FIRST_REPORT_MS - 1, FIRST_REPORT_MS);
+    // The wanted level, that of the other agents, uptime, time since the authorization, whether the report is awaited.
+    let table = [
+        (2, 2, late, early, true),
+        (2, 2, early, late, true),
+        (2, 2, late, late, false),
+        (3, 2, early, early, false),
+        (1, 2, early, early, false),
+    ];
+    for row @ (level, others, uptime, age, is_awaited) in table {
+        let mut site = Site::with_pool(2);
+        for seed in [101, 102] {
+            site.report(seed, |report| report.level = others);
+        }
+        let (host, now) = (site.record(103).host.clone(), Millis(site.record(103).since.0 + age));
+        let awaited = |site: &Site| site.state.awaited_for_level(&site.board, level, Millis(uptime), now);
+        assert_eq!(awaited(&site), Vec::from_iter(is_awaited.then_some(host)), "{row:?}");
+        site.report(103, |report| report.level = level);
+        assert_eq!(awaited(&site), [], "{row:?}");
+    }
 }
 
 /// Agents of level 1 take such a label for a malformed intent.

@@ -92,7 +92,9 @@ function whyNoLogin({ trust }: VerifiedSite): string | null {
   return typeof who === 'string' ? who : null;
 }
 
-const planOf = (d: SiteData, payload: Bytes): Promise<PlanView> => post<PlanView>(`${d.base}/plan`, { payload: text(payload) }).then(visibleIn);
+const planOf = (d: SiteData, payload: Bytes): Promise<PlanView> =>
+  // A plan may wait for the first reports of new machines, and then for the cluster's API.
+  post<PlanView>(`${d.base}/plan`, { payload: text(payload) }, 60_000).then(visibleIn);
 
 /** How many of these new members become control plane nodes, as in consensus/model/src/plan/place.rs. */
 function missingControlPlanes(site: VerifiedSite, cluster: string, added: readonly PlacedNode[]): number {

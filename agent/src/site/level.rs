@@ -1,0 +1,72 @@
+//! Whether the site's feature level may rise, and the answer if it may not, or not yet.
+
+use qb_model::HostName;
+use qb_model::action::{Action, Role};
+use qb_model::board::Board;
+use qb_model::intent::Intent;
+use qb_model::judgement::proposals;
+use qb_model::outcome::Reason;
+use qb_model::state::SiteState;
+
+use super::proposals::refused;
+use crate::context::node::Node;
+use crate::messages::ProposeAnswer;
+
+/// Largest number of agents that a refusal names.
+const MAX_NAMED: usize = 5;
+
+/// The feature level to which an action raises the site if it can. An upgrade works at level 1, but without drains.
+pub(crate) fn wanted_by(action: &Action) -> u32 {
+    let for_drains = if matches!(action, Action::ClusterUpgrade { .. }) { 2 } else { 1 };
+    qb_model::action::level(action).0.max(for_drains)
+}
+
+/// Why it is too early to tell whether the site can rise to `level`; `None` if that is known.
+pub(crate) fn undecided(node: &Node, level: u32) -> Option<String> {
+    let (state, now) = (node.site(), node.site_now());
+    let awaited = state.awaited_for_level(&node.board(), level, node.uptime(), now);
+    (!awaited.is_empty())
+        .then(|| format!("these agents have not reported their version yet: {}", list(&awaited)))
+}
+
+/// Refuses a proposal, or any intent of a viewer, for which the site must not rise to feature level 3. That cannot be
+/// undone, so it is not a viewer's decision.
+pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &Intent) -> Result<(), Reason> {
+    let (needs, what) = qb_model::action::level(&intent.action);
+    if needs < proposals::LEVEL || state.feature_level() >= proposals::LEVEL {
+        return Ok(());
+    }
+    let is_upgrading = state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling());
+    let is_mixed = is_upgrading || !state.below_level(board, proposals::LEVEL).is_empty();
+    let (why, remedy) = if is_mixed && intent.action.is_about_proposal() {
+        ("some agents are too old, unreachable or being upgraded", "qb agent list")
+    } else if state.trust().admins().get(&intent.by).is_none_or(|admin| admin.role == Role::Viewer) {
+        ("a viewer cannot raise it", "ask an operator or an owner to sign or propose this")
+    } else {
+        return Ok(());
+    };
+    let text = format!("{what} needs feature level 3, and {why}");
+    Err(Reason::Precondition { code: "feature_level".into(), text, remedy: Some(remedy.into()) })
+}
+
+/// The refusal of an intent that not all agents understand. `below` lists the agents that are too old, or
+/// that have not reported since this node leads.
+pub(super) fn too_old(action: &str, below: &[HostName], alternative: &str) -> ProposeAnswer {
+    refused(
+        "feature_level",
+        format!(
+            "not all agents of the site support {action}; these are too old or unreachable: {}",
+            list(below)
+        ),
+        Some("upgrade these agents, or revoke nodes that are gone: qb agent list".to_owned() + alternative),
+    )
+}
+
+fn list(hosts: &[HostName]) -> String {
+    let mut names: Vec<&str> = hosts.iter().take(MAX_NAMED).map(HostName::as_str).collect();
+    let more = format!("{} more", hosts.len().saturating_sub(MAX_NAMED));
+    if hosts.len() > MAX_NAMED {
+        names.push(&more);
+    }
+    names.join(", ")
+}
