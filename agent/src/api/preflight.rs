@@ -24,7 +24,7 @@ const ALL_PAIRS: usize = 10_000;
 /// Checks nodes as future control plane nodes: the named ones, or the members of the cluster, or the pool.
 ///
 /// # Errors
-/// A driver, node or cluster does not exist, or a node is not in the pool.
+/// A driver, node or cluster does not exist, or a named node is not in the pool or has never connected.
 pub async fn on_demand(
     preflight: &Arc<Preflight>,
     request: PreflightRequest,
@@ -51,7 +51,7 @@ fn run_spec(node: &Node, request: PreflightRequest) -> Result<RunSpec, Problem> 
     let driver = qb_drivers::driver(name)
         .ok_or_else(|| Problem::not_found("driver", name.as_str(), qb_drivers::names(), "qb bundle list"))?;
     let named = if request.nodes.is_empty() && cluster.is_none() {
-        state.nodes().values().filter(|n| n.phase == NodePhase::Pool).map(|n| n.node).collect()
+        state.nodes().values().filter(|n| n.phase == NodePhase::Pool && n.present()).map(|n| n.node).collect()
     } else {
         request.nodes
     };
@@ -75,7 +75,14 @@ fn run_spec(node: &Node, request: PreflightRequest) -> Result<RunSpec, Problem> 
             };
             return Err(Problem::refused("not_in_pool", detail, &remedy));
         }
-        if record.present() && !placed.iter().any(|placed| placed.node == id) {
+        if !record.present() {
+            let detail = format!(
+                "{} cannot be checked, because it has not connected since it was authorized.",
+                record.host
+            );
+            return Err(Problem::refused("node_silent", detail, "start its agent: systemctl start qb-agent"));
+        }
+        if !placed.iter().any(|placed| placed.node == id) {
             placed.push(PlacedNode { node: id, role: NodeRole::ControlPlane });
         }
     }

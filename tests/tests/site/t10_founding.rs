@@ -126,3 +126,23 @@ fn new_machine_counts(site: &mut qb_tests::site::Site) -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn preflight_refuses_a_named_machine_that_never_sent_its_first_report() {
+    let mut fixture = made(25).expect("a site is created");
+    let result = absent_machine_is_refused(&mut fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn absent_machine_is_refused(site: &mut qb_tests::site::Site) -> Result<()> {
+    site.agents.truncate(2);
+    site.start()?;
+    waiting(site, 2)?;
+    site.qb.ok(&["node", "authorize", "node-1", "-y"])?;
+    waiting(site, 1)?;
+    site.agent("node-2")?.kill();
+    site.qb.ok(&["node", "authorize", "node-2", "-y"])?;
+    let run = site.qb.run(&["preflight", "node-1", "node-2", "--driver", "rehearsal"])?;
+    ensure!(run.stderr.contains("node-2 cannot be checked"), "{}{}", run.stdout, run.stderr);
+    Ok(())
+}
