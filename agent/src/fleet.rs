@@ -100,6 +100,9 @@ impl Observer for Leader<'_> {
 
     fn prepare(&self, step: &Step, action: &Action) -> Result<Vec<Holder>, Obstacle> {
         let node = &self.services.node;
+        if let Some(why) = screening::missing_reports(node, action) {
+            return Err(Obstacle::Wait(format!("waits, because {why}")));
+        }
         let refusal =
             screening::harm(node, action).or_else(|| settings::check_options(self.state, action).err());
         if let Some(reason) = refusal {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use qb_model::action::Action;
+use qb_model::plan::first_reports;
 use qb_model::plan::level::FIRST_REPORT_MS;
-use qb_model::state::NodePhase;
 
 use crate::context::node::Node;
 use crate::monitor::board;
@@ -33,12 +33,7 @@ pub(super) async fn of_pool(node: &Node) {
 
 fn has_unreported_newcomer(node: &Node) -> bool {
     let (state, now) = (node.site(), node.site_now());
-    let board = node.board();
-    state
-        .nodes()
-        .values()
-        .filter(|record| record.phase == NodePhase::Pool && now.since(record.since) < FIRST_REPORT_MS)
-        .any(|record| !record.present() || board.get(&record.node).is_none())
+    first_reports::has_unreported_newcomer(&state, &node.board(), now)
 }
 
 async fn wait_while(node: &Node, is_awaited: impl Fn() -> bool) {

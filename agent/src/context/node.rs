@@ -95,6 +95,8 @@ pub struct Node {
     clock: Mutex<SiteClock>,
     /// The same moment as `started`, by the monotonic clock, which nobody can set.
     started_monotonic: Instant,
+    /// The last term in which this node led, and its uptime when that began.
+    lead: Mutex<Option<(u64, Millis)>>,
     /// The latest reports of other nodes.
     board: Mutex<Board>,
     facts: Mutex<Facts>,
@@ -134,6 +136,7 @@ impl Node {
             charter_issued,
             clock: Mutex::new(SiteClock::new(Instant::now())),
             started_monotonic: Instant::now(),
+            lead: Mutex::default(),
             board: Mutex::default(),
             facts: Mutex::new(facts),
         })
@@ -165,6 +168,19 @@ impl Node {
     /// How long this process has run. Changes of the machine's clock have no influence.
     pub fn uptime(&self) -> Millis {
         Millis(u64::try_from(self.started_monotonic.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// For how long this node has led in the current term; zero if it does not lead. It counts from the first call in the
+    /// term, which the leader's loop makes at once.
+    pub fn time_as_leader(&self) -> Millis {
+        let (raft, uptime) = (self.raft(), self.uptime());
+        if !raft.is_leader() {
+            return Millis(0);
+        }
+        let mut lead = self.lead.lock();
+        let since = lead.filter(|(term, _)| *term == raft.term).map_or(uptime, |(_, since)| since);
+        *lead = Some((raft.term, since));
+        Millis(uptime.since(since))
     }
 
     /// Waits for the next multiple of `period` since the agent started. All periodic tasks use this, so that they wake

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use qb_consensus::Consensus;
 use qb_model::action::PlacedNode;
 use qb_model::command::{Command, PreflightDone};
+use qb_model::plan::first_reports::LeaderView;
 use qb_model::plan::upgrade::{self, UpgradeDecision, UpgradeInput};
 use qb_model::plan::{self, Effect};
 use qb_model::state::{AgentUpgrade, SiteState};
@@ -104,7 +105,11 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
     let state = leader.node.site();
     let board = leader.node.board().clone();
     let mut changed = false;
-    for effect in plan::next(&state, &board, leader.node.site_now()) {
+    let (led, now) = (leader.node.time_as_leader(), leader.node.site_now());
+    let view = LeaderView { state: &state, board: &board, led, now };
+    let mut effects = plan::next(&state, &board, now);
+    effects.retain(|effect| !view.postpones(effect));
+    for effect in effects {
         match effect {
             Effect::Propose(command) => changed |= leader.proposer.propose(command).await,
             Effect::Preflight { cluster, intent, nodes } => {

@@ -62,7 +62,8 @@ pub(super) fn too_old(action: &str, below: &[HostName], alternative: &str) -> Pr
     )
 }
 
-fn list(hosts: &[HostName]) -> String {
+/// The first few of these names, and how many more there are.
+pub(super) fn list(hosts: &[HostName]) -> String {
     let mut names: Vec<&str> = hosts.iter().take(MAX_NAMED).map(HostName::as_str).collect();
     let more = format!("{} more", hosts.len().saturating_sub(MAX_NAMED));
     if hosts.len() > MAX_NAMED {

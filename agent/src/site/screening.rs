@@ -11,6 +11,7 @@ use qb_model::intent::{Intent, ObjectRef};
 use qb_model::judge::{Record, Refusal, Verdict};
 use qb_model::judgement::proposals;
 use qb_model::outcome::{Outcome, Reason};
+use qb_model::plan::first_reports::LeaderView;
 use qb_model::plan::release;
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::revocation;
@@ -141,6 +142,11 @@ impl Proposer {
         }
         if let Some(refusal) = share_is_used(&state, &verdict) {
             return refusal;
+        }
+        if let Verdict::Pass(verified) = &verdict
+            && let Some(why) = missing_reports(node, &verified.intent().action)
+        {
+            return ProposeAnswer::Held(why);
         }
         match verdict {
             Verdict::Refused(refusal @ Refusal::Busy(_)) => {
@@ -355,6 +361,14 @@ pub(crate) fn disk_full(node: &Node) -> bool {
 /// they are urgent and may free space.
 fn takes_away(action: &Action) -> bool {
     qb_model::action::required(action).urgent
+}
+
+/// Why it is too early for [`harm`] to judge an action; `None` if it can.
+pub(crate) fn missing_reports(node: &Node, action: &Action) -> Option<String> {
+    let (state, led, now) = (node.site(), node.time_as_leader(), node.site_now());
+    let awaited = LeaderView { state: &state, board: &node.board(), led, now }.awaited_for(action);
+    (!awaited.is_empty())
+        .then(|| format!("these nodes have not reported to the new leader yet: {}", level::list(&awaited)))
 }
 
 /// Refuses an intent that would do harm at the moment, because of which nodes answer or which add-ons a

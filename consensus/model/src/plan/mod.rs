@@ -2,6 +2,7 @@
 //! checks each proposal again when it applies it, so a wrong or lying leader cannot order what no intent implies.
 
 pub mod cluster_upgrade;
+pub mod first_reports;
 pub mod fleet;
 pub mod hand_back;
 pub mod healing;

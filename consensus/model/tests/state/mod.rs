@@ -8,6 +8,7 @@ mod clusters;
 mod drain_choices;
 mod epochs;
 mod fields;
+mod first_reports;
 mod fleet_orders;
 mod forks;
 mod foundations;
