@@ -218,6 +218,13 @@ fn a_chart_reaches_many_sites() {
             put --all-sites"#
         ))?;
         fleet.soon(&format!(r#"{tools}bundle=$(has nice); test "$bundle" = "$(has lyon)""#))?;
-        fleet.shell("test $(qb fleet bundle list | grep -c addon-shop) = 1")
+        fleet.shell("test $(qb fleet bundle list | grep -c addon-shop) = 1")?;
+
+        // An order that no site has reported yet is repeated with the same bundle.
+        fleet.site("lyon")?.kill();
+        fleet.shell(&format!(
+            "{tools}for time in 1 2 3; do put --sites first=yes --set replicas=2; done
+            test $(qb fleet bundle list | grep -c addon-shop) = 2"
+        ))
     });
 }

@@ -99,6 +99,21 @@ fn suits(bundle: &FleetBundle, rendered: &Rendered, sealed: &SiteSecrets) -> boo
     sealed.file.is_none() && bundle.manifest.artifacts.first().is_some_and(|first| first.sha256 == objects)
 }
 
+/// The bundles of unfinished orders with the same inputs. A site may run one already and not have reported it.
+fn ordered_bundles(
+    unfinished: &BTreeMap<SiteId, Vec<Unfinished>>,
+    has_same_inputs: impl Fn(&Values) -> Result<bool, CliError>,
+) -> Result<BTreeSet<Digest>, CliError> {
+    let choices = unfinished.values().flatten().filter_map(|order| order.choice.as_ref());
+    let mut bundles = BTreeSet::new();
+    for (bundle, values) in BTreeSet::from_iter(choices.map(|choice| (choice.bundle, &choice.values))) {
+        if has_same_inputs(values)? {
+            bundles.insert(bundle);
+        }
+    }
+    Ok(bundles)
+}
+
 /// Names those of the sites that get no step whose report is old. They may have changed since.
 fn warn_of_old_reports<'a>(fleet: &FleetSession<'_>, left_out: impl Iterator<Item = &'a SiteInput>) {
     let old = left_out.filter(|site| !member_report(&fleet.log, site).is_some_and(is_fresh));
@@ -149,7 +164,7 @@ pub(in crate::cmd) async fn order(
     let keeps_it = |site: &SiteInput| {
         let mut orders = unfinished.get(&site.id).into_iter().flatten();
         has_it(site)
-            && orders.all(|order| order.values.as_ref().is_some_and(|values| current.contains(values)))
+            && orders.all(|order| order.choice.as_ref().is_some_and(|it| current.contains(&it.values)))
     };
     let is_settled = |site: &SiteInput| if has_secrets { keeps_it(site) } else { has_it(site) };
     let (settled, others): (Vec<&SiteInput>, Vec<&SiteInput>) =
@@ -174,10 +189,13 @@ pub(in crate::cmd) async fn order(
     let sealed = (has_secrets || !rendered.contents.secrets.is_empty())
         .then(|| seal(fleet, (&input, &rendered), &others, &unfinished))
         .transpose()?;
+    let mut reusable = ordered_bundles(&unfinished, |values| input.is_signed(ctx, kubernetes, values))?;
+    if !current.is_empty() {
+        reusable.extend(running.iter().filter_map(|addon| addon.bundle));
+    }
     let same = trusted.into_iter().find(|bundle| {
-        !current.is_empty()
-            && bundle.version == rendered.version
-            && running.iter().any(|addon| addon.bundle == Some(bundle.digest))
+        bundle.version == rendered.version
+            && reusable.contains(&bundle.digest)
             && sealed.as_ref().is_none_or(|sealed| suits(bundle, &rendered, sealed))
     });
     let file = sealed.as_ref().and_then(|sealed| sealed.file.as_deref());

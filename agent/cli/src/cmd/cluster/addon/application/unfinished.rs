@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use qb_drivers::addon_sets::{Choice, Values};
+use qb_drivers::addon_sets::Choice;
 use qb_model::SiteId;
 use qb_model::action::Action;
 use qb_model::fields::ObjectId;
@@ -17,13 +17,13 @@ use crate::text::now;
 /// An order that a site has not reported as finished.
 pub(super) struct Unfinished {
     pub seq: u64,
-    /// The signed values that it gives the add-on; none if it removes it, sets a manifest, or cannot be read.
-    pub values: Option<Values>,
+    /// The signed bundle and values that it gives the add-on; none if it removes it, sets a manifest, or cannot be read.
+    pub choice: Option<Choice>,
 }
 
-fn values_of(step: &Step) -> Option<Values> {
+fn choice_of(step: &Step) -> Option<Choice> {
     let Step::Do(Action::ClusterAddonSet { manifest, .. }) = step else { return None };
-    Choice::read(manifest).ok().flatten().map(|choice| choice.values)
+    Choice::read(manifest).ok().flatten()
 }
 
 /// For each site that has reported, the unfinished orders that may change this add-on, oldest first. A withdrawn order
@@ -54,15 +54,15 @@ pub(super) async fn find(
             has_only_parts && open.iter().any(|site| member_report(log, site).is_some_and(is_fresh));
         let parts = if is_needed { fleet.visible_parts(entry).await? } else { None };
         for site in open {
-            let values = match &parts {
+            let choice = match &parts {
                 Some(parts) => {
                     let steps = parts.get(&site.id).unwrap_or_default().steps;
                     let Some(step) = steps.iter().rfind(changes) else { continue };
-                    values_of(step)
+                    choice_of(step)
                 }
-                None => common.and_then(values_of),
+                None => common.and_then(choice_of),
             };
-            found.entry(site.id).or_default().push(Unfinished { seq, values });
+            found.entry(site.id).or_default().push(Unfinished { seq, choice });
         }
     }
     Ok(found)
