@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use qb_model::Millis;
 use qb_model::action::Action;
-use qb_model::plan::first_reports;
+use qb_model::plan::first_reports::{self, LeaderView};
 use qb_model::plan::level::FIRST_REPORT_MS;
 
 use crate::context::node::Node;
@@ -18,9 +19,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn for_plan(node: &Node, action: &Action) {
     let wanted = level::wanted_by(action);
     let uses_pool = matches!(action.base(), Action::ClusterAttach { .. } | Action::ClusterAdopt { .. });
-    let is_pool_awaited = || uses_pool && has_unreported_newcomer(node);
-    if wanted > node.site().feature_level() || is_pool_awaited() {
-        wait_while(node, || level::undecided(node, wanted).is_some() || is_pool_awaited()).await;
+    let is_node_awaited =
+        || (uses_pool && has_unreported_newcomer(node)) || has_unreported_member(node, action);
+    if wanted > node.site().feature_level() || is_node_awaited() {
+        wait_while(node, || level::undecided(node, wanted).is_some() || is_node_awaited()).await;
     }
 }
 
@@ -34,6 +36,13 @@ pub(super) async fn of_pool(node: &Node) {
 fn has_unreported_newcomer(node: &Node) -> bool {
     let (state, now) = (node.site(), node.site_now());
     first_reports::has_unreported_newcomer(&state, &node.board(), now)
+}
+
+/// A door does not know for how long the leader has led, so it assumes a new one.
+fn has_unreported_member(node: &Node, action: &Action) -> bool {
+    let (state, now) = (node.site(), node.site_now());
+    let board = node.board();
+    !LeaderView { state: &state, board: &board, led: Millis(0), now }.awaited_for(action).is_empty()
 }
 
 async fn wait_while(node: &Node, is_awaited: impl Fn() -> bool) {
