@@ -8,6 +8,7 @@ import { parseEnvelope, writeEnvelope, type Envelope } from '../signed/envelope.
 import { parseIntent, type Intent } from '../signed/intent.ts';
 import type { VerifiedSite } from '../signed/site.ts';
 import type { SiteData } from './data.ts';
+import { sendWhileHeld } from './held.ts';
 import { signPayload } from './keys.ts';
 import { signAtTerminal, terminal } from './terminal.ts';
 import { loadVerified } from './verified.ts';
@@ -38,7 +39,7 @@ export async function approve(d: SiteData, { envelope, intent }: Open): Promise<
     const payload = envelope.payload as Bytes;
     const mine = parseEnvelope(terminal.value ? await signAtTerminal(intent.site, payload, true) : await signPayload(INTENT, payload));
     const whole = writeEnvelope({ ...envelope, signatures: [...envelope.signatures, ...mine.signatures] });
-    return await request<IntentView>('POST', `${d.base}/intents?wait=10s`, whole, 30_000);
+    return await sendWhileHeld(() => request<IntentView>('POST', `${d.base}/intents?wait=10s`, whole, 30_000));
   } catch (e) {
     return asProblem(e);
   } finally {
