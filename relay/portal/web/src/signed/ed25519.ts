@@ -4,6 +4,7 @@
 
 import type { Bytes } from './bytes.ts';
 import { inverse, modulo, power, toBytes } from './field.ts';
+import { generateKeyPair } from './keypair.ts';
 
 const P = (1n << 255n) - 19n;
 const L = (1n << 252n) + 27742317777372353535851937790883648493n;
@@ -82,7 +83,7 @@ export function isGoodKey(key: Uint8Array): boolean {
 export const hasEd25519 = (): Promise<boolean> =>
   crypto.subtle === undefined
     ? Promise.resolve(false)
-    : crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify']).then(() => true, () => false);
+    : generateKeyPair('Ed25519').then(() => true, () => false);
 
 /** Whether an encoding is canonical and not that of a point of small order. WebCrypto checks that it is on the curve. */
 export function isStrongPoint(encoded: Uint8Array): boolean {

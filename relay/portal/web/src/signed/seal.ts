@@ -3,6 +3,7 @@
 
 import type { Holder } from './actions.ts';
 import { base64, type Bytes, concat, unbase64url, utf8 } from './bytes.ts';
+import { generateKeyPair } from './keypair.ts';
 import { keyText } from './keytext.ts';
 import { isGoodKey } from './verify.ts';
 
@@ -38,9 +39,9 @@ const expand = async (suite: Bytes, key: Bytes, label: string, info: Bytes, leng
   (await hmac(key, Uint8Array.of(0, length), VERSION, suite, utf8(label), info, Uint8Array.of(1))).slice(0, length);
 
 async function encapsulate(recipient: Bytes): Promise<{ encapsulated: Bytes; shared: Bytes }> {
-  const pair = (await crypto.subtle.generateKey('X25519', false, ['deriveBits']).catch(() => {
+  const pair = await generateKeyPair('X25519').catch(() => {
     throw new Error('This browser cannot encrypt the secret, because it lacks X25519. Update the browser.');
-  })) as CryptoKeyPair;
+  });
   const peer = await crypto.subtle.importKey('raw', recipient, 'X25519', false, []);
   const agreed = new Uint8Array(await crypto.subtle.deriveBits({ name: 'X25519', public: peer }, pair.privateKey, 256));
   const encapsulated = new Uint8Array(await crypto.subtle.exportKey('raw', pair.publicKey));

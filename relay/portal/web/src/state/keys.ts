@@ -8,6 +8,7 @@ import { base64url, unbase64url, type Bytes } from '../signed/bytes.ts';
 import { digestOf, INTENT, LOGIN, pae } from '../signed/dsse.ts';
 import { writeEnvelope } from '../signed/envelope.ts';
 import { parseIntent } from '../signed/intent.ts';
+import { generateKeyPair } from '../signed/keypair.ts';
 import { parseLogin } from '../signed/login.ts';
 import { fingerprint, words } from '../signed/names.ts';
 import { EDDSA, passkeyKey } from '../signed/passkey.ts';
@@ -93,7 +94,7 @@ async function readStoredKey(): Promise<void> {
 export async function makeKey(): Promise<void> {
   await readStoredKey();
   if (browserKey.value) return;
-  const pair = (await crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify'])) as CryptoKeyPair;
+  const pair = await generateKeyPair('Ed25519');
   const raw = new Uint8Array(await crypto.subtle.exportKey('raw', pair.publicKey));
   const stored: Stored = { id: 'browser', pair, public: base64url(raw), made: Date.now() };
   await run('readwrite', (s) => s.add(stored));

@@ -7,6 +7,7 @@ import { base64url, type Bytes } from '../signed/bytes.ts';
 import { LOGIN } from '../signed/dsse.ts';
 import { parseEnvelope } from '../signed/envelope.ts';
 import { answerLink, askLink, readAnswer, readAsk, type Wanted } from '../signed/handover.ts';
+import { generateKeyPair } from '../signed/keypair.ts';
 import { LOGIN_MS, loginPayload, parseLogin } from '../signed/login.ts';
 import type { KeyClass } from '../signed/intent.ts';
 import { type Signer, signatory } from '../signed/members.ts';
@@ -101,7 +102,7 @@ addEventListener('storage', ({ key }) => {
 const signLogin = async (asked: Wanted, chosen?: Passkey): Promise<Bytes> => signPayload(LOGIN, await newLogin(asked), chosen);
 
 async function newLogin(asked: Wanted): Promise<Bytes> {
-  const session = (await crypto.subtle.generateKey('Ed25519', true, ['sign', 'verify'])) as CryptoKeyPair;
+  const session = await generateKeyPair('Ed25519', { extractable: true });
   const sessionKey = new Uint8Array(await crypto.subtle.exportKey('raw', session.publicKey));
   const issued = Date.now();
   return loginPayload({

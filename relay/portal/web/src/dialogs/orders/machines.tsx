@@ -3,6 +3,7 @@
 import type { Actions, Taint, TaintEffect } from '../../signed/actions.ts';
 import { utf8 } from '../../signed/bytes.ts';
 import type { Action } from '../../signed/intent.ts';
+import { generateKeyPair } from '../../signed/keypair.ts';
 import { keyText } from '../../signed/keytext.ts';
 import { merge, objectChange, type Values } from '../../signed/objects.ts';
 import { byText, sorted } from '../../signed/schema.ts';
@@ -28,7 +29,7 @@ interface NewToken {
 
 async function newToken(site: VerifiedSite): Promise<NewToken> {
   const unable = (): never => invalid('This browser cannot make Ed25519 keys. Use a newer one, or run qb token mint.');
-  const pair = (await crypto.subtle.generateKey('Ed25519', true, ['sign', 'verify']).catch(unable)) as CryptoKeyPair;
+  const pair = await generateKeyPair('Ed25519', { extractable: true }).catch(unable);
   const { x: key = unable(), d: seed = unable() } = await crypto.subtle.exportKey('jwk', pair.privateKey);
   return { key, file: `qb-join-token-1 ${site.trust.site} ${seed}\n` };
 }

@@ -4,6 +4,7 @@
 import * as oauth from 'oauth4webapi';
 import type { Problem } from '../../api/schema.ts';
 import { base64url } from '../../signed/bytes.ts';
+import { generateKeyPair } from '../../signed/keypair.ts';
 import { LoginError, nonceOf, readCredential } from '../../signed/sso/credential.ts';
 import { ATTEMPT, type Attempt, FAILURE } from './login.ts';
 import { ASK_AGAIN, type LoginKey, saveLogin, savePending, takePending } from './store.ts';
@@ -47,7 +48,7 @@ async function begin(attempt: Attempt): Promise<string> {
   const issuer = new URL(provider.issuer);
   const server = await oauth.processDiscoveryResponse(issuer, await oauth.discoveryRequest(issuer, optionsFor(attempt)).catch(unreachable));
   const url = endpoint(server, 'authorization_endpoint');
-  const pair = (await crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify'])) as CryptoKeyPair;
+  const pair = await generateKeyPair('Ed25519');
   const key = base64url(new Uint8Array(await crypto.subtle.exportKey('raw', pair.publicKey)));
   const [state, verifier] = [oauth.generateRandomState(), oauth.generateRandomCodeVerifier()];
   const pending: Pending = { ...attempt, server, verifier, pair, public: key, made: Date.now() };
