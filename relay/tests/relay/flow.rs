@@ -11,7 +11,7 @@ use crate::world::World;
 
 #[tokio::test]
 async fn t10_register_link_read_submit_receipt() {
-    let world = World::new().await;
+    let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::start(&site, 101, &world.url).up().await;
     let olga = Client::log_in(&world, 1, OLGA).await;

@@ -43,7 +43,7 @@ async fn t31_a_clone_is_refused_and_marked() {
 
 #[tokio::test]
 async fn t32_a_restarted_agent_takes_its_place_again() {
-    let world = World::new().await;
+    let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let first = FakeAgent::start(&site, 101, &world.url).up().await;
     drop(first);

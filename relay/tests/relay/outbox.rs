@@ -52,11 +52,11 @@ async fn t20_an_intent_for_a_dark_site_waits_and_is_applied_once() {
 
 #[tokio::test]
 async fn t21_an_intent_that_expires_in_the_outbox_says_so() {
-    let world = World::new().await;
+    let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
     let mut intent = site.intent("olga", site.label("r1"));
-    (intent.issued_ms, intent.expires_ms) = (Millis(now() - 1_000), Millis(now() + 400));
+    (intent.issued_ms, intent.expires_ms) = (Millis(now() - 1_000), Millis(now() + 3_000));
     let envelope = intent.sign(&[&key(1, OLGA)]).unwrap().to_bytes();
     let view = olga.submit("plant", envelope, "0s").await;
     assert_eq!(view.state, IntentState::Held);

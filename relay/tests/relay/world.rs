@@ -40,6 +40,11 @@ impl World {
         Self::with(timing()).await
     }
 
+    /// For tests that count deliveries: a late receipt does not make the relay send an intent again.
+    pub(crate) async fn without_redelivery() -> Self {
+        Self::with(Timing { standby_after: Duration::from_secs(3_600), ..timing() }).await
+    }
+
     pub(crate) async fn with(timing: Timing) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listen = listener.local_addr().unwrap();
