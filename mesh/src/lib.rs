@@ -77,6 +77,7 @@ mod lane;
 pub mod limits;
 mod links;
 mod mesh;
+mod port;
 mod probe;
 mod serve;
 mod streams;

@@ -1,7 +1,7 @@
 //! The handle to a mesh, and how one is started.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -318,11 +318,10 @@ async fn listen<B: NetworkBehaviour>(
 ) -> Result<SocketAddr, MeshError> {
     let failed = |reason: String| MeshError::Listen { address, reason };
     if address.port() != 0 {
-        // The swarm's sockets share ports (SO_REUSEPORT): without this look, a second agent on
-        // the same address would start and take half of the connections.
-        drop(TcpListener::bind(address).map_err(|error| failed(error.to_string()))?);
+        drop(crate::port::probe(address).map_err(|error| failed(error.to_string()))?);
     }
-    let listener = swarm.listen_on(to_multiaddr(address)).map_err(|error| failed(error.to_string()))?;
+    let listener =
+        swarm.listen_on(to_multiaddr(address)).map_err(|error| failed(crate::port::reason(&error)))?;
     let opened = async {
         loop {
             match swarm.select_next_some().await {
