@@ -351,6 +351,14 @@ impl Site {
         voters.into_iter().find(|v| v.leader).map(|v| v.host).context("no leader is known")
     }
 
+    /// The host name of the leader, after an election that may be running.
+    ///
+    /// # Errors
+    /// None is known within a minute.
+    pub fn wait_for_leader(&mut self) -> Result<String> {
+        eventually(Duration::from_secs(60), "the site has a leader", || self.leader())
+    }
+
     /// What admins made of the site: admins, clusters, nodes. Nothing that moves by itself is in it.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ fn an_attach_outlives_its_leader() {
 fn leader_killed(site: &mut Site) -> Result<()> {
     grown(site)?;
     site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
-    let leader = site.leader()?;
+    let leader = site.wait_for_leader()?;
     // Held, so that the attach is surely under way when the leader dies.
     let worker =
         site.agents.iter().map(|a| a.spec.name.clone()).find(|n| *n != leader).context("five agents")?;

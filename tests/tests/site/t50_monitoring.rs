@@ -37,7 +37,7 @@ fn resolves(site: &mut Site, door: &str, first: &Alert) -> Result<()> {
 
 /// The voters and the others, the leader first.
 fn roles(site: &mut Site) -> Result<(Vec<String>, Vec<String>)> {
-    let leader = site.leader()?;
+    let leader = site.wait_for_leader()?;
     let voters: Vec<String> = site.view()?.voters.into_iter().map(|v| v.host).collect();
     let all: Vec<String> = site.agents.iter().map(|a| a.spec.name.clone()).collect();
     let (mut votes, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|n| voters.contains(n));

@@ -22,7 +22,7 @@ fn proved_throughout(site: &mut Site) -> Result<()> {
     verified(site, 5, 1)?;
     let before = index(&verified(site, 5, 1)?)?;
 
-    let leader = site.leader()?;
+    let leader = site.wait_for_leader()?;
     site.agent(&leader)?.kill();
     site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
     // What is proved follows what is so within about a second.

@@ -33,7 +33,7 @@ fn a_wave_waits_for_the_window_and_the_health_of_its_canary() {
             ensure!(attestation["voters"].as_array().is_some_and(|links| !links.is_empty()), "{attestation}");
             Ok(())
         })?;
-        let leader = lyon.leader()?;
+        let leader = lyon.wait_for_leader()?;
         lyon.agent(&leader)?.kill();
         eventually(GROWN, "the others miss the old leader", || {
             ensure!(lyon.leader()? != leader, "it still leads");

@@ -84,7 +84,7 @@ fn a_site_whose_only_voter_is_dead_is_offline_despite_its_link() {
     Fleet::test(126, |f| {
         f.join("lyon", 2, &[])?;
         f.soon("fails 0 'connected through node-., node-.' qb --site lyon site status")?;
-        let voter = f.site("lyon")?.leader()?;
+        let voter = f.site("lyon")?.wait_for_leader()?;
         f.site("lyon")?.agent(&voter)?.kill();
         f.soon("fails 1 '^lyon .*offline' qb fleet status --check")?;
         // The other node is the gateway now, and gets the report from the voter.
@@ -102,7 +102,7 @@ fn a_degraded_cluster_names_all_its_silent_members() {
         // Members without a seat go first, so that the site keeps its majority.
         let site = f.site("lyon")?;
         let voters = Vec::from_iter(site.view()?.voters.into_iter().map(|voter| voter.host));
-        let leader = site.leader()?;
+        let leader = site.wait_for_leader()?;
         let mut others = Vec::from_iter((1..=5).map(|n| format!("node-{n}")).filter(|host| *host != leader));
         others.sort_by_key(|host| voters.contains(host));
         for host in others.iter().take(2) {
@@ -118,7 +118,7 @@ fn a_member_that_does_not_return_from_a_power_cut_is_silent() {
         f.found("lyon", 2)?;
         f.shell("qb --site lyon cluster create shop -y; qb --site lyon cluster attach shop -n 2 -y --wait")?;
         let site = f.site("lyon")?;
-        let voter = site.leader()?;
+        let voter = site.wait_for_leader()?;
         site.kill();
         site.start_one(&voter)?;
         f.soon(

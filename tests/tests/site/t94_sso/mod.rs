@@ -225,7 +225,7 @@ impl Company<'_> {
     fn two_machines_follow_a_rotation(&mut self) -> Result<String> {
         let site = &mut self.linked.site;
         grown(site)?;
-        let leader = site.leader()?;
+        let leader = site.wait_for_leader()?;
         let away = if leader == "node-3" { "node-2" } else { "node-3" };
         site.agent(away)?.kill();
         site.agent(away)?.kill_executor();
