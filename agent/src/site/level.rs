@@ -1,24 +1,62 @@
-//! Whether the site's feature level may rise, and the answer if it may not, or not yet.
+//! Raising the site's feature level: whether it may rise, and the answer if it may not, or not yet.
+
+use std::time::Duration;
 
 use qb_model::HostName;
 use qb_model::action::{Action, Role};
 use qb_model::board::Board;
+use qb_model::command::Command;
 use qb_model::intent::Intent;
 use qb_model::judgement::proposals;
 use qb_model::outcome::Reason;
+use qb_model::plan::cluster_upgrade::would_drain;
 use qb_model::state::SiteState;
 
-use super::proposals::refused;
+use super::proposals::{Proposer, refused};
 use crate::context::node::Node;
 use crate::messages::ProposeAnswer;
 
 /// Largest number of agents that a refusal names.
 const MAX_NAMED: usize = 5;
 
+impl Proposer {
+    /// Writes a higher feature level into the log, ahead of a document that needs it.
+    ///
+    /// # Errors
+    /// The answer for that document if the level has not risen: a refusal during an upgrade of agents, and otherwise one
+    /// after which its sender tries again. Judged at the old level, it would be refused for the wrong reason, or an upgrade
+    /// of Kubernetes would run without drains.
+    pub(super) async fn raise_level(&self, level: u32, deadline: Duration) -> Result<(), ProposeAnswer> {
+        if self.node.site().agent_upgrade().is_some_and(|upgrade| upgrade.rolling()) {
+            return Err(refused(
+                "feature_level",
+                format!(
+                    "this needs feature level {level}, and the level cannot rise while agents are being upgraded"
+                ),
+                Some("wait until that upgrade has ended: qb agent list".to_owned()),
+            ));
+        }
+        match self.submit_local(Command::Level(level), deadline).await {
+            _ if self.node.site().feature_level() >= level => Ok(()),
+            // Only the level may be in the log. The document is not.
+            ProposeAnswer::Applied(_) | ProposeAnswer::Unknown => Err(ProposeAnswer::Unavailable(format!(
+                "the voters have not confirmed the rise to feature level {level}"
+            ))),
+            failed => Err(failed),
+        }
+    }
+}
+
 /// The feature level to which an action raises the site if it can. An upgrade works at level 1, but without drains.
 pub(crate) fn wanted_by(action: &Action) -> u32 {
     let for_drains = if matches!(action, Action::ClusterUpgrade { .. }) { 2 } else { 1 };
     qb_model::action::level(action).0.max(for_drains)
+}
+
+/// Whether an action is an upgrade of Kubernetes whose plan shows drains.
+pub(super) fn plans_drains(state: &SiteState, board: &Board, action: &Action) -> bool {
+    let Action::ClusterUpgrade { cluster, .. } = action else { return false };
+    state.members(cluster).any(|member| would_drain(state, board, &member.node))
 }
 
 /// Why it is too early to tell whether the site can rise to `level`; `None` if that is known.

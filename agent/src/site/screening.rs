@@ -15,7 +15,7 @@ use qb_model::plan::first_reports::LeaderView;
 use qb_model::plan::release;
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::revocation;
-use qb_model::{Digest, HostName, Millis};
+use qb_model::{Digest, Millis};
 use tokio::time::Instant;
 
 use super::level::{self, check_level_may_rise, too_old};
@@ -52,16 +52,6 @@ impl Proposer {
         }
     }
 
-    /// Raises a site of feature level 1 if all its agents know level 2. Returns those that do not.
-    async fn raise_if_known(&self, deadline: Duration) -> Vec<HostName> {
-        let below = self.node.site().below_level(&self.node.board(), 2);
-        if below.is_empty() {
-            // If this fails, what needs the level is refused or left out.
-            self.submit_local(Command::Level(2), deadline).await;
-        }
-        below
-    }
-
     /// A question is no intent, yet its record in the audit needs feature level 2.
     async fn screen_node_command(&self, bytes: Vec<u8>, deadline: Duration) -> ProposeAnswer {
         if self.node.site().feature_level() < 2 && records_question(&bytes) {
@@ -69,9 +59,12 @@ impl Proposer {
                 // After this answer the sender tries again until its deadline.
                 return ProposeAnswer::Unavailable(why);
             }
-            let below = self.raise_if_known(deadline).await;
+            let below = self.node.site().below_level(&self.node.board(), 2);
             if !below.is_empty() {
                 return too_old("questions", &below, "");
+            }
+            if let Err(answer) = self.raise_level(2, deadline).await {
+                return answer;
             }
         }
         self.submit_local(Command::Node(bytes), deadline).await
@@ -112,10 +105,11 @@ impl Proposer {
                 return too_old(action, &below, if is_for_drains { DRAIN_BY_HAND } else { "" });
             }
             // All agents understand this kind of intent, so the site's feature level rises first.
-            if let ProposeAnswer::Applied(_) = self.submit_local(Command::Level(*needs), deadline).await {
-                state = node.site();
-                verdict = state.judge_at(&envelope, self.clocks.time(&state));
+            if let Err(answer) = self.raise_level(*needs, deadline).await {
+                return answer;
             }
+            state = node.site();
+            verdict = state.judge_at(&envelope, self.clocks.time(&state));
         }
         if needs_revocation_rules(&state, &verdict, &envelope, self.clocks.time(&state)) {
             // A logged rejection would be final. After a refusal, a relay sends the revocation again. It is not held
@@ -124,21 +118,27 @@ impl Proposer {
             if !below.is_empty() {
                 return too_old("revocations that arrive late", &below, "; or sign the revocation again");
             }
-            self.submit_local(Command::Level(revocation::LEVEL), deadline).await;
-            state = node.site();
-            if state.feature_level() < revocation::LEVEL {
+            if self.raise_level(revocation::LEVEL, deadline).await.is_err() {
                 return ProposeAnswer::Held("the site's feature level cannot rise yet".to_owned());
             }
+            state = node.site();
             verdict = state.judge_at(&envelope, self.clocks.time(&state));
         }
         // Nodes are drained for an upgrade from feature level 2 on. A site with older agents upgrades without drains.
         if state.feature_level() < 2
-            && matches!(&verdict, Verdict::Pass(verified) if level::wanted_by(&verified.intent().action) == 2)
+            && let Verdict::Pass(verified) = &verdict
+            && level::wanted_by(&verified.intent().action) == 2
         {
             if let Some(why) = level::undecided(node, 2) {
                 return ProposeAnswer::Held(why);
             }
-            self.raise_if_known(deadline).await;
+            let all_know_it = state.below_level(&node.board(), 2).is_empty();
+            if all_know_it
+                && let Err(answer) = self.raise_level(2, deadline).await
+                && level::plans_drains(&state, &node.board(), &verified.intent().action)
+            {
+                return answer;
+            }
         }
         if let Some(refusal) = share_is_used(&state, &verdict) {
             return refusal;

@@ -2,9 +2,11 @@
 
 use anyhow::{Context as _, Result, ensure};
 use qb_model::action::Action;
+use qb_tests::kubernetes::sham_folder;
 use qb_tests::wait::eventually;
 
-use super::{SOON, authorized, fresh, made, or_logs, waiting};
+use super::t72_people::shell;
+use super::{SOON, authorized, fresh, grown, made, or_logs, waiting};
 
 #[test]
 fn a_site_is_founded_once_whatever_door_is_asked() {
@@ -74,10 +76,8 @@ fn waits_for_first_reports(site: &mut qb_tests::site::Site) -> Result<()> {
     site.qb.ok(&["node", "authorize", "node-1", "-y"])?;
     waiting(site, 1)?;
     site.qb.ok(&["node", "authorize", "node-2", "-y"])?;
-    let node = site.nodes()?.iter().find(|node| node.name == "node-1").context("node-1")?.id.parse()?;
-    let (owner, rename) = (site.founder()?, Action::NodeRename { node, name: "web-1".parse()? });
+    let envelope = order_of_level_2(site)?;
     let head = site.head()?;
-    let envelope = owner.sign(&owner.intent(site.view()?.id.parse()?, &head, rename)?)?;
 
     site.kill();
     site.start_one("node-1")?;
@@ -90,8 +90,67 @@ fn waits_for_first_reports(site: &mut qb_tests::site::Site) -> Result<()> {
     ensure!(held.json().to_string().contains("not reported their version yet: node-2"), "{}", held.json());
 
     site.start_one("node-2")?;
+    is_applied(site, &envelope)
+}
+
+#[test]
+fn an_order_that_raises_the_feature_level_is_not_refused_for_lack_of_a_quorum() {
+    let mut fixture = authorized(26).expect("a site starts");
+    let result = waits_for_a_quorum(&mut fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn waits_for_a_quorum(site: &mut qb_tests::site::Site) -> Result<()> {
+    grown(site)?;
+    let envelope = order_of_level_2(site)?;
+    let leader = site.wait_for_leader()?;
+    let names = site.agents.iter().map(|agent| agent.spec.name.clone());
+    let others = Vec::from_iter(names.filter(|name| *name != leader));
+    for name in &others {
+        site.agent(name)?.kill();
+    }
+    let answer = qb_tests::http::post(&site.door()?, &site.path("/intents?wait=5s"), &envelope)?;
+    ensure!(answer.status == 503, "{}", answer.json());
+    for name in &others {
+        site.start_one(name)?;
+    }
+    is_applied(site, &envelope)
+}
+
+#[test]
+fn the_feature_level_does_not_rise_during_an_upgrade_of_agents() {
+    let mut fixture = authorized(27).expect("a site starts");
+    let result = waits_for_the_upgrade(&mut fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn waits_for_the_upgrade(site: &mut qb_tests::site::Site) -> Result<()> {
+    grown(site)?;
+    sham_folder(&site.dir.join("files"), 1_000)?;
+    let push = r#"qb bundle trust acme "$(qb key export-public lyon-publisher)" -y
+        mkdir agent; head -c 200 files/bin/kubeadm | tee agent/qb-agent >agent/qb-exec
+        qb bundle build --driver agent --version 9.0.0 --from agent -o agent.qbb >digest; qb bundle push agent.qbb"#;
+    shell(site, push)?;
+    // The upgrade waits for its first node.
+    let first = if site.wait_for_leader()? == "node-5" { "node-4" } else { "node-5" };
+    site.agent(first)?.stop()?;
+    shell(site, &format!(r#"qb agent upgrade "$(cat digest)" --first {first} -y --no-wait"#))?;
+    let envelope = order_of_level_2(site)?;
+    let refusal = site.send(&envelope)?.json();
+    ensure!(refusal.to_string().contains("cannot rise while agents are being upgraded"), "{refusal}");
+    site.qb.ok(&["agent", "stop", "-y"])?;
+    is_applied(site, &envelope)
+}
+
+fn order_of_level_2(site: &mut qb_tests::site::Site) -> Result<Vec<u8>> {
+    let node = site.nodes()?.iter().find(|node| node.name == "node-1").context("node-1")?.id.parse()?;
+    let (owner, rename) = (site.founder()?, Action::NodeRename { node, name: "web-1".parse()? });
+    owner.sign(&owner.intent(site.view()?.id.parse()?, &site.head()?, rename)?)
+}
+
+fn is_applied(site: &mut qb_tests::site::Site, envelope: &[u8]) -> Result<()> {
     eventually(SOON, "the same intent is applied", || {
-        let answer = site.send(&envelope)?;
+        let answer = site.send(envelope)?;
         ensure!(answer.text("state") == "done", "{}", answer.json());
         Ok(())
     })
