@@ -109,7 +109,9 @@ async fn apply_step(seats: &Arc<Seats>, consensus: &Consensus, step: &Step) -> R
     };
     let event = match step {
         Step::GrantSeat { node: who } => {
-            seats.proposer.propose(Command::Seat(*who)).await;
+            if !seats.proposer.propose(Command::Seat(*who)).await {
+                return Err(ChangeError::Unknown);
+            }
             None
         }
         Step::AddLearner { raft_id, node: who } => {
