@@ -30,6 +30,7 @@ mod replica;
 pub(crate) mod seam;
 mod signing;
 mod silences;
+mod slow_voters;
 mod world;
 
 use std::process::Command;

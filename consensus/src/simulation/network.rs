@@ -31,6 +31,8 @@ pub(super) struct Weather {
     pub(super) lost: u64,
     /// One of so many is late, so that others overtake it; 0 is none.
     pub(super) late: u64,
+    /// Every message takes so much longer.
+    pub(super) delay: Duration,
     /// One of so many requests arrives twice; 0 is none.
     pub(super) twice: u64,
     /// A node whose connections carry nothing, while probes pass.
@@ -76,12 +78,12 @@ impl Network {
     /// A message goes from one to the other. Returns whether it arrives.
     async fn travel(&self, from: NodeId, to: NodeId) -> bool {
         let one_of = |n: u64| n != 0 && chance::one_in(n);
-        let (lost, late) = {
+        let (lost, late, delay) = {
             let weather = lock(&self.weather);
-            (weather.cut.contains(&(from, to)) || one_of(weather.lost), one_of(weather.late))
+            (weather.cut.contains(&(from, to)) || one_of(weather.lost), one_of(weather.late), weather.delay)
         };
         let (least, most) = if late { LATE } else { QUICK };
-        sleep(chance::between(least, most)).await;
+        sleep(delay + chance::between(least, most)).await;
         !lost
     }
 }

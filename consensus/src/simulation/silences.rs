@@ -44,6 +44,17 @@ fn leader(world: &World) -> Option<NodeId> {
     leading.map(|process| process.node)
 }
 
+/// Founds a site of three voters, and returns its leader.
+pub(super) async fn three_voters(world: &Arc<World>) -> Result<NodeId, &'static str> {
+    tokio::spawn(mesh::run(world.clone()));
+    admins::found(world, 3).await;
+    while leader(world).is_none() && world.elapsed() < HEALED {
+        sleep(Duration::from_millis(20)).await;
+    }
+    sleep(Duration::from_secs(2)).await;
+    leader(world).ok_or("nobody leads three voters")
+}
+
 fn term(world: &World) -> Option<u64> {
     world.processes().iter().map(|process| process.consensus.metrics().borrow().term).max()
 }
@@ -69,13 +80,7 @@ async fn live() -> Result<String, String> {
     let (fault, least, most) = CASES[number("QB_SIM_SEED").unwrap() as usize % CASES.len()];
     let world = World::new(3);
     lock(&world.network.weather).no_probes = matches!(fault, Fault::PowerCutUnprobed);
-    tokio::spawn(mesh::run(world.clone()));
-    admins::found(&world, 3).await;
-    while leader(&world).is_none() && world.elapsed() < HEALED {
-        sleep(Duration::from_millis(20)).await;
-    }
-    sleep(Duration::from_secs(2)).await;
-    let old = leader(&world).ok_or("nobody leads three voters")?;
+    let old = three_voters(&world).await?;
     let (before, began) = (term(&world), world.elapsed());
     let took = || (world.elapsed() - began).as_millis();
     let elected = async {
