@@ -397,7 +397,7 @@ test-versions:
 [group('test real Kubernetes, as root')]
 test-default-release:
     @.ci/setup relay
-    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command locked_out lives_on_real_hosts is_administered a_drain_evicts all_events are_reported"
+    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command locked_out lives_on_real_hosts is_administered a_drain_evicts all_events are_reported harm::kubelets"
 
 # A cluster goes from etcd 3.5 to 3.6, with joiners and a restore between. Needs QB_PROGRAMS
 [group('test real Kubernetes, as root')]

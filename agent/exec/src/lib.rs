@@ -55,6 +55,7 @@
 //! | `jobs/`, `helper/` | work that the executor hands to a root process, on both sides |
 //! | `host/` | what that process may touch: files, programs, systemd units |
 //! | `kube_api/` | the typed client of the Kubernetes API |
+//! | `kubelet_restart/` | lets nodes restart their kubelets one at a time |
 //! | `kubernetes/` | kubeadm, kubectl, etcd, images, kubelet and containerd on this host |
 //! | `supervisor/` | runs units: as children, or by systemd over D-Bus |
 //! | `standin/` | the processes of the driver `rehearsal`, in place of Kubernetes |
@@ -115,6 +116,7 @@ mod host;
 mod jobs;
 mod join;
 mod kube_api;
+mod kubelet_restart;
 mod kubernetes;
 mod labels;
 pub mod limits;

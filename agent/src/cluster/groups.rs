@@ -162,7 +162,8 @@ async fn own_round(
             let pause = progress.as_ref().map(|_| if is_at_rest { COMPARE_EVERY.1 } else { COMPARE_EVERY.0 });
             show(node, shown, |report| report.own = progress);
             *is_due = due;
-            if due { Some(PAUSE.0) } else { pause }
+            // If it is still due, the executor waits for an order or for the kubelet of another node.
+            if due { Some(if was_due { rollout_pause(state) } else { PAUSE.0 }) } else { pause }
         }
         Err(RemoteError::Refused(text)) if !own.groups.is_empty() => {
             set(GroupStep::Failed, text);

@@ -55,6 +55,9 @@ impl Exec {
         self.0.check_not_held()?;
         self.0.check_not_adopted(&cluster)?;
         let (mut api, mut timeouts, mut all) = (self.connect_for_groups(&cluster).await?, 0, Vec::new());
+        if !groups.is_empty() || members.iter().any(|member| !member.is_applied) {
+            crate::kubelet_restart::grant(&mut api).await;
+        }
         self.with_memory(&cluster, |memory| {
             memory
                 .verified

@@ -21,6 +21,7 @@ use crate::jobs::order::{HostJob, Lane, Work};
 use crate::jobs::runner::Task;
 use crate::kube_api::ApiError;
 use crate::kube_api::Resource::{Nodes, Pods};
+use crate::kubelet_restart::Turn;
 use crate::progress::StepError;
 use crate::watch::kubelet::{connect_as_kubelet, node_name};
 
@@ -103,12 +104,25 @@ impl Exec {
         self.0.check_not_held()?;
         // An order changes the same files, and goes first.
         let Ok(_running) = timeout(PATIENCE, self.0.running.lock()).await else { return Ok(Round::Due) };
-        check_room(&present.files, &new).await?;
+        // The taint of a joining node has kept workloads off it.
+        let needs_turn = !is_before_join
+            && !record.is_joining
+            && (record.is_changing || new.kubelet != present.files.kubelet);
+        let restart = match needs_turn {
+            false => Some(Turn::default()),
+            true if record.is_changing => Turn::take_for_repair().await,
+            true => Turn::take().await?,
+        };
+        let Some(restart) = restart else { return Ok(Round::Due) };
+        if let Err(error) = check_room(&present.files, &new).await {
+            restart.release().await;
+            return Err(error);
+        }
         let job = HostJob::new(cluster.clone(), Work::Groups { settings: wanted.clone(), is_before_join });
         let task = Task { lane: Lane::Options, title: "apply the settings of groups", job, limit: JOB_LIMIT };
         match is_before_join {
             true => self.0.run_job(task).await?,
-            false => self.planned_restart(cluster, self.0.run_job(task)).await?,
+            false => self.planned_restart(cluster, restart.run(self.0.run_job(task))).await?,
         };
         Ok(Round::Applied)
     }

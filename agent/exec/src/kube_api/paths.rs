@@ -142,6 +142,11 @@ impl Collection {
         self.with("allowWatchBookmarks", true)
     }
 
+    /// Lets the API server answer from its cache, which may be out of date.
+    pub(crate) fn cached(self) -> Self {
+        self.with("resourceVersion", 0)
+    }
+
     pub(super) fn with(mut self, key: &str, value: impl fmt::Display) -> Self {
         let separator = if self.query.is_empty() { '?' } else { '&' };
         self.query += &format!("{separator}{key}={}", escape(&value.to_string(), "/,!"));

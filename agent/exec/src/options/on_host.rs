@@ -30,7 +30,10 @@ use crate::kubernetes::{api, containers, old_server, stray_manifests};
 use crate::progress::StepError;
 use crate::tls::client::Connection;
 
-const KUBELET: &str = "var/lib/kubelet/config.yaml";
+/// The kubelet's configuration. A change of it restarts the kubelet.
+pub(super) const KUBELET: &str = "var/lib/kubelet/config.yaml";
+/// The file in the cluster's directory that says that this restart is still due.
+pub(super) const KUBELET_MARKER: &str = "restart-kubelet";
 const STORE: &str = "var/lib/etcd";
 const RUNTIME_UNIT: &str = "etc/systemd/system/qb-containerd.service";
 /// The runtime's configuration, below the cluster's directory.
@@ -284,7 +287,7 @@ async fn write_and_restart(host: &Host, all: &[Change]) -> Result<(), StepError>
     // Containers outlive their runtime.
     let services = [
         (HostUnit::Containerd, "restart-containerd", [RUNTIME_UNIT, RUNTIME_CONFIG].iter().any(changes)),
-        (HostUnit::Kubelet, "restart-kubelet", changes(&KUBELET)),
+        (HostUnit::Kubelet, KUBELET_MARKER, changes(&KUBELET)),
     ];
     for (unit, marker, _) in services.iter().filter(|(.., is_due)| *is_due) {
         write(&host.dir, marker, unit.name())?;

@@ -16,6 +16,7 @@ use super::{
 use crate::exec::Inner;
 use crate::kube_api::Resource::{ConfigMaps, Nodes, Secrets};
 use crate::kube_api::{Api, ApiError, KUBELETS, List, Pages, role_and_binding};
+use crate::kubelet_restart;
 use crate::kubernetes::api::minor;
 use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS, running_version};
 use crate::progress::StepError;
@@ -68,6 +69,7 @@ async fn advance(
     minor: u32,
 ) -> Result<Option<String>, ApiError> {
     let api = &mut connect(node).await?;
+    kubelet_restart::grant(api).await;
     let path = ConfigMaps.within(MAP.0).named(MAP.1);
     let applied = stored(&node.dir)?;
     let step = |from: &Published, is_applied: bool| {
@@ -84,9 +86,13 @@ async fn advance(
     let change = |data: Value| json!({"metadata": {"resourceVersion": map["metadata"]["resourceVersion"]}, "data": data});
     let control = nodes(api, CONTROL_PLANE).await?;
     let late = |all: &[Value]| {
-        let late: Vec<&str> =
-            all.iter().filter(|node| !has_applied(node, &published)).map(name_of).take(5).collect();
-        (!late.is_empty()).then(|| format!("not applied yet on {}", late.join(", ")))
+        let mut late = all.iter().filter(|node| !has_applied(node, &published)).map(name_of);
+        let names = Vec::from_iter(late.by_ref().take(5)).join(", ");
+        // The count shows the progress of a long rollout.
+        (!names.is_empty()).then(|| match late.count() {
+            0 => format!("not applied yet on {names}"),
+            more => format!("not applied yet on {names} and {more} more"),
+        })
     };
     let next = step(&published, late(&control).is_none());
     if next != published {

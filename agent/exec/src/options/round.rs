@@ -15,6 +15,7 @@ use crate::exec::Exec;
 use crate::exec::control_loop::Reconciler;
 use crate::kube_api::Resource::Nodes;
 use crate::kube_api::{Api, ApiError};
+use crate::kubelet_restart::Turn;
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::progress::StepError;
 
@@ -40,13 +41,14 @@ pub(super) struct Observed {
     failed_recently: bool,
     /// This node's API server cannot read Secrets without these options.
     is_locked_out: bool,
+    restarts_kubelet: bool,
 }
 
 pub(super) enum Plan {
     Confirm { is_marked: bool },
     BackOff,
     WaitForTurn,
-    Apply { at_once: bool },
+    Apply { at_once: bool, needs_turn: bool },
 }
 
 pub(super) enum Outcome {
@@ -70,8 +72,10 @@ impl Reconciler for Round<'_> {
         let (stored, wanted) = (exec.stored_options(cluster), &*wanted);
         let root = Dir::open(Path::new("/")).map_err(|e| StepError::disk("/", &e))?;
         let home = exec.0.root.path().join(cluster_dir(cluster).map_err(StepError::damaged)?.as_str());
-        let is_applied = stored.as_ref() == Some(wanted)
-            && on_host::changes(&root, &home, wanted).is_ok_and(|changes| changes.is_empty());
+        let changes = on_host::changes(&root, &home, wanted);
+        let restarts_kubelet = changes.iter().flatten().any(|change| change.path == on_host::KUBELET)
+            || home.join(on_host::KUBELET_MARKER).exists();
+        let is_applied = stored.as_ref() == Some(wanted) && changes.is_ok_and(|changes| changes.is_empty());
         let is_applied = match control {
             Some(node) if is_applied => super::endpoints::are_applied(node, api, wanted).await?,
             _ => is_applied,
@@ -79,7 +83,7 @@ impl Reconciler for Round<'_> {
         let failed_recently =
             failed.as_ref().is_some_and(|(what, until)| what == wanted && Instant::now() < *until);
         let is_locked_out = on_host::is_locked_out(&root, published);
-        Ok(Observed { is_applied, is_marked, is_turn, failed_recently, is_locked_out })
+        Ok(Observed { is_applied, is_marked, is_turn, failed_recently, is_locked_out, restarts_kubelet })
     }
 
     fn decide(observed: Observed) -> Plan {
@@ -87,7 +91,9 @@ impl Reconciler for Round<'_> {
             Observed { is_applied: true, is_marked, .. } => Plan::Confirm { is_marked },
             Observed { failed_recently: true, .. } => Plan::BackOff,
             Observed { is_locked_out: false, is_turn: false, .. } => Plan::WaitForTurn,
-            Observed { is_locked_out, .. } => Plan::Apply { at_once: is_locked_out },
+            Observed { is_locked_out, restarts_kubelet, .. } => {
+                Plan::Apply { at_once: is_locked_out, needs_turn: restarts_kubelet && !is_locked_out }
+            }
         }
     }
 
@@ -105,14 +111,20 @@ impl Reconciler for Round<'_> {
             }
             Plan::BackOff => Ok(Outcome::Idle),
             Plan::WaitForTurn => Ok(Outcome::InProgress),
-            Plan::Apply { at_once } => {
+            Plan::Apply { at_once, needs_turn } => {
                 // An order changes the same files and goes first, unless it waits for these options.
                 let running = exec.0.running.try_lock();
                 if running.is_err() && !at_once {
                     return Ok(Outcome::InProgress);
                 }
+                let turn = match needs_turn {
+                    false => Some(Turn::default()),
+                    true if self.control.is_some() => Turn::take_for_repair().await,
+                    true => Turn::take().await?,
+                };
+                let Some(turn) = turn else { return Ok(Outcome::InProgress) };
                 let apply = exec.apply_options(self.cluster, self.control.take(), self.wanted.clone());
-                Ok(Outcome::Applied(exec.planned_restart(self.cluster, apply).await))
+                Ok(Outcome::Applied(exec.planned_restart(self.cluster, turn.run(apply)).await))
             }
         }
     }

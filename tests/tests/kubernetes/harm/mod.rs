@@ -2,6 +2,7 @@
 //! holds somebody's data. `judge.rs` checks after every step that no harm was done.
 
 mod judge;
+mod kubelets;
 mod steps;
 
 use std::time::SystemTime;

@@ -6,10 +6,14 @@ use sha2::{Digest as _, Sha256};
 
 /// What scripts can use besides `TOOLS` and `$step`, a number that differs by step and seed. `order` waits long enough for
 /// an order to meet its obstacle. `addon` prints a manifest that also names a namespace and a ConfigMap of others.
+/// `spread` succeeds once each worker has a ready replica: before 1.35, pods are unready after their kubelet restarts.
 pub(super) const FUNCTIONS: &str = r#"order() { qb "$@" -y --wait=15s; }
     idle() { qb node maintenance -o json >/tmp/tasks; if grep -E '"state": "(waiting|draining|rebooting|returning)"' /tmp/tasks; then return 1; fi; }
     settled() { idle; test $(k get nodes | grep -c ' Ready ') = 3; qb cluster health main
         k rollout status deployment/web --timeout=1s; k -n shop rollout status statefulset/ledger --timeout=1s; }
+    spread() { k uncordon h2 h3; k rollout status deployment/web --timeout=1s
+        set -- $(k get pod -l app=web -o 'jsonpath={.items[*].spec.nodeName} {.items[0].metadata.name}'); test $# = 3
+        test $1 != $2 || { k cordon $1; k delete pod $3; return 1; }; }
     addon() { cat <<END
 ---
 {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
@@ -62,7 +66,7 @@ pub(super) const ACTIONS: &[Action] = &[
     },
     Action {
         name: "an option of the kubelets",
-        prepare: &[], host: 0,
+        prepare: &["spread"], host: 0,
         start: "order cluster set main kubelet.maxPods=$((120 + step % 100))",
         then: &["test $(k get nodes -o jsonpath={..capacity.pods} | grep -ow $((120 + step % 100)) | wc -l) = 3"],
     },
@@ -95,7 +99,7 @@ pub(super) const ACTIONS: &[Action] = &[
         start: "k drain h3 --ignore-daemonsets --delete-emptydir-data --timeout=$patience || { k uncordon h3; exit 1; }; k delete node h3",
         then: &["k get node h3; qb cluster health main; k uncordon h3"],
     },
-    Action { name: "restart of a kubelet", prepare: &[], host: 1, start: "systemctl restart kubelet", then: &[] },
+    Action { name: "restart of a kubelet", prepare: &["spread"], host: 1, start: "systemctl restart kubelet", then: &[] },
     Action { name: "the leader's agent and executor are killed", prepare: &[], host: 0, start: "pkill -KILL -x 'qb-agent|qb-exec'", then: &[] },
     Action { name: "a rollout by hand", prepare: &[], host: 0, start: "k rollout restart deployment/web", then: &[] },
 ];
