@@ -5,9 +5,13 @@ mod samples;
 
 use std::collections::BTreeMap;
 
+use qb_backup::{DataKey, encrypted_data};
 use qb_model::alerts::{Alert, AlertList};
 use qb_model::charter::Charter;
+use qb_model::enrolment::Enrolment;
+use qb_model::envelope::Envelope;
 use qb_model::history::{History, Period};
+use qb_model::intent::Intent;
 use qb_model::{Digest, Millis};
 use qb_notify::Ledger;
 
@@ -54,7 +58,12 @@ fn a_state_folder_of_every_release_opens_whole() {
             for digest in blobs.list() {
                 assert!(blobs.get(&digest).is_some(), "{of}: bundle {digest}");
             }
-            let bundles = if version == samples::FIRST { 1 } else { 2 };
+            // That of the rehearsal, then also one of Kubernetes, then also an application.
+            let bundles = match samples::level(&version) {
+                1 => 1,
+                2 => 2,
+                _ => 3,
+            };
             assert_eq!(blobs.list().len(), if founder { bundles } else { 0 }, "{of}");
         }
     }
@@ -72,5 +81,29 @@ fn alerts_and_history_of_every_release_are_read() {
         let history: History = saved::load(&dir.path().join("history"));
         let began = alerts.iter().find(|alert| is_silent(alert)).expect("the alert").since;
         assert!(!history.of_site(Period::Hour, began.plus(60_000)).is_empty(), "{version}");
+    }
+}
+
+#[test]
+fn sealed_secrets_of_every_release_open_with_the_machines_key() {
+    for ((version, files), (_, holder)) in
+        samples::since_0_3("files").into_iter().zip(samples::since_0_3("holder"))
+    {
+        let file = |name: &str| std::fs::read(files.path().join(name)).expect("a file");
+        let site = Enrolment::parse(&file("site.enroll.json")).expect("an enrolment file").site;
+        let state = qb_model::backup::read(site, &file("lyon.backup")).expect("a backup").state;
+        let identity =
+            Identity::read(&holder.path().join("identity")).expect("an identity").expect("it is there");
+        let envelopes = state.audit().iter().filter_map(|record| Envelope::parse(&record.body).ok());
+        let intents = envelopes.filter_map(|envelope| Intent::parse(envelope.payload()).ok());
+        let secrets = Vec::from_iter(intents.flat_map(|intent| intent.action.cluster_secrets()));
+        assert_eq!(secrets.len(), 2, "{version}: an application's Secret and a registry's login");
+        for ((scope, secret), password) in secrets.iter().zip(["aHVudGVyMg==", "pulls-images"]) {
+            let key = DataKey::open(site, (scope, secret.key), &secret.holders[0], &identity.seed)
+                .expect("its key");
+            let plain = key.decrypt(scope, &encrypted_data(secret).expect("base64")).expect("its data");
+            let plain = String::from_utf8_lossy(&plain);
+            assert!(plain.contains(password), "{version}: {plain}");
+        }
     }
 }

@@ -3,22 +3,45 @@
 
 #![allow(dead_code, reason = "each crate uses its part")]
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use qb_model::action::{KeyClass, Standing};
 use qb_model::state::SiteState;
 
 /// The first release. It knows only feature level 1, and has neither sealed backups nor PostgreSQL.
 pub(crate) const FIRST: &str = "0.1.0";
+
+/// The feature level of a release's sampled site.
+pub(crate) fn level(version: &str) -> u32 {
+    match version {
+        FIRST => 1,
+        "0.2.0" => 2,
+        _ => 3,
+    }
+}
+
+/// The administrators of a release's sampled site.
+pub(crate) fn admins(version: &str) -> &'static [&'static str] {
+    if level(version) < 3 { &["ana", "mira"] } else { &["ana", "fleet-jon", "fleet-mira", "mira"] }
+}
 
 /// What the sampled site of a release was when its machines were stopped, in the words of [`told`].
 pub(crate) fn lived(version: &str) -> &'static str {
     if version == FIRST {
         "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
         clus100 rehearsal; ana Operator, mira Owner; level 1"
-    } else {
+    } else if level(version) == 2 {
         "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
         clus100 rehearsal, k8s kubeadm; ana Operator, mira Owner; level 2, silence ticket, full from 80, channel hook, \
         backups every 15, target share, cordon after 300, healing paused, no drains, ana edit in k8s, audit-log=on"
+    } else {
+        "lyon: node-1 attached clus100, node-2 attached clus100 row=7, node-3 pool; \
+        clus100 rehearsal, k8s kubeadm; ana Operator, fleet-jon Operator, fleet-mira Owner, mira Owner; \
+        level 3, silence ticket, full from 80, channel hook, \
+        backups every 15, target share, cordon after 300, healing paused, no drains, ana edit in k8s, audit-log=on, \
+        fleet acme, slow from 60, passkey of ana, sign-on for ops, forced drains, add-on shop, group big of row=7, \
+        docker.io from https://mirror.example, login at mirror.example"
     }
 }
 
@@ -29,14 +52,19 @@ pub(crate) fn of(kind: &str) -> Vec<(String, tempfile::TempDir)> {
 
 /// The same for a kind that the first release does not have.
 pub(crate) fn since_0_2(kind: &str) -> Vec<(String, tempfile::TempDir)> {
-    of_releases(kind, |release| !release.ends_with(FIRST))
+    of_releases(kind, |version| level(version) >= 2)
 }
 
-fn of_releases(kind: &str, has: impl Fn(&Path) -> bool) -> Vec<(String, tempfile::TempDir)> {
+/// The same for what only releases with feature level 3 have.
+pub(crate) fn since_0_3(kind: &str) -> Vec<(String, tempfile::TempDir)> {
+    of_releases(kind, |version| level(version) >= 3)
+}
+
+fn of_releases(kind: &str, has: impl Fn(&str) -> bool) -> Vec<(String, tempfile::TempDir)> {
     let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let root = above.find(|dir| dir.join("Cargo.lock").is_file()).expect("the root of the sources");
     let mut releases = find(&root.join("tests/releases"), "");
-    releases.retain(|path| path.is_dir() && has(path));
+    releases.retain(|path| path.is_dir() && has(&path.file_name().unwrap_or_default().to_string_lossy()));
     releases.sort();
     assert!(!releases.is_empty(), "no release left a sample of {kind}");
     releases.iter().map(|path| unpacked(path, kind)).collect()
@@ -93,6 +121,34 @@ fn standing_orders(state: &SiteState) -> Vec<String> {
         all.extend(grants.map(|(grant, _)| format!("{} {} in {cluster}", grant.admin, grant.role)));
         let options = state.options(cluster).into_iter().flat_map(|(set, _)| &set.options);
         all.extend(options.map(|option| format!("{}={}", option.key, option.value)));
+    }
+    all.extend(of_level_3(state));
+    all
+}
+
+/// What only the samples of feature level 3 hold. Proposals are left out, since a recovery drops them.
+fn of_level_3(state: &SiteState) -> Vec<String> {
+    let trust = state.trust();
+    let mut all = Vec::from_iter(trust.fleet().map(|fleet| format!("fleet {}", fleet.name)));
+    all.extend(state.thresholds("store-slow").map(|from| format!("slow from {}", from.warning)));
+    for (id, admin) in trust.admins() {
+        let passkeys = admin.keys.values().filter(|key| key.class == KeyClass::Passkey);
+        all.extend(passkeys.map(|_| format!("passkey of {id}")));
+    }
+    let groups = trust.sso().into_iter().flat_map(|sso| &sso.provider.groups);
+    all.extend(groups.map(|group| format!("sign-on for {}", group.name)));
+    let is_forced = state.drain_policy().is_some_and(|(choices, _)| choices.force == Some(true));
+    all.extend(is_forced.then(|| "forced drains".to_owned()));
+    for cluster in state.clusters().values() {
+        all.extend(cluster.wanted_addons().map(|(name, _)| format!("add-on {name}")));
+        let groups = state.groups(&cluster.name).into_iter();
+        all.extend(groups.map(|(group, _)| format!("group {} of {}", group.name, group.selector)));
+        let registries = state.registries(&cluster.name).into_iter().map(|stored| match stored.value {
+            Standing::Registry(registry) => format!("{} from {}", registry.host, registry.mirrors.join(" ")),
+            Standing::RegistryLogin(login) => format!("login at {}", login.host),
+            other => format!("{other:?}"),
+        });
+        all.extend(BTreeSet::from_iter(registries));
     }
     all
 }

@@ -47,6 +47,20 @@ impl Release {
     pub fn is_first(&self) -> bool {
         self.version == FIRST
     }
+
+    /// The highest feature level that it knows.
+    pub fn feature_level(&self) -> u32 {
+        feature_level(&self.version)
+    }
+}
+
+/// The highest feature level that a released version knows. Later versions know at least that of the newest.
+pub fn feature_level(version: &str) -> u32 {
+    match ordered(version) {
+        Some([0, 1, _]) => 1,
+        Some([0, 2, _]) => 2,
+        _ => 3,
+    }
 }
 
 /// The folders of all releases, oldest first. None where `QB_RELEASES` is not set, which is reported as skipped, since a

@@ -51,6 +51,14 @@ async fn sites_key_and_waiting_intents_go_to_postgresql_and_back() {
     assert_eq!(back.log_in(1, OLGA).await.get(path).await.read::<IntentView>().state, IntentState::Done);
 }
 
+/// The tables that have rows in the samples since 0.3.0. An import leaves out bundles.
+fn newer_tables(version: &str) -> &'static [&'static str] {
+    if samples::level(version) < 3 {
+        return &[];
+    }
+    &["fleets", "fleet_entries", "fleet_parts", "fleet_reports", "metrics_tokens", "sso_clients"]
+}
+
 #[tokio::test]
 async fn the_directory_of_every_release_is_imported_whole_and_left_as_it_was() {
     for (version, dir) in samples::of("relay") {
@@ -61,7 +69,8 @@ async fn the_directory_of_every_release_is_imported_whole_and_left_as_it_was() {
         relay.start().await;
         assert_eq!(relay.json("site list").await[0]["org"], "acme", "{version}");
         let old = rusqlite::Connection::open(dir.path().join("relay.sqlite")).unwrap();
-        for table in ["org_keys", "trust", "roster", "views", "receipts"] {
+        for table in ["org_keys", "trust", "roster", "views", "receipts"].iter().chain(newer_tables(&version))
+        {
             let count = format!("SELECT count(*) FROM {table}");
             let had: i64 = old.query_row(&count, (), |row| row.get(0)).unwrap();
             assert_eq!(relay.database.as_ref().unwrap().sql(&count), had.to_string(), "{version}: {table}");
@@ -79,7 +88,8 @@ async fn the_database_of_every_release_opens_whole() {
         database.run("psql", &["-Xq", "--set=ON_ERROR_STOP=1", "--file=dump", "relay"]);
         // Invitations and intents are left out: the relay deletes them once they have expired.
         let tables = ["org_keys", "trust", "roster", "views", "channels"];
-        let rows = || tables.map(|table| database.sql(&format!("SELECT count(*) FROM {table}")));
+        let count = |table: &&str| database.sql(&format!("SELECT count(*) FROM {table}"));
+        let rows = || Vec::from_iter(tables.iter().chain(newer_tables(&version)).map(count));
         let before = rows();
         assert!(before.iter().all(|count| count != "0"), "{version}: {before:?}");
         let relay = Program::on(Some(database.clone())).started("").await;

@@ -1,6 +1,8 @@
 //! What `-o json` prints of every command that has it, and how commands end: seen at a site of its own, which is
 //! taken through its life.
 
+mod since_0_3;
+
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use crate::command::Qb;
 use crate::http;
 use crate::packages;
 use crate::relay::Relay;
-use crate::releases::{FIRST, version_of};
+use crate::releases::{feature_level, version_of};
 use crate::site::{Layout, Site};
 use crate::wait::eventually;
 
@@ -64,11 +66,15 @@ impl Recorder {
         self.begin()?;
         self.grow()?;
         self.cluster()?;
-        if version_of(&self.site.qb.program)? != FIRST {
+        let level = feature_level(&version_of(&self.site.qb.program)?);
+        if level >= 2 {
             self.since_0_2()?;
         }
         self.owners()?;
         self.read_everything()?;
+        if level >= 3 {
+            self.since_0_3()?;
+        }
         self.end()?;
         Ok(std::mem::take(&mut self.seen))
     }

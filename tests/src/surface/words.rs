@@ -15,7 +15,7 @@ use super::record::{Promise, Record};
 const SOURCES: [&str; 6] =
     ["consensus/model/src", "consensus/src", "mesh/src", "agent", "relay", "packaging/src"];
 /// Of which words a literal is, by the beginning of its file's path and by what stands before it.
-const PLACES: [(&str, &str, &str); 12] = [
+const PLACES: [(&str, &str, &str); 13] = [
     ("wait", "consensus/model/src/plan/", ""),
     ("wait", "", "WaitingOn::itself("),
     ("wait", "", "WaitingOn::person("),
@@ -28,6 +28,7 @@ const PLACES: [(&str, &str, &str); 12] = [
     ("refusal", "relay/portal/src/error.rs", "&str ="),
     ("alert", "relay/src/site/alerts.rs", "rule:"),
     ("metric", "agent/src/", ""),
+    ("metric", "relay/src/", ""),
 ];
 
 /// The words of the sources below a folder. Those of `before` count as long as they stand anywhere in them.
@@ -74,7 +75,8 @@ pub fn record(root: &Path, before: &[Record]) -> Result<Record> {
 fn is_one(kind: &str, word: &str) -> bool {
     match kind {
         "wait" => word.contains('.'),
-        "metric" => word.starts_with("qb_"),
+        // The exception is the channel of notifications in PostgreSQL.
+        "metric" => word.starts_with("qb_") && word != "qb_relay",
         _ => true,
     }
 }

@@ -1,6 +1,7 @@
 //! What is ordered, and what has to outlive its leader.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use qb_model::limits::FEATURE_LEVEL;
 use qb_tests::wait::eventually;
 
 use super::{FOUNDERS, LATE, Mixed, SOON};
@@ -68,7 +69,7 @@ pub(super) fn cluster(mixed: &mut Mixed) -> Result<()> {
 }
 
 /// Orders of feature level 2, if the old release knows it: the first raises the site to that level, at which it then
-/// lives with both releases. Each is taken back by the other command line.
+/// lives with a release that knows no higher one. Each is taken back by the other command line.
 pub(super) fn level_2(mixed: &mut Mixed) -> Result<()> {
     if mixed.release.is_first() {
         return Ok(());
@@ -98,6 +99,24 @@ pub(super) fn level_2(mixed: &mut Mixed) -> Result<()> {
     Ok(())
 }
 
+/// Orders of feature level 3, if the old release knows it: each command line changes one field of the same setting.
+pub(super) fn level_3(mixed: &mut Mixed) -> Result<()> {
+    if mixed.release.feature_level() < 3 {
+        return Ok(());
+    }
+    for field in ["--force", "--timeout=90s"] {
+        mixed.order(&["node", "drain-policy", field, "-y"])?;
+        mixed.settled()?;
+    }
+    for door in mixed.doors() {
+        for kind in 0..2 {
+            let shown = mixed.qb(kind).json(&["--door", &door, "node", "drain-policy"])?;
+            ensure!(shown["force"] == true && shown["timeout_s"] == 90, "{door}: {shown}");
+        }
+    }
+    Ok(())
+}
+
 /// The founder dies, the other release leads, and all goes on.
 pub(super) fn founder_killed(mixed: &mut Mixed) -> Result<()> {
     let founder = mixed.led_by(0)?;
@@ -119,8 +138,13 @@ impl Mixed {
     /// Orders with this release's command line what the old release does not know, at a door of each: nothing comes of
     /// it. A leader of this release says which agents are too old.
     fn too_new(&mut self) -> Result<()> {
-        let order =
-            if self.release.is_first() { "node rename node-5 spare" } else { "node drain-policy --force" };
+        let order = match self.release.feature_level() {
+            1 => "node rename node-5 spare",
+            2 => "node drain-policy --force",
+            // The old release knows every order.
+            FEATURE_LEVEL => return Ok(()),
+            level => bail!("this test needs an order of feature level {}", level + 1),
+        };
         let before = self.site.desired()?;
         let leader = self.site.leader()?;
         let knows = self.site.agent(&leader)?.program == self.kinds[1 - self.old].agent;
@@ -159,7 +183,7 @@ pub(super) fn end(mixed: &mut Mixed) -> Result<()> {
     if !mixed.release.is_first() {
         mixed.qb(mixed.old).ok(&["audit", "verify"])?;
     }
-    // Where the old release founded the site, a fleet deletes the cluster. It comes last, since the old `qb` cannot read that.
+    // Where the old release founded the site, a fleet deletes the cluster. It comes last, since `qb` before 0.3 cannot read that.
     if mixed.old == 0 {
         super::fleet::joins(mixed)?;
     } else {

@@ -6,22 +6,44 @@ use qb_tests::wait::eventually;
 use super::change::CLUSTER;
 use super::{Mixed, SOON};
 
-/// Creates the fleet where the relay is of this release. The site cannot join yet, and `qb` says why.
-pub(super) fn too_early(mixed: &mut Mixed) -> Result<()> {
-    if mixed.old != 0 {
+/// Creates the fleet where the relay knows fleets. If the old agents do not, the site cannot join yet, and `qb` says why.
+pub(super) fn before_upgrade(mixed: &mut Mixed) -> Result<()> {
+    let knows_fleets = mixed.release.feature_level() >= 3;
+    if mixed.old != 0 && !knows_fleets {
         return Ok(());
     }
     let (qb, url, key) = (mixed.qb(1 - mixed.old), mixed.relay.url(), mixed.relay.key.to_string());
     qb.ok(&["fleet", "create", "acme", "--relay", &url, "--relay-key", &key, "--admin", "mira", "-y"])?;
+    if knows_fleets {
+        return obeys_both(mixed);
+    }
     let refusal = qb.run(&["fleet", "join", "lyon", "-y"])?.ended(3)?.stderr;
     ensure!(refusal.contains("are too old"), "{refusal}");
     Ok(())
 }
 
-/// The upgraded site joins with its nodes and its cluster, obeys a person whom only the fleet has added, and drops that person again.
+/// The site joins with nodes of both releases. Each command line signs an order of the fleet, and the other verifies it.
+fn obeys_both(mixed: &mut Mixed) -> Result<()> {
+    mixed.qb(mixed.old).ok(&["fleet", "join", "lyon", "--label", "region=south", "-y"])?;
+    for (kind, minutes) in [(0, 30), (1, 120)] {
+        let every = format!("--every={minutes}m");
+        mixed.qb(kind).ok(&["backup", "schedule", &every, "--all-sites", "--wait=1m", "-y"])?;
+        mixed.settled()?;
+        let other = mixed.qb(1 - kind);
+        other.ok(&["fleet", "audit"])?;
+        let shown = other.json(&["backup", "schedule"])?;
+        ensure!(shown["schedule"]["every_minutes"] == minutes, "{shown}");
+    }
+    mixed.verified().map(drop)
+}
+
+/// The upgraded site joins with its nodes and its cluster, unless it has already. It obeys a person whom only the fleet has
+/// added, and drops that person again.
 pub(super) fn joins(mixed: &mut Mixed) -> Result<()> {
     let qb = mixed.qb(1 - mixed.old);
-    qb.ok(&["fleet", "join", "lyon", "--label", "region=south", "-y"])?;
+    if mixed.release.feature_level() < 3 {
+        qb.ok(&["fleet", "join", "lyon", "--label", "region=south", "-y"])?;
+    }
 
     qb.ok(&["key", "new", "jon", "--no-passphrase"])?;
     let public = qb.ok(&["key", "export-public", "jon"])?.stdout;

@@ -6,7 +6,7 @@
 //! release founds a third site, in which nodes of the releases between run for a while, too.
 //!
 //! `QB_RELEASES` names the released packages (`just test-releases`); without it there is nothing to compare with,
-//! and the tests say so. `QB_PREVIOUS=0.1.0` lets that release play the previous one.
+//! and the tests say so. `QB_PREVIOUS=0.2.0` or `0.1.0` lets that release play the previous one.
 
 mod carry;
 mod change;
@@ -60,6 +60,7 @@ const LIFE: &[Stage] = &[
     ("token", grow::token),
     ("cluster", change::cluster),
     ("level-2", change::level_2),
+    ("level-3", change::level_3),
     ("admins", people::admins),
     ("owners", people::owners),
     ("preflight", carry::preflight),
@@ -75,7 +76,7 @@ const LIFE: &[Stage] = &[
     ("there-and-back", replace::there_and_back),
     ("releases-between", replace::releases_between),
     ("recovered", replace::recovered),
-    ("fleet-too-early", fleet::too_early),
+    ("fleet", fleet::before_upgrade),
     ("upgraded", replace::upgraded),
     ("no-way-back", replace::no_way_back),
     ("end", change::end),

@@ -49,7 +49,7 @@ fn run(version: &str, binaries: &Binaries, net: u8) -> Result<()> {
 
 #[test]
 fn a_script_of_every_release_works() {
-    let binaries = Binaries::find().expect("the programs");
+    let binaries = Binaries::find().and_then(Binaries::with_relay).expect("the programs");
     for version in surface::recorded().expect("the records of releases").keys() {
         run(version, &binaries, 183).unwrap_or_else(|e| panic!("the script of {version}: {e:#}"));
     }

@@ -1,5 +1,7 @@
 //! A program that a customer built on `qb-model`: a moved item without a re-export breaks its build.
 
+#[path = "../../releases/0.3.0/library.rs"]
+mod headquarters;
 #[path = "../../releases/0.1.0/library.rs"]
 mod office;
 #[path = "../../releases/0.2.0/library.rs"]
@@ -13,4 +15,9 @@ fn a_program_on_the_library_of_the_first_release_works() {
 #[test]
 fn a_program_on_the_library_of_0_2_works() {
     planner::main().expect("it signs and verifies standing orders");
+}
+
+#[test]
+fn a_program_on_the_library_of_0_3_works() {
+    headquarters::main().expect("it keeps a fleet's log, and verifies passkeys and logins");
 }

@@ -59,7 +59,8 @@ fn is_whole(version: &str, site: &mut Site) -> Result<()> {
     ensure!(three.0 == "node-3" && three.1 == "pool", "{three:?}");
     ensure!(site.cluster("clus100")?.members.len() == 2, "clus100 has other members");
     let admins: Vec<Value> = site.get("/admins")?;
-    ensure!(admins.len() == 2 && admins[0]["admin"] == "ana", "{admins:?}");
+    let names = Vec::from_iter(admins.iter().filter_map(|admin| admin["admin"].as_str()));
+    ensure!(names == samples::admins(version), "{admins:?}");
 
     // With the configuration, the key and the memory that were left, too.
     let qb = Qb { program: "/usr/bin/env".into(), config: "config.toml".into(), ..site.qb.clone() };
@@ -71,6 +72,18 @@ fn is_whole(version: &str, site: &mut Site) -> Result<()> {
         let targets = run(&["backup", "target", "list", "-o", "json"])?.json()?;
         let healing = run(&["heal", "status", "-o", "json"])?.json()?;
         ensure!(targets[0]["name"] == "share" && healing["paused"] == true, "{targets} {healing}");
+    }
+    if samples::level(version) >= 3 {
+        for (command, field, value) in [
+            ("fleet list", "/0/name", "acme"),
+            ("sso show", "/provider/cli_client", "qb-cli"),
+            ("cluster addon list k8s", "/0/values/1", "namespace=shop"),
+            ("cluster group list k8s", "/0/settings/0", "kubelet.maxPods=200"),
+            ("cluster registry list k8s", "/0/mirrors/0", "https://mirror.example"),
+        ] {
+            let shown = run(&Vec::from_iter(command.split(' ').chain(["-o", "json"])))?.json()?;
+            ensure!(shown.pointer(field).and_then(Value::as_str) == Some(value), "{command}: {shown}");
+        }
     }
     // A machine whose clock is before that of the sample signs nothing that the site would take.
     let head: Value = site.get("/head")?;

@@ -6,10 +6,12 @@ mod samples;
 use std::fs::read;
 
 use qb_backup::{Description, Opener, SiteDescription};
+use qb_cli::local::config::Paths;
+use qb_cli::local::fleets::{self, FleetConfig};
 use qb_cli::local::keyfile;
 use qb_cli::local::keyfile::{KeyFile, Kind};
 use qb_cli::local::memory::Memory;
-use qb_cli::local::sealed;
+use qb_cli::local::{sealed, sso};
 use qb_cli::proof::audit;
 use qb_model::action::Action;
 use qb_model::charter::Charter;
@@ -41,6 +43,9 @@ fn a_folder_of_every_release_opens_whole() {
             assert_eq!(file.open(passphrase).unwrap().public_key(), file.public, "{name} of {version}");
             kinds.push((name.to_string(), file.kind, file.sealed()));
         }
+        if samples::level(&version) >= 3 {
+            assert_eq!(kinds.remove(0), ("acme-publisher".to_owned(), Kind::Publisher, false), "{version}");
+        }
         let [one, publisher, secret] = kinds.as_slice() else { panic!("{version}: {kinds:?}") };
         assert_eq!(one, &("lyon".to_owned(), Kind::Admin, false), "{version}");
         assert_eq!(publisher, &("lyon-publisher".to_owned(), Kind::Publisher, false), "{version}");
@@ -55,7 +60,7 @@ fn a_folder_of_every_release_opens_whole() {
         let envelope = Envelope::parse(&read(&kept[0]).unwrap()).unwrap();
         let intent = Intent::parse(envelope.payload()).unwrap();
         assert!(
-            kept.len() == 1 && matches!(intent.action, Action::NodeLabel { .. }),
+            kept.len() == 1 && matches!(intent.action.inner(), Action::NodeLabel { .. }),
             "{version}: {intent:?}"
         );
     }
@@ -87,7 +92,7 @@ fn sealed_backups_of_every_release_open_with_the_owners_key() {
         let site = opener.header().backup.site;
         opener.open(&seed, &mut content).unwrap_or_else(|e| panic!("of {version}: {e}"));
         let state = qb_model::backup::read(site, &content).unwrap().state;
-        assert_eq!((state.nodes().len(), state.feature_level()), (3, 2), "{version}");
+        assert_eq!((state.nodes().len(), state.feature_level()), (3, samples::level(&version)), "{version}");
 
         let (sealed, mut snapshot) = (file("cluster.backup"), Vec::new());
         let opener = Opener::<_, Description>::read(sealed.as_slice()).unwrap();
@@ -96,5 +101,33 @@ fn sealed_backups_of_every_release_open_with_the_owners_key() {
         let identity = opener.open(&seed, &mut snapshot).unwrap_or_else(|e| panic!("of {version}: {e}"));
         assert_eq!(identity.as_slice(), b"the identity of a cluster", "{version}");
         assert_eq!(snapshot, b"the snapshot of a store", "{version}");
+    }
+}
+
+#[test]
+fn a_fleet_of_every_release_opens_whole() {
+    for (version, dir) in samples::since_0_3("qb") {
+        let paths = Paths::find(Some(&dir.path().join("config.toml")), &|_| None).unwrap();
+        let fleet = FleetConfig::load(&paths, &fleets::current(&paths).unwrap()).unwrap();
+        let log = fleet.load_log(&paths).unwrap_or_else(|e| panic!("of {version}: {e}"));
+        assert_eq!((log.name().as_str(), log.id(), log.head().seq), ("acme", fleet.id, 4), "{version}");
+        let counts =
+            [log.people().admins().len(), log.sites().len(), log.orders().len(), log.channels().len()];
+        assert_eq!(counts, [2, 1, 1, 1], "{version}");
+    }
+}
+
+#[test]
+fn a_login_of_every_release_opens() {
+    for (version, dir) in samples::since_0_3("login") {
+        let paths = Paths::find(Some(&dir.path().join("config.toml")), &|_| None).unwrap();
+        let login = sso::list(&paths).remove(0).1.unwrap_or_else(|e| panic!("of {version}: {e}"));
+        assert_eq!(
+            (login.identity.username.as_str(), login.sites.len()),
+            ("ana@example.com", 1),
+            "{version}"
+        );
+        let (key, credential) = login.secrets.open().unwrap();
+        assert_eq!((key.public_key(), credential.client()), (login.key, Some("qb-cli")), "{version}");
     }
 }

@@ -9,6 +9,7 @@ use std::fs::read;
 use qb_model::audit::verify_chain;
 use qb_model::charter::Charter;
 use qb_model::enrolment::Enrolment;
+use qb_model::envelope::Envelope;
 use qb_model::{backup, token};
 
 #[test]
@@ -27,5 +28,24 @@ fn a_backup_of_every_release_opens_whole() {
         assert!(proof.accepted >= 8 && proof.commands >= 4, "{version}: {proof:?}");
         let token = token::read_secret(&String::from_utf8(file("rack.token")).unwrap()).unwrap();
         assert_eq!(token.site, enrolment.site, "{version}");
+    }
+}
+
+/// The test above verifies their signatures with the audit chain.
+#[test]
+fn proposals_by_passkey_and_sign_on_of_every_release_are_kept() {
+    for (version, dir) in samples::since_0_3("files") {
+        let file = |name: &str| read(dir.path().join(name)).unwrap();
+        let site = Enrolment::parse(&file("site.enroll.json")).unwrap().site;
+        let state = backup::read(site, &file("lyon.backup")).unwrap().state;
+        let mut open = Vec::new();
+        for (digest, proposal) in state.proposals().iter() {
+            assert!(state.proposals().open(digest, state.trust(), state.log_time()).is_ok(), "{version}");
+            let envelope = Envelope::parse(&proposal.envelope).unwrap();
+            let (kind, _) = envelope.signatures()[0].keyid.split_once(':').unwrap();
+            open.push(format!("{} by {kind}", proposal.proposed().unwrap().action.name()));
+        }
+        open.sort();
+        assert_eq!(open, ["cluster.delete by sso", "heal.pause by passkey"], "{version}");
     }
 }

@@ -2,6 +2,7 @@
 //! Every later release opens them whole; the crates that own the formats test that.
 
 mod since_0_2;
+mod since_0_3;
 
 use std::fs;
 use std::io::Write as _;
@@ -19,7 +20,7 @@ use crate::binaries::Binaries;
 use crate::command::{Qb, Ran};
 use crate::http;
 use crate::relay::Relay;
-use crate::releases::{FIRST, version_of};
+use crate::releases::{feature_level, version_of};
 use crate::site::{Layout, Site};
 use crate::wait::eventually;
 
@@ -38,8 +39,8 @@ struct Maker {
     site: Site,
     relay: Relay,
     into: PathBuf,
-    /// Whether the release is the first, which lacks all that `since_0_2` makes.
-    is_first: bool,
+    /// The release's feature level: `since_0_2` needs 2, and `since_0_3` needs 3.
+    level: u32,
 }
 
 /// Makes the samples with a release's programs; machines have the addresses 127.0.`net`.*.
@@ -54,8 +55,8 @@ pub fn make(binaries: &Binaries, into: &Path, net: u8) -> Result<()> {
     site.ports_free()?;
     site.agents.first_mut().context("a site has machines")?.executor = Some(binaries.exec.clone());
     fs::create_dir_all(into)?;
-    let is_first = version_of(&binaries.qb)? == FIRST;
-    let mut maker = Maker { site, relay, into: into.to_owned(), is_first };
+    let level = feature_level(&version_of(&binaries.qb)?);
+    let mut maker = Maker { site, relay, into: into.to_owned(), level };
     let made = maker.begin().and_then(|()| maker.live()).and_then(|()| maker.end());
     made.map_err(|e| e.context(maker.site.tails(10)))
 }
@@ -116,8 +117,18 @@ impl Maker {
             &format!("admin add ana --role operator --public-key {} -y", ana.trim()),
             "token mint --label rack=r7 -y -o rack.token",
         ])?;
-        if !self.is_first {
+        if self.level >= 3 {
+            // A rollout needs a healthy site, so it comes before the channels that fail.
+            self.fleet()?;
+        }
+        if self.level >= 2 {
             self.standing_orders()?;
+            if self.level >= 3 {
+                self.application()?;
+                self.passkey()?;
+                self.sign_on()?;
+            }
+            self.alert()?;
             self.sealed_backups()?;
         }
         self.qb("audit export -o audit.json", 0)?;
@@ -155,11 +166,11 @@ impl Maker {
         self.pack("follower", &follower, |path| !path.starts_with("blobs"))?;
         let relay = self.relay.packages().with_extension("");
         self.pack("relay", &relay, |_| true)?;
-        if !self.is_first {
+        if self.level >= 2 {
             self.postgres(&relay)?;
         }
         let dir = self.site.dir.clone();
-        let of_qb = ["config.toml", "keys", "known", "charters", "intents"];
+        let of_qb = ["config.toml", "keys", "known", "charters", "intents", "fleets", "secret-checks.key"];
         self.pack("qb", &dir, |path| of_qb.iter().any(|own| path.starts_with(own)))?;
         let made = ["lyon.backup", "lyon.sealed", "audit.json", "rack.token", "site.enroll.json"];
         self.pack("files", &dir, |path| made.iter().any(|own| path.starts_with(own)))?;
@@ -211,10 +222,14 @@ impl Maker {
 fn anywhere(mut bytes: Vec<u8>) -> Vec<u8> {
     let system = rustix::system::uname();
     let kernel = system.release().to_bytes();
-    let mut at = 0;
-    while let Some(found) = bytes[at..].windows(kernel.len()).position(|part| part == kernel) {
-        at += found;
-        bytes[at..at + kernel.len()].fill(b'0');
+    // A dump of PostgreSQL has it in hexadecimal.
+    let hex: String = kernel.iter().map(|byte| format!("{byte:02x}")).collect();
+    for (name, zero) in [(kernel, "0"), (hex.as_bytes(), "30")] {
+        let mut at = 0;
+        while let Some(found) = bytes[at..].windows(name.len()).position(|part| part == name) {
+            at += found;
+            bytes[at..at + name.len()].copy_from_slice(zero.repeat(kernel.len()).as_bytes());
+        }
     }
     bytes
 }

@@ -29,8 +29,8 @@ const DUMP: &str = r#"umask 077; echo "$PGPASSWORD" >password
     grep -v -e '^--' -e '^\\restrict' -e '^\\unrestrict' -e '^$' dump >relay.sql"#;
 
 impl Maker {
-    /// Raises the site to feature level 2, and gives it standing orders, an invitation at its relay and an alert.
-    pub(super) fn standing_orders(&mut self) -> Result<()> {
+    /// Raises the site to feature level 2 at least, and gives it standing orders and an invitation at its relay.
+    pub(super) fn standing_orders(&self) -> Result<()> {
         let share = self.site.dir.join("share");
         fs::create_dir(&share)?;
         fs::write(self.site.dir.join("hook.secret"), "signs the webhook")?;
@@ -51,13 +51,17 @@ impl Maker {
             "heal set --cordon-after 5m -y",
             "heal pause -y",
             "relay org invite acme -y",
-            // Only a cluster of Kubernetes takes grants and options. This one never gets a node.
+            // Only a cluster of Kubernetes takes grants and options. No node ever runs this one.
             "bundle build --driver kubeadm --version 1.36.2 --from k8s -o k8s.qbb",
             "bundle push k8s.qbb",
             "cluster create k8s --driver kubeadm --version 1.36.2 -y",
             "cluster grant k8s ana --role edit -n shop -y",
             "cluster set k8s audit-log=on -y --no-wait",
-        ])?;
+        ])
+    }
+
+    /// Stops a machine until the voter has stored an alert about it.
+    pub(super) fn alert(&mut self) -> Result<()> {
         self.site.agent("node-3")?.stop()?;
         let voter = self.site.agents[0].state.clone();
         eventually(SOON, "the voter has stored an alert", || {
