@@ -25,7 +25,6 @@ PURE = ASYNC + SYSTEM + NETWORK + RAFT
 NEVER = {
     "qb-model": PURE + ["qb-*"],
     "qb-queue": PURE + ["qb-*"],
-    "base2histogram": PURE + ["qb-*"],
     "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "getrandom", "rand", "tempfile"]
     + ["qb-queue", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-consensus": ["libp2p*", "axum*", "hyper*", "qb-mesh", "qb-drivers", "qb-exec", "qb-portal"],

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{ASK_DEADLINE, CAUGHT_UP_LAG};
 use crate::peer::RpcKind;
 use crate::seat::Seat;
-use crate::types::{Command, Types};
+use crate::types::{Command, Metrics, Types};
 use crate::view::RaftView;
 use crate::wire::{StoreUuid, WireMember};
 
@@ -79,7 +79,7 @@ pub enum ChangeError {
     Unknown,
 }
 
-/// A change of voters, made in one step: a joint change if more than one voter is involved.
+/// A change of voters, made in one step: a joint change unless old and new majorities always overlap.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VoterChange {
     /// Learners that become voters.
@@ -134,10 +134,9 @@ impl Seat {
     /// ReadIndex: a quorum confirms this leader after the read arrived. Leases are not used, since fast failover overrides
     /// them.
     pub(crate) async fn linearizable(&self, deadline: Duration) -> Result<u64, ReadError> {
-        #[cfg(not(mutant))]
         let policy = openraft::ReadPolicy::ReadIndex;
         #[cfg(mutant)]
-        let policy = crate::mutant::read_policy();
+        let policy = crate::mutant::read_policy(policy);
         let read = self.raft.ensure_linearizable(policy);
         match tokio::time::timeout(deadline, read).await {
             Ok(Ok(read)) => Ok(read.log_id().index),
@@ -188,6 +187,11 @@ impl Seat {
     }
 
     async fn change(&self, change: ChangeMembers<u64, WireMember>) -> Result<(), ChangeError> {
+        // The library refuses a change until this leader has committed an entry. If that takes too long, its error says so.
+        let ready = |now: &Metrics| {
+            !now.state.is_leader() || now.local_committed.is_some_and(|at| at.leader_id == now.vote.leader_id)
+        };
+        let _ = self.raft.wait(Some(ASK_DEADLINE)).metrics(ready, "the leader's first commit").await;
         match self.raft.change_membership(change, false).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {

@@ -11,8 +11,8 @@
 //! ```
 //! Safety is Raft's: votes, terms and logs are compared as ever. What this takes away is the lease,
 //! a device for liveness and for lease reads, which are banned. So that one node cannot take it
-//! away for others, a voter obeys the flag that overrides its lease only if it holds LOST itself, or
-//! heard the leader hand over. If all this fails, the timers decide.
+//! away for others, a voter obeys the flag that overrides its lease only if it holds LOST itself,
+//! heard the leader hand over, or has heard no leader since it started. If all this fails, the timers decide.
 //!
 //! Files: `judge` (what is decided, pure); `probing` (tells a silent leader from lost packets, and leads to LOST without
 //! echoes) with `rounds` (what its answers mean, pure); here is what asks, waits and elects.
@@ -54,6 +54,9 @@ const DEFER: Duration = Duration::from_millis(60);
 /// How long an election may take before the next one starts: two fsyncs and a round trip. It doubles each time, so that
 /// slow disks can finish.
 const ROUND: Duration = Duration::from_millis(200);
+
+/// The last append that the Raft core accepted: the vote of its leader, and when it arrived.
+pub(crate) type Accepted = Option<(WireVote, Instant)>;
 
 /// What this node knows about a leader that may be gone.
 #[derive(Debug, Default)]
@@ -108,7 +111,9 @@ impl Seat {
     /// Whether a request may override this voter's lease in `current`.
     pub(crate) fn allows_transfer(&self, current: &WireVote) -> bool {
         let suspicion = self.suspicion.lock();
-        suspicion.lost.as_ref() == Some(current) || suspicion.transfer.as_ref() == Some(current)
+        // At a start the library gives the stored leader a new lease, although it may be long gone.
+        let unheard = suspicion.heard.is_none() && current.leader != self.marker.seat;
+        unheard || suspicion.lost == Some(*current) || suspicion.transfer == Some(*current)
     }
 
     /// Records that the leader of `vote` announced a transfer. The gate has checked that it was the leader itself.
@@ -162,7 +167,7 @@ impl Seat {
         let vote = self.question(body)?;
         let (now, suspicion) = (self.now(), self.suspicion.lock());
         let has_lost = suspicion.lost == Some(vote) && leaderless(&now.vote, &vote);
-        // A voter that has just started holds no lease, and has no leader that it could lose.
+        // A voter that has just started has no leader that it could lose.
         let has_none = suspicion.heard.is_none() && !now.leads && now.vote.term <= vote.term;
         let agrees = has_lost || has_none;
         Ok(answer(body, &SuspectAnswer { agrees, last: self.log.last() }))

@@ -22,7 +22,7 @@
 //! `gate` (requests out, in, and who may make them) · `failover` (a new leader in milliseconds) ·
 //! `follow/` (nodes without a seat) · `change` (commands, reads, membership) · [`autopilot`] (who
 //! should vote, pure) · `rebuild` (a group of one after the loss of a quorum) · `watch_seat` (view, watchdog) ·
-//! `timers` (Raft's timers run only when one can expire) ·
+//! `timers` (exceptions to Raft's election timer) ·
 //! `view` · `blocking` (work that waits for the disk) · `wire` (formats) · `types` (the
 //! consensus library's types, named only there) · `context` (what all share) · [`limits`].
 //!

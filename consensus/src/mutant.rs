@@ -3,6 +3,6 @@
 use openraft::ReadPolicy;
 
 /// Reads by lease instead of by a quorum.
-pub(crate) fn read_policy() -> ReadPolicy {
-    if qb_model::mutant::planted("lease-read") { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex }
+pub(crate) fn read_policy(usual: ReadPolicy) -> ReadPolicy {
+    if qb_model::mutant::planted("lease-read") { ReadPolicy::LeaseRead } else { usual }
 }

@@ -11,7 +11,7 @@ use futures::stream::{BoxStream, Stream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
@@ -128,6 +128,20 @@ fn unexpected(answer: &RaftAnswer) -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string(format!("unexpected response: {answer:?}")))
 }
 
+/// What `answer` means for the library. `None` if it does not fit the request: the library trusts the positions that it gets.
+fn append_result(rpc: &AppendEntriesRequest<Types>, answer: &RaftAnswer) -> Option<AppendResult<Types>> {
+    match answer {
+        RaftAnswer::Appended => Some(Ok(rpc.last_log_id())),
+        RaftAnswer::AppendedTo(at) => {
+            let at = at.as_ref().map(log_id);
+            rpc.entries.iter().any(|entry| Some(entry.log_id) == at).then_some(Ok(at))
+        }
+        RaftAnswer::Conflict => Some(Err(AppendError::Conflict { log_id: rpc.prev_log_id?, hint: None })),
+        RaftAnswer::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote_from_wire(vote)))),
+        _ => None,
+    }
+}
+
 impl RaftNetworkV2<Types> for Client {
     type SnapshotData = SnapshotBody;
 
@@ -135,9 +149,9 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
+    ) -> Rpc<AppendResult<Types>> {
         // The library allows one heartbeat interval, which a slow fsync exceeds: the same entries
-        // would be sent for ever.
+        // would be sent for ever. A heartbeat gets no longer, since the next one waits for it.
         let heartbeat = rpc.entries.is_empty();
         let deadline = if heartbeat { option.hard_ttl() } else { option.hard_ttl().max(APPEND_DEADLINE) };
         let request = RaftRequest::Append {
@@ -146,21 +160,15 @@ impl RaftNetworkV2<Types> for Client {
             entries: rpc.entries.iter().map(entry_to_wire).collect(),
             commit: rpc.leader_commit.as_ref().map(pos),
         };
-        Ok(match self.call(request, RPCTypes::AppendEntries, deadline).await? {
-            RaftAnswer::Appended => AppendEntriesResponse::Success,
-            RaftAnswer::AppendedTo(at) => AppendEntriesResponse::PartialSuccess(at.as_ref().map(log_id)),
-            // A conflict before the first entry cannot be: the library would panic on it.
-            RaftAnswer::Conflict if rpc.prev_log_id.is_some() => AppendEntriesResponse::Conflict,
-            RaftAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_from_wire(&vote)),
-            other => return Err(unexpected(&other)),
-        })
+        let answer = self.call(request, RPCTypes::AppendEntries, deadline).await?;
+        append_result(&rpc, &answer).ok_or_else(|| unexpected(&answer))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -172,7 +180,7 @@ impl RaftNetworkV2<Types> for Client {
         let request = RaftRequest::Vote {
             vote: vote_to_wire(&rpc.vote),
             last: rpc.last_log_id.as_ref().map(pos),
-            transfer: rpc.leadership_transfer,
+            transfer: rpc.leadership_transfer_from.is_some(),
         };
         self.vote_call(request, &option).await
     }
@@ -211,5 +219,37 @@ impl RaftNetworkV2<Types> for Client {
             RaftAnswer::Transferred => Ok(Ok(())),
             other => Err(unexpected(&other)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::entry::RaftEntry as _;
+
+    use super::*;
+    use crate::types::{Entry, Payload};
+
+    #[test]
+    fn a_voter_acknowledges_only_what_it_was_sent() {
+        let at = |term, index| LogPos { term, leader: 1, index };
+        let id = |index| log_id(&at(1, index));
+        let mut rpc = AppendEntriesRequest::<Types> {
+            vote: Vote::new(1, 1),
+            prev_log_id: Some(id(4)),
+            entries: (5..=6).map(|index| Entry::new(id(index), Payload::Blank)).collect(),
+            leader_commit: None,
+        };
+        for (answer, expected) in [
+            (RaftAnswer::Appended, Some(Ok(Some(id(6))))),
+            (RaftAnswer::AppendedTo(Some(at(1, 5))), Some(Ok(Some(id(5))))),
+            (RaftAnswer::AppendedTo(Some(at(1, 7))), None),
+            (RaftAnswer::AppendedTo(Some(at(2, 5))), None),
+            (RaftAnswer::AppendedTo(None), None),
+            (RaftAnswer::Conflict, Some(Err(AppendError::Conflict { log_id: id(4), hint: None }))),
+        ] {
+            assert_eq!(append_result(&rpc, &answer), expected, "{answer:?}");
+        }
+        rpc.prev_log_id = None;
+        assert_eq!(append_result(&rpc, &RaftAnswer::Conflict), None);
     }
 }

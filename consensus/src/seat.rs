@@ -21,14 +21,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::context::Context;
-use crate::failover::{Reprieve, Suspicion};
+use crate::failover::{Accepted, Reprieve, Suspicion};
 use crate::limits::{KEEP_ENTRIES, MAX_ENTRIES_BYTES, PURGE_SLICE, SNAPSHOT_ENTRIES};
 use crate::log::disk::{install_file, open_disk, sync_dir};
 use crate::log::{LogError, LogStore};
 use crate::network::Network;
 use crate::server::{Assembly, Objecting};
 use crate::state::MachineStore;
-use crate::timers::Accepted;
 use crate::types::{Metrics, Raft};
 use crate::wire::{StoreUuid, WireMember, decode, encode};
 
@@ -219,9 +218,9 @@ pub(crate) struct Seat {
     /// The objections of this node's machine to what the leader sends.
     pub(crate) objecting: Mutex<Option<Objecting>>,
     pub(crate) suspicion: Mutex<Suspicion>,
-    /// Tells [`crate::timers`] that the leader was heard.
+    /// Tells [`crate::failover`] that the leader was heard.
     pub(crate) accepted: watch::Sender<Accepted>,
-    /// Tells it that the leader's heartbeats are held back by lost packets.
+    /// Tells [`crate::timers`] that the leader's heartbeats are held back by lost packets.
     pub(crate) reprieve: watch::Sender<Reprieve>,
     /// Ends the tasks that belong to this seat.
     pub(crate) cancel: CancellationToken,
@@ -338,10 +337,10 @@ fn config(context: &Context) -> Result<Config, SeatError> {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: KEEP_ENTRIES,
         purge_batch_size: PURGE_SLICE,
-        backoff: "20ms 40ms ...100ms".into(),
+        backoff: Some("20ms 40ms ...100ms".into()),
         // A node that cannot win must not raise the term.
         enable_pre_vote: Some(true),
-        // A leader that comes back asks for votes like everybody: others may have moved on.
+        // A leader that comes back waits for its timer like everybody: others may have moved on.
         enable_leader_restore: Some(false),
         // A leader that nobody answers falls silent, so that the others can elect.
         quorum_loss_probe_interval: Some(2 * election_max),

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use qb_model::NodeId;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -84,7 +82,8 @@ impl Seat {
             RaftRequest::Vote { vote, last, transfer } => {
                 let mut request = vote_request(&vote, last.as_ref());
                 // The flag takes the voter's lease away. One node's word is not enough for that.
-                request.leadership_transfer = transfer && self.allows_transfer(&current);
+                request.leadership_transfer_from =
+                    (transfer && self.allows_transfer(&current)).then(|| vote_from_wire(&current));
                 self.raft.vote(request).await.map(vote_answer).map_err(|e| e.to_string())
             }
             // The same answer as while the lease lasts.
@@ -206,14 +205,13 @@ impl Seat {
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<RaftAnswer, String> {
         let heard = (vote_to_wire(&request.vote), Instant::now());
         let answer = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.accepted.send_replace(Some(heard));
         }
         Ok(match answer {
-            AppendEntriesResponse::Success => RaftAnswer::Appended,
-            AppendEntriesResponse::PartialSuccess(at) => RaftAnswer::AppendedTo(at.as_ref().map(pos)),
-            AppendEntriesResponse::Conflict => RaftAnswer::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => RaftAnswer::HigherVote(vote_to_wire(&vote)),
+            Ok(_) => RaftAnswer::Appended,
+            Err(AppendError::Conflict { .. }) => RaftAnswer::Conflict,
+            Err(AppendError::HigherVote(vote)) => RaftAnswer::HigherVote(vote_to_wire(&vote)),
         })
     }
 

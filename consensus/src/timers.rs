@@ -1,90 +1,59 @@
-//! Runs Raft's timers only when one of them can expire. The library checks them five times between two heartbeats, and at rest
-//! these wake-ups cost a voter more than the heartbeats. Elections and heartbeats happen when they would with those checks,
-//! except that no election starts while lost packets explain the leader's silence.
+//! Two exceptions to Raft's election timer: a sole voter does not wait for it, and it is off while lost packets explain the
+//! leader's silence.
 
 use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
 use tokio::time::{Instant, sleep_until};
 
-use crate::context::Timing;
 use crate::failover::Reprieve;
 use crate::seat::Seat;
-use crate::types::vote_to_wire;
+use crate::types::{Types, vote_to_wire};
 use crate::wire::WireVote;
 
-/// The last append that the Raft core accepted: the vote of its leader, and a time before the core renewed the lease.
-pub(crate) type Accepted = Option<(WireVote, Instant)>;
-
-/// What the decision needs to know of the Raft core.
-#[derive(Debug, Clone, Copy)]
-struct Core {
-    leads: bool,
-    vote: WireVote,
-    /// A sole voter elects itself without waiting.
-    voters: usize,
+/// Until when a node that holds `vote` starts no election.
+fn paused_until(vote: WireVote, voters: usize, reprieve: Reprieve, now: Instant) -> Option<Instant> {
+    let (spared, until) = reprieve?;
+    (spared == vote && voters > 1 && now < until).then_some(until)
 }
 
-/// Who keeps the time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Timers {
-    /// The library: an election may become due.
-    Library,
-    /// This task: a leader's only timer is that of its heartbeats.
-    Heartbeats,
-    /// Nobody until then: no election starts sooner after the leader was heard, even if it gave up its lease, or
-    /// before its reprieve ends.
-    PausedUntil(Instant),
-}
-
-fn decide(core: Core, accepted: Accepted, reprieve: Reprieve, timing: &Timing, now: Instant) -> Timers {
-    if core.leads {
-        return Timers::Heartbeats;
+/// Starts an election if this node votes alone and its vote names another seat, as after a recovery. The library would wait
+/// for that seat's lease and an election timeout.
+async fn elect_if_alone(seat: &Seat) -> Result<(), Fatal<Types>> {
+    let me = seat.marker.seat;
+    let waits = seat.raft.with_raft_state(move |state| {
+        vote_to_wire(state.vote_ref()).leader != me && state.membership_state.effective().voter_ids().eq([me])
+    });
+    if waits.await? {
+        seat.raft.trigger().elect(false).await?;
     }
-    let current = |(vote, at): (WireVote, Instant)| (vote == core.vote && core.voters > 1).then_some(at);
-    let heard = accepted.and_then(current).map(|at| at + timing.election_min);
-    let until = heard.max(reprieve.and_then(current)).filter(|until| now < *until);
-    until.map_or(Timers::Library, Timers::PausedUntil)
+    Ok(())
 }
 
-/// Switches the library's timers on and off, and sends a leader's heartbeats, for as long as this node has the seat.
+/// Switches the election timer off and on, for as long as this node has the seat.
 pub(crate) async fn run(seat: Arc<Seat>) {
-    let timing = seat.context.timing;
-    let (mut server, mut accepted) = (seat.raft.server_metrics(), seat.accepted.subscribe());
-    let mut reprieve = seat.reprieve.subscribe();
-    let mut next_heartbeat = Instant::now();
+    // It fails only if the core has ended, which `watch_seat` reports.
+    if !matches!(seat.cancel.run_until_cancelled(elect_if_alone(&seat)).await, Some(Ok(()))) {
+        return;
+    }
+    let (mut server, mut reprieve) = (seat.raft.server_metrics(), seat.reprieve.subscribe());
     loop {
-        let core = {
-            let now = server.borrow_watched();
-            let voters = now.membership_config.membership().voter_ids().count();
-            Core { leads: now.state.is_leader(), vote: vote_to_wire(&now.vote), voters }
+        let (vote, voters) = {
+            let core = server.borrow_watched();
+            (vote_to_wire(&core.vote), core.membership_config.voter_ids().count())
         };
         let now = Instant::now();
-        let timers = decide(core, *accepted.borrow_and_update(), *reprieve.borrow_and_update(), &timing, now);
-        seat.raft.runtime_config().tick(timers == Timers::Library);
-        if timers == Timers::Heartbeats && now >= next_heartbeat {
-            next_heartbeat = now + timing.heartbeat;
-            // It fails only if the core has ended, which `watch_seat` reports.
-            if !matches!(seat.cancel.run_until_cancelled(seat.raft.trigger().heartbeat()).await, Some(Ok(())))
-            {
-                return;
-            }
-        }
-        let due = match timers {
-            Timers::Library => None,
-            Timers::Heartbeats => Some(next_heartbeat),
-            Timers::PausedUntil(until) => Some(until),
-        };
-        if timers != Timers::Heartbeats {
-            // A new leader sends its first heartbeat at once.
-            next_heartbeat = now;
+        let until = paused_until(vote, voters, *reprieve.borrow_and_update(), now);
+        // Each switch wakes the core, even if nothing changes.
+        if seat.raft.runtime_config().is_elect_enabled() != until.is_none() {
+            seat.raft.runtime_config().elect(until.is_none());
         }
         tokio::select! {
             () = seat.cancel.cancelled() => return,
-            changed = server.changed() => if changed.is_err() { return },
-            changed = accepted.changed() => if changed.is_err() { return },
             changed = reprieve.changed() => if changed.is_err() { return },
-            () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
+            changed = server.changed(), if until.is_some() => if changed.is_err() { return },
+            () = sleep_until(until.unwrap_or(now)), if until.is_some() => {}
         }
     }
 }
@@ -96,36 +65,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_pause_only_while_no_election_can_be_due() {
-        let (timing, heard) = (Timing::default(), Instant::now());
-        let vote = |term, committed| WireVote { term, leader: 1, committed };
-        let follower = Core { leads: false, vote: vote(3, true), voters: 3 };
-        let accepted = Some((follower.vote, heard));
-        let paused = Timers::PausedUntil(heard + timing.election_min);
-        for (what, core, accepted, after, expected) in [
-            ("a heartbeat came", follower, accepted, Duration::ZERO, paused),
-            ("the next one is due", follower, accepted, timing.heartbeat, paused),
-            ("the leader is silent", follower, accepted, timing.election_min, Timers::Library),
-            ("it has just started", follower, None, Duration::ZERO, Timers::Library),
-            (
-                "an election runs",
-                Core { vote: vote(4, false), ..follower },
-                accepted,
-                Duration::ZERO,
-                Timers::Library,
-            ),
-            ("it votes alone", Core { voters: 1, ..follower }, accepted, Duration::ZERO, Timers::Library),
-            ("it leads", Core { leads: true, ..follower }, accepted, Duration::ZERO, Timers::Heartbeats),
+    fn elections_pause_only_during_a_reprieve_of_the_current_leader() {
+        let vote = |term| WireVote { term, leader: 1, committed: true };
+        let now = Instant::now();
+        let end = now + Duration::from_secs(5);
+        for (what, voters, reprieve, expected) in [
+            ("packets are lost", 3, Some((vote(3), end)), Some(end)),
+            ("none is lost", 3, None, None),
+            ("the reprieve is over", 3, Some((vote(3), now)), None),
+            ("it was for an earlier leader", 3, Some((vote(2), end)), None),
+            ("this node votes alone", 1, Some((vote(3), end)), None),
         ] {
-            assert_eq!(decide(core, accepted, None, &timing, heard + after), expected, "{what}");
-        }
-        let (now, end) = (heard + timing.election_max, heard + timing.election_max * 5);
-        for (reprieve, expected) in [
-            ((follower.vote, end), Timers::PausedUntil(end)),
-            ((follower.vote, now), Timers::Library),
-            ((vote(2, true), end), Timers::Library),
-        ] {
-            assert_eq!(decide(follower, accepted, Some(reprieve), &timing, now), expected, "{reprieve:?}");
+            assert_eq!(paused_until(vote(3), voters, reprieve, now), expected, "{what}");
         }
     }
 }

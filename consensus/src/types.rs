@@ -44,12 +44,12 @@ openraft::declare_raft_types!(
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, WireMember>;
+pub(crate) type Payload = openraft::EntryPayload<Command, Membership>;
 pub(crate) type Entry = openraft::impls::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, WireMember>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, WireMember>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, WireMember>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, WireMember, SnapshotBody>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotBody>;
 pub(crate) type Raft = openraft::Raft<Types, MachineStore>;
 pub(crate) type Metrics = openraft::RaftMetrics<Types>;
 
@@ -81,6 +81,9 @@ pub(crate) fn membership_to_wire(m: &Membership) -> WireMembership {
 pub(crate) fn membership_from_wire(m: &WireMembership) -> Result<Membership, WireError> {
     if m.configs.is_empty() {
         return Ok(Membership::default());
+    }
+    if m.configs.iter().any(Vec::is_empty) {
+        return Err(WireError::Malformed("a set of voters is empty".into()));
     }
     let configs: Vec<BTreeSet<u64>> = m.configs.iter().map(|c| c.iter().copied().collect()).collect();
     let members: BTreeMap<u64, WireMember> = m.members.iter().copied().collect();

@@ -35,7 +35,7 @@ pub struct RaftView {
     pub term: u64,
     /// The leader, as far as known.
     pub leader: Option<NodeId>,
-    /// The voters of the effective membership; of both sets while a change is under way.
+    /// The voters of the effective membership; of both sets during a change in two steps.
     pub voters: BTreeMap<RaftId, NodeId>,
     /// Members without a vote.
     pub learners: BTreeMap<RaftId, NodeId>,
@@ -97,6 +97,9 @@ impl RaftView {
             ..Self::default()
         };
         view.set_membership(&crate::types::membership_to_wire(metrics.membership_config.membership()));
+        // A change that takes a single entry can be lost until that is committed.
+        let committed = metrics.committed_membership_config.get_joint_config();
+        view.joint |= committed.len() == 1 && committed != metrics.membership_config.get_joint_config();
         view.leader = metrics.current_leader.and_then(|id| view.node_of(RaftId(id)));
         view
     }

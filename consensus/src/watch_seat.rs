@@ -88,7 +88,8 @@ pub(crate) async fn publish(seat: Arc<Seat>, view: watch::Sender<Arc<RaftView>>)
 /// Who leads, who votes, in which term.
 fn who(metrics: &Metrics) -> impl PartialEq + use<> {
     let members = metrics.membership_config.log_id().as_ref().map(pos);
-    (metrics.state, metrics.current_term, metrics.current_leader, members)
+    let committed = metrics.committed_membership_config.log_id().as_ref().map(pos);
+    (metrics.state, metrics.current_term, metrics.current_leader, members, committed)
 }
 
 /// Stores the list of voters. A failure matters only if this disk is damaged later: the node cannot recover by itself

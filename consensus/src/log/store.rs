@@ -200,7 +200,7 @@ impl RaftLogReader<Types> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // Read in pieces, so that a replica that was absent for long does not load everything at once.
+        // Read in pieces, so that the stored bytes of a long range are not in memory beside its decoded entries.
         let (start, end) = bounds(&range);
         let pieces = stream::try_unfold((self.clone(), start), move |(log, at)| async move {
             let piece = decode_entries(log.read(at, end, MAX_ENTRIES_BYTES)?)?;

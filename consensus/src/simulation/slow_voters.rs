@@ -11,8 +11,8 @@ use super::{duties, number, run, run_apart};
 
 const TEST: &str = "simulation::slow_voters::a_site_writes_while_voters_answer_within_a_heartbeat";
 
-/// One after the other: the round trip in milliseconds, and how many of [`WRITES`] succeed. openraft ignores the answer to a
-/// heartbeat after one heartbeat interval, and a leader without answers refuses writes.
+/// One after the other: the round trip in milliseconds, and how many of [`WRITES`] succeed. A leader waits for the answer to a
+/// heartbeat for one heartbeat interval, and a leader without answers refuses writes.
 const STAGES: [(u64, usize); 3] = [(250, WRITES), (600, 0), (0, WRITES)];
 const WRITES: usize = 5;
 /// Longer than the leader's lease, which each write renews, and than an election.
