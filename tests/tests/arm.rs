@@ -26,7 +26,7 @@ fn machines_of_both_architectures_agree_on_one_state() -> Result<()> {
         format!("#!/bin/sh\nexec qemu-aarch64 -L {LIBRARIES} '{}' \"$@\"\n", program.display()),
     )?;
     std::fs::set_permissions(&emulated, std::fs::Permissions::from_mode(0o755))?;
-    let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 173] };
+    let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 60] };
     let mut site = Site::open_of(&layout, &Binaries::find()?, 3)?;
     site.agent("node-3")?.program = emulated;
     site.ports_free()?;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use qb_consensus::{ProposeError, Role, Timing, VoterChange};
+use qb_consensus::{ProposeError, Role, VoterChange};
 use qb_model::RaftId;
 
-use crate::harness::{PATIENCE, Site, eventually, node, timing};
+use crate::harness::{PATIENCE, Site, endless, eventually, node};
 
 /// Kills the leader and writes; `told` nodes learn that its connections closed.
 async fn kill_leader(site: &mut Site, told: bool) {
@@ -39,7 +39,7 @@ async fn closed_connections_replace_a_leader_without_the_timers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_connection_unseats_nobody() {
-    let site = Site::voters(3).await;
+    let site = Site::voters_with(3, endless()).await;
     let leader = site.leader().await;
     let term = site.view(leader).term;
     for n in 0..20u8 {
@@ -74,11 +74,6 @@ async fn the_lead_is_handed_over() {
     .await;
     eventually("it leads", async || (site.view(to).role == Role::Leader).then_some(())).await;
     site.write(b"y").await;
-}
-
-/// Timers that end after every test has: who is replaced was replaced without them.
-fn endless() -> Timing {
-    Timing { election_min: PATIENCE * 3, election_max: PATIENCE * 4, ..timing() }
 }
 
 /// Waits until one of three voters other than `old` leads and accepts a write.

@@ -8,7 +8,7 @@ use qb_consensus::{
 };
 use qb_model::RaftId;
 
-use crate::harness::{DISPUTED, Site, eventually, node, timing};
+use crate::harness::{DISPUTED, Site, endless, eventually, node, timing};
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,7 @@ async fn one_node_writes_reads_and_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_replicate() {
-    let site = Site::voters(3).await;
+    let site = Site::voters_with(3, endless()).await;
     for n in 0..50u8 {
         site.write(&[n]).await;
     }
@@ -64,7 +64,7 @@ async fn three_nodes_replicate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_majority_objects_to_waits_and_what_one_objects_to_does_not() {
-    let site = Site::voters(3).await;
+    let site = Site::voters_with(3, endless()).await;
     let leader = site.leader().await;
     let others: Vec<u8> = (1..=3).filter(|n| *n != leader).collect();
     site.nodes[&others[0]].ledger.object(true);

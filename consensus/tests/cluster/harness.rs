@@ -168,6 +168,11 @@ pub(crate) fn timing() -> Timing {
     }
 }
 
+/// Timers that end after every test has: who is replaced was replaced without them.
+pub(crate) fn endless() -> Timing {
+    Timing { election_min: PATIENCE * 3, election_max: PATIENCE * 4, ..timing() }
+}
+
 impl Site {
     pub(crate) fn new() -> Self {
         Self { hub: Arc::default(), dirs: BTreeMap::new(), nodes: BTreeMap::new(), timing: timing() }
@@ -271,6 +276,7 @@ impl Site {
         self.nodes[&leader].consensus.add_learner(seat, node(k)).await.unwrap();
         let change = VoterChange { promote: BTreeSet::from([seat]), remove: BTreeSet::new() };
         eventually("the learner is promoted", async || {
+            let leader = self.leader().await;
             self.nodes[&leader].consensus.change_voters(change.clone()).await.ok()
         })
         .await;

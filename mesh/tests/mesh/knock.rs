@@ -11,6 +11,11 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use crate::support::{Node, PATIENCE, kind, request, soon};
 
+/// Whether the other side has neither spoken nor hung up.
+fn waits(socket: &TcpStream) -> bool {
+    socket.try_read(&mut [0]).is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_can_knock_and_is_told_much_for_little() {
     let (member, stranger) = (Node::start(170).await, Node::start(171).await);
@@ -61,6 +66,13 @@ async fn whoever_knocks_too_often_is_hung_up_on() {
     for _ in 0..4 * KNOCK_BURST {
         all.push(TcpStream::connect(address).await.expect("the port is open"));
     }
+    // Silence says nothing until the member has got round to them.
+    let turned_away = async {
+        while all.iter().filter(|socket| !waits(socket)).count() < 2 * KNOCK_BURST as usize {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    soon("the refusals", turned_away).await;
     let mut open = Vec::new();
     let mut refused = 0;
     for mut socket in all {
@@ -86,8 +98,6 @@ async fn whoever_knocks_too_often_is_hung_up_on() {
 async fn a_flood_from_four_subnets_leaves_room_for_others() {
     let (member, stranger) = (Node::start(177).await, Node::start(178).await);
     let address = member.mesh.knock_address().expect("a knock port");
-    let waits =
-        |s: &TcpStream| s.try_read(&mut [0]).is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock);
     let mut open: Vec<TcpStream> = Vec::new();
     for n in 0..10_000u16 {
         let source = SocketAddr::from(([127, 20 + (n % 4) as u8, 0, 1 + (n / 4 % 250) as u8], 0));

@@ -7,7 +7,7 @@ use qb_model::PublicKey;
 use qb_relay::config::{DatabaseConfig, ServiceConfig};
 use qb_relay::{Config, Relay, Settings, Timing};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +23,8 @@ pub(crate) struct World {
     config: Config,
     pub(crate) service: ServiceConfig,
     _database: Option<Postgres>,
+    /// Bound and never listening: while the relay is stopped, the system gives its port to nobody else.
+    _port: TcpSocket,
     stop: CancellationToken,
     task: Option<JoinHandle<()>>,
 }
@@ -46,8 +48,11 @@ impl World {
     }
 
     pub(crate) async fn with(timing: Timing) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let listen = listener.local_addr().unwrap();
+        let port = TcpSocket::new_v4().unwrap();
+        port.set_reuseaddr(true).unwrap();
+        port.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let listen = port.local_addr().unwrap();
+        let listener = TcpListener::bind(listen).await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let config = Config {
             listen,
@@ -83,6 +88,7 @@ impl World {
             config,
             service,
             _database: server,
+            _port: port,
             stop,
             task: Some(task),
         }

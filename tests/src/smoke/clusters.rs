@@ -1,6 +1,6 @@
 //! Clusters, the way that `qb` orders them.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -27,7 +27,8 @@ pub(super) fn wait_ready(smoke: &mut Smoke, name: &str, members: usize) -> Resul
             ensure!(through, "{} is through {}", member.host, member.done);
             ensure!(member.unwell.is_empty(), "{}: {}", member.host, member.unwell.join(", "));
             let address = smoke.site.agent(&member.host)?.spec.address;
-            let served = TcpListener::bind((address, NODE_PORT)).is_err();
+            // Binding would take the port from a stand-in that is starting.
+            let served = TcpStream::connect((address, NODE_PORT)).is_ok();
             ensure!(served, "nothing listens at port {NODE_PORT} of {}", member.host);
         }
         Ok(cluster)

@@ -44,7 +44,7 @@ fn wait_leader(smoke: &mut Smoke, not: &str) -> Result<()> {
 
 /// The leader dies while all other nodes are attached; another one finishes the order.
 pub(super) fn leader_killed(smoke: &mut Smoke) -> Result<()> {
-    let leader = smoke.site.leader()?;
+    let leader = smoke.site.wait_for_leader()?;
     let pool = smoke.nodes_in("pool")?;
     let others: Vec<&str> = pool.iter().map(|n| n.name.as_str()).filter(|n| *n != leader).collect();
     let held = *others.last().context("there is no other node")?;

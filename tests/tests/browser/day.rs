@@ -8,7 +8,7 @@ use super::{Fixture, SOON, access, founded, pictures, preflight};
 
 #[test]
 fn a_day_of_an_administrator() {
-    let mut fixture = founded(51, |_| {}).expect("a site starts");
+    let mut fixture = founded(56, |_| {}).expect("a site starts");
     let result = day(&mut fixture);
     fixture.told(result);
 }

@@ -17,7 +17,7 @@ const ZONE: &str = "<b>rack</b>\u{202e}1-kcar";
 
 #[test]
 fn hostile_texts_are_shown_as_text() {
-    let mut fixture = founded(52, |site| site.agents[0].spec.zone = ZONE.to_owned()).expect("a site starts");
+    let mut fixture = founded(57, |site| site.agents[0].spec.zone = ZONE.to_owned()).expect("a site starts");
     let result = shown_as_text(&mut fixture);
     fixture.told(result);
 }

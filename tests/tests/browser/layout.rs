@@ -16,7 +16,7 @@ const CLIPPED: &str = "return [...document.querySelectorAll('.filters > *')].fil
 
 #[test]
 fn nothing_covers_anything_and_nothing_typed_is_lost() {
-    let mut fixture = founded(174, |_| {}).expect("a site starts");
+    let mut fixture = founded(58, |_| {}).expect("a site starts");
     let result = long_names(&mut fixture).and_then(|()| back(&fixture));
     fixture.told(result);
 }

@@ -95,7 +95,8 @@ impl Fixture {
         match result {
             Ok(value) => value,
             Err(e) => {
-                let picture = pictures().join("failed.png");
+                let test = std::thread::current().name().unwrap_or("test").replace("::", "-");
+                let picture = pictures().join(format!("failed-{test}.png"));
                 let taken = self.browser.picture(&picture).is_ok();
                 let taken = if taken { picture.display().to_string() } else { "no picture".to_owned() };
                 panic!("picture: {taken}\n{}\n{e:#}", self.site.tails(10));

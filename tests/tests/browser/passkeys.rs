@@ -73,7 +73,10 @@ fn prepared() -> Result<(Fixture, Relay)> {
 fn story(f: &mut Fixture, url: &str) -> Result<()> {
     f.browser.go(&f.door)?;
     f.browser.shows(SOON, "Passkeys do not work at an IP address")?;
-    let Some(authenticator) = Authenticator::plug_in(&f.browser)? else { return Ok(()) };
+    let Some(authenticator) = Authenticator::plug_in(&f.browser)? else {
+        qb_tests::skipped("only Chromium has a virtual passkey");
+        return Ok(());
+    };
     eventually(SOON, "both nodes have reported", || {
         for name in ["node-1", "node-2"] {
             let node = f.node(name)?;

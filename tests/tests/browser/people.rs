@@ -52,6 +52,7 @@ fn prepared() -> Result<(Fixture, Relay, Proxy)> {
 fn story(f: &mut Fixture, relay: &mut Relay, proxy: &Proxy) -> Result<()> {
     browser_key_at_a_machine(f)?;
     if Authenticator::plug_in(&f.browser)?.is_none() {
+        qb_tests::skipped("only Chromium has a virtual passkey");
         return Ok(());
     }
     first_passkey_of_an_owner(f, relay)?;

@@ -1,4 +1,4 @@
-//! Fleets behind relays over PostgreSQL, through `just test-fleet`.
+//! Fleets behind relays over PostgreSQL, through `just test-fleet-sites`.
 
 mod scale;
 mod shops;

@@ -326,7 +326,7 @@ fn no_site_applies_an_order_unmeant_twice_or_early() -> Result<()> {
         ("a failed canary halts the rollout", a_failed_canary_halts_the_rollout),
         ("audits verify", audits_verify),
     ];
-    let company = Company::create(131)?;
+    let company = Company::create(91)?;
     let mut proof =
         Proof { company, expected: BTreeMap::new(), offline: BTreeSet::new(), value: 30, rounds: 0 };
     for (name, stage) in stages {

@@ -139,7 +139,7 @@ fn tasks(company: &Company, sites: &mut [Site]) -> Result<()> {
 
 #[test]
 fn each_task_is_one_command_and_one_confirmation() -> Result<()> {
-    let company = Company::create(132)?;
+    let company = Company::create(92)?;
     let machines =
         SHOPS.into_iter().chain(["oslo"]).enumerate().map(|(number, name)| company.machines(name, number, 1));
     let mut sites = machines.collect::<Result<Vec<_>>>()?;

@@ -146,7 +146,7 @@ impl Mixed {
             level => bail!("this test needs an order of feature level {}", level + 1),
         };
         let before = self.site.desired()?;
-        let leader = self.site.leader()?;
+        let leader = self.site.wait_for_leader()?;
         let knows = self.site.agent(&leader)?.program == self.kinds[1 - self.old].agent;
         let qb = self.qb(1 - self.old);
         for node in ["node-4", "node-5"] {

@@ -81,7 +81,7 @@ pub(super) fn releases_between(mixed: &mut Mixed) -> Result<()> {
 pub(super) fn recovered(mixed: &mut Mixed) -> Result<()> {
     let backup = mixed.site.dir.join("lyon.backup").to_string_lossy().into_owned();
     mixed.order(&["site", "backup", &backup, "--no-passphrase"])?;
-    let leader = mixed.site.leader()?;
+    let leader = mixed.site.wait_for_leader()?;
     let voters = mixed.site.view()?.voters;
     let left = voters.iter().find(|v| v.host != leader).context("voters")?.host.clone();
     let lost: Vec<_> = voters.into_iter().map(|v| v.host).filter(|host| *host != left).collect();

@@ -390,7 +390,7 @@ fn continued(dir: &Path, store: &Store, folder: &Path) -> Result<()> {
 
 #[test]
 fn a_bucket_with_object_lock_outlasts_a_thief_and_frees_its_space() -> Result<()> {
-    let (dir, at) = (tempfile::tempdir()?, ([127, 0, 83, 1], 9000).into());
+    let (dir, at) = (tempfile::tempdir()?, ([127, 0, 223, 1], 9000).into());
     let server = Server::minio(dir.path(), at)?;
     let bucket = Bucket(&server, dir.path().to_owned());
     let failures = [
@@ -412,7 +412,7 @@ fn a_bucket_with_object_lock_outlasts_a_thief_and_frees_its_space() -> Result<()
 
 #[test]
 fn a_server_without_versions_says_so_and_takes_parts() -> Result<()> {
-    let (dir, at) = (tempfile::tempdir()?, ([127, 0, 83, 2], 3900).into());
+    let (dir, at) = (tempfile::tempdir()?, ([127, 0, 223, 2], 3900).into());
     let server = Server::garage(dir.path(), at)?;
     interrupted(dir.path(), &server, at, 0)?;
     let store = open(&server.url, &server.secret, "", 0)?;
@@ -431,7 +431,7 @@ fn a_server_without_versions_says_so_and_takes_parts() -> Result<()> {
 #[test]
 fn large_copies_continue_over_ssh_and_on_a_share() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let server = Server::ssh(dir.path(), ([127, 0, 83, 3], 2222).into())?;
+    let server = Server::ssh(dir.path(), ([127, 0, 223, 3], 2222).into())?;
     continued(
         dir.path(),
         &open(&server.url, &server.secret, &server.trust, 0)?,

@@ -66,7 +66,7 @@ fn reported(site: &Site, limit: Duration, is_wanted: impl Fn(&[Value]) -> bool) 
 fn story(site: &mut Site) -> Result<()> {
     let mib = std::env::var("QB_COPY_MIB").map_or(Ok(17), |mib| mib.parse())?;
     let limit = SOON + Duration::from_secs(mib / 2);
-    let server = Server::minio(&site.dir.join("minio"), ([127, 0, 82, 1], 9000).into())?;
+    let server = Server::minio(&site.dir.join("minio"), ([127, 0, 222, 1], 9000).into())?;
     ok(site, "cluster create prod -y")?;
     ok(site, "cluster attach prod --control-plane node-2 -y")?;
     store(&site.agent("node-2")?.state, mib)?;
@@ -120,5 +120,5 @@ fn story(site: &mut Site) -> Result<()> {
 
 #[test]
 fn a_large_copy_reaches_a_locked_bucket_once() -> Result<()> {
-    super::with_three_voters(82, story)
+    super::with_three_voters(222, story)
 }

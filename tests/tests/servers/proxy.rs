@@ -249,7 +249,7 @@ fn story(site: &mut Site) -> Result<()> {
 #[test]
 fn everything_leaves_through_the_proxy() -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
-    let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 95] };
+    let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, 225] };
     let mut site = Site::open_of(&layout, &Binaries::find()?, 1)?;
     found(&mut site).and_then(|()| story(&mut site)).map_err(|e| anyhow!("{}\n{e:#}", site.tails(12)))
 }

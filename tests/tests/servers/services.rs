@@ -16,7 +16,7 @@ use tempfile::TempDir;
 pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef";
 const MINUTE: u64 = 60_000;
 
-/// The stand-ins at 127.0.90.`host`.
+/// The stand-ins at 127.0.220.`host`.
 struct Services {
     server: Server,
     dir: TempDir,
@@ -27,7 +27,7 @@ struct Services {
 
 impl Services {
     fn start(host: u8) -> Result<Self> {
-        let (dir, at) = (tempfile::tempdir()?, ([127, 0, 90, host], 2525).into());
+        let (dir, at) = (tempfile::tempdir()?, ([127, 0, 220, host], 2525).into());
         Ok(Self { server: Server::services(dir.path(), at)?, dir, at, seen: 0 })
     }
 
@@ -196,7 +196,7 @@ async fn chats_take_a_flood_of_hostile_text_and_explain_refusals() -> Result<()>
 #[tokio::test]
 async fn alertmanager_has_an_alert_in_one_severity() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let server = Server::alertmanager(dir.path(), ([127, 0, 90, 4], 9093).into())?;
+    let server = Server::alertmanager(dir.path(), ([127, 0, 220, 4], 9093).into())?;
     let mut manager = Driver::new(json!({"kind": "alertmanager", "url": server.url}), "", "")?;
     manager.sends(&[]).await?;
     for severities in [&["warning"][..], &["critical"], &[]] {

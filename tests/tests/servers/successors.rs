@@ -42,8 +42,8 @@ fn has_secrets(site: &mut Site, name: &str) -> Result<bool> {
 }
 
 fn story(site: &mut Site) -> Result<()> {
-    let garage = Server::garage(&site.dir.join("garage"), ([127, 0, 81, 1], 3900).into())?;
-    let receiver = Server::receiver(&site.dir.join("receiver"), ([127, 0, 81, 1], 2525).into())?;
+    let garage = Server::garage(&site.dir.join("garage"), ([127, 0, 221, 1], 3900).into())?;
+    let receiver = Server::receiver(&site.dir.join("receiver"), ([127, 0, 221, 1], 2525).into())?;
     site.create()?;
     grow(site, &["node-1", "node-2", "node-3", "node-4"], 4)?;
     let add = |site: &Site, words: &str, url: &str, secret: &str| {
@@ -56,7 +56,7 @@ fn story(site: &mut Site) -> Result<()> {
         &format!("{}/both", garage.url),
         &garage.secret,
     )?;
-    let channel = "alert channel add own webhook --url http://127.0.81.1:2527/signed --from node-4";
+    let channel = "alert channel add own webhook --url http://127.0.221.1:2527/signed --from node-4";
     add(site, channel, "-y", &receiver.secret)?;
     grow(site, &["node-5"], 5)?;
 
@@ -94,7 +94,7 @@ fn story(site: &mut Site) -> Result<()> {
 
 /// The only machine with a secret ceases to be the successor. Later, a machine is upgraded after a revocation.
 fn other_successors(site: &mut Site) -> Result<()> {
-    let garage = Server::garage(&site.dir.join("garage"), ([127, 0, 84, 1], 3900).into())?;
+    let garage = Server::garage(&site.dir.join("garage"), ([127, 0, 224, 1], 3900).into())?;
     site.create()?;
     grow(site, &["node-1", "node-2", "node-3", "node-4"], 4)?;
     let add = |site: &Site, words: &str| {
@@ -146,10 +146,10 @@ fn with_five(net: u8, story: fn(&mut Site) -> Result<()>) -> Result<()> {
 
 #[test]
 fn a_successor_takes_over_targets_and_channels() -> Result<()> {
-    with_five(81, story)
+    with_five(221, story)
 }
 
 #[test]
 fn a_secret_goes_only_where_a_plan_could_say() -> Result<()> {
-    with_five(84, other_successors)
+    with_five(224, other_successors)
 }

@@ -4,7 +4,9 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use qb_tests::site::Site;
+use qb_model::action::{Action, Label};
+use qb_tests::signing::Signatory;
+use qb_tests::site::{ADMIN, Site};
 
 use super::{authorized, made, or_logs};
 
@@ -83,7 +85,7 @@ fn colleague(site: &Site) -> Result<()> {
 }
 
 /// A pipeline's key, even an owner's, takes nothing away. When it loops, people can still give orders.
-fn pipeline(site: &Site) -> Result<()> {
+fn pipeline(site: &mut Site) -> Result<()> {
     shell(
         site,
         r#"qb key new pipeline --no-passphrase; ci() { qb --key pipeline "$@"; }
@@ -91,8 +93,20 @@ fn pipeline(site: &Site) -> Result<()> {
         echo 'nodes: {node-5: {labels: {by: pipeline}}}' >ci.yaml; ci apply -f ci.yaml -y
         fails 3 'class cli' ci cluster detach shop node-4 --confirm shop -y
         qb key new other --no-passphrase
-        fails 3 'class cli' ci admin add-key mira "$(qb key export-public other)" -y
-        set +x; for i in $(seq 500); do ci node label node-5 round=$i -y >said 2>&1 || break; done; set -x
+        fails 3 'class cli' ci admin add-key mira "$(qb key export-public other)" -y"#,
+    )?;
+    // Signed here, since 480 runs of `qb` take most of a minute of processor time.
+    let key = Signatory::of_file(ADMIN, &site.qb.keys().join("pipeline.key"))?;
+    let (id, head, node) = (site.view()?.id.parse()?, site.head()?, site.nodes()?[4].id.parse()?);
+    for round in 1..=480 {
+        let labels = vec![Label { key: "round".to_owned(), value: round.to_string() }];
+        let answer =
+            site.send(&key.sign(&key.intent(id, &head, Action::NodeLabel { node, labels })?)?)?;
+        ensure!(answer.text("state") == "done", "round {round}: {} {}", answer.status, answer.text("detail"));
+    }
+    shell(
+        site,
+        r#"for i in $(seq 481 500); do qb --key pipeline node label node-5 round=$i -y >said 2>&1 || break; done
         cat said >&2; test $i -gt 490; grep -q 'next one expires in' said
         qb node label node-5 by=hand -y; qb audit verify"#,
     )
@@ -125,7 +139,7 @@ fn a_site_lives_in_files_and_a_colleague_joins() {
     let mut fixture = authorized(90).expect("a site starts");
     let result = files(&fixture.site)
         .and_then(|()| colleague(&fixture.site))
-        .and_then(|()| pipeline(&fixture.site))
+        .and_then(|()| pipeline(&mut fixture.site))
         .and_then(|()| certificates(&mut fixture.site));
     or_logs(&fixture, result);
 }

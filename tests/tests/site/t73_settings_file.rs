@@ -54,7 +54,7 @@ fn settings(site: &mut Site) -> Result<()> {
 
 #[test]
 fn settings_come_from_a_file() {
-    let mut fixture = fresh(173).expect("a site starts");
+    let mut fixture = fresh(59).expect("a site starts");
     let result = settings(&mut fixture.site);
     or_logs(&fixture, result);
 }

@@ -59,7 +59,7 @@ fn a_large_bundle_comes_from_the_relay_and_is_resumed_from_a_mirror() {
 
 #[test]
 fn an_id_names_only_a_bundle_of_a_known_publisher() {
-    Fleet::test(133, |fleet| {
+    Fleet::test(135, |fleet| {
         fleet.join("lyon", 1, &[])?;
         let digest = build(fleet, 1)?;
         let id = digest.parse::<qb_model::Digest>()?.short();

@@ -11,7 +11,7 @@ fn policy_and_further_relays_take_one_order_each() {
         fleet.join("lyon", 1, &[])?;
         let dir = fleet.dir.join("second");
         std::fs::create_dir(&dir)?;
-        let second = Relay::open(&dir, 19_533, &fleet.binaries)?;
+        let second = Relay::open(&dir, 19_399, &fleet.binaries)?;
         let (url, key) = (second.url(), second.key);
         fleet.shell(&format!(
             r#"qb --site lyon policy set --cosigned node.revoke -y
