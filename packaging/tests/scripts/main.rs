@@ -6,6 +6,9 @@
 mod given_up;
 mod released;
 mod selinux;
+#[path = "../../../tests/src/skipped.rs"]
+#[allow(unreachable_pub)]
+mod skipped;
 mod stage;
 
 use stage::{BARE, DEBIAN, FRESH, IMAGE, REDHAT, Stage, System};
@@ -40,6 +43,7 @@ fn play(cases: &[Case]) {
     for case in cases {
         for shell in ["/bin/dash", "/bin/bash"] {
             if !std::path::Path::new(shell).exists() {
+                skipped::skipped(&format!("{shell} is not installed"));
                 continue;
             }
             let stage = Stage::new(case.script, &case.system);

@@ -30,7 +30,7 @@ use tokio::task::JoinHandle;
 use crate::agent::FakeAgent;
 use crate::site::{FakeSite, OLGA, key};
 
-/// The default number of schedules; `just simulate` runs more.
+/// The default number of schedules; `just test-schedules` runs more.
 const SCHEDULES: u64 = 1_500;
 /// Schedules that one site goes through.
 const EACH: u64 = 50;
@@ -388,7 +388,7 @@ async fn t54_whatever_a_relay_does_only_signed_intents_count_and_each_once() {
     if let Some(seed) = number("QB_RELAY_SEED") {
         return play(seed).await;
     }
-    let seeds = number("QB_RELAY_SCHEDULES").unwrap_or(SCHEDULES) / EACH;
+    let seeds = number("QB_RELAY_SCHEDULES").unwrap_or(SCHEDULES).div_ceil(EACH);
     let plays = (0..seeds).map(|seed| async move { (seed, tokio::spawn(play(seed)).await) });
     let mut plays = futures::stream::iter(plays).buffer_unordered(AT_ONCE);
     while let Some((seed, played)) = plays.next().await {

@@ -87,10 +87,12 @@ fn is_whole(version: &str, site: &mut Site) -> Result<()> {
     }
     // A machine whose clock is before that of the sample signs nothing that the site would take.
     let head: Value = site.get("/head")?;
-    if head["log_time"].as_u64().is_some_and(|time| now().0 > time) {
+    if now().0 > head["log_time"].as_u64().ok_or_else(|| anyhow::anyhow!("the head has no time: {head}"))? {
         run(&["node", "label", "node-2", "row=8", "-y"])?;
         let nodes = site.nodes()?;
         ensure!(nodes.iter().any(|n| n.labels == ["row=8"]), "the order was not carried out");
+    } else {
+        qb_tests::skipped(&format!("this clock is before the sample of {version}, so no order is given"));
     }
     Ok(())
 }

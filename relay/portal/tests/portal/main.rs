@@ -16,6 +16,8 @@ mod openapi;
 mod pages;
 mod reads;
 mod serve;
+#[path = "../../../../tests/src/skipped.rs"]
+mod skipped;
 mod sso;
 mod stub;
 mod writes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::Method;
 use flate2::read::GzDecoder;
-use qb_portal::{api_with_pages, assets, has_pages, pages, stored_bytes};
+use qb_portal::{api_with_pages, assets, pages, stored_bytes};
 
 use crate::ask::{ask, get, network_config};
 use crate::doors::filled;
@@ -16,6 +16,14 @@ use qb_portal::router::ROUTES;
 
 /// What a first visit loads at most.
 const BUDGET: usize = 200_000;
+
+/// Whether this build has the pages. If not, the test is reported as skipped.
+fn has_pages() -> bool {
+    if !qb_portal::has_pages() {
+        crate::skipped::skipped("this build has no pages: run `just web` first");
+    }
+    qb_portal::has_pages()
+}
 
 fn door() -> Router {
     api_with_pages(Stub::new() as Arc<_>, network_config(), pages())
@@ -86,6 +94,7 @@ async fn pages_are_for_the_right_host_only() {
 #[tokio::test]
 async fn assets_have_their_type_and_are_kept() {
     let door = door();
+    assert_eq!(assets().count() > 0, has_pages());
     for path in assets() {
         let got = get(&path).host().with("accept-encoding", "br;q=1, GZIP;q=0.5").send(&door).await;
         assert_eq!(got.status, 200, "{path}");
@@ -145,5 +154,6 @@ async fn an_unknown_file_is_404() {
 
 #[test]
 fn all_pages_fit_their_budget() {
+    assert_eq!(stored_bytes() > 0, has_pages());
     assert!(stored_bytes() < BUDGET, "{} bytes", stored_bytes());
 }
