@@ -1,5 +1,6 @@
 //! Waits for a condition: checks it until it holds or the time is over, and then reports the last reason.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
@@ -8,8 +9,24 @@ use crate::signals;
 
 /// Pause after the first look; it doubles up to [`PAUSE_MAX`], so that short waits stay exact.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
-/// Longest pause between two looks.
+/// Longest pause between two cheap checks.
 const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// Longest pause after a costly check, such as one that starts `qb` or kubectl.
+const COSTLY_PAUSE_MAX: Duration = Duration::from_millis(1_500);
+
+/// Whether waits are being measured.
+static IS_MEASURING: AtomicBool = AtomicBool::new(false);
+
+/// Makes all waits of this process end as soon as possible, whatever their checks cost. For benchmarks.
+pub fn measure() {
+    IS_MEASURING.store(true, Ordering::Relaxed);
+}
+
+/// The pause that keeps costly checks from taking the processor away from what they wait for. It prolongs a wait by at most
+/// a fifth.
+fn backoff(check: Duration, waited: Duration) -> Duration {
+    (check * 8).min(waited / 5).min(COSTLY_PAUSE_MAX)
+}
 
 /// Looks until `look` succeeds, and gives what it found. An error of `look` means "not yet", and the
 /// last one says why when time is over.
@@ -21,13 +38,18 @@ pub fn eventually<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Resu
     let mut pause = PAUSE_MIN;
     loop {
         signals::check()?;
+        let checked = Instant::now();
         match look() {
             Ok(found) => return Ok(found),
             Err(why) if begun.elapsed() >= limit => {
                 let seconds = limit.as_secs_f32();
                 return Err(anyhow!("{what}: not after {seconds} s: {why:#}"));
             }
-            Err(_) => std::thread::sleep(pause),
+            Err(_) if IS_MEASURING.load(Ordering::Relaxed) => std::thread::sleep(pause),
+            Err(_) => {
+                let left = limit.saturating_sub(begun.elapsed());
+                std::thread::sleep(backoff(checked.elapsed(), begun.elapsed()).min(left).max(pause));
+            }
         }
         pause = (pause * 2).min(PAUSE_MAX);
     }
@@ -47,6 +69,16 @@ mod tests {
             Ok(looks)
         });
         assert_eq!(found.expect("it comes at the third look"), 3);
+    }
+
+    #[test]
+    fn only_costly_checks_of_long_waits_pause_for_long() {
+        let ms = Duration::from_millis;
+        for (check, waited, pause) in
+            [(1, 60_000, 8), (100, 100, 20), (100, 60_000, 800), (5_000, 60_000, 1_500)]
+        {
+            assert_eq!(backoff(ms(check), ms(waited)), ms(pause));
+        }
     }
 
     #[test]

@@ -133,6 +133,7 @@ enum Only {
 
 fn main() -> ExitCode {
     qb_tests::process::enter();
+    qb_tests::wait::measure();
     let options = Options::parse();
     let chosen = bench::Options { sites: options.sites, kills: options.kills, builds: options.builds };
     let measure = || match (options.only, options.kubernetes, options.gone) {
