@@ -1,13 +1,15 @@
-//! Root trees: one for each kind of host, made once with debootstrap and kept.
+//! Root trees: one for each kind of host, made once and kept. debootstrap makes the smallest of each release, and
+//! the others are copies of that with more packages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
 use super::place::Place;
-use super::release::Kind;
+use super::release::{Kind, Release};
 use super::system::{self, lock};
 
 /// Variable that names the mirror of Debian, where this machine's own is not wanted.
@@ -16,11 +18,25 @@ pub const MIRROR: &str = "QB_LAB_MIRROR";
 /// How long a tree may take: about 90 s with a near mirror.
 const LIMIT: Duration = Duration::from_secs(1200);
 
-/// The tree of this kind, made if there is none yet. An error says what debootstrap said.
+const ADD_PACKAGES: &str = include_str!("../../lab/add-packages.sh");
+
+/// The tree of this kind, made if there is none yet. An error says what debootstrap or apt said.
 pub(super) fn ensure_tree(place: &Place, kind: &Kind) -> Result<PathBuf> {
     system::require(&place.cache)?;
-    let key = kind.key();
-    let tree = place.cache.join(&key);
+    let stock = Kind::stock(kind.release);
+    let more = Vec::from_iter(&kind.packages() - &stock.packages());
+    ensure(place, &kind.key(), |new| {
+        if more.is_empty() {
+            debootstrap(place, kind, new)
+        } else {
+            add_packages(&ensure_tree(place, &stock)?, kind.release, &more, new)
+        }
+    })
+}
+
+/// The tree of this name. If there is none yet, `make` creates the folder that it is given.
+pub(super) fn ensure(place: &Place, key: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let tree = place.cache.join(key);
     let _alone = lock(&place.cache.join(format!("{key}.lock")))?;
     // A tree gets its name when it is whole.
     if tree.is_dir() {
@@ -30,20 +46,35 @@ pub(super) fn ensure_tree(place: &Place, kind: &Kind) -> Result<PathBuf> {
     if new.exists() {
         fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
     }
-    let mirror = mirror()?;
-    eprintln!("lab: making a root tree of {} (about 90 s, kept in {})", kind.release, place.cache.display());
-    debootstrap(place, kind, &mirror, &new)?;
+    make(&new)?;
     settle(&new)?;
     fs::rename(&new, &tree).with_context(|| format!("cannot rename {}", new.display()))?;
     Ok(tree)
 }
 
-fn debootstrap(place: &Place, kind: &Kind, mirror: &str, to: &Path) -> Result<()> {
+/// Runs its arguments in namespaces of their own, and dies with this program: what they mount and start goes with it.
+fn isolated() -> Command {
+    let mut command = system::program("setpriv");
+    command.args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child"]);
+    command
+}
+
+/// Copies the tree `base` to `to`, and installs packages there. An error says what apt said.
+pub(super) fn add_packages(base: &Path, release: Release, packages: &[&str], to: &Path) -> Result<()> {
+    eprintln!("lab: installing {} in a copy of the root tree of {release}", packages.join(", "));
+    let mut command = isolated();
+    command.args(["sh", "-c", ADD_PACKAGES, "add-packages.sh"]).args([base, to]);
+    command.arg(mirror()?).arg(release.to_string()).args(packages);
+    let done = system::run(command, b"", LIMIT)?;
+    system::Done { line: "add-packages.sh".to_owned(), ..done }.ok().map(drop)
+}
+
+fn debootstrap(place: &Place, kind: &Kind, to: &Path) -> Result<()> {
+    let mirror = &mirror()?;
+    eprintln!("lab: making a root tree of {} (about 90 s, kept in {})", kind.release, place.cache.display());
     let packages = place.cache.join("packages").join(kind.release.to_string());
     fs::create_dir_all(&packages).with_context(|| format!("cannot make {}", packages.display()))?;
-    let mut command = system::program("setpriv");
-    // In namespaces of its own, and dying with this program: what it mounts and starts goes with it.
-    command.args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child"]);
+    let mut command = isolated();
     command.args(["debootstrap", "--variant=minbase"]);
     command.arg(format!("--cache-dir={}", packages.display()));
     command.arg(format!("--include={}", kind.packages().into_iter().collect::<Vec<_>>().join(",")));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::host::Host;
@@ -30,7 +30,6 @@ const TOOLS: [&str; 6] = ["debugfs", "e2fsck", "mke2fs", "qemu-system-x86_64", "
 /// Packages that a virtual machine has besides those of its kind. This kernel mounts an NVMe disk without modules.
 const PACKAGES: [&str; 4] = ["linux-image-cloud-amd64", "openssh-server", "tiny-initramfs", "udev"];
 
-const TREE_SCRIPT: &str = include_str!("../../lab/vm-tree.sh");
 const DISK_SCRIPT: &str = include_str!("../../lab/vm-disk.sh");
 const BOOT_SCRIPT: &str = include_str!("../../lab/vm-boot.sh");
 const UPDATES_SCRIPT: &str = include_str!("../../lab/vm-updates.sh");
@@ -41,7 +40,7 @@ const UPDATES_SCRIPT: &str = include_str!("../../lab/vm-updates.sh");
 pub struct Vm {
     /// Whether SELinux enforces Debian's policy. Otherwise the kernel has AppArmor enabled, as Debian ships it.
     pub selinux: bool,
-    /// More packages. Unlike those of a kind, they need no new run of debootstrap.
+    /// More packages.
     pub include: BTreeSet<String>,
 }
 
@@ -58,22 +57,7 @@ impl Vm {
         let base = tree::ensure_tree(place, kind)?;
         let packages = self.packages();
         let key = format!("{}-vm-{:08x}", kind.key(), crc32c::crc32c(packages.join(",").as_bytes()));
-        let (tree, new) = (place.cache.join(&key), place.cache.join(format!("{key}.new")));
-        let _alone = system::lock(&place.cache.join(format!("{key}.lock")))?;
-        if tree.is_dir() {
-            return Ok(tree);
-        }
-        if new.exists() {
-            fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
-        }
-        eprintln!("lab: installing {} in a copy of the root tree", packages.join(", "));
-        let mut command = system::program("setpriv");
-        command.args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child"]);
-        command.args(["sh", "-c", TREE_SCRIPT, "vm-tree.sh"]).arg(base).arg(&new);
-        command.arg(tree::mirror()?).arg(kind.release.to_string()).args(packages);
-        run_script(command, "vm-tree.sh")?;
-        fs::rename(&new, &tree).with_context(|| format!("cannot rename {}", new.display()))?;
-        Ok(tree)
+        tree::ensure(place, &key, |new| tree::add_packages(&base, kind.release, &packages, new))
     }
 
     /// Makes the disk of a host from its tree and from the files in its `disk/upper`.

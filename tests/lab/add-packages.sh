@@ -1,6 +1,6 @@
 #!/bin/sh
-# Copies a root tree and installs what a virtual machine needs besides. Runs in mount and PID namespaces of its own.
-#   vm-tree.sh TREE NEW MIRROR RELEASE PACKAGE...
+# Copies a root tree and installs more packages in the copy. Runs in mount and PID namespaces of its own.
+#   add-packages.sh TREE NEW MIRROR RELEASE PACKAGE...
 set -eu
 tree=$1 new=$2 mirror=$3 release=$4
 shift 4
@@ -19,15 +19,17 @@ apt() {
 apt update
 apt install --download-only --no-install-recommends -y "$@"
 
-# The kernel finds its disk without an initial ramdisk, but its package makes one: an empty one.
-mkdir -p "$new/etc/tiny-initramfs"
-printf 'AUTO_MODULES=no\nMICROCODE=no\n' >"$new/etc/tiny-initramfs/tiny-initramfs.conf"
+# A virtual machine sets its own address. Its kernel needs no initial ramdisk, but the package makes one: an empty one.
+case " $* " in *" tiny-initramfs "*)
+    mkdir -p "$new/etc/tiny-initramfs"
+    printf 'AUTO_MODULES=no\nMICROCODE=no\n' >"$new/etc/tiny-initramfs/tiny-initramfs.conf"
+    chroot "$new" systemctl --quiet enable systemd-networkd.service
+    ;;
+esac
 printf '#!/bin/sh\nexit 101\n' >"$new/usr/sbin/policy-rc.d"
 chmod 755 "$new/usr/sbin/policy-rc.d"
 mount -t proc proc "$new/proc"
-DEBIAN_FRONTEND=noninteractive LC_ALL=C chroot "$new" sh -c 'apt-get install -qq -y --no-install-recommends \
-    -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io /var/cache/lab/archives/*.deb'
-chroot "$new" systemctl --quiet enable systemd-networkd.service
+DEBIAN_FRONTEND=noninteractive LC_ALL=C chroot "$new" find /var/cache/lab/archives -name '*.deb' -exec apt-get install -qq -y \
+    --no-install-recommends -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io {} +
 umount "$new/proc"
 rm -rf "$work" "$new/usr/sbin/policy-rc.d" "$new"/etc/ssh/ssh_host_*
-: >"$new/etc/machine-id"
