@@ -116,7 +116,7 @@ impl Stamp {
 }
 
 impl Lab {
-    /// Boots copies of a setup's saved disks. Where none fit, it boots new hosts, has `make` set them up, switches them off,
+    /// Boots copies of a setup's saved disks. Where none fit, it has `make` boot and set up new hosts, switches them off,
     /// saves their disks and boots them again. So a test always gets hosts that have just booted, and has to wait until
     /// their services are back. With `QB_LAB_SAVE=off` the hosts stay as `make` leaves them.
     ///
@@ -125,19 +125,15 @@ impl Lab {
     pub fn boot_saved(
         &self,
         setup: &Setup<'_>,
-        make: impl FnOnce(&[Host]) -> Result<()>,
+        make: impl FnOnce() -> Result<Vec<Host>>,
     ) -> Result<Vec<Host>> {
         let (name, numbers) = (setup.name, || setup.hosts.clone());
         anyhow::ensure!(
             numbers().all(|i| !self.host(i).exists()),
             "saved disks replace none: wipe the hosts first"
         );
-        let set_up = || {
-            let hosts = self.boot(numbers(), setup.kind)?;
-            make(&hosts).map(|()| hosts)
-        };
         if std::env::var_os(SAVE).is_some_and(|save| save == "off") {
-            return set_up();
+            return make();
         }
         let (sum, dir) = (self.sum(setup)?, self.place.cache.join("saved").join(name));
         let saved = |host: u8| dir.join(format!("h{host}"));
@@ -149,7 +145,7 @@ impl Lab {
         if let Some(why) = stamp.map_or(Some("there are none"), |stamp| stamp.why_stale(&sum, begun)) {
             eprintln!("lab: making the saved disks of {name}, since {why}");
             discard(&dir)?;
-            power_off(&set_up()?)?;
+            power_off(&make()?)?;
             numbers().try_for_each(|i| copy(&self.place.host_dir(i), &saved(i)))?;
             // A loss of power must not leave the stamp without the disks.
             rustix::fs::syncfs(fs::File::open(&dir)?)

@@ -4,10 +4,9 @@
 use anyhow::{Result, anyhow};
 use qb_drivers::addon_sets::CATALOGUE;
 use qb_tests::kubernetes::AddonMirror;
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 
 use super::shell::{run, until};
-use super::up;
 
 /// A pod on each node, a kind of its own, and an object of that kind with addresses.
 const OWN: &str = r#"meaning = "a test"
@@ -197,8 +196,7 @@ fn story(host: &Host, mirror: &AddonMirror) -> Result<()> {
 #[test]
 fn the_publishers_manifests_of_add_ons_are_applied() -> Result<()> {
     let lab = Lab::create("t-sets")?;
-    let hosts = lab.boot(1..=1, &Kind::kubernetes())?;
-    up::with_pool(&lab, &hosts)?;
+    let hosts = crate::ready::pool(&lab, 1)?;
     let mirror = AddonMirror::start(&lab, &hosts[0], &APPLIED.map(|(name, ..)| name), &[])?;
     if !mirror.has_manifests() {
         qb_tests::skipped(

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use qb_tests::fleet::{ENTER, LATE};
 use qb_tests::kubernetes::AddonMirror;
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 use qb_tests::wait::eventually;
 
 use super::shell::{run, until};
@@ -250,7 +250,6 @@ const STAGES: [(&str, Stage); 7] = [
 ];
 
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    up::with_pool(lab, hosts)?;
     let first = &hosts[0];
     run(
         first,
@@ -280,6 +279,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn add_ons_serve_while_options_change() -> Result<()> {
     let lab = Lab::create("t-addons")?;
-    let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
+    let hosts = crate::ready::pool(&lab, 3)?;
     story(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

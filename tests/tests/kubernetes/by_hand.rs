@@ -182,6 +182,8 @@ fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
     run(first, "the plan", &plan)?;
     if Version::first()?.to_string().starts_with("v1.33.") && version.starts_with("v1.34.") {
         refused_edit(first, &order)?;
+    } else {
+        qb_tests::skipped("only the upgrade from 1.33 to 1.34 has an edit that must be refused");
     }
     run(first, "earlier alerts", "degraded >/tmp/degraded")?;
     run(

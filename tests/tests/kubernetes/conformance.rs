@@ -51,7 +51,14 @@ fn ginkgo(lab: &Lab, first: &Host, programs: &Path, scratch: &Path) -> Result<Co
         "--no-color",
         "--label-filter=Conformance",
     ]);
-    command.args(std::env::var(FOCUS).ok().map(|focus| format!("--focus={focus}")));
+    if let Ok(focus) = std::env::var(FOCUS) {
+        qb_tests::skipped(&format!("{FOCUS} leaves out all specs but {focus}"));
+        command.arg(format!("--focus={focus}"));
+    }
+    qb_tests::skipped(&format!(
+        "{} specs need images that the laboratory does not have",
+        WITHOUT_IMAGE.len()
+    ));
     command.args(WITHOUT_IMAGE.map(|(spec, _)| format!("--skip={spec}")));
     command.arg("--json-report=report.json").arg("--output-dir").arg(scratch);
     command.arg(programs.join("e2e.test")).args(["--", "--provider=skeleton", "--disable-log-dump"]);
@@ -102,6 +109,6 @@ fn kubernetes_own_conformance_specs_pass() -> Result<()> {
         return Ok(());
     };
     let lab = Lab::create("t-conformance")?;
-    let hosts = ready::two_machines(&lab)?;
+    let hosts = ready::cluster(&lab, 2)?;
     story(&lab, &hosts, &programs).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -142,7 +142,8 @@ fn leave_with_a_busy_volume(hosts: &[Host]) -> Result<()> {
 
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     hosts.iter().zip(BEFORE).try_for_each(|(host, script)| host.shell(script).map(drop))?;
-    up::two_machines(lab, hosts)?;
+    up::with_pool(lab, hosts, &qb_tests::fleet::Packages::find()?)?;
+    up::attach_workers(hosts)?;
     // On this cluster, since making one takes minutes.
     let pods = super::policies::Pods::start(&hosts[0])?;
     pods.obey_policies()?;
@@ -165,13 +166,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     pods.are_still_shielded()?;
     hosts[0].shell(&format!("{TOOLS}k -n x delete networkpolicies --all"))?;
     reach_outside(lab, hosts)
-}
-
-#[test]
-fn machines_are_repaired() -> Result<()> {
-    let lab = Lab::create("t-events")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
-    story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 #[test]

@@ -90,6 +90,9 @@ fn story(hosts: &[Host]) -> Result<()> {
     ensure!(unknown.is_none(), "QB_FAULTS has {unknown:?}, which is in the name of no fault");
     let faults: Vec<_> =
         FAULTS.iter().filter(|fault| chosen.split(',').any(|word| fault.0.contains(word))).collect();
+    if faults.len() < FAULTS.len() {
+        qb_tests::skipped(&format!("QB_FAULTS leaves out all faults but {chosen}"));
+    }
     let missed = faults
         .iter()
         .filter(|fault| inject(hosts, fault).inspect_err(|e| eprintln!("{:>26}: {e:#}", fault.0)).is_err());

@@ -52,7 +52,7 @@ const STAGES: &[Stage] = &[
 
 #[test]
 fn a_cluster_lives_on_real_hosts() -> Result<()> {
-    let chosen = chosen()?;
+    let chosen = qb_tests::stages::chosen(STAGES)?;
     let begun = Instant::now();
     // Without that stage, the agents of the old release would carry out all others, and this tree none.
     let upgrades_agents = chosen.iter().any(|(name, _)| *name == "agents");
@@ -90,17 +90,6 @@ fn a_cluster_lives_on_real_hosts() -> Result<()> {
 /// Each host as it is now.
 fn pictures(nodes: &[Host]) -> Result<BTreeMap<u8, BTreeSet<String>>> {
     nodes.iter().map(|host| Ok((host.index(), host.picture()?))).collect()
-}
-
-/// All stages, or those that `QB_STAGES` names with commas between them: each rests on some before it.
-fn chosen() -> Result<Vec<&'static Stage>> {
-    let Ok(names) = std::env::var("QB_STAGES") else { return Ok(STAGES.iter().collect()) };
-    let find = |name: &str| {
-        let known = || STAGES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let stage = STAGES.iter().find(|(known, _)| *known == name);
-        stage.with_context(|| format!("QB_STAGES names {name:?}, which is none of {}", known()))
-    };
-    names.split(',').map(find).collect()
 }
 
 impl Life {
@@ -325,7 +314,7 @@ fn replace(life: &mut Life) -> Result<()> {
 
 /// Where API servers reach kubelets by a role binding, makes the store look like that of a release before it existed.
 const AS_BEFORE_AN_UPGRADE: &str = r"export KUBECONFIG=/etc/kubernetes/admin.conf
-    $k get clusterrolebinding kubeadm:apiserver-kubelet-client || exit 0
+    found=$($k get clusterrolebinding kubeadm:apiserver-kubelet-client --ignore-not-found -o name); test ${#found} != 0 || exit 0
     $k delete clusterrolebinding kubeadm:apiserver-kubelet-client
     $k -n kube-system get configmap kubeadm-config -o yaml | sed 's/\(kubernetesVersion: v1.[0-9]*\).*/\1.0/' | $k replace -f -";
 

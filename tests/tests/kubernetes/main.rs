@@ -1,7 +1,6 @@
 //! Real Kubernetes by qb, on hosts of the laboratory: from the packages to a host that is as it was.
 //!
-//! As root, through `just test-kubernetes`. Each test has a laboratory of its own; they run one after the other,
-//! since one cluster takes what two cores have.
+//! As root, through `just test-kubernetes`. Each test has a laboratory of its own.
 
 mod addon_figures;
 mod addon_hosts;
@@ -27,6 +26,7 @@ mod health;
 mod identity;
 mod install;
 mod life;
+mod lifecycle;
 mod members;
 mod ordinary_days;
 mod outage;

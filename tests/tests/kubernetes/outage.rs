@@ -1,4 +1,4 @@
-//! A cluster of the previous release gets this tree's agents, and then runs for an hour without them. h2 is the worker; h1, h3
+//! A cluster of an older release gets this tree's agents, and then runs for an hour without them. h2 is the worker; h1, h3
 //! and h4 run the control plane. `QB_MINUTES` shortens the hour.
 
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ fn install_agents(hosts: &[Host], packages: &Packages) -> Result<()> {
 fn create(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let (first, packages) = (&hosts[0], Packages::find()?);
     let old = releases::upgrade()?.map(|upgrade| upgrade.old.packages);
-    up::with_pool_of(lab, hosts, old.as_ref().unwrap_or(&packages))?;
+    up::with_pool(lab, hosts, old.as_ref().unwrap_or(&packages))?;
     until(first, "two machines may run a control plane", "qb node authorize h3 h4 -y")?;
     let attach = "qb cluster attach main h2 h3 h4 --control-plane h3,h4";
     until(first, "all machines are in the pool", &format!("{attach} --plan"))?;

@@ -2,10 +2,10 @@
 
 use anyhow::{Result, anyhow, ensure};
 use qb_tests::kubernetes::{AddonMirror, Version};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 
+use super::by_hand;
 use super::shell::{run, until};
-use super::{by_hand, up};
 
 /// Prints what a pod network changes on a host.
 const STATE: &str = "set +e; ip route; ls /sys/class/net; iptables-save | grep ^-A; ls -d /opt/cni /etc/cni
@@ -79,11 +79,10 @@ fn add_ons_for_pod_networks_run_and_leave_nothing() -> Result<()> {
         return Ok(());
     }
     let lab = Lab::create("t-cni")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = crate::ready::pool(&lab, 2)?;
     // Calico's pod mounts these, and a host of the laboratory has only parts of /sys.
     let mounts = "for d in /sys/fs/bpf /sys/kernel/security; do test -d $d || { mount -o remount,rw /sys; mkdir -p $d; }; done";
     hosts.iter().try_for_each(|host| host.shell(mounts).map(drop))?;
-    up::with_pool(&lab, &hosts)?;
     let ended = addons.iter().try_for_each(|addon| life(&lab, [&hosts[0], &hosts[1]], addon));
     ended.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -18,9 +18,32 @@ const SOURCES: [&str; 3] =
 const HALT_MAINTENANCE: &str =
     "for m in $(qb node maintenance --no-headers | cut -d' ' -f1 | sort -u); do qb node halt $m -y; done";
 
-/// A healthy cluster of `qb up`, with the control plane on h1 and the worker h2. Both can fake their clocks.
-pub(super) fn two_machines(lab: &Lab) -> Result<Vec<Host>> {
-    cluster(lab, 2, up::two_machines)
+/// The most hosts of a cluster that is saved. Only one test has more.
+const MOST_SAVED: u8 = 3;
+
+/// Hosts that can fake their clocks.
+fn kind() -> Kind {
+    Kind::kubernetes().with(["libfaketime"])
+}
+
+/// A healthy cluster of `qb up` on h1. The other hosts have asked to join its site.
+pub(super) fn pool(lab: &Lab, count: u8) -> Result<Vec<Host>> {
+    let packages = Packages::find()?;
+    let mut hosts = saved(lab, 1, || {
+        let hosts = lab.boot([1], &kind())?;
+        up::found(lab, &hosts[0], &packages).map(|()| hosts)
+    })?;
+    hosts.extend(lab.boot(2..=count, &kind())?);
+    up::join(&hosts, &packages).map(|()| hosts)
+}
+
+/// A healthy cluster of `qb up` with at least two hosts: the control plane on h1, and workers.
+pub(super) fn cluster(lab: &Lab, count: u8) -> Result<Vec<Host>> {
+    let make = || {
+        let hosts = pool(lab, count)?;
+        up::attach_workers(&hosts).map(|()| hosts)
+    };
+    if count <= MOST_SAVED { saved(lab, count, make) } else { make().and_then(serving) }
 }
 
 /// Runs `test` on such a cluster of `count` hosts in the laboratory `name`. With `QB_LAB_REUSE=NAME`, it runs on the first hosts of
@@ -39,33 +62,32 @@ pub(super) fn on_machines(
         return test(&lab, &hosts[..count]);
     }
     let lab = Lab::create(name)?;
-    let hosts = if count == 2 { two_machines(&lab) } else { cluster(&lab, count, up::with_workers) }?;
+    let hosts = cluster(&lab, count)?;
     test(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
-fn cluster(lab: &Lab, count: u8, make: fn(&Lab, &[Host]) -> Result<()>) -> Result<Vec<Host>> {
+fn saved(lab: &Lab, count: u8, make: impl FnOnce() -> Result<Vec<Host>>) -> Result<Vec<Host>> {
     let (packages, version, begun) = (Packages::find()?, Version::first()?, Instant::now());
     let inputs =
         SOURCES.into_iter().fold(Inputs::default(), Inputs::text).folder(&ensure_folder(lab, version)?)?;
     let setup = Setup {
         name: &format!("cluster-{}-of-{count}", version.to_string().replace('.', "-")),
         hosts: 1..=count,
-        kind: &Kind::kubernetes().with(["libfaketime"]),
+        kind: &kind(),
         inputs: inputs.file(&packages.deb("qb")?)?.file(&packages.deb("qb-agent")?)?,
     };
-    let hosts = lab.boot_saved(&setup, |hosts| make(lab, hosts).and_then(|()| serves(hosts)));
-    let hosts = hosts.and_then(|hosts| serves(&hosts).map(|()| hosts));
+    let hosts = lab.boot_saved(&setup, || make().and_then(serving)).and_then(serving);
     eprintln!("waited {} s for the cluster", begun.elapsed().as_secs());
     hosts.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
 /// Waits until every node has reported since its host booted and the cluster's own pods run. Until then the API shows what
 /// held before the hosts were switched off.
-fn serves(hosts: &[Host]) -> Result<()> {
+fn serving(hosts: Vec<Host>) -> Result<Vec<Host>> {
     let get = |what: &[&str]| {
         anyhow::Ok(qb(&hosts[0], &[&["kubectl", MAIN, "--", "get"], what].concat())?.ended(0)?.stdout)
     };
-    for host in hosts {
+    for host in &hosts {
         let boot = host.ok(&["cat", "/proc/sys/kernel/random/boot_id"])?.stdout;
         let status = r#"jsonpath={.status.nodeInfo.bootID} {.status.conditions[?(@.type=="Ready")].status}"#;
         host.eventually(ENTER, "its node is ready", |host| {
@@ -81,5 +103,5 @@ fn serves(hosts: &[Host]) -> Result<()> {
         ensure!(live.all(|pod| pod.contains(" 1/1 ") && pod.contains(" Running ")), "{pods}");
         Ok(())
     })?;
-    wait_healthy(&hosts[0])
+    wait_healthy(&hosts[0]).map(|()| hosts)
 }

@@ -1,14 +1,11 @@
 //! Runs shell scripts on the hosts of a test cluster, and waits for their results.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
 pub(super) use qb_tests::kubernetes::TOOLS;
 use qb_tests::lab::{Host, Lab, State};
-
-/// Pause between two checks. Without it, kubectl takes one of the cluster's cores.
-pub(super) const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 /// A source of packages on the host itself, with a newer version of an installed one that wants a restart.
 pub(super) const SOURCE: &str = r#"mkdir -p /srv/apt /srv/p/DEBIAN; cd /srv/apt
@@ -39,7 +36,7 @@ pub(super) fn until(host: &Host, what: &str, script: &str) -> Result<()> {
 
 /// Waits for a condition whose check starts programs.
 pub(super) fn poll<T>(host: &Host, what: &str, check: impl Fn() -> Result<T>) -> Result<T> {
-    host.eventually(ENTER, what, |_| check().inspect_err(|_| std::thread::sleep(POLL_PAUSE)))
+    host.eventually(ENTER, what, |_| check())
 }
 
 /// Starts a host again that has shut itself down to restart.

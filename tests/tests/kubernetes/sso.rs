@@ -9,7 +9,7 @@ use qb_tests::binaries::Binaries;
 use qb_tests::command::Qb;
 use qb_tests::fleet::LATE;
 use qb_tests::kubernetes::{Version, ensure_folder};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 use qb_tests::oidc::{CLI_CLIENT, Provider};
 use qb_tests::sso_login::log_in;
 use qb_tests::wait::eventually;
@@ -141,8 +141,7 @@ fn story(host: &Host, binaries: &Binaries, kubectl: &Path) -> Result<()> {
 fn people_have_the_rights_of_their_groups() -> Result<()> {
     let (lab, binaries) = (Lab::create("t-sso")?, Binaries::find()?);
     let kubectl = ensure_folder(&lab, Version::first()?)?.join("bin/kubectl");
-    let hosts = lab.boot(1..=1, &Kind::kubernetes())?;
-    let done =
-        up::with_pool(&lab, &hosts).and_then(|()| lab.in_net(|| story(&hosts[0], &binaries, &kubectl)));
+    let hosts = crate::ready::pool(&lab, 1)?;
+    let done = lab.in_net(|| story(&hosts[0], &binaries, &kubectl));
     done.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -98,6 +98,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
 #[test]
 fn a_cluster_needs_neither_agent_nor_executor() -> Result<()> {
     let lab = Lab::create("t-unmanaged")?;
-    let hosts = super::ready::two_machines(&lab)?;
+    let hosts = super::ready::cluster(&lab, 2)?;
     story(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

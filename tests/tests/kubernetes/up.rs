@@ -11,6 +11,7 @@ use qb_tests::lab::{Host, Kind, Lab, Release};
 
 /// Name of the cluster that nobody named.
 pub(super) const MAIN: &str = "main";
+const JOIN_LINE: &str = "/root/join-line";
 /// A pod that asks for a name and connects to the Service of that name; its image is in every bundle.
 const PROBE: &str = "http://kube-dns.kube-system.svc.cluster.local:9153/metrics";
 
@@ -117,52 +118,53 @@ fn grow(first: &Host, second: &Host, line: &str) -> Result<()> {
         qb(host, &["cluster", "attach", MAIN, "-n", "1", "--plan"])?.ended(0).map(drop)
     })?;
     qb(first, &["cluster", "attach", MAIN, "-n", "1", "--yes"])?.ended(0)?;
-    first.eventually(LATE, "the cluster of two is well", |host| {
+    await_nodes(first, 2)
+}
+
+fn await_nodes(first: &Host, count: usize) -> Result<()> {
+    first.eventually(LATE, "all nodes are ready", |host| {
         // Its exit code also tells of this machine's own disk.
         let health = qb(host, &["cluster", "health", MAIN])?.stdout;
-        ensure!(health.contains("2 of 2 nodes ready"), "{health}");
+        ensure!(health.contains(&format!("{count} of {count} nodes ready")), "{health}");
         Ok(())
     })
 }
 
-/// Makes a cluster of a control plane node and a worker.
-pub(super) fn two_machines(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    let [first, second] = hosts else { unreachable!("two hosts") };
-    let packages = Packages::find()?;
-    install(first, &packages, &["qb-agent", "qb"])?;
-    install(second, &packages, &["qb-agent"])?;
-    let said = qb(first, &command(&mirror(lab, first)?))?.ended(0)?.stdout;
-    grow(first, second, said.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?)
-}
-
-/// Makes a cluster of the first host, and lets all others ask to join its site.
-pub(super) fn with_pool(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    with_pool_of(lab, hosts, &Packages::find()?)
-}
-
-/// The same with other packages.
-pub(super) fn with_pool_of(lab: &Lab, hosts: &[Host], packages: &Packages) -> Result<()> {
-    let (first, workers) = hosts.split_first().context("no host")?;
-    install(first, packages, &["qb-agent", "qb"])?;
-    let said = qb(first, &command(&mirror(lab, first)?))?.ended(0)?.stdout;
+/// Makes a cluster of one host. The line that joins others stays there, in [`JOIN_LINE`].
+pub(super) fn found(lab: &Lab, host: &Host, packages: &Packages) -> Result<()> {
+    install(host, packages, &["qb-agent", "qb"])?;
+    let said = qb(host, &command(&mirror(lab, host)?))?.ended(0)?.stdout;
     let line = said.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?;
-    for worker in workers {
-        install(worker, packages, &["qb-agent"])?;
-        worker.shell(&line.replace("sudo ", ""))?;
+    host.write_file(JOIN_LINE, line.replace("sudo ", "").as_bytes(), 0o600)
+}
+
+/// Lets all other hosts ask to join the site that the first one has founded.
+pub(super) fn join(hosts: &[Host], packages: &Packages) -> Result<()> {
+    let (first, others) = hosts.split_first().context("no host")?;
+    let line = String::from_utf8(first.read_file(JOIN_LINE)?)?;
+    for host in others {
+        install(host, packages, &["qb-agent"])?;
+        host.shell(&line)?;
     }
     Ok(())
 }
 
-/// Makes a cluster of the first host as its control plane, and all others as workers.
-pub(super) fn with_workers(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    with_pool(lab, hosts)?;
+/// Makes a cluster of the first host, and lets all others ask to join its site.
+pub(super) fn with_pool(lab: &Lab, hosts: &[Host], packages: &Packages) -> Result<()> {
+    found(lab, &hosts[0], packages)?;
+    join(hosts, packages)
+}
+
+/// Attaches all hosts but the first one as workers, once they are in the pool.
+pub(super) fn attach_workers(hosts: &[Host]) -> Result<()> {
     let (first, workers) = hosts.split_first().context("no host")?;
     let count = workers.len().to_string();
     let attach = ["cluster", "attach", MAIN, "-n", &count, "--control-planes", "1"];
     first.eventually(LATE, "all machines are in the pool", |host| {
         qb(host, &[&attach[..], &["--plan"]].concat())?.ended(0)
     })?;
-    qb(first, &[&attach[..], &["--yes"]].concat())?.ended(0).map(drop)
+    qb(first, &[&attach[..], &["--yes"]].concat())?.ended(0)?;
+    await_nodes(first, hosts.len())
 }
 
 #[test]

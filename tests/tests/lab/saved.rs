@@ -14,12 +14,13 @@ fn is_made(input: &str) -> Result<bool> {
     let (lab, mut made) = (Lab::create("t-saved")?, false);
     let setup =
         Setup { name: "test", hosts: 1..=1, kind: &Kind::default(), inputs: Inputs::default().text(input) };
-    let hosts = lab.boot_saved(&setup, |hosts| {
+    let hosts = lab.boot_saved(&setup, || {
+        let hosts = lab.boot([1], setup.kind)?;
         made = true;
         if input == "fails" {
             bail!("the setup fails");
         }
-        hosts[0].shell(CHANGES).map(drop)
+        hosts[0].shell(CHANGES).map(|_| hosts)
     })?;
     hosts[0].shell(KEPT)?;
     Ok(made)

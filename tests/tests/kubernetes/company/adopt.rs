@@ -47,7 +47,7 @@ fn output(host: &Host, script: &str) -> Result<String> {
 }
 
 fn until(host: &Host, what: &str, script: &str) -> Result<()> {
-    let check = |host: &Host| output(host, script).inspect_err(|_| std::thread::sleep(shell::POLL_PAUSE));
+    let check = |host: &Host| output(host, script);
     host.eventually(SOON, what, check).map(drop)
 }
 
@@ -340,14 +340,11 @@ fn a_cluster_of_kubeadm_is_adopted_and_released() -> Result<()> {
         let script = format!("worker=h{}\n{}", hosts.len(), include_str!("adopt.sh"));
         host.write_file("/root/adopt.sh", script.as_bytes(), 0o644)?;
     }
-    let (story, chosen) = (Story { lab: &lab, hosts, control_planes }, std::env::var("QB_STAGES").ok());
+    let story = Story { lab: &lab, hosts, control_planes };
     let mut failed = Vec::new();
-    for (name, stage) in STAGES {
-        if chosen.as_ref().is_none_or(|chosen| chosen.split(',').any(|one| one == name)) {
-            let found =
-                stage(&story).map_err(|e| anyhow!("{}\n{name}: {e:#}\n{failed:#?}", story.explain()))?;
-            failed.extend(found.into_iter().map(|line| format!("{name}: {line}")));
-        }
+    for (name, stage) in qb_tests::stages::chosen(&STAGES)? {
+        let found = stage(&story).map_err(|e| anyhow!("{}\n{name}: {e:#}\n{failed:#?}", story.explain()))?;
+        failed.extend(found.into_iter().map(|line| format!("{name}: {line}")));
     }
     ensure!(failed.is_empty(), "these requests failed, or these lines changed: {failed:#?}");
     Ok(())

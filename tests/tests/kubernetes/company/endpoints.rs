@@ -1,11 +1,10 @@
 //! Endpoints that are added to a running cluster, and the reported end of its certificate authorities.
 
 use anyhow::{Result, anyhow};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 
 use crate::events::wait_healthy;
 use crate::shell::{run, until};
-use crate::up;
 
 /// `serves ADDRESS CHECK NAME` verifies a server's certificate with OpenSSL, and `configured` prints kubeadm's configuration.
 const HELPERS: &str = r#"serves() { openssl s_client -connect $1:6443 -CAfile /etc/kubernetes/pki/ca.crt -x509_strict \
@@ -88,9 +87,8 @@ fn authorities(hosts: &[Host]) -> Result<()> {
 #[test]
 fn endpoints_are_added_and_authorities_are_watched() -> Result<()> {
     let lab = Lab::create("t-endpoints")?;
-    let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
-    let done =
-        up::with_pool(&lab, &hosts).and_then(|()| endpoints(&hosts)).and_then(|()| authorities(&hosts));
+    let hosts = crate::ready::pool(&lab, 3)?;
+    let done = endpoints(&hosts).and_then(|()| authorities(&hosts));
     done.map_err(|error| {
         let shown = hosts[0].shell("qb cluster show main; qb alert list; qb cluster endpoint list main");
         anyhow!("{}\n{}\n{error:#}", lab.journals(25), shown.map_or_else(|e| e.to_string(), |ran| ran.stdout))

@@ -8,10 +8,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use qb_tests::fleet::ENTER;
 use qb_tests::kubernetes::load::{SHOP, await_service, during};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 
 use crate::shell::{self, TOOLS, run, until};
-use crate::up;
 
 /// What a thief has is in `/root/old`. Each function tries one of those credentials at the address `$1`, and trusts the
 /// present authorities, so that only the server can refuse.
@@ -91,7 +90,6 @@ impl Story<'_> {
 
     fn prepare(&self) -> Result<()> {
         let (first, others) = (&self.hosts[0], self.hosts.len() - 1);
-        up::with_pool(self.lab, self.hosts)?;
         run(first, "options", "qb cluster set main encrypt-secrets=on kubelet-certificates=on --yes")?;
         until(
             first,
@@ -182,7 +180,6 @@ impl Story<'_> {
     /// The cluster of `qb up` with a worker, whose API is unavailable during each restart.
     fn rotate_alone(&self) -> Result<()> {
         let first = &self.hosts[0];
-        up::with_workers(self.lab, self.hosts)?;
         run(first, "options", "qb cluster set main encrypt-secrets=on --yes")?;
         self.run("Secrets", 1, OBJECTS)?;
         until(first, "the Secret has a token", &format!("{THIEF}legacy | grep -q ."))?;
@@ -196,8 +193,9 @@ impl Story<'_> {
     }
 
     fn tell(&self, is_new: bool) -> Result<()> {
-        let stages = std::env::var("QB_STAGES").unwrap_or_else(|_| "rotate,refused,join,restore".to_owned());
-        let (has, mut failed) = (|stage: &str| stages.split(',').any(|one| one == stage), Vec::new());
+        let stages =
+            qb_tests::stages::chosen(&[("rotate", ()), ("refused", ()), ("join", ()), ("restore", ())])?;
+        let (has, mut failed) = (|stage: &str| stages.iter().any(|one| one.0 == stage), Vec::new());
         if is_new {
             self.prepare()?;
         }
@@ -225,7 +223,7 @@ fn authorities_are_replaced_under_load() -> Result<()> {
     ensure!([3, 5].contains(&count), "QB_HOSTS must be 3 or 5");
     let kept = std::env::var("QB_LAB_REUSE").ok();
     let lab = kept.as_deref().map_or_else(|| Lab::create("t-rotation"), Lab::open)?;
-    let hosts = if kept.is_some() { lab.hosts() } else { lab.boot(1..=count, &Kind::kubernetes())? };
+    let hosts = if kept.is_some() { lab.hosts() } else { crate::ready::pool(&lab, count)? };
     Story { lab: &lab, hosts: &hosts }.tell(kept.is_none()).map_err(|error| {
         let shown = hosts[0].shell("qb cluster show main").map_or_else(|e| e.to_string(), |ran| ran.stdout);
         anyhow!("{}\n{shown}\n{error:#}", lab.journals(12))
@@ -235,7 +233,7 @@ fn authorities_are_replaced_under_load() -> Result<()> {
 #[test]
 fn the_only_control_plane_node_gets_new_authorities() -> Result<()> {
     let lab = Lab::create("t-rotation-alone")?;
-    let hosts = lab.boot(1..=2, &Kind::kubernetes())?;
+    let hosts = crate::ready::cluster(&lab, 2)?;
     Story { lab: &lab, hosts: &hosts }
         .rotate_alone()
         .map_err(|error| anyhow!("{}\n{error:#}", lab.journals(12)))

@@ -1,10 +1,10 @@
 //! Secrets in an add-on: they reach the cluster and nothing else, also after the control plane was replaced.
 
 use anyhow::{Result, anyhow};
-use qb_tests::lab::{Host, Kind, Lab};
+use qb_tests::lab::{Host, Lab};
 
+use crate::ready;
 use crate::shell::{run, until};
-use crate::{ready, up};
 
 /// `vault VALUE` writes a manifest with two Secrets, `said` runs a command and keeps its output for [`NOWHERE`], `is`
 /// checks the add-on's state, and `has VALUE` the Secret's. A value is `$marker` and a number. The marker is put together
@@ -139,12 +139,11 @@ fn a_secret_arrives_changes_and_goes_and_is_stored_nowhere_else() -> Result<()> 
 #[test]
 fn a_new_control_plane_gets_the_keys_from_the_old_one() -> Result<()> {
     let lab = Lab::create("t-secret-keys")?;
-    let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
-    replace_control_plane(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
+    let hosts = crate::ready::pool(&lab, 3)?;
+    replace_control_plane(&hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
-fn replace_control_plane(lab: &Lab, hosts: &[Host]) -> Result<()> {
-    up::with_pool(lab, hosts)?;
+fn replace_control_plane(hosts: &[Host]) -> Result<()> {
     let [old, new @ ..] = hosts else { unreachable!("three hosts") };
     run(old, "Secrets that are sealed to h1", &with_tools(SET))?;
     until(old, "they are in the cluster", &with_tools("is applied; has 1"))?;

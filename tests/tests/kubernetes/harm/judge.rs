@@ -11,20 +11,20 @@ use crate::shell::poll;
 use crate::up::MAIN;
 
 /// What there was at the last check.
-pub(super) struct Judge {
+pub(crate) struct Judge {
     objects: BTreeMap<String, Value>,
     records: String,
 }
 
 impl Judge {
-    pub(super) fn new(hosts: &[Host]) -> Result<Self> {
+    pub(crate) fn new(hosts: &[Host]) -> Result<Self> {
         let objects = foreign_objects(&hosts[0])?;
         ensure!(objects.len() == 10, "the foreign objects are {:?}", objects.keys());
         Ok(Self { objects, records: records_other_than(&hosts[1], "")? })
     }
 
     /// Fails if a foreign object or a record is gone or changed, if the ledger writes no more, or if qb reports what is not so.
-    pub(super) fn check(&mut self, hosts: &[Host]) -> Result<()> {
+    pub(crate) fn check(&mut self, hosts: &[Host]) -> Result<()> {
         let objects = foreign_objects(&hosts[0])?;
         for (name, before) in &self.objects {
             ensure!(objects.get(name) == Some(before), "{name} was {before} and is {:?}", objects.get(name));
@@ -78,7 +78,7 @@ fn records_are_kept(before: &str, now: &str) -> Result<()> {
 }
 
 /// Fails unless qb has read the cluster `since` then and says what kubectl shows, or an alert names the difference.
-pub(super) fn reports_agree(host: &Host, since: SystemTime) -> Result<()> {
+pub(crate) fn reports_agree(host: &Host, since: SystemTime) -> Result<()> {
     let cluster = host.ok(&["qb", "cluster", "show", MAIN, "-o", "json"])?.json()?;
     let read = cluster["kubernetes"]["read"].as_u64().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     ensure!(read >= Some(since), "qb has not read the cluster again: {}", cluster["waiting_on"]);

@@ -1,9 +1,9 @@
 //! `just test-harm`: a seeded sequence of orders and of changes by hand, each with an obstacle in its way, on a cluster that
 //! holds somebody's data. `judge.rs` checks after every step that no harm was done.
 
-mod judge;
+pub(super) mod judge;
 mod kubelets;
-mod steps;
+pub(super) mod steps;
 
 use std::time::SystemTime;
 
@@ -127,13 +127,18 @@ fn planted_faults(lab: &Lab, hosts: &[Host]) -> Result<()> {
     Ok(())
 }
 
+/// Starts a Service on h2 and h3 and a ledger on h2, and returns their judge.
+pub(super) fn deploy(lab: &Lab, hosts: &[Host]) -> Result<Judge> {
+    hosts[1].shell("rm -rf /srv/ledger; mkdir -m 777 /srv/ledger")?;
+    run(&hosts[0], "somebody's workloads", &format!("{}\n{FOREIGN}", load::SHOP))?;
+    load::await_service(lab, &hosts[0])?;
+    Judge::new(hosts)
+}
+
 fn story(lab: &Lab, hosts: &[Host], seed: u64, count: usize) -> Result<()> {
     let first = &hosts[0];
     clean_up(hosts)?;
-    hosts[1].shell("rm -rf /srv/ledger; mkdir -m 777 /srv/ledger")?;
-    run(first, "somebody's workloads", &format!("{}\n{FOREIGN}", load::SHOP))?;
-    load::await_service(lab, first)?;
-    let mut judge = Judge::new(hosts)?;
+    let mut judge = deploy(lab, hosts)?;
     for (number, (action, obstacle)) in (1..).zip(steps::sequence(seed).take(count)) {
         let what = format!("seed {seed}, step {number}: {}, with {}", action.name, obstacle.name);
         let failed = load::during(lab, first, &what, || {

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 /// What scripts can use besides `TOOLS` and `$step`, a number that differs by step and seed. `order` waits long enough for
 /// an order to meet its obstacle. `addon` prints a manifest that also names a namespace and a ConfigMap of others.
 /// `spread` succeeds once each worker has a ready replica: before 1.35, pods are unready after their kubelet restarts.
-pub(super) const FUNCTIONS: &str = r#"order() { qb "$@" -y --wait=15s; }
+pub(crate) const FUNCTIONS: &str = r#"order() { qb "$@" -y --wait=15s; }
     idle() { qb node maintenance -o json >/tmp/tasks; if grep -E '"state": "(waiting|draining|rebooting|returning)"' /tmp/tasks; then return 1; fi; }
     settled() { idle; test $(k get nodes | grep -c ' Ready ') = 3; qb cluster health main
         k rollout status deployment/web --timeout=1s; k -n shop rollout status statefulset/ledger --timeout=1s; }
