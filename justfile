@@ -9,9 +9,14 @@ set shell := ["sh", "-euc"]
 export RUST_BACKTRACE := env("RUST_BACKTRACE", "1")
 
 # Everything, whatever is wanted of it: cargo compiles a library anew for each set of features that is asked for.
-all := "--locked --workspace --features qb-tests/lab"
+all := "--locked --workspace --features lab"
 # The same for programs alone: one test among the targets gives the libraries the features that tests ask for.
 programs := all + " --test arm"
+# Rust tests at a time: one takes less than half a core on average.
+threads := env("NEXTEST_TEST_THREADS", `echo $(($(getconf _NPROCESSORS_ONLN) + 3))`)
+
+# For tests that mostly wait for periodic checks: hosts of the test build make those three times as often.
+scaled := "QB_TIME_SCALE=" + env("QB_TIME_SCALE", "3")
 
 _list:
     @just --list --unsorted
@@ -19,7 +24,7 @@ _list:
 # Builds everything, tests too
 [group('build and run')]
 build: web
-    cargo build {{ all }} --all-targets
+    cargo build {{ all }} --bins --tests --examples
 
 # Builds the web portal's pages, which every program embeds. Nothing if none changed
 [group('build and run')]
@@ -92,12 +97,16 @@ fix: fmt
 # Records in tests/releases what a release promises and stores; FOLDER has its packages. Run it in that release's sources
 [group('build and run')]
 record-release FOLDER: build
-    @.ci/setup package postgres
+    @.ci/setup package postgres oidc
     target/debug/qb-surface "{{ FOLDER }}"
 
 # Everything that CI asks of the text; edits nothing
 [group('check')]
-check: check-fmt layers docs wording lint deny clippy
+check: check-text clippy
+
+# The same without clippy, which the test build runs itself
+[group('check')]
+check-text: check-fmt layers docs wording lint deny
 
 # Formatting; edits nothing
 [group('check')]
@@ -139,37 +148,53 @@ lint:
 deny:
     .ci/deny
 
-# What CI runs, as root: the laboratory needs that. Ends with the ten steps that took longest
+# What CI runs, as root: the laboratory needs that. Ends with a table of its suites
 [group('check')]
 ci:
     @.ci/run
 
-# The tests that every change has to pass
+# The tests to run before each commit
 [group('test')]
 test: test-pages test-rust test-loom test-golden test-catalogue test-publish test-scripts
 
-# Every suite that has not passed on this tree yet, then a table; takes hours. SUITE... chooses some, --table only shows
+# Every suite but the long ones that has not passed on this tree yet, then a table. SUITE... chooses some, --table only shows
 [group('test')]
 [positional-arguments]
 test-all *ARGS:
-    @exec python3 .ci/suites.py "$@"
+    @. .ci/env; exec python3 .ci/suites.py "$@"
+
+# The same for soaks, conformance, emulated machines and repeats on other versions
+[group('test')]
+[positional-arguments]
+test-long *ARGS:
+    @. .ci/env; exec python3 .ci/suites.py --level long "$@"
+
+# The first step of these two: builds the programs that all suites share
+[group('test')]
+test-build:
+    @.ci/setup zig
+    just build
+
+# The second step: makes packages of them
+[group('test')]
+test-packages: build
+    @.ci/packages
 
 # Types and tests of the portal's pages. Nothing if none changed
 [group('test')]
 test-pages:
     @.ci/web test
 
-# Tests of every crate, of whole sites and of the pages in a real browser; FILTER chooses some: 'package(qb-mesh)'
+# Tests of every crate, of whole sites and of the pages in a real browser; FILTER chooses some, slow ones too: 'package(qb-mesh)'
 [group('test')]
-test-rust FILTER="all()": build
-    @.ci/setup browser package registry helm ssh oidc
-    @if command -v cargo-nextest >/dev/null; then \
-        cargo nextest run {{ all }} --no-tests=fail --no-fail-fast -E '({{ FILTER }}) - (package(qb-tests) & kind(test) - binary(site) - binary(browser))'; \
-    elif [ '{{ FILTER }}' != 'all()' ]; then \
-        echo 'A filter needs cargo-nextest: cargo install --locked cargo-nextest' >&2; exit 2; \
-    else \
-        .ci/cargo-test --locked --workspace --all-targets --no-fail-fast; \
-    fi
+test-rust FILTER="default()": build
+    @.ci/setup nextest browser package registry helm ssh oidc
+    .ci/skips cargo nextest run {{ all }} --no-tests=fail --no-fail-fast --ignore-default-filter --test-threads={{ threads }} \
+        -E '({{ FILTER }}) - test(/::as_root::/) - (package(qb-tests) & kind(test) - binary(site) - binary(browser))'
+
+# The slow tests that `just test` leaves out; .config/nextest.toml names them
+[group('test')]
+test-slow: (test-rust "not default()")
 
 # Every interleaving of the durable queue, checked by loom
 [group('test')]
@@ -211,10 +236,14 @@ test-decoders N="100000":
     QB_FUZZ_RUNS={{ N }} .ci/cargo-test {{ all }} --test main -- decoders
     QB_FUZZ_RUNS={{ N }} .ci/cargo-test {{ all }} --lib -- fuzzing frame::
 
-# Whole sites in one thread, one process for each seed; then schedules of a hostile relay. A seed that fails says how to repeat it
+# Whole sites in one thread, one process for each seed. A seed that fails says how to repeat it
 [group('test')]
-simulate SEEDS="1000" SCHEDULES="10000":
+simulate SEEDS="1000":
     QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test {{ all }} --lib -- simulation::
+
+# Random schedules of a hostile relay
+[group('test')]
+test-schedules SCHEDULES="10000":
     QB_RELAY_SCHEDULES={{ SCHEDULES }} .ci/cargo-test {{ all }} --test relay -- whatever_a_relay_does
 
 # Every changing command and form behind a door that alters each field in turn; COMMANDS chooses some: 'cluster set,apply'
@@ -225,20 +254,38 @@ test-lying-door COMMANDS="": build
 
 # Plants faults one at a time and asserts that a test catches each; ends with `caught N/M`
 [group('test')]
-mutants *NAMES:
-    python3 .ci/mutants.py {{ NAMES }}
+mutants *NAMES: web
+    @.ci/setup zig
+    . .ci/env; python3 .ci/mutants.py {{ NAMES }}
 
-# A site in which an agent for arm64 runs under qemu
+# Builds an unoptimised agent for arm64
 [group('test')]
-test-arm: build
-    @.ci/setup zig qemu
+build-arm: web
+    @.ci/setup zig
     env -u RUSTC_WORKSPACE_WRAPPER QB_PACKAGES_FROM=debug packaging/portable aarch64 qb-agent qb-exec
+
+# A site in which that agent runs under qemu
+[group('test')]
+test-arm: build build-arm
+    @.ci/setup qemu
     .ci/cargo-test {{ all }} --test arm
+
+# Checks `qb` for macOS, and builds it for Windows
+[group('test')]
+build-desktops: web
+    .ci/desktops
 
 # Sites on a network that is cut while they run, found by multicast, cloned: plain processes
 [group('test as root')]
 test-cuts: build
+    @.ci/setup lab
     .ci/cargo-test {{ all }} --test cuts
+
+# The executor's links, rules and mounts against the real kernel, in namespaces of their own
+[group('test as root')]
+test-kernel: build
+    @.ci/setup lab network
+    unshare --mount .ci/cargo-test {{ all }} --lib -- ::as_root::
 
 # Kills, stops and cuts a site under load, and proves its history linearizable: just chaos --seconds 60 --seed 3
 [group('test as root')]
@@ -261,8 +308,8 @@ test-instances FILTER="": build
 
 # The relay as docs/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container; in a network of its own
 [group('test as root')]
-test-relay: test-instances
-    @.ci/setup relay
+test-relay: build
+    @.ci/setup postgres relay
     QB_STORE=postgres unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test relay'
     unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test deployment -- --test-threads=1'
 
@@ -272,6 +319,11 @@ test-fleet-sites FILTER="": build
     @.ci/setup postgres
     unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test fleet -- {{ FILTER }} --test-threads=1 --nocapture'
 
+# The same with 3 real and 100 played sites
+[group('test as root')]
+test-small-fleet:
+    QB_REAL_SITES=3 QB_PLAYED_SITES=100 just test-fleet-sites
+
 # An administrator's day and single sign-on in Firefox and in WebKit; in a network of their own
 [group('test as root')]
 test-browsers: build
@@ -279,11 +331,10 @@ test-browsers: build
     for name in firefox webkit; do QB_BROWSER=$name PATH="$PWD/target/gecko/bin:$PATH" unshare --net sh -euc \
         'ip link set lo up; exec xvfb-run -a -s "-screen 0 1600x1200x24" .ci/cargo-test {{ all }} --test browser -- a_day sso::'; done
 
-# `qb` is checked for macOS, built for Windows and used under wine; in a network of its own
+# `qb` for Windows under wine; in a network of its own
 [group('test as root')]
-test-desktops: build
+test-desktops: build build-desktops
     @.ci/setup wine
-    .ci/desktops
     unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test windows'
 
 # This tree beside the releases in the folder QB_RELEASES; as root, hosts of the newest are upgraded, too
@@ -297,79 +348,95 @@ test-releases: build
     fi
     .ci/cargo-test {{ all }} --test mixed --test releases -- --nocapture
 
-# The same with 0.1.0 in place of the newest release
+# The same with 0.1.0 and then 0.2.0 in place of the newest release
 [group('test as root')]
-test-first-release:
+test-older-releases:
     QB_PREVIOUS=0.1.0 just test-releases
+    QB_PREVIOUS=0.2.0 just test-releases
+
+# After a build, makes the root trees and fetches the releases of Kubernetes that CI's hosts need
+[group('test as root')]
+prepare-lab:
+    @.ci/setup lab kubernetes
+    target/debug/qb-lab prepare bookworm
+    target/debug/qb-lab kubernetes --version v1.33.4
+    target/debug/qb-lab kubernetes --version v1.34.3
 
 # Tests of the laboratory and in it; makes root trees and packages the first time, which takes minutes
 [group('test as root')]
 test-lab: build
-    @.ci/setup lab package zig publish cloudinit
+    @.ci/setup nextest lab package zig publish cloudinit
     @.ci/packages
     target/debug/qb-lab prepare bookworm bullseye trixie >/dev/null
     target/debug/qb-lab prepare bookworm --include libfaketime >/dev/null
     target/debug/qb-lab prepare bookworm --include systemd-timesyncd >/dev/null
     target/debug/qb-lab prepare bookworm --include dnf --include rpm --include zypper >/dev/null
-    @if command -v cargo-nextest >/dev/null; then \
-        QB_BIN_DIR="$PWD/target/portable" cargo nextest run {{ all }} --no-tests=fail --test lab --no-fail-fast; \
-    else \
-        QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test lab --no-fail-fast -- --test-threads=1; \
-    fi
+    QB_BIN_DIR="$PWD/target/portable" .ci/skips cargo nextest run {{ all }} --no-tests=fail --test lab --no-fail-fast --test-threads=1
 
 # Tests on real clusters; FILTER chooses some, CLUSTERS run at once; QB_KUBERNETES=v1.21.2,v1.22.4 chooses releases
 [group('test real Kubernetes, as root')]
-test-kubernetes FILTER="" CLUSTERS="1": build
-    @.ci/setup lab package zig kubernetes servers browser publish oidc registry
+test-kubernetes FILTER="" CLUSTERS="1" TOOLS="servers browser publish oidc registry relay network": build
+    @.ci/setup lab package zig kubernetes {{ TOOLS }}
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
 
+# Three control plane nodes under load go through an upgrade, a reboot, a power cut and a restore. QB_STAGES chooses some
+[group('test real Kubernetes, as root')]
+test-lifecycle: (test-kubernetes "lifecycle::" "1" "")
+
 # `qb up`, a second machine, an add-on and `qb down`
 [group('test real Kubernetes, as root')]
-test-up: (test-kubernetes "one_command")
+test-up: (test-kubernetes "one_command" "1" "")
 
-# A cluster's life from install to upgrade and leave, under kills, and every test that no other recipe selects
+# Clusters behind a relay, from install to upgrade and leave, and under kills
 [group('test real Kubernetes, as root')]
-test-life: (test-kubernetes "--skip one_command --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
+test-life: (test-kubernetes "lives_on_real_hosts in_spite_of_kills with_three_members")
+
+# Small clusters: the install line, a slow machine, the demo, failover, and every test that no other recipe selects
+[group('test real Kubernetes, as root')]
+test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
-test-days: (test-kubernetes "ordinary_days")
+test-days:
+    {{ scaled }} just test-kubernetes ordinary_days
 
 # Orders, changes by hand and obstacles in an order that SEED chooses: no object, record or request may be lost
 [group('test real Kubernetes, as root')]
 test-harm SEED="1" STEPS="12":
-    QB_SEED={{ SEED }} QB_STEPS={{ STEPS }} just test-kubernetes harm::
+    {{ scaled }} QB_SEED={{ SEED }} QB_STEPS={{ STEPS }} just test-kubernetes harm::
 
 # A cluster of four runs for MINUTES with all agents and executors frozen, crash-looping and stopped
 [group('test real Kubernetes, as root')]
 test-outage MINUTES="60":
-    QB_MINUTES={{ MINUTES }} just test-kubernetes outlasts
+    QB_PREVIOUS=0.2.0 QB_MINUTES={{ MINUTES }} just test-kubernetes outlasts
 
-# Machines as people have them: preflight names each condition, and nodes of a cluster survive each event
+# Machines as people have them: nodes of a cluster survive each event
 [group('test real Kubernetes, as root')]
-test-machines: (test-kubernetes "all_events")
-    QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test lab -- each_fault_is_named --nocapture
+test-machines:
+    {{ scaled }} just test-kubernetes all_events
 
 # Faults of a real cluster: each is reported while it lasts, and no longer. QB_FAULTS=frozen,DNS chooses some
 [group('test real Kubernetes, as root')]
-test-health: (test-kubernetes "are_reported")
+test-health:
+    {{ scaled }} just test-kubernetes are_reported
+
+# The suites whose timers are scaled, with the timers that users have
+[group('test real Kubernetes, as root')]
+test-real-time:
+    QB_TIME_SCALE=1 just test-machines test-health test-days test-harm
 
 # Grants, options, maintenance under load, power, healing and exports, on real clusters. QB_HOSTS=3 is shorter
 [group('test real Kubernetes, as root')]
-test-care:
-    @.ci/setup relay
-    just test-kubernetes "is_administered a_drain_evicts"
+test-care: (test-kubernetes "is_administered a_drain_evicts")
 
 # Add-ons on real clusters, and options that change under load. QB_ADDONS: see tests/lab/README.md
 [group('test real Kubernetes, as root')]
-test-addons:
-    @.ci/setup network
-    just test-kubernetes add_ons
+test-addons: (test-kubernetes "add_ons")
 
-# test-fleet-sites; two sites upgrade Kubernetes in waves, and one starts from a template
+# Two sites upgrade Kubernetes in waves, and one starts from a template
 [group('test real Kubernetes, as root')]
-test-fleet: test-fleet-sites (test-kubernetes "in_waves from_a_template")
+test-fleet: (test-kubernetes "in_waves from_a_template")
 
 # In a browser, from an empty relay to a cluster, an add-on, single sign-on, a backup, an upgrade and a restore
 [group('test real Kubernetes, as root')]
@@ -381,23 +448,28 @@ test-sso: (test-kubernetes "sso::")
 
 # Registries, charts, Secrets, groups of nodes, endpoints, and a cluster that is handed back to kubeadm; FILTER chooses one
 [group('test real Kubernetes, as root')]
-test-company FILTER="": (test-kubernetes "company::" + FILTER)
+test-company FILTER="": (test-kubernetes "company::" + FILTER + " --skip rotation::")
+
+# A cluster's certificate authorities are replaced under load
+[group('test real Kubernetes, as root')]
+test-rotation: (test-kubernetes "rotation::")
 
 # A site and a cluster come back from S3 on other machines, and a cluster from before its upgrade
 [group('test real Kubernetes, as root')]
-test-disaster: test-servers (test-kubernetes "comes_back")
+test-disaster: (test-kubernetes "comes_back")
 
-# A cluster's short life on Debian 11 and 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd
+# A cluster's short life on Debian 11 to 13, by deb and by rpm, with old and new releases of Kubernetes, containerd and etcd
 [group('test real Kubernetes, as root')]
 test-versions:
+    just test-kubernetes with_a_worker
     QB_DEBIAN=bullseye QB_KUBERNETES=v1.21.2,v1.22.4 just test-kubernetes with_a_worker
     QB_DEBIAN=trixie QB_RPM=1 QB_KUBERNETES=v1.33.4,v1.34.3 just test-kubernetes with_a_worker
 
 # The default release, Kubernetes 1.36 with etcd 3.6: `qb up`, a life, maintenance, repairs, health. QB_PROGRAMS: see tests/lab/README.md
 [group('test real Kubernetes, as root')]
 test-default-release:
-    @.ci/setup relay
-    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command locked_out lives_on_real_hosts is_administered a_drain_evicts all_events are_reported harm::kubelets"
+    QB_KUBERNETES=v1.36.2,v1.36.3 QB_PREVIOUS=0.2.0 just test-kubernetes locked_out
+    QB_KUBERNETES=v1.36.2,v1.36.3 just test-kubernetes "one_command lives_on_real_hosts is_administered a_drain_evicts all_events are_reported harm::kubelets"
 
 # A cluster goes from etcd 3.5 to 3.6, with joiners and a restore between. Needs QB_PROGRAMS
 [group('test real Kubernetes, as root')]
@@ -412,7 +484,8 @@ test-conformance:
 [group('test real Kubernetes, as root')]
 test-vm FILTER="": build
     @.ci/setup lab vm package zig kubernetes
-    @.ci/packages
+    @# Under emulation, only optimised programs are fast enough.
+    @QB_PACKAGES_FROM= .ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
 # Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `balancers`, `preflight`

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Plants faults, one at a time, and asserts that a named test catches each: `just mutants [NAME...]`.
 
-The crates are compiled once with `cfg(mutant)`, which no other build sets; QB_MUTANT chooses the fault when a test
+The test build (`.ci/env`) has `cfg(mutant)`, which no other build sets; QB_MUTANT chooses the fault when a test
 runs. First every test must pass without a fault. Ends with `caught N/M`, and with status 1 if a fault survives, if
 one is planted in the code and not listed here, or listed and not planted.
 """
@@ -17,20 +17,17 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 LIMIT = 300
 
-# Arguments of cargo that build programs of tests. The second build shares its libraries with `just build`.
-CORE = "-p qb-model -p qb-consensus -p qb-mesh --lib --test main --test cluster"
-DOORS = "--workspace --features qb-tests/lab --test cli --test portal --test relay --test site"
-# The programs by their short names: build, crate and target.
+# The programs by their short names: crate and target.
 PROGRAMS = {
-    "rules": (CORE, "consensus/model", "qb_model"),
-    "mesh": (CORE, "mesh", "qb_mesh"),
-    "model": (CORE, "consensus/model", "main"),
-    "consensus": (CORE, "consensus", "qb_consensus"),
-    "cluster": (CORE, "consensus", "cluster"),
-    "cli": (DOORS, "agent/cli", "cli"),
-    "portal": (DOORS, "relay/portal", "portal"),
-    "relay": (DOORS, "relay", "relay"),
-    "site": (DOORS, "tests", "site"),
+    "rules": ("consensus/model", "qb_model"),
+    "mesh": ("mesh", "qb_mesh"),
+    "model": ("consensus/model", "main"),
+    "consensus": ("consensus", "qb_consensus"),
+    "cluster": ("consensus", "cluster"),
+    "cli": ("agent/cli", "cli"),
+    "portal": ("relay/portal", "portal"),
+    "relay": ("relay", "relay"),
+    "site": ("tests", "site"),
 }
 SIMULATION = "simulation::every_seed_holds_and_heals"
 
@@ -164,11 +161,10 @@ def planted():
     return found
 
 
-def build(arguments):
-    """The programs of one build by their short names, each with the folder that it runs in."""
-    env = {**os.environ, "RUSTC_WORKSPACE_WRAPPER": str(ROOT / ".ci/mutant-rustc")}
-    command = f"cargo test --locked --quiet --no-run --message-format=json-render-diagnostics {arguments}".split()
-    out = subprocess.run(command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, check=False)
+def build():
+    """The programs by their short names, each with the folder that it runs in."""
+    command = "cargo test --locked --workspace --features lab --quiet --no-run --message-format=json-render-diagnostics".split()
+    out = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if out.returncode != 0:
         sys.exit(f"mutants: {' '.join(command)} failed")
     made = {}
@@ -177,7 +173,7 @@ def build(arguments):
         if message.get("executable"):
             folder = pathlib.Path(message["manifest_path"]).parent
             made[str(folder.relative_to(ROOT)), message["target"]["name"]] = (message["executable"], folder)
-    return {name: made[crate, target] for name, (of, crate, target) in PROGRAMS.items() if of == arguments}
+    return {name: made[crate, target] for name, (crate, target) in PROGRAMS.items()}
 
 
 def run(built, test, seeds, fault):
@@ -202,9 +198,7 @@ def main():
     unknown = planted() ^ set(FAULTS)
     if unknown or set(wanted) - set(FAULTS):
         sys.exit(f"mutants: planted or listed alone: {', '.join(sorted(unknown | (set(wanted) - set(FAULTS))))}")
-    programs = {}
-    for arguments in sorted({PROGRAMS[FAULTS[fault][0]][0] for fault in wanted}):
-        programs.update(build(arguments))
+    programs = build()
     for program, test in sorted({(FAULTS[f][0], FAULTS[f][1]) for f in wanted}):
         passes, failed = run(programs[program], test, 8, None)
         if not passes:

@@ -15,6 +15,9 @@ import sys
 import tempfile
 import unittest
 
+from suite_plan import Suite, next_suite
+from suite_results import Result, Tree, elapsed
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # Each stand-in notes that it ran. What lies in `target` is no part of the tree.
@@ -30,6 +33,13 @@ second:
 third:
     @echo third >>target/ran
     @test -n "${QB_MORE:-}" || echo "half of it is left out" >>"$QB_SKIPPED"
+sends:
+    @timeout 600 sh -c 'echo >target/pipe'
+receives:
+    @timeout 600 cat target/pipe
+counts:
+    @echo 'test result: ok. 3 passed; 0 failed'; echo '   Summary [ 1.0s] 4 tests run: 4 passed, 9 skipped'
+    @printf '%s\\n' 'test a::b: no charts' 'test a::b: no images' 'advisories: no network' >>"$QB_SKIPPED"
 """
 TABLE = "[first]\n[second]\n[third]\nneeds = QB_FOLDER\nuses = QB_MORE\n"
 INPUTS = {"QB_FOLDER": "a", "QB_MORE": "b"}
@@ -48,10 +58,11 @@ class Project(unittest.TestCase):
 class Runs(Project):
     def setUp(self) -> None:
         super().setUp()
-        self.write(".ci/suites.py", (ROOT / ".ci/suites.py").read_text())
+        for source in (ROOT / ".ci").glob("suite*.py"):
+            self.write(f".ci/{source.name}", source.read_text())
         self.write("justfile", STAND_INS)
         self.write(".config/suites.ini", TABLE)
-        self.write(".gitignore", "target\n")
+        self.write(".gitignore", "target\n__pycache__\n")
         self.write("target/ran")
         self.write("file")
         self.git("init")
@@ -97,7 +108,7 @@ class Runs(Project):
         self.assertIn("first not run", self.ends(self.start("--table"), 1, ""))
         self.ends(self.start("second"), 0, "second")
         output = self.ends(self.start(), 0, "first third")
-        self.assertIn("suite minutes verdict commit\n", output)
+        self.assertIn("suite minutes verdict commit tests\n", output)
         self.assertIn(f"third passed {self.commit}\nall 3 of 3 passed {self.commit}\n", output)
         self.ends(self.start(), 0, "")
         self.ends(self.start("--again", "first"), 0, "first")
@@ -156,13 +167,58 @@ class Runs(Project):
         self.assertIn(f"second interrupted {self.commit}\nthird not run", self.ends(process, 130, ""))
         self.ends(self.start(), 0, "second third")
 
+    def test_suites_that_fit_run_at_the_same_time(self) -> None:
+        os.mkfifo(self.dir / "target/pipe")
+        for table in ("[sends]\ncores = 1\n[receives]\ncores = 1\n", "[sends]\ncores = 0\n[receives]\n"):
+            self.write(".config/suites.ini", table)
+            self.assertIn("all 2 of 2 passed", self.ends(self.start("--cores=2"), 0, ""))
+
+    def test_each_level_has_its_suites_and_what_they_run_after(self) -> None:
+        self.write(".config/suites.ini", "[second]\nlevel = ci\n[first]\nlevel = long\nafter = second\n[counts]\n")
+        self.assertNotIn("counts", self.ends(self.start("--level=ci"), 0, "second"))
+        self.assertNotIn("first", self.ends(self.start("--again"), 1, "second"))
+        self.ends(self.start("--level=long", "--again"), 0, "second first")
+        self.write("target/fails")
+        output = self.ends(self.start("first", "--again", "--allow-skipped"), 1, "second")
+        self.assertIn("first: it needs second", output)
+
+    def test_a_test_without_its_input_counts_as_skipped(self) -> None:
+        self.write(".config/suites.ini", "[counts]\n")
+        for arguments, code in [([], 1), (["--allow-skipped"], 0)]:
+            output = self.ends(self.start(*arguments), code, "")
+            self.assertIn("counts: test a::b: no charts\n", output)
+            self.assertTrue(output.endswith("\n6 passed, 0 failed, 2 skipped\n"), output)
+
     def test_mistakes_are_named(self) -> None:
         self.assertIn("no suite frist: choose from first,", self.ends(self.start("frist"), 2, ""))
         for text in ("{", "[]", '{"first": {}}'):
             self.write("target/test-all/results.json", text)
             self.assertIn("is damaged", self.ends(self.start(), 2, ""))
-        self.write(".config/suites.ini", "[first]\nneed = root\n")
-        self.assertIn("correct .config/suites.ini", self.ends(self.start(), 2, ""))
+        for line in ("need = root", "level = short", "cores = two", "after = first"):
+            self.write(".config/suites.ini", f"[first]\n{line}\n")
+            self.assertIn("correct .config/suites.ini", self.ends(self.start(), 2, ""))
+
+
+class Plans(unittest.TestCase):
+    def test_the_first_suite_that_fits_starts(self) -> None:
+        whole, half, idle = Suite("whole"), Suite("half", cores=1), Suite("idle", cores=0)
+        ports, later = Suite("ports", cores=0.1, locks=("ports",)), Suite("later", cores=0.1, after=("half",))
+        for waiting, running, expected in [
+            ([whole, half], [], whole),
+            ([whole, half], [idle], whole),
+            ([whole, half], [half], half),
+            ([half, idle], [whole], idle),
+            ([ports], [half, half], None),
+            ([ports, half], [ports], half),
+            ([later, half], [], half),
+            ([later], [half], None),
+            ([later], [], later),
+        ]:
+            self.assertEqual(next_suite(waiting, running, 2), expected, (waiting, running))
+
+    def test_overlaps_count_once_and_pauses_not_at_all(self) -> None:
+        runs = [(100, 7), (0, 10), (2, 3), (8, 5)]
+        self.assertEqual(elapsed([Result("", Tree(""), seconds, begun=begun) for begun, seconds in runs]), 20)
 
 
 class Filters(Project):
@@ -225,7 +281,8 @@ class Recipes(unittest.TestCase):
             return name in run or (is_list and all(one in run for one in self.before(name)))
 
         tests = [n for n in self.recipes if any(word.startswith("test") for word in [n, *self.groups(n)])]
-        self.assertEqual([n for n in tests if not is_run(n)], ["test-all"], "add the others to .config/suites.ini")
+        left = [name for name in tests if not is_run(name)]
+        self.assertEqual(left, ["test-all", "test-long"], "add the others to .config/suites.ini")
 
     def test_every_program_of_tests_is_run_by_a_recipe(self) -> None:
         packages = printed("cargo", "metadata", "--no-deps", "--offline", "--format-version=1")["packages"]

@@ -76,7 +76,9 @@ def _build_packages(args: argparse.Namespace, key: Key) -> Path:
         release.read_notes(os.environ.get("QB_VERSION") or release.tree_version())
     with Folder.open(args.out, key):
         pass
-    if subprocess.run(["just", "package"], cwd=ROOT, check=False).returncode != 0:
+    # After `. .ci/env`, the packages would have the programs of the test build.
+    environment = {**os.environ, "QB_PACKAGES_FROM": ""}
+    if subprocess.run(["just", "package"], cwd=ROOT, env=environment, check=False).returncode != 0:
         raise PublishError("just package failed; its messages are above")
     return ROOT / "target/packages"
 

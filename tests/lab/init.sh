@@ -17,4 +17,4 @@ if [ -n "${LAB_OWN_SWITCHES:-}" ]; then
     done
     unset LAB_OWN_SWITCHES
 fi
-exec /lib/systemd/systemd "$@"
+exec /lib/systemd/systemd ${QB_TIME_SCALE:+"systemd.setenv=QB_TIME_SCALE=$QB_TIME_SCALE"} "$@"

@@ -161,6 +161,7 @@ pub use addons::AddonRequest;
 pub use backup::{BackupRequest, ExportError, ExportRequest};
 pub use bundle::ahead::{AheadRequest, Unpacked};
 pub use bundle::{Bundle, TakeError, UnpackError, file_of};
+pub use clock::scaled;
 pub use drain::preview::DrainPreview;
 pub use drain::{ReleaseRequest, VerifiedDrain};
 pub use exec::{

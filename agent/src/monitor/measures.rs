@@ -103,7 +103,7 @@ pub async fn run(
 ) {
     let (mut sources, mut clock) = (sources(node.clone()), None::<Measure>);
     for turn in 0_u32.. {
-        node.next_round(MEASURE_EVERY).await;
+        node.next_round(qb_exec::scaled(MEASURE_EVERY)).await;
         let mut all = measure(&mut sources, SOURCE_DEADLINE).await;
         for Source { name, .. } in sources.iter().filter(|source| source.missed_rounds == 2) {
             let text = format!("cannot measure {name}, which is not responding; alerts use its last values");

@@ -1,4 +1,4 @@
-//! Planted faults, compiled for `just mutants` alone: `cfg(mutant)` is set by nothing else. Each line that asks for
+//! Planted faults, for `just mutants`. Only the test build has them: `.ci/rustc` sets `cfg(mutant)`. Each line that asks for
 //! one stands where a defence is, and takes it away.
 
 use std::sync::OnceLock;

@@ -46,6 +46,8 @@ const OWN_DISK: [(&str, &str); 3] =
     [("/var/lib/qb", "qb"), ("/var/lib/kubelet", "kubelet"), ("/var/lib/etcd", "etcd")];
 /// Tells `init.sh` to give the host its own copies of switches of the kernel that kubelet sets.
 const SWITCHES: &str = "LAB_OWN_SWITCHES";
+/// Variable that `init.sh` passes to all services. The test build divides the pauses of its periodic checks by it.
+const TIME_SCALE: &str = "QB_TIME_SCALE";
 
 /// How a host is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -262,6 +264,7 @@ impl Host {
         if kind.kubernetes {
             command.args(self.kubernetes_options());
         }
+        command.args(std::env::var(TIME_SCALE).map(|scale| format!("--setenv={TIME_SCALE}={scale}")));
         Ok(command)
     }
 

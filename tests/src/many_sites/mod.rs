@@ -1,4 +1,4 @@
-//! A fleet of many sites, for `just test-fleet` and `just bench fleet`.
+//! A fleet of many sites, for `just test-fleet-sites` and `just bench fleet`.
 //!
 //! ```text
 //!  qb ──────────────────────────┐             ┌─ qb-relay ─┐

@@ -397,7 +397,7 @@ async fn without_a_record_nothing_is_taken_away() {
 
 #[cfg(feature = "lab")]
 #[path = "lab_tests.rs"]
-mod lab;
+mod as_root;
 
 #[tokio::test]
 async fn declared_files_go_only_where_their_add_on_ran() {

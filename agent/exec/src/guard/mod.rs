@@ -52,7 +52,7 @@ const LABEL: &str = "host settings";
 pub(crate) async fn run(ticker: Ticker) {
     let mut last_written = None;
     for tick in 1_u32.. {
-        let Some(exec) = ticker.next_tick(CHECK_EVERY).await else { return };
+        let Some(exec) = ticker.next_tick(crate::scaled(CHECK_EVERY)).await else { return };
         let written = tokio::fs::metadata(IMAGES.0).await.and_then(|file| file.modified()).ok();
         let images_changed = std::mem::replace(&mut last_written, written) != written;
         for cluster in exec.clusters().unwrap_or_default() {

@@ -311,4 +311,4 @@ pub(crate) fn ports(links: &[Link], bridge: &str) -> BTreeSet<String> {
 
 #[cfg(all(test, feature = "lab"))]
 #[path = "kernel_tests.rs"]
-mod tests;
+mod as_root;

@@ -37,7 +37,7 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
     let node =
         node.ok_or_else(|| StepError::new("this machine is not a control plane node", "it is tried again"))?;
     let minor = minor(&running_version(&node.root)?);
-    let (until, mut turns) = (Instant::now() + PATIENCE, Turns::default());
+    let (until, mut turns) = (Instant::now() + crate::scaled(PATIENCE), Turns::default());
     loop {
         // Read in each round, since nodes no longer confirm options that newer ones have replaced.
         let (wanted, record) = signed_options(inner, cluster)?.ok_or_else(|| {

@@ -181,7 +181,7 @@ fn silent(others: &[OtherPod], answering: &BTreeSet<Ipv4Addr>) -> BTreeSet<Strin
 
 #[cfg(all(test, feature = "lab"))]
 #[path = "lab_tests.rs"]
-mod lab_tests;
+mod as_root;
 
 #[cfg(test)]
 mod tests {

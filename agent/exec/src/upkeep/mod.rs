@@ -48,7 +48,7 @@ impl Exec {
 
 /// Does what is due for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
-    while let Some(exec) = ticker.next_tick(CHECK_EVERY).await {
+    while let Some(exec) = ticker.next_tick(crate::scaled(CHECK_EVERY)).await {
         for cluster in exec.clusters().unwrap_or_default() {
             let Some(node) = ControlPlane::find(&exec.0, &cluster) else { continue };
             if !crate::adoption::is_only_watched(&node.dir) {

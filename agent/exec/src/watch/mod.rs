@@ -99,7 +99,7 @@ impl Exec {
                 let Some(exec) = ticker.exec() else { return };
                 let clusters = exec.clusters().unwrap_or_default();
                 readers.retain(|cluster, _| clusters.contains(cluster));
-                pause = READ_EVERY;
+                pause = crate::scaled(READ_EVERY);
                 for cluster in clusters {
                     let Some(node) = ControlPlane::find(&exec.0, &cluster) else { continue };
                     pause = pause.min(exec.read_cluster(&node, readers.entry(cluster).or_default()).await);

@@ -170,6 +170,7 @@ pub(crate) fn verify_bytes(message: &[u8], key: &PublicKey, signature: &[u8; 64]
     let signature = ed25519_dalek::Signature::from_bytes(signature);
     #[cfg(mutant)]
     if crate::mutant::planted("lenient-verify") {
+        #[expect(clippy::disallowed_methods, reason = "this is the planted fault")]
         return ed25519_dalek::Verifier::verify(&verifying, message, &signature).is_ok();
     }
     verifying.verify_strict(message, &signature).is_ok()
