@@ -84,22 +84,31 @@ const LIFE: &[Stage] = &[
 
 #[test]
 fn a_site_that_the_previous_release_founded_takes_new_nodes() {
-    live(171, releases::previous, 0);
+    live(171, releases::previous(), 0);
 }
 
 #[test]
 fn a_site_that_this_release_founded_takes_nodes_of_the_previous_one() {
-    live(172, releases::previous, 1);
+    live(172, releases::previous(), 1);
 }
 
 #[test]
 fn a_site_that_the_oldest_release_founded_takes_new_nodes() {
-    live(173, releases::oldest, 0);
+    live(173, releases::oldest(), 0);
+}
+
+#[test]
+fn sites_that_the_releases_between_founded_take_new_nodes() -> Result<()> {
+    let Some(oldest) = releases::oldest()? else { return Ok(()) };
+    for release in releases::after(&oldest)?.into_iter().rev().skip(1) {
+        live(169, Ok(Some(release)), 0);
+    }
+    Ok(())
 }
 
 /// The whole life of a site with addresses 127.0.`net`.*. `old` is 0 if the old release founds it, else 1.
-fn live(net: u8, release: fn() -> Result<Option<Release>>, old: usize) {
-    let Some(release) = release().expect("releases can be opened") else { return };
+fn live(net: u8, release: Result<Option<Release>>, old: usize) {
+    let Some(release) = release.expect("releases can be opened") else { return };
     let mut mixed = Mixed::new(net, &release, old).expect("a site is made");
     for (name, stage) in LIFE {
         let began = Instant::now();
