@@ -486,7 +486,7 @@ test-vm FILTER="": build
     @.ci/setup lab vm package zig kubernetes
     @# Under emulation, only optimised programs are fast enough.
     @QB_PACKAGES_FROM= .ci/packages
-    QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
+    QB_PACKAGES_FROM= QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
 # Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `balancers`, `preflight`
 [group('measure and search')]

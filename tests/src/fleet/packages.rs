@@ -30,12 +30,13 @@ pub struct Packages {
 }
 
 impl Packages {
-    /// From `QB_PACKAGES`, else `packages` in the directory that cargo builds in.
+    /// From `QB_PACKAGES`, else `packages` in the directory that cargo builds in; for the test build, `test-packages`.
     ///
     /// # Errors
     /// There are none, or this program does not find its own file.
     pub fn find() -> Result<Self> {
-        let dir = beside(PACKAGES, "packages")?;
+        let is_test_build = std::env::var_os("QB_PACKAGES_FROM").is_some_and(|from| from == "debug");
+        let dir = beside(PACKAGES, if is_test_build { "test-packages" } else { "packages" })?;
         let all = Self { dir };
         for name in ["qb-agent", "qb-relay"] {
             all.deb(name)?;
