@@ -170,7 +170,9 @@ def main() -> int:
         run = Run(verdicts.load())
         if not arguments.table:
             due = list(chosen) if arguments.again else verdicts.due(chosen, run.results, verdicts.current_tree())
-            run.run(due, arguments.cores)
+            # Another build may have replaced what the prerequisites made. They are quick if it has not.
+            again = [s for s in plan.with_prerequisites(suites, [suite.name for suite in due]) if s not in due]
+            run.run(again + due, arguments.cores)
     tree = verdicts.current_tree()
     print(verdicts.table([s for s in suites if s in chosen or s.name in of_level], run.results, tree))
     current = [result for s in chosen if (result := run.results.get(s.name)) and result.is_current(s, tree)]

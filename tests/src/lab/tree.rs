@@ -123,6 +123,10 @@ pub(crate) fn mirror() -> Result<String> {
         return given.into_string().ok().with_context(|| format!("{MIRROR} is no text"));
     }
     let format = "$(ORIGIN)\t$(LABEL)\t$(REPO_URI)";
+    // `.ci/setup` holds this lock while it updates apt's lists for another suite.
+    let lists = fs::File::open("/etc/apt")
+        .with_context(|| format!("this machine has no apt: set {MIRROR} to a mirror"))?;
+    lists.lock_shared()?;
     let done = system::tool("apt-get", ["indextargets", "--format", format, "Created-By: Packages"], "")
         .with_context(|| format!("cannot learn this machine's mirror: set {MIRROR} to one"))?;
     let found = main_archive(&String::from_utf8_lossy(&done.stdout));

@@ -60,7 +60,7 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
 
 #[test]
 fn a_slow_machine_gets_its_cluster_from_a_bundle() -> Result<()> {
-    let lab = Lab::create("t-slow")?;
+    let lab = Lab::create("t-slow-up")?;
     let host = lab.boot([1], &Kind::stock(Release::Trixie).with(["firewalld", "libpam-systemd"]))?.remove(0);
     story(&lab, &host).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
