@@ -112,8 +112,8 @@ impl Seat {
     pub(crate) fn allows_transfer(&self, current: &WireVote) -> bool {
         let suspicion = self.suspicion.lock();
         // At a start the library gives the stored leader a new lease, although it may be long gone.
-        let unheard = suspicion.heard.is_none() && current.leader != self.marker.seat;
-        unheard || suspicion.lost == Some(*current) || suspicion.transfer == Some(*current)
+        let just_started = suspicion.heard.is_none() && current.leader != self.marker.seat;
+        just_started || suspicion.lost == Some(*current) || suspicion.transfer == Some(*current)
     }
 
     /// Records that the leader of `vote` announced a transfer. The gate has checked that it was the leader itself.

@@ -71,7 +71,7 @@ async fn a_fleet_of_every_release_opens_whole() {
         let log = fleet.log();
         assert_eq!((log.name().as_str(), log.head().seq, log.sites().len()), ("acme", 4, 1), "{version}");
         let Body::Order(rollout) = &log.get(3).expect("an entry").entry().body else {
-            panic!("{version}: entry 3 is no order")
+            panic!("{version}: entry 3 is not an order")
         };
         let parts = fleet.parts(&relay.store, rollout.parts.expect("a root")).await.expect("parts");
         assert!(parts.is_some(), "{version}: the rollout has lost its parts");
