@@ -20,7 +20,6 @@ use crate::view::RaftView;
 /// Publishes the view on each change, and asks for a snapshot when the log has grown.
 pub(crate) async fn publish(seat: Arc<Seat>, view: watch::Sender<Arc<RaftView>>) {
     let mut metrics = seat.raft.metrics();
-    let mut snapshot_at = seat.log.appended();
     let mut purged = None;
     let mut voters = BTreeMap::new();
     loop {
@@ -41,15 +40,15 @@ pub(crate) async fn publish(seat: Arc<Seat>, view: watch::Sender<Arc<RaftView>>)
             voters.clone_from(&new.voters);
             store_voters(&seat, &new).await;
         }
-        let appended = seat.log.appended();
-        if appended.saturating_sub(snapshot_at) >= SNAPSHOT_LOG_BYTES {
-            snapshot_at = appended;
-            if seat.raft.trigger().snapshot().await.is_err() {
-                continue;
-            }
+        // Counted from the snapshot that exists: the library ignores a request while it builds one.
+        let [snapshot, applied] = [&now.snapshot, &now.last_applied].map(|at| at.as_ref().map(|at| at.index));
+        if seat.log.bytes_between(snapshot, applied) >= SNAPSHOT_LOG_BYTES
+            && seat.raft.trigger().snapshot().await.is_err()
+        {
+            continue;
         }
         // The library counts entries, and what it keeps of them may be large.
-        if let Some(upto) = seat.log.beyond_bound().min(now.snapshot.as_ref().map(|at| at.index))
+        if let Some(upto) = seat.log.beyond_bound().min(snapshot)
             && Some(upto) > purged
         {
             purged = Some(upto);

@@ -193,6 +193,12 @@ impl Index {
         too_old.last().map(|slot| slot.at.index)
     }
 
+    /// Bytes of the entries that follow index `after`, up to and including `last`.
+    pub(super) fn bytes_between(&self, after: Option<u64>, last: Option<u64>) -> usize {
+        let newer = self.slots.iter().rev().take_while(|slot| Some(slot.at.index) > after);
+        newer.filter(|slot| Some(slot.at.index) <= last).map(Slot::bytes).sum()
+    }
+
     /// Bytes of payloads in memory.
     #[cfg(test)]
     pub(super) fn in_memory(&self) -> usize {

@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
@@ -96,9 +95,9 @@ impl LogStore {
         }
     }
 
-    /// Bytes appended since the log was opened.
-    pub(crate) fn appended(&self) -> u64 {
-        self.shared.appended.load(Ordering::Relaxed)
+    /// Bytes of the entries that follow index `after`, up to and including `last`.
+    pub(crate) fn bytes_between(&self, after: Option<u64>, last: Option<u64>) -> u64 {
+        self.shared.index.lock().bytes_between(after, last) as u64
     }
 
     /// The index up to which entries must be purged, if the log is larger than its bound.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
@@ -83,8 +82,6 @@ pub(super) struct Shared {
     pub(super) index: Mutex<Index>,
     pub(super) files: Mutex<BTreeMap<u64, Arc<dyn LogFile>>>,
     pub(super) durable: watch::Sender<Durable>,
-    /// Bytes ever appended, for the snapshot policy.
-    pub(super) appended: AtomicU64,
 }
 
 impl Shared {
@@ -95,7 +92,6 @@ impl Shared {
             index: Mutex::new(recovered.index.clone()),
             files: Mutex::new(files),
             durable: watch::Sender::new(Durable { next, failed: None }),
-            appended: AtomicU64::new(0),
         }
     }
 
@@ -270,7 +266,6 @@ impl Writer {
     fn flush(&mut self, sync: bool) -> io::Result<()> {
         write_all_at(&*self.file, &self.buffer, self.offset)?;
         self.offset += self.buffer.len() as u64;
-        self.shared.appended.fetch_add(self.buffer.len() as u64, Ordering::Relaxed);
         self.buffer.clear();
         if sync {
             self.make_durable()?;

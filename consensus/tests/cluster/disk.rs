@@ -149,7 +149,7 @@ async fn a_log_of_large_commands_keeps_its_bound() {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
-    let bound = KEEP_BYTES as u64 + 2 * SNAPSHOT_LOG_BYTES + 2 * SEGMENT_BYTES;
+    let bound = KEEP_BYTES as u64 + SNAPSHOT_LOG_BYTES + 2 * SEGMENT_BYTES;
     eventually("old segments go", async || {
         let segments = files(site.dir(1), "segment-").len() as u64;
         (segments * SEGMENT_BYTES <= bound).then_some(())

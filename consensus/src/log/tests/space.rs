@@ -74,6 +74,9 @@ async fn memory_and_disk_have_bounds_in_bytes() {
     assert!(held <= TAIL_BYTES, "{held} bytes of entries in memory");
     let old = store.try_get_log_entries(0..1).await.expect("read from disk");
     assert_eq!(old.len(), 1);
+    let entries = |after, last| store.bytes_between(after, last) / size as u64;
+    assert_eq!([entries(None, None), entries(None, Some(0)), entries(Some(4), Some(4))], [0, 1, 0]);
+    assert_eq!([entries(Some(4), Some(9)), entries(None, Some(count + 5))], [5, count]);
     let beyond = store.beyond_bound().expect("more than the bound");
     store.purge(crate::types::log_id(&entry(1, beyond, 0).at)).await.expect("purge");
     assert_eq!(store.beyond_bound(), None);
