@@ -25,7 +25,8 @@ PURE = ASYNC + SYSTEM + NETWORK + RAFT
 NEVER = {
     "qb-model": PURE + ["qb-*"],
     "qb-queue": PURE + ["qb-*"],
-    "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "getrandom", "rand", "tempfile"]
+    # ring, which hashes bundles, names getrandom; PLACES keeps the code from both sources of randomness.
+    "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile"]
     + ["qb-queue", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-consensus": ["libp2p*", "axum*", "hyper*", "qb-mesh", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-mesh": RAFT + ["axum*", "qb-consensus", "qb-queue", "qb-drivers", "qb-exec", "qb-portal"],
@@ -58,6 +59,7 @@ KUBE_RULE = "only the executor's kube_api knows the URLs of the Kubernetes API"
 # Words that may stand only in these files of a crate (tests aside). Comments do not count.
 PLACES = [
     ("a pure crate touches no system", "consensus/model/src", r"\bstd::(fs|env|process|thread|os)\b", {"mutant.rs"}),
+    ("a pure crate draws no random numbers", "agent/drivers/src", r"\bgetrandom\b|\bring::(?!digest::)", set()),
     ("a pure crate touches no system", "agent/drivers/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
     ("the package builder touches no system outside its program", "packaging/src",
      r"\bstd::(fs|env|process|thread|os|net|time)\b", {"bin/qb-package.rs"}),

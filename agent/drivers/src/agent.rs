@@ -11,11 +11,11 @@ use flate2::write::GzEncoder;
 use qb_model::agent_order::AgentOrder;
 use qb_model::ids::{Digest, IdError, Millis, Name, PublicKey, Version};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::bundle::{
     Artifact, ArtifactKind, BundleError, Label, Manifest, Tally, Unsigned, VerifiedHead, limits::RATIO,
 };
+use crate::hash::Hasher;
 
 /// Driver and name of such a bundle.
 pub const AGENT: &str = "agent";
@@ -197,7 +197,7 @@ pub fn unpack_program(
 ) -> io::Result<Digest> {
     let damaged = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let mut file = GzDecoder::new(packed).take(artifact.unpacked.saturating_add(1));
-    let (mut hash, mut had) = (Sha256::new(), 0u64);
+    let (mut hash, mut had) = (Hasher::default(), 0u64);
     let mut part = vec![0; 64 * 1024];
     loop {
         let read = file.read(&mut part)?;
@@ -214,7 +214,7 @@ pub fn unpack_program(
     if had != artifact.unpacked {
         return Err(damaged("the program is smaller than declared"));
     }
-    Ok(Digest(hash.finalize().into()))
+    Ok(hash.finish())
 }
 
 /// The newest installed version of a bundle, by publisher, name and channel. It is stored by publisher, so that after

@@ -29,6 +29,7 @@
 //! | `updates/` | updates of the system: reads what apt, dnf and zypper print, and judges what is left |
 //! | `catalogue.rs` | releases of Kubernetes, what belongs to each, and where its files are |
 //! | `bundle.rs` | the bundle format: manifest, assembly, verification |
+//! | `hash.rs` | SHA-256 for large files |
 //! | `agent.rs` | bundles of the agent itself: its two programs, the oldest versions that may be installed |
 //! | `content.rs` | what the rehearsal's bundle holds |
 //!
@@ -50,6 +51,7 @@ pub mod config;
 mod content;
 pub mod grants;
 pub mod groups;
+pub mod hash;
 pub mod host_step;
 pub mod kubeadm;
 pub mod marks;

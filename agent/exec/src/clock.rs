@@ -16,9 +16,10 @@ pub(crate) fn now_us() -> u64 {
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A pause between rounds of periodic work. Only the test build (`.ci/rustc`) divides it, by `QB_TIME_SCALE`.
+/// The length of a round of periodic work, or of the pause after it. Only the test build (`.ci/rustc`) divides it, by
+/// `QB_TIME_SCALE`.
 ///
-/// Not for time limits, or for how long a fault is tolerated: those depend on the machine's speed.
+/// Not for limits after which work has failed, or for how long a fault is tolerated: those depend on the machine's speed.
 pub fn scaled(pause: std::time::Duration) -> std::time::Duration {
     #[cfg(scaled_timers)]
     if let Some(scale) = std::env::var("QB_TIME_SCALE").ok().and_then(|text| text.parse().ok()) {

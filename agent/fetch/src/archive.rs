@@ -15,8 +15,8 @@ use std::fs::File;
 use std::io::{self, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 
+use ring::digest::{Context, SHA256};
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 
 use crate::checksum::Checksum;
 use crate::error::FetchError;
@@ -66,7 +66,7 @@ impl Image {
         for (checksum, size, path) in &self.parts {
             // Empty layers are there several times.
             if written.insert(*checksum) {
-                let mut part = Hashed { file: File::open(path)?, hasher: Sha256::new() };
+                let mut part = Hashed { file: File::open(path)?, hasher: Context::new(&SHA256) };
                 add(&mut archive, Path::new(&blob(checksum)), *size, &mut part)?;
                 if Checksum::finish(part.hasher) != *checksum {
                     return Err(io::Error::other(format!("{} was changed meanwhile", path.display())));
@@ -124,7 +124,7 @@ fn add<W: io::Write>(
 /// Hashes what is read.
 struct Hashed {
     file: File,
-    hasher: Sha256,
+    hasher: Context,
 }
 
 impl Read for Hashed {

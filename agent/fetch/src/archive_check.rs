@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
+use ring::digest::{Context, SHA256};
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
 
 use crate::archive::NAME;
 use crate::checksum::Checksum;
@@ -106,7 +106,7 @@ impl Contents {
             if number >= FILES || entry.header().entry_type() != tar::EntryType::Regular {
                 return Err(io::Error::other("it contains entries that are not part of the image"));
             }
-            let (size, mut hasher, mut text) = (entry.size(), Sha256::new(), Vec::new());
+            let (size, mut hasher, mut text) = (entry.size(), Context::new(&SHA256), Vec::new());
             if size <= DOCUMENT_BYTES {
                 entry.read_to_end(&mut text)?;
                 hasher.update(&text);
@@ -145,7 +145,7 @@ impl Contents {
 }
 
 /// Hashes what is written.
-struct Hasher<'a>(&'a mut Sha256);
+struct Hasher<'a>(&'a mut Context);
 
 impl io::Write for Hasher<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

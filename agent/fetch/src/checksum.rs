@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// A SHA-256 digest. It is read from 64 hexadecimal digits, with or without `sha256:` before them, and written
 /// with it.
@@ -19,12 +19,16 @@ pub struct ChecksumError(String);
 impl Checksum {
     /// The digest of some bytes.
     pub fn of(bytes: &[u8]) -> Self {
-        Self::finish(Sha256::new_with_prefix(bytes))
+        let mut hasher = Context::new(&SHA256);
+        hasher.update(bytes);
+        Self::finish(hasher)
     }
 
     /// The digest of everything that a hasher has read.
-    pub(crate) fn finish(hasher: Sha256) -> Self {
-        Self(hasher.finalize().into())
+    pub(crate) fn finish(hasher: Context) -> Self {
+        let mut digest = [0; 32];
+        digest.copy_from_slice(hasher.finish().as_ref());
+        Self(digest)
     }
 
     /// The 64 hexadecimal digits alone.

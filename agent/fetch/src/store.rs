@@ -15,7 +15,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::checksum::Checksum;
 use crate::error::FetchError;
@@ -33,7 +33,6 @@ static WRITTEN: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct Store(PathBuf);
 
 /// What the store has of a file.
-#[derive(Debug)]
 pub(crate) enum Slot {
     /// All of it.
     Complete { path: PathBuf, size: u64 },
@@ -42,13 +41,12 @@ pub(crate) enum Slot {
 }
 
 /// A file that is not complete, locked against other processes.
-#[derive(Debug)]
 pub(crate) struct Partial {
     file: File,
     path: PathBuf,
     target: PathBuf,
     checksum: Checksum,
-    hasher: Sha256,
+    hasher: Box<Context>,
     /// Bytes that are there.
     pub(crate) len: u64,
     /// The server's name for this version of the file.
@@ -124,6 +122,7 @@ impl Store {
             let (hasher, len) = hash(&mut file).map_err(fail(&path))?;
             let tag = read_tag(&tag_path(&path));
             let checksum = *checksum;
+            let hasher = Box::new(hasher);
             return Ok(Some(Slot::Partial(Partial { file, path, target, checksum, hasher, len, tag })));
         }
     }
@@ -188,7 +187,7 @@ impl Partial {
     pub(crate) fn restart(&mut self) -> Result<(), FetchError> {
         let emptied = self.file.set_len(0).and_then(|()| self.file.seek(SeekFrom::Start(0)));
         emptied.map_err(|e| FetchError::disk(&self.path, &e))?;
-        (self.hasher, self.len) = (Sha256::new(), 0);
+        (*self.hasher, self.len) = (Context::new(&SHA256), 0);
         self.set_tag(None)
     }
 
@@ -209,7 +208,7 @@ impl Partial {
 
     /// The digest of what is there.
     pub(crate) fn checksum(&self) -> Checksum {
-        Checksum::finish(self.hasher.clone())
+        Checksum::finish(Context::clone(&self.hasher))
     }
 
     /// Whether everything is there.
@@ -249,8 +248,8 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Reads a file to its end.
-fn hash(file: &mut File) -> io::Result<(Sha256, u64)> {
-    let (mut hasher, mut size) = (Sha256::new(), 0);
+fn hash(file: &mut File) -> io::Result<(Context, u64)> {
+    let (mut hasher, mut size) = (Context::new(&SHA256), 0);
     let mut piece = vec![0; 256 * 1024];
     loop {
         let read = file.read(&mut piece)?;
@@ -269,7 +268,7 @@ mod tests {
     fn partial(store: &Store, checksum: &Checksum) -> Partial {
         match store.slot(checksum).unwrap() {
             Some(Slot::Partial(partial)) => partial,
-            slot => panic!("{slot:?}"),
+            _ => panic!("the file is complete or locked"),
         }
     }
 

@@ -4,12 +4,12 @@ use std::io::{self, Read};
 
 use qb_model::dsse::{Purpose, Signer};
 use qb_model::envelope::Envelope;
-use qb_model::ids::{Digest, Millis, Name, Version};
-use sha2::{Digest as _, Sha256};
+use qb_model::ids::{Millis, Name, Version};
 
 use super::error::BundleError;
 use super::limits::CHUNK_BYTES;
 use super::manifest::{Artifact, ArtifactKind, Chunks, FORMAT, Manifest};
+use crate::hash::Hasher;
 
 /// The description of a new bundle.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ pub struct Label {
 pub struct Tally {
     artifacts: Vec<Artifact>,
     table: Vec<u8>,
-    chunk: Sha256,
+    chunk: Hasher,
     in_chunk: usize,
 }
 
@@ -60,7 +60,7 @@ impl Tally {
         unpacked: Option<u64>,
         from: &mut dyn Read,
     ) -> io::Result<()> {
-        let (mut hash, mut size) = (Sha256::new(), 0u64);
+        let (mut hash, mut size) = (Hasher::default(), 0u64);
         let mut part = vec![0; 64 * 1024];
         loop {
             let read = match from.read(&mut part) {
@@ -74,7 +74,7 @@ impl Tally {
             self.chunks(&part[..read]);
             size += read as u64;
         }
-        let sha256 = Digest(hash.finalize().into());
+        let sha256 = hash.finish();
         self.artifacts.push(Artifact { name, kind, sha256, size, unpacked: unpacked.unwrap_or(size) });
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Tally {
     }
 
     fn end_chunk(&mut self) {
-        self.table.extend_from_slice(&self.chunk.finalize_reset());
+        self.table.extend_from_slice(&std::mem::take(&mut self.chunk).finish().0);
         self.in_chunk = 0;
     }
 
@@ -105,7 +105,7 @@ impl Tally {
             self.end_chunk();
         }
         let table = self.table;
-        let chunks = Chunks { size: table.len() as u64, sha256: Digest(Sha256::digest(&table).into()) };
+        let chunks = Chunks { size: table.len() as u64, sha256: Hasher::digest(&table) };
         let Label { name, driver, version, channel, arch, created_ms, min_agent } = label;
         let artifacts = self.artifacts;
         let manifest = Manifest {

@@ -4,12 +4,12 @@
 use std::io::{self, Read};
 
 use qb_model::ids::PublicKey;
-use sha2::{Digest as _, Sha256};
 
 use super::error::BundleError;
 use super::head::VerifiedHead;
 use super::limits::CHUNK_BYTES;
 use super::manifest::{Artifact, Manifest};
+use crate::hash::Hasher;
 
 /// Fills the whole slice with the bundle's bytes, starting at this offset.
 pub type ReadAt<'a> = dyn FnMut(&mut [u8], u64) -> io::Result<()> + Send + 'a;
@@ -38,7 +38,13 @@ impl<'a> Contents<'a> {
         let head = self.head;
         let artifact = head.manifest().artifacts.get(number)?;
         let before = head.manifest().artifacts.iter().take(number).map(|a| a.size).sum();
-        Some(ArtifactReader { artifact, at: before, left: artifact.size, hash: Sha256::new(), from: self })
+        Some(ArtifactReader {
+            artifact,
+            at: before,
+            left: artifact.size,
+            hash: Hasher::default(),
+            from: self,
+        })
     }
 
     /// Reads and verifies all artifacts.
@@ -75,7 +81,7 @@ pub struct ArtifactReader<'c, 'a> {
     /// Offset of the next byte, counted from the first artifact's first byte.
     at: u64,
     left: u64,
-    hash: Sha256,
+    hash: Hasher,
     from: &'c mut Contents<'a>,
 }
 
@@ -91,7 +97,7 @@ impl<'a> ArtifactReader<'_, 'a> {
     /// It does not match the manifest, or cannot be read.
     pub fn finish(mut self) -> io::Result<()> {
         io::copy(&mut self, &mut io::sink())?;
-        if self.hash.finalize().as_slice() == self.artifact.sha256.as_bytes() {
+        if self.hash.finish() == self.artifact.sha256 {
             return Ok(());
         }
         Err(invalid(BundleError::Digest { name: self.artifact.name.to_string() }))

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use qb_model::ids::{Digest, PublicKey};
-use sha2::{Digest as _, Sha256};
 
 use super::error::BundleError;
 use super::limits::{CHUNK_BYTES, LINE_BYTES};
 use super::manifest::{Manifest, parse_manifest, signer, split};
+use crate::hash::Hasher;
 
 /// A manifest that an allowed publisher signed, with its table of chunks. Only [`VerifiedHead::verify`] creates it.
 /// Its statements about the artifacts can be trusted; it holds no bytes of them.
@@ -34,7 +34,7 @@ impl VerifiedHead {
         // At most 64 KiB, by the rules of the manifest.
         let size = usize::try_from(manifest.chunks.size).unwrap_or(usize::MAX);
         let table = rest.get(..size).ok_or(BundleError::Damaged("its chunk table is truncated"))?;
-        if Sha256::digest(table).as_slice() != manifest.chunks.sha256.as_bytes() {
+        if Hasher::digest(table) != manifest.chunks.sha256 {
             return Err(BundleError::Damaged("its chunk table does not match its manifest"));
         }
         let start = (beginning.len() - rest.len() + size) as u64;
@@ -88,7 +88,7 @@ impl VerifiedHead {
         let range = self.chunk(chunk).ok_or_else(|| wrong.clone())?;
         let at = chunk as usize * LINE_BYTES;
         let line = self.table.get(at..at + LINE_BYTES).ok_or_else(|| wrong.clone())?;
-        if bytes.len() as u64 == range.end - range.start && Sha256::digest(bytes).as_slice() == line {
+        if bytes.len() as u64 == range.end - range.start && Hasher::digest(bytes).0.as_slice() == line {
             return Ok(());
         }
         Err(wrong)

@@ -11,8 +11,8 @@ use std::thread;
 
 use parking_lot::Mutex;
 use qb_drivers::bundle::{Artifact, BundleError, Place};
+use qb_drivers::hash::Hasher;
 use qb_model::ids::Digest;
-use sha2::{Digest as _, Sha256};
 
 use super::unpack::{Meter, PIECE, UnpackError};
 use super::{Bundle, SYNC_EVERY};
@@ -112,7 +112,7 @@ impl Writer<'_> {
         size: u64,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<Digest> {
-        let (mut hash, mut piece, mut done) = (Sha256::new(), Vec::new(), 0);
+        let (mut hash, mut piece, mut done) = (Hasher::default(), Vec::new(), 0);
         while done < size {
             if self.meter.abandoned.load(Relaxed) {
                 return Err(io::ErrorKind::TimedOut.into());
@@ -124,6 +124,6 @@ impl Writer<'_> {
             take(&piece)?;
             done += length;
         }
-        Ok(Digest(hash.finalize().into()))
+        Ok(hash.finish())
     }
 }

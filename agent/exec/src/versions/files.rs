@@ -7,10 +7,10 @@ use std::path::Path;
 
 use qb_drivers::agent::{AgentBundle, PROGRAMS, elf_arch, unpack_program};
 use qb_drivers::bundle::directory_name;
+use qb_drivers::hash::Hasher;
 use qb_drivers::{PathError, RelPath};
 use qb_model::ids::Digest;
 use rustix::fs::OFlags;
-use sha2::{Digest as _, Sha256};
 
 use crate::bundle::Bundle;
 
@@ -96,10 +96,10 @@ pub(super) fn check(store: &Store, of: &Installed, which: Program) -> Result<(),
 }
 
 fn hash(file: &mut File) -> io::Result<Digest> {
-    let (mut hash, mut part) = (Sha256::new(), vec![0; 64 * 1024]);
+    let (mut hash, mut part) = (Hasher::default(), vec![0; 64 * 1024]);
     loop {
         match file.read(&mut part)? {
-            0 => return Ok(Digest(hash.finalize().into())),
+            0 => return Ok(hash.finish()),
             read => hash.update(&part[..read]),
         }
     }
