@@ -45,7 +45,7 @@ const PLUGINS: &str = "usr/lib/cni";
 const CNI: [&str; 4] = ["bridge", "host-local", "loopback", "portmap"];
 
 /// Rises with every change of what a folder holds, so that none of an earlier recipe is used.
-const RECIPE: u32 = 4;
+const RECIPE: u32 = 5;
 /// The first minor version whose kubeadm names etcd 3.6.
 const FIRST_WITH_ETCD_3_6: u32 = 34;
 

@@ -8,12 +8,17 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use qb_drivers::hash::Hasher;
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
 /// What every image's programs find each other by.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Larger layers are compressed, as registries have them: each node verifies and stores a layer several times. Smaller ones
+/// stay as `docker save` writes them, so that every bundle has both kinds.
+const PLAIN_BYTES: usize = 16 << 20;
 
 /// One thing in an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,8 +90,13 @@ impl Image {
     /// # Errors
     /// A file cannot be read, or the archive not be written.
     pub(super) fn write(&self, reference: &str, to: &Path) -> Result<()> {
-        let layer = self.layer()?;
-        let layer_sum = hex(&Sha256::digest(&layer));
+        let mut layer = self.layer()?;
+        let layer_sum = hex(&Hasher::digest(&layer).0);
+        if layer.len() > PLAIN_BYTES {
+            let mut compressed = GzEncoder::new(Vec::new(), Compression::fast());
+            compressed.write_all(&layer)?;
+            layer = compressed.finish()?;
+        }
         let config = serde_json::to_vec(&json!({
             "architecture": "amd64",
             "os": "linux",
@@ -96,7 +106,7 @@ impl Image {
             "history": [{ "created": "1970-01-01T00:00:00Z" }],
         }))?;
         let (config_name, layer_name) =
-            (format!("{}.json", hex(&Sha256::digest(&config))), format!("{layer_sum}/layer.tar"));
+            (format!("{}.json", hex(&Hasher::digest(&config).0)), format!("{layer_sum}/layer.tar"));
         let manifest = serde_json::to_vec(
             &json!([{ "Config": config_name, "RepoTags": [reference], "Layers": [layer_name] }]),
         )?;

@@ -14,8 +14,8 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use qb_drivers::hash::Hasher;
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::{Version, ensure_folder};
 use crate::lab::{Lab, MACHINE, address};
@@ -23,6 +23,7 @@ use crate::lab::{Lab, MACHINE, address};
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub(super) const FILE: &str = "application/octet-stream";
 /// The host of programs at their publisher.
 const PUBLISHER: &str = "files.example";
@@ -148,7 +149,9 @@ pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Re
     let base = format!("/v2/{repository}");
     let mut blob = |kind: &str, path: PathBuf| -> Result<Value> {
         let digest = format!("sha256:{}", sha256(&path)?);
-        let size = path.metadata()?.len();
+        let (size, mut magic) = (path.metadata()?.len(), [0; 2]);
+        File::open(&path)?.read_exact(&mut magic)?;
+        let kind = if magic == GZIP_MAGIC { format!("{kind}+gzip") } else { kind.to_owned() };
         files.insert(format!("{base}/blobs/{digest}"), (FILE, path));
         Ok(json!({ "mediaType": kind, "digest": digest, "size": size }))
     };
@@ -168,14 +171,14 @@ pub(super) fn publish_image(archive: &Path, dir: &Path, files: &mut Files) -> Re
 
 fn sha256(path: &Path) -> Result<String> {
     let mut file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let (mut hash, mut piece) = (Sha256::new(), vec![0; 1 << 20]);
+    let (mut hash, mut piece) = (Hasher::default(), vec![0; 1 << 20]);
     loop {
         match file.read(&mut piece)? {
             0 => break,
             n => hash.update(&piece[..n]),
         }
     }
-    Ok(hash.finalize().iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}")))
+    Ok(hash.finish().0.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}")))
 }
 
 /// Serves the files on the segment. Returns the address.

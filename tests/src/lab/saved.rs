@@ -3,6 +3,9 @@
 //! Each setup has one folder `saved/NAME` in the laboratory's cache, with the hosts' folders and a stamp. The stamp is
 //! written last and names all that the disks were made of, so that disks of other inputs, old ones and half copied ones are
 //! never booted: they are replaced.
+//!
+//! Bundles, programs and images are most of a disk, and qb never writes into them. Copies share them as hard links, so a test
+//! that damages such a file has to replace it. One that writes into it makes the saved disks stale.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -23,6 +26,9 @@ const SAVE: &str = "QB_LAB_SAVE";
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
 /// How long the disk of one host may take to be copied: a node of Kubernetes has about 2 GB.
 const COPY: Duration = Duration::from_secs(900);
+/// Selects the files that copies share, as arguments of `find`.
+const SHARED: &str = "-type f -size +8M ( -path */qb/agent/blobs/*.qb[bz] -o -path */qb/exec/clusters/*/bundle/* \
+    -o -path */qb/containerd/*/blobs/* -o -path */qb/containerd/*/snapshots/* )";
 /// The file that says what the disks beside it are.
 const STAMP: &str = "stamp.json";
 /// The sources that decide what a host's disk holds and how it is mounted.
@@ -100,6 +106,8 @@ pub struct Setup<'a> {
 #[derive(Debug, Serialize, Deserialize)]
 struct Stamp {
     sum: String,
+    /// What [`shared_files`] returned.
+    shared: String,
     begun: SystemTime,
 }
 
@@ -142,7 +150,12 @@ impl Lab {
         let (begun, timer) = (SystemTime::now(), Instant::now());
         let stamp =
             fs::read(dir.join(STAMP)).ok().and_then(|bytes| serde_json::from_slice::<Stamp>(&bytes).ok());
-        if let Some(why) = stamp.map_or(Some("there are none"), |stamp| stamp.why_stale(&sum, begun)) {
+        let stale = match stamp {
+            None => Some("there are none"),
+            Some(stamp) if stamp.shared != shared_files(&dir)? => Some("a test has changed a shared file"),
+            Some(stamp) => stamp.why_stale(&sum, begun),
+        };
+        if let Some(why) = stale {
             eprintln!("lab: making the saved disks of {name}, since {why}");
             discard(&dir)?;
             power_off(&make()?)?;
@@ -150,7 +163,10 @@ impl Lab {
             // A loss of power must not leave the stamp without the disks.
             rustix::fs::syncfs(fs::File::open(&dir)?)
                 .with_context(|| format!("cannot sync {}", dir.display()))?;
-            fs::write(dir.join(STAMP), serde_json::to_vec(&Stamp { sum, begun })?)?;
+            fs::write(
+                dir.join(STAMP),
+                serde_json::to_vec(&Stamp { sum, shared: shared_files(&dir)?, begun })?,
+            )?;
             eprintln!("lab: made and saved the disks of {name} in {} s", timer.elapsed().as_secs());
         } else {
             numbers().try_for_each(|i| copy(&saved(i), &self.place.host_dir(i)))?;
@@ -192,13 +208,29 @@ fn discard(dir: &Path) -> Result<()> {
 /// Copies a host's folder with owners, hard links, and the devices and attributes by which an overlay marks what was deleted.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).with_context(|| format!("cannot make {}", to.display()))?;
-    let mut command = system::program("cp");
     // Named once more, since `--archive` alone passes over an attribute that it cannot copy.
-    command
-        .args(["--archive", "--preserve=xattr", "--reflink=auto", "--no-target-directory"])
-        .arg(from)
-        .arg(to);
-    system::run(command, b"", COPY)?.ok().map(drop)
+    let cp = "cp --archive --preserve=xattr";
+    let script = if fs::metadata(from)?.dev() == fs::metadata(to)?.dev() {
+        format!(
+            r#"{cp} --link . "$1"
+            find . -type f ! '(' $shared ')' -exec {cp} --parents --remove-destination -t "$1" {{}} +"#
+        )
+    } else {
+        format!(r#"{cp} . "$1""#)
+    };
+    shell(from, &script, &[&to.canonicalize()?]).map(drop)
+}
+
+/// Lists the shared files below a folder, each with size, mode, owner and the time of its last change.
+fn shared_files(dir: &Path) -> Result<String> {
+    shell(dir, r"find . $shared -printf '%p %s %m %U %T@\n' | sort", &[])
+}
+
+/// Runs a script in a folder, with [`SHARED`] in `$shared`, and returns its output.
+fn shell(dir: &Path, script: &str, arguments: &[&Path]) -> Result<String> {
+    let mut command = system::program("sh");
+    command.args(["-euf", "-c", script, "sh"]).args(arguments).env("shared", SHARED).current_dir(dir);
+    Ok(system::run(command, b"", COPY)?.ok()?.ran().stdout)
 }
 
 #[cfg(test)]
@@ -208,7 +240,7 @@ mod tests {
     #[test]
     fn disks_fit_only_their_inputs_and_only_for_some_hours() {
         let begun = SystemTime::UNIX_EPOCH + MAX_AGE;
-        let stamp = Stamp { sum: "a".into(), begun };
+        let stamp = Stamp { sum: "a".into(), shared: String::new(), begun };
         let second = Duration::from_secs(1);
         for (sum, now, fits) in [
             ("a", begun, true),
@@ -219,6 +251,27 @@ mod tests {
         ] {
             assert_eq!(stamp.why_stale(sum, now).is_none(), fits, "{sum} {now:?}");
         }
+    }
+
+    #[test]
+    fn a_copy_shares_only_bundles_and_a_write_into_one_shows() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (from, to) = (dir.path().join("saved"), dir.path().join("a copy"));
+        let files =
+            [("qb/agent/blobs/a.qbb", 9, true), ("qb/agent/blobs/b.qbb", 1, false), ("etcd/db", 9, false)];
+        for (path, mebibytes, _) in files {
+            fs::create_dir_all(from.join(path).parent().context("a folder")?)?;
+            fs::File::create(from.join(path))?.set_len(mebibytes << 20)?;
+        }
+        copy(&from, &to)?;
+        for (path, mebibytes, is_shared) in files {
+            let before = shared_files(&from)?;
+            assert_eq!(fs::metadata(to.join(path))?.len(), mebibytes << 20);
+            fs::write(to.join(path), "x")?;
+            assert_eq!(fs::metadata(from.join(path))?.len() == 1, is_shared, "{path}");
+            assert_eq!(shared_files(&from)? != before, is_shared, "{path}");
+        }
+        Ok(())
     }
 
     #[test]

@@ -69,11 +69,7 @@ impl Cluster<'_> {
     fn push_bundle(&self, version: Version) -> Result<()> {
         let from = ensure_folder(self.lab, version)?;
         for folder in ["bin", "cni", "images"] {
-            for file in std::fs::read_dir(from.join(folder))? {
-                let file = file?;
-                self.hosts[0]
-                    .push(&file.path(), &format!("/root/next/{folder}/{}", file.file_name().display()))?;
-            }
+            self.hosts[0].push_folder(&from.join(folder), &format!("/root/next/{folder}"))?;
         }
         let script = format!(
             "cd /root; qb bundle build --driver kubeadm --version {version} --from next -o next.qbb

@@ -113,6 +113,19 @@ impl Host {
         self.write_file(to, &fs::read(from).with_context(reading)?, mode & 0o7777)
     }
 
+    /// Copies the files of a folder of this machine, and of the folders in it.
+    ///
+    /// # Errors
+    /// One cannot be read here, or not be written there.
+    pub fn push_folder(&self, from: &Path, to: &str) -> Result<()> {
+        for entry in fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))? {
+            let entry = entry?;
+            let push = if entry.path().is_dir() { Self::push_folder } else { Self::push };
+            push(self, &entry.path(), &format!("{to}/{}", entry.file_name().display()))?;
+        }
+        Ok(())
+    }
+
     /// The bytes of a file.
     ///
     /// # Errors

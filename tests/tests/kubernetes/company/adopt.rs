@@ -86,13 +86,7 @@ impl Story<'_> {
     fn bring(&self, host: &Host, version: Version) -> Result<()> {
         let folder = ensure_folder(self.lab, version)?;
         host.shell("rm -rf /root/new")?;
-        for part in ["bin", "cni", "images", "manifests"] {
-            for file in std::fs::read_dir(folder.join(part))? {
-                let file = file?;
-                host.push(&file.path(), &format!("/root/new/{part}/{}", file.file_name().to_string_lossy()))?;
-            }
-        }
-        Ok(())
+        host.push_folder(&folder, "/root/new")
     }
 
     fn push_bundle(&self, version: Version) -> Result<()> {

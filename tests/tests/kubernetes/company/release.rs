@@ -3,7 +3,6 @@
 //!
 //! `QB_HOSTS` sets the number of members, for a figure. Without it there are two, and the worker's agent is away at first.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -99,15 +98,9 @@ fn reboot(lab: &Lab, hosts: &[Host]) -> Result<()> {
 /// Copies the programs of a version to `bin`, and its images to `/root/images`.
 fn bring(lab: &Lab, host: &Host, version: Version, bin: &str) -> Result<()> {
     let folder = ensure_folder(lab, version)?;
-    let copy = |from: &Path, to: &str| {
-        std::fs::read_dir(from)?.try_for_each(|file| {
-            let file = file?;
-            host.push(&file.path(), &format!("{to}/{}", file.file_name().to_string_lossy()))
-        })
-    };
-    copy(&folder.join("bin"), bin)?;
-    copy(&folder.join("cni"), "/root/cni")?;
-    copy(&folder.join("images"), "/root/images")?;
+    host.push_folder(&folder.join("bin"), bin)?;
+    host.push_folder(&folder.join("cni"), "/root/cni")?;
+    host.push_folder(&folder.join("images"), "/root/images")?;
     host.shell(&format!("chmod 755 {bin}/* /root/cni/*")).map(drop)
 }
 
