@@ -45,6 +45,8 @@ class Run:
     def __init__(self, results: dict[str, Result]) -> None:
         self.results = results
         self.running: dict[Suite, subprocess.Popen[bytes]] = {}
+        # Results of prerequisites that run again only to check what they made. The table keeps their minutes.
+        self.first_runs: dict[str, Result] = {}
         self.is_interrupted = False
 
     def record(self, suite: Suite, result: Result, news: str) -> None:
@@ -95,6 +97,8 @@ class Run:
         seconds = time.time() - result.begun
         result = dataclasses.replace(result, seconds=seconds, notes=notes, passed=passed, skipped=skipped)
         result = verdicts.judge(result, None if self.is_interrupted else code, verdicts.current_tree())
+        if (first := self.first_runs.get(suite.name)) and first.seconds > seconds:
+            result = dataclasses.replace(result, begun=first.begun, seconds=first.seconds)
         if result.verdict == FAILED:
             print("\n".join(log.splitlines()[-TAIL:]))
         self.record(suite, result, result.verdict)
@@ -172,6 +176,7 @@ def main() -> int:
             due = list(chosen) if arguments.again else verdicts.due(chosen, run.results, verdicts.current_tree())
             # Another build may have replaced what the prerequisites made. They are quick if it has not.
             again = [s for s in plan.with_prerequisites(suites, [suite.name for suite in due]) if s not in due]
+            run.first_runs = {suite.name: run.results[suite.name] for suite in again}
             run.run(again + due, arguments.cores)
     tree = verdicts.current_tree()
     print(verdicts.table([s for s in suites if s in chosen or s.name in of_level], run.results, tree))

@@ -183,6 +183,14 @@ class Runs(Project):
         output = self.ends(self.start("first", "--again", "--allow-skipped"), 1, "second")
         self.assertIn("first: it needs second", output)
 
+    def test_a_prerequisite_that_runs_again_keeps_its_minutes(self) -> None:
+        self.write(".config/suites.ini", "[first]\n[second]\nafter = first\n")
+        self.ends(self.start("first"), 0, "first")
+        results = self.dir / "target/test-all/results.json"
+        results.write_text(re.sub(r'"seconds": [^,]+', '"seconds": 60000', results.read_text()))
+        self.ends(self.start(), 0, "first second")
+        self.assertRegex(self.start("--table").communicate()[0], r"first +1000\.0 +passed")
+
     def test_a_test_without_its_input_counts_as_skipped(self) -> None:
         self.write(".config/suites.ini", "[counts]\n")
         for arguments, code in [([], 1), (["--allow-skipped"], 0)]:
