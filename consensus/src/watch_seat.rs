@@ -42,19 +42,16 @@ pub(crate) async fn publish(seat: Arc<Seat>, view: watch::Sender<Arc<RaftView>>)
         }
         // Counted from the snapshot that exists: the library ignores a request while it builds one.
         let [snapshot, applied] = [&now.snapshot, &now.last_applied].map(|at| at.as_ref().map(|at| at.index));
-        if seat.log.bytes_between(snapshot, applied) >= SNAPSHOT_LOG_BYTES
-            && seat.raft.trigger().snapshot().await.is_err()
-        {
-            continue;
+        if seat.log.bytes_between(snapshot, applied) >= SNAPSHOT_LOG_BYTES {
+            // Requests fail only when the core has ended, which the wait below detects.
+            drop(seat.raft.trigger().snapshot().await);
         }
         // The library counts entries, and what it keeps of them may be large.
         if let Some(upto) = seat.log.beyond_bound().min(snapshot)
             && Some(upto) > purged
         {
             purged = Some(upto);
-            if seat.raft.trigger().purge_log(upto).await.is_err() {
-                continue;
-            }
+            drop(seat.raft.trigger().purge_log(upto).await);
         }
         // Log positions change with every write, so they are published at intervals. A new leader or voter is published at
         // once.
