@@ -25,7 +25,7 @@ PURE = ASYNC + SYSTEM + NETWORK + RAFT
 NEVER = {
     "qb-model": PURE + ["qb-*"],
     "qb-queue": PURE + ["qb-*"],
-    # ring, which hashes bundles, names getrandom; PLACES keeps the code from both sources of randomness.
+    # ring, which hashes bundles, names getrandom; PLACES forbids the use of that and of ring::rand.
     "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile"]
     + ["qb-queue", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-consensus": ["libp2p*", "axum*", "hyper*", "qb-mesh", "qb-drivers", "qb-exec", "qb-portal"],
