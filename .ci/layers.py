@@ -76,7 +76,7 @@ PLACES = [
         "one file starts processes",
         "agent/exec/src",
         r"\bprocess::Command\b|\btokio::process\b|\bCommand::new\b",
-        {"supervisor/process.rs", "host/programs.rs"},
+        {"host/supervisor/process.rs", "host/programs.rs"},
     ),
     ("downloads start no process but docker's programs for logins", "agent/fetch/src",
      r"\bprocess::Command\b|\btokio::process\b", {"helper.rs"}),
@@ -84,7 +84,7 @@ PLACES = [
     ("the relay makes packages by Vendor and SitePackage alone, of an enrolment file and nothing else", "relay/src",
      r"\bqb_package\b(?!::(\{(Arch, Format, Vendor|SitePackage, digest)\};|digest\())", set()),
     ("one place of the relay puts a file into a package", "relay/src", r"\.with_site\(|from_vendor\(", {"packages/mod.rs"}),
-    (KUBE_RULE, "agent/exec/src", KUBE_URL, {"kube_api/paths.rs"}),
+    (KUBE_RULE, "agent/exec/src", KUBE_URL, {"kubernetes/client/paths.rs"}),
     (KUBE_RULE, "agent/drivers/src", KUBE_URL, set()),
     (KUBE_RULE, "agent/src", KUBE_URL, set()),
     ("lease reads are banned", "consensus/src", r"\bLeaseRead\b", {"mutant.rs"}),
@@ -239,9 +239,11 @@ def main():
         rules += 1
         graph = imports(folder)
         # Files beside lib.rs are one folder; a module that has a folder is part of it.
-        rooms = {module[0] for module in graph if len(module) > 1}
+        # The executor's folders only group its operations, so there the rule holds one level deeper.
+        depth = 2 if folder == "agent/exec/src" else 1
+        rooms = {module[:depth] for module in graph if len(module) > depth}
         for group in circles(graph):
-            if len({module[0] if module[0] in rooms else "" for module in group}) > 1:
+            if len({module[:depth] if module[:depth] in rooms else module[: depth - 1] for module in group}) > 1:
                 names = ", ".join(sorted("::".join(module) for module in group))
                 broken.append(f"{folder}: a circle of imports leads out of its folder: {names}")
 

@@ -13,61 +13,23 @@
 //!            +--- steps on the host: jobs/ ---- systemd ----> helper/, as root
 //! ```
 //!
-//! Each operation has a folder. In it, `mod.rs` runs in the executor, and `on_host.rs` in the helper.
-//!
-//! | operation | what |
+//! | folder | what |
 //! |---|---|
-//! | `stage/` | runs the steps of an order, such as joining a cluster |
-//! | `adoption/` | watches and manages a node that plain kubeadm set up |
-//! | `join/` | makes and opens join secrets |
-//! | `drain/` | drains a node; takes another node out of a cluster |
-//! | `network/` | the pod network of this host |
-//! | `policies/` | enforces the cluster's network policies there |
-//! | `options/` | applies the cluster's options to this node |
-//! | `maintenance/` | drains, updates and restarts this machine |
-//! | `settings/` | applies the settings that are ordered for this machine, in a cluster or not |
-//! | `questions/` | answers operators: lines of the journal, and checks that change nothing |
-//! | `certificates/`, `backup/`, `upkeep/` | a control plane node renews its certificates and backs up etcd |
-//! | `registries/` | writes mirrors, certificates and logins for containerd |
-//! | `restore/` | restores etcd from a backup |
-//! | `rollback/` | undoes an upgrade that failed |
-//! | `rotation/` | replaces the certificate authorities of a cluster |
-//! | `access/` | certificates and role bindings for administrators |
-//! | `guard/` | sets again what others changed on the host |
-//! | `reachability/` | what pods reach: the cluster's DNS, its API, pods on other nodes |
-//! | `watch/` | reads which nodes and pods of a cluster fail |
-//! | `nodes/` | saves the Node objects of members, and creates deleted ones again |
-//! | `failover/` | takes the pods of a machine that no longer answers out of their Services |
-//! | `workloads/` | lets all control plane nodes take workloads, or none |
-//! | `labels/` | labels and taints of nodes, add-ons |
-//! | `addons/` | images and objects of add-ons of the catalogue |
-//! | `secrets/` | opens the secrets that orders carry; stores their keys and hands them to other members |
-//! | `cleanup/` | takes a cluster off the host, and compares the host with how it was before |
-//! | `preflight/` | checks of the host before an attach |
-//! | `removal/` | whether the package may be removed, and what is removed with it |
-//! | `versions/` | other versions of qb's own programs: installed, tried out, used or given up |
-//! | `token.rs` | hands an administrator's join token to the agent |
+//! | `service/` | [`Exec`], the handle of the executor; its socket; progress and errors |
+//! | `host/` | files, programs and systemd units; the helper that runs as root |
+//! | `machine/` | facts, preflight, reboots, system updates and settings |
+//! | `software/` | bundles; upgrade and removal of qb itself |
+//! | `lifecycle/` | joining, upgrading, leaving, adopting and handing back |
+//! | `kubernetes/` | kubeadm, kubelet and containerd; the API client; the cluster's health |
+//! | `etcd/` | backups, restores and defragmentation |
+//! | `config/` | options, node groups and registries |
+//! | `nodes/` | Node objects, labels, drains and failover |
+//! | `network/` | the pod network, network policies and probes |
+//! | `security/` | access, certificates, their rotation, and secrets |
+//! | `addons/` | add-ons and applications |
 //!
-//! | shared part | what |
-//! |---|---|
-//! | `exec/`, `start.rs` | [`Exec`], the handle of the executor; opens it |
-//! | `socket/`, `raw.rs`, `limits.rs` | the protocol between agent and executor, and its limits |
-//! | `jobs/`, `helper/` | work that the executor hands to a root process, on both sides |
-//! | `host/` | what that process may touch: files, programs, systemd units |
-//! | `kube_api/` | the typed client of the Kubernetes API |
-//! | `kubelet_restart/` | lets nodes restart their kubelets one at a time |
-//! | `kubernetes/` | kubeadm, kubectl, etcd, images, kubelet and containerd on this host |
-//! | `supervisor/` | runs units: as children, or by systemd over D-Bus |
-//! | `standin/` | the processes of the driver `rehearsal`, in place of Kubernetes |
-//! | `facts/`, `probe/` | facts about this machine; probes of ports between nodes |
-//! | `bundle/` | verifies and unpacks bundles |
-//! | `tls/`, `seal.rs` | certificates and HTTPS; secrets that only one node can open (HPKE) |
-//! | `dir.rs`, `selinux_label.rs`, `cluster_dir.rs` | file access that follows no links; labels of new files; where a cluster's files are |
-//! | `blocking.rs` | runs code that waits for the disk without holding up other tasks |
-//! | `progress.rs`, `clock.rs` | progress and errors of steps; the machine's clock |
-//! | `comparisons.rs` | in tests: counts work that must grow no faster than a cluster |
-//!
-//! A folder uses only those that do not use it: there are no circles of imports.
+//! In the folder of an operation, `mod.rs` runs in the executor, and `on_host.rs` in the helper. No circle of imports leads
+//! out of such a folder. `comparisons.rs` counts, in tests, work that must grow no faster than a cluster.
 //!
 //! # Invariants
 //! - [`Exec::run`] accepts a `VerifiedAssignment` only, which only verification against signed intents makes. No path,
@@ -91,103 +53,65 @@ macro_rules! eprintln {
     ($($line:tt)*) => { qb_service::print_error(&format!($($line)*)) };
 }
 
-mod access;
 mod addons;
-mod adoption;
-mod backup;
-mod blocking;
-mod bundle;
-mod certificates;
-mod cleanup;
-mod clock;
-mod cluster_dir;
 #[cfg(test)]
 mod comparisons;
-mod dir;
-mod drain;
-mod exec;
-pub mod facts;
-mod failover;
-mod groups;
-mod guard;
-mod hand_back;
-mod helper;
+mod config;
+mod etcd;
 mod host;
-mod jobs;
-mod join;
-mod kube_api;
-mod kubelet_restart;
 mod kubernetes;
-mod labels;
-pub mod limits;
-mod maintenance;
+mod lifecycle;
+mod machine;
 mod network;
 mod nodes;
-mod options;
-mod policies;
-mod preflight;
-pub mod probe;
-mod progress;
-mod questions;
-pub mod raw;
-mod reachability;
-mod registries;
-pub mod removal;
-mod restore;
-mod rollback;
-mod rotation;
-pub mod seal;
-mod secrets;
-mod selinux_label;
-mod settings;
-mod socket;
-mod stage;
-pub mod standin;
-mod start;
-mod supervisor;
-mod tls;
-pub mod token;
-mod upkeep;
-mod version;
-pub mod versions;
-mod watch;
-mod workloads;
+mod security;
+mod service;
+mod software;
 
-pub use access::{
+pub use addons::AddonRequest;
+pub use config::groups::{GroupTurn, GroupsRequest, OwnGroups};
+pub use etcd::backup::{BackupRequest, ExportError, ExportRequest};
+pub use host::clock::scaled;
+pub use host::helper::{HelperError, host};
+pub use host::supervisor::{UnitHealth, UnitState, Units};
+pub use lifecycle::join::{JOIN_LIFE_MS, MintError, MintRequest, PURPOSE as JOIN_PURPOSE};
+pub use lifecycle::stage::Supplies;
+pub use lifecycle::standin;
+pub use machine::facts;
+pub use machine::facts::{FactsConfig, FactsError, SurveyRequest, gather_facts};
+pub use machine::maintenance::{CordonRequest, MaintenanceRequest};
+pub use machine::questions::QuestionRequest;
+pub use machine::settings::SettingRequest;
+pub use network::Peers;
+pub use network::policies::standby::run_network_standby;
+pub use network::probe;
+pub use nodes::NodesRequest;
+pub use nodes::drain::preview::DrainPreview;
+pub use nodes::drain::{ReleaseRequest, VerifiedDrain};
+pub use nodes::labels::{LabelsRequest, VerifiedLabels};
+pub use nodes::membership::{JoinedMember, Membership};
+pub use security::access::{
     AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,
     VerifiedBindings,
 };
-pub use addons::AddonRequest;
-pub use backup::{BackupRequest, ExportError, ExportRequest};
-pub use bundle::ahead::{AheadRequest, Unpacked};
-pub use bundle::{Bundle, TakeError, UnpackError, file_of};
-pub use clock::scaled;
-pub use drain::preview::DrainPreview;
-pub use drain::{ReleaseRequest, VerifiedDrain};
-pub use exec::{
+pub use security::rotation::{RotationOrder, RotationRecipient, RotationTurn};
+pub use security::seal;
+pub use security::seal::{SealContext, SealError, SealSecret, SealedSecret};
+pub use security::secrets::KeyRequest;
+pub use security::tls::PkiError;
+pub use security::token;
+pub use service::exec::{
     ClusterNode, Exec, ExecConfig, ExecError, FloorError, NodeError, OrderError, SiteError, SiteSource,
 };
-pub use facts::{FactsConfig, FactsError, SurveyRequest, gather_facts};
-pub use groups::{GroupTurn, GroupsRequest, OwnGroups};
-pub use helper::{HelperError, host};
-pub use join::{JOIN_LIFE_MS, MintError, MintRequest, PURPOSE as JOIN_PURPOSE};
-pub use labels::{LabelsRequest, VerifiedLabels};
-pub use maintenance::{CordonRequest, MaintenanceRequest};
-pub use network::Peers;
-pub use nodes::NodesRequest;
-pub use nodes::membership::{JoinedMember, Membership};
-pub use policies::standby::run_network_standby;
-pub use progress::{StageDone, StageError, StepProgress, StepState, remedy_without_retry};
-pub use questions::QuestionRequest;
-pub use rotation::{RotationOrder, RotationRecipient, RotationTurn};
-pub use seal::{SealContext, SealError, SealSecret, SealedSecret};
-pub use secrets::KeyRequest;
-pub use settings::SettingRequest;
-pub use socket::{About, Order, RemoteError, RemoteExec, Server, WireError};
-pub use stage::Supplies;
-pub use supervisor::{UnitHealth, UnitState, Units};
-pub use tls::PkiError;
-pub use version::{set_version, version};
+pub use service::limits;
+pub use service::progress::{StageDone, StageError, StepProgress, StepState, remedy_without_retry};
+pub use service::raw;
+pub use service::socket::{About, Order, RemoteError, RemoteExec, Server, WireError};
+pub use software::bundle::ahead::{AheadRequest, Unpacked};
+pub use software::bundle::{Bundle, TakeError, UnpackError, file_of};
+pub use software::removal;
+pub use software::version::{set_version, version};
+pub use software::versions;
 
 #[cfg(test)]
 #[path = "released_tests.rs"]

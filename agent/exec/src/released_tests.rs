@@ -6,12 +6,12 @@ mod samples;
 use qb_drivers::{RelPath, StandIn};
 use qb_model::ids::Generation;
 
-use crate::dir::Dir;
-use crate::exec::floor::{Floor, node_below};
-use crate::exec::site::{Binding, SiteSource};
-use crate::seal::SealSecret;
-use crate::standin::registry::Registry;
-use crate::supervisor::read_record;
+use crate::host::dir::Dir;
+use crate::host::supervisor::read_record;
+use crate::lifecycle::standin::registry::Registry;
+use crate::security::seal::SealSecret;
+use crate::service::exec::floor::{Floor, node_below};
+use crate::service::exec::site::{Binding, SiteSource};
 
 #[test]
 fn a_folder_of_every_release_opens_whole() {

@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use crate::join::Recipient;
-use crate::stage::Run;
+use crate::lifecycle::join::Recipient;
+use crate::lifecycle::stage::Run;
 use crate::{
     Exec, ExecConfig, SealSecret, SealedSecret, SiteSource, StageDone, StageError, StepProgress, Supplies,
     Units,

@@ -11,13 +11,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::VerifiedAddon;
 use super::apply::{self, APPLIED};
-use crate::dir::Dir;
-use crate::exec::Exec;
-use crate::jobs::order::{ApplicationJob, ApplicationVersion, HostJob, Lane, Work};
-use crate::jobs::runner::Task;
-use crate::kube_api::Resource;
-use crate::progress::StepError;
-use crate::watch::connect_own;
+use crate::host::dir::Dir;
+use crate::host::jobs::order::{ApplicationJob, ApplicationVersion, HostJob, Lane, Work};
+use crate::host::jobs::runner::Task;
+use crate::kubernetes::client::Resource;
+use crate::kubernetes::watch::connect_own;
+use crate::service::exec::Exec;
+use crate::service::progress::StepError;
 
 /// Time limit of one pass, which may apply thousands of objects. It never waits for pods.
 const LIMIT: Duration = Duration::from_secs(1_800);

@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::{REBUILD, VerifiedAddon};
-use crate::cluster_dir::ADDONS;
-use crate::dir::Dir;
-use crate::exec::Exec;
+use crate::host::cluster_dir::ADDONS;
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
-use crate::jobs::order::Maintained;
-use crate::kube_api::{Api, Resource};
-use crate::progress::StepError;
-use crate::watch::connect_own;
+use crate::host::jobs::order::Maintained;
+use crate::kubernetes::client::{Api, Resource};
+use crate::kubernetes::watch::connect_own;
+use crate::service::exec::Exec;
+use crate::service::progress::StepError;
 
 pub(super) const APPLIED: &str = "applied";
 /// The file that exists while the last report says that the bundle or the images are missing.

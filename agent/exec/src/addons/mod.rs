@@ -36,18 +36,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::{AccessError, CitedIntent, TrustGrounds};
-use crate::bundle::{Bundle, unpack};
-use crate::cluster_dir::{ADDONS, cluster_dir};
-use crate::dir::Dir;
-use crate::exec::Exec;
+use crate::host::cluster_dir::{ADDONS, cluster_dir};
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
-use crate::jobs::order::{ApplicationVersion, HostJob, Lane, Work};
-use crate::jobs::runner::Task;
-use crate::kube_api::{ApiError, Resource};
+use crate::host::jobs::order::{ApplicationVersion, HostJob, Lane, Work};
+use crate::host::jobs::runner::Task;
+use crate::kubernetes::client::{ApiError, Resource};
+use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
 use crate::network::on_host::pods_of_slot;
-use crate::progress::StepError;
-use crate::watch::kubelet::{connect_as_kubelet, node_name};
+use crate::security::access::{AccessError, CitedIntent, TrustGrounds};
+use crate::service::exec::Exec;
+use crate::service::progress::StepError;
+use crate::software::bundle::{Bundle, unpack};
 
 const IMPORTED: &str = "imported";
 /// Time limit of importing the images of one add-on.
@@ -178,8 +178,8 @@ impl Exec {
         });
         let settings = settings.map_err(AccessError::Intent)?;
         let settings = Settings::of(settings.as_ref()).map_err(|e| AccessError::Intent(e.to_string()))?;
-        let options =
-            crate::options::signed_options(&self.0, &cluster).map_err(|e| AccessError::Intent(e.text))?;
+        let options = crate::config::options::signed_options(&self.0, &cluster)
+            .map_err(|e| AccessError::Intent(e.text))?;
         let settings =
             qb_drivers::options::endpoints::with_added(settings, &options.unzip().0.unwrap_or_default());
         let (intent, publishers) =
@@ -287,7 +287,7 @@ async fn annotate(
 ) -> Result<Option<StepError>, ApiError> {
     let (mut api, own) = (connect_as_kubelet().await?, Resource::Nodes.named(&node_name().await?));
     let (node, key) = (api.get(&own).await?, rollout::annotation(&addon.name));
-    let obstacle = crate::facts::addons::obstacle(Path::new("/"), addon.name.as_str())
+    let obstacle = crate::machine::facts::addons::obstacle(Path::new("/"), addon.name.as_str())
         .filter(|_| mark.is_some() && !rollout::is_reserved(&node))
         .map(|(problem, remedy)| StepError::new(problem, remedy));
     let obstacle_key = rollout::obstacle_annotation(&addon.name);

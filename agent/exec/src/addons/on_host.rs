@@ -3,11 +3,11 @@
 use qb_drivers::bundle::directory_name;
 use qb_model::ids::{Digest, Name};
 
-use crate::cluster_dir::ADDONS;
 use crate::host::Host;
+use crate::host::cluster_dir::ADDONS;
 use crate::host::files::rel_path;
 use crate::kubernetes::images;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Brings the runtime and the add-on's folder to this bundle, which is unpacked; with none, to nothing. The
 /// `previous` one is kept if it is there. Images of others stay for pods that still run them, until the kubelet cleans up.

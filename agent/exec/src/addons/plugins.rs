@@ -4,12 +4,13 @@ use std::io;
 
 use qb_drivers::RelPath;
 
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::host::files::{rel_path, tree};
 use crate::host::owned_files::OwnedFiles;
-use crate::progress::StepError;
-use crate::{cleanup, network};
+use crate::lifecycle::cleanup;
+use crate::network;
+use crate::service::progress::StepError;
 
 /// The tree's directory of CNI plugins, and the directory on the host where containerd and add-ons expect them.
 const PLUGINS: (&str, &str) = ("cni", "opt/cni/bin");

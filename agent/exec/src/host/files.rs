@@ -5,10 +5,10 @@ use std::io;
 use qb_drivers::host_step::{HostFile, HostPlace};
 use qb_drivers::{PathError, RelPath};
 
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::host::owned_files::OwnedFiles;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The link to the selected tree, in the cluster's directory.
 pub(crate) const CURRENT: &str = "current";

@@ -10,21 +10,37 @@
 //! | `units.rs` | trait for the systemd units of the host |
 //! | `status.rs` | the line that shows people what a long step is doing |
 //! | `stall.rs`, `activity.rs` | tells slow work from work that hangs, by its output and its processes |
+//! | `jobs/` | work that the executor hands to a root process |
+//! | `helper/` | that process |
+//! | `supervisor/` | runs units: as children, or by systemd over D-Bus |
+//! | `dir.rs` | file access that follows no links |
+//! | `selinux_label.rs` | labels of new files |
+//! | `cluster_dir.rs` | where a cluster's files are |
+//! | `blocking.rs` | runs code that waits for the disk without holding up other tasks |
+//! | `clock.rs` | the machine's clock |
 
 pub(crate) mod activity;
+pub(crate) mod blocking;
+pub(crate) mod clock;
+pub(crate) mod cluster_dir;
+pub(crate) mod dir;
 pub(crate) mod files;
+pub(crate) mod helper;
+pub(crate) mod jobs;
 pub(crate) mod owned_files;
 pub(crate) mod programs;
 pub(crate) mod redact;
+pub(crate) mod selinux_label;
 pub(crate) mod stall;
 pub(crate) mod status;
+pub(crate) mod supervisor;
 pub(crate) mod units;
 
 use std::time::Duration;
 
 use qb_model::ids::Name;
 
-use crate::dir::Dir;
+use crate::host::dir::Dir;
 use activity::Processes;
 use programs::Programs;
 use stall::StallTimer;

@@ -9,8 +9,8 @@ use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::dir::Dir;
-use crate::progress::StepError;
+use crate::host::dir::Dir;
+use crate::service::progress::StepError;
 
 /// The list of files with their digests, in the cluster's directory.
 const FILE: &str = "files.json";

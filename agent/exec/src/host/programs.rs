@@ -20,8 +20,8 @@ use super::activity::Processes;
 use super::redact::Redactor;
 use super::stall::{StallTimer, Stalled};
 use crate::host::status::StatusFile;
-use crate::limits::{OUTPUT_BYTES, TAIL_BYTES};
-use crate::progress::StepError;
+use crate::service::limits::{OUTPUT_BYTES, TAIL_BYTES};
+use crate::service::progress::StepError;
 
 /// The system's directories of programs, in search order.
 pub(crate) const SYSTEM_DIRS: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];

@@ -16,7 +16,7 @@ use qb_model::ids::Millis;
 use tokio::time::Instant;
 
 use super::activity::{Activity, Processes};
-use crate::clock;
+use crate::host::clock;
 
 /// How often processes are sampled. Work that ends sooner costs nothing.
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::limits::STATUS_BYTES;
+use crate::service::limits::STATUS_BYTES;
 
 /// Writes the status line. The default one writes nowhere, as in tests.
 #[derive(Debug, Clone, Default)]

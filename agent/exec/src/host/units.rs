@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The current state of a unit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use tokio::time::sleep;
 use crate::host::Host;
 use crate::host::files::{rel_path, tree};
 use crate::host::programs::Call;
-use crate::kube_api::{READYZ, VERSION};
-use crate::progress::StepError;
-use crate::tls::Client;
+use crate::kubernetes::client::{READYZ, VERSION};
+use crate::security::tls::Client;
+use crate::service::progress::StepError;
 
 /// An administrator's credential. Only control plane nodes have it.
 pub(crate) const ADMIN: &str = "etc/kubernetes/admin.conf";

@@ -7,11 +7,11 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
 use secrecy::ExposeSecret as _;
 use zeroize::Zeroizing;
 
-use crate::dir::Dir;
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
-use crate::progress::StepError;
-use crate::tls::files::{read_certificate, read_key};
-use crate::tls::pki::{self, PkiError};
+use crate::security::tls::files::{read_certificate, read_key};
+use crate::security::tls::pki::{self, PkiError};
+use crate::service::progress::StepError;
 
 /// The folder of the authority's files, below `/`.
 pub(crate) const FOLDER: &str = "etc/kubernetes/pki";

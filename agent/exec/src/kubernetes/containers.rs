@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::pod_identity::{POD_NAMESPACE, static_pod_name};
 use crate::host::Host;
 use crate::host::programs::Call;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The runtime's socket.
 pub(crate) const SOCKET: &str = "/run/qb/containerd/containerd.sock";

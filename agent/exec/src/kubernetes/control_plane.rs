@@ -6,12 +6,12 @@ use std::path::Path;
 use qb_model::ids::{Name, Version};
 use serde::Deserialize;
 
-use crate::cluster_dir::{NETWORK_FILE, cluster_dir};
-use crate::dir::Dir;
-use crate::exec::Inner;
+use crate::host::cluster_dir::{NETWORK_FILE, cluster_dir};
+use crate::host::dir::Dir;
 use crate::host::files::{CURRENT, rel_path};
 use crate::kubernetes::kubeadm::is_control_plane;
-use crate::progress::StepError;
+use crate::service::exec::Inner;
+use crate::service::progress::StepError;
 
 /// The keys of the label and the taint of control plane nodes: the current one, and that of older versions. No kubelet
 /// can give them to itself.

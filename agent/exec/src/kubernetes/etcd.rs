@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::cluster_dir::NETWORK_FILE;
 use crate::host::Host;
+use crate::host::cluster_dir::NETWORK_FILE;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
 use crate::kubernetes::api::{has, kubectl};
 use crate::network;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Directory of etcd's certificates.
 const PKI: &str = "etc/kubernetes/pki/etcd";

@@ -11,10 +11,10 @@ use qb_drivers::kubeadm::etcd_member::patch_for_3_5;
 use super::api::{has, minor};
 use super::etcd_upgrade::{MANIFEST, Version, named_by_kubeadm};
 use super::{etcd, images};
+use crate::config::options::stored::{read, write};
 use crate::host::Host;
 use crate::host::files::rel_path;
-use crate::options::stored::{read, write};
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The first minor version of Kubernetes whose kubeadm names etcd 3.6.
 const FIRST_WITH_3_6: u32 = 34;

@@ -18,7 +18,7 @@ use super::{etcd, images};
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The manifest of this node's member.
 pub(crate) const MANIFEST: &str = "etc/kubernetes/manifests/etcd.yaml";
@@ -125,7 +125,7 @@ pub(super) async fn finish(host: &Host, run: &Kubeadm) -> Result<(), StepError> 
     // kubeadm is content with a majority of the members, since May 2026.
     await_member(host, image, &BTreeSet::new()).await?;
     // Its image may be pinned, and the copies may be from upgrades that qb did not make.
-    if crate::adoption::is_adopted(&host.dir) {
+    if crate::lifecycle::adoption::is_adopted(&host.dir) {
         return Ok(());
     }
     if let Ok(folder) = host.root.sub(&rel_path(COPIES.0)?) {

@@ -9,7 +9,7 @@ use super::images;
 use crate::host::Host;
 use crate::host::files::{self, rel_path};
 use crate::host::programs::Call;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Longest [`VERSION_FILE`], in bytes.
 const VERSION_BYTES: u64 = 256;

@@ -21,13 +21,13 @@ use qb_drivers::RelPath;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::cluster_dir::ADDONS;
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::cluster_dir::ADDONS;
+use crate::host::dir::Dir;
 use crate::host::files::{rel_path, tree};
 use crate::kubernetes::containers::ctr;
 use crate::kubernetes::kubeadm::sync;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Directory in the bundle tree.
 const IMAGES: &str = "images";
@@ -128,7 +128,7 @@ async fn import_over(
     }
     host.dir.remove(&at).map_err(disk)?;
     // An adopted node keeps its own rules for unused images, and can pull what it lacks.
-    if !crate::adoption::is_adopted(&host.dir) {
+    if !crate::lifecycle::adoption::is_adopted(&host.dir) {
         protect(host, &archives(host, required)?).await?;
     }
     if required.tree.is_none() {

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use qb_drivers::host_step::Sysctl;
 
-use crate::facts::kernel::{has_module, sysctl};
 use crate::host::Host;
 use crate::host::programs::{Call, SystemProgram};
-use crate::progress::StepError;
+use crate::machine::facts::kernel::{has_module, sysctl};
+use crate::service::progress::StepError;
 
 /// Bytes of a module's name or a setting's key.
 const NAME_BYTES: usize = 100;

@@ -14,13 +14,13 @@ use secrecy::ExposeSecret as _;
 use super::api::{has, minor};
 use super::kubeadm::{KUBELET_PKI, has_joined};
 use super::kubelet;
-use crate::guard::kubelet_certificate;
+use crate::config::options::stored::read;
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
-use crate::options::stored::read;
-use crate::progress::StepError;
-use crate::tls::pki;
+use crate::machine::guard::kubelet_certificate;
+use crate::security::tls::pki;
+use crate::service::progress::StepError;
 
 /// The first minor version of Kubernetes whose phases are known to be those below.
 const FIRST_WITH_PHASES: u32 = 31;

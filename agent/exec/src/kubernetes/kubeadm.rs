@@ -4,11 +4,11 @@ use std::io;
 
 use qb_drivers::host_step::{Kubeadm, KubeadmVerb};
 
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::kubernetes::api::{ADMIN, has};
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Directory of the kubelet's certificates, and the link to its own one: the kubelet gets it when it is let into the
 /// cluster.

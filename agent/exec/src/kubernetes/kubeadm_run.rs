@@ -12,7 +12,7 @@ use super::{etcd_upgrade, manual_edits};
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::{Call, Output};
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Directories and files that kubeadm must find complete, or not at all.
 const CHECKED_DIRS: [&str; 5] =
@@ -41,12 +41,12 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     }
     let is_upgrade = matches!(run.verb, KubeadmVerb::UpgradeApply | KubeadmVerb::UpgradeNode);
     if is_upgrade || run.verb == KubeadmVerb::RenewCertificates {
-        crate::rotation::on_host::drop_bridge(host)?;
+        crate::security::rotation::on_host::drop_bridge(host)?;
     }
     if is_upgrade {
         upgrade(host, run).await?;
     } else {
-        let own = if makes_node { crate::groups::on_host::tainted(host, run)? } else { run.clone() };
+        let own = if makes_node { crate::config::groups::on_host::tainted(host, run)? } else { run.clone() };
         let own = super::keys::make(host, &own).await?;
         let arguments = arguments(host, &super::etcd_join::adapt(host, &own).await?)?;
         check_success(run_program(host, run, &arguments).await?, run.verb)?;
@@ -79,7 +79,7 @@ async fn upgrade(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         manual_edits::write_patches(host, run, upgrades_etcd).await?;
     let mut arguments = arguments(host, &Kubeadm { patches: folder, ..run.clone() })?;
     arguments.push(format!("--etcd-upgrade={upgrades_etcd}"));
-    if crate::adoption::is_adopted(&host.dir) {
+    if crate::lifecycle::adoption::is_adopted(&host.dir) {
         arguments.push("--certificate-renewal=false".to_owned());
     }
     let kubeadm = run_program(host, run, &arguments);
@@ -206,8 +206,10 @@ fn fill_instance_file(host: &Host) -> Result<(), StepError> {
     if size.map_err(error)? != Some(0) {
         return Ok(());
     }
-    let text =
-        format!("containerRuntimeEndpoint: \"unix://{}\"\n", crate::adoption::runtime_socket(&host.dir)?);
+    let text = format!(
+        "containerRuntimeEndpoint: \"unix://{}\"\n",
+        crate::lifecycle::adoption::runtime_socket(&host.dir)?
+    );
     host.root.write(&at, text.as_bytes(), 0o644).map_err(error)
 }
 

@@ -6,7 +6,7 @@ use qb_model::ids::Version;
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Its configuration.
 pub(super) const CONFIG: &str = "var/lib/kubelet/config.yaml";

@@ -12,12 +12,12 @@ use super::api::kubectl;
 use super::containers::ctr;
 use super::kubeadm::{MANIFESTS, PARTS};
 use super::kubelet;
+use crate::config::options::stored::{read, stored, write};
 use crate::host::Host;
 use crate::host::files::{CURRENT, rel_path};
 use crate::host::programs::Call;
-use crate::options::stored::{read, stored, write};
-use crate::progress::StepError;
-use crate::rollback::{file_before, tree_before};
+use crate::lifecycle::rollback::{file_before, tree_before};
+use crate::service::progress::StepError;
 
 /// The folder of patches for kubeadm, in the cluster's directory.
 const PATCHES: &str = "options-patches";

@@ -1,4 +1,4 @@
-//! Kubernetes on this host, as the operations use it. Everything here runs in the helper, as root.
+//! Kubernetes on this host, as the operations use it. The files here run in the helper, as root; the folders in the executor.
 //!
 //! | file | what |
 //! |---|---|
@@ -24,9 +24,12 @@
 //! | `kernel_settings.rs` | kernel modules and settings that Kubernetes needs |
 //! | `control_plane.rs` | a control plane node, as its own executor finds it on the disk |
 //! | `authority.rs` | client certificates from the cluster's authority |
+//! | `client/` | the typed client of the Kubernetes API |
+//! | `watch/` | reads which nodes and pods of a cluster fail |
 
 pub(crate) mod api;
 pub(crate) mod authority;
+pub(crate) mod client;
 pub(crate) mod containers;
 pub(crate) mod control_plane;
 pub(crate) mod etcd;
@@ -50,3 +53,4 @@ pub(crate) mod static_pods;
 pub(crate) mod stray_manifests;
 pub(crate) mod upgrade_kubelet;
 pub(crate) mod upgrade_restarts;
+pub(crate) mod watch;

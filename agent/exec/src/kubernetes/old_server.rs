@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::containers::signal;
 use crate::host::Host;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// How long an API server that takes no new connections may finish its requests. It has to end before the kubelet tries the
 /// new pod again, or another 10 to 15 s pass.

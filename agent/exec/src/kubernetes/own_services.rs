@@ -11,7 +11,7 @@ use qb_drivers::kubeadm::own_services::{OwnService, PROGRAMS};
 use super::services;
 use crate::host::Host;
 use crate::host::files::{self, rel_path};
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The links to qb's programs that run. Only root writes the links and their targets.
 const RUNNING: &str = "run/qb/bin";
@@ -93,7 +93,7 @@ fn original(host: &Host, service: OwnService) -> Result<File, StepError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::dir::Dir;
+    use crate::host::dir::Dir;
 
     #[test]
     fn a_copy_equals_its_original_and_nothing_else() {

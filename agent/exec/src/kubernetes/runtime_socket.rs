@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::api::{has, kubectl, minor, node};
 use super::kubelet::node_name;
 use crate::host::Host;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 /// How long a Node that was deleted a moment ago is waited for, and the pause between two checks.
@@ -41,7 +41,7 @@ pub(super) async fn annotate(host: &Host, run: &Kubeadm, instance_file: &str) ->
         return Ok(());
     }
     let scheme = if minor >= 24 { "unix://" } else { "" };
-    let value = format!("{ANNOTATION}={scheme}{}", crate::adoption::runtime_socket(&host.dir)?);
+    let value = format!("{ANNOTATION}={scheme}{}", crate::lifecycle::adoption::runtime_socket(&host.dir)?);
     let output =
         host.programs.run(kubectl(host, ["annotate", "--overwrite", "node", &name, &value])?).await?;
     if !output.is_ok() {

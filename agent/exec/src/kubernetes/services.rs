@@ -7,12 +7,12 @@ use qb_drivers::host_step::HostUnit;
 use qb_model::ids::Digest;
 use sha2::{Digest as _, Sha256};
 
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::host::files::{CURRENT, rel_path};
 use crate::host::owned_files::OwnedFiles;
 use crate::kubernetes::kubelet;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Stores the digest of the inputs with which each service was started.
 const STARTED: &str = "started.json";

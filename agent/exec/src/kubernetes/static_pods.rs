@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::sandboxes;
 use crate::host::Host;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// How long a kubelet may take to replace a pod: 30 s for the old one to end, 15 s until it tries the new one, and a margin.
 const REPLACE_LIMIT: Duration = Duration::from_secs(60);

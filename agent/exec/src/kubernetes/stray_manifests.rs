@@ -11,8 +11,8 @@ use qb_model::alerts::Metric;
 use qb_model::board::Measure;
 
 use super::kubeadm::{MANIFESTS, PARTS};
-use crate::dir::Dir;
-use crate::progress::StepError;
+use crate::host::dir::Dir;
+use crate::service::progress::StepError;
 
 const MANIFEST_BYTES: u64 = 256 * 1024;
 

@@ -13,11 +13,11 @@ use super::api::minor;
 use super::containers::{running, signal};
 use super::upgrade_restarts::{Manifest, await_end};
 use super::{etcd, kubelet, services};
+use crate::config::options::stored::{read, write};
 use crate::host::Host;
 use crate::host::files::{CURRENT, rel_path};
-use crate::options::stored::{read, write};
-use crate::progress::StepError;
-use crate::rollback;
+use crate::lifecycle::rollback;
+use crate::service::progress::StepError;
 
 /// A marker in the cluster's directory: the kubelet was stopped to end the old pods.
 const STOPPED: &str = "kubelet-stopped";

@@ -24,10 +24,10 @@ use super::containers::{running, signal};
 use super::kubeadm::MANIFESTS;
 use super::old_server::limit_end;
 use super::{etcd_upgrade, kubelet};
-use crate::clock;
+use crate::config::options::stored::read;
 use crate::host::Host;
-use crate::options::stored::read;
-use crate::progress::StepError;
+use crate::host::clock;
+use crate::service::progress::StepError;
 
 /// Pause between two readings of a manifest.
 const FILE_PAUSE: Duration = Duration::from_millis(50);
@@ -97,7 +97,7 @@ pub(crate) async fn beside<T>(
     kubeadm: impl Future<Output = T>,
 ) -> T {
     let mut kubeadm = std::pin::pin!(kubeadm);
-    if !crate::adoption::is_adopted(&host.dir) {
+    if !crate::lifecycle::adoption::is_adopted(&host.dir) {
         tokio::select! {
             // The manifests are read before kubeadm starts.
             biased;

@@ -9,11 +9,17 @@
 //! | `kernel.rs` | reads and changes them over netlink |
 //! | `tables.rs` | reads `iptables-save`, and decides about rules. Pure |
 //! | `cni.rs` | configuration of the CNI plugins |
+//! | `policies/` | enforces the cluster's network policies on this host |
+//! | `reachability/` | what pods reach: the cluster's DNS, its API, pods on other nodes |
+//! | `probe/` | probes of ports between nodes |
 
 pub(crate) mod cni;
 pub(crate) mod kernel;
 pub(crate) mod on_host;
 pub(crate) mod plan;
+pub(crate) mod policies;
+pub mod probe;
+pub(crate) mod reachability;
 pub(crate) mod tables;
 
 use std::collections::BTreeSet;
@@ -27,11 +33,11 @@ use qb_model::assignment::history::Owner;
 use qb_model::ids::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::exec::{Exec, Inner, NodeError};
-use crate::jobs::order::{HostJob, Lane, Work};
-use crate::jobs::runner::Task;
+use crate::host::jobs::order::{HostJob, Lane, Work};
+use crate::host::jobs::runner::Task;
 use crate::kubernetes::control_plane::ControlPlane;
-use crate::progress::StepError;
+use crate::service::exec::{Exec, Inner, NodeError};
+use crate::service::progress::StepError;
 
 /// How long one update of the pod network may take.
 const TIME_LIMIT: Duration = Duration::from_secs(60);

@@ -13,15 +13,15 @@ use super::cni;
 use super::kernel::{Kernel, KernelError};
 use super::plan::{self, Actual, LINK_LOCAL, MembersError, Networks, PodMember, PodMembers, Subnet};
 use super::tables::{self, TABLES_BYTES, Table, TablesError};
-use crate::cluster_dir::{NETWORK_FILE, SERVICES_FILE};
-use crate::dir::Dir;
 use crate::host::Host;
+use crate::host::cluster_dir::{NETWORK_FILE, SERVICES_FILE};
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
 use crate::host::programs::{Call, SystemProgram};
 use crate::kubernetes::api::minor;
 use crate::kubernetes::kubelet;
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// Bytes of the file with 256 members.
 const FILE_BYTES: u64 = 64 * 1024;

@@ -10,10 +10,18 @@
 //! | `membership.rs` | the members, as the agent sends them |
 //! | `saved.rs` | what is saved and put back. Pure |
 //! | `on_host.rs` | in the helper: the step of a restore, and the restart of a kubelet whose Node is new |
+//! | `drain/` | drains a node; takes another node out of a cluster |
+//! | `labels/` | labels and taints of nodes |
+//! | `failover/` | takes the pods of a machine that no longer answers out of their Services |
+//! | `workloads/` | lets all control plane nodes take workloads, or none |
 
+pub(crate) mod drain;
+pub(crate) mod failover;
+pub(crate) mod labels;
 pub(crate) mod membership;
 pub(crate) mod on_host;
 mod saved;
+pub(crate) mod workloads;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +31,13 @@ use qb_model::ids::Name;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::dir::Dir;
-use crate::exec::Exec;
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
-use crate::kube_api::{Api, ApiError, Event, Refusal, Resource};
+use crate::kubernetes::client::{Api, ApiError, Event, Refusal, Resource};
 use crate::kubernetes::control_plane::ControlPlane;
-use crate::progress::StepError;
-use crate::watch::connect_balanced;
+use crate::kubernetes::watch::connect_balanced;
+use crate::service::exec::Exec;
+use crate::service::progress::StepError;
 use membership::Membership;
 use saved::{Node, Saved};
 
@@ -112,7 +120,7 @@ impl Exec {
             self.0.read_now.notify_one();
         }
         // Its Nodes are neither marked nor created. A missing one is reported with the cluster's health.
-        if crate::adoption::is_adopted(&own.dir) {
+        if crate::lifecycle::adoption::is_adopted(&own.dir) {
             return Ok(BTreeMap::new());
         }
         let mut version = LAST_LIST

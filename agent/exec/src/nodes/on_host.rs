@@ -10,10 +10,10 @@ use super::saved::{Node, RECREATED};
 use super::{LIMIT, LIST_BYTES, read};
 use crate::host::Host;
 use crate::host::files::rel_path;
-use crate::kube_api::{ApiError, List, Resource};
 use crate::kubernetes::api::kubectl;
-use crate::progress::StepError;
-use crate::watch::kubelet::{connect_as_kubelet, node_name};
+use crate::kubernetes::client::{ApiError, List, Resource};
+use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
+use crate::service::progress::StepError;
 
 /// The UID of the Node for which the kubelet was restarted last, in the cluster's directory.
 const RESTARTED_FOR: &str = "kubelet-node-uid";

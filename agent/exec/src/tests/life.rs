@@ -4,7 +4,7 @@ use qb_model::preflight::{ProbeResult, Proto, Served};
 
 use super::*;
 use crate::UnitState;
-use crate::probe::{Asked, Prober, Target, ask};
+use crate::network::probe::{Asked, Prober, Target, ask};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_live_and_leave_nothing_behind() {

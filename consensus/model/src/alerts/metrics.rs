@@ -1,7 +1,7 @@
 //! The table of alerts that compare a measured value with thresholds.
 //!
-//! A new one is a row here, and a call of [`Metric::at`] where it is measured: `agent/exec/src/facts/vitals.rs` for the
-//! machine, `agent/exec/src/watch` for Kubernetes. Then `just generate` writes the page and the pages' table.
+//! A new one is a row here, and a call of [`Metric::at`] where it is measured: `agent/exec/src/machine/facts/vitals.rs` for the
+//! machine, `agent/exec/src/kubernetes/watch` for Kubernetes. Then `just generate` writes the page and the pages' table.
 
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::TABLE_BYTES;
-use crate::dir::Dir;
+use crate::host::dir::Dir;
 
 /// Most entries that are searched for a document.
 const ENTRIES: usize = 10_000;

@@ -8,7 +8,7 @@ use qb_drivers::RelPath;
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::kubernetes::images::{self, RequiredImages};
-use crate::progress::StepError;
+use crate::service::progress::StepError;
 
 /// The file beside an add-on's trees that names the one to which it can go back.
 pub(crate) const PREVIOUS: &str = "previous";

@@ -1,0 +1,13 @@
+//! The configuration of control plane, kubelet and container runtime.
+//!
+//! | part | what |
+//! |---|---|
+//! | `options/` | applies the cluster's options to this node |
+//! | `groups/` | applies the settings of node groups |
+//! | `registries/` | writes mirrors, certificates and logins for containerd |
+//! | `kubelet_restart/` | lets nodes restart their kubelets one at a time |
+
+pub(crate) mod groups;
+pub(crate) mod kubelet_restart;
+pub(crate) mod options;
+pub(crate) mod registries;

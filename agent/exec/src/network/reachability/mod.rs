@@ -1,0 +1,64 @@
+//! Whether the pod network of this node works, as seen from inside one of its pods: does the cluster's DNS answer a name,
+//! does the API's Service accept a connection, and, on control plane nodes, do pods on other nodes answer?
+//!
+//! ```text
+//!   every 30 s, by the helper of guard/:  network namespace of a pod > DNS, API, other pods > Answers
+//!   Answers of several probes > trouble of the unit "pod network", and the nodes that do not answer
+//! ```
+//! Only networks that qb sets up are asked: in others, a policy may refuse what is asked here. In qb's own, pods that a
+//! policy restricts are left out.
+//!
+//! | file | what |
+//! |---|---|
+//! | `mod.rs` | in the executor: keeps what is known, for reports |
+//! | `answers.rs` | what answered in one probe, and what follows from several. Pure |
+//! | `on_host.rs` | in the helper: enters a pod's network namespace and asks |
+//! | `packets.rs` | questions and answers of DNS and ping. Pure |
+
+pub(crate) mod answers;
+pub(crate) mod on_host;
+mod packets;
+
+use qb_model::board::POD_NETWORK;
+use qb_model::ids::Name;
+use tokio::time::Instant;
+
+use crate::host::supervisor::UnitHealth;
+use crate::service::exec::Exec;
+use answers::{Answers, OtherPod};
+
+impl Exec {
+    /// The pods on other nodes that this one asks.
+    pub(crate) fn asked_pods(&self, cluster: &Name) -> Vec<OtherPod> {
+        let mut others =
+            self.0.pod_networks.lock().get(cluster).map(|network| network.others.clone()).unwrap_or_default();
+        let enforced = self.0.watched.lock().get(cluster).and_then(|observed| observed.enforced.clone());
+        if let Some(objects) = enforced.filter(|_| !others.is_empty()) {
+            let isolated = objects.isolated(&others.iter().map(|pod| pod.address).collect());
+            others.retain(|pod| !isolated.contains(&pod.address));
+        }
+        others
+    }
+
+    /// Takes over which pods on other nodes are asked from now on.
+    pub(crate) fn ask_pods(&self, cluster: &Name, others: Vec<OtherPod>) {
+        self.0.pod_networks.lock().entry(cluster.clone()).or_default().others = others;
+    }
+
+    /// Records the result of a probe.
+    pub(crate) fn record_pod_network_probe(&self, cluster: &Name, answers: &Answers) {
+        self.0.pod_networks.lock().entry(cluster.clone()).or_default().add(answers, Instant::now());
+    }
+
+    /// What pods of this node do not reach, as if the pod network were a service.
+    pub(crate) fn pod_network_trouble(&self, cluster: &Name) -> Option<UnitHealth> {
+        let networks = self.0.pod_networks.lock();
+        let trouble = networks.get(cluster)?.trouble(Instant::now())?;
+        Some(UnitHealth::unhealthy(POD_NETWORK, trouble))
+    }
+
+    /// The nodes whose pods do not answer those of this one.
+    pub(crate) fn unreached_nodes(&self, cluster: &Name) -> Vec<String> {
+        self.0.pod_networks.lock().get(cluster).map(|n| n.silent_nodes(Instant::now())).unwrap_or_default()
+    }
+}

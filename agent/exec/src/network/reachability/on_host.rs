@@ -1,0 +1,198 @@
+//! Enters the network namespace of one of this host's pods, and asks from there.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream, UdpSocket};
+use std::os::fd::AsFd as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use qb_model::settings::Subnet;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, recv, sendto, socket};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+use super::answers::{Answers, OtherPod};
+use super::packets::{dns_question, is_dns_answer, ping, who_answers};
+use crate::host::Host;
+use crate::kubernetes::api::KUBELET;
+use crate::lifecycle::cleanup::places::{NETNS, is_pod_netns};
+use crate::network::on_host::own_pods_and_services;
+use crate::service::progress::StepError;
+
+/// Most pods of this host that are asked, one after the other: one may have a network of its own making.
+const PODS: usize = 3;
+/// Time limit of the API's Service, of all pings together, and of each question to the DNS.
+const LIMIT: Duration = Duration::from_secs(1);
+/// How often the DNS is asked: a packet may be lost.
+const QUESTIONS: u16 = 2;
+/// Most packets that are read after each ping, so that a flood of them cannot hold up the other pings.
+const READS_PER_PING: usize = 16;
+/// Bytes of an answer.
+const PACKET: usize = 1500;
+
+/// The addresses that are asked.
+#[derive(Debug, Clone)]
+struct Targets<'a> {
+    /// The network of this host's own pods.
+    own: Subnet,
+    dns: Ipv4Addr,
+    api: Ipv4Addr,
+    others: &'a [OtherPod],
+    /// Those of its own that network policies allow to ask; none for all.
+    unrestricted: Option<&'a BTreeSet<Ipv4Addr>>,
+}
+
+/// Probes once. None if there is nothing to probe: this host is not a node yet, or somebody else sets up its pod network.
+pub(crate) fn probe(host: &Host, others: &[OtherPod]) -> Result<Option<Answers>, StepError> {
+    if !host.root.path().join(KUBELET).exists() {
+        return Ok(None);
+    }
+    let Some((own, services)) = own_pods_and_services(host)? else { return Ok(None) };
+    let at = |number: u32| Ipv4Addr::from_bits(services.address.to_bits() + number);
+    let rules = crate::network::policies::on_host::stored(&host.dir)?;
+    // kubeadm gives these addresses to the two Services.
+    let targets = Targets { own, api: at(1), dns: at(10), others, unrestricted: rules.unrestricted() };
+    let pods = pods(host.root.path());
+    // A thread that has entered a namespace does nothing else afterwards.
+    let asked = std::thread::scope(|scope| scope.spawn(|| ask_from(&pods, &targets)).join());
+    match asked {
+        Ok(Ok(answers)) => Ok(Some(answers)),
+        Ok(Err(error)) => Err(StepError::new(
+            format!("cannot probe the pod network: {error}"),
+            "check that nothing on this host confines qb's helper (SELinux, AppArmor)",
+        )),
+        Err(_) => Err(StepError::damaged("the result of the pod network probe")),
+    }
+}
+
+/// The network namespaces of pods.
+fn pods(root: &Path) -> Vec<File> {
+    let Ok(all) = std::fs::read_dir(root.join(NETNS)) else { return Vec::new() };
+    let of_pods = all.flatten().filter(|e| is_pod_netns(&Path::new(NETNS).join(e.file_name())));
+    // One may vanish with its pod.
+    of_pods.filter_map(|entry| File::open(entry.path()).ok()).collect()
+}
+
+/// Asks from pods until one gets all answers. A host without pods is asked itself, which has a way into the network.
+fn ask_from(pods: &[File], targets: &Targets<'_>) -> io::Result<Answers> {
+    let host = File::open("/proc/thread-self/ns/net")?;
+    let (mut all, mut asked) = (None::<Answers>, 0);
+    for pod in pods {
+        move_into_link_name_space(pod.as_fd(), Some(LinkNameSpaceType::Network))?;
+        // A pod that ends or begins has no address.
+        if !may_ask(targets) {
+            continue;
+        }
+        let answers = ask(targets)?;
+        let together = match all.take() {
+            Some(before) => before.or(&answers),
+            None => answers,
+        };
+        asked += 1;
+        if together.are_all() || asked == PODS {
+            return Ok(together);
+        }
+        all = Some(together);
+    }
+    if let Some(answers) = all {
+        return Ok(answers);
+    }
+    move_into_link_name_space(host.as_fd(), Some(LinkNameSpaceType::Network))?;
+    ask(targets)
+}
+
+fn may_ask(targets: &Targets<'_>) -> bool {
+    let is_free =
+        |at| targets.own.holds(Subnet::host(at)) && targets.unrestricted.is_none_or(|all| all.contains(&at));
+    let links = if_addrs::get_if_addrs().unwrap_or_default();
+    links.iter().any(|link| matches!(link.ip(), IpAddr::V4(at) if is_free(at)))
+}
+
+fn ask(targets: &Targets<'_>) -> io::Result<Answers> {
+    let api = SocketAddr::from((targets.api, 443));
+    Ok(Answers {
+        dns: (1..=QUESTIONS).any(|id| ask_dns(targets.dns, id).unwrap_or(false)),
+        api: TcpStream::connect_timeout(&api, LIMIT).is_ok(),
+        silent: silent(targets.others, &answering(targets.others)?),
+    })
+}
+
+fn ask_dns(server: Ipv4Addr, id: u16) -> io::Result<bool> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.set_read_timeout(Some(LIMIT))?;
+    socket.connect((server, 53))?;
+    socket.send(&dns_question(id))?;
+    let mut packet = [0; PACKET];
+    let read = socket.recv(&mut packet)?;
+    Ok(is_dns_answer(id, &packet[..read]))
+}
+
+/// Pings all of them at once, and returns who answered in time.
+fn answering(others: &[OtherPod]) -> io::Result<BTreeSet<Ipv4Addr>> {
+    let mut waits: BTreeSet<Ipv4Addr> = others.iter().map(|pod| pod.address).collect();
+    let mut answering = BTreeSet::new();
+    if waits.is_empty() {
+        return Ok(answering);
+    }
+    // Two helpers never run at once, but somebody else on this host may ping, too.
+    let id = std::process::id() as u16;
+    let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
+    let mut packet = [0_u8; PACKET];
+    // Returns whether a packet came.
+    let mut receive = |flags: RecvFlags, waits: &mut BTreeSet<Ipv4Addr>| {
+        let Ok((read, _)) = recv(&socket, &mut packet, flags) else { return false };
+        answering.extend(who_answers(id, &packet[..read]).filter(|from| waits.remove(from)));
+        true
+    };
+    for address in waits.clone() {
+        // Without a route, nobody answers.
+        let _ = sendto(&socket, &ping(id), SendFlags::empty(), &SocketAddrV4::new(address, 0));
+        // A socket holds about 250 answers and drops the rest, so they are read in between.
+        for _ in 0..READS_PER_PING {
+            if !receive(RecvFlags::DONTWAIT, &mut waits) {
+                break;
+            }
+        }
+    }
+    let end = Instant::now() + LIMIT;
+    while !waits.is_empty() {
+        let left = end.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            break;
+        }
+        set_socket_timeout(&socket, Timeout::Recv, Some(left))?;
+        if !receive(RecvFlags::empty(), &mut waits) {
+            break;
+        }
+    }
+    Ok(answering)
+}
+
+/// The nodes that have pods here, of which none answered.
+fn silent(others: &[OtherPod], answering: &BTreeSet<Ipv4Addr>) -> BTreeSet<String> {
+    let of = |answers: bool| {
+        others.iter().filter(move |pod| answering.contains(&pod.address) == answers).map(|pod| &pod.node)
+    };
+    let healthy: BTreeSet<&String> = of(true).collect();
+    of(false).filter(|node| !healthy.contains(node)).cloned().collect()
+}
+
+#[cfg(all(test, feature = "lab"))]
+#[path = "lab_tests.rs"]
+mod as_root;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_silent_if_none_of_its_pods_answers() {
+        let pod = |node: &str, last: u8| OtherPod { node: node.into(), address: [10, 244, 1, last].into() };
+        let others = [pod("a", 2), pod("a", 3), pod("b", 4), pod("c", 5)];
+        let answering = [3, 5].map(|last| Ipv4Addr::new(10, 244, 1, last)).into();
+        assert_eq!(silent(&others, &answering), BTreeSet::from(["b".to_owned()]));
+        assert_eq!(silent(&[], &answering), BTreeSet::new());
+    }
+}

@@ -1,0 +1,106 @@
+//! Says in a plan what drains would meet, from the cluster as it is. It changes nothing, and no drain depends on it.
+//!
+//! | file | what |
+//! |---|---|
+//! | `mod.rs` | reads the cluster |
+//! | `objects.rs` | what the scheduler reads of nodes, pods and volumes. Pure |
+//! | `placement.rs` | whether another node can take a pod. Pure |
+//! | `lines.rs` | the lines of the plan. Pure |
+
+mod lines;
+mod objects;
+mod placement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use qb_model::drain::DrainOptions;
+use qb_model::ids::Name;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::blockers::Options;
+use super::objects as drain;
+use crate::kubernetes::client::{Api, ApiError, Resource};
+use crate::kubernetes::watch::{PAGE_LIMIT, connect_balanced};
+use crate::service::exec::Exec;
+
+/// Time limit of reading the cluster. The agent waits a little longer.
+const LIMIT: Duration = Duration::from_secs(20);
+/// Objects in a page of a list.
+const PAGE: usize = 50;
+/// The only annotation of a pod that a drain reads. Others can be large.
+const MIRROR: &str = "kubernetes.io/config.mirror";
+
+/// A request to say what drains would meet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrainPreview {
+    /// The cluster.
+    pub cluster: Name,
+    /// The names of the nodes, in groups that are out of service at the same time.
+    pub waves: Vec<Vec<String>>,
+    /// The choices of the drains.
+    pub options: DrainOptions,
+}
+
+/// What the API shows.
+#[derive(Default)]
+struct Cluster {
+    nodes: Vec<objects::Node>,
+    /// All pods that are on a node and have not finished.
+    pods: Vec<objects::Pod>,
+    /// The pods of the nodes to drain, as the drain reads them, each with its index in `pods`.
+    drained: Vec<(usize, drain::Pod)>,
+    budgets: Vec<drain::Budget>,
+    volumes: Vec<objects::PersistentVolume>,
+}
+
+impl Cluster {
+    fn add_pod(&mut self, object: &Value, drained: &BTreeSet<&str>) -> Result<(), serde_json::Error> {
+        let pod = objects::Pod::deserialize(object)?;
+        if drained.contains(pod.spec.node_name.as_str()) {
+            let mut own = drain::Pod::deserialize(object)?;
+            own.metadata.annotations.retain(|key, _| key == MIRROR);
+            self.drained.push((self.pods.len(), own));
+        }
+        self.pods.push(pod);
+        Ok(())
+    }
+
+    async fn read(api: Api, drained: BTreeSet<&str>) -> Result<Self, ApiError> {
+        let mut api = api.with_timeout(PAGE_LIMIT);
+        let pods =
+            Resource::Pods.all().fields("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed");
+        let (mut cluster, mut is_whole) = (Self::default(), true);
+        api.for_each(Resource::Nodes.all(), PAGE, |node| cluster.nodes.push(node)).await?;
+        api.for_each(pods, PAGE, |pod| is_whole &= cluster.add_pod(&pod, &drained).is_ok()).await?;
+        api.for_each(Resource::PersistentVolumes.all(), PAGE, |volume| cluster.volumes.push(volume)).await?;
+        let budgets = api.discover(Resource::PodDisruptionBudgets).await?;
+        api.for_each(budgets, PAGE, |budget| cluster.budgets.push(budget)).await?;
+        if is_whole { Ok(cluster) } else { Err(ApiError::InvalidResponse) }
+    }
+}
+
+impl Exec {
+    /// The lines of a plan about these drains.
+    ///
+    /// # Errors
+    /// This machine runs no control plane of the cluster, or its API cannot be read in time.
+    pub(crate) async fn plan_drain(&self, request: DrainPreview) -> Result<Vec<String>, String> {
+        let DrainPreview { cluster: name, waves, options } = request;
+        let drained = waves.iter().flatten().map(String::as_str).collect();
+        let read = async { Cluster::read(connect_balanced(&self.0, &name).await?, drained).await };
+        let cluster = tokio::time::timeout(LIMIT, read)
+            .await
+            .map_err(|_| format!("the API did not list all pods within {} s", LIMIT.as_secs()))?
+            .map_err(|e| format!("the API cannot be read: {e}"))?;
+        // Comparing each pod with each node takes long in a large cluster, and would block other tasks.
+        tokio::task::spawn_blocking(move || {
+            lines::of(&cluster, name.as_str(), &waves, &Options::from(options))
+        })
+        .await
+        .map_err(|e| e.to_string())
+    }
+}

@@ -1,0 +1,67 @@
+//! Why the executor does not start, or refuses an order.
+
+use std::io;
+
+use qb_model::assignment::AssignmentError;
+
+use crate::service::exec::floor::FloorError;
+use crate::service::exec::site::SiteError;
+
+/// Why the executor cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecError {
+    /// Its directory cannot be used.
+    #[error(
+        "the executor's directory {path} cannot be used: {source}; check owner and disk, then restart the agent"
+    )]
+    Root {
+        /// The directory.
+        path: String,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The floor cannot be used.
+    #[error(transparent)]
+    Floor(#[from] FloorError),
+    /// The thread that runs units cannot be started.
+    #[error("the thread that runs units cannot be started: {0}; restart the agent")]
+    Thread(#[source] io::Error),
+}
+
+/// Why an order is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum OrderError {
+    /// The signed intents do not lead to this order.
+    #[error(transparent)]
+    Assignment(#[from] AssignmentError),
+    /// The floor cannot be written, or forbids the order.
+    #[error(transparent)]
+    Floor(#[from] FloorError),
+    /// The machine's site is not known.
+    #[error(transparent)]
+    Site(#[from] SiteError),
+    /// The caller does not prove that it is this machine's node.
+    #[error(transparent)]
+    Node(#[from] NodeError),
+}
+
+/// Why a caller is not accepted as this machine's node.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NodeError {
+    /// Its seal key record does not prove it.
+    #[error("the agent cannot prove its node identity: {0}; restart the agent")]
+    Record(String),
+    /// This machine accepted orders for another node before.
+    #[error(
+        "this machine is node {held}, but the agent is {got}: restore the agent's identity. If the machine is to become a new node, detach the old one first, then remove floor.json from the executor's directory and restart qb-exec"
+    )]
+    Another {
+        /// Fingerprint of this machine's node.
+        held: String,
+        /// Fingerprint of the caller's node.
+        got: String,
+    },
+    /// The node is not known before its first order.
+    #[error("this machine's node is not known before its first order: attach it to a cluster")]
+    Unknown,
+}

@@ -1,0 +1,159 @@
+//! Stores the [`History`] of this machine and of its cluster, and checks orders against it.
+
+use std::io;
+
+use qb_drivers::RelPath;
+use qb_drivers::host_step::NetworkMember;
+use qb_model::action::Action;
+use qb_model::agent_order::AgentGrounds;
+use qb_model::assignment::history::{History, HistoryError, Owner, Position};
+use qb_model::assignment::{Assignment, AssignmentError, Citation, Grounds};
+use qb_model::ids::Name;
+use qb_model::trust::TrustState;
+
+use super::{Exec, Inner};
+use crate::host::cluster_dir::cluster_dir;
+use crate::host::dir::Dir;
+use crate::kubernetes::control_plane::ControlPlane;
+use crate::security::access::{CitedIntent, TrustGrounds};
+
+const FILE: &str = "history.json";
+/// Bytes of the file: many labels on each of 256 members.
+const FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+fn path(owner: Owner<'_>) -> Result<RelPath, String> {
+    let path = match owner {
+        Owner::Machine => FILE.parse(),
+        Owner::Cluster(cluster) => cluster_dir(cluster).and_then(|dir| dir.join(FILE)),
+    };
+    path.map_err(|e| e.to_string())
+}
+
+/// Creates the machine's history unless it exists, so that a cluster that comes and goes leaves no new file.
+pub(super) fn create(root: &Dir) -> io::Result<()> {
+    let at = path(Owner::Machine).map_err(io::Error::other)?;
+    if root.mode(&at)?.is_none() { root.write(&at, b"{}", 0o600) } else { Ok(()) }
+}
+
+impl Inner {
+    /// Reads a history. A damaged file is an error, since an empty history would accept old intents again.
+    pub(crate) fn history(&self, owner: Owner<'_>) -> Result<History, String> {
+        let at = path(owner)?;
+        let shown = self.root.path().join(at.as_str());
+        let bytes =
+            self.root.read(&at, FILE_BYTES).map_err(|e| format!("cannot read {}: {e}", shown.display()))?;
+        let Some(bytes) = bytes else { return Ok(History::default()) };
+        serde_json::from_slice(&bytes)
+            .map_err(|e| format!("{} is damaged ({e}); remove it and restart qb-agent", shown.display()))
+    }
+
+    /// Runs `change` on a history, which is on disk when this returns. Nothing is stored after an error, or for a
+    /// cluster that is not on this machine.
+    pub(crate) fn with_history<T>(
+        &self,
+        owner: Owner<'_>,
+        trust: &TrustState,
+        change: impl FnOnce(&mut History) -> Result<T, HistoryError>,
+    ) -> Result<T, String> {
+        let _one_at_a_time = self.history_lock.lock();
+        let stored = self.history(owner)?;
+        let mut history = stored.clone();
+        history.enter_epoch(trust.site(), trust.epoch());
+        let result = change(&mut history).map_err(|e| e.to_string())?;
+        let is_elsewhere =
+            matches!(owner, Owner::Cluster(cluster) if self.check_has_cluster(cluster).is_err());
+        if history != stored && !is_elsewhere {
+            let (at, bytes) = (path(owner)?, serde_json::to_vec(&history).map_err(|e| e.to_string())?);
+            self.root
+                .write(&at, &bytes, 0o600)
+                .map_err(|e| format!("cannot write {at} in the executor's directory: {e}"))?;
+        }
+        Ok(result)
+    }
+
+    /// Replaces the addresses that the agent reports with the recorded ones, and leaves out members whose address lacks
+    /// a required signature. Returns whether it changed anything.
+    pub(crate) fn correct_addresses(
+        &self,
+        cluster: &Name,
+        members: &mut Vec<NetworkMember>,
+    ) -> Result<bool, String> {
+        let (history, mut differed) = (self.history(Owner::Cluster(cluster))?, false);
+        for member in members.iter_mut() {
+            if let Some(recorded) =
+                history.address(member.slot).filter(|recorded| **recorded != member.address)
+            {
+                member.address.clone_from(recorded);
+                differed = true;
+            }
+        }
+        let reported = members.len();
+        members.retain(|member| history.allows(&member.address));
+        Ok(differed || members.len() < reported)
+    }
+}
+
+impl Exec {
+    /// Checks a verified order for this node against the history, and records it.
+    pub(super) fn check_own_order(
+        &self,
+        order: &Assignment,
+        grounds: &Grounds,
+    ) -> Result<(), AssignmentError> {
+        self.check_order(order, grounds, |history, cited| {
+            history.accept_order(order.stage, cited, self.runs_control_plane())
+        })
+    }
+
+    /// Checks a verified order by which this node admits or removes another one. Returns whether that one is revoked.
+    pub(crate) fn check_order_of_other(
+        &self,
+        order: &Assignment,
+        grounds: &Grounds,
+    ) -> Result<bool, AssignmentError> {
+        self.check_order(order, grounds, |history, cited| {
+            if matches!(cited.1, Action::HealSet(_)) {
+                history.check_replacement(cited)?;
+            }
+            Ok(history.is_revoked(&order.node))
+        })
+    }
+
+    /// Checks that the intent behind a verified upgrade of the agent is not backdated.
+    pub(super) fn check_agent_order(
+        &self,
+        cites: Citation,
+        grounds: &AgentGrounds,
+    ) -> Result<(), AssignmentError> {
+        let proof = TrustGrounds { charter: grounds.charter.clone(), trust_log: grounds.trust_log.clone() };
+        let trust = self.admins(&proof).map_err(|e| AssignmentError::Trust(e.to_string()))?;
+        let cited = CitedIntent { envelope: grounds.upgrade.0.clone(), cites, at: grounds.upgrade.1 };
+        cited.open(self, &trust).map(drop).map_err(|why| AssignmentError::Intent { what: "ordering", why })
+    }
+
+    fn check_order<T>(
+        &self,
+        order: &Assignment,
+        grounds: &Grounds,
+        check: impl FnOnce(&mut History, (Position, Action)) -> Result<T, HistoryError>,
+    ) -> Result<T, AssignmentError> {
+        let proof = TrustGrounds { charter: grounds.charter.clone(), trust_log: grounds.trust_log.clone() };
+        let trust = self.admins(&proof).map_err(|e| AssignmentError::Trust(e.to_string()))?;
+        let open = |(envelope, at), cites: Citation| CitedIntent { envelope, cites, at }.open(self, &trust);
+        open(grounds.create.clone(), order.created_by)
+            .map_err(|why| AssignmentError::Intent { what: "creating", why })?;
+        open(grounds.order.clone(), order.cites)
+            .and_then(|cited| self.0.with_history(Owner::Machine, &trust, |history| check(history, cited)))
+            .map_err(|why| AssignmentError::Intent { what: "ordering", why })
+    }
+
+    /// Whether the disk shows a control plane of any cluster and driver. True if the clusters cannot be listed.
+    fn runs_control_plane(&self) -> bool {
+        let Ok(clusters) = self.clusters() else { return true };
+        clusters.iter().any(|cluster| {
+            let stand_in = cluster_dir(cluster).and_then(|dir| dir.join("config/api-server.json"));
+            ControlPlane::find(&self.0, cluster).is_some()
+                || stand_in.is_ok_and(|at| matches!(self.0.root.mode(&at), Ok(Some(_))))
+        })
+    }
+}

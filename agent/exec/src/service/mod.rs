@@ -1,0 +1,17 @@
+//! The executor's process: its state, its socket, and how it reports progress.
+//!
+//! | part | what |
+//! |---|---|
+//! | `exec/` | [`exec::Exec`], the handle of the executor, and what it verifies |
+//! | `start.rs` | opens the executor and starts its loops |
+//! | `socket/` | the protocol between agent and executor |
+//! | `raw.rs` | byte strings in that protocol |
+//! | `limits.rs` | its limits |
+//! | `progress.rs` | progress and errors of steps |
+
+pub(crate) mod exec;
+pub mod limits;
+pub(crate) mod progress;
+pub mod raw;
+pub(crate) mod socket;
+pub(crate) mod start;
