@@ -86,7 +86,7 @@ pub(crate) async fn watch(seat: Arc<Seat>) {
             // A voter that does not have the newest entries yet refuses, and is asked again soon.
             match seat.transfer_leader(to).await {
                 Ok(()) => {
-                    tracing::warn!(%to, "this node's disk is much slower than those of others: handed over the lead");
+                    tracing::warn!(%to, "this node's disk is much slower than those of others: asked another voter to take the lead");
                     lag = Lag::default();
                 }
                 Err(error) => tracing::debug!(%to, %error, "cannot hand over the lead yet"),

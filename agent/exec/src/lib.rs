@@ -100,10 +100,12 @@ pub use security::seal::{SealContext, SealError, SealSecret, SealedSecret};
 pub use security::secrets::KeyRequest;
 pub use security::tls::PkiError;
 pub use security::token;
+pub use service::exec::permits::PermitRequests;
 pub use service::exec::{
     ClusterNode, Exec, ExecConfig, ExecError, FloorError, NodeError, OrderError, SiteError, SiteSource,
 };
 pub use service::limits;
+pub use service::permits::{Grants, PermitGuard, Permits};
 pub use service::progress::{StageDone, StageError, StepProgress, StepState, remedy_without_retry};
 pub use service::raw;
 pub use service::socket::{About, Order, RemoteError, RemoteExec, Server, WireError};

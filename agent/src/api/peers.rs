@@ -104,6 +104,9 @@ impl PeerRequests {
         match kind {
             kind::PROPOSE => {
                 let what: Propose = read(body)?;
+                if matches!(&what, Propose::Permit(change) if change.node != from) {
+                    return Err("a node can only ask for its own permits".into());
+                }
                 answer(body, &self.with.proposer.submit_as_leader(what, PROPOSE_DEADLINE).await)
             }
             kind::REPORT => reports::receive(&self.reports, from, body),

@@ -11,6 +11,7 @@ use qb_model::action::{Label, NodeRole};
 use qb_model::assignment::Citation;
 use qb_model::basics::driver::capabilities;
 use qb_model::board::{Board, GroupCheck, GroupProgress, GroupReport, GroupStep, PendingNode};
+use qb_model::site::permit::Operation;
 use qb_model::state::SiteState;
 use qb_model::{Name, NodeId};
 use tokio::sync::watch;
@@ -152,18 +153,36 @@ async fn own_round(
             }
             return Some(rollout_pause(state));
         }
-        set(GroupStep::Applying, "restarts its services".to_owned());
     }
     let (was_due, before) = (std::mem::take(is_due), shown.borrow().own.clone());
-    match own.send(exec, state, if was_due { GroupTurn::Apply } else { GroupTurn::Compare }).await {
+    let show_start = async {
+        let may_start = |state: &Arc<SiteState>| {
+            !state.uses_permits()
+                || state.permit(&node.id(), Operation::Groups).is_some_and(|it| it.is_granted)
+        };
+        if was_due && node.state.clone().wait_for(may_start).await.is_ok() {
+            set(GroupStep::Applying, "restarts its services".to_owned());
+        }
+        std::future::pending().await
+    };
+    let answer = tokio::select! {
+        answer = own.send(exec, state, if was_due { GroupTurn::Apply } else { GroupTurn::Compare }) => answer,
+        never = show_start => never,
+    };
+    let before = before.filter(|_| !was_due);
+    match answer {
         Ok(OwnGroups { progress, is_due: due }) => {
             // A kubelet that has just started may not have updated its Node yet.
             let is_at_rest = progress == before && before.is_some_and(|own| own.step == GroupStep::Applied);
             let pause = progress.as_ref().map(|_| if is_at_rest { COMPARE_EVERY.1 } else { COMPARE_EVERY.0 });
             show(node, shown, |report| report.own = progress);
             *is_due = due;
-            // If it is still due, the executor waits for an order or for the kubelet of another node.
-            if due { Some(if was_due { rollout_pause(state) } else { PAUSE.0 }) } else { pause }
+            // If it is still due, the executor waits for an order or for its permit, whose request must not expire.
+            if due {
+                Some(if was_due && !state.uses_permits() { rollout_pause(state) } else { PAUSE.0 })
+            } else {
+                pause
+            }
         }
         Err(RemoteError::Refused(text)) if !own.groups.is_empty() => {
             set(GroupStep::Failed, text);

@@ -10,6 +10,7 @@ use qb_model::action::Task;
 use qb_model::assignment::Citation;
 use qb_model::board::{Board, MaintenanceProgress, MaintenanceStep};
 use qb_model::plan::maintenance::{Turns, is_joining};
+use qb_model::state::SiteState;
 use qb_model::{Digest, Millis};
 use qb_notify::Window;
 use tokio::sync::watch;
@@ -126,10 +127,12 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
                         // Each check fetches the reports of all, to learn when to switch off.
                         Some(_) if own.iter().any(|order| order.switches_off) => PAUSE,
                         Some(since) => pause_at_work(events::now().since(since)),
+                        None if is_open && has_permit(&node.site(), &node) => SHORT_PAUSE,
                         None if is_open => pause_in_line(site.nodes().len(), place),
                         None => SHORT_PAUSE,
                     };
-                    tokio::time::sleep(pause).await;
+                    let before = super::permits::own(&site, &node.id());
+                    node.wait_state(pause, |site| super::permits::own(site, &node.id()) != before).await;
                 }
                 Err(error) => {
                     tracing::debug!("cannot ask the executor about maintenance: {error}");
@@ -145,6 +148,13 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Vec<MaintenanceProgress>>
             () = tokio::time::sleep(Duration::from_millis(next_round.unwrap_or_default())), if next_round.is_some() => {}
         }
     }
+}
+
+/// Whether the executor may begin at any moment.
+fn has_permit(state: &SiteState, node: &Node) -> bool {
+    super::permits::own(state, &node.id())
+        .iter()
+        .any(|it| it.is_granted && it.request.operation.is_maintenance())
 }
 
 fn is_about_to_restart(progress: &MaintenanceProgress) -> bool {
@@ -178,7 +188,14 @@ async fn advance(
     let mut all = match exec {
         Some(exec) => {
             let standing = standing.clone();
-            exec.maintain(MaintenanceRequest { standing, begin: None, drain_policy: None, announced }).await?
+            exec.maintain(MaintenanceRequest {
+                standing,
+                begin: None,
+                drain_policy: None,
+                announced,
+                uses_permits: false,
+            })
+            .await?
         }
         None => Vec::new(),
     };
@@ -202,6 +219,7 @@ async fn advance(
                     begin,
                     drain_policy: super::standing::drain_policy(Some(exec), &state).await,
                     announced,
+                    uses_permits: state.uses_permits(),
                 })
                 .await
             }

@@ -19,6 +19,7 @@
 //! | `registration` | has the Node objects of members saved, and created again when they were deleted |
 //! | `failover` | has the pods of members that are gone taken out of their Services |
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
+//! | `permits` | asks the site for permits to disrupt this machine |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
 //! | `node_settings` | has the settings of this machine applied, in a cluster or not |
 //! | `healing` | submits the steps of healing as the leader, and has its cordons set |
@@ -45,6 +46,7 @@ pub mod labels_and_addons;
 pub mod maintenance;
 pub mod members;
 pub mod node_settings;
+pub mod permits;
 pub mod reconcile;
 pub mod registration;
 pub mod registries;

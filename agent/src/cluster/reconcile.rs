@@ -18,10 +18,11 @@ use qb_exec::{BackupRequest, Supplies};
 use qb_model::Digest;
 use qb_model::assignment::{Assignment, NodeResult, Stage};
 use qb_model::board::{StepState as Shown, Work};
+use qb_model::site::permit::Operation;
 use qb_model::state::{NodePhase, SiteState};
 use tokio::sync::watch;
 
-use self::upgrade::{drain_for_upgrade, end_drain, plain_reason};
+use self::upgrade::{Start, begin_upgrade, end_drain, plain_reason};
 use self::work::{clear_work, publish_progress, record_failure, set_work};
 use super::grounds::grounds;
 use super::{balancer, join_secrets};
@@ -87,7 +88,16 @@ pub async fn run(reconciler: Arc<Reconciler>) {
                     pause = RETRY_PAUSE.0;
                 }
                 tries.1 += 1;
-                match carry_out(&reconciler, order, tries.1).await {
+                // A stage that hangs must not hold up the order that takes this machine out of its cluster.
+                let is_superseded = |state: &Arc<SiteState>| {
+                    open_order(state, &reconciler)
+                        .is_some_and(|new| new.stage == Stage::Leave && new != *order)
+                };
+                let done = tokio::select! {
+                    done = carry_out(&reconciler, order, tries.1) => done,
+                    Ok(()) = state.wait_for(is_superseded) => continue,
+                };
+                match done {
                     // If the state does not show the result by then, the order is carried out again.
                     Ok(()) => Some(RETRY_PAUSE.1),
                     Err(failed) => {
@@ -198,6 +208,7 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
     set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying));
     let supplies = supplies(reconciler, order, tries).await?;
+    let _permit = reconciler.node.permits.guard(Operation::Upgrade);
     if order.stage == Stage::Upgrade {
         // Before the drain, or a restore would bring this node back cordoned. Each intent gets one backup.
         if order.first == order.node {
@@ -214,7 +225,10 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
                 )
             })?;
         }
-        drain_for_upgrade(reconciler, order, tries).await?;
+        if begin_upgrade(reconciler, order, tries).await? == Start::CalledOff {
+            let why = "the upgrade was halted before it changed this node".to_owned();
+            return finish(reconciler, order, tries, NodeResult::UpgradeReturned { why }).await;
+        }
     }
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = tokio::spawn(publish_progress(reconciler.clone(), order.clone(), tries, shown));
@@ -230,6 +244,16 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
         }
         Err(e) => return Err(StageFailure { step: e.step, title: e.title, text: e.text, remedy: e.remedy }),
     };
+    finish(reconciler, order, tries, result).await
+}
+
+/// Submits the result of an order, and waits until this node's state shows it.
+async fn finish(
+    reconciler: &Reconciler,
+    order: &Assignment,
+    tries: u32,
+    result: NodeResult,
+) -> Result<(), StageFailure> {
     if order.stage == Stage::Upgrade {
         end_drain(reconciler, order, tries).await;
     }

@@ -10,7 +10,9 @@ use qb_model::action::NodeRole;
 use qb_model::assignment::NodeResult;
 use qb_model::board::ApplyResult;
 use qb_model::dsse::Purpose;
-use qb_model::plan::rotation::{Turn, in_maintenance, turn};
+use qb_model::plan::permits::legacy::in_maintenance;
+use qb_model::plan::rotation::{Turn, restarts, turn};
+use qb_model::site::permit::{Operation, Phase, Request};
 use qb_model::state::{Cluster, Rotation, RotationProgress, RotationStep, SiteState};
 use qb_model::statement::{SealKeyRecord, SignedBytes, Statement as _};
 use tokio::sync::watch;
@@ -103,6 +105,21 @@ async fn take(
         return Err(wait(format!("{} is in maintenance", other.host)));
     }
     let (step, mut keys) = (rotation.step, None);
+    let _permit = node.permits.guard(Operation::Rotation);
+    let request = Request::new(Operation::Rotation, Phase::Restart, Some(rotation.cites.digest));
+    let is_due = || {
+        let state = node.site();
+        rotation_of(&state, &node.id()).is_some_and(|(cluster, _)| {
+            turn(&state, cluster, &node.id(), node.site_now()) == Turn::Take(step)
+        })
+    };
+    let mut may_go = !state.node(&node.id()).is_some_and(|own| restarts(step, own));
+    while !may_go {
+        may_go = node.ask_permit(request).await;
+        if !is_due() {
+            return Err(wait("it is no longer this node's turn"));
+        }
+    }
     let authority = loop {
         let turn = RotationTurn { step, authority: rotation.authority.clone(), keys };
         match exec.rotate(order(state, rotation).map_err(wait)?, turn).await {

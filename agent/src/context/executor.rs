@@ -96,6 +96,11 @@ impl Executor {
         !version.is_empty() && !version.starts_with("0.1.") && !version.starts_with("0.2.")
     }
 
+    /// Whether a separate executor answers, and is of a release without permits.
+    pub fn is_before_0_4(&self) -> bool {
+        ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version().starts_with(old))
+    }
+
     /// The executor's current status, and all changes of it.
     pub fn link(&self) -> watch::Receiver<ExecutorStatus> {
         self.status.subscribe()

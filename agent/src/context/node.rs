@@ -80,6 +80,8 @@ pub struct Node {
     /// Wakes the task that sends this node's reports, so that the next one leaves at once instead of within a
     /// second.
     pub report_now: Notify,
+    /// The requests for permits of this node's upgrade and rotation. The executor has those of other work.
+    pub permits: qb_exec::Permits,
     /// True once this node learned that it was revoked.
     pub revoked: watch::Sender<bool>,
     /// Set to the reason when the agent must end because of an error.
@@ -128,6 +130,7 @@ impl Node {
             state: state.into(),
             events,
             report_now: Notify::new(),
+            permits: qb_exec::Permits::default(),
             revoked: watch::channel(false).0,
             ending: watch::channel(None).0,
             cancel: CancellationToken::new(),
@@ -277,6 +280,12 @@ impl Node {
             }
         }
         voters
+    }
+
+    /// Asks for a permit: see [`qb_exec::Permits::ask`].
+    pub async fn ask_permit(&self, request: qb_model::site::permit::Request) -> bool {
+        self.permits.require(self.site().uses_permits());
+        self.permits.ask(request).await
     }
 
     /// Waits until this node's copy of the state satisfies `reached`. Returns false if it does not within

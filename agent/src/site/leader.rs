@@ -106,11 +106,16 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
     let board = leader.node.board().clone();
     let mut changed = false;
     let (led, now) = (leader.node.time_as_leader(), leader.node.site_now());
+    if plan::permits::are_wanted(&state, now) && leader.proposer.use_permits().await {
+        return true;
+    }
     let view = LeaderView { state: &state, board: &board, led, now };
     let mut effects = plan::next(&state, &board, now);
     effects.retain(|effect| !view.postpones(effect));
     for effect in effects {
         match effect {
+            // The seats do not show yet who will vote.
+            Effect::Propose(Command::Permit(_)) if leader.node.raft().joint => {}
             Effect::Propose(command) => changed |= leader.proposer.propose(command).await,
             Effect::Preflight { cluster, intent, nodes } => {
                 let leader = leader.clone();

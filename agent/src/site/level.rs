@@ -10,6 +10,8 @@ use qb_model::intent::Intent;
 use qb_model::judgement::proposals;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::would_drain;
+use qb_model::plan::permits;
+use qb_model::site::permit;
 use qb_model::state::SiteState;
 
 use super::proposals::{Proposer, refused};
@@ -20,6 +22,23 @@ use crate::messages::ProposeAnswer;
 const MAX_NAMED: usize = 5;
 
 impl Proposer {
+    /// Has the site use permits from now on, if all its agents know them. Otherwise machines take turns as before. Returns
+    /// whether the level has risen.
+    pub(super) async fn use_permits(&self) -> bool {
+        let state = self.node.site();
+        let may_rise = !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
+            && state.below_level(&self.node.board(), permit::LEVEL).is_empty();
+        may_rise && self.propose(Command::Level(permit::LEVEL)).await
+    }
+
+    /// The same ahead of an intent that disrupts machines. That cannot be undone, so one that is rejected does not do it.
+    pub(super) async fn use_permits_for(&self, intent: &Intent) {
+        let state = self.node.site();
+        if permits::are_wanted_for(&state, &intent.action) && state.preview(intent).is_ok() {
+            self.use_permits().await;
+        }
+    }
+
     /// Writes a higher feature level into the log, ahead of a document that needs it.
     ///
     /// # Errors

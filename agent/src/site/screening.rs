@@ -13,6 +13,7 @@ use qb_model::judgement::proposals;
 use qb_model::outcome::{Outcome, Reason};
 use qb_model::plan::first_reports::LeaderView;
 use qb_model::plan::release;
+use qb_model::site::permit::PermitCommand;
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::revocation;
 use qb_model::{Digest, Millis};
@@ -35,6 +36,10 @@ impl Proposer {
         }
         match proposal {
             Propose::Node(bytes) => self.screen_node_command(bytes, deadline).await,
+            Propose::Permit(change) => match node.site().check_permit_change(&change) {
+                Ok(_) => self.submit_local(Command::Permit(PermitCommand::Change(change)), deadline).await,
+                Err(why) => refused("permit", why.to_owned(), None),
+            },
             Propose::Token(envelope) => self.screen_token(envelope, deadline).await,
             Propose::Recover(envelope) => self.screen_recovery(envelope, deadline).await,
             Propose::Intent(envelope) => self.screen_intent(envelope, deadline).await,
@@ -200,6 +205,7 @@ impl Proposer {
                         Ok(guard) => guard,
                         Err(reason) => return refused(reason.code(), reason.to_string(), reason.remedy()),
                     };
+                    self.use_permits_for(verified.intent()).await;
                     let answer = self.log_intent(envelope, deadline).await;
                     if was_rejected(&answer) {
                         self.rejections

@@ -132,7 +132,7 @@ async fn apply_step(seats: &Arc<Seats>, consensus: &Consensus, step: &Step) -> R
         }
         Step::Transfer { to } => {
             consensus.transfer_leader(*to).await?;
-            Some((host(to), "leads now"))
+            Some((host(to), "was asked to take the lead"))
         }
     };
     if let Step::Replace { remove, .. } | Step::Remove { raft_id: remove } = step {
@@ -169,6 +169,9 @@ pub async fn drain(node: &Node, leaving: NodeId) {
         }
     };
     match tokio::time::timeout(DRAIN, drained).await {
+        Ok(Ok(())) if leaving == node.id() => {
+            tracing::info!("this node leads and is being revoked, so another voter has to take the lead")
+        }
         Ok(Ok(())) => {
             tracing::info!(%seat, node = %leaving, "removed the node from the Raft group before its revocation");
         }

@@ -1,5 +1,5 @@
-//! Whose turn it is to restart its services, and how far each member is. Nobody coordinates that: every node works it out
-//! from the site's state and the reports of the others.
+//! Whose turn it is to restart its services, and how far each member is. Every node works that out from the site's state and
+//! the reports of the others. Its executor then asks for a permit.
 
 use qb_model::action::{Label, NodeRole};
 use qb_model::board::{Board, GroupCheck, GroupProgress, GroupStep};
@@ -54,7 +54,7 @@ pub struct Rollout {
     pub members: Vec<Member>,
     /// What control plane nodes that answer have found; none if no such node answers.
     pub checks: Option<Vec<GroupCheck>>,
-    /// Whether the cluster is being upgraded or restored, or rotates its certificate authorities.
+    /// Whether all wait for an upgrade, a restore or a rotation, in a site without permits.
     pub is_busy: bool,
 }
 
@@ -62,7 +62,7 @@ impl Rollout {
     /// Reads the state and the reports.
     pub fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Self {
         let groups = state.groups(&cluster.name);
-        let is_busy = cluster.upgrades() || cluster.restores() || cluster.rotation_restarts(now);
+        let is_busy = qb_model::plan::permits::legacy::holds_groups(state, cluster, now);
         let mut rollout = Self { is_busy, ..Self::default() };
         for node in state.members(&cluster.name).filter(|node| node.phase.serves()) {
             let effective = Effective::of(groups.iter().map(|(group, _)| *group), &node.labels);

@@ -5,7 +5,7 @@
 //! | `options/` | applies the cluster's options to this node |
 //! | `groups/` | applies the settings of node groups |
 //! | `registries/` | writes mirrors, certificates and logins for containerd |
-//! | `kubelet_restart/` | lets nodes restart their kubelets one at a time |
+//! | `kubelet_restart/` | a node's turn to restart its services for new settings |
 
 pub(crate) mod groups;
 pub(crate) mod kubelet_restart;

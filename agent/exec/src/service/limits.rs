@@ -16,7 +16,7 @@ pub const LABEL_INTENTS: usize = 16;
 /// Bytes of an answer: twice the 400 members of the largest cluster, 1 KiB each.
 pub const ANSWER_BYTES: usize = 1024 * 1024;
 /// Most connections at a time: the agent sends one request of each kind, and the previous one may just be ending.
-pub const CONNECTIONS: usize = 14;
+pub const CONNECTIONS: usize = 16;
 /// Most orders with an open bundle: one that runs, and one that waits for it.
 pub const ORDERS: usize = 2;
 /// Time limit for a frame, after its first byte is expected: both sides are on one machine.

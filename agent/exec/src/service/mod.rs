@@ -7,10 +7,12 @@
 //! | `socket/` | the protocol between agent and executor |
 //! | `raw.rs` | byte strings in that protocol |
 //! | `limits.rs` | its limits |
+//! | `permits.rs` | where work waits for the site's permit to disrupt this machine |
 //! | `progress.rs` | progress and errors of steps |
 
 pub(crate) mod exec;
 pub mod limits;
+pub(crate) mod permits;
 pub(crate) mod progress;
 pub mod raw;
 pub(crate) mod socket;

@@ -15,6 +15,7 @@ impl Exec {
     /// The directory or what is stored in it cannot be used.
     pub async fn open(config: ExecConfig) -> Result<Self, ExecError> {
         let exec = Self::open_state(config).await?;
+        exec.resume_maintenance();
         exec.restore_networks();
         exec.start_watch();
         exec.start_workloads();

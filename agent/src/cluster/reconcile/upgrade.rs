@@ -1,12 +1,13 @@
-//! The drain around the upgrade of this node, and the reason for a rollback.
+//! The permits and the drain around the upgrade of this node, and the reason for a rollback.
 
 use std::time::Duration;
 
-use qb_exec::{StageError, remedy_without_retry};
+use qb_exec::{RemoteError, StageError, remedy_without_retry};
 use qb_model::assignment::Assignment;
 use qb_model::board::StepState as Shown;
 use qb_model::limits::UPGRADE_WHY_BYTES;
 use qb_model::plan::cluster_upgrade;
+use qb_model::site::permit::{Operation, Phase, Request};
 use qb_model::strict::is_plain_text;
 use qb_model::waiting::NODE_LOGS;
 
@@ -18,12 +19,21 @@ use crate::cluster::standing::drain_policy;
 /// Pause between two checks of the drain for an upgrade.
 const DRAIN_PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits until the pods of this node have gone, or the site's policy no longer wants that.
-pub(super) async fn drain_for_upgrade(
+/// How the wait before an upgrade ended.
+#[derive(PartialEq, Eq)]
+pub(super) enum Start {
+    /// The node may be upgraded now.
+    Ready,
+    /// The upgrade was halted, and has not touched this node's software.
+    CalledOff,
+}
+
+/// Drains this node unless the site's policy says otherwise, and waits for the permit to restart its services.
+pub(super) async fn begin_upgrade(
     reconciler: &Reconciler,
     order: &Assignment,
     tries: u32,
-) -> Result<(), StageFailure> {
+) -> Result<Start, StageFailure> {
     let node = &reconciler.node;
     let failed = |why: String| {
         StageFailure::new(
@@ -32,22 +42,42 @@ pub(super) async fn drain_for_upgrade(
             "to upgrade without drains: qb node policy --drain-upgrades off",
         )
     };
+    let request = |phase| Request::new(Operation::Upgrade, phase, Some(order.cites.digest));
+    // The order is the permit for the first attempt. After a failure, other work may have got its turn.
+    let mut may_drain = tries == 1;
+    // A drain that is not done proves that no earlier attempt has begun the upgrade, which would have to be finished.
+    let mut is_untouched = false;
     loop {
         let state = node.site();
-        let exec = node.exec.get().and_then(|exec| exec.remote());
-        let Some(exec) = exec.filter(|_| cluster_upgrade::drains(&state, &node.id())) else { return Ok(()) };
         let upgrade = cited(&state, &state.upgrade_drain_intent(order)).filter(|_| {
             !node.cancel.is_cancelled() && open_order(&state, reconciler).as_ref() == Some(order)
         });
         let upgrade = upgrade.ok_or_else(|| failed("the order is no longer active".to_owned()))?;
-        let Some(left) = exec
-            .drain_for_upgrade(upgrade, of_trust(&state), drain_policy(Some(exec), &state).await)
-            .await
-            .map_err(|e| failed(e.to_string()))?
-        else {
-            return Ok(());
-        };
-        show_and_pause(reconciler, order, tries, &format!("drain: {left}")).await;
+        let is_halted = !state.cluster(&order.cluster).is_some_and(|cluster| cluster.upgrades());
+        if is_halted && is_untouched {
+            return Ok(Start::CalledOff);
+        }
+        let exec = node.exec.get().and_then(|exec| exec.remote());
+        if let Some(exec) = exec.filter(|_| may_drain && cluster_upgrade::drains(&state, &node.id())) {
+            match exec
+                .drain_for_upgrade(upgrade, of_trust(&state), drain_policy(Some(exec), &state).await)
+                .await
+            {
+                Ok(None) => {}
+                Ok(Some(left)) => {
+                    is_untouched = true;
+                    show_and_pause(reconciler, order, tries, &format!("drain: {left}")).await;
+                    continue;
+                }
+                Err(RemoteError::Refused(_)) if is_halted => return Ok(Start::CalledOff),
+                Err(error) => return Err(failed(error.to_string())),
+            }
+        }
+        if !node.ask_permit(request(if may_drain { Phase::Restart } else { Phase::Drain })).await {
+            set_work(reconciler, order, tries, (1, 1), ("wait for a permit", Shown::Applying));
+        } else if std::mem::replace(&mut may_drain, true) {
+            return Ok(Start::Ready);
+        }
     }
 }
 

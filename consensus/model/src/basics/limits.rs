@@ -232,12 +232,13 @@ pub const STALE_MS: u64 = 90_000;
 pub const ATTEST_CLOCK_MS: u64 = 60_000;
 
 /// What this agent's `apply` knows. Level 1 is what release 0.1.0 knows; level 2, of 0.2.0, has `node.rename`
-/// and labels of `node-restriction.kubernetes.io`; level 3, of 0.3.0, has `drain.set`, `backup.delete` and wrappers.
+/// and labels of `node-restriction.kubernetes.io`; level 3, of 0.3.0, has `drain.set`, `backup.delete` and wrappers;
+/// level 4 has permits.
 /// Rule for agents of versions N and N-1 in one site: an action, command, member or node's word that N-1
 /// does not know belongs to the next level, and N treats it as N-1 would (an action is refused as
 /// malformed, without a trace) while the state's level is lower. The level rises when an owner's
 /// `agent.upgrade` is done, to the least that the nodes signed to know, and when somebody orders what needs it and all agents know it. A replica whose own level is below the state's stops and says so.
-pub const FEATURE_LEVEL: u32 = 3;
+pub const FEATURE_LEVEL: u32 = 4;
 /// The level that an agent signs when it was upgraded, and so the highest to which an upgrade raises a site. Level 3
 /// waits for the first order that needs it, so that nodes can return to 0.2.0 until then.
 pub const UPGRADE_LEVEL: u32 = 2;

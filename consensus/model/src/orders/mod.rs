@@ -6,6 +6,7 @@
 //! | `intent` | the signed request of an admin |
 //! | `action` | the list of all orders; each file in `action/` declares a few of them |
 //! | `registry` | what a declaration consists of: fields, bounds, rights |
+//! | `operation` | the work that disrupts a machine, and what it takes away |
 //! | `settings` | networks and endpoints that are chosen for a cluster |
 //! | `standing` | how an order stores a setting |
 //! | `fields` | changes of single fields of a setting: merging, comparing and undoing them |
@@ -27,6 +28,7 @@ pub mod enrolment;
 pub mod fields;
 pub mod intent;
 pub mod invitation;
+pub mod operation;
 pub mod outcome;
 pub mod question;
 pub mod sentence;

@@ -1,14 +1,15 @@
 //! The planner of cluster upgrades: which node is next, or why none is. The state defines the order and the batch
-//! size. The planner adds which nodes answer.
+//! size. The planner adds which nodes answer, and the [scheduler](super::permits) when they may go.
 
-use super::release::etcd_without;
+use super::permits::Schedule;
 use super::why::unhealthy;
 use super::{Effect, PREFLIGHT_AGAIN_MS};
-use crate::basics::ids::{HostName, Millis, NodeId};
+use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
 use crate::reports::board::{Board, ReceivedReport};
 use crate::site::assignment::Stage;
 use crate::site::command::{Assign, Command};
+use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterUpgrade, NodePhase, NodeRecord, SiteState};
 
 /// The feature level from which on agents import the images of an upgrade before their turn.
@@ -26,8 +27,6 @@ pub enum Wait {
     Unwell(NodeId),
     /// This node does not have the images of the new version yet.
     Images(NodeId),
-    /// Without this control plane node, too few others would answer. The name is that of a silent one.
-    Quorum(NodeId, HostName),
 }
 
 /// Members in the order in which they are upgraded: the first control plane node, the others by host
@@ -42,7 +41,7 @@ pub fn turns<'a>(state: &'a SiteState, cluster: &Cluster) -> Vec<&'a NodeRecord>
 /// The orders to propose now.
 pub(super) fn next(
     state: &SiteState,
-    board: &Board,
+    schedule: &Schedule<'_>,
     cluster: &Cluster,
     now: Millis,
     effects: &mut Vec<Effect>,
@@ -56,34 +55,44 @@ pub(super) fn next(
         }
         return;
     }
+    let admitted = schedule.admitted(&cluster.name, Operation::Upgrade);
+    for order in admitted.filter_map(|node| state.implied(&node, Stage::Upgrade)) {
+        let (node, generation) = (order.node, order.generation);
+        effects.push(Effect::Propose(Command::Assign(Assign { node, stage: Stage::Upgrade, generation })));
+    }
+}
+
+/// The members that are next, and only need the scheduler's consent.
+pub(super) fn due<'a>(
+    state: &'a SiteState,
+    board: &Board,
+    cluster: &Cluster,
+    now: Millis,
+) -> Vec<&'a NodeRecord> {
+    let Some(upgrade) = cluster.upgrade.as_ref().filter(|u| u.rolling()) else { return Vec::new() };
     let turns = turns(state, cluster);
     if unhealthy_done(state, board, upgrade, &turns, now).is_some()
         || without_images(board, upgrade, &turns, now).is_some()
     {
-        return;
+        return Vec::new();
     }
-    let is_busy = |n: &NodeRecord| n.phase.role() == Some(NodeRole::Worker) && upgrade.is_upgrading(&n.node);
-    let mut room = usize::from(upgrade.batch).saturating_sub(turns.iter().filter(|n| is_busy(n)).count());
     let is_open =
-        |n: &NodeRecord| n.phase.role() == Some(NodeRole::ControlPlane) && !upgrade.is_done(&n.node);
-    let workers_wait = turns.iter().any(|n| is_open(n));
-    for node in turns {
-        // Asking for an order reads all members, so nobody is asked who cannot have one.
-        if room == 0 || (workers_wait && node.phase.role() == Some(NodeRole::Worker)) {
-            break;
-        }
-        if blocked(state, board, cluster, node, now).is_some() {
-            continue;
-        }
-        let Some(order) = state.implied(&node.node, Stage::Upgrade) else { continue };
-        let (node, generation) = (order.node, order.generation);
-        effects.push(Effect::Propose(Command::Assign(Assign { node, stage: Stage::Upgrade, generation })));
-        // Each order is judged by itself: of control plane nodes one is proposed.
-        room = if order.role == NodeRole::ControlPlane { 0 } else { room - 1 };
-    }
+        |n: &&NodeRecord| n.phase.role() == Some(NodeRole::ControlPlane) && !upgrade.is_done(&n.node);
+    let (role, batch) = if turns.iter().any(is_open) {
+        (NodeRole::ControlPlane, 1)
+    } else {
+        (NodeRole::Worker, upgrade.batch)
+    };
+    let of_role = turns.into_iter().filter(|n| n.phase.role() == Some(role));
+    let room =
+        usize::from(batch).saturating_sub(of_role.clone().filter(|n| upgrade.is_upgrading(&n.node)).count());
+    // Asking for an order reads all members, so nobody is asked who cannot have one.
+    let is_due =
+        |n: &&NodeRecord| board.answers(&n.node, now) && state.implied(&n.node, Stage::Upgrade).is_some();
+    of_role.filter(is_due).take(room).collect()
 }
 
-/// Why the upgrade of a cluster does not go on; none if nothing is in its way.
+/// Why the upgrade of a cluster does not go on; none if nothing but the scheduler is in its way.
 pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<Wait> {
     let upgrade = cluster.upgrade.as_ref().filter(|u| u.rolling())?;
     let turns = turns(state, cluster);
@@ -96,8 +105,8 @@ pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) ->
     if let Some(node) = without_images(board, upgrade, &turns, now) {
         return Some(Wait::Images(node));
     }
-    let due = turns.into_iter().filter(|n| state.implied(&n.node, Stage::Upgrade).is_some());
-    due.map(|n| blocked(state, board, cluster, n, now)).next().flatten()
+    let first = turns.into_iter().find(|n| state.implied(&n.node, Stage::Upgrade).is_some())?;
+    (!board.answers(&first.node, now)).then_some(Wait::Unwell(first.node))
 }
 
 /// An upgraded node that is not healthy. The upgrade does not continue while there is one.
@@ -134,26 +143,6 @@ fn without_images(
             && !ahead.is_some_and(|ahead| ahead.bundle == upgrade.bundle && ahead.done)
     };
     open.find(|node| board.get(&node.node).is_some_and(lacks)).map(|node| node.node)
-}
-
-/// Why a node whose turn it is has to wait.
-fn blocked(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    node: &NodeRecord,
-    now: Millis,
-) -> Option<Wait> {
-    if !board.answers(&node.node, now) {
-        return Some(Wait::Unwell(node.node));
-    }
-    if node.phase.role() != Some(NodeRole::ControlPlane) {
-        return None;
-    }
-    // One or two control plane nodes keep no majority without one of them, whatever is done.
-    let others = etcd_without(state, board, cluster, &node.node, now);
-    let lost = others.members >= 2 && others.answer <= others.members.div_ceil(2);
-    others.silent.filter(|_| lost).map(|host| Wait::Quorum(node.node, host))
 }
 
 /// Whether a node is drained before it is upgraded: unless the site's policy says otherwise, and only if another node

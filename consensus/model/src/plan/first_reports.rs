@@ -10,6 +10,7 @@ use crate::orders::action::Action;
 use crate::reports::board::Board;
 use crate::site::assignment::Stage;
 use crate::site::command::{Assign, Command};
+use crate::site::permit::PermitCommand;
 use crate::site::state::{NodePhase, SiteState};
 
 /// What a leader knows about the members.
@@ -29,13 +30,18 @@ impl LeaderView<'_> {
     /// Whether an effect of the planner has to wait. Restores and upgrades go on without absent members, so a restore
     /// could start beside a running etcd, and an upgrade before all nodes have their images.
     pub fn postpones(&self, effect: &Effect) -> bool {
-        let Effect::Propose(Command::Assign(Assign { node, stage: Stage::Restore | Stage::Upgrade, .. })) =
-            effect
-        else {
-            return false;
+        let nodes = match effect {
+            Effect::Propose(Command::Assign(Assign {
+                node, stage: Stage::Restore | Stage::Upgrade, ..
+            })) => vec![*node],
+            // A holder without a report would seem to be lost.
+            Effect::Propose(Command::Permit(PermitCommand::Grant { requests, .. })) => {
+                requests.iter().map(|(node, _)| *node).collect()
+            }
+            _ => return false,
         };
-        let cluster = self.state.node(node).and_then(|record| record.phase.cluster());
-        cluster.is_some_and(|cluster| !self.unreported(cluster).is_empty())
+        let mut clusters = nodes.iter().filter_map(|node| self.state.node(node)?.phase.cluster());
+        clusters.any(|cluster| !self.unreported(cluster).is_empty())
     }
 
     /// The members whose reports the check of an action still needs. Without them a release would pass unchecked, and a

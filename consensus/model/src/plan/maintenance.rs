@@ -1,4 +1,5 @@
-//! Whose turn it is in an order for maintenance. Each node decides that for itself, from the state and the reports.
+//! Whose turn it is in an order for maintenance. Each node decides that for itself, from the state and the reports, and
+//! then asks the [scheduler](super::permits).
 //!
 //! The machines of an order go in waves: each voter and control plane node alone, then the others by name. A wave begins
 //! when all before it are done, so a machine that fails or does not come back halts the rest. A report that is late only
@@ -17,7 +18,7 @@ use crate::orders::action::{Maintenance, NodeRole, SITE_WINDOW};
 use crate::reports::board::{Board, MaintenanceProgress, MaintenanceStep, REBOOT_MS};
 use crate::site::state::{NodePhase, NodeRecord, SiteState};
 
-use super::{text, why};
+use super::text;
 
 /// Milliseconds for which a consent on site counts: a night.
 pub const CONSENT_MS: u64 = 12 * 3_600_000;
@@ -58,6 +59,12 @@ pub fn waves<'a>(state: &'a SiteState, order: &Maintenance) -> Vec<Vec<&'a NodeR
     critical.chunks(1).chain(others.chunks(order.batch.max(1).into())).map(<[_]>::to_vec).collect()
 }
 
+pub(super) fn consent(board: &Board, now: Millis) -> Option<Millis> {
+    let all = board.iter().filter_map(|heard| heard.report.consent);
+    // A time that lies ahead would count for too long. Clocks of a site differ a little.
+    all.filter(|at| *at <= now.plus(60_000) && now.since(*at) < CONSENT_MS).max()
+}
+
 impl Turns<'_> {
     /// What a node has reported of the present round of the order with this intent; none before it has begun.
     pub fn progress(&self, node: &NodeId, intent: &Digest) -> Option<&MaintenanceProgress> {
@@ -95,9 +102,7 @@ impl Turns<'_> {
 
     /// When somebody on site consented to maintenance; none if nobody did within [`CONSENT_MS`].
     pub fn consent(&self) -> Option<Millis> {
-        let all = self.board.iter().filter_map(|heard| heard.report.consent);
-        // A time that lies ahead would count for too long. Clocks of a site differ a little.
-        all.filter(|at| *at <= self.now.plus(60_000) && self.now.since(*at) < CONSENT_MS).max()
+        consent(self.board, self.now)
     }
 
     /// Whether the window of an order is open.
@@ -163,38 +168,5 @@ impl Turns<'_> {
     /// What it waits for, as words that follow "waits".
     pub fn check(&self, node: &NodeRecord, intent: &Digest) -> Result<(), String> {
         Queue::of(self, intent).check(node)
-    }
-
-    /// A voter or control plane node goes only while all others of its group are well.
-    fn check_majorities(&self, node: &NodeRecord) -> Result<(), String> {
-        for other in self.state.nodes().values().filter(|other| other.node != node.node) {
-            if node.seat.is_some() && other.seat.is_some() && !self.board.answers(&other.node, self.now) {
-                return Err(text::for_voter(&other.host));
-            }
-            let shares_etcd = is_control_plane(node)
-                && is_control_plane(other)
-                && node.phase.cluster() == other.phase.cluster();
-            // It can become a member of etcd at any moment, which changes the majority.
-            if shares_etcd && is_joining(other) {
-                return Err(text::for_joining(&other.host));
-            }
-            if shares_etcd && let Some(unwell) = why::unhealthy(self.state, self.board, other, self.now) {
-                return Err(text::for_control_plane(&other.host, unwell.text));
-            }
-        }
-        let cluster = node.phase.cluster().and_then(|name| self.state.cluster(name));
-        // A restart may be what a rotation that has failed on this node needs.
-        let said = self.board.get(&node.node).and_then(|heard| heard.report.rotation.as_ref());
-        let is_stuck = said.is_some_and(crate::reports::board::ApplyResult::has_failed)
-            || cluster
-                .and_then(crate::site::state::Cluster::rotating)
-                .is_some_and(|rotation| self.state.held(&rotation.cites));
-        if let Some(cluster) = cluster.filter(|cluster| cluster.rotation_restarts(self.now) && !is_stuck) {
-            return Err(text::for_new_certificates(&cluster.name));
-        }
-        match cluster.filter(|cluster| cluster.upgrades() || cluster.restores()) {
-            Some(cluster) => Err(text::for_cluster(&cluster.name)),
-            None => Ok(()),
-        }
     }
 }

@@ -8,6 +8,7 @@ pub mod hand_back;
 pub mod healing;
 pub mod level;
 pub mod maintenance;
+pub mod permits;
 pub mod place;
 pub mod registration;
 pub mod release;
@@ -24,7 +25,9 @@ use crate::orders::action::NodeRole;
 use crate::reports::board::Board;
 use crate::site::assignment::Stage;
 use crate::site::command::{Assign, Command, Place};
+use crate::site::permit::Operation;
 use crate::site::state::{Attach, Cluster, NodePhase, SiteState};
+use permits::Schedule;
 
 /// How long after a preflight with errors the next one is tried, in milliseconds of log time.
 pub const PREFLIGHT_AGAIN_MS: u64 = 3_000;
@@ -55,17 +58,21 @@ pub enum Effect {
     },
 }
 
-/// What to do next. Order: clusters by name, nodes by key.
+/// What to do next. Order: permits, then clusters by name, nodes by key.
 pub fn next(state: &SiteState, board: &Board, now: Millis) -> Vec<Effect> {
-    let mut effects = Vec::new();
+    let schedule = Schedule::of(state, board, now);
+    let mut effects = Vec::from_iter(schedule.grant().map(Effect::Propose));
     for cluster in state.clusters().values() {
         if cluster.is_adopted() {
             next_of_adoption(state, board, cluster, now, &mut effects);
         } else if let Some(attach) = &cluster.attach {
+            for node in schedule.admitted(&cluster.name, Operation::Join) {
+                push_assign(state, &node, Stage::Join, &mut effects);
+            }
             next_of_attach(state, board, cluster, attach, now, &mut effects);
         }
-        release::next(state, board, cluster, now, &mut effects);
-        cluster_upgrade::next(state, board, cluster, now, &mut effects);
+        release::next(state, board, &schedule, cluster, now, &mut effects);
+        cluster_upgrade::next(state, &schedule, cluster, now, &mut effects);
         restore::next(state, board, cluster, now, &mut effects);
         for node in state.members(&cluster.name) {
             if matches!(node.phase, NodePhase::Detaching { .. }) {
@@ -149,20 +156,12 @@ fn next_of_attach(
         push_assign(state, &first, Stage::Initialize, effects);
         return;
     }
-    // Apply judges each order by itself, so propose only one of several control plane nodes that may join.
+    // The scheduler admits those that become members of etcd.
     let alone = |n: &NodeId| {
         capabilities(cluster.driver.as_str()).etcd
             && state.node(n).and_then(|r| r.phase.role()) == Some(NodeRole::ControlPlane)
     };
-    let (mut enters, others): (Vec<&NodeId>, Vec<&NodeId>) =
-        attach.nodes.iter().filter(|n| **n != first).partition(|n| alone(n));
-    enters.sort_by_key(|n| state.node(n).map(|r| (r.host.clone(), r.node)));
-    for node in enters {
-        if push_assign(state, node, Stage::Join, effects) {
-            break;
-        }
-    }
-    for node in others {
+    for node in attach.nodes.iter().filter(|n| **n != first && !alone(n)) {
         push_assign(state, node, Stage::Join, effects);
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! workers: some at once                      control plane nodes: one after the other, those that are
-//!                                            silent or revoked first, none while another one joins, none
-//!                                            without which too few would answer
+//!                                            silent or revoked first, none without
+//!                                            which too few would answer
 //! ```
 
 use crate::basics::driver::capabilities;
@@ -13,10 +13,11 @@ use crate::basics::limits::CONTROL_PLANES;
 use crate::orders::action::NodeRole;
 use crate::orders::outcome::Reason;
 use crate::plan::Effect;
+use crate::plan::permits::{Schedule, Status};
 use crate::reports::board::{Board, MAX_RELEASING, STORE, STORE_SILENT, Unit};
-use crate::site::assignment::Stage;
+use crate::site::permit::Operation;
 use crate::site::release::Release;
-use crate::site::state::{Cluster, NodePhase, NodeRecord, SiteState, is_control_plane};
+use crate::site::state::{Cluster, SiteState, is_control_plane};
 
 /// Most workers that one member removes at a time. A drain may take days, so there is always room for all control
 /// plane nodes.
@@ -27,7 +28,7 @@ pub const WORKERS: usize = MAX_RELEASING - CONTROL_PLANES;
 pub enum Wait {
     /// No control plane member that stays sends reports.
     NoMember,
-    /// This other control plane node is joining or leaving.
+    /// This other control plane node leaves first.
     Turn(HostName),
     /// Too few control plane nodes would answer afterwards.
     Quorum(Quorum),
@@ -57,19 +58,43 @@ impl Quorum {
 pub(super) fn next(
     state: &SiteState,
     board: &Board,
+    schedule: &Schedule<'_>,
     cluster: &Cluster,
     now: Millis,
     effects: &mut Vec<Effect>,
 ) {
-    let of = |role: NodeRole| cluster.releases.iter().filter(move |(_, r)| r.member.role == role);
-    // Remove dead members of etcd first, since they weaken it.
-    for (node, _) in of(NodeRole::ControlPlane).chain(of(NodeRole::Worker).take(WORKERS)) {
-        if let Some(Wait::InProgress(by)) = decide(state, board, cluster, node, now)
-            && state.release_order(&cluster.name, node, &by).is_some()
-        {
-            effects.push(Effect::Release { cluster: cluster.name.clone(), node: *node, by });
-        }
+    for (leaving, by) in due(state, board, cluster, now) {
+        let node = leaving.member.node;
+        let may_run = match schedule.claim(&node, Operation::Detach).map(|claim| &claim.status) {
+            Some(Status::Running) => true,
+            // Only once the grant is in the log.
+            Some(Status::Granted) => {
+                !state.uses_permits() || state.permit(&node, Operation::Detach).is_some()
+            }
+            _ => false,
+        };
+        effects.extend(may_run.then(|| Effect::Release { cluster: cluster.name.clone(), node, by }));
     }
+}
+
+/// The removals that only need the scheduler's consent, each with the member that carries it out.
+pub(super) fn due<'a>(
+    state: &SiteState,
+    board: &Board,
+    cluster: &'a Cluster,
+    now: Millis,
+) -> Vec<(&'a Release, NodeId)> {
+    let of = |role: NodeRole| cluster.releases.values().filter(move |r| r.member.role == role);
+    let mut workers = Vec::from_iter(of(NodeRole::Worker));
+    workers.sort_by_key(|r| state.permit(&r.member.node, Operation::Detach).is_none());
+    // Remove dead members of etcd first, since they weaken it.
+    let all =
+        of(NodeRole::ControlPlane).chain(workers.into_iter().take(WORKERS)).filter(|r| !state.held(&r.cites));
+    all.filter_map(|leaving| match decide(state, board, cluster, &leaving.member.node, now)? {
+        Wait::InProgress(by) => Some((leaving, by)),
+        _ => None,
+    })
+    .collect()
 }
 
 /// Which member removes a node, or why none does yet. None if the node is not leaving.
@@ -83,16 +108,6 @@ fn decide(state: &SiteState, board: &Board, cluster: &Cluster, node: &NodeId, no
     let by = remover(state, board, cluster, node, now)?;
     if release.member.role == NodeRole::Worker {
         return Some(Wait::InProgress(by));
-    }
-    if let Some(other) = joining_control_plane(state, cluster) {
-        return Some(Wait::Turn(other));
-    }
-    let upgrade = cluster.upgrade.as_ref();
-    let upgrading = state
-        .members(&cluster.name)
-        .find(|n| is_control_plane(n) && upgrade.is_some_and(|u| u.is_upgrading(&n.node)));
-    if let Some(other) = upgrading {
-        return Some(Wait::Turn(other.host.clone()));
     }
     let first = order(board, cluster, now).into_iter().next()?;
     if first.member.node != *node {
@@ -112,16 +127,6 @@ fn order<'a>(board: &Board, cluster: &'a Cluster, now: Millis) -> Vec<&'a Releas
     all
 }
 
-/// The control plane node that is joining.
-fn joining_control_plane(state: &SiteState, cluster: &Cluster) -> Option<HostName> {
-    let enters = |n: &&NodeRecord| {
-        n.phase.role() == Some(NodeRole::ControlPlane)
-            && matches!(n.phase, NodePhase::Attached { done: Some(Stage::Prepare), .. })
-            && n.assignment.as_ref().is_some_and(|a| a.stage == Stage::Join)
-    };
-    state.members(&cluster.name).find(enters).map(|n| n.host.clone())
-}
-
 /// The member that removes a node: one that does it already, else the first control plane member, else another
 /// one that sends reports.
 fn remover(
@@ -138,17 +143,6 @@ fn remover(
         .filter(|n| is_control_plane(n) && board.answers(&n.node, now))
         .min_by_key(|n| (!removes_it(&n.node), cluster.first != Some(n.node), n.host.clone(), n.node))
         .map(|n| n.node)
-}
-
-/// The members of a cluster's etcd besides one, with who of them answers.
-pub(super) fn etcd_without(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    node: &NodeId,
-    now: Millis,
-) -> Quorum {
-    Etcd::of(state, board, cluster, now).without(node).quorum()
 }
 
 /// Whether a node's member of etcd answers, as far as its agent says.

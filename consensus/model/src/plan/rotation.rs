@@ -9,7 +9,8 @@ use crate::basics::ids::{Millis, Name, NodeId};
 use crate::basics::words::span;
 use crate::orders::action::NodeRole;
 use crate::orders::outcome::{Reason, refuse};
-use crate::reports::board::{Board, MaintenanceStep};
+use crate::reports::board::Board;
+use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodeRecord, RotationStep, SiteState, is_control_plane};
 
 /// The code of `waiting_on` while a rotation advances by itself.
@@ -64,12 +65,15 @@ fn turn_of<'a>(
     if goes_alone && first.node != own.node { Turn::After(first) } else { Turn::Take(rotation.step) }
 }
 
-/// A member that has begun maintenance. It may restart at any moment, so no step begins meanwhile.
-pub fn in_maintenance<'a>(state: &'a SiteState, board: &Board, cluster: &Name) -> Option<&'a NodeRecord> {
-    state.members(cluster).filter(|member| member.phase.serves()).find(|member| {
-        let mut begun = board.get(&member.node).into_iter().flat_map(|heard| &heard.report.maintenance);
-        begun.any(|progress| !progress.step.is_final() && progress.step != MaintenanceStep::Off)
-    })
+/// Whether a member may restart services in a step, and so needs a permit.
+pub fn restarts(step: RotationStep, node: &NodeRecord) -> bool {
+    match step {
+        RotationStep::Keys | RotationStep::Secrets | RotationStep::Done => false,
+        RotationStep::Kubelets => true,
+        RotationStep::Trust | RotationStep::Switch | RotationStep::Distrust | RotationStep::Finish => {
+            is_control_plane(node)
+        }
+    }
 }
 
 /// Checks what only reports show about whether a rotation can begin.
@@ -141,6 +145,9 @@ fn of_member(
         Turn::After(first) => text::rotation_after(&first.host, n, all, step),
         Turn::Pause(end) => text::rotation_pause(span(end.since(now))),
         Turn::Take(_) => {
+            if let Some(waits) = why::for_permit(state, board, node, Operation::Rotation, now) {
+                return Some(waits);
+            }
             let said = board.get(&node.node).and_then(|heard| heard.report.rotation.as_ref());
             match said.filter(|said| said.cites == rotation.cites.digest) {
                 Some(said) if said.has_failed() => {

@@ -51,7 +51,6 @@ crate::basics::words::messages! {
     upgrade_stopped(version, cause) "has a halted upgrade to {version}: {cause}";
     upgrade_failed(version, host, cause) "has a halted upgrade to {version}, which failed on {host}: {cause}. {host} was rolled back: correct this before you continue (see `qb node logs {host} qb-exec`)";
     until_healthy(host) "waits until {host} is healthy";
-    upgrade_quorum(host, other) "waits for {host} to come back: etcd would lose its quorum while {other} is upgraded";
     upgrade_order() "waits for the leader to order the next node";
     // Intents.
     held() "is held: the key that signed its intent was revoked as compromised";
@@ -83,6 +82,14 @@ crate::basics::words::messages! {
     for_control_plane(host, reason) "for the control plane node {host}, which {reason}";
     for_cluster(cluster) "until the upgrade or restore of {cluster} has finished";
     for_new_certificates(cluster) "until the rotation of {cluster} has paused or finished";
+    // Permits. These follow "waits", too.
+    behind(operation, host) "for the {operation} of {host}";
+    for_etcd_member(host) "for {host}, whose etcd member is down: etcd would lose its quorum";
+    for_api_server(host) "for {host}, whose API server is down: no API server would be left";
+    for_workers(host, workers, n) "for {host}: the cluster has {workers} down, and at most {n} may be unavailable unless --batch allows more";
+    for_agent(host) "for the agent of {host} to answer";
+    for_window() "for its maintenance window";
+
     // Rotations of certificate authorities.
     rotation_step(n, total, step) "is at step {n} of {total} ({step})";
     rotation_waits(n, total, step, why) "is at step {n} of {total} ({step}): {why}";

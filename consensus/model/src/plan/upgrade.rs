@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use super::permits::{Blocker, Schedule};
 use super::text;
 use super::why::held;
 use crate::basics::ids::{Millis, NodeId};
@@ -18,6 +19,7 @@ use crate::basics::words::span;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{Board, ReceivedReport, StepState};
 use crate::site::command::{AgentHalt, AgentOrdered, Command};
+use crate::site::permit::Operation;
 use crate::site::state::{AgentUpgrade, NodeRecord, NodeUpgrade, SiteState, UpgradePhase};
 
 /// What the leader sees.
@@ -60,8 +62,8 @@ enum Wait {
     OnTrial(NodeId),
     /// These are silent, not connected yet, or busy for their cluster.
     Away(Vec<NodeId>),
-    /// Without this voter too few would answer.
-    Quorum(NodeId),
+    /// The scheduler does not let this node go.
+    Permit(NodeId, Blocker),
     /// A change of voters goes on.
     Voters,
 }
@@ -156,9 +158,16 @@ impl<'a> UpgradeInput<'a> {
         by_host(&mut wave);
         let (ready, away): (Vec<_>, Vec<_>) = wave.into_iter().partition(|n| self.ready(n));
         let (voters, others): (Vec<_>, Vec<_>) = ready.into_iter().partition(|n| self.votes(n));
-        if !others.is_empty() {
-            let batch = others.into_iter().take(usize::from(upgrade.batch));
-            return Next::Moves(batch.map(|n| self.order(upgrade, n)).collect());
+        let schedule = self.schedule();
+        let blocker = |n: &NodeRecord| schedule.check(&n.node, Operation::AgentUpgrade, 1).err();
+        let waits = |n: &NodeRecord| blocker(n).map(|blocker| Next::Waits(Wait::Permit(n.node, blocker)));
+        let batch = others.iter().filter(|n| blocker(n).is_none()).take(usize::from(upgrade.batch));
+        let orders = Vec::from_iter(batch.map(|n| self.order(upgrade, n)));
+        if !orders.is_empty() {
+            return Next::Moves(orders);
+        }
+        if let Some(waits) = others.first().and_then(|n| waits(n)) {
+            return waits;
         }
         if voters.is_empty() {
             let away: Vec<NodeId> = away.iter().map(|n| n.node).collect();
@@ -168,20 +177,17 @@ impl<'a> UpgradeInput<'a> {
             return Next::Waits(Wait::Voters);
         }
         let Some(voter) = voters.iter().find(|n| Some(n.node) != self.leader) else {
-            return self.leader_itself(upgrade, voters[0]);
+            return waits(voters[0]).unwrap_or_else(|| self.leader_itself(upgrade, voters[0]));
         };
-        if self.spares(&voter.node) {
-            Next::Moves(vec![self.order(upgrade, voter)])
-        } else {
-            Next::Waits(Wait::Quorum(voter.node))
-        }
+        waits(voter).unwrap_or_else(|| Next::Moves(vec![self.order(upgrade, voter)]))
+    }
+
+    fn schedule(&self) -> Schedule<'a> {
+        Schedule::with_voters(self.state, self.board, self.voters.clone(), self.now)
     }
 
     /// Upgrades the leader: transfers leadership to another voter first, if possible one with the new version.
     fn leader_itself(&self, upgrade: &AgentUpgrade, me: &NodeRecord) -> Next {
-        if !self.spares(&me.node) {
-            return Next::Waits(Wait::Quorum(me.node));
-        }
         let others = self.voters.iter().filter(|v| Some(**v) != self.leader && self.hears(v));
         match others.min_by_key(|v| (!upgrade.is_done(v), **v)) {
             Some(to) => Next::Moves(vec![UpgradeDecision::HandOver { to: *to }]),
@@ -219,14 +225,6 @@ impl<'a> UpgradeInput<'a> {
         node.present() && self.heard(&node.node).is_some_and(|h| !works(h))
     }
 
-    /// Whether a voter can restart without harm: a majority of the voters answers without it. With one or two voters
-    /// that is impossible, so there it is enough that all answer.
-    fn spares(&self, voter: &NodeId) -> bool {
-        let alive = self.voters.iter().filter(|v| self.hears(v)).count();
-        let without = self.voters.iter().filter(|v| *v != voter && self.hears(v)).count();
-        if self.voters.len() <= 2 { alive == self.voters.len() } else { without * 2 > self.voters.len() }
-    }
-
     fn late(&self, since: Millis) -> bool {
         self.now.since(since.max(self.watching)) >= AGENT_BACK_MS
     }
@@ -244,6 +242,13 @@ impl<'a> UpgradeInput<'a> {
             return Some(format!("runs {} again", plain(&report.facts.agent)));
         }
         if report.incarnation > *incarnation {
+            // Maintenance may have had its turn on this machine while the next one waited.
+            let orders = self.state.maintenance(self.now);
+            let may_reboot =
+                orders.iter().any(|(order, _)| order.task.may_restart() && order.nodes.contains(node));
+            if may_reboot && report.restarts == 0 && heard.at >= at.plus(AGENT_WELL_MS) {
+                return None;
+            }
             return Some(format!("restarted unexpectedly after its upgrade to {version}"));
         }
         if report.applied < *index {
@@ -310,7 +315,10 @@ pub fn waiting_on(input: &UpgradeInput<'_>) -> Option<WaitingOn> {
         Wait::OnTrial(node) => {
             ("agent.well", text::agent_on_trial(input.host(&node), version, span(AGENT_WELL_MS)))
         }
-        Wait::Quorum(node) => ("agent.quorum", text::agent_quorum(input.host(&node))),
+        Wait::Permit(_, blocker @ Blocker::Behind { .. }) => {
+            return Some(input.schedule().waiting_on(&blocker, subject, upgrade.ordered_at.max(since)));
+        }
+        Wait::Permit(node, _) => ("agent.quorum", text::agent_quorum(input.host(&node))),
         Wait::Voters => ("agent.voters", text::voters_changing()),
         Wait::Away(nodes) => return away(input, upgrade, &nodes),
     };

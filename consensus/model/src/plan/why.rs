@@ -14,12 +14,14 @@ pub use planned::Planned;
 
 use crate::basics::ids::{Digest, Millis, Name, NodeId};
 use crate::basics::words::{count, span};
+use crate::plan::permits::Schedule;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::preflight::{Finding, Severity};
 pub use crate::reports::board::SILENT_MS;
 use crate::reports::board::{Board, StepState, Unit};
 use crate::site::assignment::Stage;
+use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterPhase, NodePhase, NodeRecord, RestorePhase, SiteState};
 
 /// What a node that only knocks waits for.
@@ -72,7 +74,8 @@ pub fn of_node(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis)
             if *done == Some(end) || (cluster.is_adopted() && done.is_some()) {
                 let at_it = node.assignment.as_ref().is_some_and(|a| state.upgrade_open(a));
                 return if at_it {
-                    Some(upgrading::at_work(board, node))
+                    for_permit(state, board, node, Operation::Upgrade, now)
+                        .or_else(|| Some(upgrading::at_work(board, node)))
                 } else {
                     unhealthy(state, board, node, now)
                 };
@@ -231,6 +234,39 @@ pub fn unhealthy(state: &SiteState, board: &Board, node: &NodeRecord, now: Milli
         Some(unit) => Some(of_unit(board, node, unit)),
         None => health::unregistered(state, board, cluster, node, now),
     }
+}
+
+/// What is wrong with a machine that others wait for; none if a planned restart explains it.
+pub(super) fn fault(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
+    match node.phase.cluster().and_then(|name| state.cluster(name)).filter(|_| node.phase.serves()) {
+        Some(cluster) => Planned::new(state, board, cluster, now).fault(node),
+        None => silence(board, node, now).or_else(|| working(board, node)),
+    }
+}
+
+/// Why a machine's request for a permit is not granted; none if it has no such request.
+pub fn for_permit(
+    state: &SiteState,
+    board: &Board,
+    node: &NodeRecord,
+    operation: Operation,
+    now: Millis,
+) -> Option<WaitingOn> {
+    state.permit(&node.node, operation).filter(|permit| !permit.is_granted)?;
+    queued(state, board, &node.node, operation, now)
+}
+
+/// The same for any claim, also for work that the leader orders. It runs the scheduler, so it is not for every node of a site.
+fn queued(
+    state: &SiteState,
+    board: &Board,
+    node: &NodeId,
+    operation: Operation,
+    now: Millis,
+) -> Option<WaitingOn> {
+    let schedule = Schedule::of(state, board, now);
+    let claim = schedule.claim(node, operation)?;
+    Some(schedule.waiting_on(schedule.blocker(node, operation)?, claim.host.as_str(), claim.since))
 }
 
 fn of_unit(board: &Board, node: &NodeRecord, unit: &Unit) -> WaitingOn {

@@ -24,7 +24,7 @@ pub use kubernetes::{
 pub use maintenance::{MaintenanceProgress, MaintenanceStep, REBOOT_MS, SETTLE_MS};
 pub use measure::{MAX_MEASURES, Measure};
 pub use node_report::{
-    ApplyResult, Backup, ImagesAhead, KUBELET_CERTIFICATE, MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING,
+    API_SERVER, ApplyResult, Backup, ImagesAhead, KUBELET_CERTIFICATE, MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING,
     MAX_RELEASING, MAX_UNITS, NodeReport, PLANNED_RESTART, POD_NETWORK, POD_NETWORK_DEAD,
     POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS, RELEASING_BYTES, RESTARTS_MS, Releasing, STORE,
     STORE_SILENT, StepState, Unit, Upkeep, Work,

@@ -52,6 +52,8 @@ pub enum Command {
     Level(u32),
     /// Follows the fleet's log and runs its orders. From feature level 3 on.
     Fleet(FleetCommand),
+    /// Requests, grants or returns permits. From feature level 4 on.
+    Permit(super::permit::PermitCommand),
 }
 
 /// Body of [`Command::Fleet`]. Orders are named by their sequence number. The order of the variants is a format.
@@ -210,6 +212,7 @@ impl Command {
             Self::Recover(b) => body(13, b),
             Self::Level(b) => body(14, b),
             Self::Fleet(b) => body(15, b),
+            Self::Permit(b) => body(16, b),
             Self::Quarantine(b) => body(20, b),
         }?;
         if bytes.len() > MAX_COMMAND { Err(CommandError::TooLarge(bytes.len())) } else { Ok(bytes) }
@@ -248,6 +251,7 @@ impl Command {
             13 => read(kind, body).map(Self::Recover),
             14 => read(kind, body).map(Self::Level),
             15 => read(kind, body).map(Self::Fleet),
+            16 => read(kind, body).map(Self::Permit),
             20 => read(kind, body).map(Self::Quarantine),
             _ => Err(CommandError::Unknown { kind, version: *version }),
         }

@@ -14,6 +14,7 @@ pub mod agent_order;
 pub mod assignment;
 pub mod audit_log;
 pub mod command;
+pub mod permit;
 pub mod release;
 pub mod state;
 pub mod ticks;

@@ -8,13 +8,14 @@ use qb_drivers::groups::{self, Effective, Settings};
 use qb_model::action::Label;
 use qb_model::board::{GroupProgress, GroupStep};
 use qb_model::ids::Name;
+use qb_model::site::permit::Operation;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::memory::Failure;
 use super::on_host::{PUT_BACK, Present};
 use super::{GroupTurn, OwnGroups, VerifiedGroups, room};
-use crate::config::kubelet_restart::Turn;
+use crate::config::kubelet_restart::{Kubelet, Turn};
 use crate::host::cluster_dir::cluster_dir;
 use crate::host::dir::Dir;
 use crate::host::jobs::order::{HostJob, Lane, Work};
@@ -102,18 +103,22 @@ impl Exec {
             GroupTurn::Compare | GroupTurn::Apply => {}
         }
         self.0.check_not_held()?;
-        // An order changes the same files, and goes first.
-        let Ok(_running) = timeout(PATIENCE, self.0.running.lock()).await else { return Ok(Round::Due) };
+        let kubelet = match new.kubelet == present.files.kubelet {
+            _ if record.is_changing => Kubelet::RestartsForRepair,
+            true => Kubelet::Stays,
+            false => Kubelet::Restarts,
+        };
         // The taint of a joining node has kept workloads off it.
-        let needs_turn = !is_before_join
-            && !record.is_joining
-            && (record.is_changing || new.kubelet != present.files.kubelet);
-        let restart = match needs_turn {
-            false => Some(Turn::default()),
-            true if record.is_changing => Turn::take_for_repair().await,
-            true => Turn::take().await?,
+        let restart = match is_before_join || record.is_joining {
+            true => Some(Turn::default()),
+            false => Turn::take(&self.0.permits, Operation::Groups, kubelet).await?,
         };
         let Some(restart) = restart else { return Ok(Round::Due) };
+        // An order changes the same files, and goes first.
+        let Ok(_running) = timeout(PATIENCE, self.0.running.lock()).await else {
+            restart.release().await;
+            return Ok(Round::Due);
+        };
         if let Err(error) = check_room(&present.files, &new).await {
             restart.release().await;
             return Err(error);

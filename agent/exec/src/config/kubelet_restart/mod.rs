@@ -1,9 +1,9 @@
-//! Lets the nodes of a cluster restart their kubelets one at a time.
+//! A node's turn to restart its services for new settings.
 //!
 //! Before Kubernetes 1.35, a restarted kubelet reports pods as unready until their probes pass again. So a node with such
-//! pods takes a lock (`lock.rs`), and keeps it until they are ready (`pods.rs`).
+//! pods goes alone, and keeps its turn until they are ready (`pods.rs`). A site without permits uses a lock (`legacy.rs`).
 
-mod lock;
+mod legacy;
 mod pods;
 #[cfg(test)]
 mod tests;
@@ -11,13 +11,15 @@ mod tests;
 use std::time::Duration;
 
 use qb_model::ids::Millis;
+use qb_model::site::permit::{Operation, Phase, Request};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::host::clock;
 use crate::kubernetes::client::Resource::Nodes;
 use crate::kubernetes::client::{Api, ApiError};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
-pub(crate) use lock::grant;
+use crate::service::permits::{PermitGuard, Permits};
+pub(crate) use legacy::grant;
 use pods::ProbedPods;
 
 /// How long pods are waited for. One that stays unready has a fault of its own, and must not block the other nodes.
@@ -36,49 +38,80 @@ pub(crate) struct Turn {
     node: String,
     pods: ProbedPods,
     has_lock: bool,
+    _permit: Option<PermitGuard>,
+}
+
+/// What a change means for the kubelet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kubelet {
+    /// It keeps running.
+    Stays,
+    /// It restarts.
+    Restarts,
+    /// It restarts, and that may be what repairs the API. If that does not answer, no pod is waited for.
+    RestartsForRepair,
+}
+
+/// The pods that a restart of this node's kubelet makes unready.
+async fn affected_pods(api: &mut Api, node: &str) -> Result<ProbedPods, ApiError> {
+    let own = api.get(&Nodes.named(node)).await?;
+    let version = own["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default();
+    if version.split('.').nth(1).and_then(|minor| minor.parse().ok()) >= Some(KEEPS_PODS_READY) {
+        return Ok(ProbedPods::default());
+    }
+    ProbedPods::read(api, node).await
 }
 
 impl Turn {
-    /// Takes the turn; none while another node has it.
+    /// Takes the turn; none while other work goes first.
     ///
     /// # Errors
     /// The API does not answer to the kubelet's certificate.
-    pub(crate) async fn take() -> Result<Option<Self>, ApiError> {
-        Self::take_with(&mut connect_as_kubelet().await?, node_name().await?, clock::now()).await
-    }
-
-    /// The same for a change that may be what repairs the API: if that does not answer, the node goes without the lock.
-    pub(crate) async fn take_for_repair() -> Option<Self> {
-        Self::take().await.unwrap_or_else(|error| {
-            tracing::warn!(
-                "the kubelet restarts without waiting for other nodes, because the API fails: {error}"
-            );
-            Some(Self::default())
-        })
+    pub(crate) async fn take(
+        permits: &Permits,
+        operation: Operation,
+        kubelet: Kubelet,
+    ) -> Result<Option<Self>, ApiError> {
+        let read = async {
+            let (mut api, node) = (connect_as_kubelet().await?, node_name().await?);
+            if !permits.are_required() {
+                return Self::take_with(&mut api, node, clock::now()).await;
+            }
+            Ok(Some(Self { pods: affected_pods(&mut api, &node).await?, node, ..Self::default() }))
+        };
+        let turn = match kubelet {
+            Kubelet::Stays => Some(Self::default()),
+            Kubelet::Restarts => read.await?,
+            Kubelet::RestartsForRepair => read.await.unwrap_or_else(|error| {
+                tracing::warn!(
+                    "the kubelet's restart will not wait for its pods, because the API fails: {error}"
+                );
+                Some(Self::default())
+            }),
+        };
+        let Some(turn) = turn else { return Ok(None) };
+        let request =
+            Request { is_alone: !turn.pods.is_empty(), ..Request::new(operation, Phase::Restart, None) };
+        Ok(permits.ask(request).await.then(|| Self { _permit: Some(permits.guard(operation)), ..turn }))
     }
 
     async fn take_with(api: &mut Api, node: String, now: Millis) -> Result<Option<Self>, ApiError> {
         // Waiting nodes ask every few seconds, so the cheapest request comes first. `acquire` reports its errors.
-        if lock::seems_taken(api, &node, now).await.unwrap_or(false) {
+        if legacy::seems_taken(api, &node, now).await.unwrap_or(false) {
             return Ok(None);
         }
-        let own = api.get(&Nodes.named(&node)).await?;
-        let version = own["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default();
-        if version.split('.').nth(1).and_then(|minor| minor.parse().ok()) >= Some(KEEPS_PODS_READY) {
-            return Ok(Some(Self::default()));
-        }
-        let pods = ProbedPods::read(api, &node).await?;
+        let pods = affected_pods(api, &node).await?;
         if pods.is_empty() {
             return Ok(Some(Self::default()));
         }
-        match lock::acquire(api, &node, now).await {
-            Ok(has_lock) => Ok(has_lock.then_some(Self { node, pods, has_lock })),
+        match legacy::acquire(api, &node, now).await {
+            Ok(has_lock) => Ok(has_lock.then_some(Self { node, pods, has_lock, _permit: None })),
             // Control plane nodes of 0.2.0 do not grant the right, and a kubelet that never ran has no Lease.
             Err(error) if error.is_forbidden() || error.is_not_found() => {
                 tracing::warn!(
                     "the kubelet restarts without waiting for other nodes, because their Leases cannot be used: {error}"
                 );
-                Ok(Some(Self { node, pods, has_lock: false }))
+                Ok(Some(Self { node, pods, ..Self::default() }))
             }
             Err(error) => Err(error),
         }
@@ -118,13 +151,13 @@ impl Turn {
 
     async fn keep_lock(&self) -> std::convert::Infallible {
         loop {
-            sleep(lock::RENEW_EVERY).await;
+            sleep(legacy::RENEW_EVERY).await;
             self.update_lock(Some(clock::now())).await;
         }
     }
 
     async fn update_lock(&self, claimed: Option<Millis>) {
-        let update = async { lock::set_claim(&mut connect_as_kubelet().await?, &self.node, claimed).await };
+        let update = async { legacy::set_claim(&mut connect_as_kubelet().await?, &self.node, claimed).await };
         if self.has_lock
             && let Err(error) = update.await
         {

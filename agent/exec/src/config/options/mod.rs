@@ -6,7 +6,8 @@
 //!   one control plane node ──> ConfigMap qb-options: when, and which keys ───┘          │
 //!              ^────────────────────── annotation of each Node: applied ────────────────┘
 //! ```
-//! Control plane nodes go one at a time, by name. The ConfigMap repeats the values, which executors of 0.2.0 read. While
+//! A node asks for a permit before it restarts anything. Control plane nodes ask by name, so that an option which fails on the
+//! first reaches no other. The ConfigMap repeats the values, which executors of 0.2.0 read. While
 //! they differ from the signed ones, a node keeps what it has applied.
 //!
 //! | file | what |

@@ -5,11 +5,12 @@ use std::path::Path;
 use qb_drivers::options::Published;
 use qb_model::alerts::Metric;
 use qb_model::ids::Name;
+use qb_model::site::permit::Operation;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::{APPLIED, CONTROL_PLANE, JOB_LIMIT, READ_EVERY, has_applied, name_of, nodes, on_host};
-use crate::config::kubelet_restart::Turn;
+use crate::config::kubelet_restart::{Kubelet, Turn};
 use crate::host::cluster_dir::cluster_dir;
 use crate::host::dir::Dir;
 use crate::kubernetes::client::Resource::Nodes;
@@ -41,14 +42,15 @@ pub(super) struct Observed {
     failed_recently: bool,
     /// This node's API server cannot read Secrets without these options.
     is_locked_out: bool,
-    restarts_kubelet: bool,
+    /// None if no service restarts.
+    restarts: Option<Kubelet>,
 }
 
 pub(super) enum Plan {
     Confirm { is_marked: bool },
     BackOff,
     WaitForTurn,
-    Apply { at_once: bool, needs_turn: bool },
+    Apply { at_once: bool, restarts: Option<Kubelet> },
 }
 
 pub(super) enum Outcome {
@@ -75,6 +77,11 @@ impl Reconciler for Round<'_> {
         let changes = on_host::changes(&root, &home, wanted);
         let restarts_kubelet = changes.iter().flatten().any(|change| change.path == on_host::KUBELET)
             || home.join(on_host::KUBELET_MARKER).exists();
+        let restarts = match (restarts_kubelet, control.is_some()) {
+            (true, true) => Some(Kubelet::RestartsForRepair),
+            (true, false) => Some(Kubelet::Restarts),
+            (false, _) => changes.iter().flatten().next().map(|_| Kubelet::Stays),
+        };
         let is_applied = stored.as_ref() == Some(wanted) && changes.is_ok_and(|changes| changes.is_empty());
         let is_applied = match control {
             Some(node) if is_applied => super::endpoints::are_applied(node, api, wanted).await?,
@@ -83,7 +90,7 @@ impl Reconciler for Round<'_> {
         let failed_recently =
             failed.as_ref().is_some_and(|(what, until)| what == wanted && Instant::now() < *until);
         let is_locked_out = on_host::is_locked_out(&root, published);
-        Ok(Observed { is_applied, is_marked, is_turn, failed_recently, is_locked_out, restarts_kubelet })
+        Ok(Observed { is_applied, is_marked, is_turn, failed_recently, is_locked_out, restarts })
     }
 
     fn decide(observed: Observed) -> Plan {
@@ -91,8 +98,8 @@ impl Reconciler for Round<'_> {
             Observed { is_applied: true, is_marked, .. } => Plan::Confirm { is_marked },
             Observed { failed_recently: true, .. } => Plan::BackOff,
             Observed { is_locked_out: false, is_turn: false, .. } => Plan::WaitForTurn,
-            Observed { is_locked_out, restarts_kubelet, .. } => {
-                Plan::Apply { at_once: is_locked_out, needs_turn: restarts_kubelet && !is_locked_out }
+            Observed { is_locked_out, restarts, .. } => {
+                Plan::Apply { at_once: is_locked_out, restarts: restarts.filter(|_| !is_locked_out) }
             }
         }
     }
@@ -111,18 +118,22 @@ impl Reconciler for Round<'_> {
             }
             Plan::BackOff => Ok(Outcome::Idle),
             Plan::WaitForTurn => Ok(Outcome::InProgress),
-            Plan::Apply { at_once, needs_turn } => {
+            Plan::Apply { at_once, restarts } => {
                 // An order changes the same files and goes first, unless it waits for these options.
-                let running = exec.0.running.try_lock();
-                if running.is_err() && !at_once {
+                if exec.0.running.try_lock().is_err() && !at_once {
                     return Ok(Outcome::InProgress);
                 }
-                let turn = match needs_turn {
-                    false => Some(Turn::default()),
-                    true if self.control.is_some() => Turn::take_for_repair().await,
-                    true => Turn::take().await?,
+                let turn = match restarts {
+                    Some(kubelet) => Turn::take(&exec.0.permits, Operation::Options, kubelet).await?,
+                    None => Some(Turn::default()),
                 };
                 let Some(turn) = turn else { return Ok(Outcome::InProgress) };
+                // Only now, since what this node has waited for may have needed the lock.
+                let running = exec.0.running.try_lock();
+                if running.is_err() && !at_once {
+                    turn.release().await;
+                    return Ok(Outcome::InProgress);
+                }
                 let apply = exec.apply_options(self.cluster, self.control.take(), self.wanted.clone());
                 Ok(Outcome::Applied(exec.planned_restart(self.cluster, turn.run(apply)).await))
             }

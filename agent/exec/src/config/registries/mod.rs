@@ -17,6 +17,7 @@ use qb_model::alerts::Metric;
 use qb_model::assignment::history::{History, Owner};
 use qb_model::fields;
 use qb_model::ids::Name;
+use qb_model::site::permit::{Operation, Phase, Request};
 use zeroize::Zeroizing;
 
 use crate::host::cluster_dir::cluster_dir;
@@ -93,14 +94,25 @@ impl Exec {
     /// # Errors
     /// A login cannot be opened, a file cannot be written, or containerd does not start.
     pub(crate) async fn apply_registries(&self, cluster: &Name) -> Result<(), StepError> {
-        let result = self.update_registries(cluster).await;
+        let _permit = self.0.permits.guard(Operation::Registries);
+        let mut may_restart = false;
+        let result = loop {
+            match self.update_registries(cluster, may_restart).await {
+                Ok(false) => {
+                    may_restart =
+                        self.0.permits.ask(Request::new(Operation::Registries, Phase::Restart, None)).await
+                }
+                done => break done.map(drop),
+            }
+        };
         self.0.watched.lock().entry(cluster.clone()).or_default().of_registries =
             result.as_ref().err().map(|error| Metric::RegistriesStale.at(1, &error.text));
         self.0.record_result(cluster, "apply the cluster's registries", &result);
         result
     }
 
-    async fn update_registries(&self, cluster: &Name) -> Result<(), StepError> {
+    /// Returns false if containerd would have to restart, and may not.
+    async fn update_registries(&self, cluster: &Name, may_restart: bool) -> Result<bool, StepError> {
         // Orders and options change containerd's configuration, too.
         let _running = self.0.running.lock().await;
         self.0.check_has_cluster(cluster)?;
@@ -111,7 +123,7 @@ impl Exec {
         let before = stored(&dir)?;
         let (setup, opened) = wanted(&dir, &history, before.as_ref());
         if setup.registries.is_empty() && setup.logins.is_empty() && !are_managed(dir.path()) {
-            return opened;
+            return opened.map(|()| true);
         }
         qb_drivers::options::check(&setup.options, u32::MAX)
             .map_err(|why| StepError::new(why, format!("correct it with `qb cluster set {cluster}`")))?;
@@ -123,11 +135,14 @@ impl Exec {
         let root = Dir::open(Path::new("/")).map_err(|e| StepError::disk("/", &e))?;
         if !on_host::is_applied(&root, &dir, &setup)? {
             self.0.check_not_held()?;
+            if !may_restart && on_host::needs_restart(&root, &dir, &setup)? {
+                return Ok(false);
+            }
             let job = HostJob::new(cluster.clone(), Work::Registries);
             let task =
                 Task { lane: Lane::Options, title: "apply the cluster's registries", job, limit: JOB_LIMIT };
             self.planned_restart(cluster, self.0.run_job(task)).await?;
         }
-        opened
+        opened.map(|()| true)
     }
 }

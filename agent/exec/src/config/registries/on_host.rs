@@ -109,14 +109,22 @@ pub(super) fn is_applied(root: &Dir, dir: &Dir, setup: &Setup) -> Result<bool, S
         && read(dir, RESTART)?.is_none())
 }
 
+/// Whether applying them restarts containerd.
+pub(super) fn needs_restart(root: &Dir, dir: &Dir, setup: &Setup) -> Result<bool, StepError> {
+    let all = Changes::of(dir, setup)?;
+    let is_read_at_start = |path: &String| [RUNTIME_CONFIG, PROXY_FILE].contains(&path.as_str());
+    Ok(all.write.keys().chain(&all.remove).any(is_read_at_start)
+        || missing_drop_in(root, dir, setup)?.is_some()
+        || read(dir, RESTART)?.is_some())
+}
+
 /// Applies the stored registries.
 pub(crate) async fn apply(host: &Host) -> Result<(), StepError> {
     let (dir, unit) = (&host.dir, HostUnit::Containerd.name());
     let setup = stored(dir)?.ok_or_else(|| StepError::damaged(STORED))?;
     let (all, drop_in) = (Changes::of(dir, &setup)?, missing_drop_in(&host.root, dir, &setup)?);
-    let is_read_at_start = |path: &String| [RUNTIME_CONFIG, PROXY_FILE].contains(&path.as_str());
     let is_unit_new = drop_in.is_some();
-    if is_unit_new || all.write.keys().chain(&all.remove).any(is_read_at_start) {
+    if needs_restart(&host.root, dir, &setup)? {
         write(dir, RESTART, unit)?;
     }
     let before = read(dir, RUNTIME_CONFIG)?;

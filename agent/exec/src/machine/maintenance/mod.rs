@@ -10,6 +10,7 @@
 //! | `mod.rs` | verifies an order, and begins or stops it |
 //! | `steps.rs` | the loop that takes its steps |
 //! | `record.rs` | the orders that this machine has begun, on its disk; which step comes next |
+//! | `permit.rs` | asks the site before a drain, an installation and a restart |
 //! | `pods.rs` | the steps in Kubernetes: the [drain](crate::nodes::drain) of this node, and its return |
 //! | `upgrade.rs` | drains this node for an upgrade of its cluster |
 //! | `cordons.rs` | on a control plane node: cordons the nodes that healing names |
@@ -22,6 +23,7 @@ mod cordons;
 pub(crate) mod on_host;
 pub(crate) mod packages;
 mod pending;
+mod permit;
 mod pods;
 mod record;
 pub(crate) mod steps;
@@ -48,6 +50,8 @@ pub use cordons::CordonRequest;
 
 /// Milliseconds at one step after which an alert fires.
 const STUCK_MS: u64 = 1_800_000;
+/// Milliseconds for which a drained machine still waits for its next permit once its order has ended.
+const HALT_WAIT_MS: u64 = 10_000;
 
 /// What the agent knows of maintenance. The order in `begin` is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +66,9 @@ pub struct MaintenanceRequest {
     /// The round whose step `rebooting` has reached all voters. Its restart need not wait any longer.
     #[serde(default)]
     pub announced: Option<Digest>,
+    /// With `begin`: whether the site uses permits. It may have begun to with this very order.
+    #[serde(default)]
+    pub uses_permits: bool,
 }
 
 impl Exec {
@@ -74,6 +81,7 @@ impl Exec {
         if runs != before {
             record::write(&self.0.root, &runs)?;
         }
+        self.follow_runs(&runs);
         Ok(result)
     }
 
@@ -82,6 +90,9 @@ impl Exec {
     /// # Errors
     /// The order is not valid.
     pub(crate) fn maintain(&self, request: &MaintenanceRequest) -> Result<Vec<MaintenanceProgress>, String> {
+        if request.begin.is_some() {
+            self.require_permits(request.uses_permits);
+        }
         let new = request
             .begin
             .as_ref()
@@ -91,6 +102,11 @@ impl Exec {
         let change = |runs: &mut Vec<Run>| {
             // An order is remembered for as long as it could be presented again.
             runs.retain(|run| !run.progress.step.is_final() || clock::now() < run.until);
+            // A run that has changed nothing yet makes room for another order, and is begun again later.
+            let is_wanted = |run: &Run| {
+                stands(run) && new.as_ref().is_none_or(|new| new.progress.cites == run.progress.cites)
+            };
+            runs.retain(|run| !run.is_queued() || is_wanted(run));
             // A drain can take days, and a battery does not last that long.
             let switches_off = new.as_ref().is_some_and(|new| new.task == Task::PowerOff);
             let stands = |run: &Run| {
@@ -119,6 +135,9 @@ impl Exec {
             // A restart may be waiting for an inhibitor lock, which does not hold a power-off back.
             let gives_way = |run: &Run| match run.progress.step {
                 Step::Draining => !stands(run),
+                _ if run.awaits_permit => {
+                    switches_off || (!stands(run) && clock::now().since(run.progress.since) > HALT_WAIT_MS)
+                }
                 Step::Rebooting => switches_off && run.boot.is_none(),
                 _ => false,
             };
@@ -128,6 +147,8 @@ impl Exec {
             }
             runs.iter()
                 .filter(|run| stands(run) || !run.progress.step.is_final())
+                // The site knows better what a queued run waits for, unless the cause is on this machine.
+                .filter(|run| !run.is_queued() || !run.progress.text.is_empty())
                 .map(Run::reported)
                 .collect()
         };
@@ -154,7 +175,9 @@ impl Exec {
         }
         self.0.check_not_only_watched().map_err(|e| e.text)?;
         self.0.helpers().map_err(|_| "maintenance needs the packaged executor: install qb-agent")?;
-        Ok(Run::new(&intent.cites.digest, &order, options, clock::now()))
+        let mut run = Run::new(&intent.cites.digest, &order, options, clock::now());
+        self.expect_permit(&mut run);
+        Ok(run)
     }
 
     /// For the alert: an order that failed or stands still, unless a later one is done.
@@ -164,6 +187,7 @@ impl Exec {
         let is_stuck = match step {
             Step::Failed => !last.is_stopped && clock::now() < last.until,
             Step::Done => false,
+            _ if last.is_queued() && text.is_empty() => false,
             _ => clock::now().since(*since) > STUCK_MS,
         };
         Some(

@@ -2,6 +2,7 @@
 
 use qb_model::action::Task;
 use qb_model::board::MaintenanceStep as Step;
+use qb_model::board::REBOOT_MS;
 
 use super::record::Run;
 use super::steps::{PAUSE, StepOutcome};
@@ -70,7 +71,11 @@ pub(super) async fn return_to_service(exec: &Exec, run: &mut Run) -> Result<Step
     let node = api.node().await?;
     // The kubelet's status from before the restart may still stand.
     if run.boot.is_some() && (node.boot_id() == run.kubelet_boot || !node.is_ready()) {
-        return Ok(StepOutcome::Waits("the node is not Ready in Kubernetes yet".to_owned()));
+        if clock::now().since(run.progress.since) <= REBOOT_MS {
+            return Ok(StepOutcome::Waits("the node is not Ready in Kubernetes yet".to_owned()));
+        }
+        // An open run would keep this machine from the next order, which may be its repair.
+        run.fail("the node did not become Ready in Kubernetes; `qb cluster health` shows why".to_owned());
     }
     // The next control plane node may go before this one's health has been probed.
     if run.needs_api_server() && awaits_api_server(exec).await {

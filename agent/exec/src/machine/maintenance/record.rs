@@ -46,6 +46,9 @@ pub(super) struct Run {
     /// Whether the voters know that this machine is about to restart.
     #[serde(default)]
     pub(super) is_announced: bool,
+    /// Whether the step needs a permit that it does not have yet. A download needs none.
+    #[serde(default)]
+    pub(super) awaits_permit: bool,
 }
 
 fn default_options() -> DrainOptions {
@@ -70,6 +73,7 @@ impl Run {
             prepared: None,
             note: String::new(),
             is_announced: false,
+            awaits_permit: false,
         }
     }
 
@@ -81,8 +85,18 @@ impl Run {
             && self.was_cordoned.is_none()
     }
 
+    /// Whether it waits for its first permit, and so has changed nothing.
+    pub(super) fn is_queued(&self) -> bool {
+        self.awaits_permit && self.progress.step == Step::Draining && !self.is_downloading()
+    }
+
     /// The progress as the site sees it.
     pub(super) fn reported(&self) -> MaintenanceProgress {
+        if self.awaits_permit && self.progress.step != Step::Draining {
+            // Its silence would not be planned yet.
+            let step = if self.task == Task::Reboot { Step::Draining } else { Step::Updating };
+            return MaintenanceProgress { step, ..self.progress.clone() };
+        }
         let step = if self.is_downloading() { Step::Updating } else { self.progress.step };
         MaintenanceProgress { step, ..self.progress.clone() }
     }
@@ -146,6 +160,7 @@ impl Run {
         if step == Step::Done && !self.note.is_empty() {
             text = format!("{text}; {}", self.note);
         }
+        self.awaits_permit &= step == self.progress.step;
         self.progress = MaintenanceProgress { cites: self.progress.cites, step, since: now, text };
     }
 }

@@ -61,7 +61,23 @@ async fn advance(exec: &Exec) -> Result<Option<Duration>, StepError> {
     let open = exec.with_runs(|runs| runs.iter().find(|run| !run.progress.step.is_final()).cloned())?;
     let Some(mut run) = open else { return Ok(None) };
     let step = run.progress.step;
+    if run.awaits_permit && !run.is_downloading() {
+        let pause = match exec.0.check_not_held() {
+            Ok(()) => {
+                exec.await_permit(&mut run).await;
+                Duration::ZERO
+            }
+            Err(held) => {
+                run.progress.text = held.text;
+                PAUSE
+            }
+        };
+        return exec.save_run(&run, step).map(|_| Some(pause));
+    }
     let outcome = exec.reconcile(Attempt(&mut run)).await;
+    if run.progress.step != step {
+        exec.expect_permit(&mut run);
+    }
     let pause = match outcome {
         Ok(StepOutcome::Next(_) | StepOutcome::Again) => Duration::ZERO,
         _ if step == Step::Returning => {

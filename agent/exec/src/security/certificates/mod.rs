@@ -18,6 +18,7 @@ use qb_drivers::StepAction;
 use qb_drivers::host_step::HostAction;
 use qb_drivers::kubeadm::upkeep::{self, Certificates, Expiry};
 use qb_model::ids::Millis;
+use qb_model::site::permit::{Operation, Phase, Request};
 use tokio::time::Instant;
 
 use crate::host::clock;
@@ -110,6 +111,12 @@ impl Reconciler for Renew<'_> {
         let lock = (due != Renewal::NotDue).then(|| exec.0.running.try_lock());
         let Some(Ok(_running)) = lock else { return Ok(false) };
         exec.0.check_not_held()?;
+        // A renewal must work without a leader, so it asks for no permit. It only gives way, and makes others wait.
+        if due == Renewal::InTurn && exec.0.permits.is_restart_elsewhere() {
+            return Ok(false);
+        }
+        let _permit = exec.0.permits.guard(Operation::Renewal);
+        exec.0.permits.announce(Request::new(Operation::Renewal, Phase::Restart, None));
         let node = self.0;
         let server = format!("{}:{}", node.own_member()?.address, qb_drivers::kubeadm::API_SERVER_PORT);
         let steps = upkeep::renewal(&running_version(&node.root)?, &server);

@@ -40,6 +40,8 @@ pub(crate) struct Inner {
     pub(super) waits: Mutex<String>,
     /// The other members of Kubernetes clusters, as the agent reported them last.
     pub(crate) peers: Mutex<BTreeMap<Name, Vec<NetworkMember>>>,
+    /// The requests for permits of the work that this executor begins by itself.
+    pub(crate) permits: crate::service::permits::Permits,
     /// Hands jobs to helpers.
     pub(crate) runner: Runner,
     /// Unpacks bundles.

@@ -10,6 +10,7 @@
 //! | `clusters.rs` | the clusters on this machine, their units and nodes |
 //! | `control_loop.rs` | the frame of background work: observe, decide, act, report |
 //! | `pending_updates.rs` | what is known of the system's pending updates |
+//! | `permits.rs` | exchanges requests for permits and their grants with the agent |
 //! | `problems.rs` | what the node could not do by itself |
 //! | `errors.rs` | why the executor does not start or refuses an order |
 //!
@@ -22,6 +23,7 @@ pub(crate) mod floor;
 mod history;
 pub(crate) mod inner;
 pub(crate) mod pending_updates;
+pub(crate) mod permits;
 pub(crate) mod problems;
 pub(crate) mod site;
 
@@ -96,6 +98,7 @@ impl Exec {
         let (waits, used_grants, peers, problems, watched, read_now, pod_networks) = Default::default();
         let runner = Runner::open(&root).map_err(error)?;
         let inner = Inner {
+            permits: permits::open(&root),
             config,
             root,
             supervisor,

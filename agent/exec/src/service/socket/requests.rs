@@ -23,6 +23,7 @@ use qb_model::ids::{Digest, HostName, Millis, Name, NodeId, Version};
 use qb_model::inspection::{ServiceLog, Workloads};
 use qb_model::preflight::survey::Privileged;
 use qb_model::question::Reply;
+use qb_model::site::permit;
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, blocking, failed, in_step, refused};
@@ -50,7 +51,9 @@ use crate::security::rotation::{RotationOrder, RotationRecipient, RotationTurn};
 use crate::security::seal::SealedSecret;
 use crate::security::secrets::KeyRequest;
 use crate::service::exec::ClusterNode;
+use crate::service::exec::permits::PermitRequests;
 use crate::service::limits::{ANSWER_LIMIT, SILENCE};
+use crate::service::permits::Grants;
 use crate::service::progress::{StageDone, StageError};
 use crate::software::bundle::ahead::{AheadRequest, Unpacked};
 use crate::software::versions::{Upgrade, VersionsView};
@@ -326,6 +329,9 @@ requests! {
     /// the image archives of the tree that runs.
     TidyBundles(keep: Vec<Digest>, compress: bool), pub fn tidy_bundles, SILENCE
         => call.verify(move |exec| exec.tidy_bundles(&keep, compress)).await?;
+    /// Hands over the site's grants. Returns the requests for permits: at once, or when they differ from `seen`.
+    Permits(grants: Grants, seen: Option<Vec<permit::Request>>) -> Permits(PermitRequests), pub fn exchange_permits, SILENCE
+        => call.run(|_, stop| async move { Ok(exec.exchange_permits(&grants, seen, stop).await) }).await?;
 }
 
 #[cfg(test)]

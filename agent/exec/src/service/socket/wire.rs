@@ -172,6 +172,8 @@ pub(crate) enum Response {
     Findings(Vec<String>),
     /// The bundles that are unpacked on this machine.
     Unpacked(crate::software::bundle::ahead::Unpacked),
+    /// The requests for permits.
+    Permits(crate::service::exec::permits::PermitRequests),
 }
 
 /// What an executor reports about itself.

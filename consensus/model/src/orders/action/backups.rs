@@ -29,6 +29,7 @@ orders! {
         others: Vec<NodeId> = set(0, CONTROL_PLANES - 1),
     }
     rights: OWNERS.long_running(),
+    disrupts: [Operation::Restore, Operation::Join],
     example: {
         "backup": example_digest(11), "cluster": "blue", "node": example_key(101), "others": [example_key(103),
         example_key(102)]

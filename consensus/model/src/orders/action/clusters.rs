@@ -35,6 +35,7 @@ orders! {
         ignore: Option<Vec<String>> = set(1, IGNORED),
     }
     rights: OPERATOR.browser().automation().long_running(),
+    disrupts: [Operation::Join],
     example: {"cluster": "blue", "placement": {"auto": {"control_plane": 0, "count": 3}}},
     sentence: |names| format!("attach {} to {cluster}{}", placement.text(names), ignoring(ignore.as_deref())),
     validate: check_codes(ignore.as_deref()),
@@ -48,6 +49,7 @@ orders! {
         nodes: Vec<NodeId> = set(1, ACTION_NODES),
     }
     rights: OPERATOR.browser().urgent().long_running(),
+    disrupts: [Operation::Detach],
     example: {"cluster": "blue", "nodes": [example_key(101)]},
     sentence: |names| format!("detach {} from {cluster}", names.hosts(nodes)),
     apply: |site, intent| site.detach_nodes(cluster, nodes, intent),

@@ -13,6 +13,7 @@ orders! {
     /// Creates or replaces a group of nodes.
     "cluster.group.set" => ClusterGroupSet(new: NodeGroup)
     rights: OPERATOR.since(3),
+    disrupts: [Operation::Groups],
     example: {
         "cluster": "blue", "labels": [{"key": "accelerator", "value": "a100"}], "name": "gpu", "priority": 10,
         "selector": "kind=gpu", "settings": [{"key": "kubelet.maxPods", "value": "60"}],
@@ -32,6 +33,7 @@ orders! {
         name: Name,
     }
     rights: OPERATOR.since(3),
+    disrupts: [Operation::Groups],
     example: {"cluster": "blue", "name": "gpu"},
     sentence: "remove group {name} of cluster {cluster}",
     stores: Change::remove(group_key(cluster, name), "qb cluster group list CLUSTER"),

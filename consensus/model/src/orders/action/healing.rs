@@ -6,6 +6,7 @@ orders! {
     /// Replaces the site's policy for healing.
     "heal.set" => HealSet(new: HealingPolicy)
     rights: OWNERS.since(2),
+    disrupts: [Operation::Detach],
     example: {"budget": 2, "cordon_after_s": 300, "replace_after_s": 1800},
     sentence: |_| sentence(new),
     stores: Change::set("policy for healing", Standing::Healing(*new)),

@@ -18,6 +18,7 @@ orders! {
     /// Orders maintenance of machines.
     "node.maintain" => NodeMaintain(new: Maintenance)
     rights: OPERATOR.since(2),
+    disrupts: new.task.operation(),
     example: {
         "batch": 2, "every_days": 7, "name": "m1", "nodes": [example_key(102), example_key(101)],
         "task": "security-update", "until_ms": 1_800_000_000_000_u64, "window": "sat,sun 2-5 Europe/Paris"
@@ -113,9 +114,20 @@ impl Task {
         }
     }
 
+    /// The operation that it is; none if it disrupts nothing.
+    pub fn operation(self) -> Option<Operation> {
+        match self {
+            Self::Cordon | Self::Uncordon => None,
+            Self::Drain => Some(Operation::Drain),
+            Self::Reboot => Some(Operation::Reboot),
+            Self::Update | Self::SecurityUpdate => Some(Operation::Update),
+            Self::PowerOff => Some(Operation::PowerOff),
+        }
+    }
+
     /// Whether pods end by it, so that nodes take turns.
     pub fn disrupts(self) -> bool {
-        !matches!(self, Self::Cordon | Self::Uncordon)
+        self.operation().is_some()
     }
 
     /// Whether the machine may be away for a while.

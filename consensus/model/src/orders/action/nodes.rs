@@ -31,6 +31,7 @@ orders! {
         then: RevokeMode,
     }
     rights: OPERATOR.removal().urgent().cited(),
+    disrupts: [Operation::Detach],
     example: {"node": example_key(101), "then": "wipe"},
     sentence: |names| revocation(&names.host(node), *then),
     apply: |site, intent| site.revoke(node, *then, intent.cites),

@@ -12,6 +12,7 @@ orders! {
     /// Replaces the options of a cluster.
     "cluster.configure" => ClusterConfigure(new: ClusterOptions)
     rights: OPERATOR.since(2),
+    disrupts: [Operation::Options, Operation::Registries],
     example: {"cluster": "clus100", "options": [{"key": "audit-log", "value": "on"}]},
     sentence: |_| sentence(new),
     validate: new.options.iter().try_for_each(check_option),

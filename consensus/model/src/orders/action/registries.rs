@@ -31,6 +31,7 @@ orders! {
     /// Replaces the login for a registry, a mirror or the proxy.
     "cluster.registry.login" => ClusterRegistryLogin(new: RegistryLogin)
     rights: OPERATOR.since(3),
+    disrupts: [Operation::Registries],
     example: {"cluster": "clus100", "host": "harbor.example", "secret": null},
     sentence: |_| match new.secret {
         Some(_) => format!("set the login of {} for {}", new.cluster, new.host),

@@ -14,6 +14,7 @@ orders! {
         pause_minutes: u16 = range(0, MAX_PAUSE_MINUTES),
     }
     rights: OWNERS.long_running().since(3),
+    disrupts: [Operation::Rotation],
     example: {"cluster": "blue", "pause_minutes": 60},
     sentence: "replace the certificate authorities of cluster {cluster}, and refuse its old certificates and tokens after a pause of {pause_minutes} min",
     apply: |site, intent| site.rotate(cluster, *pause_minutes, intent.cites),

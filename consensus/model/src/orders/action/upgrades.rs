@@ -17,6 +17,7 @@ orders! {
         batch: u16 = range(1, AGENT_BATCH),
     }
     rights: OWNERS.long_running(),
+    disrupts: [Operation::AgentUpgrade],
     example: {"batch": 2, "bundle": example_digest(9), "first": [example_key(101)], "version": "0.2.0"},
     sentence: |names| of_agents(version, &bundle.short(), &names.hosts(first), *batch),
     apply: |site, intent| site.upgrade_agents((version, *bundle), first, *batch, intent.cites),
@@ -51,6 +52,7 @@ orders! {
         ignore: Option<Vec<String>> = set(1, IGNORED),
     }
     rights: OPERATOR.automation().long_running(),
+    disrupts: [Operation::Upgrade],
     example: {"batch": 2, "bundle": example_digest(9), "cluster": "blue", "driver": "kubeadm", "version": "1.36.3"},
     sentence: |_| of_cluster(cluster, version, &bundle.short(), *batch) + &ignoring(ignore.as_deref()),
     validate: check_codes(ignore.as_deref()).and_then(|()| settings::check(driver, settings.as_ref())),

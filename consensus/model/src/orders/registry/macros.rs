@@ -7,6 +7,7 @@ macro_rules! orders {
         $(#[doc = $doc:literal])+
         $name:literal => $variant:ident $body:tt
         rights: $rights:expr,
+        $(disrupts: $disrupts:expr,)?
         example: $example:tt,
         sentence: $($template:literal)? $(|$names:pat_param| $sentence:expr)?,
         $(if_empty($empty:ident): $otherwise:literal,)?
@@ -24,6 +25,7 @@ macro_rules! orders {
         $(
             #[allow(non_upper_case_globals, unused_variables)]
             pub(super) const $variant: Order = Order {
+                $(disrupts: |action| with_fields!(action, $variant $body, Vec::from_iter($disrupts)),)?
                 $(template: Some($template),)?
                 $(sentence: |action, $names| with_fields!(action, $variant $body, $sentence),)?
                 $(if_empty: Some((stringify!($empty), $otherwise)),)?

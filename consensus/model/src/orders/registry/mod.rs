@@ -21,6 +21,7 @@ pub(super) mod prelude {
     pub(crate) use crate::basics::words::{count as counted, fingerprint, span};
     pub(crate) use crate::orders::action::Action;
     pub(crate) use crate::orders::fields::{Difference, Values, WHOLE, from_members, members};
+    pub(crate) use crate::orders::operation::Operation;
     pub(crate) use crate::orders::outcome::{Reason, refuse};
     pub(crate) use crate::orders::sentence::{Names, plural, shortened, utc};
     pub(crate) use crate::orders::settings::ChosenSettings;
@@ -33,6 +34,7 @@ pub(super) mod prelude {
 pub(crate) struct Order {
     pub(crate) class: rights::ActionClass,
     pub(crate) fields: fn(&Action) -> Fields<'_>,
+    pub(crate) disrupts: fn(&Action) -> Vec<Operation>,
     pub(crate) template: Option<&'static str>,
     pub(crate) if_empty: Option<(&'static str, &'static str)>,
     pub(crate) sentence: fn(&Action, Names<'_>) -> String,
@@ -53,6 +55,7 @@ impl Order {
         Self {
             class: rights::ActionClass { name, ..rights },
             fields: |_| Vec::new(),
+            disrupts: |_| Vec::new(),
             template: None,
             if_empty: None,
             sentence: super::sentence::from_template,
@@ -78,6 +81,13 @@ impl Order {
             if_empty,
             example: serde_json::json!({ class.name: fields }),
         }
+    }
+}
+
+impl Action {
+    /// The operations by which it may disrupt machines.
+    pub fn operations(&self) -> Vec<Operation> {
+        (self.base().order().disrupts)(self.base())
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Turns, is_joining, waves};
 use crate::basics::ids::{Digest, NodeId};
 use crate::orders::action::{Maintenance, Task};
+use crate::plan::permits::legacy;
 use crate::plan::text;
 use crate::reports::board::MaintenanceStep;
 use crate::site::state::NodeRecord;
@@ -36,15 +37,21 @@ struct Waves<'a> {
     numbers: BTreeMap<NodeId, usize>,
     /// The machines that have failed, in the order of their turns.
     failed: Vec<&'a NodeRecord>,
+    /// Whether a failure also halts the machines beside it, which may have waited for a permit since.
+    halts_own_wave: bool,
     /// The first machine that is neither done nor skipped.
     first_open: Option<&'a NodeRecord>,
-    /// The machines of the site that are under way in any order, each with whether that is this one only.
+    /// See [`legacy::begun`].
     begun: Vec<(&'a NodeRecord, bool)>,
 }
 
 impl<'a> Earlier<'a> {
-    /// None if it holds nobody up. `disrupts` is about the later order.
-    fn of(turns: &Turns<'_>, order: &'a Maintenance, intent: &Digest, disrupts: bool) -> Option<Self> {
+    /// None if it holds nobody up. `later` is the task of the order that would wait.
+    fn of(turns: &Turns<'_>, order: &'a Maintenance, intent: &Digest, later: Task) -> Option<Self> {
+        // Restarts can be done in any sequence, and the later one may be the repair that the earlier one waits for.
+        if turns.state.uses_permits() && order.task.may_restart() && later.may_restart() {
+            return None;
+        }
         turns.check_window_of(order).ok()?;
         let round = order.round(intent, turns.now);
         let step = |of: &NodeId| turns.progress_in(of, &round).map(|progress| progress.step);
@@ -53,7 +60,7 @@ impl<'a> Earlier<'a> {
         }
         let open = order.nodes.iter().filter(|of| !step(of).is_some_and(MaintenanceStep::is_final));
         let left = Vec::from_iter(open.filter_map(|of| turns.state.node(of)));
-        let holds_all = disrupts && order.task.disrupts() && left.iter().any(|one| !is_joining(one));
+        let holds_all = later.disrupts() && legacy::holds_all(turns.state, order.task, &left);
         Some(Self { order, left: left.iter().map(|one| one.node).collect(), holds_all })
     }
 }
@@ -74,25 +81,14 @@ impl<'a> Waves<'a> {
                 }
             }
         }
-        // A cordon takes no machine away, and lasts until its node has joined.
-        let cordons = turns.state.maintenance(turns.now).into_iter().filter(|(one, _)| !one.task.disrupts());
-        let cordons: Vec<Digest> = cordons.map(|(one, cites)| one.round(&cites.digest, turns.now)).collect();
-        for one in turns.state.nodes().values() {
-            let reported = turns.board.get(&one.node).into_iter().flat_map(|heard| &heard.report.maintenance);
-            let open = reported.filter(|progress| !progress.step.is_final()).map(|progress| progress.cites);
-            let open = Vec::from_iter(open.filter(|cites| !cordons.contains(cites)));
-            if !open.is_empty() {
-                all.begun.push((one, open.iter().all(|cites| *cites == round)));
-            }
-        }
-        all
+        Self { begun: legacy::begun(turns, round), halts_own_wave: turns.state.uses_permits(), ..all }
     }
 
     fn check(&self, node: &NodeRecord) -> Result<(), String> {
         let number = |of: &NodeRecord| self.numbers.get(&of.node).copied();
         let own = number(node);
         // A failure in a later wave counts, too: this node may have been skipped.
-        if let Some(failed) = self.failed.iter().find(|other| number(other) != own) {
+        if let Some(failed) = self.failed.iter().find(|other| self.halts_own_wave || number(other) != own) {
             return Err(text::after_failure(&failed.host));
         }
         if let Some(earlier) = self.first_open.filter(|other| own.is_none() || number(other) < own) {
@@ -118,7 +114,7 @@ impl<'a> Queue<'a> {
         let disrupts = own.is_some_and(|order| order.task.disrupts());
         for (order, cites) in orders.iter().take_while(|(_, cites)| cites.digest != *intent) {
             if order.task != Task::PowerOff {
-                queue.earlier.extend(Earlier::of(turns, order, &cites.digest, disrupts));
+                queue.earlier.extend(own.and_then(|own| Earlier::of(turns, order, &cites.digest, own.task)));
             }
         }
         let Some(order) = own else { return queue };
@@ -151,6 +147,6 @@ impl<'a> Queue<'a> {
             return Err(text::until_joined(cluster));
         }
         self.waves.check(node)?;
-        if order.task.may_restart() { self.turns.check_majorities(node) } else { Ok(()) }
+        if order.task.may_restart() { legacy::check_majorities(self.turns, node) } else { Ok(()) }
     }
 }

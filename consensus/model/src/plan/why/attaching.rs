@@ -9,6 +9,7 @@ use crate::plan::waiting::WaitingOn;
 use crate::plan::{place, text};
 use crate::reports::board::Board;
 use crate::site::assignment::Stage;
+use crate::site::permit::Operation;
 use crate::site::state::{Attach, Cluster, NodePhase, NodeRecord, SiteState};
 
 /// What an attach waits for as a whole.
@@ -98,6 +99,12 @@ pub(super) fn turn(
         cause.map_or_else(|| text::for_report(&n.host), |cause| on_node(host, board, &n.node, cause).text)
     });
     let cause = cause.or_else(|| leaving::before(cluster, node));
+    if cause.is_none()
+        && node.phase.role() == Some(NodeRole::ControlPlane)
+        && let Some(waits) = super::queued(state, board, &node.node, Operation::Join, now)
+    {
+        return Some(waits);
+    }
     let ordered = node.assignment.as_ref().is_some_and(|a| done(node) < Some(a.stage));
     let text = cause.unwrap_or_else(if ordered { text::not_started } else { text::not_ordered });
     Some(WaitingOn::itself("node.turn", host, text, node.assigned_at.max(node.since)))

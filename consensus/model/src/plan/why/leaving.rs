@@ -5,8 +5,9 @@ use crate::orders::action::NodeRole;
 use crate::plan::release::{self, Quorum, Wait};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
-use crate::reports::board::{Board, Releasing};
+use crate::reports::board::{Board, MAX_RELEASING, Releasing};
 use crate::site::assignment::Stage;
+use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodePhase, NodeRecord, SiteState};
 
 /// Why a node is not removed yet. None if no member has to remove it.
@@ -20,8 +21,16 @@ pub(super) fn of(
     let release = cluster.releases.get(node)?;
     let (host, name) = (release.member.host.as_str(), &cluster.name);
     let itself = |text: String| WaitingOn::itself("node.release", host, text, release.since);
+    // Only the first ones are due, and asking the scheduler for each of a thousand would be slow.
+    let queued = || {
+        let is_early = cluster.releases.keys().take(MAX_RELEASING).any(|id| id == node);
+        let is_due = is_early || release.member.role == NodeRole::ControlPlane;
+        let waits = is_due.then(|| super::queued(state, board, node, Operation::Detach, now))??;
+        Some(WaitingOn { code: "node.release".to_owned(), ..waits })
+    };
     Some(match release::wait(state, board, cluster, node, now)? {
         Wait::InProgress(by) => at_work(state, board, node, &by, host, release.since)
+            .or_else(queued)
             .unwrap_or_else(|| itself(text::removal_queued(host_of(state, &by), name))),
         Wait::Turn(other) => itself(text::removal_turn(other)),
         Wait::Quorum(lost) => quorum(host, &lost, release.since),

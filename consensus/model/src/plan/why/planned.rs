@@ -9,14 +9,13 @@ use crate::basics::ids::Millis;
 use crate::plan::maintenance::is_control_plane;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::{
-    Board, CUT, KubernetesHealth, MaintenanceStep, NOT_REGISTERED, NodeReport, PLANNED_RESTART, POD_NETWORK,
-    REBOOT_MS, SETTLE_MS, STORE, Trouble, Unit,
+    API_SERVER, Board, CUT, KubernetesHealth, MaintenanceStep, NOT_REGISTERED, NodeReport, PLANNED_RESTART,
+    POD_NETWORK, REBOOT_MS, SETTLE_MS, STORE, Trouble, Unit,
 };
 use crate::site::state::{Cluster, MemberUpgrade, NodeRecord, SiteState};
 
 /// Milliseconds for which a planned restart explains a service that is down. A reboot has [`REBOOT_MS`].
 const RESTART_MS: u64 = 300_000;
-const API_SERVER: &str = "API server";
 /// The units that fail on any node while the control plane has no majority.
 const NEED_MAJORITY: [&str; 3] = [API_SERVER, STORE, POD_NETWORK];
 

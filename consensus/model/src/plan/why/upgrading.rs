@@ -3,9 +3,11 @@
 use super::{check_agent, checking, held, on_node, working};
 use crate::basics::ids::{Millis, NodeId};
 use crate::plan::cluster_upgrade::{self, Wait};
+use crate::plan::permits::{Blocker, Schedule, Status};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::Board;
+use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterUpgrade, NodeRecord, SiteState, UpgradePhase};
 
 /// What a node that is being upgraded does now.
@@ -31,6 +33,20 @@ fn images(board: &Board, (node, host): (&NodeId, &str), name: &str, upgrade: &Cl
             cause.about_machine(host)
         }
     }
+}
+
+/// What an upgrade waits for while the scheduler lets none of its nodes go.
+fn queued(schedule: &Schedule<'_>, cluster: &Cluster) -> Option<WaitingOn> {
+    let of_cluster = schedule.claims().iter().filter(|claim| claim.cluster == Some(&cluster.name));
+    let own = of_cluster.filter(|claim| claim.request.operation == Operation::Upgrade);
+    let first = own.min_by_key(|claim| matches!(claim.status, Status::Waiting(_)))?;
+    let Status::Waiting(blocker) = &first.status else { return None };
+    let waits = schedule.waiting_on(blocker, cluster.name.as_str(), first.since);
+    // Released programs know this code for a member that is down.
+    Some(match blocker {
+        Blocker::Behind { .. } => waits,
+        _ => WaitingOn { code: "upgrade.unwell".to_owned(), ..waits },
+    })
 }
 
 /// Why a cluster is not upgraded yet; none if no upgrade is open.
@@ -60,12 +76,14 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         }
         UpgradePhase::Rolling => {}
     }
+    if let Some(waits) = queued(&Schedule::of(state, board, now), cluster) {
+        return Some(waits);
+    }
     let person = |host: &str, text| check_agent("upgrade.unwell", name, text, upgrade.since, host);
     Some(match cluster_upgrade::wait(state, board, cluster, now) {
         Some(Wait::Works(id)) => on_node(name, board, &id, at_work(board, node(&id)?)),
         Some(Wait::Images(id)) => images(board, (&id, &host(&id)), name, upgrade),
         Some(Wait::Unwell(id)) => person(&host(&id), text::until_healthy(host(&id))),
-        Some(Wait::Quorum(id, silent)) => person(silent.as_str(), text::upgrade_quorum(&silent, host(&id))),
         None => WaitingOn::itself("upgrade.order", name, text::upgrade_order(), upgrade.since),
     })
 }

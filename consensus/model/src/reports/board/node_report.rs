@@ -76,6 +76,13 @@ pub struct Releasing {
     pub remedy: String,
 }
 
+impl Releasing {
+    /// Whether somebody has to act.
+    pub fn has_failed(&self) -> bool {
+        !self.remedy.is_empty()
+    }
+}
+
 /// What a control plane node keeps inside its cluster, and how that went last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyResult {
@@ -118,6 +125,8 @@ pub struct Unit {
 pub const STORE: &str = "etcd";
 /// Its state if the member does not answer.
 pub const STORE_SILENT: &str = "silent";
+/// The name of the unit that says what is wrong with a node's API server, while its etcd member is well.
+pub const API_SERVER: &str = "API server";
 
 /// The name of the unit that says that a worker waits for a new certificate of its kubelet.
 pub const KUBELET_CERTIFICATE: &str = "kubelet certificate";

@@ -81,16 +81,17 @@ impl SiteState {
             Command::Intent(envelope) => self.apply_intent(&envelope, &mut events),
             Command::Node(bytes) => self.apply_node(&bytes, &mut events),
             Command::Place(place) => done(self.place(&place)),
-            Command::Assign(assign) => done(self.assign(&assign)),
+            Command::Assign(assign) => done(self.assign(&assign).map(|()| self.note_disruption())),
             Command::Preflight(result) => done(self.preflight_done(&result)),
             Command::Seat(node) => done(self.seat(&node, index).map(|_| ())),
             Command::Unseat(id) => done(self.unseat(id)),
             Command::Tick(stamps) => self.apply_tick(&stamps),
-            Command::AgentOrder(order) => done(self.order_agent(&order)),
+            Command::AgentOrder(order) => done(self.order_agent(&order).map(|()| self.note_disruption())),
             Command::TokenUse(envelope) => self.apply_token(&envelope, &mut events),
             Command::AgentHalt(halt) => self.apply_agent_halt(&halt, &mut events),
             Command::Quarantine(found) => self.apply_quarantine(&found, &mut events),
             Command::Recover(envelope) => self.apply_recovery(&envelope, &mut events),
+            Command::Permit(command) => done(self.apply_permit(&command)),
             Command::Level(level) => done(self.raise_level(level)),
             Command::Fleet(command) => done(self.apply_fleet(&command, &mut events)),
         };
@@ -100,6 +101,7 @@ impl SiteState {
             self.prune_standing();
             self.prune_origins();
             self.prune_healing();
+            self.prune_permits();
             self.proposals.prune(self.log_time);
             self.review(trust, &mut events);
             self.follow_membership();

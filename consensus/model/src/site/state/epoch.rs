@@ -116,6 +116,8 @@ impl SiteState {
     /// Leaves one seat, that of this node. All other nodes need new ones.
     fn sit_alone(&mut self, node: NodeId) -> Result<(), Reason> {
         let seat = self.seat_at(self.applied);
+        // Machines say again what they are doing, and log indexes may begin anew.
+        self.permits = super::permits::Permits::default();
         self.seats.clear();
         self.nodes.values_mut().for_each(|n| n.seat = None);
         let record = self.nodes.get_mut(&node).ok_or(Reason::UnknownNode { node })?;

@@ -31,6 +31,7 @@ mod names;
 mod nodes;
 mod origins;
 mod pending;
+mod permits;
 mod pool;
 mod proposals;
 mod record;
@@ -165,6 +166,9 @@ pub struct SiteState {
     /// From feature level 3 on.
     #[serde(default)]
     proposals: Proposals,
+    /// From feature level 4 on.
+    #[serde(default)]
+    permits: permits::Permits,
 }
 
 /// Format of the serialized state at feature level 1.
@@ -254,6 +258,7 @@ impl SiteState {
             origins: SharedMap::default(),
             fleet: None,
             proposals: Proposals::default(),
+            permits: permits::Permits::default(),
             audit: audit::Audit::default(),
         })
     }

@@ -1,4 +1,4 @@
-//! A lock among nodes for which none needs the right to write a shared object.
+//! The lock for restarts of kubelets in a site without permits, as executors of 0.3.0 take it.
 //!
 //! A node claims it with a label on its own Lease, and then lists all claims. It has the lock if there is no other. Of two
 //! nodes, at least the later one sees the other's claim.

@@ -1,0 +1,181 @@
+//! The scheduler: may this machine be disrupted now? A pure function of state, reports and time.
+//!
+//! Each operation decides only in which sequence its own machines go. Whatever is under way or due is a [`Claim`], and all
+//! claims of a site are judged here, oldest first. docs/design/permits.md has the rules and their reasons.
+//!
+//! | file | what |
+//! |---|---|
+//! | `claims.rs` | what is under way or due |
+//! | `health.rs` | what has failed |
+//! | `rules.rs` | whether one more disruption fits |
+//! | `blocker.rs` | why it does not, and what helps |
+//! | `legacy.rs` | how machines take turns below feature level 4 |
+
+mod blocker;
+mod claims;
+mod health;
+pub mod legacy;
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use blocker::Blocker;
+pub use claims::{Claim, Status};
+pub use rules::worker_budget;
+
+use crate::basics::driver::capabilities;
+use crate::basics::ids::{Millis, Name, NodeId};
+use crate::orders::action::Action;
+use crate::reports::board::Board;
+use crate::site::command::Command;
+use crate::site::permit::{Operation, PermitCommand, Phase, Request};
+use crate::site::state::SiteState;
+use health::Health;
+
+/// Most grants in one log entry, far below what a command may hold.
+const MAX_GRANTS: usize = 512;
+
+/// The scheduler's decisions at one moment.
+pub struct Schedule<'a> {
+    health: Health<'a>,
+    voters: BTreeSet<NodeId>,
+    claims: Vec<Claim<'a>>,
+    /// The places in `claims` of those that others have to respect.
+    holders: Vec<usize>,
+    /// For each cluster, the place of the first claim that only waits for its turn. Later ones do not overtake it.
+    next: BTreeMap<&'a Name, usize>,
+}
+
+impl<'a> Schedule<'a> {
+    /// Judges all claims, with every node that has a seat as a voter.
+    pub fn of(state: &'a SiteState, board: &'a Board, now: Millis) -> Self {
+        Self::with_voters(state, board, state.seats().values().map(|seat| seat.node).collect(), now)
+    }
+
+    /// The same with the voters as Raft has them.
+    pub fn with_voters(
+        state: &'a SiteState,
+        board: &'a Board,
+        voters: BTreeSet<NodeId>,
+        now: Millis,
+    ) -> Self {
+        let health = Health::new(state, board, now);
+        let claims = claims::collect(&health);
+        let holders =
+            claims.iter().enumerate().filter(|(_, claim)| claim.is_holder()).map(|(at, _)| at).collect();
+        let mut schedule = Self { health, voters, claims, holders, next: BTreeMap::new() };
+        for at in 0..schedule.claims.len() {
+            schedule.decide(at);
+        }
+        schedule
+    }
+
+    fn decide(&mut self, at: usize) {
+        let claim = &self.claims[at];
+        if claim.status != Status::Due {
+            return;
+        }
+        match self.judge(claim) {
+            Ok(()) => {
+                self.holders.extend((!claim.is_holder()).then_some(at));
+                self.claims[at].status = Status::Granted;
+            }
+            Err(blocker) => {
+                if let Some(cluster) = claim.cluster.filter(|_| self.is_next(claim, &blocker)) {
+                    self.next.entry(cluster).or_insert(at);
+                }
+                self.claims[at].status = Status::Waiting(blocker);
+            }
+        }
+    }
+
+    /// What is under way, then what waits, in the order of the queue.
+    pub fn claims(&self) -> &[Claim<'a>] {
+        &self.claims
+    }
+
+    /// Why a machine's claim waits; none if it has none, or may go ahead.
+    pub fn blocker(&self, node: &NodeId, operation: Operation) -> Option<&Blocker> {
+        match &self.claim(node, operation)?.status {
+            Status::Waiting(blocker) => Some(blocker),
+            _ => None,
+        }
+    }
+
+    /// A machine's claim for an operation.
+    pub fn claim(&self, node: &NodeId, operation: Operation) -> Option<&Claim<'a>> {
+        self.claims.iter().find(|claim| claim.node == *node && claim.request.operation == operation)
+    }
+
+    /// Whether an operation could begin on a machine if it joined the queue now, `batch` workers at a time. Windows and
+    /// consent are left out.
+    ///
+    /// # Errors
+    /// What it would wait for.
+    pub fn check(&self, node: &NodeId, operation: Operation, batch: usize) -> Result<(), Blocker> {
+        let Some(record) = self.health.state.node(node).filter(|_| operation.needs_permit()) else {
+            return Ok(());
+        };
+        let claim = Claim::new(
+            self.health.state,
+            record,
+            Request::new(operation, Phase::Restart, None),
+            self.health.now,
+        );
+        self.judge(&Claim { batch, ..claim })
+    }
+
+    /// The machines that may begin an operation which the leader orders. That order in the log is their permit.
+    pub(super) fn admitted(&self, cluster: &Name, operation: Operation) -> impl Iterator<Item = NodeId> {
+        let is_admitted = move |claim: &&Claim<'_>| {
+            claim.status == Status::Granted
+                && claim.cluster == Some(cluster)
+                && claim.request.operation == operation
+        };
+        self.claims.iter().filter(is_admitted).map(|claim| claim.node)
+    }
+
+    /// The command that writes the new grants into the log; none if there are none.
+    pub(super) fn grant(&self) -> Option<Command> {
+        let state = self.health.state;
+        let is_new = |claim: &&Claim<'_>| {
+            let operation = claim.request.operation;
+            claim.status == Status::Granted
+                && state
+                    .permit(&claim.node, operation)
+                    .map_or(operation == Operation::Detach, |it| !it.is_granted)
+        };
+        let new = self.claims.iter().filter(is_new).take(MAX_GRANTS);
+        let requests = Vec::from_iter(new.map(|claim| (claim.node, claim.request)));
+        (state.uses_permits() && !requests.is_empty())
+            .then(|| Command::Permit(PermitCommand::Grant { decided_at: state.applied(), requests }))
+    }
+}
+
+/// Whether an operation is a reason to raise a site to [`crate::site::permit::LEVEL`]. Those that the leader orders are
+/// scheduled at any level; an upgrade also asks again after its drain.
+fn raises_level(operation: &Operation) -> bool {
+    operation.needs_permit()
+        && !matches!(operation, Operation::AgentUpgrade | Operation::Join | Operation::Detach)
+}
+
+fn has_kubernetes(state: &SiteState) -> bool {
+    state.clusters().values().any(|cluster| capabilities(cluster.driver.as_str()).kubernetes)
+}
+
+/// Whether a site should begin to use permits before it accepts this action.
+pub fn are_wanted_for(state: &SiteState, action: &Action) -> bool {
+    !state.uses_permits() && has_kubernetes(state) && action.operations().iter().any(raises_level)
+}
+
+/// Whether it should for orders that it has already, such as a fleet's or a weekly one of an earlier release.
+pub fn are_wanted(state: &SiteState, now: Millis) -> bool {
+    !state.uses_permits()
+        && state.observing().is_none()
+        && has_kubernetes(state)
+        && (state.clusters().values().any(|cluster| cluster.upgrades() || cluster.rotating().is_some())
+            || state
+                .maintenance(now)
+                .iter()
+                .any(|(order, _)| order.task.operation().as_ref().is_some_and(raises_level)))
+}
