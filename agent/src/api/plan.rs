@@ -2,6 +2,7 @@
 //! nothing.
 
 mod adoption;
+mod disruption;
 
 use qb_consensus::RaftView;
 use qb_drivers::Observed;
@@ -50,14 +51,17 @@ impl Planner<'_> {
             digest: intent.digest(),
             head: self.head.clone(),
         };
-        if let Err(reason) = self.fill(intent, &mut view) {
-            view.rejected = Some(problem(&reason));
-        }
+        let after = self.fill(intent, &mut view);
+        view.rejected = after.as_ref().err().map(problem);
         view.digest = digest(&view);
+        if let Ok(after) = after {
+            view.changes.extend(self.disruption(&intent.action, &after, &view.nodes));
+        }
         view
     }
 
-    fn fill(&self, intent: &Intent, view: &mut PlanView) -> Result<(), Reason> {
+    /// Returns the state after the intent.
+    fn fill(&self, intent: &Intent, view: &mut PlanView) -> Result<SiteState, Reason> {
         // `qb` and the pages sign the whole set instead when they get this code.
         if !intent.action.named_fields().is_empty()
             && self.state.feature_level() < fields::LEVEL
@@ -171,7 +175,7 @@ impl Planner<'_> {
             view.changes
                 .push("! site  rises to feature level 3: no node can return to 0.2 afterwards, and every admin needs qb 0.3".to_owned());
         }
-        after.map(drop)
+        after
     }
 
     fn attach(&self, name: &Name, placement: &Placement, view: &mut PlanView) -> Result<(), Reason> {
@@ -428,7 +432,7 @@ pub fn problem(reason: &Reason) -> Problem {
 }
 
 /// The digest of a plan: of everything that it shows except the position of the log, this digest, and the lines that
-/// `drain_plan` and `manual_edits` add afterwards.
+/// `disruption`, `drain_plan` and `manual_edits` add afterwards.
 pub(super) fn digest(view: &PlanView) -> qb_model::Digest {
     let mut hash = Sha256::new();
     hash.update(b"qb/plan/1\0");

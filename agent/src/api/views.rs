@@ -6,6 +6,7 @@
 //! | `node` | `qb node list`, `qb node show` |
 //! | `cluster` | `qb cluster list`, `qb cluster show` |
 //! | `maintenance` | maintenance, healing, options and grants |
+//! | `queue` | `qb site queue` |
 //! | `registries` | `qb cluster registry list` |
 //! | `groups` | `qb cluster group list` |
 //! | `access` | what `qb kubectl` needs |
@@ -21,6 +22,7 @@ mod fleet;
 mod groups;
 mod maintenance;
 mod node;
+mod queue;
 mod registries;
 mod site;
 

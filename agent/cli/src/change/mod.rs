@@ -18,8 +18,8 @@ pub mod review;
 pub mod submit;
 
 use qb_model::action::Action;
-use qb_model::care::Task;
 use qb_model::intent::ObjectRef;
+use qb_model::site::permit::Operation;
 use qb_model::trust::{required, revocation};
 use qb_portal::view::IntentView;
 
@@ -69,12 +69,13 @@ impl Change {
                 ))
     }
 
-    /// Whether the change may evict pods, so that its plan can have warnings about them.
-    fn drains(&self) -> bool {
-        match self.action.inner() {
-            Action::NodeMaintain(order) => order.task.disrupts() && order.task != Task::PowerOff,
-            other => matches!(other, Action::ClusterUpgrade { .. } | Action::DrainSet(_)),
-        }
+    /// Whether the change may evict pods or restart a cluster's services, so that its plan can have warnings.
+    fn disrupts(&self) -> bool {
+        use Operation::{Groups, Options, Registries, Rotation, Upgrade};
+        let warns = |it: Operation| {
+            it.is_maintenance() || matches!(it, Upgrade | Options | Groups | Registries | Rotation)
+        };
+        matches!(self.action.inner(), Action::DrainSet(_)) || self.action.operations().into_iter().any(warns)
     }
 }
 
@@ -128,7 +129,7 @@ impl Session<'_> {
                 Ok(plan) => plan.changes.iter().for_each(|line| self.ctx.out.hint(&crate::text::clean(line))),
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
             }
-        } else if change.drains() {
+        } else if change.disrupts() {
             match self.plan(&intent).await {
                 Ok(plan) => self.show_warnings(&plan),
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),

@@ -105,7 +105,7 @@ impl Session<'_> {
             for line in &plan.changes {
                 self.ctx.out.print_err(&clean(line));
             }
-        } else if change.drains() {
+        } else if change.disrupts() {
             self.show_warnings(plan);
         }
         match &plan.rejected {

@@ -63,8 +63,8 @@ impl Session<'_> {
             return Err(CliError::refused(text).remedy("ask an administrator who may sign it: qb admin list"));
         }
         if !change.shows_plan() {
-            // `check_plan` prints the warnings about drains.
-            let lines = plan.changes.iter().filter(|line| !(change.drains() && line.starts_with('!')));
+            // `check_plan` prints the warnings about disruptions.
+            let lines = plan.changes.iter().filter(|line| !(change.disrupts() && line.starts_with('!')));
             lines.for_each(|line| self.ctx.out.hint(&clean(line)));
         }
         self.check_plan(&plan, change)?;

@@ -236,7 +236,7 @@ impl Command {
             Self::Node(c) => !c.changes(),
             Self::Cluster(c) => c.watches(),
             Self::Agent(c) => !c.changes(),
-            Self::Site(c) => matches!(c, SiteCommand::Status),
+            Self::Site(c) => matches!(c, SiteCommand::Status | SiteCommand::Queue),
             Self::Intent(c) => matches!(c, intent::IntentCommand::List | intent::IntentCommand::Show { .. }),
             Self::Alert(alert::AlertCommand::List)
             | Self::Heal(heal::HealCommand::Status)

@@ -32,6 +32,7 @@ mod pages;
 mod portal;
 mod portal_documents;
 mod proxies;
+mod queue;
 mod relays;
 mod released;
 mod releases;

@@ -50,6 +50,8 @@ pub(crate) struct State {
     pub(crate) forgot: bool,
     /// Takes no end of a bundle once something was ordered.
     pub(crate) stalls: bool,
+    /// Its policies and its queue, where a test needs them.
+    pub(crate) policies: Option<qb_portal::view::CareView>,
 }
 
 impl State {
@@ -301,6 +303,9 @@ impl Site for FakeSite {
     }
     async fn intents(&self) -> Answer<Vec<IntentView>> {
         Ok(self.lock().intents.iter().rev().map(|(_, v)| v.clone()).collect())
+    }
+    async fn care(&self) -> Answer<qb_portal::view::CareView> {
+        self.lock().policies.clone().ok_or_else(|| Problem::internal("the test has set no policies"))
     }
     async fn plan(&self, request: PlanRequest) -> Answer<PlanView> {
         let intent = Intent::parse(request.payload.as_bytes())

@@ -18,6 +18,7 @@ use qb_portal::view::{
     UpkeepView,
 };
 
+use super::queue::Blockers;
 use super::{SiteData, rehearsal};
 use crate::api::{addons, upgrades};
 use crate::context::text::clean_line;
@@ -47,11 +48,16 @@ fn kubernetes(cluster: &Name, health: KubernetesHealth) -> KubernetesView {
 impl SiteData<'_> {
     /// All clusters, sorted by name.
     pub fn clusters(&self) -> Vec<ClusterView> {
-        self.state.clusters().values().map(|c| self.cluster(c)).collect()
+        let blockers = Blockers::new(self);
+        self.state.clusters().values().map(|c| self.cluster_with(c, &blockers)).collect()
     }
 
     /// The view of one cluster.
     pub fn cluster(&self, cluster: &Cluster) -> ClusterView {
+        self.cluster_with(cluster, &Blockers::new(self))
+    }
+
+    fn cluster_with(&self, cluster: &Cluster, blockers: &Blockers<'_>) -> ClusterView {
         let mut turns = rotation::of_members(self.state, self.board, cluster, self.now);
         let mut members: Vec<MemberView> =
             self.state.members(&cluster.name).map(|n| self.member(n, turns.remove(&n.node))).collect();
@@ -90,10 +96,10 @@ impl SiteData<'_> {
                 .map(|health| kubernetes(&cluster.name, health)),
             options: self.options(cluster),
             options_held: crate::site::held_options::names(self.state, &cluster.name),
-            options_wait: self.options_wait(cluster),
+            options_wait: self.options_wait(cluster, blockers),
             grants: self.grants(cluster),
-            groups: self.groups(cluster),
-            registries: self.registries(&cluster.name),
+            groups: self.groups(cluster, blockers),
+            registries: self.registries(&cluster.name, blockers),
             rotation: cluster.rotation.as_ref().map(|rotation| qb_portal::view::RotationView {
                 intent: rotation.cites.digest,
                 step: rotation.step.word().to_owned(),

@@ -9,6 +9,7 @@ use qb_model::board::{REBOOT_MS, SystemUpdates};
 use qb_model::care::Task;
 use qb_model::plan::healing::{Case, Healing};
 use qb_model::plan::maintenance::{CONSENT_MS, Queue, Turns};
+use qb_model::site::permit::Operation;
 use qb_model::state::{Cluster, NodeRecord};
 use qb_model::waiting::WaitingOn;
 use qb_portal::view::{
@@ -17,6 +18,7 @@ use qb_portal::view::{
 };
 
 use super::SiteData;
+use super::queue::Blockers;
 use crate::cluster::maintenance::check_window;
 use crate::context::text::clean_line;
 use crate::site::held_options;
@@ -42,7 +44,7 @@ pub(super) fn updates(reported: &SystemUpdates) -> UpdatesView {
 }
 
 impl SiteData<'_> {
-    /// The site's policies for maintenance and healing, and what healing would do now.
+    /// The site's policies for maintenance and healing, what healing would do now, and the queue.
     pub fn policies(&self) -> CareView {
         let (state, board, now) = (self.state, self.board, self.now);
         let consent = Turns { state, board, now, check_window: &|text| check_window(text, now) }.consent();
@@ -68,6 +70,7 @@ impl SiteData<'_> {
         let policy = state.healing_policy().map(|(policy, _)| policy);
         CareView {
             v: 1,
+            queue: Some(self.queue()),
             maintenance: MaintenancePolicyView { window, consent: is_needed, consent_until, drain_upgrades },
             drains: DrainPolicyView {
                 delete_emptydir_data: drains.delete_emptydir_data,
@@ -87,14 +90,19 @@ impl SiteData<'_> {
     }
 
     /// Each node's part of each order that names it.
-    pub(super) fn maintenance(&self) -> BTreeMap<NodeId, Vec<MaintenanceView>> {
+    pub(super) fn maintenance(&self, blockers: &Blockers<'_>) -> BTreeMap<NodeId, Vec<MaintenanceView>> {
         let check_window = |text: &str| check_window(text, self.now);
         let turns =
             Turns { state: self.state, board: self.board, now: self.now, check_window: &check_window };
         let mut all = BTreeMap::<NodeId, Vec<MaintenanceView>>::new();
         for (order, cites) in self.state.maintenance(self.now) {
             let queue = LazyCell::new(|| Queue::of(&turns, &cites.digest));
+            let round = order.round(&cites.digest, self.now);
             for node in order.nodes.iter().filter_map(|id| self.state.node(id)) {
+                let blocked = order.task.operation().and_then(|operation| {
+                    self.state.permit(&node.node, operation).filter(|it| it.request.order == Some(round))?;
+                    blockers.words(&node.node, operation)
+                });
                 let (state, text) = match turns.progress(&node.node, &cites.digest) {
                     // Every task begins with this step, also those that evict no pod.
                     Some(progress)
@@ -104,6 +112,11 @@ impl SiteData<'_> {
                     {
                         ("waiting", "for the task to start".to_owned())
                     }
+                    // A drained machine asks again before it installs or restarts.
+                    Some(progress) if progress.text.is_empty() && !progress.step.is_final() => (
+                        progress.step.word(),
+                        blocked.map(|cause| format!("waits {cause}")).unwrap_or_default(),
+                    ),
                     Some(progress) => (progress.step.word(), clean_line(&progress.text)),
                     None if order.task == Task::PowerOff
                         && turns.started_after(&node.node, &cites.digest) =>
@@ -113,7 +126,7 @@ impl SiteData<'_> {
                     None if !self.board.answers(&node.node, self.now) => {
                         ("waiting", "for its agent to answer".to_owned())
                     }
-                    None => ("waiting", queue.check(node).err().unwrap_or_default()),
+                    None => ("waiting", queue.check(node).err().or(blocked).unwrap_or_default()),
                 };
                 let (name, task) = (order.name.to_string(), order.task.word().to_owned());
                 all.entry(node.node).or_default().push(MaintenanceView {
@@ -128,6 +141,13 @@ impl SiteData<'_> {
             }
         }
         all
+    }
+
+    /// What keeps a node that answers from getting a permit for maintenance.
+    pub(super) fn queued_maintenance(&self, node: &NodeId, blockers: &Blockers<'_>) -> Option<WaitingOn> {
+        let mut operations = Operation::ALL.iter().filter(|operation| operation.is_maintenance());
+        let wait = operations.find_map(|operation| blockers.waiting_on(node, *operation))?;
+        self.board.answers(node, self.now).then_some(wait)
     }
 
     /// The step of maintenance that a node is at. One that should be back by now is called silent instead.
@@ -150,7 +170,7 @@ impl SiteData<'_> {
         all.map(|option| format!("{}={}", option.key, option.value)).collect()
     }
 
-    pub(super) fn options_wait(&self, cluster: &Cluster) -> Option<String> {
+    pub(super) fn options_wait(&self, cluster: &Cluster, blockers: &Blockers<'_>) -> Option<String> {
         let (_, cites) = self.state.options(&cluster.name)?;
         let failure = self.state.members(&cluster.name).find_map(|member| {
             let mut measures = self.board.get(&member.node)?.report.measures.iter().flatten();
@@ -159,6 +179,14 @@ impl SiteData<'_> {
         });
         if failure.is_some() {
             return failure;
+        }
+        let queued = self.state.members(&cluster.name).find_map(|member| {
+            let cause = blockers.words(&member.node, Operation::Options)?;
+            // A node that is off catches up later.
+            self.board.answers(&member.node, self.now).then(|| format!("{} waits {cause}", member.host))
+        });
+        if queued.is_some() {
+            return queued;
         }
         let reports = self.state.members(&cluster.name).filter_map(|member| self.board.get(&member.node));
         match reports

@@ -13,6 +13,7 @@ use qb_model::state::{NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
 use qb_portal::view::{MaintenanceView, NodeState, NodeView, WorkView};
 
+use super::queue::Blockers;
 use super::{SiteData, rehearsal};
 use crate::api::upgrades;
 use crate::messages::Waiting;
@@ -40,8 +41,9 @@ impl SiteData<'_> {
     /// All nodes, sorted by name: members, revoked ones, and those that wait for admission if they were
     /// requested.
     pub fn nodes(&self) -> Vec<NodeView> {
-        let mut orders = self.maintenance();
-        let member = |n: &NodeRecord| self.node(n, orders.remove(&n.node).unwrap_or_default());
+        let blockers = Blockers::new(self);
+        let mut orders = self.maintenance(&blockers);
+        let member = |n: &NodeRecord| self.node(n, orders.remove(&n.node).unwrap_or_default(), &blockers);
         let mut all: Vec<NodeView> = self.state.nodes().values().map(member).collect();
         all.extend(
             self.waiting.iter().filter(|w| self.state.node(&w.node).is_none()).map(|w| self.waiting(w)),
@@ -69,8 +71,14 @@ impl SiteData<'_> {
     }
 
     /// The view of a member.
-    fn node(&self, record: &NodeRecord, maintenance: Vec<MaintenanceView>) -> NodeView {
+    fn node(
+        &self,
+        record: &NodeRecord,
+        maintenance: Vec<MaintenanceView>,
+        blockers: &Blockers<'_>,
+    ) -> NodeView {
         let entry = self.board.get(&record.node);
+        let queued = || self.queued_maintenance(&record.node, blockers);
         let state = match record.phase {
             NodePhase::Pool => NodeState::Pool,
             NodePhase::Attached { .. } => NodeState::Attached,
@@ -107,7 +115,9 @@ impl SiteData<'_> {
             agent_upgrade: upgrades::of_node(self.state, &record.node),
             waiting_on: self
                 .under_maintenance(record)
+                .map(|step| queued().unwrap_or(step))
                 .or_else(|| why::of_node(self.state, self.board, record, self.now))
+                .or_else(queued)
                 .or_else(|| self.never_reported(record)),
             maintenance,
             updates: entry.and_then(|h| h.report.updates.as_ref()).map(super::maintenance::updates),

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use qb_model::Name;
 use qb_model::action::Standing;
+use qb_model::site::permit::Operation;
 use qb_model::state::NodeRecord;
 use qb_portal::view::{RegistriesView, RegistryNodeView, RegistryView};
 
 use super::SiteData;
+use super::queue::Blockers;
 use crate::context::text::clean_line;
 
 impl SiteData<'_> {
     /// None if the cluster never had a registry.
-    pub(super) fn registries(&self, cluster: &Name) -> Option<RegistriesView> {
+    pub(super) fn registries(&self, cluster: &Name, blockers: &Blockers<'_>) -> Option<RegistriesView> {
         let (wanted, all) = (self.state.registries_digest(cluster)?, self.state.registries(cluster));
         let mut hosts = BTreeMap::<&String, RegistryView>::new();
         for stored in &all {
@@ -39,7 +41,10 @@ impl SiteData<'_> {
             let result = report.and_then(|it| it.registries.as_ref()).filter(|it| it.cites == wanted);
             let (text, remedy) = match (report, result) {
                 (_, Some(result)) => (clean_line(&result.text), clean_line(&result.remedy)),
-                (Some(_), None) => ("has not applied the newest change yet".to_owned(), String::new()),
+                (Some(_), None) => match blockers.words(&member.node, Operation::Registries) {
+                    Some(cause) => (format!("waits {cause}"), String::new()),
+                    None => ("has not applied the newest change yet".to_owned(), String::new()),
+                },
                 (None, None) => ("does not report".to_owned(), String::new()),
             };
             RegistryNodeView { host: member.host.clone(), applied: text.is_empty(), text, remedy }

@@ -100,7 +100,7 @@ pub(crate) async fn workloads(context: RequestContext) -> JsonAnswer<WorkloadsVi
     Ok(Json(view))
 }
 
-/// Show the maintenance, drain and healing policies, and the nodes being healed.
+/// Show the maintenance, drain and healing policies, the nodes being healed, and the queue of disruptions.
 #[utoipa::path(get, path = "/v1/sites/{site}/care", tag = "node",
     responses((status = 200, body = CareView)))]
 pub(crate) async fn care(context: RequestContext) -> JsonAnswer<CareView> {

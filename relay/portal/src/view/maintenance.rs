@@ -4,6 +4,8 @@ use qb_model::{Digest, Millis};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::QueueView;
+
 /// The state of a maintenance order on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MaintenanceView {
@@ -61,7 +63,7 @@ pub struct PendingUpdateView {
     pub kept_back: Option<String>,
 }
 
-/// A site's maintenance, drain and healing policies, and the state of healing.
+/// A site's maintenance, drain and healing policies, the state of healing, and the queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CareView {
     /// Version of this document: 1.
@@ -73,6 +75,9 @@ pub struct CareView {
     /// The site's policy for drains. Agents before 0.3.0 leave it out.
     #[serde(default)]
     pub drains: DrainPolicyView,
+    /// What disrupts machines now, or is next. Missing or null if the agent or the relay is older than 0.4.0.
+    #[serde(default)]
+    pub queue: Option<QueueView>,
 }
 
 /// Drain options for orders that do not set their own. Null means the built-in default.

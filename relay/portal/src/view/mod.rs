@@ -23,6 +23,7 @@ mod node;
 mod package;
 mod preflight;
 mod problem;
+mod queue;
 mod registries;
 pub(crate) mod schemas;
 mod site;
@@ -67,6 +68,7 @@ pub use preflight::{
     PreflightNode, PreflightPair, PreflightPort, PreflightRequest, PreflightRun, PreflightView,
 };
 pub use problem::Problem;
+pub use queue::{QueueEntryView, QueueView};
 pub use registries::{RegistriesView, RegistryNodeView, RegistryView};
 pub use site::{
     AdminKeyView, AdminView, AgentUpgradeState, AgentUpgradeView, BundleProgress, BundleView, Counts,

@@ -168,13 +168,14 @@ fn schemas_are_what_is_sent() {
 
 /// Fields that an answer may lack: those that are left out where they say nothing, and those that an older release did not
 /// send. Whoever adds a field that every door sends marks it `#[schema(required)]`, also where it may be null.
-const MAY_BE_MISSING: [&str; 28] = [
+const MAY_BE_MISSING: [&str; 29] = [
     "AddonView.bundle",
     "AddonView.kubernetes",
     "AddonView.values",
     "AddonView.version",
     "ApprovalsView.envelope",
     "CareView.drains",
+    "CareView.queue",
     "ClusterView.adopted",
     "ClusterView.groups",
     "ClusterView.options_held",

@@ -6,6 +6,7 @@ pub mod enroll;
 mod forget;
 pub mod list;
 mod power;
+mod queue;
 pub mod recover;
 pub mod restore;
 pub mod status;
@@ -82,6 +83,9 @@ pub enum SiteCommand {
     /// Show the site's state: voters, nodes, and what it waits for
     #[command(after_help = "Examples:\n  qb site status\n  qb site status --watch\n  qb site status -o json")]
     Status,
+    /// Show the operations that disrupt machines, what they wait for, and how to cancel them
+    #[command(after_help = "Examples:\n  qb site queue\n  qb site queue --watch\n  qb site queue -o json")]
+    Queue,
     /// Check that every door shows the state that a majority of the voters signed
     #[command(after_help = "Examples:
   qb site verify
@@ -132,6 +136,7 @@ pub async fn run(ctx: &Ctx, verb: SiteCommand) -> Result<(), CliError> {
         // `cmd::dispatch` runs this verb itself, since it has exit codes of its own.
         SiteCommand::Verify => verify::run(ctx).await.map(drop),
         SiteCommand::Status => status(&mut ctx.session().await?).await,
+        SiteCommand::Queue => queue::show(&mut ctx.session().await?).await,
         SiteCommand::Time(verb) => time(ctx, verb).await,
         SiteCommand::Enroll(args) => enroll(ctx, &args),
         SiteCommand::Backup(args) => backup::run(ctx, &args).await,

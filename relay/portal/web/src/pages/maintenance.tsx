@@ -7,6 +7,7 @@ import { usePart } from '../state/data.ts';
 import { plural } from '../state/format.ts';
 import { Card, Rows } from '../ui/card.tsx';
 import { Cmd, Link, Loading, PageHead, Stale, Status, Time } from '../ui/parts.tsx';
+import { Queue } from './operations/queue.tsx';
 import { Schedule } from './operations/schedule.tsx';
 import { BackupTargets } from './operations/targets.tsx';
 import { SystemUpdates } from './operations/updates.tsx';
@@ -113,6 +114,7 @@ export function MaintenancePage() {
       <div class="maintenance">
         <div>
           <Schedule />
+          <Queue view={policies.queue} />
           <SystemUpdates />
           <BackupTargets />
         </div>
