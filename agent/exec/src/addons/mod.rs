@@ -13,14 +13,18 @@
 //! |---|---|
 //! | `mod.rs` | verifies a request; imports |
 //! | `apply.rs` | waits for images, checks addresses, applies, waits for pods |
-//! | `application.rs` | hands an application, with the version to go back to, to the helper |
-//! | `on_host.rs` | in the helper: imports and releases images |
+//! | `application/` | hands an application, with the version to go back to, to the helper, and takes its steps there |
+//! | `removal.rs` | asks the helper what a removal would delete |
+//! | `objects/` | in the helper: applies and deletes the objects of any add-on, also of a plain manifest |
+//! | `on_host.rs` | in the helper: its entry points; imports and releases images |
 //! | `plugins.rs` | in the helper: installs qb's CNI plugins beside those of add-ons |
 
 mod application;
 mod apply;
+pub(crate) mod objects;
 pub(crate) mod on_host;
 pub(crate) mod plugins;
+mod removal;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +57,7 @@ const IMPORTED: &str = "imported";
 /// Time limit of importing the images of one add-on.
 const IMPORT_LIMIT: Duration = Duration::from_secs(1_800);
 /// What helps against a bundle that is wrong.
-pub(crate) const REBUILD: &str =
+const REBUILD: &str =
     "build the add-on's bundle again, push it, and name it with --bundle: qb bundle build --help";
 
 /// A request about one add-on. Its intents are verified.

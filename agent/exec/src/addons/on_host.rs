@@ -1,12 +1,15 @@
-//! Imports the images of an add-on, and releases those of its earlier bundles.
+//! The helper's jobs for add-ons: images, plans of removals, and steps of applications.
 
+use qb_drivers::addons::Addon;
 use qb_drivers::bundle::directory_name;
 use qb_model::ids::{Digest, Name};
 
 use crate::host::Host;
 use crate::host::cluster_dir::ADDONS;
 use crate::host::files::rel_path;
+use crate::host::jobs::order::ApplicationJob;
 use crate::kubernetes::images;
+use crate::kubernetes::records::check_is_admin;
 use crate::service::progress::StepError;
 
 /// Brings the runtime and the add-on's folder to this bundle, which is unpacked; with none, to nothing. The
@@ -45,4 +48,16 @@ pub(crate) async fn update(
         Some(_) => images::signed::restore(host).await,
         None => host.dir.remove_tree(&folder).map_err(|e| StepError::disk(&folder, &e)),
     }
+}
+
+/// The lines of the plan of removing an add-on. Changes nothing.
+pub(crate) async fn plan_removal(host: &Host, addon: &Addon) -> Result<Vec<String>, StepError> {
+    check_is_admin(host)?;
+    super::objects::plan_removal(host, addon).await
+}
+
+/// Takes the next steps of an application.
+pub(crate) async fn update_application(host: &Host, job: &ApplicationJob) -> Result<(), StepError> {
+    check_is_admin(host)?;
+    super::application::steps::update(host, job).await
 }

@@ -5,6 +5,7 @@
 //! | `kubeadm_run.rs`, `kubeadm.rs` | runs kubeadm; finds out from the disk what it has done |
 //! | `keys.rs` | the keys of a new node, made side by side |
 //! | `api.rs` | kubectl; waits for API servers and nodes; applies the bundle's manifests |
+//! | `records.rs` | writes the records of labels and add-ons |
 //! | `etcd.rs` | members of the cluster's etcd, with etcdctl |
 //! | `etcd_join.rs` | the etcd member of a joining node: its version, and a repeated join |
 //! | `etcd_upgrade.rs` | which version of etcd a node takes in an upgrade |
@@ -46,6 +47,7 @@ pub(crate) mod manual_edits;
 pub(crate) mod old_server;
 pub(crate) mod own_services;
 pub(crate) mod pod_identity;
+pub(crate) mod records;
 mod runtime_socket;
 pub(crate) mod sandboxes;
 pub(crate) mod services;

@@ -229,7 +229,9 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             Ok(Outcome::Guarded { answers, measures: guard::on_host::measure(host) })
         }
         Work::Logs => guard::logs::of_services(host).await.map(Outcome::Logs),
-        Work::PlanAddonRemoval(addon) => labels::on_host::plan_removal(host, addon).await.map(Outcome::Plan),
+        Work::PlanAddonRemoval(addon) => {
+            crate::addons::on_host::plan_removal(host, addon).await.map(Outcome::Plan)
+        }
         Work::PlanManualEdits => crate::kubernetes::manual_edits::preview(host).await.map(Outcome::Plan),
         Work::Answer(question, after_us) => {
             crate::machine::questions::on_host::answer(host, question, *after_us).await.map(Outcome::Answered)
@@ -261,7 +263,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
         Work::AddonImages { addon, bundle, previous } => {
             crate::addons::on_host::update(host, addon, bundle.as_ref(), previous.as_ref()).await.map(done)
         }
-        Work::Application(job) => labels::on_host::update_application(host, job).await.map(done),
+        Work::Application(job) => crate::addons::on_host::update_application(host, job).await.map(done),
         Work::Maintain(items) => labels::on_host::update(host, items).await.map(done),
     }
 }

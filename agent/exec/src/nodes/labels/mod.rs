@@ -1,8 +1,6 @@
 //! Labels and taints of nodes, and add-ons of a cluster. Signed intents define the desired state, and are verified
 //! here. Labels, taints and add-ons that no intent names are never changed: removing one needs an intent, too.
 
-mod addon;
-mod application;
 pub(crate) mod on_host;
 
 use std::time::Duration;
@@ -14,7 +12,7 @@ use qb_model::ids::Name;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::host::jobs::order::{HostJob, Lane, Maintained, Outcome, Work};
+use crate::host::jobs::order::{HostJob, Lane, Maintained, Work};
 use crate::host::jobs::runner::Task;
 use crate::security::access::{AccessError, CitedIntent, TrustGrounds};
 use crate::service::exec::Exec;
@@ -105,28 +103,6 @@ impl Exec {
             }
         }
         self.run_maintained(&cluster, items, stop).await
-    }
-
-    /// The lines of the plan of removing an add-on: what would be deleted now, and what would stay. It changes nothing,
-    /// and so needs no intent.
-    pub(crate) async fn plan_addon_removal(
-        &self,
-        cluster: Name,
-        addon: Name,
-        delete: Vec<String>,
-    ) -> Result<Vec<String>, StepError> {
-        self.0.check_has_cluster(&cluster)?;
-        let task = Task {
-            // Somebody waits for the answer, and jobs of the add-ons' own lane may take minutes.
-            lane: Lane::Bindings,
-            title: "plan the removal of an add-on",
-            limit: MARGIN,
-            job: HostJob::new(cluster, Work::PlanAddonRemoval(Addon::removed(addon, delete))),
-        };
-        match self.0.run_job(task).await? {
-            Outcome::Plan(lines) => Ok(lines),
-            _ => Err(StepError::damaged("the helper's result")),
-        }
     }
 
     /// Has the helper update these items.

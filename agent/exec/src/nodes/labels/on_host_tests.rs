@@ -14,6 +14,7 @@ use super::*;
 use crate::host::dir::Dir;
 use crate::host::programs::{Call, Output, Program, Programs};
 use crate::host::status::StatusFile;
+use crate::kubernetes::api::ADMIN;
 use crate::lifecycle::cleanup::tests::NotedUnits;
 
 /// The cluster's objects by `Kind/name`, and what was asked of it.

@@ -11,10 +11,10 @@ use qb_drivers::records::{self, ANSWER_BYTES, NAMESPACE, RecordError};
 use qb_model::action::AddonSecrets;
 use serde_json::Value;
 
-use super::on_host::{REMEDY, cannot_read, write_record};
 use crate::host::Host;
 use crate::host::programs::Output;
 use crate::kubernetes::api::kubectl;
+use crate::kubernetes::records::{REMEDY, cannot_read, write_record};
 use crate::security::secrets::on_host::open_objects;
 use crate::service::progress::StepError;
 
@@ -28,7 +28,7 @@ const IMMUTABLE: &str = "field is immutable";
 
 /// Applies a manifest. If it `is_whole`, left over objects are deleted, and its pods and Jobs are checked. An error
 /// without a remedy says what the add-on waits for.
-pub(super) async fn update(host: &Host, addon: &Addon, is_whole: bool) -> Result<(), StepError> {
+pub(crate) async fn update(host: &Host, addon: &Addon, is_whole: bool) -> Result<(), StepError> {
     let mut update = begin(host, addon).await?;
     let mut live = read(host, &update).await?;
     update.observe(&live);
@@ -278,5 +278,4 @@ async fn content(host: &Host, container: &Container) -> Result<String, StepError
 }
 
 #[cfg(test)]
-#[path = "addon_tests.rs"]
 mod tests;

@@ -1,4 +1,7 @@
-//! Hands an application to the helper, on one control plane node. The helper's steps are in `labels/application.rs`.
+//! Hands an application to the helper, on one control plane node. The helper's steps are in `steps.rs`.
+
+mod source;
+pub(super) mod steps;
 
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use qb_drivers::bundle::directory_name;
 use qb_model::ids::Digest;
 
 use super::*;
+use crate::addons::application::steps;
 use crate::host::cluster_dir::ADDONS;
 use crate::host::jobs::order::{ApplicationJob, ApplicationVersion};
-use crate::nodes::labels::application;
 
 const CRD: &str = "counters.example.com";
 
@@ -28,7 +28,7 @@ async fn install(f: &Fixture, addon: &str, number: u8, objects: &[Value]) {
     let ordered = Ordered { intent: bundle, bundle, version: "1.0.0".parse().unwrap(), timeout_s: 600 };
     let current = ApplicationVersion { ordered, secrets: None };
     let job = ApplicationJob { name: addon.parse().unwrap(), current, previous: None, obstacle: None };
-    application::update(&f.host, &job).await.unwrap();
+    steps::update(&f.host, &job).await.unwrap();
 }
 
 fn stored(f: &Fixture) -> Option<Value> {

@@ -1,8 +1,6 @@
 //! Takes the steps of an application's [`Machine`] with kubectl. Objects are read from the bundle when they are needed, so
 //! that memory does not grow with their size.
 
-mod source;
-
 use qb_drivers::addon_sets::application::{self, Found, Machine, Report, Seen, Step};
 use qb_drivers::addon_sets::rollout;
 use qb_drivers::addons::application::{PROGRESS, stored_progress};
@@ -10,12 +8,12 @@ use qb_drivers::addons::{self, Addon, JobProblem, JobStep, Object, Update, secre
 use qb_drivers::records::{self, NAMESPACE};
 use serde_json::Value;
 
-use super::addon::{apply, prune, read_groups, run};
-use super::on_host::{REMEDY, cannot_read};
+use super::source::Source;
+use crate::addons::objects::{apply, prune, read_groups, run};
 use crate::host::Host;
 use crate::host::jobs::order::ApplicationJob;
+use crate::kubernetes::records::{REMEDY, cannot_read};
 use crate::service::progress::StepError;
-use source::Source;
 
 /// Bytes of manifests after which no more are added to one call of kubectl.
 const BATCH_BYTES: usize = 1 << 20;
@@ -53,7 +51,7 @@ impl Record {
 }
 
 /// Takes steps until the application is ready, waits or has failed. An error without a remedy says what it waits for.
-pub(super) async fn update(host: &Host, job: &ApplicationJob) -> Result<(), StepError> {
+pub(crate) async fn update(host: &Host, job: &ApplicationJob) -> Result<(), StepError> {
     let mut addon = Addon::removed(job.name.clone(), Vec::new());
     let mut record = Record::read(host, &addon.record()).await.map_err(passing)?;
     let progress = stored_progress(&record.stored).map_err(|_| {

@@ -12,9 +12,9 @@ use crate::host::programs::{Call, Programs};
 use crate::host::status::StatusFile;
 use crate::lifecycle::cleanup::tests::NotedUnits;
 
-#[path = "addon_application_tests.rs"]
+#[path = "application_tests.rs"]
 mod application_tests;
-#[path = "addon_job_tests.rs"]
+#[path = "job_tests.rs"]
 mod job_tests;
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
