@@ -13,6 +13,8 @@ use qb_model::sso::{Person, group_subject};
 use qb_model::trust::Admin;
 use serde::{Deserialize, Serialize};
 
+use crate::kube::{List, ObjectMeta};
+
 /// The label of every binding that qb manages. All others are ignored.
 pub const BINDING_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "qb");
 /// Prefix of the names of bindings.
@@ -179,22 +181,12 @@ pub enum AccessError {
 }
 
 #[derive(Deserialize)]
-struct List {
-    items: Vec<Item>,
-}
-
-#[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Item {
-    metadata: Meta,
+    metadata: ObjectMeta,
     role_ref: RoleRef,
     #[serde(default)]
     subjects: Vec<Subject>,
-}
-
-#[derive(Deserialize)]
-struct Meta {
-    name: String,
 }
 
 #[derive(Deserialize)]
@@ -217,7 +209,7 @@ pub fn read_bindings(json: &[u8]) -> Result<Vec<Found>, AccessError> {
     if json.len() > BINDING_LIST_BYTES {
         return Err(AccessError::TooLong(json.len()));
     }
-    let list: List = serde_json::from_slice(json).map_err(|e| AccessError::Form(e.to_string()))?;
+    let list: List<Item> = serde_json::from_slice(json).map_err(|e| AccessError::Form(e.to_string()))?;
     let found = |item: Item| Found {
         name: item.metadata.name,
         role: (item.role_ref.kind, item.role_ref.name),

@@ -18,6 +18,7 @@
 //! | `path.rs` | [`RelPath`]: a path that cannot leave the cluster's directory |
 //! | `plan.rs` | the full text of a plan, which `--plan=full` prints and golden tests compare |
 //! | `config.rs` | files that a driver renders, as types |
+//! | `kube/` | the objects of the Kubernetes API, as far as qb reads them |
 //! | `kubeadm/` | the driver `kubeadm`: real Kubernetes |
 //! | `rehearsal.rs`, `rehearsal/` | the driver `rehearsal`: the life cycle with stand-in processes |
 //! | `access.rs` | role bindings inside a cluster, from the site's admins; the names in certificates |
@@ -53,6 +54,7 @@ pub mod grants;
 pub mod groups;
 pub mod hash;
 pub mod host_step;
+pub mod kube;
 pub mod kubeadm;
 pub mod marks;
 pub mod options;

@@ -4,7 +4,7 @@
 //! A record in the cluster lists which ones qb set. Kubelets cannot write it, so that a node with false labels cannot
 //! make qb remove what others set.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use qb_model::action::{Label, Taint};
 use qb_model::ids::HostName;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::groups;
+use crate::kube::{self, ConfigMap, Node};
 use crate::records::{self, RecordError};
 
 /// Prefix of the names of nodes' records.
@@ -70,27 +71,6 @@ pub struct MarkChanges {
     pub after: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Node {
-    metadata: Meta,
-    #[serde(default)]
-    spec: Spec,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Meta {
-    resource_version: String,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-}
-
-#[derive(Default, Deserialize)]
-struct Spec {
-    #[serde(default)]
-    taints: Vec<Map<String, Value>>,
-}
-
 /// The changes that give a node its desired labels and taints, from the output of `kubectl get node/.. configmap/.. -o
 /// json`; none if the node is not in the cluster.
 ///
@@ -106,8 +86,8 @@ pub fn changes(desired: &NodeMarks, answer: &[u8]) -> Result<Option<MarkChanges>
     let write = |set: &Set| records::record(&record, set);
     // What a group sets, too, stays until it gets the group's value: a taint must not be missing for a moment.
     let of_groups = found.iter().find(|o| o["metadata"]["name"] == groups::marks::RECORDS);
-    let of_groups =
-        of_groups.map(|map| groups::marks::record(map, desired.host.as_str())).unwrap_or_default();
+    let of_groups = of_groups.and_then(|map| ConfigMap::deserialize(map).ok()).unwrap_or_default();
+    let of_groups = groups::marks::record(&of_groups, desired.host.as_str());
     let mut removable = set.clone();
     removable.labels.retain(|key| !of_groups.contains_key(key));
     removable.taints.retain(|(key, effect)| !of_groups.contains_key(&format!("{key}:{effect}")));
@@ -143,20 +123,9 @@ fn patch(desired: &NodeMarks, set: &Set, node: &Node) -> Option<String> {
 }
 
 /// The desired taints of the node. Those of others stay as they are, in their positions.
-fn taints(desired: &NodeMarks, set: &Set, has: &[Map<String, Value>]) -> Vec<Map<String, Value>> {
-    let text = |taint: &Map<String, Value>, key: &str| {
-        taint.get(key).and_then(Value::as_str).unwrap_or_default().to_owned()
-    };
-    let named = |taint: &Map<String, Value>| (text(taint, "key"), text(taint, "effect"));
-    let fresh = |t: &Taint| {
-        let mut taint = Map::new();
-        taint.insert("key".into(), t.key.clone().into());
-        taint.insert("effect".into(), t.effect.word().into());
-        if !t.value.is_empty() {
-            taint.insert("value".into(), t.value.clone().into());
-        }
-        taint
-    };
+fn taints(desired: &NodeMarks, set: &Set, has: &[kube::Taint]) -> Vec<kube::Taint> {
+    let named = |taint: &kube::Taint| (taint.key.clone(), taint.effect.clone());
+    let fresh = |t: &Taint| kube::Taint::new(&t.key, &t.value, t.effect.word());
     let want = |name: &(String, String)| {
         desired.taints.iter().find(|t| (&*t.key, t.effect.word()) == (&*name.0, &*name.1))
     };
@@ -164,7 +133,7 @@ fn taints(desired: &NodeMarks, set: &Set, has: &[Map<String, Value>]) -> Vec<Map
     for taint in has {
         let name = named(taint);
         match want(&name) {
-            Some(t) if t.value == text(taint, "value") => all.push(taint.clone()),
+            Some(t) if t.value == taint.value => all.push(taint.clone()),
             Some(t) => all.push(fresh(t)),
             None if set.taints.contains(&name) => {}
             None => all.push(taint.clone()),

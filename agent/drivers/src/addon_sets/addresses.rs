@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use qb_model::settings::{Settings, Subnet};
-use serde_json::Value;
+
+use crate::kube::{Node, Service};
 
 /// Most addresses of one option: a node asks for each of them whether somebody has it.
 pub const MOST: u32 = 1_024;
@@ -64,12 +65,11 @@ pub(super) fn check(ranges: &[Range], settings: &Settings) -> Result<(), String>
 }
 
 /// The node that has one of these addresses, with that address. `nodes` is the API's list.
-pub fn of_node<'a>(ranges: &[Range], nodes: &'a [Value]) -> Option<(Ipv4Addr, &'a str)> {
+pub fn of_node<'a>(ranges: &[Range], nodes: &'a [Node]) -> Option<(Ipv4Addr, &'a str)> {
     let is_taken = |address: &Ipv4Addr| ranges.iter().any(|range| (range.0..=range.1).contains(address));
     nodes.iter().find_map(|node| {
-        let mut own = super::rollout::items(&node["status"]["addresses"])
-            .filter_map(|one| one["address"].as_str()?.parse().ok());
-        Some((own.find(is_taken)?, node["metadata"]["name"].as_str()?))
+        let mut own = node.status.addresses.iter().filter_map(|one| one.address.parse().ok());
+        Some((own.find(is_taken)?, node.metadata.name.as_str()))
     })
 }
 
@@ -78,13 +78,12 @@ pub fn of_node<'a>(ranges: &[Range], nodes: &'a [Value]) -> Option<(Ipv4Addr, &'
 pub fn of_other_machine<'a>(
     ranges: &[Range],
     neighbours: &'a str,
-    services: &[Value],
+    services: &[Service],
 ) -> Option<(Ipv4Addr, &'a str)> {
     /// The flag of an entry that was answered: `ATF_COM` of arp(7).
     const ANSWERED: u32 = 2;
-    let given =
-        services.iter().flat_map(|one| super::rollout::items(&one["status"]["loadBalancer"]["ingress"]));
-    let given: BTreeSet<Ipv4Addr> = given.filter_map(|one| one["ip"].as_str()?.parse().ok()).collect();
+    let given = services.iter().flat_map(|one| &one.status.load_balancer.ingress);
+    let given: BTreeSet<Ipv4Addr> = given.filter_map(|one| one.ip.parse().ok()).collect();
     neighbours.lines().find_map(|line| {
         let [address, _, flags, hardware, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             return None;

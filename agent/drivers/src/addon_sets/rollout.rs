@@ -4,6 +4,7 @@ use qb_model::ids::{Digest, Name};
 use serde_json::Value;
 
 use super::identity;
+use crate::kube::Node;
 
 /// The elements of a list; none of anything else.
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -20,24 +21,25 @@ pub fn obstacle_annotation(addon: &Name) -> String {
     format!("needs.qb.io/{addon}")
 }
 
-fn is_silent(node: &Value) -> bool {
-    items(&node["status"]["conditions"]).any(|one| one["type"] == "Ready" && one["status"] == "Unknown")
+fn is_silent(node: &Node) -> bool {
+    node.ready_condition().is_some_and(|ready| ready.status == "Unknown")
 }
 
 /// Whether a taint keeps ordinary pods off a node. Taints that follow its conditions or a cordon are temporary.
-pub fn is_reserved(node: &Value) -> bool {
-    items(&node["spec"]["taints"]).any(|taint| {
-        taint["effect"] != "PreferNoSchedule"
-            && taint["key"].as_str().is_some_and(|key| !key.starts_with("node.kubernetes.io/"))
-    })
+pub fn is_reserved(node: &Node) -> bool {
+    node.spec
+        .taints
+        .iter()
+        .any(|taint| taint.effect != "PreferNoSchedule" && !taint.key.starts_with("node.kubernetes.io/"))
 }
 
 /// Names the nodes that report an obstacle to an add-on, with the report of the first. `nodes` is the API's list.
-pub fn obstacles(nodes: &[Value], addon: &Name) -> Option<String> {
+pub fn obstacles(nodes: &[Node], addon: &Name) -> Option<String> {
     let key = obstacle_annotation(addon);
-    let mut all = nodes.iter().filter(|node| !is_silent(node)).filter_map(|node| {
-        node["metadata"]["name"].as_str().zip(node["metadata"]["annotations"][&key].as_str())
-    });
+    let mut all = nodes
+        .iter()
+        .filter(|node| !is_silent(node))
+        .filter_map(|node| Some((&node.metadata.name, node.metadata.annotations.get(&key)?)));
     let (first, text) = all.next()?;
     Some(match all.count() {
         0 => format!("on {first}, {text}"),
@@ -47,11 +49,11 @@ pub fn obstacles(nodes: &[Value], addon: &Name) -> Option<String> {
 
 /// The nodes that run and lack the images of a bundle. `nodes` is the API's list. A node that is not ready may be waiting
 /// for this very add-on, its pod network; one that is silent imports them when it is back.
-pub fn without_images<'a>(nodes: &'a [Value], addon: &Name, bundle: &Digest) -> Vec<&'a str> {
+pub fn without_images<'a>(nodes: &'a [Node], addon: &Name, bundle: &Digest) -> Vec<&'a str> {
     let (key, wanted) = (annotation(addon), bundle.to_string());
     let lacking =
-        nodes.iter().filter(|node| !is_silent(node) && node["metadata"]["annotations"][&key] != wanted);
-    lacking.filter_map(|node| node["metadata"]["name"].as_str()).collect()
+        nodes.iter().filter(|node| !is_silent(node) && node.metadata.annotations.get(&key) != Some(&wanted));
+    lacking.map(|node| node.metadata.name.as_str()).collect()
 }
 
 /// Kind, namespace and name of an object that runs pods.

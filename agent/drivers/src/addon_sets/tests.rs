@@ -5,6 +5,7 @@ use qb_model::settings::{Cni, Settings};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::kube::{Node, Service};
 
 fn built_in(name: &str) -> Set {
     Set::parse(CATALOGUE.iter().find(|(own, _)| *own == name).unwrap().1).unwrap()
@@ -245,6 +246,7 @@ fn only_nodes_that_run_are_waited_for() {
     let node = |name: &str, ready: &str, has: Digest| json!({"metadata": {"name": name, "annotations": {"images.qb.io/a": has}}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
     let old = Digest([2; 32]);
     let nodes = [node("has", "True", bundle), node("new", "False", old), node("off", "Unknown", old)];
+    let nodes: Vec<Node> = serde_json::from_value(json!(nodes)).unwrap();
     assert_eq!(rollout::without_images(&nodes, &addon, &bundle), ["new"]);
 }
 
@@ -252,9 +254,8 @@ fn only_nodes_that_run_are_waited_for() {
 fn an_address_is_free_unless_a_node_or_a_stranger_has_it() {
     let ranges = built_in("metallb").addresses(&values("addresses=10.0.0.10-10.0.0.12"));
     let nodes = |address: &str| {
-        [
-            json!({"metadata": {"name": "h1"}, "status": {"addresses": [{"address": "h1"}, {"address": address}]}}),
-        ]
+        let status = json!({"addresses": [{"address": "h1"}, {"address": address}]});
+        [serde_json::from_value::<Node>(json!({"metadata": {"name": "h1"}, "status": status})).unwrap()]
     };
     assert_eq!(addresses::of_node(&ranges, &nodes("10.0.0.12")).map(|(_, name)| name), Some("h1"));
     assert_eq!(addresses::of_node(&ranges, &nodes("10.0.0.13")), None);
@@ -262,6 +263,7 @@ fn an_address_is_free_unless_a_node_or_a_stranger_has_it() {
                  10.0.0.10 0x1 0x0 00:00 * eth0\n10.0.0.11 0x1 0x2 aa:11 * eth0\n";
     assert_eq!(addresses::of_other_machine(&ranges, table, &[]), Some(([10, 0, 0, 11].into(), "aa:11")));
     let services = [json!({"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.11"}]}}})];
+    let services: Vec<Service> = serde_json::from_value(json!(services)).unwrap();
     assert_eq!(addresses::of_other_machine(&ranges, table, &services), None);
 }
 

@@ -8,6 +8,7 @@ use qb_model::fields::Values;
 use serde_json::{Map, Value, json};
 
 use super::Effective;
+use crate::kube::{ConfigMap, Node, Taint};
 
 /// The ConfigMap in `kube-system` with the records, by the name of their node.
 pub const RECORDS: &str = "qb-groups";
@@ -20,13 +21,13 @@ const SETTINGS: &str = "qb.io/group-settings";
 pub type Before = BTreeMap<String, Option<String>>;
 
 /// The record of a node, from the ConfigMap. A damaged one counts as empty.
-pub fn record(map: &Value, host: &str) -> Before {
-    map["data"][host].as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+pub fn record(map: &ConfigMap, host: &str) -> Before {
+    serde_json::from_str(map.text(host)).unwrap_or_default()
 }
 
 /// Whether the groups of a Node set this setting, by its annotation.
-pub fn has_setting(node: &Value, name: &str) -> bool {
-    let all = node["metadata"]["annotations"][SETTINGS].as_str().unwrap_or_default();
+pub fn has_setting(node: &Node, name: &str) -> bool {
+    let all = node.metadata.annotations.get(SETTINGS).map_or("", String::as_str);
     all.split(',').any(|setting| setting.split('=').next() == Some(name))
 }
 
@@ -41,32 +42,19 @@ pub struct Changes {
     pub settled: Before,
 }
 
-fn taint_field(taint: &Value) -> String {
-    let text = |key: &str| taint[key].as_str().unwrap_or_default();
-    format!("{}:{}", text("key"), text("effect"))
-}
-
-fn taints(node: &Value) -> &[Value] {
-    node["spec"]["taints"].as_array().map(Vec::as_slice).unwrap_or_default()
+fn taint_field(taint: &Taint) -> String {
+    format!("{}:{}", taint.key, taint.effect)
 }
 
 /// The labels and taints that a Node has.
-fn present(node: &Value) -> Values {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
-    let labels = labels.map(|(key, value)| (key.clone(), text(value)));
-    labels.chain(taints(node).iter().map(|taint| (taint_field(taint), text(&taint["value"])))).collect()
+fn present(node: &Node) -> Values {
+    let taints = node.spec.taints.iter().map(|taint| (taint_field(taint), taint.value.clone()));
+    node.metadata.labels.clone().into_iter().chain(taints).collect()
 }
 
 /// What gives a Node the labels and taints of its groups. `own` are the fields that `qb cluster label` and `qb cluster
 /// taint` set there, which win. With `is_ready`, the same patch lifts [`JOINING_TAINT`].
-pub fn changes(
-    desired: &Effective,
-    own: &[String],
-    before: &Before,
-    node: &Value,
-    is_ready: bool,
-) -> Changes {
+pub fn changes(desired: &Effective, own: &[String], before: &Before, node: &Node, is_ready: bool) -> Changes {
     let has = present(node);
     let mut extended = before.clone();
     for field in desired.marks.keys() {
@@ -89,31 +77,28 @@ pub fn changes(
 }
 
 /// The annotations that have to change.
-fn annotations(desired: &Effective, node: &Value) -> Map<String, Value> {
+fn annotations(desired: &Effective, node: &Node) -> Map<String, Value> {
     let groups = Vec::from_iter(desired.groups.iter().map(ToString::to_string));
     let settings = Vec::from_iter(desired.settings.iter().map(|(name, value)| format!("{name}={value}")));
     let wanted = [(GROUPS, groups), (SETTINGS, settings)];
     let wanted = wanted.map(|(key, all)| (key.to_owned(), json!((!all.is_empty()).then(|| all.join(",")))));
-    wanted.into_iter().filter(|(key, value)| node["metadata"]["annotations"][key] != *value).collect()
+    wanted.into_iter().filter(|(key, value)| json!(node.metadata.annotations.get(key)) != *value).collect()
 }
 
-fn patch(node: &Value, updates: &Before, annotations: &Map<String, Value>) -> Option<Value> {
+fn patch(node: &Node, updates: &Before, annotations: &Map<String, Value>) -> Option<Value> {
     if updates.is_empty() && annotations.is_empty() {
         return None;
     }
-    let (mut labels, mut all) = (Map::new(), taints(node).to_vec());
+    let (mut labels, mut all) = (Map::new(), node.spec.taints.clone());
     for (field, value) in updates {
         let Some((key, effect)) = field.split_once(':') else {
             labels.insert(field.clone(), json!(value));
             continue;
         };
         all.retain(|taint| taint_field(taint) != *field);
-        all.extend(value.as_ref().map(|value| match value.as_str() {
-            "" => json!({"key": key, "effect": effect}),
-            value => json!({"key": key, "effect": effect, "value": value}),
-        }));
+        all.extend(value.as_ref().map(|value| Taint::new(key, value, effect)));
     }
-    let version = &node["metadata"]["resourceVersion"];
+    let version = &node.metadata.resource_version;
     Some(json!({
         "metadata": {"resourceVersion": version, "labels": labels, "annotations": annotations},
         "spec": {"taints": all},

@@ -185,7 +185,8 @@ impl Played {
     /// Takes the first `steps` of the changes, and returns whether the Node had to change.
     fn round(&mut self, marks: &str, own: &[String], is_ready: bool, steps: usize) -> bool {
         let desired = Effective { marks: values(marks), ..Effective::default() };
-        let changes = marks::changes(&desired, own, &self.1, &self.0, is_ready);
+        let node = serde_json::from_value(self.0.clone()).unwrap();
+        let changes = marks::changes(&desired, own, &self.1, &node, is_ready);
         self.1 = if steps > 2 { changes.settled } else { changes.extended };
         if let Some(patch) = changes.patch.as_ref().filter(|_| steps > 1) {
             let labels = self.0["metadata"]["labels"].as_object_mut().unwrap();

@@ -8,6 +8,7 @@ use qb_drivers::addon_sets::addresses::{self, Range};
 use qb_drivers::addon_sets::{Choice, Rendered, Set, rollout};
 use qb_drivers::addons::Addon;
 use qb_drivers::bundle::directory_name;
+use qb_drivers::kube::{Node, Service};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -36,7 +37,7 @@ fn waits(text: String) -> StepError {
 }
 
 /// Why the nodes are not ready for a version: they lack its images, or something that it needs.
-pub(super) fn obstacle(nodes: &[Value], addon: &VerifiedAddon, choice: &Choice) -> Option<String> {
+pub(super) fn obstacle(nodes: &[Node], addon: &VerifiedAddon, choice: &Choice) -> Option<String> {
     let lacking = rollout::without_images(nodes, &addon.name, &choice.bundle);
     match lacking.is_empty() {
         true => rollout::obstacles(nodes, &addon.name),
@@ -95,7 +96,7 @@ impl VerifiedAddon {
     }
 
     /// Checks that neither a node nor anybody else on this node's links has one of the addresses.
-    async fn check_free(&self, ranges: &[Range], nodes: &[Value], api: &mut Api) -> Result<(), StepError> {
+    async fn check_free(&self, ranges: &[Range], nodes: &[Node], api: &mut Api) -> Result<(), StepError> {
         if let Some((address, node)) = addresses::of_node(ranges, nodes) {
             return Err(self.wrong(format!("{address} is not free: node {node} has it")));
         }
@@ -120,7 +121,7 @@ impl VerifiedAddon {
             tokio::time::sleep(ASK_FOR).await;
             let neighbours = tokio::fs::read_to_string("/proc/self/net/arp").await.map_err(cannot)?;
             // Read afterwards: a Service may have got its address meanwhile.
-            let services = api.list::<Value>(&Resource::Services.all()).await?;
+            let services = api.list::<Service>(&Resource::Services.all()).await?;
             if let Some((address, hardware)) = addresses::of_other_machine(ranges, &neighbours, &services) {
                 return Err(
                     self.wrong(format!("{address} is not free: the machine {hardware} answers for it"))
@@ -162,7 +163,7 @@ impl Exec {
         }
         let mut api = connect_own(&self.0, &addon.cluster).await?;
         if reached != begun {
-            let nodes = api.list::<Value>(&Resource::Nodes.all()).await?;
+            let nodes = api.list::<Node>(&Resource::Nodes.all()).await?;
             if let Some(text) = obstacle(&nodes, addon, choice) {
                 addon.note_held_up(&dir)?;
                 return Err(waits(text));

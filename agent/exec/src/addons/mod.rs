@@ -33,6 +33,7 @@ use std::time::Duration;
 use qb_drivers::RelPath;
 use qb_drivers::addon_sets::{self, Choice, DEFINITION, Set, TEXT_BYTES, rollout};
 use qb_drivers::bundle::{HEAD_BYTES, Manifest, VerifiedHead, directory_name};
+use qb_drivers::kube::Node;
 use qb_model::action::Action;
 use qb_model::ids::{Digest, Name, PublicKey};
 use qb_model::settings::Settings;
@@ -290,18 +291,17 @@ async fn annotate(
     pods: Option<String>,
 ) -> Result<Option<StepError>, ApiError> {
     let (mut api, own) = (connect_as_kubelet().await?, Resource::Nodes.named(&node_name().await?));
-    let (node, key) = (api.get(&own).await?, rollout::annotation(&addon.name));
+    let (node, key) = (api.find::<Node>(&own).await?.unwrap_or_default(), rollout::annotation(&addon.name));
     let obstacle = crate::machine::facts::addons::obstacle(Path::new("/"), addon.name.as_str())
         .filter(|_| mark.is_some() && !rollout::is_reserved(&node))
         .map(|(problem, remedy)| StepError::new(problem, remedy));
     let obstacle_key = rollout::obstacle_annotation(&addon.name);
     let text = obstacle.as_ref().map(|error| format!("{}: {}", error.text, error.remedy));
     let mut patch = json!({"metadata": {"annotations": {&key: mark, &obstacle_key: text}}});
-    let is_current = [&key, &obstacle_key]
-        .iter()
-        .all(|key| node["metadata"]["annotations"][key] == patch["metadata"]["annotations"][key]);
+    let has = &node.metadata.annotations;
+    let is_current = has.get(&key) == mark.as_ref() && has.get(&obstacle_key) == text.as_ref();
     // Kubernetes lets nobody change it once it is set.
-    if let Some(pods) = pods.filter(|_| node["spec"]["podCIDR"].is_null()) {
+    if let Some(pods) = pods.filter(|_| node.spec.pod_cidr.is_none()) {
         patch["spec"] = json!({"podCIDR": pods, "podCIDRs": [pods]});
     } else if is_current {
         return Ok(obstacle);

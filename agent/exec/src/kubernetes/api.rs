@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use qb_drivers::RelPath;
+use qb_drivers::kube::Node;
 use qb_model::ids::{HostName, Version};
 use serde::Deserialize;
 use tokio::time::sleep;
@@ -111,63 +112,16 @@ pub(crate) async fn await_ready(
     Ok(())
 }
 
-/// The parts of a node object that are read.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Node {
-    #[serde(default)]
-    status: Status,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Status {
-    #[serde(default)]
-    conditions: Vec<Condition>,
-    #[serde(rename = "nodeInfo", default)]
-    info: NodeInfo,
-}
-
-#[derive(Debug, Deserialize)]
-struct Condition {
-    #[serde(rename = "type")]
-    kind: String,
-    status: String,
-    #[serde(default)]
-    message: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct NodeInfo {
-    #[serde(rename = "kubeletVersion", default)]
-    kubelet: String,
-}
-
-impl Node {
-    /// The version of its kubelet, without the `v`.
-    pub(crate) fn kubelet_version(&self) -> &str {
-        self.status.info.kubelet.trim_start_matches('v')
+/// Whether the node is ready with this version of the kubelet; else the reason. With an external pod network the
+/// node may still lack that network: an add-on brings it.
+fn check_ready(node: &Node, version: &Version, external_network: bool) -> Result<(), String> {
+    let (kubelet, wanted) = (&node.status.node_info.kubelet_version, format!("v{version}"));
+    if *kubelet != wanted {
+        return Err(format!("its kubelet is {kubelet:?}, not {wanted}"));
     }
-
-    /// Whether the node is ready; else the reason.
-    pub(crate) fn ready(&self) -> Result<(), String> {
-        match self.status.conditions.iter().find(|c| c.kind == "Ready") {
-            Some(ready) if ready.status == "True" => Ok(()),
-            Some(ready) => Err(ready.message.chars().filter(|c| !c.is_control()).take(200).collect()),
-            None => Err("its kubelet has not reported a status yet".to_owned()),
-        }
-    }
-
-    /// Whether the node is ready with this version of the kubelet; else the reason. With an external pod network the
-    /// node may still lack that network: an add-on brings it.
-    fn is(&self, version: &Version, external_network: bool) -> Result<(), String> {
-        let wanted = format!("v{version}");
-        if self.status.info.kubelet != wanted {
-            return Err(format!("its kubelet is {:?}, not {wanted}", self.status.info.kubelet));
-        }
-        self.ready().or_else(|why| {
-            let lacks_it_alone = external_network && why.contains(NO_NETWORK);
-            if lacks_it_alone { Ok(()) } else { Err(why) }
-        })
-    }
+    let ready = node.ready_condition().ok_or("its kubelet has not reported a status yet")?;
+    let why: String = ready.message.chars().filter(|c| !c.is_control()).take(200).collect();
+    if node.is_ready() || (external_network && why.contains(NO_NETWORK)) { Ok(()) } else { Err(why) }
 }
 
 /// A node object; none if the cluster has no such node.
@@ -183,7 +137,7 @@ pub(crate) async fn node(host: &Host, name: &str) -> Result<Option<Node>, StepEr
 
 async fn check_node(host: &Host, name: &HostName, version: &Version, external: bool) -> Result<(), String> {
     match node(host, name.as_str()).await {
-        Ok(Some(node)) => node.is(version, external),
+        Ok(Some(node)) => check_ready(&node, version, external),
         Ok(None) => Err("it is not known to the API server".to_owned()),
         // The API server may come back. This error is shown if it does not.
         Err(error) => Err(error.text),

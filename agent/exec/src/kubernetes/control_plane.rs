@@ -13,10 +13,6 @@ use crate::kubernetes::kubeadm::is_control_plane;
 use crate::service::exec::Inner;
 use crate::service::progress::StepError;
 
-/// The keys of the label and the taint of control plane nodes: the current one, and that of older versions. No kubelet
-/// can give them to itself.
-pub(crate) const ROLE_LABELS: [&str; 2] =
-    ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 /// Bytes of the pod network's file with 256 members.
 const NETWORK_BYTES: u64 = 64 * 1024;
 /// The API server's manifest: the tag of its image is the version of Kubernetes.

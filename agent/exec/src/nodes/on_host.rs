@@ -1,9 +1,9 @@
 //! What helpers do about Node objects.
 
 use qb_drivers::host_step::HostUnit;
+use qb_drivers::kube;
 use qb_model::action::NodeRole;
 use qb_model::ids::HostName;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use super::saved::{Node, RECREATED};
@@ -74,9 +74,9 @@ pub(crate) async fn keep_only_members(
     Ok(())
 }
 
-async fn own_node() -> Result<Value, ApiError> {
+async fn own_node() -> Result<Option<kube::Node>, ApiError> {
     let node = Resource::Nodes.named(&node_name().await?);
-    connect_as_kubelet().await?.with_timeout(LIMIT).get(&node).await
+    connect_as_kubelet().await?.with_timeout(LIMIT).find(&node).await
 }
 
 /// Restarts the kubelet once after qb has created its Node, and returns whether it did. The CSINode object was deleted
@@ -86,14 +86,16 @@ async fn own_node() -> Result<Value, ApiError> {
 /// The kubelet cannot be restarted, or the file that records it cannot be used.
 pub(crate) async fn restart_kubelet_for_new_node(host: &Host) -> Result<bool, StepError> {
     // An API that does not answer has an alert of its own, and this is checked again.
-    let Ok(Ok(node)) = timeout(LIMIT / 2, own_node()).await else { return Ok(false) };
-    let metadata = &node["metadata"];
+    let Ok(Ok(Some(node))) = timeout(LIMIT / 2, own_node()).await else { return Ok(false) };
     // A kubelet that starts admits its pods again, for which the Node needs its capacity. One that starts after a detach
     // has deleted its Node would register again, so a cordoned node waits.
-    let is_due = metadata["annotations"][RECREATED].is_string()
-        && node["status"]["allocatable"].is_object()
-        && node["spec"]["unschedulable"] != true;
-    let Some(uid) = metadata["uid"].as_str().filter(|_| is_due) else { return Ok(false) };
+    if !node.metadata.annotations.contains_key(RECREATED)
+        || node.status.allocatable.is_empty()
+        || node.is_cordoned()
+    {
+        return Ok(false);
+    }
+    let uid = node.metadata.uid;
     let (at, disk) = (rel_path(RESTARTED_FOR)?, |e: std::io::Error| StepError::disk(RESTARTED_FOR, &e));
     if host.dir.read(&at, 1_024).map_err(disk)?.is_some_and(|done| done == uid.as_bytes()) {
         return Ok(false);

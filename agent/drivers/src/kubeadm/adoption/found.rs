@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
+use crate::kube;
+
 /// Where containerd listens unless it is told otherwise.
 const USUAL_SOCKET: &str = "/run/containerd/containerd.sock";
 /// The registries that kubeadm names by default.
@@ -86,7 +88,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
 }
 
-/// A Node object.
+/// The summary of a Node object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     /// Its name.
@@ -251,15 +253,12 @@ impl Cluster {
 
 impl Node {
     /// Reads a Node object.
-    pub fn parse(node: &Value) -> Self {
-        let has_role =
-            |role: &str| node["metadata"]["labels"][format!("node-role.kubernetes.io/{role}")].is_string();
-        let info = &node["status"]["nodeInfo"];
+    pub fn parse(node: &kube::Node) -> Self {
         Self {
-            name: text(&node["metadata"]["name"]),
-            is_control_plane: has_role("control-plane") || has_role("master"),
-            kubelet: text(&info["kubeletVersion"]).trim_start_matches('v').to_owned(),
-            runtime: text(&info["containerRuntimeVersion"]),
+            name: node.metadata.name.clone(),
+            is_control_plane: node.is_control_plane(),
+            kubelet: node.kubelet_version().to_owned(),
+            runtime: node.status.node_info.container_runtime_version.clone(),
         }
     }
 }

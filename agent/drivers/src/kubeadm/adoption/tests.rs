@@ -23,7 +23,8 @@ fn kubelet(more: &str, config: &str) -> Kubelet {
 
 fn node(name: &str, labels: &serde_json::Value) -> Node {
     let info = json!({"kubeletVersion": "v1.33.1", "containerRuntimeVersion": "containerd://1.7.24"});
-    Node::parse(&json!({"metadata": {"name": name, "labels": labels}, "status": {"nodeInfo": info}}))
+    let node = json!({"metadata": {"name": name, "labels": labels}, "status": {"nodeInfo": info}});
+    Node::parse(&serde_json::from_value(node).unwrap())
 }
 
 /// The control plane node h1 and the worker h2, which Kubernetes calls a.example and b.example.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use qb_drivers::addon_sets::Choice;
 use qb_drivers::addon_sets::application::Ordered;
+use qb_drivers::kube::Node;
 use qb_model::action::AddonSecrets;
 use qb_model::ids::Digest;
-use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::VerifiedAddon;
@@ -50,7 +50,7 @@ impl Exec {
         let (begun, mut obstacle) = (format!("begun {}", addon.intent), None);
         if addon.read(dir, APPLIED)?.as_ref() != Some(&begun) {
             let list = async {
-                connect_own(&self.0, &addon.cluster).await?.list::<Value>(&Resource::Nodes.all()).await
+                connect_own(&self.0, &addon.cluster).await?.list::<Node>(&Resource::Nodes.all()).await
             };
             obstacle = match list.await {
                 Ok(nodes) => apply::obstacle(&nodes, addon, choice),

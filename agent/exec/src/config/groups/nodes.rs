@@ -8,10 +8,11 @@ use qb_drivers::access::BINDING_LABEL;
 use qb_drivers::groups::marks::{self, Before, RECORDS};
 use qb_drivers::groups::rollout::GroupMember;
 use qb_drivers::groups::{self, Effective, RUNTIME, Settings, files};
+use qb_drivers::kube::{ConfigMap, Node, Texts};
 use qb_drivers::records::NAMESPACE;
 use qb_model::board::PendingNode;
 use qb_model::ids::Name;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::VerifiedGroups;
@@ -135,15 +136,16 @@ impl Exec {
 
 /// Patches the Nodes between two writes of the records. Returns those that could not be patched, by name.
 async fn mark(api: &mut Api, all: &[Desired<'_>]) -> Result<BTreeMap<String, PendingNode>, ApiError> {
-    let (map, mut nodes) = (api.get(&ConfigMaps.within(NAMESPACE).named(RECORDS)).await?, BTreeMap::new());
-    let take = |node: Value| {
-        let name = node["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        nodes.insert(name, json!({"metadata": node["metadata"], "spec": node["spec"]}));
+    let map = api.find::<ConfigMap>(&ConfigMaps.within(NAMESPACE).named(RECORDS)).await?;
+    let mut nodes = BTreeMap::new();
+    let take = |node: Node| {
+        nodes.insert(node.metadata.name.clone(), node);
     };
     api.for_each(Nodes.all(), 50, take).await?;
     let (mut records, mut changes, mut failed) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
     for Desired { member, effective, pending: lacks } in all {
-        let (host, before) = (member.host.as_str(), marks::record(&map, member.host.as_str()));
+        let host = member.host.as_str();
+        let before = map.as_ref().map(|map| marks::record(map, host)).unwrap_or_default();
         if let Some(node) = nodes.get(host) {
             let change = marks::changes(effective, &member.own, &before, node, lacks.is_none());
             records.insert(host, change.extended.clone());
@@ -176,25 +178,28 @@ async fn mark(api: &mut Api, all: &[Desired<'_>]) -> Result<BTreeMap<String, Pen
 
 /// Replaces the records in the ConfigMap that was read as `map`, if they differ, and returns it as it is then. Records of
 /// nodes that have left are dropped.
-async fn store(api: &mut Api, map: Value, records: &BTreeMap<&str, Before>) -> Result<Value, ApiError> {
+async fn store(
+    api: &mut Api,
+    map: Option<ConfigMap>,
+    records: &BTreeMap<&str, Before>,
+) -> Result<Option<ConfigMap>, ApiError> {
     let kept = records.iter().filter(|(_, record)| !record.is_empty());
-    let new =
-        Map::from_iter(kept.map(|(host, record)| ((*host).to_owned(), json!(record).to_string().into())));
-    let old = map["data"].as_object().cloned().unwrap_or_default();
-    if new == old {
+    let new = Texts::from_iter(kept.map(|(host, record)| ((*host).to_owned(), json!(record).to_string())));
+    let is_current = |map: Option<&ConfigMap>| map.map_or(new.is_empty(), |map| map.data == new);
+    if is_current(map.as_ref()) {
         return Ok(map);
     }
     let (all, path) = (ConfigMaps.within(NAMESPACE), ConfigMaps.within(NAMESPACE).named(RECORDS));
-    if map.is_null() {
+    if let Some(map) = map {
+        let data = BTreeMap::from_iter(map.data.keys().chain(new.keys()).map(|host| (host, new.get(host))));
+        let metadata = json!({"resourceVersion": map.metadata.resource_version});
+        api.patch(&path, &json!({"metadata": metadata, "data": data})).await?;
+    } else {
         let metadata = json!({"name": RECORDS, "labels": {BINDING_LABEL.0: BINDING_LABEL.1}});
         api.create(&all, &json!({"metadata": metadata, "data": new})).await?;
-    } else {
-        let data = Map::from_iter(old.into_iter().map(|(host, _)| (host, Value::Null)).chain(new.clone()));
-        let metadata = json!({"resourceVersion": map["metadata"]["resourceVersion"]});
-        api.patch(&path, &json!({"metadata": metadata, "data": data})).await?;
     }
-    let stored = api.get(&path).await?;
-    match stored["data"].as_object().cloned().unwrap_or_default() == new {
+    let stored = api.find::<ConfigMap>(&path).await?;
+    match is_current(stored.as_ref()) {
         true => Ok(stored),
         false => Err(ApiError::Other(format!("another node has changed the ConfigMap {RECORDS}"))),
     }

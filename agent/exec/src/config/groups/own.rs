@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use qb_drivers::groups::files::{self, Files};
 use qb_drivers::groups::{self, Effective, Settings};
+use qb_drivers::kube::{Node, Pod};
 use qb_model::action::Label;
 use qb_model::board::{GroupProgress, GroupStep};
 use qb_model::ids::Name;
@@ -140,17 +141,17 @@ async fn check_room(old: &Files, new: &Files) -> Result<(), StepError> {
     let read = async {
         let (name, mut api, mut pods) = (node_name().await?, connect_as_kubelet().await?, Vec::new());
         let live = format!("spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed");
-        api.for_each(Pods.all().fields(&live), 50, |pod: Value| pods.push(room::requests(&pod))).await?;
-        Ok::<_, ApiError>((api.get(&Nodes.named(&name)).await?, pods))
+        api.for_each(Pods.all().fields(&live), 50, |pod: Pod| pods.push(room::requests(&pod))).await?;
+        Ok::<_, ApiError>((api.find::<Node>(&Nodes.named(&name)).await?.unwrap_or_default(), pods))
     };
     let again = "it is tried again";
     let (node, pods) =
         read.await.map_err(|e| StepError::new(format!("cannot list this node's pods: {e}"), again))?;
-    if !node["status"]["capacity"].is_object() {
+    if node.status.capacity.is_empty() {
         return Err(StepError::new("this node has not reported its capacity to Kubernetes", again));
     }
     let (old, new) = (Value::Object(old), Value::Object(new));
-    room::check(&old, &new, &node["status"]["capacity"], &pods)
+    room::check(&old, &new, &node.status.capacity, &pods)
         .map_err(|why| StepError::new(why, "nothing was changed; correct the group, or move pods away"))?;
     check_disks(&old, &new)
 }
@@ -176,9 +177,9 @@ fn check_disks(old: &Value, new: &Value) -> Result<(), StepError> {
 
 /// What this node offers to pods, as its Node says. An API that does not answer has an alert of its own.
 async fn allocatable() -> String {
-    let read = async { connect_as_kubelet().await?.get(&Nodes.named(&node_name().await?)).await };
-    let Ok(Ok(node)) = timeout(PATIENCE, read).await else { return String::new() };
-    let amount = |name: &str| Some(format!("{name} {}", node["status"]["allocatable"][name].as_str()?));
+    let read = async { connect_as_kubelet().await?.find::<Node>(&Nodes.named(&node_name().await?)).await };
+    let Ok(Ok(Some(node))) = timeout(PATIENCE, read).await else { return String::new() };
+    let amount = |name: &str| Some(format!("{name} {}", node.status.allocatable.get(name)?));
     let all = Vec::from_iter(["cpu", "memory", "pods"].into_iter().filter_map(amount));
     if all.is_empty() { String::new() } else { format!("allocatable: {}", all.join(", ")) }
 }

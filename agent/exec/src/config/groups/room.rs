@@ -1,8 +1,8 @@
 //! Whether a node's pods still fit with another configuration of its kubelet. Pure.
 
+use qb_drivers::kube::scheduling::quantity;
+use qb_drivers::kube::{Container, Pod, Texts};
 use serde_json::Value;
-
-use crate::kubernetes::watch::objects::quantity;
 
 /// The resources that pods request, each with its signal for evictions, its unit in messages, and the size of that.
 const RESOURCES: [(&str, &str, &str, f64); 3] = [
@@ -20,14 +20,17 @@ fn amount(value: &Value) -> f64 {
     quantity(value.as_str().unwrap_or_default())
 }
 
+fn amount_of(all: &Texts, name: &str) -> f64 {
+    quantity(all.get(name).map_or("", String::as_str))
+}
+
 /// What a pod requests. Containers that only run at its start count if they need more than all others.
-pub(super) fn requests(pod: &Value) -> Requests {
+pub(super) fn requests(Pod { spec, .. }: &Pod) -> Requests {
     RESOURCES.map(|(name, ..)| {
-        let of = |container: &Value| amount(&container["resources"]["requests"][name]);
-        let list = |key: &str| pod["spec"][key].as_array().into_iter().flatten();
-        let sidecars = list("initContainers").filter(|container| container["restartPolicy"] == "Always");
-        let lasting: f64 = list("containers").chain(sidecars).map(of).sum();
-        list("initContainers").map(of).fold(lasting, f64::max) + amount(&pod["spec"]["overhead"][name])
+        let of = |container: &Container| amount_of(&container.resources.requests, name);
+        let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
+        let lasting: f64 = spec.containers.iter().chain(sidecars).map(of).sum();
+        spec.init_containers.iter().map(of).fold(lasting, f64::max) + amount_of(&spec.overhead, name)
     })
 }
 
@@ -59,13 +62,13 @@ pub(super) fn check_disk(
 ///
 /// # Errors
 /// What would be too small. Limits that do not shrink pass, so that a node that is full already can be changed.
-pub(super) fn check(old: &Value, new: &Value, capacity: &Value, pods: &[Requests]) -> Result<(), String> {
+pub(super) fn check(old: &Value, new: &Value, capacity: &Texts, pods: &[Requests]) -> Result<(), String> {
     let most = |config: &Value| config["maxPods"].as_u64().filter(|most| *most > 0).unwrap_or(MAX_PODS);
     if most(new) < most(old) && most(new) < pods.len() as u64 {
         return Err(format!("it runs {} pods, more than maxPods={}", pods.len(), most(new)));
     }
     for (at, (name, signal, unit, size)) in RESOURCES.into_iter().enumerate() {
-        let all = amount(&capacity[name]);
+        let all = amount_of(capacity, name);
         let threshold = |config: &Value| threshold(config, signal, all);
         if all > 0.0 && threshold(new) > threshold(old) && threshold(new) > all / 2.0 {
             return Err(format!("evictionHard.{signal} is more than half of its {:.0}{unit}", all / size));
@@ -112,7 +115,8 @@ mod tests {
         let asks = |cpu: &str| json!({"resources": {"requests": {"cpu": cpu, "memory": "100Mi"}}});
         let pod =
             json!({"spec": {"containers": [asks("10m"), asks("20m")], "initContainers": [asks("50m")]}});
-        let (pods, capacity) = (vec![requests(&pod); 30], json!({"cpu": "2", "memory": "8Gi"}));
+        let pods = vec![requests(&serde_json::from_value(pod).unwrap()); 30];
+        let capacity: Texts = serde_json::from_value(json!({"cpu": "2", "memory": "8Gi"})).unwrap();
         for (new, expected) in [
             (json!({"maxPods": 30, "kubeReserved": {"cpu": "500m"}}), None),
             (json!({"maxPods": 29}), Some("it runs 30 pods, more than maxPods=29")),

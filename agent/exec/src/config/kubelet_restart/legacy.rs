@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use qb_drivers::kube::Lease;
 use qb_model::ids::Millis;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
 
 use crate::kubernetes::client::Resource::Leases;
@@ -76,10 +77,10 @@ fn claims() -> Collection {
 }
 
 /// The first by name of the other nodes that have a valid claim.
-fn first_other<'a>(leases: &'a [Value], node: &str, now: Millis) -> Option<&'a str> {
-    let claimant = |lease: &'a Value| {
-        let at: u64 = lease["metadata"]["labels"][CLAIM].as_str()?.parse().ok()?;
-        lease["metadata"]["name"].as_str().filter(|name| *name != node && at.abs_diff(now.0) < VALID_MS)
+fn first_other<'a>(leases: &'a [Lease], node: &str, now: Millis) -> Option<&'a str> {
+    let claimant = |lease: &'a Lease| {
+        let at: u64 = lease.metadata.labels.get(CLAIM)?.parse().ok()?;
+        Some(lease.metadata.name.as_str()).filter(|name| *name != node && at.abs_diff(now.0) < VALID_MS)
     };
     leases.iter().filter_map(claimant).min()
 }

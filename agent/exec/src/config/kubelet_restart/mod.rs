@@ -10,6 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
+use qb_drivers::kube::Node;
 use qb_model::ids::Millis;
 use qb_model::site::permit::{Operation, Phase, Request};
 use tokio::time::{Instant, sleep, timeout};
@@ -54,8 +55,8 @@ pub(crate) enum Kubelet {
 
 /// The pods that a restart of this node's kubelet makes unready.
 async fn affected_pods(api: &mut Api, node: &str) -> Result<ProbedPods, ApiError> {
-    let own = api.get(&Nodes.named(node)).await?;
-    let version = own["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default();
+    let own: Node = api.find(&Nodes.named(node)).await?.unwrap_or_default();
+    let version = own.kubelet_version();
     if version.split('.').nth(1).and_then(|minor| minor.parse().ok()) >= Some(KEEPS_PODS_READY) {
         return Ok(ProbedPods::default());
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::Value;
+use qb_drivers::kube::{MIRROR, Pod};
 
 use crate::kubernetes::client::Resource::Pods;
 use crate::kubernetes::client::{Api, ApiError};
@@ -20,21 +20,17 @@ impl ProbedPods {
     /// Lists those of `node`.
     pub(super) async fn read(api: &mut Api, node: &str) -> Result<Self, ApiError> {
         let (mut found, running) = (Self::default(), format!("spec.nodeName={node},status.phase=Running"));
-        api.for_each(Pods.all().fields(&running), 50, |pod: Value| found.add(&pod)).await?;
+        api.for_each(Pods.all().fields(&running), 50, |pod: Pod| found.add(&pod)).await?;
         Ok(found)
     }
 
     /// Adds a running pod, if it is one of them.
-    pub(super) fn add(&mut self, pod: &Value) {
-        let (meta, spec) = (&pod["metadata"], &pod["spec"]);
-        let has_probe = items(&spec["containers"]).chain(items(&spec["initContainers"])).any(|container| {
-            container["readinessProbe"].is_object() || container["startupProbe"].is_object()
-        });
-        let is_static = meta["annotations"]["kubernetes.io/config.mirror"].is_string();
-        if has_probe && !is_static && meta["deletionTimestamp"].is_null() {
-            let ready = items(&pod["status"]["conditions"])
-                .find(|is| is["type"] == "Ready" && is["status"] == "True");
-            self.0.insert(meta["uid"].to_string(), ready.map(|is| is["lastTransitionTime"].to_string()));
+    pub(super) fn add(&mut self, pod: &Pod) {
+        let mut containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+        let has_probe = containers.any(|one| one.readiness_probe.is_some() || one.startup_probe.is_some());
+        if has_probe && !pod.metadata.annotations.contains_key(MIRROR) && !pod.is_terminating() {
+            let ready = pod.ready_condition().filter(|_| pod.is_ready());
+            self.0.insert(pod.metadata.uid.clone(), ready.map(|ready| ready.last_transition_time.clone()));
         }
     }
 
@@ -53,8 +49,4 @@ impl ProbedPods {
                 .is_none_or(|since| since.is_some() && (since != before || waited >= REPORT_TIME))
         })
     }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }

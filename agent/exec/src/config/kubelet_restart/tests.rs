@@ -26,7 +26,7 @@ fn pod(ready: &str, since: &str) -> Value {
 
 fn probed(pod: &Value) -> ProbedPods {
     let mut pods = ProbedPods::default();
-    pods.add(pod);
+    pods.add(&serde_json::from_value(pod.clone()).unwrap());
     pods
 }
 

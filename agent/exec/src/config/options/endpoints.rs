@@ -10,10 +10,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use qb_drivers::kube::ConfigMap;
 use qb_drivers::options::Published;
 use qb_drivers::options::endpoints::NameChange;
 use qb_model::settings::Subnet;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::on_host::PUT_BACK;
@@ -57,8 +58,8 @@ fn certificate(root: &Dir) -> Result<(String, Vec<String>), StepError> {
 }
 
 /// kubeadm's configuration after the change, given its ConfigMap; none if it stays as it is.
-fn configuration(map: &Value, change: &NameChange) -> Result<Option<String>, StepError> {
-    change.configuration(map["data"][CONFIG.2].as_str().unwrap_or_default()).map_err(|why| {
+fn configuration(map: &ConfigMap, change: &NameChange) -> Result<Option<String>, StepError> {
+    change.configuration(map.text(CONFIG.2)).map_err(|why| {
         StepError::new(
             format!("cannot change the endpoints in the ConfigMap {}/{}: {why}", CONFIG.0, CONFIG.1),
             "correct it with `kubectl edit`; it is tried again",
@@ -83,10 +84,10 @@ pub(super) async fn are_applied(
     if change.wanted.is_empty() {
         return Ok(true);
     }
-    let map = match api.get(&ConfigMaps.within(CONFIG.0).named(CONFIG.1)).await {
+    let map = match api.find::<ConfigMap>(&ConfigMaps.within(CONFIG.0).named(CONFIG.1)).await {
         // This node's API server is down, and the connection is its kubelet's to another one.
         Err(error) if error.is_forbidden() => None,
-        map => Some(map?),
+        map => Some(map?.unwrap_or_default()),
     };
     Ok(map.is_none_or(|map| configuration(&map, &change) == Ok(None))
         && certificate(&node.root).is_ok_and(|(_, names)| change.apply(&names).is_none()))
@@ -139,11 +140,12 @@ async fn configure(host: &Host, change: &NameChange) -> Result<(), StepError> {
     let get =
         kubectl(host, ["get", "configmap", CONFIG.1, "-n", CONFIG.0, "-o", "json"])?.max_output(1 << 20);
     let found = host.programs.run(get).await?.success("kubectl get configmap kubeadm-config", AGAIN)?;
-    let map: Value = serde_json::from_slice(&found)
+    let map: ConfigMap = serde_json::from_slice(&found)
         .map_err(|_| StepError::new("kubectl get configmap printed invalid output", AGAIN))?;
     let Some(text) = configuration(&map, change)? else { return Ok(()) };
     // The version makes the change fail if somebody has made another meanwhile.
-    let patch = json!({"metadata": {"resourceVersion": map["metadata"]["resourceVersion"]}, "data": {CONFIG.2: text}});
+    let patch =
+        json!({"metadata": {"resourceVersion": map.metadata.resource_version}, "data": {CONFIG.2: text}});
     let patch = patch.to_string();
     let call = kubectl(
         host,

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qb_drivers::kube::CertificateSigningRequest;
 use qb_drivers::options::{CIS, KUBELET_CERTIFICATES, Published};
-use serde_json::{Value, json};
+use serde_json::json;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer as _;
 
-use super::name_of;
 use crate::kubernetes::client::Resource::{CertificateSigningRequests as Requests, RoleBindings};
 use crate::kubernetes::client::{Api, ApiError};
 use crate::kubernetes::control_plane::ControlPlane;
@@ -21,14 +21,14 @@ const PUBLIC: &str = "kubeadm:bootstrap-signer-clusterinfo";
 
 /// Whether a request is open, and by a member for its own name and address alone. Kubernetes approves none of them itself,
 /// since it cannot know a node's address; its signer checks the usages.
-fn is_due(request: &Value, members: &[(String, String)]) -> Option<bool> {
-    let user = request["spec"]["username"].as_str()?;
+fn is_due(request: &CertificateSigningRequest, members: &[(String, String)]) -> Option<bool> {
+    let user = request.spec.username.as_str();
     let (name, address) = members.iter().find(|(name, _)| user.strip_prefix("system:node:") == Some(name))?;
     let address = match address.parse().ok()? {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     };
-    let pem = STANDARD.decode(request["spec"]["request"].as_str()?).ok()?;
+    let pem = STANDARD.decode(&request.spec.request).ok()?;
     let (_, pem) = x509_parser::pem::parse_x509_pem(&pem).ok()?;
     let (_, asked) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let is_own = |extension: &ParsedExtension<'_>| match extension {
@@ -41,7 +41,7 @@ fn is_due(request: &Value, members: &[(String, String)]) -> Option<bool> {
     };
     let mut common_names = asked.certification_request_info.subject.iter_common_name();
     Some(
-        request["status"]["conditions"].is_null()
+        request.status.conditions.is_empty()
             && common_names.all(|common| common.as_str().ok() == Some(user))
             && asked.requested_extensions()?.all(is_own),
     )
@@ -61,13 +61,13 @@ pub(super) async fn keep(
             peers.into_iter().map(|peer| (peer.host.to_string(), peer.address)).collect();
         members.push((name.to_owned(), node.own_member()?.address.to_string()));
         let of_kubelets = Requests.all().fields("spec.signerName=kubernetes.io/kubelet-serving");
-        let requests: Vec<Value> = api.list(&of_kubelets).await?;
+        let requests: Vec<CertificateSigningRequest> = api.list(&of_kubelets).await?;
         for request in requests.iter().filter(|request| is_due(request, &members) == Some(true)) {
             let approved = json!({"type": "Approved", "status": "True", "reason": "MemberOfTheCluster"});
             // With the version, only the request that was judged is approved.
-            let version = json!({"resourceVersion": request["metadata"]["resourceVersion"]});
+            let version = json!({"resourceVersion": request.metadata.resource_version});
             let patch = json!({"metadata": version, "status": {"conditions": [approved]}});
-            api.patch(&Requests.named(name_of(request)).approval(), &patch).await?;
+            api.patch(&Requests.named(&request.metadata.name).approval(), &patch).await?;
         }
     }
     let public = RoleBindings.within("kube-public").named(PUBLIC);
@@ -98,10 +98,11 @@ mod tests {
                 rcgen::CertificateParams::new(Vec::from_iter(names.split(' ').map(str::to_owned))).unwrap();
             params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{common}"));
             let pem = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap().pem().unwrap();
-            let mut request =
+            let request =
                 json!({"spec": {"username": format!("system:node:{user}"), "request": STANDARD.encode(pem)}});
+            let mut request: CertificateSigningRequest = serde_json::from_value(request).unwrap();
             assert_eq!(is_due(&request, &members) == Some(true), expected, "{user} {common} {names}");
-            request["status"] = json!({"conditions": [{"type": "Denied"}]});
+            request.status = serde_json::from_value(json!({"conditions": [{"type": "Denied"}]})).unwrap();
             assert_ne!(is_due(&request, &members), Some(true));
         }
     }

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use qb_drivers::groups::files::options_besides;
 use qb_drivers::groups::marks::has_setting;
+use qb_drivers::kube::Node;
 use qb_drivers::options::Published;
-use serde_json::Value;
 
-use super::name_of;
 use crate::kubernetes::client::Resource::Nodes;
 use crate::kubernetes::client::{Api, ApiError};
 
@@ -19,11 +18,6 @@ use crate::kubernetes::client::{Api, ApiError};
 const LIMIT: Duration = Duration::from_secs(10);
 /// After so many kubelets that hang, the others are not read: labels and add-ons wait meanwhile.
 const MOST_TIMEOUTS: u32 = 5;
-
-fn is_ready(node: &Value) -> bool {
-    let conditions = node["status"]["conditions"].as_array();
-    conditions.is_some_and(|all| all.iter().any(|one| one["type"] == "Ready" && one["status"] == "True"))
-}
 
 /// The first of `nodes` whose kubelet runs without the options, with the remedy; none if all have them.
 ///
@@ -34,7 +28,7 @@ fn is_ready(node: &Value) -> bool {
 /// The API server cannot be reached.
 pub(super) async fn mismatch<F: Future<Output = Result<Api, ApiError>>>(
     connect: impl Fn() -> F,
-    nodes: &[Value],
+    nodes: &[Node],
     published: &Published,
 ) -> Result<Option<String>, ApiError> {
     if !published.concerns("kubelet") {
@@ -42,10 +36,10 @@ pub(super) async fn mismatch<F: Future<Output = Result<Api, ApiError>>>(
     }
     let (mut api, mut timeouts) = (connect().await?.with_timeout(LIMIT), 0);
     for node in nodes {
-        if !is_ready(node) {
+        if !node.is_ready() {
             continue;
         }
-        let name = name_of(node);
+        let name = node.metadata.name.as_str();
         match api.get(&Nodes.named(name).kubelet_configuration()).await {
             Ok(answer) if answer["kubeletconfig"].is_object() => {
                 let left = options_besides(published, |name| has_setting(node, name));
@@ -106,7 +100,10 @@ mod tests {
             || async move { Ok::<_, ApiError>(Api::new(Connection::open_plain(address, LIMIT).await?)) };
         let options =
             Published::default().next(&[("kubelet.maxPods".to_owned(), "200".to_owned())].into(), true);
-        let node = |name: &str, ready: &str| json!({"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        let node = |name: &str, ready: &str| {
+            let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+            serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "status": status})).unwrap()
+        };
         let mut nodes =
             vec![node("good", "True"), node("closed", "True"), node("off", "True"), node("other", "Unknown")];
         assert_eq!(mismatch(connect, &nodes, &options).await.unwrap(), None);

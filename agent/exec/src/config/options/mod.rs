@@ -40,13 +40,13 @@ mod turns;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use qb_drivers::kube::{ConfigMap, Node, ROLE_LABELS};
 use qb_drivers::kubeadm::API_SERVER_PORT;
 use qb_drivers::options::{Options, Published};
 use qb_model::alerts::Metric;
 use qb_model::assignment::history::{Object, Owner};
 use qb_model::fields::{self, ObjectId};
 use qb_model::ids::Name;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::host::cluster_dir::cluster_dir;
@@ -54,7 +54,7 @@ use crate::host::jobs::order::{HostJob, Lane, Work};
 use crate::host::jobs::runner::Task;
 use crate::kubernetes::client::Resource::{ConfigMaps, Nodes};
 use crate::kubernetes::client::{Api, ApiError};
-use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS};
+use crate::kubernetes::control_plane::ControlPlane;
 use crate::kubernetes::watch::connect;
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
 use crate::service::exec::control_loop::Ticker;
@@ -78,14 +78,14 @@ const HURRY: Duration = Duration::from_secs(180);
 const JOB_LIMIT: Duration = Duration::from_secs(600);
 
 /// The ConfigMap, and what it publishes; none if there is none. A damaged one publishes nothing, and is overwritten.
-async fn read_published(api: &mut Api) -> Result<Option<(Value, Published)>, ApiError> {
-    let map = match api.get(&ConfigMaps.within(MAP.0).named(MAP.1)).await {
+async fn read_published(api: &mut Api) -> Result<Option<(ConfigMap, Published)>, ApiError> {
+    let map = match api.find::<ConfigMap>(&ConfigMaps.within(MAP.0).named(MAP.1)).await {
         // Kubelets get the right together with the first options.
-        Err(error) if error.is_forbidden() => Value::Null,
+        Err(error) if error.is_forbidden() => None,
         map => map?,
     };
-    let published = map["data"]["published"].as_str().and_then(Published::parse).unwrap_or_default();
-    Ok(map.is_object().then_some((map, published)))
+    let published = map.as_ref().and_then(|map| Published::parse(map.data.get("published")?));
+    Ok(map.map(|map| (map, published.unwrap_or_default())))
 }
 
 /// The options that this executor has verified, and their record; none before the agent has passed any on.
@@ -97,16 +97,12 @@ pub(crate) fn signed_options(inner: &Inner, cluster: &Name) -> Result<Option<(Op
 }
 
 /// The nodes with this label, or all.
-async fn nodes(api: &mut Api, label: &str) -> Result<Vec<Value>, ApiError> {
+async fn nodes(api: &mut Api, label: &str) -> Result<Vec<Node>, ApiError> {
     api.list(&Nodes.all().labels(label)).await
 }
 
-fn name_of(node: &Value) -> &str {
-    node["metadata"]["name"].as_str().unwrap_or_default()
-}
-
-fn has_applied(node: &Value, published: &Published) -> bool {
-    node["metadata"]["annotations"][APPLIED] == published.mark()
+fn has_applied(node: &Node, published: &Published) -> bool {
+    node.metadata.annotations.get(APPLIED) == Some(&published.mark())
 }
 
 /// Follows the options of this machine's cluster for as long as the executor runs.
@@ -180,7 +176,8 @@ impl Exec {
             None => connect_as_kubelet().await,
         };
         let mut api = open().await?;
-        let (map, published) = read_published(&mut api).await?.unwrap_or_default();
+        let found = read_published(&mut api).await?;
+        let (exists, (map, published)) = (found.is_some(), found.unwrap_or_default());
         let (signed, record) = signed_options(&self.0, cluster)?.unzip();
         let was_signed = |name: &str| record.as_ref().is_some_and(|record| record.was_named(name));
         if control.is_some() {
@@ -190,13 +187,9 @@ impl Exec {
                 (!names.is_empty()).then(|| Metric::OptionsUnsigned.at(1, detail));
         }
         let applied = self.stored_options(cluster);
-        let wanted = published.for_node(
-            signed.as_ref(),
-            was_signed,
-            applied.as_ref(),
-            map["data"]["secrets"] == MIXED,
-        );
-        let is_signed = map.is_object() && signed.as_ref() == Some(&published.options);
+        let wanted =
+            published.for_node(signed.as_ref(), was_signed, applied.as_ref(), map.text("secrets") == MIXED);
+        let is_signed = exists && signed.as_ref() == Some(&published.options);
         if !is_signed && wanted == Published::default() {
             return Ok(Outcome::Idle);
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use qb_drivers::kube::{Node, PartialObjectMetadata, ROLE_LABELS, Taint};
 use qb_drivers::options::{self, Options, Published, WORKLOADS};
 use qb_model::assignment::history::Object;
 use qb_model::ids::Name;
@@ -10,14 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use super::stored::stored;
 use super::turns::Turns;
-use super::{
-    CONTROL_PLANE, MAP, MIXED, has_applied, kubelets, name_of, nodes, read_published, signed_options,
-};
+use super::{CONTROL_PLANE, MAP, MIXED, has_applied, kubelets, nodes, read_published, signed_options};
 use crate::config::kubelet_restart;
 use crate::kubernetes::api::minor;
 use crate::kubernetes::client::Resource::{ConfigMaps, Nodes, Secrets};
 use crate::kubernetes::client::{Api, ApiError, KUBELETS, List, Pages, role_and_binding};
-use crate::kubernetes::control_plane::{ControlPlane, ROLE_LABELS, running_version};
+use crate::kubernetes::control_plane::{ControlPlane, running_version};
 use crate::kubernetes::watch::connect;
 use crate::service::exec::Inner;
 use crate::service::progress::StepError;
@@ -83,10 +82,12 @@ async fn advance(
         return Ok(Some("the nodes have not read the new options yet".to_owned()));
     };
     // The version makes the change fail if another node has made one meanwhile.
-    let change = |data: Value| json!({"metadata": {"resourceVersion": map["metadata"]["resourceVersion"]}, "data": data});
+    let change =
+        |data: Value| json!({"metadata": {"resourceVersion": map.metadata.resource_version}, "data": data});
     let control = nodes(api, CONTROL_PLANE).await?;
-    let late = |all: &[Value]| {
-        let mut late = all.iter().filter(|node| !has_applied(node, &published)).map(name_of);
+    let late = |all: &[Node]| {
+        let mut late =
+            all.iter().filter(|node| !has_applied(node, &published)).map(|node| node.metadata.name.as_str());
         let names = Vec::from_iter(late.by_ref().take(5)).join(", ");
         // The count shows the progress of a long rollout.
         (!names.is_empty()).then(|| match late.count() {
@@ -107,14 +108,14 @@ async fn advance(
         for (node, patch) in
             control.iter().filter_map(|node| Some((node, workloads_patch(node, value == "on", minor)?)))
         {
-            api.patch(&Nodes.named(name_of(node)), &patch).await?;
+            api.patch(&Nodes.named(&node.metadata.name), &patch).await?;
         }
     }
     if let Some(late) = late(&control) {
         return Ok(Some(late));
     }
     let key = published.write_key.to_string();
-    if map["data"]["secrets"] != key {
+    if map.text("secrets") != key {
         rewrite_secrets(api).await?;
         api.patch(&path, &change(json!({"secrets": key}))).await?;
     }
@@ -137,10 +138,12 @@ async fn let_nodes_read(api: &mut Api) -> Result<(), ApiError> {
 /// An API server stores an object anew, even unchanged, if it was written with another key than the current one.
 pub(crate) async fn rewrite_secrets(api: &mut Api) -> Result<(), ApiError> {
     let mut pages = Pages::metadata(Secrets.all(), 50);
-    while let Some(page) = pages.next::<List<Value>>(api).await? {
-        for secret in &page.items {
-            let namespace = secret["metadata"]["namespace"].as_str().ok_or(ApiError::InvalidResponse)?;
-            match api.patch(&Secrets.within(namespace).named(name_of(secret)), &json!({})).await {
+    while let Some(page) = pages.next::<List<PartialObjectMetadata>>(api).await? {
+        for PartialObjectMetadata { metadata } in &page.items {
+            if metadata.namespace.is_empty() {
+                return Err(ApiError::InvalidResponse);
+            }
+            match api.patch(&Secrets.within(&metadata.namespace).named(&metadata.name), &json!({})).await {
                 Err(error) if error.is_not_found() => {}
                 done => done?,
             }
@@ -150,18 +153,16 @@ pub(crate) async fn rewrite_secrets(api: &mut Api) -> Result<(), ApiError> {
 }
 
 /// The change that opens a control plane node to workloads or closes it; none if it is so.
-fn workloads_patch(node: &Value, is_open: bool, minor: u32) -> Option<Value> {
-    let all = node["spec"]["taints"].as_array().cloned().unwrap_or_default();
+fn workloads_patch(node: &Node, is_open: bool, minor: u32) -> Option<Value> {
     let (own, mut taints): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|taint| TAINTS.iter().any(|key| taint["key"] == *key));
+        node.spec.taints.iter().cloned().partition(|taint| TAINTS.contains(&taint.key.as_str()));
     if own.is_empty() == is_open {
         return None;
     }
-    taints
-        .extend((!is_open).then(|| json!({"key": TAINTS[usize::from(minor < 24)], "effect": "NoSchedule"})));
+    taints.extend((!is_open).then(|| Taint::new(TAINTS[usize::from(minor < 24)], "", "NoSchedule")));
     let labels = json!({NO_LOAD_BALANCERS: (!is_open).then_some("")});
     Some(
-        json!({"metadata": {"resourceVersion": node["metadata"]["resourceVersion"], "labels": labels}, "spec": {"taints": taints}}),
+        json!({"metadata": {"resourceVersion": node.metadata.resource_version, "labels": labels}, "spec": {"taints": taints}}),
     )
 }
 
@@ -182,7 +183,7 @@ mod tests {
             (&open, false, Some(&closed)),
             (&closed, true, Some(&open)),
         ] {
-            let patch = workloads_patch(&json!({"spec": spec}), is_open, 33);
+            let patch = workloads_patch(&serde_json::from_value(json!({"spec": spec})).unwrap(), is_open, 33);
             assert_eq!(patch.as_ref().map(|patch| &patch["spec"]), expected);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use qb_drivers::kube::Node;
 use qb_drivers::options::Published;
 use qb_model::alerts::Metric;
 use qb_model::ids::Name;
@@ -9,7 +10,7 @@ use qb_model::site::permit::Operation;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{APPLIED, CONTROL_PLANE, JOB_LIMIT, READ_EVERY, has_applied, name_of, nodes, on_host};
+use super::{APPLIED, CONTROL_PLANE, JOB_LIMIT, READ_EVERY, has_applied, nodes, on_host};
 use crate::config::kubelet_restart::{Kubelet, Turn};
 use crate::host::cluster_dir::cluster_dir;
 use crate::host::dir::Dir;
@@ -67,10 +68,13 @@ impl Reconciler for Round<'_> {
 
     async fn observe(&mut self, exec: &Exec) -> Result<Observed, ApiError> {
         let Self { cluster, name, api, published, is_signed, wanted, failed, control, .. } = self;
-        let is_marked = !*is_signed || has_applied(&api.get(&Nodes.named(name)).await?, published);
+        let is_marked = !*is_signed
+            || has_applied(&api.find::<Node>(&Nodes.named(name)).await?.unwrap_or_default(), published);
         let peers =
             if control.is_some() && *is_signed { nodes(api, CONTROL_PLANE).await? } else { Vec::new() };
-        let is_turn = peers.iter().all(|peer| name_of(peer) >= name.as_str() || has_applied(peer, published));
+        let is_turn = peers
+            .iter()
+            .all(|peer| peer.metadata.name.as_str() >= name.as_str() || has_applied(peer, published));
         let (stored, wanted) = (exec.stored_options(cluster), &*wanted);
         let root = Dir::open(Path::new("/")).map_err(|e| StepError::disk("/", &e))?;
         let home = exec.0.root.path().join(cluster_dir(cluster).map_err(StepError::damaged)?.as_str());

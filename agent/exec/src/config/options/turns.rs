@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use qb_drivers::kube::Node;
 use qb_drivers::options::{Options, Published};
 use qb_model::ids::Name;
-use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{CONTROL_PLANE, READ_EVERY, has_applied, read_published, signed_options};
@@ -33,7 +33,7 @@ impl Progress {
     async fn read(api: &mut Api, signed: &Options) -> Result<Self, ApiError> {
         let (_, published) = read_published(api).await?.unwrap_or_default();
         let (mut pages, mut late) = (Pages::metadata(Nodes.all().labels(CONTROL_PLANE), PAGE), 0);
-        while let Some(page) = pages.next::<List<Value>>(api).await? {
+        while let Some(page) = pages.next::<List<Node>>(api).await? {
             late += page.items.iter().filter(|node| !has_applied(node, &published)).count();
         }
         Ok(Self { signed: signed.clone(), published, late })

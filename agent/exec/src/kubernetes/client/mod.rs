@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::security::tls::client::{ClientError, Connection};
 use crate::service::progress::StepError;
 pub(crate) use paths::{Collection, ObjectRef, RBAC_GROUP, Resource};
+pub(crate) use qb_drivers::kube::{List, ListMeta, null_as_default};
 
 /// The default time limit of a request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,7 +28,7 @@ pub(crate) const VERSION: &str = "/version";
 pub(crate) const KUBELETS: &str = "system:nodes";
 const JSON: &str = "application/json";
 
-/// Declares the parts of objects that a module reads. Every field has a default, since the API leaves out what is empty.
+/// Declares reduced forms of objects, where those of [`qb_drivers::kube`] would take too much memory. Every field has a default.
 macro_rules! parts {
     ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
         #[derive(Debug, Default, PartialEq, serde::Deserialize)]
@@ -101,31 +102,6 @@ pub(crate) struct Refusal {
     pub(crate) body: Value,
 }
 
-/// A list, or one page of it.
-#[derive(Deserialize)]
-#[serde(bound = "T: Deserialize<'de>")]
-pub(crate) struct List<T> {
-    /// An empty list of metadata has null here.
-    #[serde(deserialize_with = "null_as_default")]
-    pub(crate) items: Vec<T>,
-    #[serde(default)]
-    metadata: ListMeta,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct ListMeta {
-    /// The token of the next page; empty on the last.
-    pub(crate) r#continue: String,
-    resource_version: String,
-}
-
-impl<T> AsRef<ListMeta> for List<T> {
-    fn as_ref(&self) -> &ListMeta {
-        &self.metadata
-    }
-}
-
 /// An event of a watch.
 #[derive(Deserialize)]
 pub(crate) struct Event<T> {
@@ -196,6 +172,14 @@ impl Api {
             Err(error) if error.is_not_found() => Ok(Value::Null),
             body => parse(&body?),
         }
+    }
+
+    /// An object; none if it does not exist.
+    pub(crate) async fn find<T: DeserializeOwned>(
+        &mut self,
+        object: &ObjectRef,
+    ) -> Result<Option<T>, ApiError> {
+        serde_json::from_value(self.get(object).await?).map_err(|_| ApiError::InvalidResponse)
     }
 
     /// All objects, in one request.
@@ -343,15 +327,6 @@ pub(crate) fn role_and_binding(
         "subjects": [{"apiGroup": RBAC_GROUP, "kind": "Group", "name": group}],
     });
     [(roles, json!({"metadata": {"name": name}, "rules": rules})), (Collection::bindings(namespace), binding)]
-}
-
-/// For `deserialize_with`, where the API server sends null for an empty value.
-pub(crate) fn null_as_default<'de, D, T>(from: D) -> Result<T, D::Error>
-where
-    D: serde::Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use qb_drivers::host_step::HostUnit;
+use qb_drivers::kube;
 use qb_drivers::kubeadm::CLUSTERS;
 use qb_drivers::kubeadm::adoption::found::{self, Cluster, ControlPlane, Kubelet, Machine, Node};
-use serde_json::Value;
 
 use crate::config::options::processes;
 use crate::config::options::stored::read;
@@ -158,7 +158,7 @@ async fn connect(host: &Host, server: &str) -> Result<Api, ApiError> {
 
 async fn list_nodes(api: &mut Api) -> Result<Vec<Node>, ApiError> {
     let mut all = Vec::new();
-    api.for_each(Resource::Nodes.all(), 50, |node: Value| all.push(Node::parse(&node))).await?;
+    api.for_each(Resource::Nodes.all(), 50, |node: kube::Node| all.push(Node::parse(&node))).await?;
     Ok(all)
 }
 

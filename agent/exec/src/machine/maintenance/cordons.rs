@@ -1,6 +1,7 @@
 //! Cordons the nodes that healing names, from a control plane node: a failing one may not be able to do that itself.
 //! A label marks these cordons, so that those of people are never lifted.
 
+use qb_drivers::kube::Node;
 use qb_model::action::Action;
 use qb_model::ids::{HostName, Name};
 use serde::{Deserialize, Serialize};
@@ -28,9 +29,8 @@ pub struct CordonRequest {
 }
 
 /// The change of a node's object; none if it is right, or somebody else has cordoned it.
-fn patch(node: &Value, is_wanted: bool) -> Option<Value> {
-    let is_ours = node["metadata"]["labels"][LABEL].is_string();
-    let changes = if is_wanted { node.is_object() && node["spec"]["unschedulable"] != true } else { is_ours };
+fn patch(node: Option<&Node>, is_wanted: bool) -> Option<Value> {
+    let changes = if is_wanted { !node?.is_cordoned() } else { node?.metadata.labels.contains_key(LABEL) };
     changes.then(|| json!({"metadata": {"labels": {LABEL: is_wanted.then_some("cordoned")}}, "spec": {"unschedulable": is_wanted}}))
 }
 
@@ -51,15 +51,14 @@ impl Exec {
         self.0.check_not_held()?;
         self.0.check_not_only_watched()?;
         let mut api = connect_own(&self.0, cluster).await?;
-        let marked: Vec<Value> = api.list(&Nodes.all().labels(LABEL)).await?;
-        let marked =
-            marked.iter().filter_map(|node| node["metadata"]["name"].as_str()?.parse::<HostName>().ok());
+        let marked: Vec<Node> = api.list(&Nodes.all().labels(LABEL)).await?;
+        let marked = marked.iter().filter_map(|node| node.metadata.name.parse::<HostName>().ok());
         // A budget that was lowered leaves the cordons that exist, and allows no new one.
         let wanted = nodes.iter().filter(|_| nodes.len() <= allowed.budget.into()).cloned();
         for name in marked.filter(|name| !nodes.contains(name)).chain(wanted).collect::<Vec<_>>() {
             let path = Nodes.named(name.as_str());
-            let node = api.get(&path).await?;
-            if let Some(patch) = patch(&node, nodes.contains(&name)) {
+            let node = api.find::<Node>(&path).await?;
+            if let Some(patch) = patch(node.as_ref(), nodes.contains(&name)) {
                 api.patch(&path, &patch).await?;
             }
         }
@@ -73,6 +72,9 @@ mod tests {
 
     #[test]
     fn a_cordon_of_people_is_neither_claimed_nor_lifted() {
+        let patch = |node: &Value, is_wanted| {
+            patch(serde_json::from_value::<Option<Node>>(node.clone()).unwrap().as_ref(), is_wanted)
+        };
         let theirs = json!({"spec": {"unschedulable": true}});
         assert_eq!(
             (patch(&theirs, true), patch(&theirs, false), patch(&Value::Null, true)),

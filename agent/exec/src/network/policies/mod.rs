@@ -21,7 +21,7 @@
 mod chains;
 mod follow;
 mod mirror;
-pub(crate) mod objects;
+mod objects;
 pub(crate) mod on_host;
 pub(crate) mod rules;
 pub(crate) mod standby;

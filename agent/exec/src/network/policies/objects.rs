@@ -1,8 +1,9 @@
-//! What is read of policies, pods and namespaces, in the names of the API. Pure.
+//! What is read of policies, pods and namespaces, in a reduced form, since all pods are cached. Pure.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use qb_drivers::kube::Selector;
 use serde::{Deserialize, Serialize};
 
 use crate::kubernetes::client::{null_as_default, parts};
@@ -28,8 +29,6 @@ parts! {
     Peer { pod_selector: Option<Selector>, namespace_selector: Option<Selector>, ip_block: Option<Block>, }
     Block { cidr: String, except: Vec<String>, }
     Port { protocol: Protocol, port: Option<NumberOrName>, end_port: Option<u16>, }
-    Selector { match_labels: Labels, match_expressions: Vec<Expression>, }
-    Expression { key: String, operator: String, values: Vec<String>, }
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -79,22 +78,5 @@ impl Pod {
             .chain(&self.spec.init_containers)
             .flat_map(|container| &container.ports);
         all.find(|port| port.name == name && port.protocol == protocol).map(|port| port.container_port)
-    }
-}
-
-impl Selector {
-    pub(crate) fn matches(&self, labels: &Labels) -> bool {
-        let holds = |Expression { key, operator, values }: &Expression| {
-            let is_listed = labels.get(key).is_some_and(|value| values.contains(value));
-            match operator.as_str() {
-                "In" => is_listed,
-                "NotIn" => !is_listed,
-                "Exists" => labels.contains_key(key),
-                "DoesNotExist" => !labels.contains_key(key),
-                _ => false,
-            }
-        };
-        self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
-            && self.match_expressions.iter().all(holds)
     }
 }

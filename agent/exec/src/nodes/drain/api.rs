@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use qb_drivers::kube::{Node, Pod, Workload};
 use qb_model::ids::Millis;
 use qb_model::words::abridged;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blockers::Options;
-use super::objects::{Node, Pod, Workload};
 use super::state::{Action, Drain, Replacements, Snapshot, Status};
 use crate::kubernetes::client::{Api, ApiError, ObjectRef, Refusal, Resource};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
@@ -26,10 +25,9 @@ const TERMINATING_PAUSE: Duration = Duration::from_millis(150);
 const LINGERS_S: i64 = 60;
 
 /// Whether a pod was deleted more than [`LINGERS_S`] before `now_s`, in seconds since 1970.
-pub(super) fn lingers(pod: &Value, now_s: i64) -> bool {
-    let metadata = &pod["metadata"];
-    let end = metadata["deletionTimestamp"].as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
-    let grace_s = metadata["deletionGracePeriodSeconds"].as_i64().unwrap_or_default();
+pub(super) fn lingers(pod: &Pod, now_s: i64) -> bool {
+    let end = pod.metadata.deletion_timestamp.as_ref().and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let grace_s = pod.metadata.deletion_grace_period_seconds;
     end.is_some_and(|end| (now_s - end.as_second()).saturating_add(grace_s) > LINGERS_S)
 }
 
@@ -39,10 +37,6 @@ pub(crate) struct NodeApi {
     name: String,
     /// The pods that the last round of evictions left terminating, each with its UID.
     terminating: Vec<(ObjectRef, String)>,
-}
-
-fn parse<T: DeserializeOwned>(object: Value) -> Result<T, ApiError> {
-    serde_json::from_value(object).map_err(|_| ApiError::InvalidResponse)
 }
 
 /// The result of a read that needs the rights of [`super::rights`]. Empty if the resource does not exist or they are
@@ -75,7 +69,7 @@ impl NodeApi {
 
     /// None if the cluster has no such node.
     pub(super) async fn find(&mut self) -> Result<Option<Node>, ApiError> {
-        parse(self.api.get(&Resource::Nodes.named(&self.name)).await?)
+        self.api.find(&Resource::Nodes.named(&self.name)).await
     }
 
     /// # Errors
@@ -155,8 +149,8 @@ impl NodeApi {
         let (until, mut left) = (Instant::now() + limit, std::mem::take(&mut self.terminating));
         sleep(TERMINATING_PAUSE).await;
         while let Some((pod, uid)) = left.last().filter(|_| Instant::now() < until).cloned() {
-            match self.api.get(&pod).await {
-                Ok(found) if found["metadata"]["uid"] == uid => {
+            match self.api.find::<Pod>(&pod).await {
+                Ok(Some(found)) if found.metadata.uid == uid => {
                     if lingers(&found, jiff::Timestamp::now().as_second()) {
                         break;
                     }
@@ -205,7 +199,7 @@ impl NodeApi {
             Some(Resource::workload(resource)?.within(namespace).named(name))
         });
         let Some(object) = object else { return Ok(None) };
-        parse(if_allowed(drain, key, self.api.get(&object).await)?)
+        if_allowed(drain, key, self.api.find(&object).await)
     }
 
     async fn record_workloads(&mut self, drain: &mut Drain, pods: &[&Pod]) -> Result<(), ApiError> {

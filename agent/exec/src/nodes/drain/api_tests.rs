@@ -324,10 +324,10 @@ fn a_pod_lingers_a_minute_after_its_deletion_whatever_its_grace_period() {
         [(30, 3_600, false), (30, 3_631, true), (3_600, 60, false), (3_600, 61, true)]
     {
         assert_eq!(
-            crate::nodes::drain::api::lingers(&pod(grace_s), now_s),
+            crate::nodes::drain::api::lingers(&serde_json::from_value(pod(grace_s)).unwrap(), now_s),
             expected,
             "{grace_s} s at {now_s}"
         );
     }
-    assert!(!crate::nodes::drain::api::lingers(&json!({}), 9_999));
+    assert!(!crate::nodes::drain::api::lingers(&Default::default(), 9_999));
 }

@@ -1,8 +1,8 @@
 //! Which pods a drain moves, and which of them it could never evict. Pure.
 
+use qb_drivers::kube::{Budget, Pod};
 use qb_model::drain::{DrainChoices, DrainKind, DrainOptions, OnTimeout};
 
-use super::objects::{Budget, Pod};
 use super::report::Report;
 
 /// Stands for the name of the cluster in a remedy.

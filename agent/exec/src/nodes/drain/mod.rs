@@ -3,7 +3,6 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `objects.rs` | what is read of nodes, pods, budgets and workloads. Pure |
 //! | `blockers.rs` | the options of a drain; which pods must leave, and which never could. Pure |
 //! | `choices.rs` | verifies the site's policy for drains |
 //! | `state.rs` | what a drain does next, when it is taken back, and whether evicted pods are replaced. Pure |
@@ -22,7 +21,6 @@ mod api_tests;
 pub(crate) mod blockers;
 pub(crate) mod choices;
 mod leaving;
-mod objects;
 pub(crate) mod on_host;
 pub(crate) mod preview;
 mod report;
@@ -35,6 +33,7 @@ pub(crate) mod stored;
 use std::sync::Arc;
 use std::time::Duration;
 
+use qb_drivers::kube::Node;
 use qb_model::action::{Action, NodeRole};
 use qb_model::assignment::{Assignment, AssignmentError, Grounds};
 use qb_model::basics::driver::capabilities;
@@ -51,7 +50,6 @@ use crate::host::cluster_dir::cluster_dir;
 use crate::host::jobs::order::{HostJob, Lane, LeavingNode, Work};
 use crate::host::jobs::runner::Task;
 use crate::kubernetes::client::Resource;
-use crate::kubernetes::control_plane::ROLE_LABELS;
 use crate::kubernetes::watch::connect_balanced;
 use crate::security::access::{CitedIntent, TrustGrounds};
 use crate::service::exec::Exec;
@@ -178,8 +176,8 @@ impl Exec {
             let mut api = connect_balanced(&self.0, &order.cluster).await?;
             // A policy for healing names no node, so the role in the order is only the agent's word.
             if matches!(release.action(), Action::HealSet(_)) {
-                let object = api.get(&Resource::Nodes.named(member.host.as_str())).await?;
-                if ROLE_LABELS.iter().any(|label| object["metadata"]["labels"][label].is_string()) {
+                let object = api.find::<Node>(&Resource::Nodes.named(member.host.as_str())).await?;
+                if object.is_some_and(|node| node.is_control_plane()) {
                     return Err(StepError::new(
                         format!("{} is a control plane node, which healing never replaces", member.host),
                         "use `qb cluster detach` to remove it",

@@ -1,8 +1,8 @@
 //! Takes another node out of the cluster once it is drained: removes its etcd member and deletes its node object. The
 //! node may be dead. An interrupted release can be repeated.
 
+use qb_drivers::kube::ConfigMap;
 use qb_model::action::NodeRole;
-use serde::Deserialize;
 
 use crate::host::Host;
 use crate::host::jobs::order::LeavingNode;
@@ -40,19 +40,6 @@ async fn run_kubectl(host: &Host, args: &[&str]) -> Result<(), StepError> {
     output.success(&format!("kubectl {}", args[..2.min(args.len())].join(" ")), REMEDY).map(drop)
 }
 
-#[derive(Deserialize)]
-struct Config {
-    metadata: Meta,
-    #[serde(default)]
-    data: std::collections::BTreeMap<String, String>,
-}
-
-#[derive(Deserialize)]
-struct Meta {
-    #[serde(rename = "resourceVersion")]
-    resource: String,
-}
-
 /// Removes the node from kubeadm's list of API servers, which exists up to 1.21.
 pub(crate) async fn remove_api_endpoint(host: &Host, name: &str) -> Result<(), StepError> {
     let get = ["get", "configmap", CONFIG_MAP, "-n", "kube-system", "-o", "json"];
@@ -61,7 +48,7 @@ pub(crate) async fn remove_api_endpoint(host: &Host, name: &str) -> Result<(), S
         .run(kubectl(host, get)?.max_output(1 << 20))
         .await?
         .success("kubectl get configmap", REMEDY)?;
-    let config: Config = serde_json::from_slice(&found)
+    let config: ConfigMap = serde_json::from_slice(&found)
         .map_err(|_| StepError::new("kubectl get configmap printed invalid output", REMEDY))?;
     let Some(status) = config.data.get(STATUS) else { return Ok(()) };
     let without = without_endpoint(status, name);
@@ -70,7 +57,7 @@ pub(crate) async fn remove_api_endpoint(host: &Host, name: &str) -> Result<(), S
     }
     // The API refuses this if somebody changed the object meanwhile.
     let patch = serde_json::json!({
-        "metadata": { "resourceVersion": config.metadata.resource },
+        "metadata": { "resourceVersion": config.metadata.resource_version },
         "data": { STATUS: without },
     });
     let patch = patch.to_string();

@@ -10,13 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use qb_drivers::kube::{Budget, Node, Pod, Workload};
 use qb_model::drain::OnTimeout;
 use qb_model::ids::Millis;
 use qb_model::words::span;
 use serde::{Deserialize, Serialize};
 
 use super::blockers::{self, Options};
-use super::objects::{Budget, Node, Pod, Workload};
 use super::report::Report;
 
 /// Milliseconds for which a drain may be blocked before it is taken back. A workload may be scaling just now, and some
@@ -104,6 +104,12 @@ pub(crate) struct Drain {
     pub(super) unanswered: Vec<String>,
     /// Since when a node that leaves has not been ready.
     unready_since: Option<Millis>,
+}
+
+/// When the grace period of a terminating pod ends.
+fn grace_period_end(pod: &Pod) -> Option<Millis> {
+    let end: jiff::Timestamp = pod.metadata.deletion_timestamp.as_ref()?.parse().ok()?;
+    u64::try_from(end.as_millisecond()).ok().map(Millis)
 }
 
 impl Drain {
@@ -208,7 +214,7 @@ impl Drain {
             if pods.len() + refusals.len() < *steps_left {
                 (*since, *steps_left) = (now, pods.len() + refusals.len());
             }
-            let latest = pods.iter().filter_map(|pod| pod.grace_period_end()).fold(*since, Millis::max);
+            let latest = pods.iter().filter_map(|pod| grace_period_end(pod)).fold(*since, Millis::max);
             match options.on_timeout {
                 _ if now.since(latest) < options.timeout_ms => {}
                 OnTimeout::Delete if refusals.is_empty() => {

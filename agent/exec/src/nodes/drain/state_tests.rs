@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use qb_drivers::kube::Pod;
 use qb_model::board::RELEASING_BYTES;
 use qb_model::drain::OnTimeout;
 use qb_model::ids::Millis;
 use serde_json::{Value, json};
 
 use super::blockers::{self, Options};
-use super::objects::Pod;
 use super::state::{
     Action, BLOCKED_MS, Drain, REPLACEMENTS_MS, RETRY_MS, Replacements, Snapshot, Status, UNREADY_MS,
 };

@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use qb_drivers::kube::{EndpointSlice, Node, Pod, Service};
 use qb_model::ids::{HostName, Name, Version};
 use tokio::sync::Mutex;
 
@@ -28,7 +29,6 @@ use crate::kubernetes::control_plane::{ControlPlane, running_version};
 use crate::kubernetes::watch::connect;
 use crate::service::exec::Exec;
 use crate::service::progress::StepError;
-use rule::{Node, Pod, Slice};
 
 /// Time limit of a request. One that waits for a lost member of etcd is better sent again.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -88,7 +88,7 @@ impl Exec {
                 ));
                 return Ok(news);
             }
-            lost_nodes.retain(|node| !node.has_opted_out());
+            lost_nodes.retain(|node| !rule::has_opted_out(node));
         }
         if !lost_nodes.is_empty() {
             let version = version_of_slices(&running_version(&own.root)?);
@@ -115,19 +115,23 @@ async fn silent_among(machines: &[Ipv4Addr]) -> Result<Vec<Ipv4Addr>, StepError>
 async fn ready_nodes(api: &mut Api) -> Result<Vec<Node>, ApiError> {
     let mut nodes = Vec::new();
     api.for_each(Resource::Nodes.all(), PAGE, |node: Node| nodes.push(node)).await?;
-    nodes.retain(|node| node.status.is_ready());
+    nodes.retain(Node::is_ready);
     Ok(nodes)
 }
 
 /// The pods of these nodes, and the EndpointSlices of their namespaces, read in this `version` of the API.
-async fn read(api: &mut Api, nodes: &[&Node], version: &str) -> Result<(Vec<Pod>, Vec<Slice>), ApiError> {
+async fn read(
+    api: &mut Api,
+    nodes: &[&Node],
+    version: &str,
+) -> Result<(Vec<Pod>, Vec<EndpointSlice>), ApiError> {
     let (mut pods, mut slices) = (Vec::new(), Vec::new());
     for node in nodes {
         let of_node = Resource::Pods.all().fields(&format!("spec.nodeName={}", node.metadata.name));
         api.for_each(of_node, PAGE, |pod: Pod| pods.push(pod)).await?;
     }
     let namespaces: BTreeSet<String> = pods.iter().map(|pod| pod.metadata.namespace.clone()).collect();
-    let keep = |slice: Slice| {
+    let keep = |slice: EndpointSlice| {
         if namespaces.contains(&slice.metadata.namespace) {
             slices.push(slice);
         }
@@ -151,9 +155,9 @@ async fn take_out(api: &mut Api, nodes: &[&Node], version: &str) -> Result<Vec<S
         }
         let stale = if may_lack_controller { rule::slice_patches(&pods, &slices) } else { Vec::new() };
         for (slice, patch) in stale {
-            let (namespace, name) = slice.service();
-            let service = api.get(&Resource::Services.within(namespace).named(name)).await?;
-            if service["spec"]["publishNotReadyAddresses"] != true {
+            let (namespace, name) = rule::service_of(slice);
+            let service = api.find::<Service>(&Resource::Services.within(namespace).named(name)).await?;
+            if service.is_none_or(|service| !service.spec.publish_not_ready_addresses) {
                 let all = Resource::EndpointSlices.within_version(version, namespace);
                 patches.push((all.named(&slice.metadata.name), patch));
             }
@@ -174,7 +178,7 @@ async fn take_out(api: &mut Api, nodes: &[&Node], version: &str) -> Result<Vec<S
     }
     let names = Vec::from_iter(nodes.iter().map(|node| node.metadata.name.as_str())).join(", ");
     let mut news = Vec::new();
-    match pods.iter().filter(|pod| pod.is_taken_out()).count() {
+    match pods.iter().filter(|pod| rule::is_taken_out(pod)).count() {
         0 => {}
         1 => news.push(format!("no answer from {names}, so 1 pod was taken out of its Services")),
         count => {
@@ -196,10 +200,10 @@ mod tests {
 
     use axum::Json;
     use axum::http::{Method, StatusCode, Uri};
+    use qb_drivers::kube::ROLE_LABELS;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::kubernetes::control_plane::ROLE_LABELS;
     use crate::security::tls::client::Connection;
 
     /// A pod of a lost node, and an EndpointSlice with it and another pod.

@@ -2,13 +2,10 @@
 //!
 //! Every patch names the resource version that was read, so it fails if a kubelet or controller has written since.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
 
+use qb_drivers::kube::{EndpointSlice, Node, ObjectMeta, Pod};
 use serde_json::{Value, json};
-
-use crate::kubernetes::client::{null_as_default, parts};
-use crate::kubernetes::control_plane::ROLE_LABELS;
 
 /// The label with which a Node keeps its pods in their Services for as long as Kubernetes waits, and its value.
 const OPT_OUT: (&str, &str) = ("qb.io/failover", "off");
@@ -18,57 +15,23 @@ const SERVICE: &str = "kubernetes.io/service-name";
 const REASON: &str = "MachineUnreachable";
 const MESSAGE: &str = "The machine of this pod does not answer the control plane.";
 
-parts! {
-    Meta { name: String, namespace: String, uid: String, resource_version: String, labels: BTreeMap<String, String>, }
-    Status { conditions: Vec<Value>, addresses: Vec<Value>, }
-    Node { metadata: Meta, status: Status, }
-    Pod { metadata: Meta, status: Status, }
-    Slice { metadata: Meta, #[serde(deserialize_with = "null_as_default")] endpoints: Vec<Value>, }
+pub(super) fn has_opted_out(node: &Node) -> bool {
+    node.metadata.labels.get(OPT_OUT.0).is_some_and(|value| value == OPT_OUT.1)
 }
 
-impl Status {
-    fn ready_condition(&self) -> Option<&Value> {
-        self.conditions.iter().find(|condition| condition["type"] == "Ready")
-    }
-
-    pub(super) fn is_ready(&self) -> bool {
-        self.ready_condition().is_some_and(|condition| condition["status"] == "True")
-    }
+/// Whether an executor has marked a pod as not ready.
+pub(super) fn is_taken_out(pod: &Pod) -> bool {
+    pod.ready_condition().is_some_and(|condition| condition.reason == REASON)
 }
 
-impl Node {
-    /// The address at which other nodes reach it.
-    pub(super) fn address(&self) -> Option<Ipv4Addr> {
-        let mut internal = self.status.addresses.iter().filter(|one| one["type"] == "InternalIP");
-        internal.find_map(|one| one["address"].as_str()?.parse().ok())
-    }
-
-    pub(super) fn is_control_plane(&self) -> bool {
-        ROLE_LABELS.iter().any(|label| self.metadata.labels.contains_key(*label))
-    }
-
-    pub(super) fn has_opted_out(&self) -> bool {
-        self.metadata.labels.get(OPT_OUT.0).is_some_and(|value| value == OPT_OUT.1)
-    }
+/// The namespace and name of a slice's Service.
+pub(super) fn service_of(slice: &EndpointSlice) -> (&str, &str) {
+    (&slice.metadata.namespace, slice.metadata.labels.get(SERVICE).map_or("", String::as_str))
 }
 
-impl Pod {
-    /// Whether an executor has marked it as not ready.
-    pub(super) fn is_taken_out(&self) -> bool {
-        self.status.ready_condition().is_some_and(|condition| condition["reason"] == REASON)
-    }
-}
-
-impl Slice {
-    /// The namespace and name of its Service.
-    pub(super) fn service(&self) -> (&str, &str) {
-        (&self.metadata.namespace, self.metadata.labels.get(SERVICE).map_or("", String::as_str))
-    }
-
-    /// The UIDs of the pods that get requests.
-    fn ready_pods(&self) -> impl Iterator<Item = &str> {
-        self.endpoints.iter().filter_map(ready_pod)
-    }
+/// The UIDs of the pods that get requests.
+fn ready_pods(slice: &EndpointSlice) -> impl Iterator<Item = &str> {
+    slice.endpoints.iter().filter_map(ready_pod)
 }
 
 /// The UID of an endpoint's pod, if it gets requests. An endpoint without the condition does.
@@ -84,24 +47,29 @@ pub(super) fn are_few(silent: usize, nodes: usize) -> bool {
 
 /// The patches that mark pods of lost nodes as not ready at the time `now`. A pod stays unless one of its Services has a ready
 /// pod on another node: no request would be saved, and a short loss would last until the kubelet's next check.
-pub(super) fn pod_patches<'a>(lost: &'a [Pod], slices: &[Slice], now: &str) -> Vec<(&'a Meta, Value)> {
+pub(super) fn pod_patches<'a>(
+    lost: &'a [Pod],
+    slices: &[EndpointSlice],
+    now: &str,
+) -> Vec<(&'a ObjectMeta, Value)> {
     let uids: BTreeSet<&str> = lost.iter().map(|pod| pod.metadata.uid.as_str()).collect();
-    let has_others = |slice: &&Slice| slice.ready_pods().any(|uid| !uids.contains(uid));
-    let served: BTreeSet<(&str, &str)> = slices.iter().filter(has_others).map(Slice::service).collect();
+    let has_others = |slice: &&EndpointSlice| ready_pods(slice).any(|uid| !uids.contains(uid));
+    let served: BTreeSet<(&str, &str)> = slices.iter().filter(has_others).map(service_of).collect();
     let replaceable: BTreeSet<&str> =
-        slices.iter().filter(|slice| served.contains(&slice.service())).flat_map(Slice::ready_pods).collect();
+        slices.iter().filter(|slice| served.contains(&service_of(slice))).flat_map(ready_pods).collect();
     let mut patches = Vec::new();
-    for Pod { metadata, status } in lost {
-        if !status.is_ready() || !replaceable.contains(metadata.uid.as_str()) {
+    for pod in lost {
+        let Pod { metadata, status, .. } = pod;
+        if !pod.is_ready() || !replaceable.contains(metadata.uid.as_str()) {
             continue;
         }
         let not_ready = json!({
             "type": "Ready", "status": "False", "reason": REASON, "message": MESSAGE, "lastTransitionTime": now,
         });
-        let conditions: Vec<&Value> = status
+        let conditions: Vec<Value> = status
             .conditions
             .iter()
-            .map(|one| if one["type"] == "Ready" { &not_ready } else { one })
+            .map(|one| if one.kind == "Ready" { not_ready.clone() } else { json!(one) })
             .collect();
         let patch = json!({
             "metadata": {"resourceVersion": metadata.resource_version}, "status": {"conditions": conditions},
@@ -112,9 +80,12 @@ pub(super) fn pod_patches<'a>(lost: &'a [Pod], slices: &[Slice], now: &str) -> V
 }
 
 /// The patches that give endpoints the conditions of those of the `lost` pods that were taken out, as their controller would.
-pub(super) fn slice_patches<'a>(lost: &[Pod], slices: &'a [Slice]) -> Vec<(&'a Slice, Value)> {
+pub(super) fn slice_patches<'a>(
+    lost: &[Pod],
+    slices: &'a [EndpointSlice],
+) -> Vec<(&'a EndpointSlice, Value)> {
     let taken_out: BTreeSet<&str> =
-        lost.iter().filter(|pod| pod.is_taken_out()).map(|pod| pod.metadata.uid.as_str()).collect();
+        lost.iter().filter(|pod| is_taken_out(pod)).map(|pod| pod.metadata.uid.as_str()).collect();
     let is_stale = |endpoint: &Value| ready_pod(endpoint).is_some_and(|uid| taken_out.contains(uid));
     let mut patches = Vec::new();
     for slice in slices.iter().filter(|slice| slice.endpoints.iter().any(is_stale)) {
@@ -133,6 +104,8 @@ pub(super) fn slice_patches<'a>(lost: &[Pod], slices: &'a [Slice]) -> Vec<(&'a S
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     const NOW: &str = "2026-12-24T10:00:00Z";
@@ -145,7 +118,7 @@ mod tests {
     }
 
     /// Reads `NAMESPACE/SERVICE POD...`. A pod with `-` before it is not ready.
-    fn slice(text: &str) -> Slice {
+    fn slice(text: &str) -> EndpointSlice {
         let mut words = text.split(' ');
         let (namespace, service) = words.next().unwrap().split_once('/').unwrap();
         let endpoint = |word: &str| {
@@ -191,9 +164,9 @@ mod tests {
         let lost = [pod("a", "True", "")];
         let patch = pod_patches(&lost, &[slice("n/web a x")], NOW).remove(0).1;
         assert_eq!(patch["metadata"], json!({"resourceVersion": "7"}));
-        assert_eq!(patch["status"]["conditions"][0], lost[0].status.conditions[0]);
+        assert_eq!(patch["status"]["conditions"][0], json!({"type": "Gate", "status": "True"}));
         let patched: Pod = serde_json::from_value(patch).unwrap();
-        assert!(patched.is_taken_out() && !patched.status.is_ready());
+        assert!(is_taken_out(&patched) && !patched.is_ready());
     }
 
     #[test]
@@ -201,9 +174,9 @@ mod tests {
         let lost = [pod("a", "False", REASON), pod("b", "True", ""), pod("c", "False", "ContainersNotReady")];
         let slices = ["n/web a b c x", "n/done -a x", "n/other b c"].map(slice);
         let mut patches = slice_patches(&lost, &slices);
-        assert_eq!(Vec::from_iter(patches.iter().map(|(slice, _)| slice.service())), [("n", "web")]);
-        let patched: Slice = serde_json::from_value(patches.remove(0).1).unwrap();
-        assert_eq!(Vec::from_iter(patched.ready_pods()), ["b", "c", "x"]);
+        assert_eq!(Vec::from_iter(patches.iter().map(|(slice, _)| service_of(slice))), [("n", "web")]);
+        let patched: EndpointSlice = serde_json::from_value(patches.remove(0).1).unwrap();
+        assert_eq!(Vec::from_iter(ready_pods(&patched)), ["b", "c", "x"]);
         assert_eq!((patched.endpoints.len(), patched.metadata.resource_version.as_str()), (4, "8"));
     }
 
@@ -217,7 +190,7 @@ mod tests {
         for (value, opted_out) in [("off", true), ("on", false)] {
             let node = json!({"metadata": {"labels": {"qb.io/failover": value}}, "status": {"addresses": addresses}});
             let node: Node = serde_json::from_value(node).unwrap();
-            assert_eq!((node.address(), node.has_opted_out()), (Some(Ipv4Addr::new(10, 0, 0, 1)), opted_out));
+            assert_eq!((node.address(), has_opted_out(&node)), (Some(Ipv4Addr::new(10, 0, 0, 1)), opted_out));
         }
     }
 }

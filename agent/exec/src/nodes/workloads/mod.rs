@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use qb_drivers::kube::Node;
 use qb_model::ids::Name;
 
 use crate::kubernetes::api::minor;
@@ -104,8 +105,10 @@ async fn settle(node: &ControlPlane) -> Result<bool, ApiError> {
 async fn set_taints(api: &mut Api, own: &str, minor: u32) -> Result<bool, ApiError> {
     let control_plane = Resource::Nodes.all().labels("node-role.kubernetes.io/control-plane");
     for _ in 0..ATTEMPTS {
-        let nodes = rule::Nodes { items: api.list(&control_plane).await? };
-        let Some(patch) = rule::patch(&nodes, own, minor) else { return Ok(nodes.has(own)) };
+        let nodes: Vec<Node> = api.list(&control_plane).await?;
+        let Some(patch) = rule::patch(&nodes, own, minor) else {
+            return Ok(rule::find(&nodes, own).is_some());
+        };
         match api.patch(&Resource::Nodes.named(&patch.node), &patch.body).await {
             Err(error) if error.is_conflict() => {}
             patched => return patched.map(|()| true),

@@ -4,15 +4,11 @@
 //! nodes two could take workloads, and the third not. Here a new one does as the oldest does. Afterwards the choice is
 //! the administrators': an annotation says that it was made, and nothing is changed again.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use qb_drivers::kube::{Node, ROLE_LABELS, Taint};
+use serde_json::json;
 
 /// Says on a node that its taints were compared with those of the oldest.
 const CHOSEN: &str = "qb-workloads";
-/// Keys of kubeadm's taints; the second one is that of releases before 1.25.
-const TAINTS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 /// Keeps a node out of load balancers. kubeadm sets it on each control plane node, also where no other nodes exist.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
@@ -22,62 +18,9 @@ const LABELS_AGAIN: u32 = 21;
 const TAKES: &str = "yes";
 const TAKES_STILL: &str = "yes, since 1.21";
 
-/// A list of nodes, as the API sends it.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Nodes {
-    pub(super) items: Vec<Node>,
-}
-
-impl Nodes {
-    /// Whether the node with this address is in the list.
-    pub(crate) fn has(&self, own: &str) -> bool {
-        self.items.iter().any(|node| node.has(own))
-    }
-}
-
-impl Node {
-    fn has(&self, address: &str) -> bool {
-        self.status.addresses.iter().any(|a| a.address == address)
-    }
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Node {
-    metadata: Meta,
-    #[serde(default)]
-    spec: Spec,
-    #[serde(default)]
-    status: Status,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Meta {
-    name: String,
-    resource_version: String,
-    /// UTC, so that texts compare as times.
-    creation_timestamp: String,
-    #[serde(default)]
-    annotations: BTreeMap<String, String>,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Spec {
-    #[serde(default)]
-    taints: Vec<Map<String, Value>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Status {
-    #[serde(default)]
-    addresses: Vec<Address>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Address {
-    address: String,
+/// The node with this address.
+pub(super) fn find<'a>(nodes: &'a [Node], address: &str) -> Option<&'a Node> {
+    nodes.iter().find(|node| node.status.addresses.iter().any(|one| one.address == address))
 }
 
 /// A merge patch of a node.
@@ -89,14 +32,14 @@ pub(crate) struct Patch {
     pub(crate) body: serde_json::Value,
 }
 
-fn is_role_taint(taint: &Map<String, Value>) -> bool {
-    taint.get("key").and_then(Value::as_str).is_some_and(|key| TAINTS.contains(&key))
+fn is_role_taint(taint: &Taint) -> bool {
+    ROLE_LABELS.contains(&taint.key.as_str())
 }
 
 /// What changes on the control plane node with this address, which runs this minor version of Kubernetes 1. None once
 /// that was decided, or if the node is not in the list.
-pub(crate) fn patch(nodes: &Nodes, own: &str, minor: u32) -> Option<Patch> {
-    let node = nodes.items.iter().find(|node| node.has(own))?;
+pub(crate) fn patch(nodes: &[Node], own: &str, minor: u32) -> Option<Patch> {
+    let node = find(nodes, own)?;
     let excluded = node.metadata.labels.contains_key(EXCLUDED);
     if let Some(chosen) = node.metadata.annotations.get(CHOSEN) {
         let again = minor == LABELS_AGAIN && chosen == TAKES && excluded;
@@ -108,8 +51,8 @@ pub(crate) fn patch(nodes: &Nodes, own: &str, minor: u32) -> Option<Patch> {
             Patch { node: node.metadata.name.clone(), body }
         });
     }
-    let oldest =
-        nodes.items.iter().min_by_key(|other| (&other.metadata.creation_timestamp, &other.metadata.name));
+    // Timestamps are in UTC, so they compare as texts.
+    let oldest = nodes.iter().min_by_key(|other| (&other.metadata.creation_timestamp, &other.metadata.name));
     // In a cluster of a release without this rule, every node stays as it is.
     let leads = oldest.filter(|oldest| oldest.metadata.annotations.contains_key(CHOSEN)).unwrap_or(node);
     let mut taints: Vec<_> = node.spec.taints.iter().filter(|taint| !is_role_taint(taint)).cloned().collect();
@@ -135,12 +78,14 @@ pub(crate) fn patch(nodes: &Nodes, own: &str, minor: u32) -> Option<Patch> {
 }
 
 /// Whether two lists hold other taints, in whatever order.
-fn is_other(one: &[Map<String, Value>], other: &[Map<String, Value>]) -> bool {
+fn is_other(one: &[Taint], other: &[Taint]) -> bool {
     one.len() != other.len() || one.iter().any(|taint| !other.contains(taint))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     fn node(number: u8, taints: &[&str], chosen: bool) -> Value {
@@ -158,7 +103,7 @@ mod tests {
 
     /// What changes on h3.
     fn third(nodes: &[Value]) -> Option<Value> {
-        let nodes: Nodes = serde_json::from_value(json!({ "items": nodes })).unwrap();
+        let nodes: Vec<Node> = serde_json::from_value(json!(nodes)).unwrap();
         let patch = patch(&nodes, "10.0.0.3", 33)?;
         assert_eq!(patch.node, "h3");
         Some(patch.body)
@@ -166,15 +111,15 @@ mod tests {
 
     #[test]
     fn a_new_control_plane_node_does_as_the_oldest() {
-        let role = TAINTS[0];
+        let role = ROLE_LABELS[0];
         let free = third(&[node(2, &[role], true), node(1, &[], true), node(3, &["gpu", role], false)]);
         let free = free.unwrap();
         assert_eq!(free["spec"]["taints"], json!([{ "key": "gpu", "effect": "NoSchedule" }]));
         assert_eq!(free["metadata"]["annotations"], json!({ CHOSEN: "yes" }));
         assert_eq!(free["metadata"]["labels"], json!({ EXCLUDED: null }), "load balancers may use it");
 
-        let kept = third(&[node(1, &[TAINTS[1]], true), node(3, &[], false)]).unwrap();
-        assert_eq!(kept["spec"]["taints"], json!([{ "key": TAINTS[1], "effect": "NoSchedule" }]));
+        let kept = third(&[node(1, &[ROLE_LABELS[1]], true), node(3, &[], false)]).unwrap();
+        assert_eq!(kept["spec"]["taints"], json!([{ "key": ROLE_LABELS[1], "effect": "NoSchedule" }]));
         assert_eq!(kept["metadata"]["annotations"], json!({ CHOSEN: "no" }));
         assert_eq!(kept["metadata"].get("labels"), None);
     }
@@ -185,7 +130,7 @@ mod tests {
         let mut node = node(3, &[], true);
         let mut changed = |word: &str, minor| {
             node["metadata"]["annotations"] = json!({ CHOSEN: word });
-            let nodes = serde_json::from_value(json!({ "items": [node] })).unwrap();
+            let nodes: Vec<Node> = serde_json::from_value(json!([node])).unwrap();
             patch(&nodes, "10.0.0.3", minor).map(|patch| patch.body)
         };
         let metadata = changed(TAKES, 21).unwrap()["metadata"].clone();
@@ -198,7 +143,7 @@ mod tests {
 
     #[test]
     fn what_was_chosen_before_stays() {
-        let role = TAINTS[0];
+        let role = ROLE_LABELS[0];
         assert_eq!(third(&[node(1, &[], true), node(3, &[role], true)]), None, "an administrator's choice");
         assert_eq!(third(&[node(1, &[], true)]), None, "the node is not there yet");
         let old = third(&[node(1, &[], false), node(3, &[role], false)]).unwrap();

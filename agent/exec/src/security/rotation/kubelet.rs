@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use qb_drivers::kube::{CertificateSigningRequest, Pod};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
@@ -99,8 +100,9 @@ async fn replace(host: &Host, authority: &str, usage: &str, signer: &str) -> Res
 async fn signed(name: &str) -> Result<String, StepError> {
     let until = Instant::now() + SIGN_LIMIT;
     loop {
-        let request = connect_as_kubelet().await?.get(&Requests.named(name)).await?;
-        let pem = request["status"]["certificate"].as_str().and_then(|text| STANDARD.decode(text).ok());
+        let request: Option<CertificateSigningRequest> =
+            connect_as_kubelet().await?.find(&Requests.named(name)).await?;
+        let pem = request.and_then(|request| STANDARD.decode(request.status.certificate?).ok());
         if let Some(pem) = pem.and_then(|pem| String::from_utf8(pem).ok()) {
             return Ok(pem);
         }
@@ -120,10 +122,9 @@ async fn signed(name: &str) -> Result<String, StepError> {
 /// The UIDs of this node's pods that are ready, or of those that are not.
 async fn pods(are_ready: bool) -> Result<BTreeSet<String>, ApiError> {
     let (name, mut found) = (node_name().await?, BTreeSet::new());
-    let take = |pod: Value| {
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        if conditions.any(|one| one["type"] == "Ready" && one["status"] == "True") == are_ready {
-            found.extend(pod["metadata"]["uid"].as_str().map(str::to_owned));
+    let take = |pod: Pod| {
+        if pod.is_ready() == are_ready {
+            found.insert(pod.metadata.uid);
         }
     };
     let live = format!("spec.nodeName={name},status.phase=Running");

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use qb_drivers::kube::{Budget, Pod};
 use qb_model::drain::OnTimeout;
 use qb_model::words::span;
 
 use super::Cluster;
 use super::placement::{NOT_CHECKED, Placement, Rest};
 use crate::nodes::drain::blockers::{self, CLUSTER, Options};
-use crate::nodes::drain::objects::{Budget, Pod};
 
 /// Most lines of each kind. The rest is counted.
 pub(super) const LINES: usize = 50;
@@ -115,10 +115,9 @@ impl Lines {
 /// The lines about draining these groups of nodes. Each group is judged by the cluster as it is now, as if it went first.
 pub(super) fn of(cluster: &Cluster, name: &str, waves: &[Vec<String>], options: &Options) -> Vec<String> {
     let mut leaving: BTreeMap<&str, Vec<(usize, &Pod)>> = BTreeMap::new();
-    for (at, pod) in
-        cluster.drained.iter().filter(|(_, pod)| options.must_leave(pod) && !pod.is_terminating())
-    {
-        leaving.entry(&cluster.pods[*at].spec.node_name).or_default().push((*at, pod));
+    let drained = cluster.drained.iter().map(|at| (*at, &cluster.pods[*at]));
+    for (at, pod) in drained.filter(|(_, pod)| options.must_leave(pod) && !pod.is_terminating()) {
+        leaving.entry(&pod.spec.node_name).or_default().push((at, pod));
     }
     let (placement, mut lines) = (Placement::of(cluster), Lines::default());
     let pods_of = |node: &String| leaving.get(node.as_str()).into_iter().flatten().copied();

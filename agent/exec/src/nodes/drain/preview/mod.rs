@@ -3,12 +3,10 @@
 //! | file | what |
 //! |---|---|
 //! | `mod.rs` | reads the cluster |
-//! | `objects.rs` | what the scheduler reads of nodes, pods and volumes. Pure |
 //! | `placement.rs` | whether another node can take a pod. Pure |
 //! | `lines.rs` | the lines of the plan. Pure |
 
 mod lines;
-mod objects;
 mod placement;
 #[cfg(test)]
 mod tests;
@@ -16,13 +14,12 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use qb_drivers::kube::{Budget, Condition, MIRROR, Node, PersistentVolume, Pod, PodStatus};
 use qb_model::drain::DrainOptions;
 use qb_model::ids::Name;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::blockers::Options;
-use super::objects as drain;
 use crate::kubernetes::client::{Api, ApiError, Resource};
 use crate::kubernetes::watch::{PAGE_LIMIT, connect_balanced};
 use crate::service::exec::Exec;
@@ -31,8 +28,6 @@ use crate::service::exec::Exec;
 const LIMIT: Duration = Duration::from_secs(20);
 /// Objects in a page of a list.
 const PAGE: usize = 50;
-/// The only annotation of a pod that a drain reads. Others can be large.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// A request to say what drains would meet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,38 +43,40 @@ pub struct DrainPreview {
 /// What the API shows.
 #[derive(Default)]
 struct Cluster {
-    nodes: Vec<objects::Node>,
+    nodes: Vec<Node>,
     /// All pods that are on a node and have not finished.
-    pods: Vec<objects::Pod>,
-    /// The pods of the nodes to drain, as the drain reads them, each with its index in `pods`.
-    drained: Vec<(usize, drain::Pod)>,
-    budgets: Vec<drain::Budget>,
-    volumes: Vec<objects::PersistentVolume>,
+    pods: Vec<Pod>,
+    /// The indexes in `pods` of those on the nodes to drain.
+    drained: Vec<usize>,
+    budgets: Vec<Budget>,
+    volumes: Vec<PersistentVolume>,
 }
 
 impl Cluster {
-    fn add_pod(&mut self, object: &Value, drained: &BTreeSet<&str>) -> Result<(), serde_json::Error> {
-        let pod = objects::Pod::deserialize(object)?;
+    /// Adds a pod without the large parts that no plan reads, since there may be thousands.
+    fn add_pod(&mut self, mut pod: Pod, drained: &BTreeSet<&str>) {
+        let ready =
+            pod.ready_condition().map(|ready| Condition { rest: Default::default(), ..ready.clone() });
+        let conditions = ready.as_slice().to_vec();
+        pod.status = PodStatus { phase: pod.status.phase, conditions, ..PodStatus::default() };
+        pod.metadata.annotations = pod.metadata.annotations.remove_entry(MIRROR).into_iter().collect();
         if drained.contains(pod.spec.node_name.as_str()) {
-            let mut own = drain::Pod::deserialize(object)?;
-            own.metadata.annotations.retain(|key, _| key == MIRROR);
-            self.drained.push((self.pods.len(), own));
+            self.drained.push(self.pods.len());
         }
         self.pods.push(pod);
-        Ok(())
     }
 
     async fn read(api: Api, drained: BTreeSet<&str>) -> Result<Self, ApiError> {
         let mut api = api.with_timeout(PAGE_LIMIT);
         let pods =
             Resource::Pods.all().fields("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed");
-        let (mut cluster, mut is_whole) = (Self::default(), true);
+        let mut cluster = Self::default();
         api.for_each(Resource::Nodes.all(), PAGE, |node| cluster.nodes.push(node)).await?;
-        api.for_each(pods, PAGE, |pod| is_whole &= cluster.add_pod(&pod, &drained).is_ok()).await?;
+        api.for_each(pods, PAGE, |pod| cluster.add_pod(pod, &drained)).await?;
         api.for_each(Resource::PersistentVolumes.all(), PAGE, |volume| cluster.volumes.push(volume)).await?;
         let budgets = api.discover(Resource::PodDisruptionBudgets).await?;
         api.for_each(budgets, PAGE, |budget| cluster.budgets.push(budget)).await?;
-        if is_whole { Ok(cluster) } else { Err(ApiError::InvalidResponse) }
+        Ok(cluster)
     }
 }
 

@@ -4,8 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use qb_drivers::kube::scheduling::{Amounts, amounts};
+use qb_drivers::kube::{Node, NodeAffinity, Pod, Port};
+
 use super::Cluster;
-use super::objects::{Amounts, Node, NodeAffinity, Pod, Port, amounts};
 
 /// What decides where a pod runs, and is left out here.
 pub(super) const NOT_CHECKED: &str = "pod affinity, topology spread, namespace selectors, preemption, quotas, \
@@ -78,11 +80,15 @@ impl<'a> Neighbours<'a> {
         let mut all = Vec::new();
         for namespace in pod.avoided_namespaces() {
             for &(other, node) in self.pods.get(&namespace).into_iter().flatten() {
+                #[cfg(test)]
+                crate::comparisons::count();
                 all.extend(pod.avoids(other).map(|key| (key, node)));
             }
         }
         for namespace in [Some(pod.metadata.namespace.as_str()), None] {
             for &(other, node) in self.avoiding.get(&namespace).into_iter().flatten() {
+                #[cfg(test)]
+                crate::comparisons::count();
                 all.extend(other.avoids(pod).map(|key| (key, node)));
             }
         }

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -61,7 +61,8 @@ fn warnings(
     let waves: Vec<Vec<String>> =
         waves.split(' ').map(|wave| wave.chars().map(String::from).collect()).collect();
     for pod in pods {
-        cluster.add_pod(pod, &waves.iter().flatten().map(String::as_str).collect()).unwrap();
+        let drained = waves.iter().flatten().map(String::as_str).collect();
+        cluster.add_pod(serde_json::from_value(pod.clone()).unwrap(), &drained);
     }
     let mut lines = lines::of(&cluster, "main", &waves, options);
     assert!(lines.pop().unwrap().contains("not checked: pod affinity"));
@@ -259,7 +260,7 @@ fn a_rolling_drain_of_ten_times_the_nodes_is_ten_times_the_work() {
                 pod["metadata"]["labels"]["app"] = "db".into();
                 pod["spec"]["affinity"] = json!({"podAntiAffinity": {REQUIRED: [term]}});
             }
-            cluster.add_pod(&pod, &drained).unwrap();
+            cluster.add_pod(serde_json::from_value(pod).unwrap(), &drained);
         }
         let waves = Vec::from_iter(names.chunks(1).map(<[_]>::to_vec));
         crate::comparisons::of(|| {

@@ -1,53 +1,26 @@
-//! What the scheduler reads of nodes, pods and volumes, in the names of the API. Pure.
+//! Quantities, selectors, and the scheduler's hard rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::kubernetes::client::parts;
-use crate::kubernetes::watch::objects::quantity;
-use crate::network::policies::objects::Selector;
+use super::{
+    Container, Node, NodeAffinity, NodeTerm, ObjectMeta, Pod, Port, Requirement, Selector, Taint, Texts,
+};
 
-type Texts = BTreeMap<String, String>;
 /// Thousandths of each resource, by its name.
-pub(super) type Amounts<'a> = BTreeMap<&'a str, i128>;
+pub type Amounts<'a> = BTreeMap<&'a str, i128>;
 
-parts! {
-    Metadata { name: String, namespace: String, labels: Texts, }
-
-    Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus, }
-    NodeSpec { unschedulable: bool, taints: Vec<Taint>, }
-    Taint { key: String, value: String, effect: String, }
-    NodeStatus { allocatable: Texts, conditions: Vec<Condition>, }
-    Condition { #[serde(rename = "type")] kind: String, status: String, }
-
-    Pod { metadata: Metadata, spec: PodSpec, }
-    PodSpec {
-        node_name: String, node_selector: Texts, affinity: Affinity, tolerations: Vec<Toleration>, volumes: Vec<Volume>,
-        containers: Vec<Container>, init_containers: Vec<Container>, resources: Resources, overhead: Texts,
-    }
-    Toleration { key: String, operator: String, value: String, effect: String, }
-    Container { resources: Resources, ports: Vec<Port>, restart_policy: String, }
-    Resources { requests: Texts, }
-    Port { host_port: u16, protocol: String, #[serde(rename = "hostIP")] address: String, }
-    Volume { persistent_volume_claim: Option<Claim>, }
-    Claim { claim_name: String, }
-
-    Affinity { node_affinity: NodeAffinity, pod_anti_affinity: AntiAffinity, }
-    NodeAffinity { #[serde(alias = "requiredDuringSchedulingIgnoredDuringExecution")] required: Option<NodeSelector>, }
-    NodeSelector { node_selector_terms: Vec<NodeTerm>, }
-    NodeTerm { match_expressions: Vec<Requirement>, match_fields: Vec<Requirement>, }
-    Requirement { key: String, operator: String, values: Vec<String>, }
-    AntiAffinity { #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")] required: Vec<PodTerm>, }
-    PodTerm {
-        label_selector: Option<Selector>, topology_key: String,
-        namespaces: Vec<String>, namespace_selector: Option<Selector>,
-    }
-
-    PersistentVolume { spec: VolumeSpec, status: VolumeStatus, }
-    VolumeSpec { claim_ref: Metadata, node_affinity: NodeAffinity, }
-    VolumeStatus { phase: String, }
+/// A quantity of Kubernetes, such as `250m`, `1.5Gi` or `1e3`; 0 if there is none.
+pub fn quantity(text: &str) -> f64 {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let suffix = &text[number.len()..];
+    let power = |names: &[&str]| names.iter().position(|name| *name == suffix).map(|at| at as i32);
+    let binary = power(&["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"]).map(|at| 1024_f64.powi(at + 1));
+    let decimal = power(&["n", "u", "m", "", "k", "M", "G", "T", "P", "E"]).map(|at| 1e3_f64.powi(at - 3));
+    number.parse::<f64>().unwrap_or_default() * binary.or(decimal).unwrap_or_default()
 }
 
-pub(super) fn amounts(texts: &Texts) -> Amounts<'_> {
+/// Parses quantities.
+pub fn amounts(texts: &Texts) -> Amounts<'_> {
     // Limited to 64 bits, so that no sum overflows.
     let thousandths = |text: &str| i128::from((quantity(text) * 1e3).round() as i64);
     texts.iter().map(|(name, text)| (name.as_str(), thousandths(text))).collect()
@@ -59,22 +32,34 @@ fn add<'a>(sum: &mut Amounts<'a>, texts: &'a Texts) {
     }
 }
 
-impl Node {
-    pub(super) fn is_ready(&self) -> bool {
-        self.status.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True")
+impl Taint {
+    /// A taint without other fields. The value may be empty.
+    pub fn new(key: &str, value: &str, effect: &str) -> Self {
+        Self { key: key.to_owned(), value: value.to_owned(), effect: effect.to_owned(), ..Self::default() }
+    }
+}
+
+impl Selector {
+    /// Whether it selects an object with these labels. Only selectors of nodes can compare numbers.
+    pub fn matches(&self, labels: &Texts) -> bool {
+        let holds = |one: &Requirement| {
+            !["Gt", "Lt"].contains(&one.operator.as_str()) && one.holds(labels.get(&one.key))
+        };
+        self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+            && self.match_expressions.iter().all(holds)
     }
 }
 
 impl Container {
     /// Of an init container: whether it runs as long as the pod.
-    fn is_sidecar(&self) -> bool {
+    pub fn is_sidecar(&self) -> bool {
         self.restart_policy == "Always"
     }
 }
 
 impl Pod {
     /// The most that it requests at any time, with its own place among a node's `pods`.
-    pub(super) fn requests(&self) -> Amounts<'_> {
+    pub fn requests(&self) -> Amounts<'_> {
         let (mut running, mut peaks) = (Amounts::from([("pods", 1_000)]), Vec::new());
         for container in &self.spec.init_containers {
             let mut with_it = running.clone();
@@ -98,7 +83,8 @@ impl Pod {
         running
     }
 
-    pub(super) fn host_ports(&self) -> impl Iterator<Item = &Port> {
+    /// The ports that it takes on its node.
+    pub fn host_ports(&self) -> impl Iterator<Item = &Port> {
         let sidecars = self.spec.init_containers.iter().filter(|container| container.is_sidecar());
         sidecars
             .chain(&self.spec.containers)
@@ -106,7 +92,8 @@ impl Pod {
             .filter(|port| port.host_port > 0)
     }
 
-    pub(super) fn tolerates(&self, key: &str, value: &str, effect: &str) -> bool {
+    /// Whether it tolerates this taint.
+    pub fn tolerates(&self, key: &str, value: &str, effect: &str) -> bool {
         self.spec.tolerations.iter().any(|own| {
             ["", key].contains(&own.key.as_str())
                 && ["", effect].contains(&own.effect.as_str())
@@ -115,7 +102,7 @@ impl Pod {
     }
 
     /// The namespaces in which it may avoid pods. None stands for all.
-    pub(super) fn avoided_namespaces(&self) -> BTreeSet<Option<&str>> {
+    pub fn avoided_namespaces(&self) -> BTreeSet<Option<&str>> {
         let mut all = BTreeSet::new();
         for term in &self.spec.affinity.pod_anti_affinity.required {
             all.extend(term.namespaces.iter().map(|name| Some(name.as_str())));
@@ -125,10 +112,8 @@ impl Pod {
     }
 
     /// The labels of nodes in which its node must differ from that of the other pod.
-    pub(super) fn avoids<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
-        #[cfg(test)]
-        crate::comparisons::count();
-        let Metadata { namespace, labels, .. } = &other.metadata;
+    pub fn avoids<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        let ObjectMeta { namespace, labels, .. } = &other.metadata;
         let terms = self.spec.affinity.pod_anti_affinity.required.iter().filter(move |term| {
             // Labels of namespaces are not read, so only the selector of all namespaces counts.
             let is_implied = match &term.namespace_selector {
@@ -143,7 +128,8 @@ impl Pod {
 }
 
 impl Port {
-    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+    /// Whether the two cannot be on one node.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
         let is_any = |port: &Self| ["", "0.0.0.0"].contains(&port.address.as_str());
         (self.host_port, &self.protocol) == (other.host_port, &other.protocol)
             && (is_any(self) || is_any(other) || self.address == other.address)
@@ -169,7 +155,7 @@ impl Requirement {
 
 impl NodeAffinity {
     /// One term must hold. An empty term never does, and the only field that can be matched is the node's name.
-    pub(super) fn allows(&self, node: &Node) -> bool {
+    pub fn allows(&self, node: &Node) -> bool {
         let holds = |NodeTerm { match_expressions: labels, match_fields: fields }: &NodeTerm| {
             labels.len() + fields.len() > 0
                 && labels.iter().all(|one| one.holds(node.metadata.labels.get(&one.key)))

@@ -1,0 +1,25 @@
+//! Reading objects as the API sends them.
+
+use serde_json::{from_value, json};
+
+use super::{List, Node, Pod};
+
+#[test]
+fn null_is_the_same_as_missing_but_a_list_needs_items() {
+    let pod = json!({"metadata": {"creationTimestamp": null}, "spec": {"containers": null}, "status": null});
+    assert_eq!(from_value::<Pod>(pod).unwrap(), Pod::default());
+    let page: List<Pod> = from_value(json!({"items": null, "metadata": {"continue": "a"}})).unwrap();
+    assert_eq!((page.items.len(), page.metadata.r#continue.as_str()), (0, "a"));
+    assert!(from_value::<List<Pod>>(json!({})).is_err());
+}
+
+#[test]
+fn acronyms_are_read_and_unknown_fields_are_written_back() {
+    let taints = json!([{"key": "a", "effect": "NoExecute", "timeAdded": "t"}]);
+    let conditions = json!([{"type": "Ready", "status": "True", "lastTransitionTime": "t", "new": 3}]);
+    let status = json!({"conditions": conditions, "nodeInfo": {"bootID": "b"}});
+    let node = json!({"spec": {"taints": taints, "podCIDR": "c"}, "status": status});
+    let node: Node = from_value(node).unwrap();
+    assert_eq!((node.boot_id(), node.spec.pod_cidr.as_deref()), ("b", Some("c")));
+    assert_eq!((json!(node.spec.taints), json!(node.status.conditions)), (taints, conditions));
+}
