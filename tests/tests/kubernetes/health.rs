@@ -1,4 +1,6 @@
-//! Faults of a cluster of two machines: each is told by an alert while it lasts, and then all is well again.
+//! Faults of a cluster of two machines: each is told by an alert while it lasts, and the advice of qb is followed.
+
+mod remedies;
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +52,17 @@ const FAULTS: &[Fault] = &[
     ("API server frozen", 1, "pkill -STOP -x kube-apiserver", "pkill -CONT -x kube-apiserver || true", "API server silent"),
     ("etcd frozen", 1, "pkill -STOP -x etcd", "pkill -CONT -x etcd || true", "etcd silent"),
     ("address changed", 1, "ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0",
-        "ip address delete 10.77.0.201/24 dev eth0; ip address add 10.77.0.1/24 dev eth0", "lost its address 10.77.0.1"),
+        "ip address delete 10.77.0.201/24 dev eth0; ip address replace 10.77.0.1/24 dev eth0", "lost its address 10.77.0.1"),
+];
+
+/// The faults that the advice alone must end. For the others it shows the cause, which only their author can remove.
+const REPAIRED: [&str; 6] = [
+    "kubelet stopped",
+    "kubelet frozen",
+    "runtime stopped",
+    "runtime frozen",
+    "API server frozen",
+    "etcd frozen",
 ];
 
 /// Does one fault, and prints how long it took to be told, beside how many alerts, and to be over.
@@ -68,6 +80,13 @@ fn inject(hosts: &[Host], &(name, host, begin, end, words): &Fault) -> Result<()
             ensure!(health.code != 0, "the cluster is called well: {}", health.stdout);
         }
         Ok((took, firing.len()))
+    });
+    let told = told.and_then(|told| {
+        remedies::follow(hosts)?;
+        if REPAIRED.contains(&name) {
+            wait_healthy(&hosts[0])?;
+        }
+        Ok(told)
     });
     hosts[host - 1].shell(&format!("{TOOLS}{end}"))?;
     let ended = Instant::now();

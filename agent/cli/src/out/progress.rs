@@ -1,7 +1,7 @@
 //! The progress of a change of a cluster: a block of lines for terminals, single lines for pipes.
 
 use qb_model::preflight::Severity;
-use qb_portal::view::{ClusterView, MemberView, StageView};
+use qb_portal::view::{ClusterUpgradeState, ClusterView, MemberView, StageView};
 
 use crate::text::{Clock, clean, elapsed, plural, span};
 
@@ -22,6 +22,13 @@ fn detail(cluster: &ClusterView, stage: &StageView) -> String {
         "ready" => cluster.endpoint.clone().unwrap_or_default(),
         _ => format!("{} of {}", stage.done, plural(stage.of as usize, "node")),
     }
+}
+
+/// The tone and word of a stage that has ended. A halt ends the stage of an upgrade, too.
+pub fn outcome(cluster: &ClusterView, stage: &StageView) -> (Tone, &'static str) {
+    let is_halted =
+        cluster.upgrade.as_ref().is_some_and(|upgrade| upgrade.state == ClusterUpgradeState::Halted);
+    if is_halted && stage.word == "upgrade" { (Tone::Broken, "halted") } else { (Tone::Good, "done") }
 }
 
 /// The node that initializes the cluster.
@@ -66,7 +73,7 @@ pub fn block(cluster: &ClusterView, label: &str, clock: &Clock, paint: &Paint) -
             let text = detail(cluster, stage);
             lines.push(format!(
                 "{} {:<11}  {text:<24}  {took:>9}",
-                paint.marked(Tone::Good),
+                paint.marked(outcome(cluster, stage).0),
                 clean(&stage.word)
             ));
             continue;
@@ -128,7 +135,12 @@ pub fn changes(before: Option<&ClusterView>, after: &ClusterView, clock: &Clock)
         if let Some(ended) = stage.ended
             && old.and_then(|s| s.ended) != Some(ended)
         {
-            lines.push(format!("{} {word} done: {}", clock.time(ended), detail(after, stage)));
+            lines.push(format!(
+                "{} {word} {}: {}",
+                clock.time(ended),
+                outcome(after, stage).1,
+                detail(after, stage)
+            ));
         }
     }
     for member in &after.members {

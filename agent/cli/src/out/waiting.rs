@@ -1,5 +1,6 @@
 //! `waiting_on` as text: what something waits for, since when, and what ends the wait.
 
+use qb_model::plan::why::UNHEALTHY;
 use qb_model::waiting::{Clears, WaitingOn};
 use qb_portal::view::SiteView;
 
@@ -29,6 +30,9 @@ pub fn remedy(waiting: &WaitingOn) -> Option<String> {
     };
     match waiting.clears {
         _ if waiting.code == STALE => Some("Check that its machines run and can reach the relay.".to_owned()),
+        Clears::Itself if waiting.code == UNHEALTHY => {
+            Some("Wait: it may recover within minutes. If it does not, qb names a remedy.".to_owned())
+        }
         Clears::Itself => Some("This resolves itself.".to_owned()),
         Clears::Person => command,
         Clears::Never => Some(

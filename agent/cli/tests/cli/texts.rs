@@ -246,6 +246,11 @@ fn an_upgrade_ends_with_all_nodes_or_with_the_one_that_returned() {
     let first = "The upgrade of clus101 has stopped: it is half at 1.37.0: lyon-r1-01: no API server.";
     assert_eq!(error.lines()[0], first);
     assert!(error.lines()[1].contains("qb cluster upgrade clus100 --version 1.37.0"), "{:?}", error.lines());
+    let stage =
+        StageView { word: "upgrade".into(), done: 0, of: 3, began: Some(ago(2)), ended: Some(ago(1)) };
+    let halted = ClusterView { stages: vec![stage], ..c.clone() };
+    assert!(progress::block(&halted, "", &clock(), &Paint::PLAIN).concat().contains("✗ upgrade"));
+    assert!(progress::changes(None, &halted, &clock()).concat().contains("upgrade halted: 0 of 3"));
     // One that was halted before is no news for the next.
     c.upgrade.as_mut().unwrap().intent = Digest([9; 32]);
     assert!(check_stopped(&goal, Some(&c), &ordered).is_ok());

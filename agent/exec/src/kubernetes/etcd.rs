@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::host::Host;
 use crate::host::cluster_dir::NETWORK_FILE;
 use crate::host::files::rel_path;
-use crate::host::programs::Call;
+use crate::host::programs::{Call, Output};
 use crate::kubernetes::api::{has, kubectl};
 use crate::network;
 use crate::service::progress::StepError;
@@ -43,6 +43,9 @@ pub(crate) struct Member {
     name: String,
     #[serde(rename = "peerURLs", default)]
     peers: Vec<String>,
+    /// Empty until it has started.
+    #[serde(rename = "clientURLs", default)]
+    clients: Vec<String>,
     /// Whether it still catches up, and has no vote yet.
     #[serde(rename = "isLearner", default)]
     is_learner: bool,
@@ -74,9 +77,44 @@ pub(crate) fn etcdctl(host: &Host, endpoints: &str, args: &[&str]) -> Call {
     Call::tree("etcdctl", all).limit(CHANGE_LIMIT)
 }
 
+/// Removes the JSON log of etcd's client, which hides etcdctl's own message.
+fn without_log(output: Output) -> Output {
+    let lines = output.tail.lines().filter(|line| !line.starts_with('{') && !line.ends_with('}'));
+    Output { tail: Vec::from_iter(lines).join("\n"), ..output }
+}
+
+/// Runs `etcdctl endpoint` for all members.
+///
+/// # Errors
+/// It failed. The error names the members that are down, if there are any.
+async fn ask_all(host: &Host, args: &[&str]) -> Result<Vec<u8>, StepError> {
+    let output = host.programs.run(etcdctl(host, OWN, args)).await;
+    let error = match output.and_then(|output| without_log(output).success("etcdctl endpoint", REMEDY)) {
+        Ok(bytes) => return Ok(bytes),
+        Err(error) => error,
+    };
+    let mut down = Vec::new();
+    for member in members(host, OWN).await.unwrap_or_default() {
+        if member.clients.is_empty() {
+            continue;
+        }
+        let call = etcdctl(host, &member.clients.join(","), &["endpoint", "status"]);
+        if !host.programs.run(call).await.is_ok_and(|output| output.is_ok()) {
+            down.push(member.name);
+        }
+    }
+    Err(members_down(&down).unwrap_or(error))
+}
+
+/// The error for members that do not answer; none if there are none.
+fn members_down(names: &[String]) -> Option<StepError> {
+    let remedy = format!("`qb node show {}` names the remedy; it is tried again", names.first()?);
+    Some(StepError::new(format!("etcd is down on {}", names.join(", ")), remedy))
+}
+
 async fn members(host: &Host, endpoints: &str) -> Result<Vec<Member>, StepError> {
     let call = etcdctl(host, endpoints, &["member", "list", "--write-out=json"]);
-    let bytes = host.programs.run(call).await?.success("etcdctl member list", REMEDY)?;
+    let bytes = without_log(host.programs.run(call).await?).success("etcdctl member list", REMEDY)?;
     let members = serde_json::from_slice::<Members>(&bytes);
     Ok(members.map_err(|_| StepError::new("etcdctl member list printed invalid output", REMEDY))?.members)
 }
@@ -88,7 +126,8 @@ async fn remove(host: &Host, endpoints: &str, address: &str) -> Result<bool, Ste
     let Some(member) = found else { return Ok(false) };
     let id = format!("{:x}", member.id);
     let call = etcdctl(host, endpoints, &["member", "remove", &id]);
-    host.programs.run(call).await?.success(&format!("etcdctl member remove {id} ({url})"), REMEDY)?;
+    without_log(host.programs.run(call).await?)
+        .success(&format!("etcdctl member remove {id} ({url})"), REMEDY)?;
     Ok(true)
 }
 
@@ -113,8 +152,7 @@ pub(super) async fn own_member_votes(host: &Host) -> Result<bool, StepError> {
 pub(crate) async fn other_members(host: &Host) -> Result<Vec<IpAddr>, StepError> {
     let own = network::on_host::own_address(host)?.ok_or_else(|| StepError::damaged(NETWORK_FILE))?;
     let others = addresses_of_others(members(host, OWN).await?, &own)?;
-    let call = etcdctl(host, OWN, &["endpoint", "health", "--cluster"]);
-    host.programs.run(call).await?.success("etcdctl endpoint health", REMEDY)?;
+    ask_all(host, &["endpoint", "health", "--cluster"]).await?;
     Ok(others)
 }
 
@@ -124,7 +162,7 @@ pub(crate) async fn save(host: &Host, file: &str, limit: Duration) -> Result<(),
     let mut all = connection_flags(host, OWN);
     all.extend(["snapshot", "save", file].map(str::to_owned));
     let call = Call::tree("etcdctl", all).limit(limit);
-    host.programs.run(call).await?.success("etcdctl snapshot save", REMEDY).map(drop)
+    without_log(host.programs.run(call).await?).success("etcdctl snapshot save", REMEDY).map(drop)
 }
 
 /// Whether this node's own member answers.
@@ -205,8 +243,7 @@ pub(crate) async fn remove_unstarted_own(host: &Host) -> Result<(), StepError> {
 /// # Errors
 /// One does not answer.
 pub(super) async fn versions(host: &Host) -> Result<Vec<String>, StepError> {
-    let call = etcdctl(host, OWN, &["endpoint", "status", "--cluster", "--write-out=json"]);
-    let bytes = host.programs.run(call).await?.success("etcdctl endpoint status", REMEDY)?;
+    let bytes = ask_all(host, &["endpoint", "status", "--cluster", "--write-out=json"]).await?;
     versions_in(&bytes)
 }
 
@@ -217,7 +254,7 @@ pub(super) async fn versions(host: &Host) -> Result<Vec<String>, StepError> {
 pub(super) async fn answering_versions(host: &Host, endpoints: &str) -> Result<Vec<String>, StepError> {
     // etcdctl asks one member after the other, lists those that answer, and fails if any did not.
     let call = etcdctl(host, endpoints, &["endpoint", "status", "--write-out=json"]).limit(CHANGE_LIMIT * 3);
-    let output = host.programs.run(call).await?;
+    let output = without_log(host.programs.run(call).await?);
     match versions_in(&output.stdout) {
         Ok(versions) if !versions.is_empty() => Ok(versions),
         _ => {
@@ -256,6 +293,7 @@ mod tests {
             id: 1,
             name: name.into(),
             peers: vec![url.into()],
+            clients: Vec::new(),
             is_learner: false,
         };
         let own = member("h1", "https://10.77.0.1:2380");
@@ -267,5 +305,14 @@ mod tests {
         let joining = of(&[own.clone(), member("", "https://10.77.0.2:2380")]).unwrap_err();
         assert!(joining.text.contains("10.77.0.2:2380 has not started"), "{joining:?}");
         assert!(of(&[own, member("h2", "unix:///x")]).is_err());
+    }
+
+    #[test]
+    fn errors_name_members_and_have_no_json() {
+        let tail = "cut\"}\n{\"level\":\"warn\"}\nError: unhealthy cluster".to_owned();
+        let output = Output { status: Some(1), stdout: Vec::new(), tail };
+        assert_eq!(without_log(output).tail, "Error: unhealthy cluster");
+        assert_eq!(members_down(&["h3".to_owned()]).unwrap().text, "etcd is down on h3");
+        assert_eq!(members_down(&[]), None);
     }
 }

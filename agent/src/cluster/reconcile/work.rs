@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use qb_exec::{StepProgress, StepState};
 use qb_model::Millis;
-use qb_model::assignment::Assignment;
+use qb_model::assignment::{Assignment, Stage};
 use qb_model::board::{StepState as Shown, Work};
 use tokio::sync::watch;
 
 use super::{Reconciler, StageFailure};
 use crate::context::events;
+
+/// Milliseconds after a failure of the agent's own preparations from which their progress is shown again.
+const RETRY_MS: u64 = 60_000;
 
 pub(super) fn clear_work(reconciler: &Reconciler) {
     reconciler.work.send_if_modified(|work| work.take().is_some());
@@ -50,6 +53,16 @@ fn title_with_detail(step: &StepProgress) -> String {
     }
 }
 
+/// Whether an attempt that is at this step has yet to pass the one that `failed`.
+fn is_retrying(failed: &Work, (step, steps): (u16, u16), state: Shown, now: Millis) -> bool {
+    failed.error.is_some()
+        && match failed.step {
+            // The agent's preparations have no order. Those of an upgrade include waits that report no progress.
+            0 => steps == 1 && failed.stage != Stage::Upgrade && now.since(failed.since) < RETRY_MS,
+            at => steps == 1 || step < at || (step == at && state != Shown::Done),
+        }
+}
+
 pub(super) fn set_work(
     reconciler: &Reconciler,
     order: &Assignment,
@@ -59,6 +72,13 @@ pub(super) fn set_work(
 ) {
     let since = events::now();
     reconciler.work.send_if_modified(|current| {
+        if let Some(failed) = current.as_mut()
+            && failed.generation == order.generation
+            && is_retrying(failed, (step, steps), state, since)
+        {
+            failed.tries = tries;
+            return std::mem::replace(&mut failed.state, Shown::Applying) != Shown::Applying;
+        }
         let same = current.as_ref().is_some_and(|w| {
             w.generation == order.generation && w.step == step && w.state == state && w.title == title
         });
@@ -96,7 +116,7 @@ pub(super) fn record_failure(reconciler: &Reconciler, order: &Assignment, tries:
     let text = format!("{} of {}: {}: {}", order.stage.word(), order.cluster, failed.title, failed.text);
     reconciler.node.events.publish(events::now(), "step", host.as_str(), text);
     let current = reconciler.work.borrow().clone();
-    let since = current.filter(|w| w.error.is_some()).map_or_else(events::now, |w| w.since);
+    let since = current.filter(|w| w.error.is_some() && w.step > 0).map_or_else(events::now, |w| w.since);
     let steps = reconciler.work.borrow().as_ref().map_or(0, |w| w.steps).max(failed.step);
     reconciler.work.send_replace(Some(Work {
         generation: order.generation,
@@ -124,5 +144,32 @@ mod tests {
         assert_eq!(title(StepState::Applying, "12 of 833 MiB"), "unpack: 12 of 833 MiB");
         assert_eq!(title(StepState::Applying, ""), "unpack");
         assert_eq!(title(StepState::Failed, "the disk is full"), "unpack");
+    }
+
+    #[test]
+    fn a_failure_stays_until_its_step_is_passed() {
+        for (failed, at, state, now, stays) in [
+            (5, (1, 1), Shown::Applying, 0, true),
+            (5, (4, 9), Shown::Done, 0, true),
+            (5, (5, 9), Shown::Applying, RETRY_MS, true),
+            (5, (5, 9), Shown::Done, 0, false),
+            (5, (6, 9), Shown::Checking, 0, false),
+            (0, (1, 1), Shown::Applying, 0, true),
+            (0, (1, 1), Shown::Applying, RETRY_MS, false),
+            (0, (1, 9), Shown::Checking, 0, false),
+        ] {
+            let work = Work {
+                generation: qb_model::ids::Generation(1),
+                stage: Stage::Join,
+                step: failed,
+                steps: 9,
+                title: String::new(),
+                state: Shown::Failed,
+                since: Millis(0),
+                tries: 1,
+                error: Some(Default::default()),
+            };
+            assert_eq!(is_retrying(&work, at, state, Millis(now)), stays, "{failed} {at:?} {state:?}");
+        }
     }
 }

@@ -224,8 +224,8 @@ impl Evaluator<'_> {
                 let text = text::step_failed(work.stage.word(), count(work.tries as usize, "attempt"), error);
                 failing(Severity::Warning, &text, work.since.min(self.now))
             }
-            // A failed step is being tried again: the result is open.
-            (None, Some(work)) if work.error.is_some() && work.state != StepState::Done => Reading::Unknown,
+            // A failed stage is being tried again: the result is open.
+            (None, Some(work)) if work.tries > 1 && work.state != StepState::Done => Reading::Unknown,
             (None, _) => Reading::Healthy,
         }
     }

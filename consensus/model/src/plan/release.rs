@@ -52,6 +52,13 @@ impl Quorum {
     pub fn holds(&self) -> bool {
         self.answer > self.members / 2
     }
+
+    /// The silent member, if it was revoked. Then no member can come back.
+    pub(super) fn revoked(&self, cluster: &Cluster) -> Option<&HostName> {
+        self.silent
+            .as_ref()
+            .filter(|host| cluster.releases.values().any(|r| r.revoked && r.member.host == **host))
+    }
 }
 
 /// The requests to send now.
@@ -151,6 +158,11 @@ fn etcd_answers(board: &Board, node: &NodeId, now: Millis) -> bool {
     board.present(node, now).is_some_and(|heard| !heard.report.units.iter().any(is_silent))
 }
 
+/// How many members of a cluster's etcd answer.
+pub(super) fn quorum(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Quorum {
+    Etcd::of(state, board, cluster, now).quorum()
+}
+
 /// The members of a cluster's etcd, with whether each answers.
 struct Etcd(Vec<(NodeId, HostName, bool)>);
 
@@ -159,7 +171,10 @@ impl Etcd {
         let stay = state.members(&cluster.name).filter(|n| is_control_plane(n));
         let stay = stay.map(|n| (n.node, n.host.clone(), etcd_answers(board, &n.node, now)));
         let leave = cluster.releases.values().filter(|r| r.member.role == NodeRole::ControlPlane);
-        let leave = leave.map(|r| {
+        let mut leave = Vec::from_iter(leave);
+        // A revoked member cannot come back, so it is named only if no other one is silent.
+        leave.sort_by_key(|r| r.revoked);
+        let leave = leave.into_iter().map(|r| {
             let node = r.member.node;
             (node, r.member.host.clone(), !r.revoked && etcd_answers(board, &node, now))
         });
@@ -204,14 +219,14 @@ pub fn detaches(
         let (is, then) = (etcd.quorum(), etcd.without(node).quorum());
         if let Some(lost) = [is, then].into_iter().find(|q| !q.holds()) {
             let host = state.node(node).map(|n| n.host.to_string()).unwrap_or_default();
-            return Err(refused(&host, &lost));
+            return Err(refused(cluster, &host, &lost));
         }
         etcd = etcd.without(node);
     }
     Ok(Some(stay))
 }
 
-fn refused(host: &str, lost: &Quorum) -> Reason {
+fn refused(cluster: &Cluster, host: &str, lost: &Quorum) -> Reason {
     let silent = lost.silent.as_ref().map(ToString::to_string).unwrap_or_default();
     Reason::Precondition {
         code: "etcd_quorum".into(),
@@ -219,6 +234,11 @@ fn refused(host: &str, lost: &Quorum) -> Reason {
             "cannot detach {host} while {silent} is down: etcd would have no quorum, with {} of {} members reachable",
             lost.answer, lost.members
         ),
-        remedy: Some(format!("bring {silent} back, or revoke it first: qb node revoke {silent}")),
+        remedy: Some(match lost.revoked(cluster) {
+            Some(_) => {
+                format!("{silent} was revoked and must leave etcd first: qb cluster show {}", cluster.name)
+            }
+            None => format!("bring {silent} back, or revoke it first: qb node revoke {silent}"),
+        }),
     }
 }

@@ -14,7 +14,7 @@ use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodeRecord, RotationStep, SiteState, is_control_plane};
 
 /// The code of `waiting_on` while a rotation advances by itself.
-const ROTATING: &str = "rotation.running";
+pub(super) const ROTATING: &str = "rotation.running";
 
 /// What a member does now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

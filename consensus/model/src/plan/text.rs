@@ -18,7 +18,14 @@ crate::basics::words::messages! {
     for_node(host, reason) "waits for {host}, which {reason}";
     for_report(host) "waits for {host} to report its progress";
     for_removal(host) "waits until {host} has left the control plane";
+    // Faults of etcd. Each continues the sentence about its symptom.
+    member_lost(symptom, host) "{symptom}, and its etcd member has not recovered (see `qb node logs {host} etcd`). The other members have all data, so replace this one";
+    no_quorum(symptom) "{symptom}, and etcd has no quorum";
+    quorum_away(symptom, host, cluster) "{symptom}, and etcd has no quorum while {host} is down. Start that machine. If it is lost, run `qb cluster restore {cluster} latest`, after `qb site recover` if the site has no leader";
+    quorum_lost(symptom) "{symptom}, and etcd has lost its quorum. Unless `qb node logs NODE etcd` shows a cause that you can correct, restore a backup, which loses all later changes";
+    no_backup(symptom) "{symptom}, and etcd has lost its quorum. No control plane node has a backup: recreate the cluster from a copy with `qb backup adopt`";
     // Nodes that leave.
+    removal_revoked(host) "cannot be removed: {host} was revoked";
     leave_order(cluster) "waits for its order to leave {cluster}";
     removal_queued(host, cluster) "waits for {host} to remove it from {cluster}";
     removal(host, progress) "is being removed by {host}: {progress}";
@@ -48,6 +55,7 @@ crate::basics::words::messages! {
     // Upgrades of clusters.
     images(host, version) "waits until {host} has the images of {version}";
     images_failed(version, host, cause) "waits for the images of {version} on {host}: {cause}";
+    provide_bundle(cluster) "push the bundle again with `qb bundle push FILE`, after `qb bundle trust NAME KEY` if its publisher is not trusted; or stop the upgrade: qb cluster halt {cluster}";
     upgrade_stopped(version, cause) "has a halted upgrade to {version}: {cause}";
     upgrade_failed(version, host, cause) "has a halted upgrade to {version}, which failed on {host}: {cause}. {host} was rolled back: correct this before you continue (see `qb node logs {host} qb-exec`)";
     until_healthy(host) "waits until {host} is healthy";

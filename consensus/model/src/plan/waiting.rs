@@ -74,6 +74,15 @@ impl WaitingOn {
         }
     }
 
+    /// Takes over the remedy of the wait that causes this one, if that needs a person.
+    #[must_use]
+    pub(crate) fn with_remedy_of(self, cause: Option<Self>) -> Self {
+        match cause.filter(|cause| cause.clears == Clears::Person) {
+            Some(Self { clears, role, command, host, .. }) => Self { clears, role, command, host, ..self },
+            None => self,
+        }
+    }
+
     /// Says which machine a remedy is about that the machine itself worded. It is typed there, unless it asks the
     /// machine from afar: then the name takes the place of `NODE`.
     #[must_use]

@@ -2,9 +2,11 @@
 //! reports and time. Of several causes it gives the first one, on which the others depend.
 
 mod attaching;
+mod diagnosis;
 mod health;
 pub mod keeping;
 mod leaving;
+mod overdue;
 mod planned;
 pub mod signing;
 mod upgrading;
@@ -12,17 +14,21 @@ mod upgrading;
 pub use health::{STARTING, is_restoring, kubernetes, unhealthy_units};
 pub use planned::Planned;
 
+use self::diagnosis::Diagnosis;
 use crate::basics::ids::{Digest, Millis, Name, NodeId};
 use crate::basics::words::{count, span};
 use crate::plan::permits::Schedule;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::preflight::{Finding, Severity};
+use crate::reports::board::Board;
 pub use crate::reports::board::SILENT_MS;
-use crate::reports::board::{Board, StepState, Unit};
 use crate::site::assignment::Stage;
 use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterPhase, NodePhase, NodeRecord, RestorePhase, SiteState};
+
+/// The code of `waiting_on` for a member with an unhealthy unit.
+pub const UNHEALTHY: &str = "unit.unwell";
 
 /// What a node that only knocks waits for.
 pub fn of_waiting_node(name: &str, since: Millis) -> WaitingOn {
@@ -32,6 +38,11 @@ pub fn of_waiting_node(name: &str, since: Millis) -> WaitingOn {
 
 /// What a node of the roster waits for; none if nothing is open.
 pub fn of_node(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
+    node_cause(state, board, node, now)
+        .map(|waits| overdue::check(state, board, node.phase.cluster(), waits, now))
+}
+
+fn node_cause(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
     let host = node.host.as_str();
     if !node.present() {
         return Some(WaitingOn::itself("node.admission", host, text::not_connected(), node.since));
@@ -128,7 +139,7 @@ fn working(board: &Board, node: &NodeRecord) -> Option<WaitingOn> {
         return None;
     }
     let host = node.host.as_str();
-    if let (StepState::Failed, Some((error, remedy))) = (work.state, &work.error) {
+    if let Some((error, remedy)) = &work.error {
         let text = text::step_failed(work.stage.word(), count(work.tries as usize, "attempt"), error);
         let remedy = ("operator", remedy.clone());
         return Some(WaitingOn::person("step.failed", host, text, work.since, remedy).about_machine(host));
@@ -184,6 +195,11 @@ fn restoring(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -
 
 /// What a cluster waits for. None if it serves and no change is in progress.
 pub fn of_cluster(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
+    cluster_cause(state, board, cluster, now)
+        .map(|waits| overdue::check(state, board, Some(&cluster.name), waits, now))
+}
+
+fn cluster_cause(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
     let name = cluster.name.as_str();
     if let Some(attach) = &cluster.attach {
         return Some(attaching::of(state, board, cluster, attach, now));
@@ -230,10 +246,9 @@ pub fn unhealthy(state: &SiteState, board: &Board, node: &NodeRecord, now: Milli
     if let Some(silent) = silence(board, node, now) {
         return Some(silent);
     }
-    match unhealthy_units(state, board, cluster, &node.node, now).first() {
-        Some(unit) => Some(of_unit(board, node, unit)),
-        None => health::unregistered(state, board, cluster, node, now),
-    }
+    let units = unhealthy_units(state, board, cluster, &node.node, now);
+    let diagnosis = Diagnosis { state, board, cluster, now };
+    diagnosis.of(node, &units).or_else(|| health::unregistered(state, board, cluster, node, now))
 }
 
 /// What is wrong with a machine that others wait for; none if a planned restart explains it.
@@ -267,11 +282,6 @@ fn queued(
     let schedule = Schedule::of(state, board, now);
     let claim = schedule.claim(node, operation)?;
     Some(schedule.waiting_on(schedule.blocker(node, operation)?, claim.host.as_str(), claim.since))
-}
-
-fn of_unit(board: &Board, node: &NodeRecord, unit: &Unit) -> WaitingOn {
-    let since = unit.since.or_else(|| board.get(&node.node).map(|heard| heard.at)).unwrap_or_default();
-    WaitingOn::itself("unit.unwell", node.host.as_str(), text::unhealthy(&unit.name, &unit.state), since)
 }
 
 /// The cause of a node, worded for a cluster or another node that waits for it.

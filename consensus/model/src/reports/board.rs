@@ -24,10 +24,10 @@ pub use kubernetes::{
 pub use maintenance::{MaintenanceProgress, MaintenanceStep, REBOOT_MS, SETTLE_MS};
 pub use measure::{MAX_MEASURES, Measure};
 pub use node_report::{
-    API_SERVER, ApplyResult, Backup, ImagesAhead, KUBELET_CERTIFICATE, MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING,
-    MAX_RELEASING, MAX_UNITS, NodeReport, PLANNED_RESTART, POD_NETWORK, POD_NETWORK_DEAD,
-    POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS, RELEASING_BYTES, RESTARTS_MS, Releasing, STORE,
-    STORE_SILENT, StepState, Unit, Upkeep, Work,
+    API_SERVER, ApplyResult, Backup, HOST_ADDRESS, HOST_SETTINGS, ImagesAhead, KUBELET_CERTIFICATE,
+    MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING, MAX_RELEASING, MAX_UNITS, NodeReport, PLANNED_RESTART,
+    POD_NETWORK, POD_NETWORK_DEAD, POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS, RELEASING_BYTES,
+    RESTARTS_MS, Releasing, STORE, STORE_SILENT, StepState, Unit, Upkeep, Work,
 };
 
 pub use still::Still;

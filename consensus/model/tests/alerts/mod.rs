@@ -598,6 +598,10 @@ fn a_step_that_fails_is_told_until_it_is_through() {
     for _ in 0..9 {
         over += said(&mut watch, StepState::Applying, false).resolved.len();
     }
+    assert_eq!(over, 0, "nor is one that does not repeat the error");
+    for _ in 0..9 {
+        over += said(&mut watch, StepState::Done, false).resolved.len();
+    }
     assert_eq!(over, 1);
 }
 

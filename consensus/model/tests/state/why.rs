@@ -2,8 +2,8 @@
 
 use qb_model::action::{Action, RevokeReason};
 use qb_model::assignment::Stage;
-use qb_model::board::{StepState, Unit, Work};
-use qb_model::ids::{Generation, Millis};
+use qb_model::board::{Backup, StepState, Unit, Upkeep, Work};
+use qb_model::ids::{Digest, Generation, Millis};
 use qb_model::plan::why;
 use qb_model::preflight::Severity;
 use qb_model::state::Applied;
@@ -246,4 +246,95 @@ fn a_lost_control_plane_is_said() {
     site.settle();
     assert!(site.state.cluster(&name("blue")).is_none());
     assert!(site.state.node(&node(103)).is_some());
+}
+
+/// A node's seed, and the name and state of its unhealthy unit.
+type Symptom = (u8, &'static str, &'static str);
+
+/// All `nodes` report a backup, and units that have been unhealthy for `seconds`. Returns the cluster's remedy.
+fn remedy(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) -> Option<String> {
+    let since = site.now;
+    site.now = since.plus(seconds * 1_000);
+    for seed in nodes {
+        let units = symptoms.iter().filter(|one| one.0 == *seed).map(|&(_, unit, state)| Unit {
+            cluster: name("blue"),
+            name: unit.into(),
+            state: state.into(),
+            well: false,
+            since: Some(since),
+        });
+        let (taken, digest) = (Millis(u64::from(*seed)), Digest([1; 32]));
+        let upkeep = Upkeep {
+            cluster: name("blue"),
+            certificate: String::new(),
+            ends: since,
+            backups: vec![Backup {
+                taken,
+                digest,
+                bytes: 1,
+                revision: 1,
+                asked: None,
+                keys: None,
+                version: None,
+            }],
+            backups_signature: None,
+            authorities: Vec::new(),
+            trouble: Default::default(),
+            kubernetes: None,
+        };
+        site.report(*seed, |r| (r.units, r.upkeep) = (units.collect(), Some(upkeep)));
+    }
+    let waits = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
+    assert_eq!(waits.clears == Clears::Person, waits.command.is_some(), "{waits:?}");
+    waits.command
+}
+
+#[test]
+fn a_fault_that_lasts_has_the_command_that_repairs_it() {
+    let of = |control: &[u8], symptoms: &[Symptom], seconds| {
+        remedy(&mut Site::with_blue(4, control, &[]), control, symptoms, seconds).unwrap_or_default()
+    };
+    let (three, etcd) = ([102, 103, 104], |seed: u8| (seed, "etcd", "silent"));
+    assert_eq!(of(&three, &[etcd(103)], 239), "");
+    assert_eq!(
+        of(&three, &[etcd(103)], 240),
+        "qb cluster detach blue host-103.plant && qb cluster attach blue --control-plane host-103.plant"
+    );
+    assert_eq!(of(&[102], &[etcd(102)], 240), "qb cluster restore blue latest --on host-102.plant");
+    let majority = [(102, "API server", "not ready: etcd"), etcd(103), etcd(104)];
+    assert_eq!(of(&three, &majority, 240), "qb cluster restore blue latest --on host-104.plant");
+    assert_eq!(of(&three, &majority[..1], 240), "qb node logs host-102.plant kube-apiserver");
+    // No data is given up while something else explains the fault.
+    assert_eq!(
+        of(&three, &[etcd(103), etcd(104), (104, "kubelet", "stopped")], 240),
+        "systemctl restart kubelet"
+    );
+    assert!(of(&[102], &[etcd(102), (102, "host address", "wrong")], 1).starts_with("ip address add "));
+    assert_eq!(of(&[102], &[(102, "x; reboot", "stopped")], 60), "qb node logs host-102.plant qb-exec");
+}
+
+#[test]
+fn a_revoked_member_is_not_waited_for() {
+    let mut site = Site::with_blue(4, &[102, 103, 104], &[]);
+    for seed in [103, 104] {
+        site.must("opal", revoke(seed), &[OPAL]);
+    }
+    assert_eq!(
+        remedy(&mut site, &[102], &[], 1).unwrap(),
+        "qb cluster restore blue latest --on host-102.plant"
+    );
+    assert!(!of_blue(&site).contains("come back"), "{}", of_blue(&site));
+}
+
+#[test]
+fn only_work_that_advances_may_take_any_time() {
+    let mut site = begun();
+    let running = work(&site, 102, StepState::Applying);
+    let retried = Work { state: StepState::Applying, ..work(&site, 102, StepState::Failed) };
+    for (work, end) in [(Some(running), "by itself"), (None, "qb site queue"), (Some(retried), ":2380'")] {
+        site.now = site.now.plus(3_600_000);
+        site.report(102, |r| r.work = work);
+        site.report(103, |_| {});
+        assert!(of_blue(&site).ends_with(end), "{}", of_blue(&site));
+    }
 }

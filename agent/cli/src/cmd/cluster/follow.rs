@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use qb_model::settings::Cni;
+use qb_model::waiting::Clears;
 use qb_model::{Digest, Millis, Name, NodeId, Version};
 use qb_portal::view::{ClusterState, ClusterUpgradeState, ClusterView, IntentState, IntentView, MemberView};
 use tokio::time::Instant;
@@ -316,7 +317,7 @@ pub fn timed_out(
     );
     let after = span(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
     let error = CliError::still_going(format!("Not finished after {after}, but it continues: {why}."));
-    match wait.and_then(waiting::remedy).filter(|w| w != "This resolves itself.") {
+    match wait.filter(|w| w.clears != Clears::Itself || w.code == waiting::STALE).and_then(waiting::remedy) {
         Some(remedy) => error.remedy(remedy),
         None => error.remedy(format!("qb intent show {id} --watch")),
     }

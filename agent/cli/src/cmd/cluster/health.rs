@@ -136,7 +136,9 @@ fn of_member(member: &MemberView) -> Vec<Problem> {
     }
     let failed = member.work.as_ref().and_then(|work| work.error.clone());
     let failed = failed.map(|error| problem(error, format!("qb node show {about}")));
-    let units = member.unwell.iter().map(|unit| problem(unit.clone(), format!("qb node show {about}")));
+    let fault = member.waiting_on.as_ref().filter(|waits| waits.code == qb_model::plan::why::UNHEALTHY);
+    let remedy = fault.and_then(waiting::remedy).unwrap_or_else(|| format!("qb node show {about}"));
+    let units = member.unwell.iter().map(|unit| problem(unit.clone(), remedy.clone()));
     failed.into_iter().chain(units).collect()
 }
 

@@ -94,7 +94,7 @@ pub fn page(cluster: &ClusterView, clock: &Clock, paint: &Paint) -> String {
     }
     for (stage, began) in ran {
         let (tone, took) = match stage.ended {
-            Some(ended) => (Tone::Good, span(ended.since(began))),
+            Some(ended) => (crate::out::progress::outcome(cluster, stage).0, span(ended.since(began))),
             None => (Tone::Busy, span(clock.now.since(began))),
         };
         out.push_str(&format!(

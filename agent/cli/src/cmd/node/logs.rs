@@ -26,7 +26,7 @@ const USUAL_LINES: u16 = 100;
 pub struct LogsArgs {
     /// The node
     pub node: String,
-    /// A systemd unit, such as kubelet [default: the services of qb and Kubernetes]
+    /// A systemd unit, such as kubelet, or a static pod, such as etcd or kube-apiserver [default: the services of qb and Kubernetes]
     pub unit: Option<String>,
     /// Only lines of the last TIME, such as 10m or 2d
     #[arg(long, value_parser = values::life, value_name = "TIME")]

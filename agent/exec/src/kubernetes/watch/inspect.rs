@@ -45,7 +45,8 @@ impl Exec {
     }
 }
 
-async fn warnings(api: &mut Api) -> Result<Vec<Warning>, ApiError> {
+/// The newest warning events of all namespaces.
+pub(super) async fn warnings(api: &mut Api) -> Result<Vec<Warning>, ApiError> {
     let mut newest: Vec<Warning> = Vec::new();
     api.for_each(Resource::Events.all().fields("type=Warning"), 200, |event: Event| {
         let warning = Warning::from(event);

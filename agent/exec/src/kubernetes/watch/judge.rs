@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use qb_model::board::{KubernetesHealth, MAX_TROUBLES, NOT_A_MEMBER, NOT_REGISTERED, Trouble};
 use qb_model::ids::Millis;
-use qb_model::inspection::{Namespace, Workloads};
+use qb_model::inspection::{Namespace, Warning, Workloads};
 use tokio::time::Instant;
 
 use super::ended_pods::REASONS;
@@ -24,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 const DEADLINE: Duration = Duration::from_secs(600);
 /// How long the cluster's DNS may be without any pod: that of a cluster that begins needs some seconds.
 const DNS_PATIENCE: Duration = Duration::from_secs(60);
+/// How long the pods of a daemon set may be refused: a webhook or a service account may be just starting.
+const REFUSED_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a lease may stand still: another scheduler or controller manager takes over after 15 s.
 const LEASE_PATIENCE: Duration = Duration::from_secs(25);
 /// How long after its node became ready a pod may still show how it ended when the machine went down, in milliseconds.
@@ -161,6 +163,17 @@ impl Lists {
         }
     }
 
+    /// Takes from `FailedCreate` events why daemon sets lack pods. Unlike deployments, they have no condition for that.
+    pub(super) fn add_causes(&mut self, events: &[Warning]) {
+        for workload in self.workloads.iter_mut().filter(|workload| workload.lacks_pods) {
+            let about = workload.to_string();
+            let own = events.iter().filter(|event| event.about == about && event.reason == "FailedCreate");
+            if let Some(newest) = own.max_by_key(|&event| &event.last) {
+                workload.cause.clone_from(&newest.message);
+            }
+        }
+    }
+
     /// Some pods of each node, among those whose address `is_asked`.
     pub(super) fn pods_to_ask(&self, is_asked: impl Fn(Ipv4Addr) -> bool) -> Vec<OtherPod> {
         let of = |(node, all): (&String, &BTreeSet<Ipv4Addr>)| -> Vec<OtherPod> {
@@ -248,7 +261,13 @@ impl Lists {
             }
             let of = |pod: &&PodName| workload.has(&pod.0, &pod.1);
             let missing = workload.wanted.saturating_sub(workload.ready) as usize;
-            let overdue = waits(&about, DEADLINE) || workload.timed_out;
+            let is_refused = workload.lacks_pods
+                && !workload.cause.is_empty()
+                && waits(&format!("pods of {about}"), REFUSED_PATIENCE);
+            let overdue = waits(&about, DEADLINE) || workload.timed_out || is_refused;
+            if core && workload.lacks_pods && !overdue {
+                starting.get_or_insert(Trouble::of_core(&about, workload.reason()));
+            }
             if overdue
                 && missing > self.lost.iter().filter(of).count()
                 && !reported.iter().copied().any(|p| of(&p))

@@ -287,3 +287,23 @@ fn two_pods_of_each_node_are_asked() {
     assert_eq!(asked.iter().map(|pod| pod.node.as_str()).collect::<Vec<_>>(), ["web", "web"]);
     assert_eq!(lists.pods_to_ask(|_| false), []);
 }
+
+#[test]
+fn a_node_without_kube_proxy_is_not_ready_and_the_webhook_is_named() {
+    let lists = |created: u32| {
+        let mut lists = nodes("Ready");
+        let row = whole("kube-system", json!(["kube-proxy", 2, created, 1, 1]), &[]);
+        lists.workloads.extend(unready(Kind::DaemonSet, &table(&DAEMON_SETS, vec![row])));
+        let [about, reason, message, last] =
+            ["daemonset kube-system/kube-proxy", "FailedCreate", "failed calling webhook x", ""]
+                .map(String::from);
+        lists.add_causes(&[Warning { about, reason, message, count: 1, last }]);
+        lists
+    };
+    assert!(lists(1).judge(&mut Waiting::new(), Instant::now(), Millis(1)).0.starting.is_some());
+    assert_eq!(
+        reported(60, || lists(1)),
+        ["daemonset kube-system/kube-proxy: 1 of 2 pods ready: failed calling webhook x"]
+    );
+    assert!(reported(60, || lists(2)).is_empty(), "the event is from before the pod was created");
+}

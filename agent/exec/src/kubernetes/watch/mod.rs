@@ -257,6 +257,9 @@ async fn read(
                 .await?;
         }
     }
+    if lists.workloads.iter().any(|workload| workload.lacks_pods) {
+        lists.add_causes(&inspect::warnings(api).await?);
+    }
     read_claims(api, &mut lists).await?;
     let mut allocatable = Capacity::default();
     api.for_each(Resource::Nodes.all(), 50, |node: objects::Node| {

@@ -44,6 +44,8 @@ pub(super) struct Workload {
     pub(super) wanted: u32,
     /// Whether Kubernetes itself says that the rollout exceeded its deadline.
     pub(super) timed_out: bool,
+    /// Whether it is a daemon set that has not created a pod for each of its nodes.
+    pub(super) lacks_pods: bool,
     /// Why no pods can be made, if Kubernetes says so: `exceeded quota`.
     pub(super) cause: String,
 }
@@ -70,11 +72,11 @@ impl Workload {
 
 /// The workloads of a page that are not as they should be. Where the page holds no objects, namespaces are empty.
 pub(super) fn unready(kind: Kind, page: &Table) -> Vec<Workload> {
-    let rows = page.cells(["Name", "Ready", "Desired"]).zip(page.objects());
-    let all = rows.map(|([name, ready, desired], object)| {
+    let rows = page.cells(["Name", "Ready", "Desired", "Current"]).zip(page.objects());
+    let all = rows.map(|([name, ready, desired, current], object)| {
         // Daemon sets have a column for each number.
         let (ready, wanted) = ready.split_once('/').unwrap_or((&ready, &desired));
-        let number = |text: &str| text.parse().unwrap_or_default();
+        let number = |text: &str| text.parse::<u32>().unwrap_or_default();
         let is = |c: &&Condition, kind: &str, status: &str| c.kind == kind && c.status == status;
         let conditions = &object.status.conditions;
         Workload {
@@ -83,6 +85,8 @@ pub(super) fn unready(kind: Kind, page: &Table) -> Vec<Workload> {
             name,
             ready: number(ready),
             wanted: number(wanted),
+            lacks_pods: kind == Kind::DaemonSet
+                && current.parse::<u32>().is_ok_and(|pods| pods < number(wanted)),
             timed_out: conditions.iter().any(|c| is(&c, "Progressing", "False")),
             cause: conditions
                 .iter()

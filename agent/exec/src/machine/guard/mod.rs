@@ -23,16 +23,20 @@ pub(crate) mod logs;
 pub(crate) mod on_host;
 mod record;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
+use qb_model::board::{HOST_ADDRESS, HOST_SETTINGS};
 use qb_model::ids::Name;
 use qb_model::inspection::ServiceLog;
 
 use crate::host::clock;
-use crate::host::cluster_dir::cluster_dir;
+use crate::host::cluster_dir::{NETWORK_FILE, cluster_dir};
+use crate::host::files::rel_path;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::host::supervisor::UnitHealth;
+use crate::machine::facts::addresses::mtu;
 use crate::network::reachability::answers::OtherPod;
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::{Reconciler, Ticker};
@@ -45,8 +49,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(30);
 const IMAGES: (&str, u32) = ("/var/lib/qb/containerd/io.containerd.metadata.v1.bolt/meta.db", 10);
 /// How long one repair may take: importing all images of a bundle on a slow disk.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
-/// The name under which often undone settings are reported, beside the cluster's services.
-const LABEL: &str = "host settings";
 
 /// Compares the host for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
@@ -124,6 +126,14 @@ impl Exec {
         }
     }
 
+    /// The address by which a cluster knows this machine.
+    fn member_address(&self, cluster: &Name) -> Option<IpAddr> {
+        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
+        let bytes = dir.read(&rel_path(NETWORK_FILE).ok()?, 1 << 20).ok()??;
+        let members: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
+        members.pointer("/own/address")?.as_str()?.parse().ok()
+    }
+
     /// Settings that others undo again and again or that cannot be set, as if they were a service that does not run.
     pub(crate) fn undone_settings(&self, cluster: &Name) -> Option<UnitHealth> {
         let failed =
@@ -132,7 +142,10 @@ impl Exec {
             let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
             record::read(&dir).ok()?.problem(clock::now())
         };
+        let is_address_lost =
+            failed.is_some() && self.member_address(cluster).is_some_and(|own| mtu(own).is_none());
+        let name = if is_address_lost { HOST_ADDRESS } else { HOST_SETTINGS };
         let (detail, since) = failed.or_else(often)?;
-        Some(UnitHealth { since, ..UnitHealth::unhealthy(LABEL, &detail) })
+        Some(UnitHealth { since, ..UnitHealth::unhealthy(name, &detail) })
     }
 }

@@ -5,8 +5,10 @@
 //! |---|---|
 //! | `mod.rs` | in the executor: verifies the grant |
 //! | `on_host.rs` | in the helper: the fixed command of each question, and what is shown of its output |
+//! | `static_pods.rs` | in the helper: the log files of etcd and the other static pods |
 
 pub(crate) mod on_host;
+mod static_pods;
 
 use std::time::Duration;
 

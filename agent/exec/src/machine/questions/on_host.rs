@@ -61,6 +61,12 @@ pub(crate) async fn answer(host: &Host, question: &Question, after_us: u64) -> R
         Question::Logs(logs) => {
             let most = if after_us == 0 { logs.lines } else { MAX_LINES };
             let after_us = after_us.max(logs.since_ms.0.saturating_mul(1_000));
+            let of_pod =
+                logs.unit.as_deref().and_then(|pod| super::static_pods::entries(host.root.path(), pod));
+            if let Some(mut entries) = of_pod {
+                entries.retain(|(at, _)| *at > after_us);
+                return Ok(newest_lines(&entries, after_us, most));
+            }
             Ok(read_journal(
                 &run(Call::system(Journalctl, journal_args(logs, after_us, most))).await?,
                 after_us,
@@ -108,6 +114,11 @@ fn read_journal(output: &[u8], after_us: u64, most: u16) -> Reply {
         })
     };
     let entries: Vec<(u64, String)> = output.split(|byte| *byte == b'\n').filter_map(entry).collect();
+    newest_lines(&entries, after_us, most)
+}
+
+/// The reply for entries of a log, each with its microsecond, newest first.
+fn newest_lines(entries: &[(u64, String)], after_us: u64, most: u16) -> Reply {
     // A key can span entries, so all are cleaned as one text.
     let text: String = entries.iter().take(most.into()).rev().map(|(_, line)| line.as_str()).collect();
     let (mut lines, is_cut) = fit(Redactor::new([]).clean(text.as_bytes()).lines().rev());

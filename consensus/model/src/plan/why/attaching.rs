@@ -94,9 +94,11 @@ pub(super) fn turn(
         .iter()
         .filter_map(|n| state.node(n))
         .find(|n| n.node != node.node && blocks(cluster, n, node));
+    let ahead = other.and_then(|n| working(board, n).or_else(|| silence(board, n, now)));
     let cause = other.map(|n| {
-        let cause = working(board, n).or_else(|| silence(board, n, now));
-        cause.map_or_else(|| text::for_report(&n.host), |cause| on_node(host, board, &n.node, cause).text)
+        ahead
+            .clone()
+            .map_or_else(|| text::for_report(&n.host), |cause| on_node(host, board, &n.node, cause).text)
     });
     let cause = cause.or_else(|| leaving::before(cluster, node));
     if cause.is_none()
@@ -107,7 +109,7 @@ pub(super) fn turn(
     }
     let ordered = node.assignment.as_ref().is_some_and(|a| done(node) < Some(a.stage));
     let text = cause.unwrap_or_else(if ordered { text::not_started } else { text::not_ordered });
-    Some(WaitingOn::itself("node.turn", host, text, node.assigned_at.max(node.since)))
+    Some(WaitingOn::itself("node.turn", host, text, node.assigned_at.max(node.since)).with_remedy_of(ahead))
 }
 
 /// The last stage that a member has finished.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Planned;
+use super::{Planned, UNHEALTHY};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
@@ -59,7 +59,7 @@ pub(super) fn unregistered(
     Some(WaitingOn {
         command: Some(trouble.remedy(&cluster.name)),
         // Clients of all releases show a node with this code as broken.
-        ..WaitingOn::itself("unit.unwell", host, text::unregistered(), since)
+        ..WaitingOn::itself(UNHEALTHY, host, text::unregistered(), since)
     })
 }
 
@@ -167,7 +167,13 @@ pub fn unhealthy_units<'a>(
 /// What a cluster that serves waits for: a fault of a member, one in Kubernetes, or the end of a planned restart.
 pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
     let (name, planned) = (cluster.name.as_str(), Planned::new(state, board, cluster, now));
-    if let Some(fault) = state.members(&cluster.name).find_map(|node| planned.fault(node)) {
+    let faults =
+        state.members(&cluster.name).filter_map(|node| Some((node.phase.role(), planned.fault(node)?)));
+    // Causes come before their effects: silent machines, then the control plane, then workers.
+    let first = faults.min_by_key(|(role, fault)| {
+        (fault.code == UNHEALTHY).then_some((*role, fault.clears != Clears::Person))
+    });
+    if let Some((_, fault)) = first {
         let text = text::degraded(format_args!("{} {}", fault.subject, fault.text));
         return Some(WaitingOn { subject: name.to_owned(), text, ..fault });
     }
@@ -202,13 +208,14 @@ fn of_kubernetes(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     };
     let planned = Planned::new(state, board, cluster, now);
     let mut core = health.troubles.iter().filter(|trouble| trouble.core);
-    let (code, text, trouble) = match core.clone().find(|trouble| !planned.explains(trouble, &health)) {
-        Some(first) => ("kubernetes.unwell", text::degraded(first), first),
-        None => core.next().or(health.starting.as_ref()).map(|one| (STARTING, text::starting(one), one))?,
-    };
+    if let Some(fault) = core.clone().find(|trouble| !planned.explains(trouble, &health)) {
+        let (since, remedy) = (fault.since.unwrap_or(health.read), ("operator", fault.remedy(&cluster.name)));
+        return Some(WaitingOn::person("kubernetes.unwell", name, text::degraded(fault), since, remedy));
+    }
+    let trouble = core.next().or(health.starting.as_ref())?;
     Some(WaitingOn {
         command: Some(trouble.remedy(&cluster.name)),
-        ..WaitingOn::itself(code, name, text, trouble.since.unwrap_or(health.read))
+        ..WaitingOn::itself(STARTING, name, text::starting(trouble), trouble.since.unwrap_or(health.read))
     })
 }
 

@@ -1,5 +1,6 @@
 //! What a leaving node waits for until a control plane member has removed it from the cluster.
 
+use super::Diagnosis;
 use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
 use crate::plan::release::{self, Quorum, Wait};
@@ -33,7 +34,7 @@ pub(super) fn of(
             .or_else(queued)
             .unwrap_or_else(|| itself(text::removal_queued(host_of(state, &by), name))),
         Wait::Turn(other) => itself(text::removal_turn(other)),
-        Wait::Quorum(lost) => quorum(host, &lost, release.since),
+        Wait::Quorum(lost) => quorum(Diagnosis { state, board, cluster, now }, host, &lost, release.since),
         Wait::NoMember => {
             let text = text::no_remover(name);
             let command = format!("qb cluster show {name}");
@@ -67,10 +68,21 @@ fn at_work(
     Some(WaitingOn::itself("node.release", host, text::removal(by, progress), since))
 }
 
-fn quorum(host: &str, lost: &Quorum, since: Millis) -> WaitingOn {
+fn quorum(diagnosis: Diagnosis<'_>, host: &str, lost: &Quorum, since: Millis) -> WaitingOn {
+    let Diagnosis { state, board, cluster, now } = diagnosis;
+    if let Some(revoked) = lost.revoked(cluster) {
+        return diagnosis.without_quorum(WaitingOn::itself(
+            "release.quorum",
+            host,
+            text::removal_revoked(revoked),
+            since,
+        ));
+    }
     let silent = lost.silent.as_ref().map(ToString::to_string).unwrap_or_default();
     let text = text::removal_quorum(&silent, lost.answer, lost.members);
-    super::check_agent("release.quorum", host, text, since, &silent)
+    let member = state.members(&cluster.name).find(|node| node.host.as_str() == silent);
+    let fault = member.and_then(|node| super::unhealthy(state, board, node, now));
+    super::check_agent("release.quorum", host, text, since, &silent).with_remedy_of(fault)
 }
 
 /// The waiting reason of a node that cannot join the control plane until another one has left it.

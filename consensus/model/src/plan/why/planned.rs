@@ -4,7 +4,7 @@
 //! from that is expected, and only for a limited time. This decides a cluster's state and its alert. Planners do not use
 //! it: for them, a node that is down on purpose is down.
 
-use super::{kubernetes, of_unit, silence, unhealthy_units};
+use super::{Diagnosis, kubernetes, silence, unhealthy_units};
 use crate::basics::ids::Millis;
 use crate::plan::maintenance::is_control_plane;
 use crate::plan::waiting::WaitingOn;
@@ -65,17 +65,25 @@ fn restarts_services(cluster: &Cluster, report: &NodeReport, now: Millis) -> boo
     upgrades || restores || report.units.iter().any(|unit| unit.name == PLANNED_RESTART)
 }
 
+/// The milliseconds for which a member may be down; none unless it restarts as planned.
+pub(super) fn downtime_ms(
+    state: &SiteState,
+    board: &Board,
+    cluster: &Cluster,
+    node: &NodeRecord,
+    now: Millis,
+) -> Option<u64> {
+    let report = &board.get(&node.node)?.report;
+    if reboots(state, report, now) {
+        return Some(REBOOT_MS);
+    }
+    (board.answers(&node.node, now) && restarts_services(cluster, report, now)).then_some(RESTART_MS)
+}
+
 impl<'a> Planned<'a> {
     /// Finds the members that restart as planned at `now`.
     pub fn new(state: &'a SiteState, board: &'a Board, cluster: &'a Cluster, now: Millis) -> Self {
-        let restart = |node: &'a NodeRecord| {
-            let report = &board.get(&node.node)?.report;
-            if reboots(state, report, now) {
-                return Some((node, REBOOT_MS));
-            }
-            (board.answers(&node.node, now) && restarts_services(cluster, report, now))
-                .then_some((node, RESTART_MS))
-        };
+        let restart = |node: &'a NodeRecord| Some((node, downtime_ms(state, board, cluster, node, now)?));
         let restarts = state.members(&cluster.name).filter_map(restart).collect();
         Self { state, board, cluster, now, restarts, needs_all: state.control_plane(&cluster.name) <= 2 }
     }
@@ -130,9 +138,9 @@ impl<'a> Planned<'a> {
             let is_planned = is_back || (is_away && now.since(heard.at) < REBOOT_MS);
             return (!is_planned).then_some(silent);
         }
-        let units = unhealthy_units(state, board, cluster, &node.node, now);
-        let unit = units.into_iter().find(|unit| !self.explains_unit(node, unit));
-        unit.map(|unit| of_unit(board, node, unit))
+        let mut units = unhealthy_units(state, board, cluster, &node.node, now);
+        units.retain(|unit| !self.explains_unit(node, unit));
+        Diagnosis { state, board, cluster, now }.of(node, &units)
     }
 
     /// Whether a member or something that the cluster itself needs has a fault.

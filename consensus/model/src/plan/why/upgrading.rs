@@ -27,7 +27,9 @@ fn images(board: &Board, (node, host): (&NodeId, &str), name: &str, upgrade: &Cl
         Some((why, remedy)) => {
             let text = text::images_failed(version, host, why);
             if remedy.is_empty() {
-                return WaitingOn::itself("upgrade.images", name, text, since);
+                // An agent reports a download only after it has stopped advancing.
+                let remedy = ("operator", text::provide_bundle(name));
+                return WaitingOn::person("upgrade.images", name, text, since, remedy);
             }
             let cause = WaitingOn::person("upgrade.images", name, text, since, ("operator", remedy.clone()));
             cause.about_machine(host)
@@ -83,7 +85,10 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     Some(match cluster_upgrade::wait(state, board, cluster, now) {
         Some(Wait::Works(id)) => on_node(name, board, &id, at_work(board, node(&id)?)),
         Some(Wait::Images(id)) => images(board, (&id, &host(&id)), name, upgrade),
-        Some(Wait::Unwell(id)) => person(&host(&id), text::until_healthy(host(&id))),
+        Some(Wait::Unwell(id)) => {
+            let waits = person(&host(&id), text::until_healthy(host(&id)));
+            waits.with_remedy_of(super::unhealthy(state, board, node(&id)?, now))
+        }
         None => WaitingOn::itself("upgrade.order", name, text::upgrade_order(), upgrade.since),
     })
 }

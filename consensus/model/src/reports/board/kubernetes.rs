@@ -101,7 +101,7 @@ impl Trouble {
     pub fn remedy(&self, cluster: &Name) -> String {
         let Some((kind, name)) = self.about.split_once(' ') else { return String::new() };
         match (kind, name.split_once('/')) {
-            ("API", _) => "qb node logs CONTROL-PLANE-NODE kubelet".to_owned(),
+            ("API", _) => "qb node logs CONTROL-PLANE-NODE kube-apiserver".to_owned(),
             ("node", _) if self.reason.starts_with(CUT) => format!("qb preflight {cluster}"),
             ("node", _) if self.reason == NOT_REGISTERED => "qb events".to_owned(),
             ("pod", Some((namespace, name))) if self.restarts > 0 => {
@@ -181,7 +181,7 @@ mod tests {
                 "qb kubectl prod -- logs -n shop cart-x --all-containers --previous",
             ),
             ("pvc shop/data", "its volume is lost", 0, "qb kubectl prod -- describe pvc -n shop data"),
-            ("API server", "does not answer", 0, "qb node logs CONTROL-PLANE-NODE kubelet"),
+            ("API server", "does not answer", 0, "qb node logs CONTROL-PLANE-NODE kube-apiserver"),
             ("cluster", "", 0, ""),
         ] {
             let (about, reason) = (about.to_owned(), reason.to_owned());

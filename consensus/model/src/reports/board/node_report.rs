@@ -57,7 +57,7 @@ pub struct Work {
     pub since: Millis,
     /// How often the stage was tried.
     pub tries: u32,
-    /// What failed and the remedy.
+    /// What failed and the remedy. It stays while that step is tried again.
     pub error: Option<(String, String)>,
 }
 
@@ -130,6 +130,11 @@ pub const API_SERVER: &str = "API server";
 
 /// The name of the unit that says that a worker waits for a new certificate of its kubelet.
 pub const KUBELET_CERTIFICATE: &str = "kubelet certificate";
+
+/// The name of the unit that says that host settings cannot be applied, or keep being changed.
+pub const HOST_SETTINGS: &str = "host settings";
+/// The name of that unit if the machine has lost the address by which the cluster knows it.
+pub const HOST_ADDRESS: &str = "host address";
 
 /// The name of a unit that is well, and is listed while the executor restarts services for new options or certificates.
 pub const PLANNED_RESTART: &str = "planned restart";

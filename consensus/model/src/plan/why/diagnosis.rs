@@ -1,0 +1,176 @@
+//! Finds the fault behind a member's unhealthy units, and the command that repairs it.
+//!
+//! A command that deletes data is named only when no other fault explains the symptom, and restarts have not helped.
+
+use super::{UNHEALTHY, check_agent, planned};
+use crate::basics::ids::Millis;
+use crate::plan::waiting::WaitingOn;
+use crate::plan::{release, text};
+use crate::reports::board::{
+    API_SERVER, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE, POD_NETWORK, STORE, STORE_SILENT,
+    Unit,
+};
+use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
+
+/// What is wrong with a member. An earlier fault can cause the later ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault {
+    /// The machine does not have the address by which the cluster knows it.
+    AddressLost,
+    /// The kubelet waits for a new certificate.
+    KubeletCertificate,
+    /// A service is stopped or does not answer. systemd restarts neither.
+    ServiceDown,
+    /// A service restarts, or fails its health check.
+    ServiceFailing,
+    /// Its etcd member does not answer.
+    EtcdDown,
+    /// etcd has raised an alarm.
+    EtcdAlarm,
+    /// Its API server is not ready.
+    ApiServerDown,
+    /// Host settings cannot be applied, or another program keeps changing them.
+    HostSettings,
+    /// Its pods reach no DNS or no API server.
+    PodNetwork,
+}
+
+impl Fault {
+    fn of(unit: &Unit) -> Self {
+        match (unit.name.as_str(), unit.state.as_str()) {
+            (HOST_ADDRESS, _) => Self::AddressLost,
+            (HOST_SETTINGS, _) => Self::HostSettings,
+            (KUBELET_CERTIFICATE, _) => Self::KubeletCertificate,
+            (STORE, STORE_SILENT) => Self::EtcdDown,
+            (STORE, _) => Self::EtcdAlarm,
+            (API_SERVER, _) => Self::ApiServerDown,
+            (POD_NETWORK, _) => Self::PodNetwork,
+            (name, "stopped" | "silent") if is_service(name) => Self::ServiceDown,
+            _ => Self::ServiceFailing,
+        }
+    }
+
+    /// Milliseconds within which qb, systemd or Kubernetes repair it, if they can.
+    fn repair_ms(self) -> u64 {
+        match self {
+            Self::AddressLost | Self::ServiceDown | Self::HostSettings | Self::EtcdAlarm => 0,
+            Self::ServiceFailing | Self::PodNetwork => 60_000,
+            // The kubelet kills a static pod after eight probes of 15 s and a grace period of 30 s. Then it has to start.
+            Self::EtcdDown | Self::ApiServerDown | Self::KubeletCertificate => 240_000,
+        }
+    }
+}
+
+/// Whether a name that a node reported is safe in a command that people paste.
+fn is_service(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+}
+
+/// A cluster at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Diagnosis<'a> {
+    pub(super) state: &'a SiteState,
+    pub(super) board: &'a Board,
+    pub(super) cluster: &'a Cluster,
+    pub(super) now: Millis,
+}
+
+impl Diagnosis<'_> {
+    /// What a member with these unhealthy units waits for; none if there are none.
+    pub(super) fn of(self, node: &NodeRecord, units: &[&Unit]) -> Option<WaitingOn> {
+        let Self { state, board, cluster, now } = self;
+        let unit = *units.iter().min_by_key(|unit| Fault::of(unit))?;
+        let (host, name) = (node.host.as_str(), &cluster.name);
+        let since = unit.since.or_else(|| board.get(&node.node).map(|heard| heard.at)).unwrap_or_default();
+        let waits = WaitingOn::itself(UNHEALTHY, host, text::unhealthy(&unit.name, &unit.state), since);
+        if !self.has_lasted(node, unit) {
+            return Some(waits);
+        }
+        let run =
+            |command: String| WaitingOn::person(UNHEALTHY, host, &waits.text, since, ("operator", command));
+        let logs = |of: &str| run(format!("qb node logs {host} {of}"));
+        let quorum = || release::quorum(state, board, cluster, now);
+        Some(match Fault::of(unit) {
+            Fault::AddressLost => {
+                let address = node.address.as_deref().unwrap_or_default();
+                run(format!("ip address add {address}/PREFIX dev DEVICE")).about_machine(host)
+            }
+            Fault::ServiceDown => {
+                let down = units.iter().filter(|unit| Fault::of(unit) == Fault::ServiceDown);
+                let names = Vec::from_iter(down.map(|unit| unit.name.as_str()));
+                run(format!("systemctl restart {}", names.join(" "))).about_machine(host)
+            }
+            Fault::ServiceFailing if is_service(&unit.name) => logs(&unit.name),
+            Fault::ServiceFailing | Fault::KubeletCertificate | Fault::HostSettings => logs("qb-exec"),
+            Fault::PodNetwork => run(format!("qb preflight {name}")),
+            Fault::EtcdAlarm => logs(STORE),
+            Fault::EtcdDown | Fault::ApiServerDown if !quorum().holds() => self.without_quorum(waits.clone()),
+            Fault::ApiServerDown => logs("kube-apiserver"),
+            Fault::EtcdDown if !self.can_replace() => logs(STORE),
+            Fault::EtcdDown => WaitingOn {
+                text: text::member_lost(&waits.text, host),
+                ..run(format!(
+                    "qb cluster detach {name} {host} && qb cluster attach {name} --control-plane {host}"
+                ))
+            },
+        })
+    }
+
+    /// Whether a unit has been unhealthy for longer than its repair or a planned restart takes.
+    fn has_lasted(self, node: &NodeRecord, unit: &Unit) -> bool {
+        let Self { state, board, cluster, now } = self;
+        let planned = planned::downtime_ms(state, board, cluster, node, now).unwrap_or(0);
+        now.since(unit.since.unwrap_or(now)) >= Fault::of(unit).repair_ms().max(planned)
+    }
+
+    /// Whether the site would attach a control plane node again after detaching it.
+    fn can_replace(self) -> bool {
+        let cluster = self.cluster;
+        cluster.upgrade.as_ref().is_none_or(|upgrade| upgrade.phase == UpgradePhase::Done)
+            && cluster.attach.is_none()
+            && cluster.rotating().is_none()
+            && !cluster.is_adopted()
+            && matches!(self.state.control_plane(&cluster.name), 3 | 5)
+    }
+
+    /// Adds the remedy to a wait whose cause is that etcd has no quorum.
+    pub(super) fn without_quorum(self, waits: WaitingOn) -> WaitingOn {
+        let Self { state, board, cluster, now } = self;
+        let name = &cluster.name;
+        let members = Vec::from_iter(state.members(name).filter(|node| is_control_plane(node)));
+        if let Some(down) = members.iter().find(|node| !board.answers(&node.node, now)) {
+            let text = text::quorum_away(&waits.text, &down.host, name);
+            return check_agent(&waits.code, &waits.subject, text, waits.since, down.host.as_str());
+        }
+        let report = |node: &NodeRecord| board.get(&node.node).map(|heard| &heard.report);
+        let may_return = |node: &NodeRecord| {
+            report(node).into_iter().flat_map(|report| &report.units).filter(|unit| !unit.well).any(|unit| {
+                let fault = Fault::of(unit);
+                fault < Fault::EtcdDown || (fault == Fault::EtcdDown && !self.has_lasted(node, unit))
+            })
+        };
+        if cluster.restores() || members.iter().copied().any(may_return) {
+            return waits;
+        }
+        let newest = members.iter().filter_map(|node| {
+            let taken = report(node)?.upkeep.as_ref()?.backups.iter().map(|backup| backup.taken).max()?;
+            Some((taken, &node.host))
+        });
+        let (text, command) = match newest.max() {
+            _ if cluster.is_adopted() || cluster.attach.is_some() => {
+                (text::no_quorum(&waits.text), format!("qb cluster show {name}"))
+            }
+            Some((_, host)) => {
+                let halt =
+                    if cluster.upgrades() { format!("qb cluster halt {name} && ") } else { String::new() };
+                (
+                    text::quorum_lost(&waits.text),
+                    format!("{halt}qb cluster restore {name} latest --on {host}"),
+                )
+            }
+            None => (text::no_backup(&waits.text), "qb backup list".to_owned()),
+        };
+        WaitingOn::person(&waits.code, &waits.subject, text, waits.since, ("owner", command))
+    }
+}

@@ -1,0 +1,48 @@
+//! Limits how long a wait may be shown as clearing by itself. Every wait of a node or a cluster passes through here.
+
+use super::{STARTING, UNHEALTHY};
+use crate::basics::ids::{Millis, Name};
+use crate::plan::waiting::{Clears, WaitingOn};
+use crate::reports::board::{Board, REBOOT_MS};
+use crate::site::permit::Operation;
+use crate::site::state::{NodeRecord, SiteState};
+
+/// Milliseconds for which nothing may advance: as long as the longest planned outage.
+const LIMIT_MS: u64 = REBOOT_MS;
+
+/// Makes `waits` a wait for an operator if it has lasted too long and no member of `cluster` is at work.
+pub(super) fn check(
+    state: &SiteState,
+    board: &Board,
+    cluster: Option<&Name>,
+    waits: WaitingOn,
+    now: Millis,
+) -> WaitingOn {
+    if waits.clears != Clears::Itself || now.since(waits.since) < LIMIT_MS {
+        return waits;
+    }
+    let advances = |name: &Name| state.members(name).any(|node| is_at_work(state, board, node, now));
+    let command = match (waits.code.as_str(), cluster) {
+        // A rotation has a planned pause. It and the import of images report their own failures.
+        (crate::plan::rotation::ROTATING | "upgrade.images", _) => return waits,
+        ("node.admission", _) | (_, None) => "run `journalctl -u qb-agent` on that machine".to_owned(),
+        (STARTING | UNHEALTHY, Some(name)) => format!("qb cluster show {name}"),
+        (_, Some(name)) if advances(name) => return waits,
+        ("cluster.preflight", Some(name)) => format!("qb preflight {name}"),
+        (_, Some(_)) => "qb site status; qb site queue".to_owned(),
+    };
+    let command = waits.command.clone().or(Some(command));
+    WaitingOn { clears: Clears::Person, role: Some("operator".to_owned()), command, ..waits }
+}
+
+/// Whether a node works on something. That may take any time, since executors fail a step that stops advancing.
+fn is_at_work(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> bool {
+    let Some(heard) = board.get(&node.node).filter(|heard| now.since(heard.at) < LIMIT_MS) else {
+        return false;
+    };
+    let mut permits = Operation::ALL.iter().filter_map(|operation| state.permit(&node.node, *operation));
+    now.since(node.assigned_at) < LIMIT_MS
+        || heard.report.work.as_ref().is_some_and(|work| work.error.is_none())
+        || heard.report.releasing.iter().any(|removal| !removal.has_failed())
+        || permits.any(|permit| permit.is_granted)
+}

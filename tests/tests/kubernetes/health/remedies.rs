@@ -1,0 +1,99 @@
+//! Follows the advice that qb prints, and faults that need a person.
+
+use anyhow::{Context as _, Result, ensure};
+use qb_tests::fleet::ENTER;
+use qb_tests::lab::Host;
+
+use crate::events::wait_healthy;
+use crate::shell::{poll, run, until};
+use crate::up::{MAIN, qb};
+
+/// Answers the questions of `qb`.
+const CONFIRM: &str = r#"qb() { case "$1 ${2-}" in
+    "cluster restore") command qb "$@" --confirm main;; cluster*) command qb "$@" -y;; *) command qb "$@";; esac; }"#;
+/// Replaces etcd's database with noise.
+const DAMAGE: &str =
+    "cd /var/lib/etcd/member/snap; head -c 1M /dev/urandom >noise; mv noise db; pkill -KILL -x etcd";
+/// Registers a webhook for pods that nothing serves, and takes kube-proxy away.
+const WEBHOOK: &str = r#"echo '{"apiVersion":"admissionregistration.k8s.io/v1","kind":"ValidatingWebhookConfiguration",
+    "metadata":{"name":"dead"},"webhooks":[{"name":"dead.example.com","admissionReviewVersions":["v1"],"sideEffects":"None",
+    "clientConfig":{"service":{"namespace":"default","name":"absent"}},
+    "rules":[{"apiGroups":[""],"apiVersions":["v1"],"operations":["CREATE"],"resources":["pods"]}]}]}' | k create -f -
+    k -n kube-system delete pod -l k8s-app=kube-proxy"#;
+
+/// Waits for as long as qb says so, and then runs the command that it names. Returns that; none if the fault has ended.
+pub(super) fn follow(hosts: &[Host]) -> Result<Option<String>> {
+    let first = &hosts[0];
+    let remedy = poll(first, "qb names a remedy, or the fault ends", || {
+        let shown = qb(first, &["cluster", "show", MAIN, "-o", "json"])?.json()?;
+        let waits = &shown["waiting_on"];
+        ensure!(waits["clears"] != "itself", "{waits}");
+        if let Some(command) = waits["command"].as_str() {
+            return Ok(Some(format!("on {}: {command}", waits["host"].as_str().unwrap_or("h1"))));
+        }
+        // The cluster does not wait for workloads and hosts.
+        let health = qb(first, &["cluster", "health", MAIN, "-o", "json"])?.json()?;
+        Ok(health["problems"][0]["remedy"].as_str().map(str::to_owned))
+    })?;
+    let Some(remedy) = remedy else { return Ok(None) };
+    let (name, command) =
+        remedy.strip_prefix("on ").and_then(|rest| rest.split_once(": ")).unwrap_or(("h1", remedy.as_str()));
+    let host = hosts.iter().find(|host| host.name() == name).context("the remedy names an unknown host")?;
+    let command =
+        command.replace("PREFIX", "24").replace("DEVICE", "eth0").replace("CONTROL-PLANE-NODE", "h1");
+    let ran = host.exec_within(ENTER * 2, &["sh", "-c", &format!("{CONFIRM}\n{command}")])?;
+    eprintln!("`{remedy}` ended with {}: {}", ran.code, ran.stderr);
+    // A command that shows a fault may end with a failure, but it must exist and accept its arguments.
+    ensure!(![2, 127].contains(&ran.code), "`{remedy}` is not a valid command");
+    Ok(Some(remedy))
+}
+
+/// Expects a remedy with these words, and that it alone makes the cluster healthy with its data.
+fn repair(hosts: &[Host], words: &str) -> Result<()> {
+    let first = &hosts[0];
+    until(first, "the remedy is named", &format!("qb cluster show main -o json | grep -q '{words}'"))?;
+    let remedy = follow(hosts)?;
+    ensure!(remedy.as_ref().is_some_and(|remedy| remedy.contains(words)), "the remedy is {remedy:?}");
+    wait_healthy(first)?;
+    until(first, "the data is there", "k get configmap ledger")
+}
+
+fn story(hosts: &[Host]) -> Result<()> {
+    let first = &hosts[0];
+    run(first, "a backup", "k create configmap ledger; qb cluster backup main -y")?;
+
+    run(first, "a dead webhook", WEBHOOK)?;
+    until(first, "the webhook is named", "qb cluster health main | grep -q dead.example.com")?;
+    run(first, "it is deleted", "k delete validatingwebhookconfiguration dead")?;
+    wait_healthy(first)?;
+
+    first.shell("ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0")?;
+    repair(hosts, "ip address add").context("a lost address")?;
+    first.shell("ip address delete 10.77.0.201/24 dev eth0; ip address replace 10.77.0.1/24 dev eth0")?;
+
+    first.shell(DAMAGE)?;
+    until(first, "the log of etcd shows why", "qb node logs h1 etcd | grep -qiE 'panic|fatal'")?;
+    repair(hosts, "qb cluster restore").context("the only member of etcd")?;
+
+    until(first, "all machines are in the pool", "qb cluster attach main -n 2 --control-planes 1 --plan")?;
+    run(
+        first,
+        "three members",
+        "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h2,h3 -y",
+    )?;
+    hosts[2].shell(DAMAGE)?;
+    repair(hosts, "qb cluster detach").context("one member of three")?;
+
+    run(first, "another backup", "qb cluster backup main -y")?;
+    for host in &hosts[1..] {
+        host.shell(DAMAGE)?;
+    }
+    repair(hosts, "qb cluster restore").context("two members of three")
+}
+
+#[test]
+fn printed_remedies_repair_the_cluster() -> Result<()> {
+    let lab = qb_tests::lab::Lab::create("t-remedies")?;
+    let hosts = crate::ready::pool(&lab, 3)?;
+    story(&hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
+}
