@@ -202,7 +202,7 @@ impl Agent {
             node.cancel.clone().run_until_cancelled_owned(crate::cluster::standing::run(node.clone())),
         );
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(maintenance::run(node.clone(), progress)));
-        let permits = crate::cluster::permits::run(node.clone(), self.services.proposer.clone());
+        let permits = crate::cluster::permits::run(node.clone(), services.proposer.clone());
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(permits));
         tasks.spawn(
             node.cancel

@@ -1,4 +1,4 @@
-//! CI's cluster: three control plane nodes go through an upgrade, a reboot, a power cut and a restore, with real timers.
+//! CI's cluster: three control plane nodes go through a reboot beside an upgrade, a power cut and a restore, with real timers.
 //!
 //! All the while a client sends requests to a Service, another one writes to the API, and a pod appends to a volume. After each
 //! stage no acknowledged write, object or record is lost, and qb reports what kubectl shows. `QB_STAGES` chooses some stages.
@@ -25,6 +25,15 @@ done
 END
 systemd-run --quiet --unit=writer --working-directory=/root sh writer.sh"#;
 
+/// Notes each second how many nodes are cordoned. It uses the certificate of [`WRITER`].
+const CORDONS: &str = r#"cd /root; cat >cordons.sh <<'END'
+while sleep 1; do
+    curl -fs -m 5 --cacert /etc/kubernetes/pki/ca.crt --cert admin.pem \
+        'https://127.0.0.1:6444/api/v1/nodes?fieldSelector=spec.unschedulable%3Dtrue' | grep -o '"kubeletVersion"' | wc -l >>cordons
+done
+END
+systemd-run --quiet --unit=cordons --working-directory=/root sh cordons.sh"#;
+
 /// `kept FILE` fails unless the cluster has all writes that the file names. `whole` succeeds when the site has three voters, and
 /// etcd three healthy members that vote.
 const CHECKS: &str = r#"kept() { sort $1 >/tmp/expected; test -s /tmp/expected; k -n writes get configmaps -o name >/tmp/found
@@ -40,8 +49,8 @@ struct Cluster<'a> {
 
 type Stage = fn(&Cluster<'_>) -> Result<()>;
 
-const STAGES: [(&str, Stage); 4] =
-    [("upgrade", upgrade), ("reboot", reboot), ("power-cut", power_cut), ("restore", restore)];
+const STAGES: [(&str, Stage); 3] =
+    [("upgrade", upgrade_beside_reboot), ("power-cut", power_cut), ("restore", restore)];
 
 impl Cluster<'_> {
     fn run(&self, what: &str, script: &str) -> Result<()> {
@@ -62,20 +71,6 @@ impl Cluster<'_> {
         let failed = self.under_load(what, work)?;
         ensure!(failed.is_empty(), "requests failed during {what}: {failed:?}");
         Ok(())
-    }
-
-    /// Builds a bundle from the laboratory's folder. Like a real release, and unlike the laboratory's mirror, that has the image
-    /// of etcd 3.5 with which h2 and h3 join again after the restore.
-    fn push_bundle(&self, version: Version) -> Result<()> {
-        let from = ensure_folder(self.lab, version)?;
-        for folder in ["bin", "cni", "images"] {
-            self.hosts[0].push_folder(&from.join(folder), &format!("/root/next/{folder}"))?;
-        }
-        let script = format!(
-            "cd /root; qb bundle build --driver kubeadm --version {version} --from next -o next.qbb
-            rm -r next; qb bundle push next.qbb; rm next.qbb"
-        );
-        self.run("the next bundle", &script)
     }
 
     /// Waits for a write that began after this call.
@@ -102,32 +97,60 @@ impl Cluster<'_> {
     }
 }
 
-fn upgrade(cluster: &Cluster<'_>) -> Result<()> {
-    let version = Version::second()?;
+/// Builds a bundle from the laboratory's folder. Like a real release, and unlike the laboratory's mirror, that has the image
+/// of etcd 3.5 with which h2 and h3 join again after the restore.
+pub(super) fn push_bundle(lab: &Lab, host: &Host, version: Version) -> Result<()> {
+    let from = ensure_folder(lab, version)?;
+    for folder in ["bin", "cni", "images"] {
+        host.push_folder(&from.join(folder), &format!("/root/next/{folder}"))?;
+    }
     let script = format!(
-        "qb cluster upgrade main --version {version} --timeout 15m -y; test $(k get nodes | grep -c ' {version}$') = 3
-        for i in 1 2 3; do k --server https://10.77.0.$i:6443 get --raw /version | grep -qF {version}; done"
+        "cd /root; qb bundle build --driver kubeadm --version {version} --from next -o next.qbb
+            rm -r next; qb bundle push next.qbb; rm next.qbb"
     );
-    cluster.without_outage("the upgrade", || {
-        cluster.push_bundle(version)?;
-        cluster.run("all nodes and API servers are upgraded", &script)?;
-        cluster.await_health()
-    })
+    shell::run(host, "the next bundle", &script)
 }
 
-/// It is the node of the ledger, and of at least one replica.
-fn reboot(cluster: &Cluster<'_>) -> Result<()> {
-    let boot = "$(k get node h2 -o jsonpath={..bootID})";
-    let order = format!(
-        "k get pod -l app=web -o wide | grep -qw h2; echo {boot} >/root/boot; qb node reboot h2 -y --no-wait"
+/// The upgrade is ordered while the reboot waits for a slow pod. h2 is the node of the ledger, and of a replica.
+fn upgrade_beside_reboot(cluster: &Cluster<'_>) -> Result<()> {
+    let (version, boot) = (Version::second()?, "$(k get node h2 -o jsonpath={..bootID})");
+    let finalizers =
+        |list| format!(r#"k -n shop patch pod/ledger-0 -p '{{"metadata": {{"finalizers": {list}}}}}'"#);
+    let reboot = format!("echo {boot} >/root/boot; qb node reboot h2 -y --no-wait");
+    let upgrade = format!(
+        "qb cluster upgrade main --version {version} --plan 2>&1 | grep 'the reboot of h2'
+        systemd-run --quiet --unit=upgrade -p User=root sh -c \\
+            'qb cluster upgrade main --version {version} --timeout 30m -y >/root/upgrade.log 2>&1; echo $? >/root/upgrade.code'"
     );
-    let done = format!(
+    let rebooted = format!(
         "qb node maintenance | grep -E 'reboot +h2 .*done +restarted'; test {boot} != $(cat /root/boot)"
     );
-    cluster.without_outage("the reboot", || {
-        cluster.run("the order", &order)?;
+    let upgraded = format!(
+        "cat /root/upgrade.log; grep -qx 0 /root/upgrade.code; test $(k get nodes | grep -c ' {version}$') = 3
+        for i in 1 2 3; do k --server https://10.77.0.$i:6443 get --raw /version | grep -qF {version}; done"
+    );
+    cluster.spread()?;
+    cluster.without_outage("the reboot and the upgrade", || {
+        push_bundle(cluster.lab, &cluster.hosts[0], version)?;
+        cluster.run("a slow pod", &format!("{CORDONS}\n{}", finalizers(r#"["qb.test/slow"]"#)))?;
+        cluster.run("the reboot is ordered", &reboot)?;
+        cluster.until("h2 is being drained", "k get node h2 | grep SchedulingDisabled")?;
+        cluster.run("the upgrade is ordered", &upgrade)?;
+        cluster.until("it waits", "qb site queue | grep -E 'h1 .*upgrade .*waiting .*the reboot of h2'")?;
+        cluster.run("the slow pod ends", &format!("qb site queue; {}", finalizers("null")))?;
         shell::comes_back(cluster.lab, &cluster.hosts[1])?;
-        cluster.until("h2 has restarted", &done)?;
+        cluster.until("h2 has restarted", &rebooted)?;
+        for host in cluster.hosts {
+            let script =
+                format!("test -s /root/upgrade.code || k get node {} | grep ' {version}$'", host.name());
+            cluster.until("the next node is upgraded", &script)?;
+        }
+        cluster.until("the command has ended", "test -s /root/upgrade.code")?;
+        cluster.run("all nodes and API servers are upgraded", &upgraded)?;
+        cluster.run(
+            "one node was cordoned at a time",
+            "systemctl stop cordons; sort -n /root/cordons | tail -n 1 | grep -x 1",
+        )?;
         cluster.await_health()
     })
 }
@@ -207,7 +230,7 @@ fn three_nodes_under_load_are_upgraded_rebooted_cut_off_and_restored() -> Result
     let lab = Lab::create("t-lifecycle")?;
     let hosts = lab.boot(1..=3, &Kind::kubernetes())?;
     story(&Cluster { lab: &lab, hosts: &hosts }).map_err(|error| {
-        let show = "qb cluster show main; qb alert list; qb node maintenance; k get nodes,pods -A -o wide";
+        let show = "qb cluster show main; qb alert list; qb node maintenance; qb site queue; k get nodes,pods -A -o wide";
         let shown = hosts[0].exec(&["sh", "-c", &format!("{}{show}", shell::TOOLS)]);
         anyhow!(
             "{}\n{}\n{error:#}",

@@ -1,8 +1,9 @@
-//! `just test-harm`: a seeded sequence of orders and of changes by hand, each with an obstacle in its way, on a cluster that
-//! holds somebody's data. `judge.rs` checks after every step that no harm was done.
+//! `just test-harm`: a seeded sequence of orders and of changes by hand, each with an obstacle in its way and another
+//! order beside it, on a cluster that holds somebody's data. `judge.rs` checks after every step that no harm was done.
 
 pub(super) mod judge;
 mod kubelets;
+mod overlaps;
 pub(super) mod steps;
 
 use std::time::SystemTime;
@@ -72,16 +73,22 @@ fn power_on(lab: &Lab, hosts: &[Host]) -> Result<()> {
     Ok(())
 }
 
+/// Repeats a script on `host` until it succeeds, and meanwhile starts the hosts that restart.
+fn awaited(lab: &Lab, hosts: &[Host], host: &Host, what: &str, script: &str) -> Result<()> {
+    let script = format!("{TOOLS}{FUNCTIONS}{script}");
+    poll(host, what, || power_on(lab, hosts).and_then(|()| host.shell(&script).map(drop)))
+}
+
 fn step(lab: &Lab, hosts: &[Host], number: u64, action: &Action, obstacle: &Obstacle) -> Result<()> {
     let first = &hosts[0];
     let awaited = |host: &Host, what: &str, script: &str| {
-        let script = format!("{TOOLS}{FUNCTIONS}step={number}\n{script}");
-        poll(host, what, || power_on(lab, hosts).and_then(|()| host.shell(&script).map(drop)))
+        awaited(lab, hosts, host, what, &format!("step={number}\n{script}"))
     };
     action.prepare.iter().try_for_each(|script| awaited(first, "the action is prepared", script))?;
     let obstructed = &hosts[obstacle.hosts.clone()];
     obstructed.iter().try_for_each(|host| awaited(host, "the obstacle is in place", obstacle.place))?;
     let refusal = start(hosts, action, number, !obstructed.is_empty())?;
+    awaited(first, "another order is given", steps::BESIDE.0)?;
     // The obstacle stays until qb has read the cluster again.
     let started = SystemTime::now();
     poll(first, "qb reports what is", || {
@@ -99,6 +106,7 @@ fn step(lab: &Lab, hosts: &[Host], number: u64, action: &Action, obstacle: &Obst
     for script in action.then {
         awaited(first, "the action goes on", script)?;
     }
+    awaited(first, "the other order is done", steps::BESIDE.1)?;
     awaited(first, "the cluster is healthy", "settled")
 }
 
@@ -146,6 +154,7 @@ fn story(lab: &Lab, hosts: &[Host], seed: u64, count: usize) -> Result<()> {
         });
         ensure!(failed.context(what.clone())?.is_empty(), "{what}: requests failed");
     }
+    overlaps::story(lab, hosts, &mut judge)?;
     planted_faults(lab, hosts)?;
     clean_up(hosts)
 }

@@ -25,6 +25,13 @@ END
     }
 "#;
 
+/// The order that is given while each action is under way, and the check that it is done. It restarts the only API server, which
+/// every drain needs.
+pub(super) const BESIDE: (&str, &str) = (
+    "qb cluster set main api-server.max-requests-inflight=$((401 + step)) -y --no-wait",
+    "pgrep -a -x kube-apiserver | grep -w -- --max-requests-inflight=$((401 + step))",
+);
+
 /// An order to qb, or something that people do by hand.
 pub(super) struct Action {
     pub name: &'static str,

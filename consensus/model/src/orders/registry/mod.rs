@@ -87,7 +87,7 @@ impl Order {
 impl Action {
     /// The operations by which it may disrupt machines.
     pub fn operations(&self) -> Vec<Operation> {
-        (self.base().order().disrupts)(self.base())
+        (self.inner().order().disrupts)(self.inner())
     }
 }
 

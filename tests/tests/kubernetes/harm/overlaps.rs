@@ -1,0 +1,84 @@
+//! Healing, a rotation and an upgrade, each beside another order. They follow the seeded steps, since an upgrade cannot be
+//! repeated.
+
+use anyhow::{Context as _, Result, ensure};
+use qb_tests::kubernetes::{Version, load};
+use qb_tests::lab::{Host, Lab};
+
+use super::awaited;
+use super::judge::Judge;
+use crate::shell::run;
+
+type Stage = fn(&Lab, &[Host]) -> Result<()>;
+
+const STAGES: [(&str, Stage); 3] = [("healing", healing), ("rotation", rotation), ("upgrade", upgrade)];
+
+const REBOOT: &str = "k get node h2 -o jsonpath={..bootID} >/root/boot; qb node reboot h2 -y --no-wait";
+const REBOOTED: &str = "boot=$(k get node h2 -o jsonpath={..bootID}); test $boot != $(cat /root/boot); idle";
+
+/// While one of the two workers is silent, the other one is not taken away.
+fn healing(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let (first, until) = (&hosts[0], |what, script| awaited(lab, hosts, &hosts[0], what, script));
+    hosts[2].shell("systemctl stop qb-agent")?;
+    until("a policy for healing", "qb heal set --cordon-after 15s -y")?;
+    until("h3 is cordoned", "k get node h3 | grep SchedulingDisabled")?;
+    run(first, "a reboot of the other worker", REBOOT)?;
+    until("it waits for h3", "qb site queue | grep -E 'h2 .*reboot .*waiting .*h3'")?;
+    run(first, "h2 still serves", "qb site queue; k get node h2 | grep ' Ready '")?;
+    hosts[2].shell("systemctl start qb-agent")?;
+    until("h2 has restarted", REBOOTED)?;
+    until("healing has ended", "k get node h3 | grep ' Ready '; qb heal set --budget 0 -y")
+}
+
+fn rotation(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let until = |what, script| awaited(lab, hosts, &hosts[0], what, script);
+    until("each worker has a replica", "spread; qb cluster rotate-ca main --plan")?;
+    let orders = "cp /etc/kubernetes/pki/ca.crt /root/old.crt; qb cluster rotate-ca main --pause 0m --confirm main --no-wait
+        qb cluster group set main all --all kubelet.maxPods=119 -y --no-wait";
+    run(&hosts[0], "a rotation and a group", orders)?;
+    until(
+        "the group is applied",
+        "test $(k get nodes -o jsonpath={..capacity.pods} | grep -ow 119 | wc -l) = 3",
+    )?;
+    until(
+        "the old authority is gone",
+        "! grep -F $(tail -n 3 /root/old.crt | head -n 1) /etc/kubernetes/pki/ca.crt",
+    )?;
+    until("the rotation has ended", "qb cluster rotate-ca main --plan")
+}
+
+fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let (first, version) = (&hosts[0], Version::second()?);
+    crate::lifecycle::push_bundle(lab, first, version)?;
+    run(first, "an upgrade", &format!("qb cluster upgrade main --version {version} -y --no-wait"))?;
+    awaited(lab, hosts, first, "it has begun", "qb site queue | grep -E 'upgrade .*running'")?;
+    // The API may be down by now, so the boot is read on the host.
+    let boot = hosts[1].shell("cat /proc/sys/kernel/random/boot_id")?.stdout;
+    run(
+        first,
+        "a reboot beside it",
+        &format!("echo {} >/root/boot; qb node reboot h2 -y --no-wait", boot.trim()),
+    )?;
+    for host in hosts {
+        awaited(
+            lab,
+            hosts,
+            first,
+            "a node is upgraded",
+            &format!("k get node {} | grep ' {version}$'", host.name()),
+        )?;
+    }
+    awaited(lab, hosts, first, "h2 has restarted", REBOOTED)
+}
+
+pub(super) fn story(lab: &Lab, hosts: &[Host], judge: &mut Judge) -> Result<()> {
+    for (name, stage) in qb_tests::stages::chosen(&STAGES)? {
+        let failed = load::during(lab, &hosts[0], name, || {
+            stage(lab, hosts)?;
+            awaited(lab, hosts, &hosts[0], "the cluster is healthy", "settled")?;
+            judge.check(hosts)
+        });
+        ensure!(failed.with_context(|| format!("stage {name}"))?.is_empty(), "stage {name}: requests failed");
+    }
+    Ok(())
+}
