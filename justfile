@@ -239,7 +239,7 @@ test-decoders N="100000":
 # Whole sites in one thread, one process for each seed. A seed that fails says how to repeat it
 [group('test')]
 simulate SEEDS="1000":
-    QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test {{ all }} --lib -- simulation::
+    QB_SIM_SEEDS={{ SEEDS }} .ci/cargo-test {{ all }} --lib --test main -- simulation::
 
 # Random schedules of a hostile relay
 [group('test')]

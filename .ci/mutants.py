@@ -142,6 +142,9 @@ FAULTS = {
     "fleet-any-result": ("model", "state::fleet_orders::waves::a_relay_cannot_forge", 0),
     "fleet-no-soak": ("model", "state::fleet_orders::waves::a_site_signs_after", 0),
     "fleet-authorizes-any-key": ("model", "state::fleet_orders::steps::machines_are_authorized", 0),
+    # Permits
+    "permits-ignore-failures": ("model", "state::permits::simulation", 0),
+    "permits-restart-together": ("model", "state::permits::scenarios::voters_restart_one_at_a_time", 0),
     # Single sign-on
     "sso-any-key": ("model", "state::sso::tokens::claims_decide", 0),
     "sso-any-client": ("model", "state::sso::tokens::claims_decide", 0),

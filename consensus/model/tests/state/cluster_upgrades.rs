@@ -274,7 +274,7 @@ fn nobody_goes_while_too_few_answer_or_the_last_one_is_not_well() {
         code(&site),
         (
             "upgrade.unwell".into(),
-            "waits for host-103.plant to come back: etcd would lose its quorum while host-102.plant is upgraded".into()
+            "waits for host-103.plant, whose etcd member is down: etcd would lose its quorum".into()
         )
     );
     heard(&mut site, &[102, 103, 104, 105, 106, 107]);

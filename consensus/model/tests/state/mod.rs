@@ -22,6 +22,7 @@ mod levels;
 mod nodes;
 mod orders;
 mod pending;
+mod permits;
 mod place;
 mod proposals;
 mod recovery;

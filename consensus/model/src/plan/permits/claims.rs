@@ -8,7 +8,7 @@ use crate::basics::limits::AGENT_WELL_MS;
 use crate::orders::action::NodeRole;
 use crate::plan::{cluster_upgrade, maintenance, release};
 use crate::reports::board::{MaintenanceStep, REBOOT_MS, StepState};
-use crate::site::assignment::Stage;
+use crate::site::assignment::{Citation, Stage};
 use crate::site::permit::{Component, Operation, Permit, Phase, Request};
 use crate::site::state::{Cluster, MemberUpgrade, NodeRecord, NodeUpgrade, SiteState};
 
@@ -24,7 +24,7 @@ pub enum Status {
     Granted,
     /// It is under way.
     Running,
-    /// It has begun, and keeps failing or has not come back. Only the machine's health counts from then on.
+    /// It keeps failing, has not come back, or is on hold. Only the machine's health counts from then on.
     Stalled,
     /// It has to wait.
     Waiting(Blocker),
@@ -172,10 +172,12 @@ fn of_permit<'a>(health: &Health<'a>, node: &'a NodeRecord, permit: &Permit) -> 
 }
 
 /// The status of a stage that the leader has ordered.
-fn of_stage(health: &Health<'_>, node: &NodeRecord) -> Status {
+fn of_stage(health: &Health<'_>, node: &NodeRecord, cites: &Citation) -> Status {
     let work = health.board.get(&node.node).and_then(|heard| heard.report.work.as_ref());
     let work = work.filter(|work| work.generation == node.assignments);
-    if work.is_some_and(|work| work.tries > 1 || work.state == StepState::Failed) {
+    // A node does not begin an order that is on hold, which lasts until an owner acts.
+    let is_held = health.state.held(cites) && work.is_none_or(|work| work.state == StepState::Done);
+    if is_held || work.is_some_and(|work| work.tries > 1 || work.state == StepState::Failed) {
         Status::Stalled
     } else {
         Status::Running
@@ -197,7 +199,11 @@ fn add_upgrade<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Clai
                 let own = claim(node, *at);
                 let retries_unasked = own.is_control_plane && !state.uses_permits();
                 all.push(Claim {
-                    status: if retries_unasked { Status::Running } else { of_stage(health, node) },
+                    status: if retries_unasked {
+                        Status::Running
+                    } else {
+                        of_stage(health, node, &upgrade.cites)
+                    },
                     ..own
                 });
             }
@@ -215,10 +221,18 @@ fn add_upgrade<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Clai
 
 fn add_removals<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Claim<'a>>) {
     let state = health.state;
-    for (leaving, by) in release::due(state, health.board, cluster, health.now) {
+    let due = release::due(state, health.board, cluster, health.now);
+    // A worker stays cordoned while no member reports that could remove it, and its removal then continues unasked.
+    let interrupted = cluster.releases.values().filter(|it| {
+        it.member.role == NodeRole::Worker
+            && state.permit(&it.member.node, Operation::Detach).is_some()
+            && !state.held(&it.cites)
+            && due.iter().all(|(other, _)| other.member.node != it.member.node)
+    });
+    for (leaving, by) in due.iter().map(|(it, by)| (*it, Some(*by))).chain(interrupted.map(|it| (it, None))) {
         let node = leaving.member.node;
         let reported =
-            health.board.get(&by).and_then(|heard| heard.report.releasing.iter().find(|it| it.node == node));
+            by.and_then(|by| health.board.get(&by)?.report.releasing.iter().find(|it| it.node == node));
         let (status, since) = match (reported, state.permit(&node, Operation::Detach)) {
             // Its drain was undone, and may wait for a person for days. It is tried again whenever nothing else is due.
             (Some(reported), _) if reported.has_failed() => {
@@ -249,7 +263,10 @@ fn add_etcd_changes<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec
         && let Some(node) = state.node(&restore.node)
     {
         let request = Request::new(Operation::Restore, Phase::Restart, Some(restore.cites.digest));
-        all.push(Claim { status: of_stage(health, node), ..Claim::new(state, node, request, restore.since) });
+        all.push(Claim {
+            status: of_stage(health, node, &restore.cites),
+            ..Claim::new(state, node, request, restore.since)
+        });
     }
     let Some(attach) = cluster.attach.as_ref().filter(|_| capabilities(cluster.driver.as_str()).etcd) else {
         return;
@@ -259,7 +276,7 @@ fn add_etcd_changes<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec
     let nodes = attach.nodes.iter().filter_map(|id| state.node(id));
     let control = nodes.filter(|node| node.phase.role() == Some(NodeRole::ControlPlane));
     if let Some(node) = control.clone().find(|node| is_entering_etcd(node)) {
-        all.push(Claim { status: of_stage(health, node), ..claim(node) });
+        all.push(Claim { status: of_stage(health, node, &attach.cites), ..claim(node) });
     } else if attach.nodes.iter().all(|id| crate::plan::reached(state, id, Stage::Prepare)) {
         let due = control.filter(|node| state.implied(&node.node, Stage::Join).is_some());
         all.extend(due.min_by_key(|node| (&node.host, node.node)).map(claim));

@@ -85,8 +85,15 @@ impl<'a> Health<'a> {
                 .any(|unit| breaks(unit, Component::Pods) || breaks(unit, Component::ApiServer))
     }
 
+    /// Whether `other` is in another zone, or may be: a new leader has no report of a machine that is rebooting.
+    pub(super) fn may_differ_in_zone(&self, node: &NodeId, other: &NodeId) -> bool {
+        self.zone(node).is_some_and(|own| {
+            self.board.get(other).is_none() || self.zone(other).is_some_and(|theirs| theirs != own)
+        })
+    }
+
     /// The machine's zone; none if it has not reported one.
-    pub(super) fn zone(&self, node: &NodeId) -> Option<&str> {
+    fn zone(&self, node: &NodeId) -> Option<&str> {
         Some(self.board.get(node)?.report.facts.zone.as_str()).filter(|zone| !zone.is_empty())
     }
 

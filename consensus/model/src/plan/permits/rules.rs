@@ -56,6 +56,10 @@ impl<'a> Schedule<'a> {
             behind(self.others(claim).find(|other| other.node == claim.node))?;
             return Err(Blocker::Silent(claim.node));
         }
+        // Without permits, a drain counts as a restart, and it may wait for this very removal.
+        if is_removal && !self.health.state.uses_permits() && self.health.is_broken(&claim.node) {
+            return Ok(());
+        }
         let groups = self.groups(claim);
         self.check_failures(claim, &groups)?;
         self.check_machine(claim)?;
@@ -215,8 +219,7 @@ impl<'a> Schedule<'a> {
         let mut batch = beside.filter(|other| !other.is_control_plane);
         let mut room = claim.batch;
         if let Some((failed, budget)) = self.workers(claim) {
-            let zones = |other: &Claim<'_>| self.health.zone(&claim.node).zip(self.health.zone(&other.node));
-            behind(batch.clone().find(|other| zones(other).is_some_and(|(own, theirs)| own != theirs)))?;
+            behind(batch.clone().find(|other| self.health.may_differ_in_zone(&claim.node, &other.node)))?;
             room = room.min(budget.saturating_sub(failed.len()));
         }
         behind(batch.nth(room.saturating_sub(1)))

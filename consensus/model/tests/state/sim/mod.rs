@@ -62,7 +62,7 @@ fn run(seed: u64) {
     invariants::open_work_waits_for_a_person(&world);
 }
 
-fn number(variable: &str) -> Option<u64> {
+pub(super) fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 

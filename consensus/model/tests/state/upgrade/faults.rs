@@ -235,7 +235,7 @@ fn a_replica_below_the_level_stops_and_says_why() {
     let at = fleet.site.state.applied() + 1;
     let error = fleet.site.state.apply(at, &entry.encode().unwrap()).unwrap_err().to_string();
     assert!(
-        error.ends_with("the site is at feature level 4 now, this agent knows 3: install a newer agent"),
+        error.ends_with("the site is at feature level 5 now, this agent knows 4: install a newer agent"),
         "{error}"
     );
     // A snapshot of such a site is not taken either.
