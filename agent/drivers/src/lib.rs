@@ -223,7 +223,7 @@ impl Adopted {
     /// The command that creates the cluster as it was.
     pub fn create_command(&self, cluster: &Name) -> String {
         let usual = Settings::default();
-        let mut command = format!("qb cluster create {cluster} --version {}", self.version);
+        let mut command = format!("qb cluster create {cluster} --driver kubeadm --version {}", self.version);
         if self.pods != usual.pods {
             command.push_str(&format!(" --pods {}", self.pods));
         }

@@ -102,8 +102,8 @@ fn a_cluster_begins_with_an_adopted_backup_that_fits() {
     assert!(places.is_sorted(), "{places:?}");
     let other_pods = Adopted { pods: "10.32.0.0/16".parse().unwrap(), ..adopted("1.36.0") };
     for (other, command) in [
-        (adopted("1.35.9"), "qb cluster create c1 --version 1.35.9"),
-        (other_pods, "qb cluster create c1 --version 1.36.0 --pods 10.32.0.0/16"),
+        (adopted("1.35.9"), "qb cluster create c1 --driver kubeadm --version 1.35.9"),
+        (other_pods, "qb cluster create c1 --driver kubeadm --version 1.36.0 --pods 10.32.0.0/16"),
     ] {
         let error = compile(other).unwrap_err().to_string();
         assert!(error.ends_with(&format!("`{command}`")), "{error}");

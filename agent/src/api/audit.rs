@@ -146,7 +146,7 @@ pub fn of_command(state: &SiteState, record: &AuditRecord) -> (String, String) {
             format!("was not upgraded and runs agent {version}: {why}")
         }
         Ok(NodeResult::UpgradeReturned { why }) => {
-            format!("{host} returned to the previous version: {why}")
+            format!("{host} was not upgraded: {why}")
         }
         Ok(NodeResult::Released { node, .. }) => {
             format!("removed {} from its cluster", qb_model::words::fingerprint(&node.0))

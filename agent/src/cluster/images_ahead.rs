@@ -2,6 +2,7 @@
 //! upgraded, kubeadm gives the new kube-proxy and DNS to all others, and they must find their images there.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use qb_exec::Supplies;
@@ -34,7 +35,7 @@ pub async fn run(node: Arc<Node>, bundles: Arc<Bundles>, shown: watch::Sender<Op
             continue;
         };
         let bundle = order.bundle;
-        let imported = import(&node, &bundles, order).await;
+        let imported = import(&node, &bundles, order, &shown).await;
         if node.cancel.is_cancelled() {
             return;
         }
@@ -54,11 +55,26 @@ pub async fn run(node: Arc<Node>, bundles: Arc<Bundles>, shown: watch::Sender<Op
     }
 }
 
-async fn import(node: &Arc<Node>, bundles: &Arc<Bundles>, order: Assignment) -> Result<(), Trouble> {
+async fn import(
+    node: &Arc<Node>,
+    bundles: &Arc<Bundles>,
+    order: Assignment,
+    shown: &watch::Sender<Option<ImagesAhead>>,
+) -> Result<(), Trouble> {
     let itself = |why: String| (why, String::new());
     let exec = node.exec.get().ok_or_else(|| itself("the executor is not up".to_owned()))?;
     let grounds = grounds(&node.site(), &order).map_err(|why| itself(why.to_owned()))?;
-    let bundle = bundles::get_unless_unpacked(bundles, (&order.cluster, &order.bundle), |_| true).await;
+    // This is also called while nothing arrives, and then the trouble of the last attempt still applies.
+    let (digest, before) = (order.bundle, AtomicU32::new(u32::MAX));
+    let go_on = |_: &str| {
+        if bundles::received(bundles, &digest).is_some_and(|now| now > before.swap(now, Ordering::Relaxed))
+            && shown.send_if_modified(|last| last.take().is_some())
+        {
+            node.report_now.notify_one();
+        }
+        true
+    };
+    let bundle = bundles::get_unless_unpacked(bundles, (&order.cluster, &digest), go_on).await;
     let bundle = bundle.map_err(itself)?;
     let supplies = Supplies { bundle, ..Supplies::default() };
     exec.import_ahead(node, (order, grounds), supplies).await.map_err(|error| (error.text, error.remedy))

@@ -264,6 +264,11 @@ pub async fn get_unless_unpacked(
     get_while(bundles, digest, go_on).await.map(Some)
 }
 
+/// A number that rises while the download of a bundle advances; none if it is not being fetched.
+pub fn received(bundles: &Bundles, digest: &Digest) -> Option<u32> {
+    bundles.fetches.get(digest).map(|fetching| fetching.received.load(Ordering::Relaxed))
+}
+
 /// Starts to fetch a bundle in the background, unless that is under way.
 fn start_fetch(bundles: &Arc<Bundles>, digest: &Digest) -> Arc<Fetching> {
     let mut all = bundles.fetches.running.lock();

@@ -66,7 +66,7 @@ fn routes(host: &HostCheck, settings: &Settings, out: &mut Findings) {
         };
         let Some(route) = survey.open.routes.iter().flatten().find(taken) else { continue };
         let text = format!("has a route to {route}, which overlaps the cluster's {word} {network}");
-        let remedy = "if you need this route, create the cluster with other networks: qb cluster create NAME --pods NETWORK --services NETWORK".to_owned();
+        let remedy = "if you need this route, create the cluster with other networks: qb cluster create NAME --driver kubeadm --pods NETWORK --services NETWORK".to_owned();
         let seen = seen(route.to_string(), format!("no route into {network}"));
         out.add("NET-ROUTE-OVERLAP", host.host.as_str(), text, seen, remedy);
     }

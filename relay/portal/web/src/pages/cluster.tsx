@@ -42,7 +42,9 @@ function Stages({ c }: { c: ClusterView }) {
       {list.map(({ word, stage }) => {
         const done = stage?.ended != null || (word === 'ready' && over);
         const runs = stage?.began != null && !done;
-        const tone: Tone = done ? 'ok' : runs ? 'busy' : 'idle';
+        // A halt ends the stage of an upgrade, too.
+        const halted = done && word === 'upgrade' && c.upgrade?.state === 'halted';
+        const tone: Tone = halted ? 'bad' : done ? 'ok' : runs ? 'busy' : 'idle';
         const what =
           stage === undefined
             ? over && word !== 'ready' ? 'not needed' : ''
@@ -53,7 +55,7 @@ function Stages({ c }: { c: ClusterView }) {
           <li key={word} class={tone} aria-current={runs ? 'step' : undefined}>
             <Status tone={tone}>
               <span class="l1">{word[0]?.toUpperCase()}{word.slice(1)}</span>
-              <span class="vh">{done ? ', done' : runs ? ', running' : ', later'}</span>
+              <span class="vh">{halted ? ', halted' : done ? ', done' : runs ? ', running' : ', later'}</span>
             </Status>
             <div class="l2 faint">{what}</div>
           </li>
