@@ -109,7 +109,7 @@ pub fn addons(state: &SiteState, board: &Board, cluster: &Cluster) -> Vec<AddonV
         let choice = choice(state, addon);
         let state = match result {
             None => AddonState::Waits,
-            Some(item) if item.text.is_empty() => AddonState::Applied,
+            Some(item) if item.is_applied() => AddonState::Applied,
             Some(item) if item.has_failed() => AddonState::Failed,
             Some(_) => AddonState::Waits,
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use qb_exec::{ReleaseRequest, StepProgress, StepState};
 use qb_model::assignment::{Assignment, NodeResult};
-use qb_model::board::{MAX_RELEASING, Releasing};
+use qb_model::board::{MAX_RELEASING, Releasing, Unfinished};
 use qb_model::{Name, NodeId};
 use tokio::sync::watch;
 
@@ -77,16 +77,16 @@ impl Drains {
         Ok(!std::mem::replace(&mut at.runs, true))
     }
 
-    fn show(&self, node: &NodeId, title: &str, text: &str, remedy: &str) {
+    fn show(&self, node: &NodeId, title: &str, state: Unfinished<'_>) {
         if let Some(at) = self.0.lock().get_mut(node) {
-            let (title, text, remedy) = (title.to_owned(), text.to_owned(), remedy.to_owned());
+            let (title, (text, remedy)) = (title.to_owned(), state.encode());
             at.shown = Releasing { title, text, remedy, ..at.shown.clone() };
         }
     }
 
     /// Shows why an attempt failed. True if the previous attempt did not fail for the same reason.
     fn fail(&self, node: &NodeId, title: &str, text: &str, remedy: &str) -> bool {
-        self.show(node, title, text, remedy);
+        self.show(node, title, Unfinished::decode(text, remedy));
         let mut all = self.0.lock();
         all.get_mut(node).is_some_and(|at| std::mem::replace(&mut at.failed, text.to_owned()) != text)
     }
@@ -139,8 +139,7 @@ async fn drain(drainer: &Arc<Drainer>, cluster: &Name, order: Assignment) {
             if let Err((title, text, remedy)) = result
                 // It is retried again and again: the same failure is logged only once.
                 && drainer.drains.fail(&leaving, &title, &text, &remedy)
-                // A failure without a remedy passes by itself.
-                && !remedy.is_empty()
+                && Unfinished::decode(&text, &remedy).has_failed()
             {
                 let host = drainer.node.facts().host;
                 tracing::warn!(%cluster, node = %leaving, "{title}: {text}");
@@ -200,7 +199,7 @@ async fn publish_progress(
                 && !s.detail.is_empty()
         };
         if let Some(step) = steps.iter().find(open) {
-            drainer.drains.show(&leaving, &step.title, &step.detail, "");
+            drainer.drains.show(&leaving, &step.title, Unfinished::Waiting(&step.detail));
             drainer.node.report_now.notify_one();
         }
     }
@@ -216,7 +215,7 @@ mod tests {
         let node = |n: usize| NodeId([n as u8; 32]);
         assert_eq!(releases.register(node(1)), Ok(true));
         assert_eq!(releases.register(node(1)), Ok(false), "it runs");
-        releases.show(&node(1), "drain", "a budget holds web-1", "");
+        releases.show(&node(1), "drain", Unfinished::Waiting("a budget holds web-1"));
         releases.end_attempt(&node(1));
         assert_eq!(releases.shown()[0].text, "a budget holds web-1");
         assert_eq!(releases.register(node(1)), Ok(true), "and again");

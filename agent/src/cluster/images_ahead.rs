@@ -8,7 +8,7 @@ use std::time::Duration;
 use qb_exec::Supplies;
 use qb_model::Digest;
 use qb_model::assignment::Assignment;
-use qb_model::board::ImagesAhead;
+use qb_model::board::{ImagesAhead, Unfinished};
 use tokio::sync::watch;
 
 use super::grounds::grounds;
@@ -18,7 +18,7 @@ use crate::software::bundles::{self, Bundles};
 /// Pause after an attempt that failed, or while the bundle is still on its way.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// What failed, and what helps. The second is empty while nobody has to act.
+/// An encoded [`Unfinished`].
 type Trouble = (String, String);
 
 /// Imports images ahead for as long as the agent runs.
@@ -40,11 +40,12 @@ pub async fn run(node: Arc<Node>, bundles: Arc<Bundles>, shown: watch::Sender<Op
             return;
         }
         let (done, trouble) = (imported.is_ok(), imported.err().unwrap_or_default());
-        // What is only on its way has no remedy, and says something else each time.
-        if !done && !trouble.1.is_empty() {
-            tracing::warn!("cannot import the images of the coming upgrade yet: {}", trouble.0);
+        let ahead = ImagesAhead { bundle, done, trouble };
+        // A wait is not logged: it says something else each time.
+        if let Some(Unfinished::Failed { cause, .. }) = ahead.unfinished() {
+            tracing::warn!("cannot import the images of the coming upgrade yet: {cause}");
         }
-        shown.send_replace(Some(ImagesAhead { bundle, done, trouble }));
+        shown.send_replace(Some(ahead));
         node.report_now.notify_one();
         if !done {
             tokio::select! {
@@ -61,7 +62,7 @@ async fn import(
     order: Assignment,
     shown: &watch::Sender<Option<ImagesAhead>>,
 ) -> Result<(), Trouble> {
-    let itself = |why: String| (why, String::new());
+    let itself = |why: String| Unfinished::Waiting(&why).encode();
     let exec = node.exec.get().ok_or_else(|| itself("the executor is not up".to_owned()))?;
     let grounds = grounds(&node.site(), &order).map_err(|why| itself(why.to_owned()))?;
     // This is also called while nothing arrives, and then the trouble of the last attempt still applies.

@@ -11,7 +11,7 @@ use qb_exec::{MintRequest, SealedSecret};
 use qb_model::action::NodeRole;
 use qb_model::assignment::{Assignment, NodeResult, Stage};
 use qb_model::basics::driver::capabilities;
-use qb_model::board::KUBELET_CERTIFICATE;
+use qb_model::board::{KUBELET_CERTIFICATE, Subject};
 use qb_model::dsse::Purpose;
 use qb_model::state::{NodeRecord, SiteState};
 use qb_model::statement::{SealKeyRecord, SignedBytes, Statement as _};
@@ -191,7 +191,7 @@ pub async fn provide_again(
     let worker = state.node(&to).filter(|n| n.phase.serves() && n.phase.role() == Some(NodeRole::Worker));
     let host = &worker.ok_or("the requesting node is not a worker of a cluster")?.host;
     // The secret gets a certificate in any node's name, so it is for nobody whose kubelet works.
-    let about = format!("node {host}");
+    let about = Subject::Node(host.as_str());
     let read = node
         .exec
         .get()
@@ -199,7 +199,7 @@ pub async fn provide_again(
         .upkeep(&request.cluster)
         .await
         .and_then(|upkeep| upkeep.kubernetes);
-    if !read.is_some_and(|read| read.troubles.iter().any(|trouble| trouble.about == about)) {
+    if !read.is_some_and(|read| read.troubles.iter().any(|trouble| trouble.subject() == about)) {
         return Err("Kubernetes does not report the node as NotReady yet".into());
     }
     let sealed = mint(node, to, request).await?;

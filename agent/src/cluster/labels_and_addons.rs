@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use qb_drivers::addons::JobProblem;
 use qb_exec::limits::LABEL_INTENTS;
-use qb_exec::{LabelsRequest, RemoteError, StageError};
+use qb_exec::{LabelsRequest, RemoteError, StageError, StepErrorKind};
 use qb_model::action::NodeRole;
 use qb_model::assignment::{Citation, NodeResult};
-use qb_model::board::{ApplyResult, MAX_KEEPING};
+use qb_model::board::{ApplyResult, MAX_KEEPING, Unfinished};
 use qb_model::fields::ObjectId;
 use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::{Digest, Name, NodeId};
@@ -41,10 +40,10 @@ struct Wait {
 }
 
 impl Wait {
-    /// The time to add to the usual pause after an attempt that waits for `text`; none if the add-on counts as failed. A
+    /// The time to add to the usual pause after an attempt that waits; none if the add-on counts as failed. A
     /// Job may run for any time.
-    fn pause(&mut self, text: &str, now: Instant) -> Option<Duration> {
-        if JobProblem::is_running(text) {
+    fn pause(&mut self, kind: StepErrorKind, now: Instant) -> Option<Duration> {
+        if kind == StepErrorKind::JobRunning {
             self.advanced = now;
         }
         // Each attempt applies a manifest, so the pause grows with the time that has passed.
@@ -78,7 +77,7 @@ impl Maintained {
     /// The results for the node's report. If there are too many, failures are listed before successes.
     pub fn shown(&self) -> Vec<ApplyResult> {
         let mut all: Vec<ApplyResult> = self.0.lock().values().cloned().collect();
-        all.sort_by_key(|item| item.text.is_empty());
+        all.sort_by_key(ApplyResult::is_applied);
         all.truncate(MAX_KEEPING);
         all
     }
@@ -156,7 +155,7 @@ async fn apply(
             exec.apply_addon(node, request).await?;
             record_ready(commands, &state, (cluster, item), intent).await
         }
-        (Some(None), Some(_)) => Err(waits("it was just changed".to_owned())),
+        (Some(None), Some(_)) => Err(waits("it was just changed")),
         (None, Some(request)) => exec.apply_labels(node, request).await,
         _ => missing_intent(),
     }
@@ -181,11 +180,12 @@ async fn record_ready(
     }
     let ready = NodeResult::AddonReady { addon: addon.clone(), intent: cites.digest };
     let recorded = commands.submit(None, &ready).await;
-    recorded.map_err(|why| waits(format!("it is ready, but the site has not recorded that yet: {why}")))
+    recorded.map_err(|why| waits(&format!("it is ready, but the site has not recorded that yet: {why}")))
 }
 
-fn waits(text: String) -> StageError {
-    StageError { step: 0, title: "apply an add-on".to_owned(), text, remedy: String::new(), returned: false }
+fn waits(text: &str) -> StageError {
+    let (text, remedy) = Unfinished::Waiting(text).encode();
+    StageError { step: 0, title: "apply an add-on".to_owned(), text, remedy, returned: false }
 }
 
 /// Applies labels, taints and add-ons for as long as the agent runs.
@@ -223,7 +223,7 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>, commands: Arc<Nod
             let mut done = apply((&node, &commands), exec, &item, (&due.cluster, &cites)).await;
             let (schedule, now) = (schedules.entry(item.clone()).or_default(), Instant::now());
             match &mut done {
-                Err(error) if error.remedy.is_empty() => {
+                Err(error) if error.kind().is_waiting() => {
                     // The executor times an application itself: on its way to a version, and on its way back.
                     let own = timeout_s(&node.site(), &due.cluster, &item).unwrap_or_default();
                     let patience = PATIENCE + 2 * Duration::from_secs(own.into());
@@ -232,7 +232,7 @@ pub async fn run(node: Arc<Node>, maintained: Arc<Maintained>, commands: Arc<Nod
                         advanced: now,
                         patience,
                     });
-                    if let Some(pause) = wait.pause(&error.text, now) {
+                    if let Some(pause) = wait.pause(error.kind(), now) {
                         schedule.waits(due.clone(), now + pause);
                     } else {
                         error.remedy =
@@ -331,12 +331,12 @@ fn publish(
     let cluster = &due.cluster;
     let text = match done {
         Ok(()) => format!("{what} of {cluster}: applied"),
-        Err(error) if error.remedy.is_empty() => {
+        Err(error) if error.kind().is_waiting() => {
             format!("{what} of {cluster} waits: {}", clean_line(&error.text))
         }
         Err(error) => format!("{what} of {cluster}: {}; {}", clean_line(&error.text), error.remedy),
     };
-    if done.as_ref().is_err_and(|error| !error.remedy.is_empty()) {
+    if done.as_ref().is_err_and(|error| !error.kind().is_waiting()) {
         tracing::warn!(%cluster, "{text}");
     }
     node.events.publish(events::now(), "cluster", cluster.as_str(), text);
@@ -344,6 +344,8 @@ fn publish(
 
 #[cfg(test)]
 mod tests {
+    use qb_drivers::addons::JobProblem;
+
     use super::*;
 
     fn addon(name: &str) -> Item {
@@ -365,14 +367,14 @@ mod tests {
         let job =
             qb_drivers::addons::manifest::objects("{apiVersion: batch/v1, kind: Job, metadata: {name: a}}");
         let job = job.expect("a manifest").remove(0);
-        let [running, stuck] =
-            [JobProblem::Running, JobProblem::Unfinished].map(|of| of(job.clone()).to_string());
+        let [running, stuck] = [JobProblem::Running, JobProblem::Unfinished]
+            .map(|of| waits(&of(job.clone()).to_string()).kind());
         let mut wait = Wait { since: start, advanced: start, patience: PATIENCE };
-        assert_eq!(wait.pause(&stuck, start), Some(Duration::ZERO));
-        assert_eq!(wait.pause(&stuck, start + minutes(10)), None);
-        assert_eq!(wait.pause(&running, start + minutes(90)), Some(Duration::from_secs(30)));
-        assert!(wait.pause(&stuck, start + minutes(99)).is_some());
-        assert_eq!(wait.pause(&stuck, start + minutes(100)), None);
+        assert_eq!(wait.pause(stuck, start), Some(Duration::ZERO));
+        assert_eq!(wait.pause(stuck, start + minutes(10)), None);
+        assert_eq!(wait.pause(running, start + minutes(90)), Some(Duration::from_secs(30)));
+        assert!(wait.pause(stuck, start + minutes(99)).is_some());
+        assert_eq!(wait.pause(stuck, start + minutes(100)), None);
     }
 
     #[test]

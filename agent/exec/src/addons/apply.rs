@@ -32,10 +32,6 @@ const ASK_FOR: Duration = Duration::from_millis(3_500);
 /// The port of the discard service.
 const DISCARD: u16 = 9;
 
-fn waits(text: String) -> StepError {
-    StepError::new(text, "")
-}
-
 /// Why the nodes are not ready for a version: they lack its images, or something that it needs.
 pub(super) fn obstacle(nodes: &[Node], addon: &VerifiedAddon, choice: &Choice) -> Option<String> {
     let lacking = rollout::without_images(nodes, &addon.name, &choice.bundle);
@@ -64,7 +60,7 @@ impl VerifiedAddon {
         }
         let at = self.path(HELD_UP)?;
         dir.remove(&at).map_err(|e| StepError::disk(&at, &e))?;
-        Err(waits("its objects are being applied".to_owned()))
+        Err(StepError::waiting("its objects are being applied".to_owned()))
     }
 
     fn render(&self, dir: &Dir, choice: &Choice, set: &Set) -> Result<Rendered, StepError> {
@@ -150,7 +146,7 @@ impl Exec {
         }
         let Some(set) = addon.set(&dir, choice)? else {
             addon.note_held_up(&dir)?;
-            return Err(waits("its bundle is not on the control plane yet".to_owned()));
+            return Err(StepError::waiting("its bundle is not on the control plane yet".to_owned()));
         };
         let objects = addon.render(&dir, choice, &set)?;
         let [begun, done] = ["begun", "done"].map(|word| Some(format!("{word} {}", addon.intent)));
@@ -166,7 +162,7 @@ impl Exec {
             let nodes = api.list::<Node>(&Resource::Nodes.all()).await?;
             if let Some(text) = obstacle(&nodes, addon, choice) {
                 addon.note_held_up(&dir)?;
-                return Err(waits(text));
+                return Err(StepError::waiting(text));
             }
             addon.report_start(&dir)?;
             let values = set.complete(&choice.values).map_err(|why| addon.wrong(why))?;
@@ -182,9 +178,11 @@ impl Exec {
                 // Somebody has deleted it, or the store was restored: the next call begins again.
                 Value::Null => {
                     addon.write(&dir, APPLIED, "")?;
-                    return Err(waits(format!("{kind} {namespace}/{name} is missing")));
+                    return Err(StepError::waiting(format!("{kind} {namespace}/{name} is missing")));
                 }
-                workload => rollout::unready(&workload).map_or(Ok(()), |text| Err(waits(text)))?,
+                workload => {
+                    rollout::unready(&workload).map_or(Ok(()), |text| Err(StepError::waiting(text)))?;
+                }
             }
         }
         run(all).await?;
@@ -219,7 +217,10 @@ mod tests {
         for _ in 0..2 {
             addon.note_held_up(&dir).unwrap();
         }
-        assert_eq!(addon.report_start(&dir), Err(waits("its objects are being applied".to_owned())));
+        assert_eq!(
+            addon.report_start(&dir),
+            Err(StepError::waiting("its objects are being applied".to_owned()))
+        );
         assert_eq!(addon.report_start(&dir), Ok(()));
     }
 }

@@ -1,7 +1,45 @@
 //! Progress of a stage, its result, and errors of steps.
+//!
+//! Helpers and executors of all releases send an error as a text and a remedy. Its [`StepErrorKind`] is read from them here.
 
+use qb_drivers::addons::JobProblem;
+use qb_model::board::Unfinished;
 use qb_model::ids::Millis;
 use serde::{Deserialize, Serialize};
+
+/// The remedies of rollbacks. Their wording is fixed: executors of other releases compare it.
+const OPTIONS_ROLLED_BACK: &str =
+    "the options of before are in force again; correct them with `qb cluster set`";
+const GROUP_ROLLED_BACK: &str = "the node runs as before; correct the group";
+
+/// How a step ended that is not done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepErrorKind {
+    /// It waits for something that should come soon.
+    Waiting,
+    /// It waits for a running Job, which may take any time.
+    JobRunning,
+    /// New options or settings did not work, and the previous ones are in force again.
+    RolledBack,
+    /// Any other failure.
+    Failed,
+}
+
+impl StepErrorKind {
+    fn decode(text: &str, remedy: &str) -> Self {
+        match Unfinished::decode(text, remedy) {
+            Unfinished::Waiting(text) if JobProblem::is_running(text) => Self::JobRunning,
+            Unfinished::Waiting(_) => Self::Waiting,
+            Unfinished::Failed { remedy: OPTIONS_ROLLED_BACK | GROUP_ROLLED_BACK, .. } => Self::RolledBack,
+            Unfinished::Failed { .. } => Self::Failed,
+        }
+    }
+
+    /// Whether nobody has to act.
+    pub fn is_waiting(self) -> bool {
+        matches!(self, Self::Waiting | Self::JobRunning)
+    }
+}
 
 /// The clauses of a remedy that still apply if the work is not retried. Executors of all releases send a remedy as one
 /// text, so a clause that promises a retry is recognized by these words.
@@ -68,6 +106,11 @@ pub struct StageError {
 }
 
 impl StageError {
+    /// How its step ended.
+    pub fn kind(&self) -> StepErrorKind {
+        StepErrorKind::decode(&self.text, &self.remedy)
+    }
+
     /// The error of work that has one step only.
     pub(crate) fn of_one_step(title: &str, error: StepError) -> Self {
         let StepError { text, remedy } = error;
@@ -85,6 +128,28 @@ pub(crate) struct StepError {
 impl StepError {
     pub(crate) fn new(text: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { text: text.into(), remedy: remedy.into() }
+    }
+
+    /// How the step ended.
+    pub(crate) fn kind(&self) -> StepErrorKind {
+        StepErrorKind::decode(&self.text, &self.remedy)
+    }
+
+    /// The step waits for this, and nobody has to act.
+    pub(crate) fn waiting(text: impl Into<String>) -> Self {
+        let text: String = text.into();
+        let (text, remedy) = Unfinished::Waiting(&text).encode();
+        Self { text, remedy }
+    }
+
+    /// The cluster's new options did not work, and the previous files were put back.
+    pub(crate) fn options_rolled_back(text: impl Into<String>) -> Self {
+        Self::new(text, OPTIONS_ROLLED_BACK)
+    }
+
+    /// The same for the settings of a node group.
+    pub(crate) fn group_rolled_back(text: impl Into<String>) -> Self {
+        Self::new(text, GROUP_ROLLED_BACK)
     }
 
     /// A file or disk error.
@@ -115,6 +180,20 @@ impl StepError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kinds_are_read_from_the_texts_of_released_executors() {
+        let options = "the options of before are in force again; correct them with `qb cluster set`";
+        for (text, remedy, kind) in [
+            ("Job a/b is still running", "", StepErrorKind::JobRunning),
+            ("Job a/b is still running", "delete it", StepErrorKind::Failed),
+            ("a", "", StepErrorKind::Waiting),
+            ("a", options, StepErrorKind::RolledBack),
+            ("a", "the node runs as before; correct the group", StepErrorKind::RolledBack),
+        ] {
+            assert_eq!(StepError::new(text, remedy).kind(), kind, "{text}; {remedy}");
+        }
+    }
 
     #[test]
     fn only_the_promise_of_a_retry_is_dropped() {

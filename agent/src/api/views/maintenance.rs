@@ -194,7 +194,7 @@ impl SiteData<'_> {
             .filter(|one| one.cites == cites.digest)
             .max_by_key(|one| one.since)
         {
-            Some(result) if result.text.is_empty() => None,
+            Some(result) if result.is_applied() => None,
             Some(result) => Some(clean_line(&format!("{}; {}", result.text, result.remedy))),
             None => Some("the options are being applied, on one control plane node at a time".to_owned()),
         }

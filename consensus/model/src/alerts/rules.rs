@@ -149,8 +149,7 @@ impl Evaluator<'_> {
             let text = and_more(text::addon_failed(addon, &first.text), failed.count());
             return failing(Severity::Warning, &text, first.since.min(self.now));
         }
-        let is_applied =
-            |name| results.iter().any(|(addon, result)| *addon == name && result.text.is_empty());
+        let is_applied = |name| results.iter().any(|(addon, result)| *addon == name && result.is_applied());
         if cluster.addons.keys().all(is_applied) { Reading::Healthy } else { Reading::Unknown }
     }
 

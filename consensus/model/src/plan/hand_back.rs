@@ -30,7 +30,7 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
             return refuse("in_maintenance", text, "wait until it has ended: qb node maintenance");
         }
         let mut results = report.into_iter().flat_map(|report| &report.keeping);
-        if results.any(|result| Some(result.cites) == options && !result.text.is_empty()) {
+        if results.any(|result| Some(result.cites) == options && !result.is_applied()) {
             let text = format!("the options of {name} are not applied on all nodes yet");
             return refuse("options_changing", text, format!("qb cluster options {name}"));
         }

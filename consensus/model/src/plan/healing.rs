@@ -11,7 +11,9 @@ use crate::basics::ids::{Millis, NodeId};
 use crate::basics::words::span;
 use crate::orders::action::HealingPolicy;
 use crate::orders::action::NodeRole;
-use crate::reports::board::{Board, KUBELET_CERTIFICATE, MaintenanceStep, NOT_REGISTERED, REBOOT_MS, STORE};
+use crate::reports::board::{
+    Board, KUBELET_CERTIFICATE, MaintenanceStep, NOT_REGISTERED, REBOOT_MS, STORE, Subject,
+};
 use crate::signing::strict::is_plain_text;
 use crate::site::state::{Cluster, HealingNode, HealingStep, NodePhase, NodeRecord, Remedy, SiteState};
 
@@ -122,10 +124,12 @@ impl<'a> Healing<'a> {
                 let unit = units
                     .into_iter()
                     .find(|unit| ![STORE, KUBELET_CERTIFICATE].contains(&unit.name.as_str()));
-                let about = format!("node {}", node.host);
+                let about = Subject::Node(node.host.as_str());
                 // A missing Node object is created again, and says nothing about the machine.
-                let trouble =
-                    troubles.iter().flatten().find(|one| one.about == about && one.reason != NOT_REGISTERED);
+                let trouble = troubles
+                    .iter()
+                    .flatten()
+                    .find(|one| one.subject() == about && one.reason != NOT_REGISTERED);
                 unit.map(|unit| (text::unhealthy(&unit.name, &unit.state), unit.since)).or_else(|| {
                     trouble.map(|trouble| {
                         (format!("is unhealthy in Kubernetes: {}", trouble.reason), trouble.since)

@@ -99,8 +99,7 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
                 format!("the authority {} has expired, and a rotation needs a working API", ended.file);
             return refuse("authority_expired", text, "create a new cluster and move the workloads there");
         }
-        if heard.report.keeping.iter().any(|result| Some(result.cites) == options && !result.text.is_empty())
-        {
+        if heard.report.keeping.iter().any(|result| Some(result.cites) == options && !result.is_applied()) {
             let text = format!("the options of {name} are not applied on all nodes yet");
             return refuse("options_changing", text, format!("qb cluster options {name}"));
         }

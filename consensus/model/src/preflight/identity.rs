@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::packages::install_package;
+use super::parties::Parties;
 use super::survey::{Open, Resolver, Survey};
 use super::{Aim, Findings, HostCheck, Subject, count, listed, seen};
 use crate::basics::ids::Digest;
 
 /// Hosts or addresses that one finding names.
-const NAMED: usize = 4;
+pub(super) const NAMED: usize = 4;
 
 /// Adds the findings of one host, for a real Kubernetes.
 pub(super) fn judge(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {
@@ -113,7 +114,7 @@ pub(super) fn compare(hosts: &[HostCheck], aim: &Aim<'_>, out: &mut Findings) {
 
 /// `a, b and 3 more`.
 fn names_of(hosts: &[HostCheck], at: &[usize]) -> String {
-    listed(at.iter().map(|at| &hosts[*at].host), NAMED)
+    Parties::Hosts(at.iter().map(|at| hosts[*at].host.as_str()).collect()).to_string()
 }
 
 /// Hosts that call one address their own are all named. Who only has the address of another besides is named

@@ -2,6 +2,7 @@
 //! and a node that dies must not keep its own replacement out.
 
 use super::identity::shared_addresses;
+use super::parties::Parties;
 use super::{Finding, HostCheck, Severity, sort};
 use crate::orders::action::NodeRole;
 
@@ -17,8 +18,10 @@ pub fn spare_members(findings: &mut [Finding], hosts: &[HostCheck]) {
 }
 
 fn concerns_new(finding: &Finding, hosts: &[HostCheck]) -> bool {
-    // One host, several as `a, b`, or a pair as `a > b`.
-    let named: Vec<&str> = finding.subject.split(" > ").flat_map(|side| side.split(", ")).collect();
+    let named = match Parties::decode(&finding.subject) {
+        Parties::Hosts(names) => names,
+        Parties::Pair(from, to) => vec![from, to],
+    };
     // Names that no host has stand for several, as `5 nodes`: new ones may be among them.
     if named.iter().any(|name| !hosts.iter().any(|host| host.host.as_str() == *name)) {
         return true;

@@ -17,6 +17,7 @@
 //! | `packages` | the programs that a node needs, and each distribution's commands that install them |
 //! | `addons` | what the cluster's add-ons need of hosts |
 //! | `standalone` | one machine that has no site yet |
+//! | `parties` | the hosts that a finding is about |
 //! | `members` | which of them an attach has nothing to do with |
 //! | `changes` | what differs between two runs |
 
@@ -32,6 +33,7 @@ mod members;
 mod network;
 mod overlap;
 pub mod packages;
+mod parties;
 mod site;
 mod software;
 mod standalone;

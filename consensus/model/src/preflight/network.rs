@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use words::{Place, finding};
 
 use super::identity::shared_addresses;
+use super::parties::Parties;
 use super::{Aim, Cell, Findings, HostCheck, Matrix, Port, ProbeResult, Proto, seen, span};
 use crate::orders::action::NodeRole;
 
@@ -167,11 +168,16 @@ impl<'a> Picture<'a> {
             let (from, to) = (&group.from, &group.to);
             let (sender, receiver) = (self.name(from[0]), self.name(to[0]));
             let (who, target, many) = match (from.len(), to.len()) {
-                (1, 1) => (format!("{sender} > {receiver}"), receiver, String::new()),
+                (1, 1) => (Parties::Pair(sender, receiver).to_string(), receiver, String::new()),
                 (1, n) => {
-                    (format!("{sender} > {n} nodes"), "each of them", format!(", to {n} of {all} nodes"))
+                    let who = Parties::Pair(sender, &format!("{n} nodes")).to_string();
+                    (who, "each of them", format!(", to {n} of {all} nodes"))
                 }
-                (n, _) => (format!("{n} nodes > {receiver}"), receiver, format!(", from {n} of {all} nodes")),
+                (n, _) => (
+                    Parties::Pair(&format!("{n} nodes"), receiver).to_string(),
+                    receiver,
+                    format!(", from {n} of {all} nodes"),
+                ),
             };
             let (cell, firewall) = (self.matrix.cell(from[0], to[0]), self.firewall(to[0]));
             let place = Place { who, target, many, cell, firewall, pods: aim.settings.map(|s| s.pods) };
@@ -217,7 +223,10 @@ impl<'a> Picture<'a> {
             let (name, by) = (self.name(to), span(ahead.unsigned_abs()));
             let word = if ahead > 0 { "ahead" } else { "behind" };
             let (who, text) = if self.hosts.len() == 2 {
-                (format!("{} > {name}", self.name(from)), format!("the clock of {name} is {by} {word}"))
+                (
+                    Parties::Pair(self.name(from), name).to_string(),
+                    format!("the clock of {name} is {by} {word}"),
+                )
             } else {
                 (name.to_owned(), format!("has a clock that is {by} {word}, compared with the other nodes"))
             };
@@ -239,7 +248,7 @@ impl<'a> Picture<'a> {
                     continue;
                 };
                 let (rtt, most) = (span(rtt.into()), span(LATENCY_US.into()));
-                let who = format!("{} > {}", self.name(from), self.name(to));
+                let who = Parties::Pair(self.name(from), self.name(to)).to_string();
                 let text = format!("a round trip takes {rtt}, but etcd needs less than {most}");
                 let remedy = "choose control plane nodes that are near one another: qb cluster attach NAME --control-plane NODES".to_owned();
                 out.add("NET-LATENCY", &who, text, seen(rtt, format!("under {most}")), remedy);

@@ -8,6 +8,8 @@ mod maintenance;
 mod measure;
 mod node_report;
 mod still;
+mod subject;
+mod unfinished;
 mod updates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ pub use node_report::{
 };
 
 pub use still::Still;
+pub use subject::Subject;
+pub use unfinished::Unfinished;
 pub use updates::{MAX_NAMED_UPDATES, PendingUpdate, SystemUpdates};
 
 /// Milliseconds without a report after which a node is silent.

@@ -43,7 +43,7 @@ impl Exec {
     ) -> Result<(), StepError> {
         if !addon.is_unpacked(dir, choice)? {
             addon.note_held_up(dir)?;
-            return Err(StepError::new("its bundle is not on the control plane yet", ""));
+            return Err(StepError::waiting("its bundle is not on the control plane yet"));
         }
         // A bundle whose publisher is no longer accepted is nothing to go back to. One that is on its way is waited for.
         let previous = addon.previous.as_ref().filter(|(choice, _)| addon.is_unpacked(dir, choice).is_ok());

@@ -54,7 +54,7 @@ impl Source {
         if !host.dir.has_dir(&tree) {
             let text =
                 format!("the bundle of version {} is not on the control plane yet", version.ordered.version);
-            return Err(StepError::new(text, ""));
+            return Err(StepError::waiting(text));
         }
         let at = rel_path(&format!("{tree}/{OBJECTS}"))?;
         let file = host.dir.file(&at).map_err(|e| StepError::disk(&at, &e))?.ok_or_else(damaged)?;

@@ -81,14 +81,14 @@ pub(crate) async fn update(host: &Host, job: &ApplicationJob) -> Result<(), Step
     };
     match report {
         Report::Ready => Ok(()),
-        Report::Waits(text) => Err(StepError::new(text, "")),
+        Report::Waits(text) => Err(StepError::waiting(text)),
         Report::Failed(text, remedy) => Err(StepError::new(text, remedy)),
     }
 }
 
 /// An API server that does not answer for a moment has not made the application fail.
 fn passing(error: StepError) -> StepError {
-    StepError::new(error.text, "")
+    StepError::waiting(error.text)
 }
 
 /// The work on one version.

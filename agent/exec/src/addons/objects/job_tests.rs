@@ -80,7 +80,10 @@ async fn an_add_on_waits_while_no_pod_of_its_version_is_ready() {
     let (f, mut web) = (Fixture::new(), object("apps/v1 Deployment shop/web"));
     web["spec"]["replicas"] = 2.into();
     let manifest = [web];
-    assert_eq!(f.set(&manifest).await, Err(waits("Deployment/web has 0 of 2 pods ready".to_owned())));
+    assert_eq!(
+        f.set(&manifest).await,
+        Err(StepError::waiting("Deployment/web has 0 of 2 pods ready".to_owned()))
+    );
     f.edit("web", "status", json!({"replicas": 3, "updatedReplicas": 1, "readyReplicas": 2}));
     assert!(f.set(&manifest).await.is_err(), "only the old pods are ready");
     f.edit("web", "status", json!({"replicas": 2, "updatedReplicas": 2, "readyReplicas": 1}));

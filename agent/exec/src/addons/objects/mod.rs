@@ -68,8 +68,11 @@ pub(crate) async fn update(host: &Host, addon: &Addon, is_whole: bool) -> Result
             failed.to_string(),
             "the logs of its pods say why; it runs again when the add-on is set with a changed manifest",
         )),
-        Some(unfinished) => Err(waits(unfinished.to_string())),
-        None => applied.iter().find_map(rollout::without_ready_pod).map_or(Ok(()), |text| Err(waits(text))),
+        Some(unfinished) => Err(StepError::waiting(unfinished.to_string())),
+        None => applied
+            .iter()
+            .find_map(rollout::without_ready_pod)
+            .map_or(Ok(()), |text| Err(StepError::waiting(text))),
     }
 }
 
@@ -79,10 +82,6 @@ pub(super) async fn plan_removal(host: &Host, addon: &Addon) -> Result<Vec<Strin
     let live = read(host, &update).await?;
     update.observe(&live);
     Ok(judge(host, &update, &live).await?.plan())
-}
-
-fn waits(text: String) -> StepError {
-    StepError::new(text, "")
 }
 
 /// Runs kubectl. Of what it prints, only its errors can reach a message.
@@ -225,7 +224,7 @@ async fn run_jobs(host: &Host, update: &mut Update, steps: Vec<JobStep>) -> Resu
                 let args =
                     ["delete", "--ignore-not-found", "--wait=false", "--cascade=foreground", "-f", "-"];
                 run(host, &args, reference).await?.success("kubectl delete", REMEDY)?;
-                return Err(waits(format!("{job} of the earlier version is being deleted")));
+                return Err(StepError::waiting(format!("{job} of the earlier version is being deleted")));
             }
         }
     }

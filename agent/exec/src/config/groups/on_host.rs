@@ -23,8 +23,6 @@ const RUNTIME: &str = "config/containerd.toml";
 const JOIN_CONFIG: &str = "config/kubeadm-groups.yaml";
 const KUBELET: &str = "var/lib/kubelet/config.yaml";
 const KUBELET_FLAGS: &str = "var/lib/kubelet/kubeadm-flags.env";
-/// The remedy after a service did not start, and the old files were put back.
-pub(super) const PUT_BACK: &str = "the node runs as before; correct the group";
 
 /// Reads the record at this path; an empty one if there is none.
 pub(crate) fn record_at(dir: &Dir, path: &str) -> Result<Record, StepError> {
@@ -91,7 +89,7 @@ pub(crate) async fn apply(host: &Host, wanted: &Settings, is_before_join: bool) 
         }
         record.settle(applied);
         store(&host.dir, &record)?;
-        return Err(StepError::new(why, PUT_BACK));
+        return Err(StepError::group_rolled_back(why));
     }
     if !is_before_join && std::mem::take(&mut record.is_joining) {
         let flags = read(&host.root, KUBELET_FLAGS)?;

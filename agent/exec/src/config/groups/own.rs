@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::memory::Failure;
-use super::on_host::{PUT_BACK, Present};
+use super::on_host::Present;
 use super::{GroupTurn, OwnGroups, VerifiedGroups, room};
 use crate::config::kubelet_restart::{Kubelet, Turn};
 use crate::host::cluster_dir::cluster_dir;
@@ -25,7 +25,7 @@ use crate::kubernetes::client::ApiError;
 use crate::kubernetes::client::Resource::{Nodes, Pods};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
 use crate::service::exec::Exec;
-use crate::service::progress::StepError;
+use crate::service::progress::{StepError, StepErrorKind};
 
 /// Pauses after a failure: after one that took a service down, and after any other.
 const RETRY_PAUSE: (Duration, Duration) = (Duration::from_secs(3_600), Duration::from_secs(20));
@@ -60,7 +60,7 @@ impl Exec {
         let round = self.group_round(cluster, &wanted, turn, is_recent).await.unwrap_or_else(|error| {
             let text = format!("{}; {}", error.text, error.remedy);
             tracing::warn!(%cluster, "cannot apply the settings of this node's groups: {text}");
-            let pause = if error.remedy == PUT_BACK { RETRY_PAUSE.0 } else { RETRY_PAUSE.1 };
+            let pause = if error.kind() == StepErrorKind::RolledBack { RETRY_PAUSE.0 } else { RETRY_PAUSE.1 };
             failure = Some(Failure { settings, text, retry: Instant::now() + pause });
             Round::BackOff
         });

@@ -17,7 +17,6 @@ use qb_model::settings::Subnet;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::on_host::PUT_BACK;
 use super::stored::{read, write};
 use crate::host::Host;
 use crate::host::dir::Dir;
@@ -124,7 +123,7 @@ pub(super) async fn apply(host: &Host, published: &Published, server: &str) -> R
             return Err(StepError::new(text, AGAIN));
         }
         replace(&host.root, &before)?;
-        return Err(StepError::new(text, PUT_BACK));
+        return Err(StepError::options_rolled_back(text));
     }
     record(&host.dir, change.wanted.iter())
 }

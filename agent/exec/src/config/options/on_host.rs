@@ -50,9 +50,6 @@ const KUBELET_CHECKS: u32 = 4;
 const KUBELET_PORT: u16 = 10248;
 const KUBELET_PAUSE: Duration = Duration::from_secs(1);
 const CHECK_PAUSE: Duration = Duration::from_millis(200);
-/// The remedy after the old manifests were put back. Its wording is fixed: executors of other releases compare it.
-pub(super) const PUT_BACK: &str =
-    "the options of before are in force again; correct them with `qb cluster set`";
 
 /// A file that is to change.
 pub(crate) struct Change {
@@ -220,9 +217,8 @@ async fn put_in_force(
     if watches_kubelet && !kubelet_starts(host).await {
         put_back(host, all, |path| path.starts_with(MANIFESTS) || path == KUBELET)?;
         host.units.restart(HostUnit::Kubelet.name()).await?;
-        return Err(StepError::new(
+        return Err(StepError::options_rolled_back(
             "the kubelet does not start with the new options; its log shows why",
-            PUT_BACK,
         ));
     }
     let Some(server) = server.filter(|_| changes(&manifest_path(COMPONENTS[0]))) else { return Ok(()) };
@@ -359,7 +355,7 @@ async fn give_up(host: &Host, all: &[Change], server: &str, served: bool) -> Res
     if let Err(error) = start_old_server(host, server).await {
         eprintln!("the kubelet may not start the old API server, because {}", error.text);
     }
-    Ok(StepError::new(text, PUT_BACK))
+    Ok(StepError::options_rolled_back(text))
 }
 
 /// Has the kubelet run the manifest that was put back. If it has restarted since the change, it has reached no API server,

@@ -19,7 +19,7 @@ use crate::kubernetes::client::{Api, ApiError};
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::Reconciler;
-use crate::service::progress::StepError;
+use crate::service::progress::{StepError, StepErrorKind};
 
 pub(super) struct Round<'a> {
     pub(super) cluster: &'a Name,
@@ -148,7 +148,8 @@ impl Reconciler for Round<'_> {
         let Ok(Outcome::Applied(done)) = result else { return };
         if let Err(error) = done {
             tracing::warn!(cluster = %self.cluster, "cannot apply the cluster's options: {}", error.text);
-            let pause = if error.remedy == on_host::PUT_BACK { JOB_LIMIT * 6 } else { READ_EVERY.0 * 5 };
+            let pause =
+                if error.kind() == StepErrorKind::RolledBack { JOB_LIMIT * 6 } else { READ_EVERY.0 * 5 };
             *self.failed = Some((self.wanted.clone(), Instant::now() + pause));
         }
         exec.0.watched.lock().entry(self.cluster.clone()).or_default().of_options =

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use qb_model::board::Subject;
 use qb_model::ids::Name;
 use qb_model::inspection::{Warning, Workloads};
 use tokio::time::timeout;
@@ -30,7 +31,8 @@ impl Exec {
         let mut api = connect(&node).await.map_err(|e| e.to_string())?.with_timeout(PAGE_LIMIT);
         workloads.warnings = warnings(&mut api).await.map_err(|e| e.to_string())?;
         let pods = workloads.troubles.iter_mut().filter_map(|(trouble, lines)| {
-            Some((trouble.about.strip_prefix("pod ")?.split_once('/')?, lines))
+            let Subject::Pod(namespace, pod) = trouble.subject() else { return None };
+            Some(((namespace, pod), lines))
         });
         let pods: Vec<_> = pods.take(if with_logs { LOGS } else { 0 }).collect();
         let read_logs = async {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use qb_model::board::{KubernetesHealth, MAX_TROUBLES, NOT_A_MEMBER, NOT_REGISTERED, Trouble};
+use qb_model::board::{KubernetesHealth, MAX_TROUBLES, NOT_A_MEMBER, NOT_REGISTERED, Subject, Trouble};
 use qb_model::ids::Millis;
 use qb_model::inspection::{Namespace, Warning, Workloads};
 use tokio::time::Instant;
@@ -140,7 +140,7 @@ impl Lists {
                     }
                 }
                 state => {
-                    let about = format!("pod {namespace}/{name}");
+                    let about = Subject::Pod(namespace, &name).to_string();
                     self.pod_ages.extend(short_age_ms(&age).map(|age| (about.clone(), age)));
                     self.pod_nodes.insert(about, node);
                     self.unhealthy.push(((namespace.to_owned(), name), state, restarts(&restarted)));
@@ -207,7 +207,7 @@ impl Lists {
         let mut troubles: Vec<Trouble> = Vec::new();
         self.unready.retain(|node, _| self.nodes.contains(node));
         for (node, status) in &self.unready {
-            let about = format!("node {node}");
+            let about = Subject::Node(node).to_string();
             troubles.push(Trouble::of_core(about, status));
         }
         let pressed: Vec<_> = self
@@ -219,15 +219,17 @@ impl Lists {
         troubles.extend(pressed);
         for (name, renewed) in &self.leases {
             if waits(&format!("lease {name} {renewed}"), LEASE_PATIENCE) {
-                troubles
-                    .push(Trouble::of_core(format!("lease {CORE}/{name}"), format!("no {name} is active")));
+                troubles.push(Trouble::of_core(
+                    Subject::Lease(CORE, name).to_string(),
+                    format!("no {name} is active"),
+                ));
             }
         }
         let mut starting = None;
         let mut reported: BTreeSet<&PodName> = BTreeSet::new();
         let mut pods = Vec::new();
         for (pod, state, restarts) in &self.unhealthy {
-            let about = format!("pod {}/{}", pod.0, pod.1);
+            let about = Subject::Pod(&pod.0, &pod.1).to_string();
             let (reason, is_starting) = match state {
                 PodState::Healthy => continue,
                 PodState::Waits(reason) => (reason.clone(), !waits(&about, PATIENCE)),
@@ -291,8 +293,10 @@ impl Lists {
         let of_workloads = pods.into_iter().chain(workloads);
         let (core, others): (Vec<_>, Vec<_>) = of_workloads.partition(|trouble| trouble.core);
         // The cluster does not need them, so they hold up no attach or upgrade.
-        let non_member =
-            |node| Trouble { core: false, ..Trouble::of_core(format!("node {node}"), NOT_A_MEMBER) };
+        let non_member = |node: &String| Trouble {
+            core: false,
+            ..Trouble::of_core(Subject::Node(node).to_string(), NOT_A_MEMBER)
+        };
         troubles.extend(core.into_iter().chain(self.non_members.iter().map(non_member)).chain(others));
         *waiting = still;
         let more = u32::try_from(troubles.len().saturating_sub(MAX_TROUBLES)).unwrap_or(u32::MAX);

@@ -1,7 +1,7 @@
 //! What is read of whole objects, since tables do not have it: conditions and resources of nodes, requests of pods,
 //! leases, events. Pure.
 
-use qb_model::board::{Capacity, Trouble};
+use qb_model::board::{Capacity, Subject, Trouble};
 use qb_model::ids::Millis;
 use qb_model::inspection::Warning;
 use qb_model::words::beginning;
@@ -63,7 +63,8 @@ impl Node {
         self.status.allocatable.add_to(allocatable);
         let holding = self.status.conditions.iter().filter(|c| c.status == "True").map(|c| c.kind.as_str());
         let bad: Vec<&str> = holding.filter(|kind| BAD.contains(kind)).collect();
-        (!bad.is_empty()).then(|| Trouble::of_core(format!("node {}", self.metadata.name), bad.join(", ")))
+        (!bad.is_empty())
+            .then(|| Trouble::of_core(Subject::Node(&self.metadata.name).to_string(), bad.join(", ")))
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) async fn drain(
         let drain = file.read()?.filter(|(of, _)| *of == order).map(|(_, drain)| drain).unwrap_or_default();
         match node.drain(drain, options, clock::now(), |drain| file.write(order, drain)).await? {
             Status::Drained => break,
-            Status::Waiting(text) if Instant::now() > until => return Err(StepError::new(text, "")),
+            Status::Waiting(text) if Instant::now() > until => return Err(StepError::waiting(text)),
             Status::Waiting(text) => on_status(&text),
             Status::Blocked(report) | Status::TakenBack(report) => {
                 let remedy = report.remedy().replace(CLUSTER, cluster.as_str());

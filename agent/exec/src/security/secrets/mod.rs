@@ -55,7 +55,7 @@ pub(crate) fn open(
         let at = path(secret.key, LOST)?;
         return Err(match dir.mode(&at).map_err(|e| StepError::disk(&at, &e))? {
             Some(_) => StepError::new(format!("no control plane node can open {what}"), SET_AGAIN),
-            None => StepError::new(format!("the key for {what} has not reached this node yet"), ""),
+            None => StepError::waiting(format!("the key for {what} has not reached this node yet")),
         });
     };
     let data = match secret.data.is_empty() {

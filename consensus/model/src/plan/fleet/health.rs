@@ -100,7 +100,7 @@ fn fault(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Op
         let reports = state.members(name).filter_map(|node| board.present(&node.node, now));
         let results = reports.flat_map(|entry| &entry.report.keeping).filter(|one| one.cites == cites.digest);
         match results.max_by_key(|result| result.since) {
-            Some(result) if result.text.is_empty() => None,
+            Some(result) if result.is_applied() => None,
             Some(result) => Some(format!("{what} of {name}: {}", result.text)),
             None => Some(format!("{name} has not applied {what} yet")),
         }

@@ -10,7 +10,7 @@ use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
     Board, CUT, DNS, KubernetesHealth, NOT_REGISTERED, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS,
-    SILENT_MS, Trouble, Unit,
+    SILENT_MS, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState};
 
@@ -54,7 +54,7 @@ pub(super) fn unregistered(
 ) -> Option<WaitingOn> {
     let (health, host) = (newest(state, board, cluster, now)?, node.host.as_str());
     let mut missing = health.troubles.iter().filter(|trouble| trouble.reason == NOT_REGISTERED);
-    let trouble = missing.find(|trouble| trouble.about.strip_prefix("node ") == Some(host))?;
+    let trouble = missing.find(|trouble| trouble.subject() == Subject::Node(host))?;
     let since = trouble.since.unwrap_or(health.read);
     Some(WaitingOn {
         command: Some(trouble.remedy(&cluster.name)),
@@ -89,9 +89,8 @@ pub fn kubernetes(
     let read = |node| reading(board, cluster, node, now);
     let members: Vec<_> = state.members(&cluster.name).collect();
     let newest = newest(state, board, cluster, now)?;
-    let silent = |about: &str| {
-        let name = about.strip_prefix("node ");
-        let node = members.iter().find(|n| Some(n.host.as_str()) == name);
+    let silent = |about: Subject<'_>| {
+        let node = members.iter().find(|n| Subject::Node(n.host.as_str()) == about);
         node.is_some_and(|n| board.get(&n.node).is_none_or(|heard| now.since(heard.at) >= SILENT_MS))
     };
     let mut health = newest.clone();
@@ -102,16 +101,17 @@ pub fn kubernetes(
         pairs.extend(unreached.iter().map(|node| (reader.host.as_str(), node.as_str())));
     }
     let is_reported = |name: &str| {
-        let about = format!("node {name}");
+        let about = Subject::Node(name);
         let node = members.iter().find(|node| node.host.as_str() == name);
         let units = node.and_then(|node| board.get(&node.node)).map(|heard| heard.report.units.as_slice());
         let says_itself = units.unwrap_or_default().iter().any(|unit| unit.name == POD_NETWORK && !unit.well);
-        silent(&about) || says_itself || newest.troubles.iter().any(|trouble| trouble.about == about)
+        silent(about) || says_itself || newest.troubles.iter().any(|trouble| trouble.subject() == about)
     };
     pairs.retain(|(one, other)| !is_reported(one) && !is_reported(other));
-    health.troubles.retain(|trouble| trouble.reason == NOT_REGISTERED || !silent(&trouble.about));
+    health.troubles.retain(|trouble| trouble.reason == NOT_REGISTERED || !silent(trouble.subject()));
     // After the nodes, which are worse.
-    let nodes = health.troubles.iter().take_while(|trouble| trouble.about.starts_with("node ")).count();
+    let nodes =
+        health.troubles.iter().take_while(|trouble| matches!(trouble.subject(), Subject::Node(_))).count();
     health.troubles.splice(nodes..nodes, cuts(pairs));
     Some(health)
 }
@@ -131,7 +131,7 @@ fn cuts(mut pairs: Vec<(&str, &str)>) -> Vec<Trouble> {
             n => format!("{n} other nodes"),
         };
         let reason = format!("{CUT}{whose}");
-        troubles.push(Trouble::of_core(format!("node {node}"), reason));
+        troubles.push(Trouble::of_core(Subject::Node(node).to_string(), reason));
         pairs.retain(|(one, other)| *one != node && *other != node);
     }
 }

@@ -6,7 +6,7 @@ use crate::orders::action::NodeRole;
 use crate::plan::release::{self, Quorum, Wait};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
-use crate::reports::board::{Board, MAX_RELEASING, Releasing};
+use crate::reports::board::{Board, MAX_RELEASING, Unfinished};
 use crate::site::assignment::Stage;
 use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodePhase, NodeRecord, SiteState};
@@ -57,15 +57,17 @@ fn at_work(
     since: Millis,
 ) -> Option<WaitingOn> {
     let report = &board.get(by)?.report;
-    let Releasing { title, text, remedy, .. } = report.releasing.iter().find(|r| r.node == *node)?;
+    let removal = report.releasing.iter().find(|r| r.node == *node)?;
     let by = host_of(state, by);
-    if !remedy.is_empty() {
-        let text = text::removal_failed(text);
-        let cause = WaitingOn::person("node.release", host, text, since, ("operator", remedy.clone()));
-        return Some(cause.about_machine(&by));
-    }
-    let progress = if text.is_empty() { title } else { text };
-    Some(WaitingOn::itself("node.release", host, text::removal(by, progress), since))
+    Some(match removal.unfinished() {
+        Unfinished::Waiting(progress) => {
+            WaitingOn::itself("node.release", host, text::removal(by, progress), since)
+        }
+        Unfinished::Failed { cause, remedy } => {
+            let (text, remedy) = (text::removal_failed(cause), ("operator", remedy.to_owned()));
+            WaitingOn::person("node.release", host, text, since, remedy).about_machine(&by)
+        }
+    })
 }
 
 fn quorum(diagnosis: Diagnosis<'_>, host: &str, lost: &Quorum, since: Millis) -> WaitingOn {

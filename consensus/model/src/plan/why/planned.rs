@@ -10,7 +10,7 @@ use crate::plan::maintenance::is_control_plane;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::{
     API_SERVER, Board, CUT, KubernetesHealth, MaintenanceStep, NOT_REGISTERED, NodeReport, PLANNED_RESTART,
-    POD_NETWORK, REBOOT_MS, SETTLE_MS, STORE, Trouble, Unit,
+    POD_NETWORK, REBOOT_MS, SETTLE_MS, STORE, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, MemberUpgrade, NodeRecord, SiteState};
 
@@ -108,20 +108,20 @@ impl<'a> Planned<'a> {
             self.cluster.restore.as_ref().is_some_and(|restore| self.now.since(restore.since) < SETTLE_MS);
         let is_unready =
             [NOT_REGISTERED, "Unknown", "NotReady"].iter().any(|word| trouble.reason.starts_with(word));
-        if is_restored && is_unready && trouble.about.starts_with("node ") {
+        if is_restored && is_unready && matches!(trouble.subject(), Subject::Node(_)) {
             return true;
         }
         // Nodes that do not reach each other have no time of their own.
         self.causes(trouble.since.or(Some(health.read))).any(|cause| {
             let host = cause.host.as_str();
-            if let Some(node) = trouble.about.strip_prefix("node ") {
+            if let Subject::Node(node) = trouble.subject() {
                 return match trouble.reason.strip_prefix(CUT) {
                     Some(other) => node == host || other == host,
                     None => node == host && trouble.reason.starts_with("NotReady"),
                 };
             }
             let needs_it =
-                self.needs_all || trouble.about == API_SERVER || trouble.about.starts_with("lease ");
+                self.needs_all || matches!(trouble.subject(), Subject::ApiServer | Subject::Lease(..));
             health.pod_nodes.get(&trouble.about).is_some_and(|node| node == host)
                 || (trouble.core && needs_it && is_control_plane(cause))
         })

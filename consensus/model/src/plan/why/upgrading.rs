@@ -6,7 +6,7 @@ use crate::plan::cluster_upgrade::{self, Wait};
 use crate::plan::permits::{Blocker, Schedule, Status};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
-use crate::reports::board::Board;
+use crate::reports::board::{Board, ImagesAhead, Unfinished};
 use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterUpgrade, NodeRecord, SiteState, UpgradePhase};
 
@@ -20,19 +20,17 @@ pub(super) fn at_work(board: &Board, node: &NodeRecord) -> WaitingOn {
 /// Why a member does not have the images of the new version yet.
 fn images(board: &Board, (node, host): (&NodeId, &str), name: &str, upgrade: &ClusterUpgrade) -> WaitingOn {
     let ahead = board.get(node).and_then(|heard| heard.report.ahead.as_ref());
-    let trouble = ahead.map(|ahead| &ahead.trouble).filter(|(why, _)| !why.is_empty());
     let (since, version) = (upgrade.checked.unwrap_or(upgrade.since), &upgrade.version);
-    match trouble {
+    match ahead.and_then(ImagesAhead::unfinished) {
         None => WaitingOn::itself("upgrade.images", name, text::images(host, version), since),
-        Some((why, remedy)) => {
+        // An agent reports a download only after it has stopped advancing.
+        Some(Unfinished::Waiting(why)) => {
             let text = text::images_failed(version, host, why);
-            if remedy.is_empty() {
-                // An agent reports a download only after it has stopped advancing.
-                let remedy = ("operator", text::provide_bundle(name));
-                return WaitingOn::person("upgrade.images", name, text, since, remedy);
-            }
-            let cause = WaitingOn::person("upgrade.images", name, text, since, ("operator", remedy.clone()));
-            cause.about_machine(host)
+            WaitingOn::person("upgrade.images", name, text, since, ("operator", text::provide_bundle(name)))
+        }
+        Some(Unfinished::Failed { cause, remedy }) => {
+            let (text, remedy) = (text::images_failed(version, host, cause), ("operator", remedy.to_owned()));
+            WaitingOn::person("upgrade.images", name, text, since, remedy).about_machine(host)
         }
     }
 }

@@ -76,13 +76,6 @@ pub struct Releasing {
     pub remedy: String,
 }
 
-impl Releasing {
-    /// Whether somebody has to act.
-    pub fn has_failed(&self) -> bool {
-        !self.remedy.is_empty()
-    }
-}
-
 /// What a control plane node keeps inside its cluster, and how that went last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyResult {
@@ -96,13 +89,6 @@ pub struct ApplyResult {
     pub text: String,
     /// What helps; empty where nothing failed.
     pub remedy: String,
-}
-
-impl ApplyResult {
-    /// Whether somebody has to act.
-    pub fn has_failed(&self) -> bool {
-        !self.text.is_empty() && !self.remedy.is_empty()
-    }
 }
 
 /// A supervised unit on a node.
