@@ -2,7 +2,23 @@
 
 use serde_json::{from_value, json};
 
+use super::scheduling::quantity;
 use super::{List, Node, Pod};
+
+#[test]
+fn quantities_in_all_their_forms() {
+    for (text, value) in [
+        ("250m", 0.25),
+        ("2", 2.0),
+        ("1.5Gi", 1_610_612_736.0),
+        ("129M", 129e6),
+        ("1e3", 1e3),
+        ("", 0.0),
+        ("7x", 0.0),
+    ] {
+        assert_eq!(quantity(text), value, "{text}");
+    }
+}
 
 #[test]
 fn null_is_the_same_as_missing_but_a_list_needs_items() {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::Deserialize;
+use qb_drivers::kube::Pod;
 use tokio::time::Instant;
 
 use super::judge::PodName;
@@ -25,42 +25,11 @@ const FAILED: &str = "status.phase=Failed";
 /// Controllers that leave failed pods as they are. Those of a Job are its history.
 const OWNER: &str = "ReplicaSet";
 
-#[derive(Debug, Deserialize)]
-struct Pod {
-    metadata: Meta,
-    #[serde(default)]
-    status: Status,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Meta {
-    name: String,
-    namespace: String,
-    #[serde(default)]
-    owner_references: Vec<Owner>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Owner {
-    kind: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Status {
-    #[serde(default)]
-    phase: String,
-    #[serde(default)]
-    reason: String,
-}
-
-impl Pod {
-    /// Whether a shutdown ended it, and its controller has made another one.
-    fn is_replaced(&self) -> bool {
-        self.status.phase == "Failed"
-            && REASONS.contains(&self.status.reason.as_str())
-            && self.metadata.owner_references.iter().any(|owner| owner.kind == OWNER)
-    }
+/// Whether a shutdown ended the pod, and its controller has made another one.
+fn is_replaced(pod: &Pod) -> bool {
+    pod.status.phase == "Failed"
+        && REASONS.contains(&pod.status.reason.as_str())
+        && pod.metadata.owner_references.iter().any(|owner| owner.kind == OWNER)
 }
 
 /// The pods of the whole cluster that a shutdown ended and that others replace.
@@ -87,7 +56,7 @@ fn replaced(pods: &BTreeMap<PodName, Seen>) -> BTreeSet<PodName> {
 async fn read(api: &mut Api, failed: Collection) -> Result<BTreeMap<PodName, Seen>, ApiError> {
     let mut pods = BTreeMap::new();
     let take = |pod: Pod| {
-        let seen = if pod.is_replaced() { Seen::Replaced } else { Seen::Failed };
+        let seen = if is_replaced(&pod) { Seen::Replaced } else { Seen::Failed };
         pods.insert((pod.metadata.namespace, pod.metadata.name), seen);
     };
     api.for_each(failed, PAGE, take).await?;
@@ -257,9 +226,9 @@ mod tests {
                 "status": { "phase": phase, "reason": reason },
             });
             let pod: Pod = serde_json::from_value(pod).unwrap();
-            assert_eq!(pod.is_replaced(), replaced, "{phase} {reason} {owner}");
+            assert_eq!(is_replaced(&pod), replaced, "{phase} {reason} {owner}");
         }
         let alone = json!({ "metadata": { "name": "a", "namespace": "b" }, "status": { "phase": "Failed", "reason": "Terminated" } });
-        assert!(!serde_json::from_value::<Pod>(alone).unwrap().is_replaced(), "nobody replaces it");
+        assert!(!is_replaced(&serde_json::from_value::<Pod>(alone).unwrap()), "nobody replaces it");
     }
 }

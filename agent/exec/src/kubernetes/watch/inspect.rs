@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use qb_drivers::kube::Pod;
 use qb_model::board::Subject;
 use qb_model::ids::Name;
 use qb_model::inspection::{Warning, Workloads};
 use tokio::time::timeout;
 
-use super::objects::{Event, Pod};
+use super::objects::{Event, failing_container};
 use super::{PAGE_LIMIT, connect};
 use crate::host::redact::last_lines;
 use crate::kubernetes::client::{Api, ApiError, Resource};
@@ -62,6 +63,6 @@ pub(super) async fn warnings(api: &mut Api) -> Result<Vec<Warning>, ApiError> {
 /// The last lines of a pod's failing container; none if it never ran.
 async fn log(api: &mut Api, namespace: &str, pod: &str) -> Option<Vec<String>> {
     let object = Resource::Pods.within(namespace).named(pod);
-    let pod: Pod = serde_json::from_value(api.get(&object).await.ok()?).ok()?;
-    Some(last_lines(&api.log(&object, pod.failing_container()?).await.ok()?))
+    let pod: Pod = api.find(&object).await.ok()??;
+    Some(last_lines(&api.log(&object, failing_container(&pod)?).await.ok()?))
 }

@@ -241,7 +241,7 @@ fn a_pod_that_a_shutdown_ended_is_neither_reported_nor_counted() {
 fn pods_of_a_node_that_just_came_back_get_time_to_start_again() {
     let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": "1970-01-01T00:10:00Z"});
     let node = json!({"metadata": {"name": "web"}, "status": {"conditions": [ready]}});
-    let node: crate::kubernetes::watch::objects::Node = serde_json::from_value(node).unwrap();
+    let node: qb_drivers::kube::Node = serde_json::from_value(node).unwrap();
     for (status, on, seconds, is_reported) in [
         ("Error", "web", 119, false),
         ("Unknown", "web", 0, false),
@@ -255,7 +255,7 @@ fn pods_of_a_node_that_just_came_back_get_time_to_start_again() {
     ] {
         let mut lists = nodes("Ready");
         pod(&mut lists, "kube-system/kube-proxy-a", "0/1", status, on);
-        lists.ready_since.extend(node.ready_since());
+        lists.ready_since.extend(crate::kubernetes::watch::objects::ready_since(&node));
         let health = lists.judge(&mut Waiting::new(), Instant::now(), Millis((600 + seconds) * 1_000)).0;
         let seen = (!health.troubles.is_empty(), health.starting.is_some());
         assert_eq!(seen, (is_reported, !is_reported), "{status} on {on} after {seconds} s");

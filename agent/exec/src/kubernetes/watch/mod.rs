@@ -27,7 +27,7 @@ mod inspect;
 mod judge;
 pub(crate) mod kubelet;
 mod member;
-pub(crate) mod objects;
+mod objects;
 pub(crate) mod observed;
 mod probes;
 mod table;
@@ -37,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use qb_drivers::kube::{Lease, Node, Pod};
 use qb_model::board::{Capacity, KubernetesHealth, Trouble};
 use qb_model::ids::{Millis, Name};
 use qb_model::inspection::Workloads;
@@ -215,7 +216,7 @@ async fn requested(api: &mut Api, reader: &mut Reader, pods: u32) -> Result<Capa
     }
     let mut sum = Capacity::default();
     let running = Resource::Pods.all().fields("status.phase!=Succeeded,status.phase!=Failed");
-    api.for_each(running, POD_PAGE, |pod: objects::Pod| pod.add_requests(&mut sum)).await?;
+    api.for_each(running, POD_PAGE, |pod: Pod| objects::add_requests(&pod, &mut sum)).await?;
     reader.requested = Some((sum, Instant::now()));
     Ok(sum)
 }
@@ -262,13 +263,14 @@ async fn read(
     }
     read_claims(api, &mut lists).await?;
     let mut allocatable = Capacity::default();
-    api.for_each(Resource::Nodes.all(), 50, |node: objects::Node| {
-        lists.pressed.extend(node.judge(&mut allocatable));
-        lists.ready_since.extend(node.ready_since());
+    api.for_each(Resource::Nodes.all(), 50, |node: Node| {
+        lists.pressed.extend(objects::judge_node(&node, &mut allocatable));
+        lists.ready_since.extend(objects::ready_since(&node));
     })
     .await?;
+    // The active scheduler and controller manager renew their leases every two seconds.
     let leases = Resource::Leases.within("kube-system");
-    api.for_each(leases, PAGE, |lease: objects::Lease| {
+    api.for_each(leases, PAGE, |lease: Lease| {
         if ["kube-scheduler", "kube-controller-manager"].contains(&lease.metadata.name.as_str()) {
             lists.leases.push((lease.metadata.name, lease.spec.renew_time.unwrap_or_default()));
         }

@@ -34,10 +34,7 @@ parts! {
     Object { metadata: ObjectMetadata, status: ObjectStatus, }
     ObjectMetadata { namespace: String, }
     ObjectStatus { conditions: Vec<Condition>, }
-    Condition {
-        #[serde(rename = "type")] kind: String, status: String, message: String,
-        #[serde(rename = "lastTransitionTime")] since: Option<String>,
-    }
+    Condition { #[serde(rename = "type")] kind: String, status: String, message: String, }
 }
 
 impl AsRef<ListMeta> for Table {
