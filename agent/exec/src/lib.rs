@@ -69,6 +69,7 @@ mod service;
 mod software;
 
 pub use addons::AddonRequest;
+pub use config::desired_state::{DesiredStateRequest, VerifiedDesiredState};
 pub use config::groups::{GroupTurn, GroupsRequest, OwnGroups};
 pub use etcd::backup::{BackupRequest, ExportError, ExportRequest};
 pub use host::clock::scaled;
@@ -88,7 +89,6 @@ pub use network::probe;
 pub use nodes::NodesRequest;
 pub use nodes::drain::preview::DrainPreview;
 pub use nodes::drain::{ReleaseRequest, VerifiedDrain};
-pub use nodes::labels::{LabelsRequest, VerifiedLabels};
 pub use nodes::membership::{JoinedMember, Membership};
 pub use security::access::{
     AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use qb_exec::limits::LABEL_INTENTS;
-use qb_exec::{LabelsRequest, RemoteError, StageError, StepErrorKind};
+use qb_exec::limits::REQUEST_INTENTS;
+use qb_exec::{DesiredStateRequest, RemoteError, StageError, StepErrorKind};
 use qb_model::action::NodeRole;
 use qb_model::assignment::{Citation, NodeResult};
 use qb_model::board::{ApplyResult, MAX_KEEPING, Unfinished};
@@ -112,7 +112,7 @@ fn desired_items(state: &SiteState, cluster: &Cluster) -> BTreeMap<Item, Vec<Cit
     // Nodes that have not joined yet do not exist in Kubernetes.
     let joined = |node: &NodeId| state.node(node).is_some_and(|n| n.phase.serves());
     let marks: Vec<_> = cluster.marks.iter().filter(|(node, _)| joined(node)).collect();
-    let groups = marks.chunks(LABEL_INTENTS).filter_map(|group| {
+    let groups = marks.chunks(REQUEST_INTENTS).filter_map(|group| {
         let (first, _) = group.first()?;
         Some((Item::Marks(**first), group.iter().map(|(_, marks)| marks.cites).collect()))
     });
@@ -122,9 +122,13 @@ fn desired_items(state: &SiteState, cluster: &Cluster) -> BTreeMap<Item, Vec<Cit
 }
 
 /// The request to the executor. None if this node's state lacks one of the intents, which should not happen.
-fn keep_request(state: &SiteState, cluster: &Name, cites: &[Citation]) -> Option<LabelsRequest> {
+fn desired_state_request(
+    state: &SiteState,
+    cluster: &Name,
+    cites: &[Citation],
+) -> Option<DesiredStateRequest> {
     let intents = cites.iter().map(|cites| grounds::cited(state, cites)).collect::<Option<Vec<_>>>()?;
-    Some(LabelsRequest { cluster: cluster.clone(), grounds: grounds::of_trust(state), intents })
+    Some(DesiredStateRequest { cluster: cluster.clone(), grounds: grounds::of_trust(state), intents })
 }
 
 /// Has the executor apply one item.
@@ -149,14 +153,14 @@ async fn apply(
         // The result is reported for `cites`, so it must not be that of an intent that has come meanwhile.
         Some(grounds::of_addon(&state, cluster, name).filter(|request| cites == [request.intent.cites]))
     });
-    match (of_catalogue, keep_request(&state, cluster, cites)) {
+    match (of_catalogue, desired_state_request(&state, cluster, cites)) {
         (Some(Some(request)), _) => {
             let intent = request.intent.cites;
             exec.apply_addon(node, request).await?;
             record_ready(commands, &state, (cluster, item), intent).await
         }
         (Some(None), Some(_)) => Err(waits("it was just changed")),
-        (None, Some(request)) => exec.apply_labels(node, request).await,
+        (None, Some(request)) => exec.apply_desired_state(node, request).await,
         _ => missing_intent(),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_exec::RemoteError;
-use qb_exec::limits::LABEL_INTENTS;
+use qb_exec::limits::REQUEST_INTENTS;
 use qb_model::board::ApplyResult;
 use qb_model::fields::ObjectId;
 use qb_model::state::{NodePhase, SiteState};
@@ -38,7 +38,7 @@ pub(super) async fn apply(node: &Node, state: &SiteState, cluster: &Name) -> Res
     let has_any = !objects.is_empty();
     objects.extend(has_any.then(|| ObjectId::options(cluster)));
     let work = async {
-        for some in objects.chunks(LABEL_INTENTS) {
+        for some in objects.chunks(REQUEST_INTENTS) {
             send_objects(exec, state, some.to_vec()).await?;
         }
         exec.apply_registries(cluster.clone()).await

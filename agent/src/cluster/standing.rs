@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use qb_exec::limits::LABEL_INTENTS;
+use qb_exec::limits::REQUEST_INTENTS;
 use qb_exec::{CitedIntent, RemoteError, RemoteExec, StandingUpdate};
 use qb_model::action::NodeRole;
 use qb_model::assignment::Citation;
@@ -179,7 +179,7 @@ pub async fn run(node: Arc<Node>) {
         sent.retain(|part| sent_in == current.0 && current.1.contains(part));
         let due = Vec::from_iter(current.1.iter().filter(|part| !sent.contains(*part)).cloned());
         let (mut failure, mut is_refused) = (None, false);
-        for parts in due.chunks(LABEL_INTENTS) {
+        for parts in due.chunks(REQUEST_INTENTS) {
             match send(exec, &state, parts).await {
                 Ok(()) => sent.extend_from_slice(parts),
                 Err(error) => {

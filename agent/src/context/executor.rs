@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use qb_exec::{
-    AddonRequest, BackupRequest, BindingsRequest, Credential, CredentialRequest, Exec, ExecConfig,
-    ExportRequest, LabelsRequest, MintRequest, Order, Peers, ReleaseRequest, RemoteError, RemoteExec,
+    AddonRequest, BackupRequest, BindingsRequest, Credential, CredentialRequest, DesiredStateRequest, Exec,
+    ExecConfig, ExportRequest, MintRequest, Order, Peers, ReleaseRequest, RemoteError, RemoteExec,
     SealSecret, SealedSecret, SiteSource, StageDone, StageError, StepProgress, Supplies, SurveyRequest,
     UnitHealth, Units,
 };
@@ -217,18 +217,22 @@ impl Executor {
         }
     }
 
-    /// Brings labels, taints and add-ons in this node's cluster up to date, after the executor has verified
+    /// Brings options, labels, taints and add-ons in this node's cluster up to date, after the executor has verified
     /// that admins signed them. Returns early when the agent ends.
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
-    pub async fn apply_labels(&self, node: &Node, request: LabelsRequest) -> Result<(), StageError> {
+    pub async fn apply_desired_state(
+        &self,
+        node: &Node,
+        request: DesiredStateRequest,
+    ) -> Result<(), StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
-                let verified = exec.verify_labels(&request).map_err(unverified)?;
-                exec.apply_labels(verified, &node.cancel).await
+                let verified = exec.verify_desired_state(&request).map_err(unverified)?;
+                exec.apply_desired_state(verified, &node.cancel).await
             }
-            Kind::Separate(exec) => until_shutdown(node, exec.apply_labels(request)).await,
+            Kind::Separate(exec) => until_shutdown(node, exec.apply_desired_state(request)).await,
         }
     }
 

@@ -9,10 +9,10 @@ use qb_model::limits::{ENVELOPE_BYTES, TRUST_BYTES};
 /// Bytes of a greeting: two numbers and a version.
 pub const GREETING_BYTES: usize = 256;
 /// Bytes of a request: a whole trust log, which removals may enlarge over its limit, the envelopes of an order, and a
-/// sealed secret; or the intents about labels and add-ons.
-pub const REQUEST_BYTES: usize = TRUST_BYTES + TRUST_BYTES / 2 + (LABEL_INTENTS + 1) * ENVELOPE_BYTES;
-/// Most intents in one request about labels and add-ons: each request starts a helper.
-pub const LABEL_INTENTS: usize = 16;
+/// sealed secret; or the intents about desired state.
+pub const REQUEST_BYTES: usize = TRUST_BYTES + TRUST_BYTES / 2 + (REQUEST_INTENTS + 1) * ENVELOPE_BYTES;
+/// Most intents in one request about desired state: each request starts a helper.
+pub const REQUEST_INTENTS: usize = 16;
 /// Bytes of an answer: twice the 400 members of the largest cluster, 1 KiB each.
 pub const ANSWER_BYTES: usize = 1024 * 1024;
 /// Most connections at a time: the agent sends one request of each kind, and the previous one may just be ending.

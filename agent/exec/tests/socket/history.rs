@@ -1,7 +1,8 @@
 //! Intents that are validly signed, and that the executor knows to be outdated.
 
 use qb_exec::{
-    BindingsRequest, CitedIntent, LabelsRequest, Order, Peers, RemoteError, StandingUpdate, TrustGrounds,
+    BindingsRequest, CitedIntent, DesiredStateRequest, Order, Peers, RemoteError, StandingUpdate,
+    TrustGrounds,
 };
 use qb_model::action::{Action, NodeRole, RevokeMode};
 use qb_model::assignment::Stage;
@@ -123,7 +124,10 @@ async fn an_order_that_was_replaced_is_refused_at_any_index() {
                 .apply_setting(qb_exec::SettingRequest { intent, grounds, own: site.record(1, seal) })
                 .await
                 .map(drop),
-            _ => exec.apply_labels(LabelsRequest { cluster, grounds, intents: vec![intent] }).await,
+            _ => {
+                exec.apply_desired_state(DesiredStateRequest { cluster, grounds, intents: vec![intent] })
+                    .await
+            }
         };
         assert_fails(result, "already accepted a newer order");
     }
@@ -137,17 +141,17 @@ async fn a_change_of_fields_counts_only_together_with_the_others() {
     let [first, second] = [(20, "audit-log"), (21, "profiling")].map(|(index, name)| {
         site.cited(1, index, fields::set(&like, &[(name.to_owned(), Some("on".to_owned()))].into()).unwrap())
     });
-    let request = LabelsRequest {
+    let request = DesiredStateRequest {
         cluster: "blue".parse().unwrap(),
         grounds: grounds(&site),
         intents: vec![second.clone()],
     };
     record(&program, &site, object(&[&first])).await.unwrap();
     assert_fails(record(&program, &site, object(&[&second])).await, "newer order for the options of blue");
-    assert_fails(program.remote.apply_labels(request.clone()).await, "not among the current orders");
+    assert_fails(program.remote.apply_desired_state(request.clone()).await, "not among the current orders");
     record(&program, &site, object(&[&first, &second])).await.unwrap();
     // It is verified now, but a rehearsal has no Kubernetes.
-    assert_fails(program.remote.apply_labels(request).await, "not a control plane node");
+    assert_fails(program.remote.apply_desired_state(request).await, "not a control plane node");
 }
 
 #[tokio::test(flavor = "multi_thread")]

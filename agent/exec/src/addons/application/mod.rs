@@ -70,7 +70,7 @@ impl Exec {
             obstacle,
         };
         let job = HostJob::new(addon.cluster.clone(), Work::Application(Box::new(job)));
-        let task = Task { lane: Lane::Labels, title: "apply an application", limit: LIMIT, job };
+        let task = Task { lane: Lane::DesiredState, title: "apply an application", limit: LIMIT, job };
         self.0.runner.run(self.0.helpers()?, task, stop, |_| ()).await.map(drop)
     }
 }

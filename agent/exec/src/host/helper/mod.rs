@@ -20,6 +20,7 @@ use qb_drivers::host_step::HostAction;
 use qb_model::ids::Digest;
 use sha2::{Digest as _, Sha256};
 
+use crate::config::desired_state;
 use crate::config::options;
 use crate::etcd::backup;
 use crate::host::Host;
@@ -41,7 +42,6 @@ use crate::network;
 use crate::network::policies;
 use crate::network::reachability;
 use crate::nodes::drain;
-use crate::nodes::labels;
 use crate::security::access;
 use crate::service::progress::StepError;
 
@@ -264,7 +264,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             crate::addons::on_host::update(host, addon, bundle.as_ref(), previous.as_ref()).await.map(done)
         }
         Work::Application(job) => crate::addons::on_host::update_application(host, job).await.map(done),
-        Work::Maintain(items) => labels::on_host::update(host, items).await.map(done),
+        Work::Maintain(items) => desired_state::on_host::update(host, items).await.map(done),
     }
 }
 

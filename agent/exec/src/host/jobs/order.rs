@@ -37,7 +37,7 @@ pub(crate) enum Lane {
     /// Backups of the store.
     Backup,
     /// Labels, taints and add-ons: applying an add-on may take long.
-    Labels,
+    DesiredState,
     /// Surveys for preflight. The job is a [`crate::machine::facts::SurveyRequest`].
     Survey,
     /// Taking control plane nodes out of a cluster: these do not wait for workers.
@@ -62,7 +62,7 @@ impl Lane {
         Self::Peers,
         Self::Bindings,
         Self::Backup,
-        Self::Labels,
+        Self::DesiredState,
         Self::Survey,
         Self::Member,
         Self::Options,
@@ -84,7 +84,7 @@ impl Lane {
             Self::Peers => "peers",
             Self::Bindings => "bindings",
             Self::Backup => "backup",
-            Self::Labels => "keep",
+            Self::DesiredState => "keep",
             Self::Survey => "survey",
             Self::Member => "member",
             Self::Options => "options",

@@ -1,143 +1,185 @@
+//! With an API server that keeps what kubectl tells it.
+
 #![allow(clippy::unwrap_used)]
 
-use qb_model::action::Label;
-use qb_model::dsse::SecretKey;
-use qb_model::ids::{Digest, NodeId};
-use qb_model::intent::{Anchor, Intent};
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::{Arc, Mutex};
 
-use qb_model::assignment::Citation;
-use qb_model::ids::Millis;
+use futures::future::BoxFuture;
+use qb_model::action::{Label, Taint, TaintEffect};
+use serde_json::{Value, json};
 
 use super::*;
-use crate::security::access::tests::{Machine, charter, cluster};
+use crate::config::desired_state::on_host::update;
+use crate::host::dir::Dir;
+use crate::host::jobs::order::Maintained;
+use crate::host::programs::{Call, Output, Program, Programs};
+use crate::host::status::StatusFile;
+use crate::kubernetes::api::ADMIN;
+use crate::lifecycle::cleanup::tests::NotedUnits;
 
-fn request(intents: Vec<CitedIntent>) -> LabelsRequest {
-    let grounds = TrustGrounds { charter: charter().1, trust_log: Vec::new() };
-    LabelsRequest { cluster: cluster(), grounds, intents }
+/// The cluster's objects by `Kind/name`, and what was asked of it.
+#[derive(Default)]
+struct Cluster {
+    objects: BTreeMap<String, Value>,
+    commands: Vec<String>,
 }
 
-/// An intent as a key signs it.
-fn signed(seed: u8, action: Action) -> CitedIntent {
-    let site = charter().0.site_id();
-    let intent = Intent {
-        v: 1,
-        site,
-        id: "01J8ZQ6K3V5T7W9X1Y3Z5A7B9C".parse().unwrap(),
-        by: "olga".parse().unwrap(),
-        issued_ms: Millis(1_000),
-        expires_ms: Millis(3_600_000),
-        anchor: Anchor { index: 1, hash: Digest([1; 32]) },
-        after: None,
-        expect: Vec::new(),
-        action,
-        note: None,
-    };
-    let envelope = intent.sign(&[&SecretKey::from_bytes(&[seed; 32])]).unwrap().to_bytes();
-    CitedIntent { envelope, cites: Citation { digest: intent.digest(), index: 5 }, at: Millis(2_000) }
+#[derive(Clone, Default)]
+struct Played(Arc<Mutex<Cluster>>);
+
+fn key(object: &Value) -> String {
+    format!("{}/{}", object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap())
 }
 
-fn set(cluster: Name) -> Action {
-    Action::ClusterAddonSet { cluster, addon: "dns".parse().unwrap(), manifest: vec!["kind: Service".into()] }
-}
-
-fn label() -> Action {
-    Action::ClusterLabel {
-        cluster: cluster(),
-        node: NodeId([9; 32]),
-        host: "n1".parse().unwrap(),
-        labels: vec![Label { key: "disk".into(), value: "ssd".into() }],
-        taints: Vec::new(),
+fn items(input: &[u8]) -> Vec<Value> {
+    let value: Value = serde_json::from_slice(input).unwrap();
+    match value["kind"].as_str() {
+        Some("List") => value["items"].as_array().unwrap().clone(),
+        _ => vec![value],
     }
 }
 
-#[tokio::test]
-async fn what_admins_signed_is_kept() {
-    let machine = Machine::new().await;
-    let remove = Action::ClusterAddonRemove { cluster: cluster(), addon: "old".parse().unwrap() };
-    let all = [set(cluster()), label(), remove].map(|action| signed(1, action)).to_vec();
-    let verified = machine.exec.verify_labels(&request(all)).unwrap();
-    let addon = |name: &str, manifest| {
-        Maintained::Addon(Addon { name: name.parse().unwrap(), manifest, version: None, delete: Vec::new() })
+impl Cluster {
+    fn answer(&mut self, args: &[&str], input: &[u8]) -> Vec<u8> {
+        match args[0] {
+            "get" => {
+                let wanted = |kind: &str, name: &str| {
+                    let kind = if kind == "node" { "Node" } else { "ConfigMap" };
+                    self.objects.get(&format!("{kind}/{name}"))
+                };
+                let named = args[1..3].iter().map(|arg| arg.split_once('/').unwrap());
+                let found: Vec<&Value> = named.filter_map(|(kind, name)| wanted(kind, name)).collect();
+                match found.as_slice() {
+                    [] => Vec::new(),
+                    [one] => one.to_string().into_bytes(),
+                    all => json!({ "kind": "List", "items": all }).to_string().into_bytes(),
+                }
+            }
+            "patch" => {
+                let patch: Value = serde_json::from_str(args[5]).unwrap();
+                let node = self.objects.get_mut(&format!("Node/{}", args[2])).unwrap();
+                for (key, value) in patch["metadata"]["labels"].as_object().into_iter().flatten() {
+                    let labels = node["metadata"]["labels"].as_object_mut().unwrap();
+                    if value.is_null() {
+                        labels.remove(key);
+                    } else {
+                        labels.insert(key.clone(), value.clone());
+                    }
+                }
+                if let Some(taints) = patch["spec"].get("taints") {
+                    node["spec"]["taints"] = taints.clone();
+                }
+                Vec::new()
+            }
+            "apply" => {
+                self.objects.extend(items(input).into_iter().map(|o| (key(&o), o)));
+                Vec::new()
+            }
+            other => panic!("{other}"),
+        }
+    }
+}
+
+impl Programs for Played {
+    fn run(&self, call: Call) -> BoxFuture<'_, Result<Output, StepError>> {
+        Box::pin(async move {
+            assert_eq!(call.program, Program::Tree("kubectl"));
+            assert!(call.args[0].ends_with("/etc/kubernetes/admin.conf"), "{:?}", call.args);
+            let args: Vec<&str> = call.args[2..].iter().map(String::as_str).collect();
+            let mut cluster = self.0.lock().unwrap();
+            let word = if args[0] == "apply" {
+                format!("apply {}", items(&call.input).iter().map(key).collect::<Vec<_>>().join(" "))
+            } else {
+                args[..2].join(" ")
+            };
+            cluster.commands.push(word);
+            let stdout = cluster.answer(&args, &call.input);
+            assert!(stdout.len() <= call.max_output);
+            Ok(Output { status: Some(0), stdout, ..Output::default() })
+        })
+    }
+}
+
+struct Place {
+    _temp: tempfile::TempDir,
+    host: Host,
+    played: Played,
+}
+
+fn place() -> Place {
+    let temp = tempfile::tempdir().unwrap();
+    let root = fs::canonicalize(temp.path()).unwrap().join("root");
+    fs::create_dir_all(root.join("etc/kubernetes")).unwrap();
+    fs::write(root.join(ADMIN), "apiVersion: v1\n").unwrap();
+    let played = Played::default();
+    let meta = json!({ "name": "n1", "resourceVersion": "7", "labels": { "theirs": "1" } });
+    let node = json!({ "kind": "Node", "metadata": meta, "spec": {} });
+    played.0.lock().unwrap().objects.insert("Node/n1".into(), node);
+    let host = Host {
+        cluster: "c1".parse().unwrap(),
+        dir: Dir::create(&temp.path().join("cluster")).unwrap(),
+        root: Dir::open(&root).unwrap(),
+        programs: Box::new(played.clone()),
+        units: Box::<NotedUnits>::default(),
+        status: StatusFile::default(),
     };
-    let labels = vec![Label { key: "disk".into(), value: "ssd".into() }];
-    let marks = NodeMarks { host: "n1".parse().unwrap(), labels, taints: Vec::new() };
-    let wanted =
-        [addon("dns", Some(vec!["kind: Service".into()])), Maintained::Marks(marks), addon("old", None)];
-    assert_eq!(verified.items, wanted);
+    Place { _temp: temp, host, played }
+}
+
+impl Place {
+    fn commands(&self) -> Vec<String> {
+        std::mem::take(&mut self.played.0.lock().unwrap().commands)
+    }
+
+    fn node(&self) -> (String, String) {
+        let cluster = self.played.0.lock().unwrap();
+        let node = &cluster.objects["Node/n1"];
+        (node["metadata"]["labels"].to_string(), node["spec"]["taints"].to_string())
+    }
+}
+
+fn marks(host: &str, labels: &[&str], taints: &[&str]) -> Maintained {
+    let label = |key: &&str| Label { key: (*key).into(), value: "x".into() };
+    let taint =
+        |key: &&str| Taint { key: (*key).into(), effect: TaintEffect::NoSchedule, value: String::new() };
+    Maintained::Marks(NodeMarks {
+        host: host.parse().unwrap(),
+        labels: labels.iter().map(label).collect(),
+        taints: taints.iter().map(taint).collect(),
+    })
 }
 
 #[tokio::test]
-async fn nothing_is_kept_that_no_admin_signed() {
-    let machine = Machine::new().await;
-    let refused = |intent: CitedIntent| {
-        let error = machine.exec.verify_labels(&request(vec![signed(1, label()), intent])).unwrap_err();
-        error.to_string()
-    };
-    let stranger = refused(signed(2, set(cluster())));
-    assert!(stranger.contains("the intent is refused"), "{stranger}");
-    let mut other = signed(1, set(cluster()));
-    other.cites.digest = Digest([3; 32]);
-    assert!(refused(other).contains("not the one cited"));
-    let mut changed = signed(1, set(cluster()));
-    changed.envelope[60] ^= 1;
-    assert!(refused(changed).contains("the intent is refused"));
-    let mut late = signed(1, set(cluster()));
-    late.at = Millis(4_000_000);
-    assert!(refused(late).contains("the intent is refused"));
-    let elsewhere = refused(signed(1, set("red".parse().unwrap())));
-    assert!(elsewhere.contains("does not set labels or add-ons of clus100"), "{elsewhere}");
-    let detach = Action::ClusterDetach { cluster: cluster(), nodes: vec![NodeId([9; 32])] };
-    assert!(refused(signed(1, detach)).contains("does not set labels or add-ons"));
-    let many = request(vec![signed(1, label()); LABEL_INTENTS + 1]);
-    assert!(machine.exec.verify_labels(&many).unwrap_err().to_string().contains("at most 16"));
-    let mut forged = request(vec![signed(1, label())]);
-    forged.grounds.charter = b"{}".to_vec();
-    assert!(machine.exec.verify_labels(&forged).unwrap_err().to_string().contains("trust log is not valid"));
+async fn labels_and_taints_are_set_and_others_stay() {
+    let place = place();
+    update(&place.host, &[marks("n1", &["disk"], &["gpu"])]).await.unwrap();
+    assert_eq!(place.commands(), ["get node/n1", "apply ConfigMap/qb-node-n1", "patch node"]);
+    let (labels, taints) = place.node();
+    assert_eq!(labels, r#"{"disk":"x","theirs":"1"}"#);
+    assert_eq!(taints, r#"[{"effect":"NoSchedule","key":"gpu"}]"#);
+    update(&place.host, &[marks("n1", &["disk"], &["gpu"])]).await.unwrap();
+    assert_eq!(place.commands(), ["get node/n1"], "it is so");
+    update(&place.host, &[marks("n1", &[], &[])]).await.unwrap();
+    assert_eq!(place.commands(), ["get node/n1", "patch node", "apply ConfigMap/qb-node-n1"]);
+    assert_eq!(place.node(), (r#"{"theirs":"1"}"#.to_owned(), "[]".to_owned()));
 }
 
 #[tokio::test]
-async fn where_it_cannot_be_done_it_is_said_with_what_to_do() {
-    let machine = Machine::new().await;
-    let refused = async |name: Name| {
-        let verified = VerifiedLabels { cluster: name, items: Vec::new(), options: false };
-        machine.exec.apply_labels(verified, &CancellationToken::new()).await.unwrap_err()
-    };
-    let elsewhere = refused("clus200".parse().unwrap()).await;
-    assert!(elsewhere.text.contains("is not a member of cluster"), "{}", elsewhere.text);
-    let children = refused(cluster()).await;
-    assert!(children.remedy.contains("qb-agent package"), "{}", children.remedy);
-    std::fs::write(&machine.exec.0.config.hold, "").unwrap();
-    assert!(refused(cluster()).await.text.contains("held on this machine"));
+async fn one_that_fails_does_not_hold_the_others() {
+    let place = place();
+    let error =
+        update(&place.host, &[marks("n2", &["disk"], &[]), marks("n1", &["disk"], &[])]).await.unwrap_err();
+    assert!(error.text.contains("no node n2") && error.remedy.contains("tried again"), "{error:?}");
+    assert_eq!(place.node().0, r#"{"disk":"x","theirs":"1"}"#);
 }
 
 #[tokio::test]
-async fn an_add_on_of_the_catalogue_needs_two_signed_intents_about_one_cluster() {
-    let machine = Machine::new().await;
-    let create = |cluster: Name| Action::ClusterCreate {
-        cluster,
-        driver: "kubeadm".parse().unwrap(),
-        version: "1.33.4".parse().unwrap(),
-        bundle: Digest([2; 32]),
-        settings: None,
-    };
-    let verifies = |installed, intent| {
-        let request = crate::AddonRequest {
-            grounds: request(Vec::new()).grounds,
-            installed,
-            intent,
-            before_join: false,
-            previous: None,
-            imports_previous: false,
-        };
-        machine.exec.verify_addon(&request).is_ok()
-    };
-    let (own, other) = (cluster(), "other".parse::<Name>().unwrap());
-    assert!(verifies(signed(1, create(own.clone())), signed(1, set(own.clone()))));
-    assert!(!verifies(signed(1, create(own.clone())), signed(77, set(own.clone()))), "a stranger set it");
-    assert!(
-        !verifies(signed(77, create(own.clone())), signed(1, set(own.clone()))),
-        "a stranger chose the networks"
-    );
-    assert!(!verifies(signed(1, create(other)), signed(1, set(own.clone()))));
-    assert!(!verifies(signed(1, create(own)), signed(1, label())));
+async fn only_an_administrators_credential_will_do() {
+    let place = place();
+    fs::write(place.host.root.path().join(ADMIN), "").unwrap();
+    let error = update(&place.host, &[marks("n1", &["disk"], &[])]).await.unwrap_err();
+    assert!(error.text.contains("admin.conf"), "{error:?}");
+    assert!(place.commands().is_empty());
 }

@@ -30,6 +30,7 @@ use super::call::{Call, blocking, failed, in_step, refused};
 use super::remote::{Attached, RemoteError, RemoteExec};
 use super::wire::{About, Order, Response, WireError};
 use crate::addons::AddonRequest;
+use crate::config::desired_state::DesiredStateRequest;
 use crate::config::groups::{GroupTurn, GroupsRequest, OwnGroups};
 use crate::config::options::audit_log::next_head;
 use crate::etcd::backup::{BackupRequest, ExportRequest};
@@ -43,7 +44,6 @@ use crate::network::Peers;
 use crate::nodes::NodesRequest;
 use crate::nodes::drain::ReleaseRequest;
 use crate::nodes::drain::preview::DrainPreview;
-use crate::nodes::labels::LabelsRequest;
 use crate::security::access::{
     BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,
 };
@@ -167,11 +167,11 @@ requests! {
     /// Takes a backup.
     BackUp(request: BackupRequest), pub fn back_up, SILENCE
         => call.run(|_, stop| exec.back_up(request, stop)).await?;
-    /// Updates labels, taints and add-ons in a cluster.
-    Labels(request: LabelsRequest), pub fn apply_labels, SILENCE
+    /// Updates options, add-ons, labels and taints in a cluster.
+    DesiredState(request: DesiredStateRequest), pub fn apply_desired_state, SILENCE
         => call.execute(
-            move |exec| exec.verify_labels(&request),
-            |labels, _, stop| exec.apply_labels(labels, stop),
+            move |exec| exec.verify_desired_state(&request),
+            |desired, _, stop| exec.apply_desired_state(desired, stop),
         ).await?;
     /// Collects the facts for preflight that only root can read.
     Survey(request: SurveyRequest) -> Survey(Privileged), pub fn survey, ANSWER_LIMIT
