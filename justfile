@@ -394,7 +394,7 @@ test-life: (test-kubernetes "lives_on_real_hosts in_spite_of_kills with_three_me
 
 # Small clusters: the install line, a slow machine, the demo, failover, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
+test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
@@ -420,6 +420,11 @@ test-machines:
 [group('test real Kubernetes, as root')]
 test-health:
     {{ scaled }} just test-kubernetes are_reported
+
+# Damaged etcd members and other faults, each repaired by the command that qb prints
+[group('test real Kubernetes, as root')]
+test-remedies:
+    {{ scaled }} just test-kubernetes printed_remedies
 
 # The suites whose timers are scaled, with the timers that users have
 [group('test real Kubernetes, as root')]

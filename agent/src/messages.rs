@@ -155,7 +155,7 @@ pub enum Propose {
     FleetOffer(qb_model::fleet::sync::Offer),
     /// A node's signature of the site's result in a rollout.
     FleetResult(qb_model::statement::SignedBytes),
-    /// A change of the sender's own request for a permit. It has no authority, and so no signature. From feature level 4 on.
+    /// A change of the sender's own request for a permit. It has no authority, and so no signature.
     Permit(qb_model::site::permit::Change),
 }
 

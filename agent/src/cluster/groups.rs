@@ -146,13 +146,11 @@ async fn own_round(
     let settings = digest(&Effective::of(groups, &own.labels).settings);
     let set =
         |step, text| show(node, shown, |report| report.own = Some(GroupProgress { settings, step, text }));
-    if *is_due {
-        if let Err(why) = turn(node, state, &own.cluster).await {
-            if shown.borrow().own.as_ref().is_none_or(|own| own.step != GroupStep::Failed) {
-                set(GroupStep::Waiting, why);
-            }
-            return Some(rollout_pause(state));
+    if *is_due && let Err(why) = turn(node, state, &own.cluster).await {
+        if shown.borrow().own.as_ref().is_none_or(|own| own.step != GroupStep::Failed) {
+            set(GroupStep::Waiting, why);
         }
+        return Some(rollout_pause(state));
     }
     let (was_due, before) = (std::mem::take(is_due), shown.borrow().own.clone());
     let show_start = async {

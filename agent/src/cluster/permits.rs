@@ -8,7 +8,7 @@ use qb_exec::{Grants, PermitRequests, RemoteError};
 use qb_model::action::NodeRole;
 use qb_model::board::{Board, REBOOT_MS};
 use qb_model::plan::maintenance::Turns;
-use qb_model::site::permit::{Operation, Permit, Phase, Request};
+use qb_model::site::permit::{Change, Component, Operation, Permit, Phase, Request};
 use qb_model::state::SiteState;
 use qb_model::{Millis, NodeId};
 use tokio::time::{Instant, sleep};
@@ -54,6 +54,16 @@ fn is_restart_elsewhere(state: &SiteState, me: &NodeId, now: Millis) -> bool {
         })
 }
 
+/// Whether a change is right whatever helpers run. An executor has its maintenance on record, and a request that only waits
+/// for its first grant covers no work.
+fn needs_no_helper_check(state: &SiteState, change: &Change, is_executor_up: bool) -> bool {
+    change.old.is_some_and(|old| {
+        let is_drained = old.phase == Phase::Restart && old.operation.takes().contains(&Component::Pods);
+        (is_executor_up && old.operation.is_maintenance())
+            || !(is_drained || state.is_granted(&change.node, &old))
+    })
+}
+
 /// An executor inside the agent, or of a release without permits, has no requests.
 async fn exchange(
     node: &Node,
@@ -74,7 +84,7 @@ async fn exchange(
 /// Runs until it is dropped.
 pub async fn run(node: Arc<Node>, proposer: Arc<Proposer>) {
     let mut changes = node.state.clone();
-    // The state that an agent starts with may be older than the level, so the executor is told only after a while
+    // The state that an agent starts with may be from before permits were enabled, so the executor is told only after a while
     // that the site has no permits, as after a restore of the site.
     while !node.wait_state(DEADLINE * 12, SiteState::uses_permits).await {
         let is_current = node.site().founded() && node.raft().leader.is_some();
@@ -87,7 +97,7 @@ pub async fn run(node: Arc<Node>, proposer: Arc<Proposer>) {
     }
     let (me, mut of_executor, mut answered) = (node.id(), PermitRequests::default(), Instant::now());
     let news = |state: &SiteState| (own(state, &me), is_restart_elsewhere(state, &me, node.site_now()));
-    let mut has_checked = false;
+    let (mut has_checked, mut is_executor_up) = (false, false);
     loop {
         let (state, now, of_agent) = (changes.latest(), node.site_now(), node.permits.requests());
         let requests = Vec::from_iter(
@@ -97,9 +107,14 @@ pub async fn run(node: Arc<Node>, proposer: Arc<Proposer>) {
         let tickets = requests.iter().filter(|it| state.is_granted(&me, it)).map(|it| it.ticket).collect();
         let grants = Grants { are_required: state.uses_permits(), tickets, is_restart_elsewhere: seen.1 };
         node.permits.receive(&grants);
-        let mut due = state.permit_changes(me, &requests, std::mem::take(&mut of_executor.is_complete));
+        let mut due = state.permit_changes(me, &requests, true);
         due.retain(|change| state.check_permit_change(change).is_ok());
-        let has_unused = state.permit_changes(me, &requests, true).iter().any(|change| change.new.is_none());
+        let (all, is_complete) = (due.len(), std::mem::take(&mut of_executor.is_complete));
+        let harmless = state.permit_changes(me, &requests, is_complete);
+        due.retain(|change| {
+            harmless.contains(change) || needs_no_helper_check(&state, change, is_executor_up)
+        });
+        let has_unused = due.len() < all;
         drop(state);
         for change in &due {
             match proposer.submit(&Propose::Permit(*change), DEADLINE).await {
@@ -111,13 +126,15 @@ pub async fn run(node: Arc<Node>, proposer: Arc<Proposer>) {
             node.wait_state(RETRY_PAUSE, |state| news(state) != seen).await;
         }
         has_checked = has_unused;
-        let waits_for = (due.is_empty() && !has_unused).then(|| of_executor.requests.clone());
+        let waits_for =
+            (is_executor_up && due.is_empty() && !has_unused).then(|| of_executor.requests.clone());
         let is_long = waits_for.is_some();
         let answer = tokio::select! {
             answer = exchange(&node, grants, waits_for) => answer,
             changed = changes.wait_for(|state| news(state) != seen), if is_long => if changed.is_ok() { continue } else { return },
             () = node.permits.changed(&of_agent), if is_long => continue,
         };
+        is_executor_up = answer.is_ok();
         match answer {
             Ok(answer) => (of_executor, answered) = (answer, Instant::now()),
             Err(error) => {

@@ -35,6 +35,8 @@ use crate::software::bundles::{self, Bundles};
 
 /// Pauses between attempts at a stage: the first and the longest one.
 const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// So many attempts of an upgrade keep its permit, as through a restart of the executor. After that, a repair gets its turn.
+const TRIES_WITH_PERMIT: u32 = 12;
 /// How long this node waits until its own copy of the state shows the result of an order.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
@@ -73,9 +75,10 @@ pub async fn run(reconciler: Arc<Reconciler>) {
     let Some(exec) = reconciler.node.exec.get() else { return };
     let (mut state, mut link) = (reconciler.node.state.clone(), exec.link());
     let mut tries: (Digest, u32) = (Digest([0; 32]), 0);
-    let mut pause = RETRY_PAUSE.0;
+    let (mut pause, mut permit) = (RETRY_PAUSE.0, None);
     loop {
         let order = open_order(&reconciler.node.site(), &reconciler);
+        permit.take_if(|_| order.as_ref().is_none_or(|order| order.digest() != tries.0));
         let wait = match &order {
             None => {
                 clear_work(&reconciler);
@@ -88,6 +91,7 @@ pub async fn run(reconciler: Arc<Reconciler>) {
                     pause = RETRY_PAUSE.0;
                 }
                 tries.1 += 1;
+                permit.get_or_insert_with(|| reconciler.node.permits.guard(Operation::Upgrade));
                 // A stage that hangs must not hold up the order that takes this machine out of its cluster.
                 let is_superseded = |state: &Arc<SiteState>| {
                     open_order(state, &reconciler)
@@ -102,6 +106,7 @@ pub async fn run(reconciler: Arc<Reconciler>) {
                     Ok(()) => Some(RETRY_PAUSE.1),
                     Err(failed) => {
                         record_failure(&reconciler, order, tries.1, failed);
+                        permit.take_if(|_| tries.1 >= TRIES_WITH_PERMIT);
                         pause = (pause * 2).min(RETRY_PAUSE.1);
                         Some(pause)
                     }
@@ -208,7 +213,6 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
     set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying));
     let supplies = supplies(reconciler, order, tries).await?;
-    let _permit = reconciler.node.permits.guard(Operation::Upgrade);
     if order.stage == Stage::Upgrade {
         // Before the drain, or a restore would bring this node back cordoned. Each intent gets one backup.
         if order.first == order.node {

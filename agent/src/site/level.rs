@@ -23,12 +23,10 @@ const MAX_NAMED: usize = 5;
 
 impl Proposer {
     /// Has the site use permits from now on, if all its agents know them. Otherwise machines take turns as before. Returns
-    /// whether the level has risen.
+    /// whether it does.
     pub(super) async fn use_permits(&self) -> bool {
-        let state = self.node.site();
-        let may_rise = !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
-            && state.below_level(&self.node.board(), permit::LEVEL).is_empty();
-        may_rise && self.propose(Command::Level(permit::LEVEL)).await
+        let can_enable = permits::can_enable(&self.node.site(), &self.node.board());
+        can_enable && self.propose(Command::Permit(permit::PermitCommand::Enable)).await
     }
 
     /// The same ahead of an intent that disrupts machines. That cannot be undone, so one that is rejected does not do it.

@@ -170,7 +170,7 @@ pub async fn drain(node: &Node, leaving: NodeId) {
     };
     match tokio::time::timeout(DRAIN, drained).await {
         Ok(Ok(())) if leaving == node.id() => {
-            tracing::info!("this node leads and is being revoked, so another voter has to take the lead")
+            tracing::info!("this node leads and is being revoked, so another voter has to take the lead");
         }
         Ok(Ok(())) => {
             tracing::info!(%seat, node = %leaving, "removed the node from the Raft group before its revocation");

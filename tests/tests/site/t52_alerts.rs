@@ -60,10 +60,10 @@ fn maintenance(site: &Site) -> Result<()> {
     ensure!(failed.contains("packaged") && failed.contains("1 machine did not begin"), "{failed}");
     let listed = site.qb.run(&["node", "maintenance", "-o", "json"])?.ended(0)?.stdout;
     ensure!(listed.contains("has failed"), "{listed}");
-    // A failed order holds no place, and a site without Kubernetes does not rise to feature level 4.
+    // A failed order holds no place, and a site without Kubernetes does not enable permits.
     let queue = site.qb.ok(&["site", "queue"])?;
     ensure!(queue.stdout.is_empty(), "{}", queue.stdout);
-    ensure!(queue.stderr.contains("below feature level 4"), "{}", queue.stderr);
+    ensure!(queue.stderr.contains("does not use permits yet"), "{}", queue.stderr);
     site.qb.ok(&["node", "halt", "m1", "-y"]).map(drop)
 }
 

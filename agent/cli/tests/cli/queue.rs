@@ -52,7 +52,7 @@ fn only_a_complete_queue_says_that_nothing_is_queued() {
     let lab = Lab::new(1);
     for (complete, code, text) in [
         (Some(true), 0, "qb node maintenance"),
-        (Some(false), 0, "below feature level 4"),
+        (Some(false), 0, "does not use permits yet"),
         (None, 1, "older than 0.4"),
     ] {
         serve(&lab, complete.map(|complete| json!({"v": 1, "complete": complete, "entries": []})));

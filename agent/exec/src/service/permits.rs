@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use qb_model::site::permit::{Operation, Request};
+use qb_model::site::permit::{Operation, Phase, Request};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -33,6 +33,8 @@ struct Entry {
     request: Request,
     is_granted: bool,
     asked: Instant,
+    /// When the agent last had news for it.
+    heard: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +48,12 @@ impl Entry {
     fn new(request: Request) -> Self {
         // Random, so that it also differs from those before a restart, whatever the clock says.
         let ticket = RandomState::new().hash_one(());
-        Self { request: Request { ticket, ..request }, is_granted: false, asked: Instant::now() }
+        Self {
+            request: Request { ticket, ..request },
+            is_granted: false,
+            asked: Instant::now(),
+            heard: Instant::now(),
+        }
     }
 
     fn is_live(&self) -> bool {
@@ -100,7 +107,10 @@ impl Permits {
     /// Tells the site of work that is under way without asking, unless it has a permit already.
     pub(crate) fn announce(&self, request: Request) {
         self.0.send_if_modified(|state| {
-            let is_new = !state.entries.get(&request.operation).is_some_and(|own| own.request.has_begun);
+            let covers = |own: &Request| {
+                own.has_begun && (own.phase == Phase::Restart || request.phase == Phase::Drain)
+            };
+            let is_new = !state.entries.get(&request.operation).is_some_and(|own| covers(&own.request));
             if is_new {
                 state.entries.insert(request.operation, Entry::new(Request { has_begun: true, ..request }));
             }
@@ -143,6 +153,11 @@ impl Permits {
         self.0.send_modify(|state| {
             state.restart_elsewhere_until = grants.is_restart_elsewhere.then(|| Instant::now() + LINGER);
             for entry in state.entries.values_mut() {
+                // A grant from while the agent was away rests on old reports.
+                if !entry.request.has_begun && entry.heard.elapsed() >= LINGER {
+                    *entry = Entry { asked: entry.asked, ..Entry::new(entry.request) };
+                }
+                entry.heard = Instant::now();
                 entry.is_granted = grants.tickets.contains(&entry.request.ticket);
             }
         });
@@ -161,8 +176,6 @@ impl Permits {
 
 #[cfg(test)]
 mod tests {
-    use qb_model::site::permit::Phase;
-
     use super::*;
 
     fn required() -> (Permits, Request) {

@@ -8,7 +8,7 @@ use qb_model::Name;
 use qb_model::action::{Action, NodeRole};
 use qb_model::basics::driver::capabilities;
 use qb_model::plan::permits::{self, Blocker, Schedule, Status};
-use qb_model::site::permit::{Component, LEVEL, Operation};
+use qb_model::site::permit::{Component, Operation};
 use qb_model::state::{NodeRecord, SiteState};
 use qb_portal::view::PlannedNode;
 
@@ -38,19 +38,16 @@ impl Planner<'_> {
         let Some(operation) = action.operations().first().copied().filter(|it| it.needs_permit()) else {
             return Vec::new();
         };
-        let rises = permits::are_wanted_for(state, action)
-            && !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
-            && state.below_level(self.board, LEVEL).is_empty();
+        let enables = permits::are_wanted_for(state, action) && permits::can_enable(state, self.board);
         let action = action.inner();
         let mut nodes =
             Vec::from_iter(state.nodes().values().filter(|node| self.disrupts(action, after, planned, node)));
         nodes.sort_by(|a, b| a.host.cmp(&b.host));
-        let mut lines = self.waits((action, operation), after, &nodes, rises || state.uses_permits());
+        let mut lines = self.waits((action, operation), after, &nodes, enables || state.uses_permits());
         lines.extend(self.downtime(operation, &nodes));
-        if rises {
-            lines.push(format!(
-                "! site  rises to feature level {LEVEL}: afterwards agents of 0.3 or earlier cannot join, and no node can return to them"
-            ));
+        if enables {
+            let line = "! site  begins to use permits: afterwards agents of 0.3 or earlier cannot join, and no node can return to them";
+            lines.push(line.to_owned());
         }
         lines
     }
@@ -164,7 +161,7 @@ fn before_join(schedule: &Schedule<'_>, cluster: &Name) -> Option<Blocker> {
     Some(Blocker::Behind { node: ahead.node, operation: ahead.request.operation })
 }
 
-/// Whether maintenance also waits for this below feature level 4.
+/// Whether maintenance also waits for this without permits.
 fn holds_without_permits(blocker: &Blocker) -> bool {
     match blocker {
         Blocker::Behind { operation, .. } => operation.is_maintenance(),

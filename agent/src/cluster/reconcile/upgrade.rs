@@ -44,7 +44,9 @@ pub(super) async fn begin_upgrade(
     };
     let request = |phase| Request::new(Operation::Upgrade, phase, Some(order.cites.digest));
     // The order is the permit for the first attempt. After a failure, other work may have got its turn.
-    let mut may_drain = tries == 1;
+    let is_held =
+        |own: &Request| own.operation == Operation::Upgrade && (own.has_begun || own.phase == Phase::Restart);
+    let mut may_drain = tries == 1 || node.permits.requests().iter().any(is_held);
     // A drain that is not done proves that no earlier attempt has begun the upgrade, which would have to be finished.
     let mut is_untouched = false;
     loop {

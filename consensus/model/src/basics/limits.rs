@@ -233,7 +233,7 @@ pub const ATTEST_CLOCK_MS: u64 = 60_000;
 
 /// What this agent's `apply` knows. Level 1 is what release 0.1.0 knows; level 2, of 0.2.0, has `node.rename`
 /// and labels of `node-restriction.kubernetes.io`; level 3, of 0.3.0, has `drain.set`, `backup.delete` and wrappers;
-/// level 4 has permits.
+/// no order needs level 4 yet, but an agent that reports it knows permits.
 /// Rule for agents of versions N and N-1 in one site: an action, command, member or node's word that N-1
 /// does not know belongs to the next level, and N treats it as N-1 would (an action is refused as
 /// malformed, without a trace) while the state's level is lower. The level rises when an owner's

@@ -94,7 +94,7 @@ crate::basics::words::messages! {
     behind(operation, host) "for the {operation} of {host}";
     for_etcd_member(host) "for {host}, whose etcd member is down: etcd would lose its quorum";
     for_api_server(host) "for {host}, whose API server is down: no API server would be left";
-    for_workers(host, workers, n) "for {host}: the cluster has {workers} down, and at most {n} may be unavailable unless --batch allows more";
+    for_workers(host, workers, n) "for {host}: the cluster has {workers} down, and at most {n} may be unavailable";
     for_agent(host) "for the agent of {host} to answer";
     for_window() "for its maintenance window";
 

@@ -56,7 +56,7 @@ pub fn write(proof: &Attestation, state: &SiteState) -> Vec<u8> {
     out.push(VERSION);
     out.extend_from_slice(&(proof.len() as u32).to_le_bytes());
     out.extend_from_slice(&proof);
-    out.extend_from_slice(&state.to_snapshot());
+    out.extend_from_slice(&state.append_without_permits(Vec::new()));
     out
 }
 

@@ -52,7 +52,7 @@ pub enum Command {
     Level(u32),
     /// Follows the fleet's log and runs its orders. From feature level 3 on.
     Fleet(FleetCommand),
-    /// Requests, grants or returns permits. From feature level 4 on.
+    /// Requests, grants or returns permits. Not known to releases before 0.4.0.
     Permit(super::permit::PermitCommand),
 }
 

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::basics::ids::{Digest, Millis, NodeId};
 pub use crate::orders::operation::{Component, Operation};
 
-/// The feature level from which on machines ask for permits.
+/// Agents that report this feature level know permits. The site's own level does not rise for them: an ordinary reboot would
+/// then lock out a released `qb`, which reads the state.
 pub const LEVEL: u32 = 4;
 
 /// The part of an operation that a permit covers. A drain can take hours, so a machine asks again before it restarts
@@ -82,6 +83,8 @@ pub struct Change {
 /// Body of [`crate::command::Command::Permit`]. The order of the variants is a format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PermitCommand {
+    /// From the leader: all agents know permits, and use them from now on.
+    Enable,
     /// From a machine.
     Change(Change),
     /// From the leader.

@@ -93,8 +93,8 @@ fn a_state_of_each_level_is_read_again_and_a_later_one_is_refused() {
     let mut later = bytes.clone();
     later[1] = FEATURE_LEVEL as u8 + 1;
     assert_eq!(SiteState::from_own_snapshot(&later), Err(SnapshotError::Level(FEATURE_LEVEL + 1)));
-    later[0] = 5;
-    assert_eq!(SiteState::from_own_snapshot(&later), Err(SnapshotError::Format(5)));
+    later[0] = 6;
+    assert_eq!(SiteState::from_own_snapshot(&later), Err(SnapshotError::Format(6)));
     assert!(matches!(SiteState::from_own_snapshot(&bytes[..40]), Err(SnapshotError::Malformed(_))));
 }
 

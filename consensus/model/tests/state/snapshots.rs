@@ -190,7 +190,7 @@ fn s38_another_site_a_newer_format_or_no_snapshot() {
     let error = install(&open(&other.unwrap()), &site.state).unwrap_err();
     assert!(matches!(error, SnapshotError::OtherSite { .. }));
     let mut forged = open(&site.state);
-    for (format, error) in [(5, SnapshotError::Format(5)), (2, SnapshotError::Older(2))] {
+    for (format, error) in [(6, SnapshotError::Format(6)), (2, SnapshotError::Older(2))] {
         forged.format = format;
         assert_eq!(install(&forged, &site.state).unwrap_err(), error);
     }

@@ -12,7 +12,7 @@ use crate::view::schemas;
 pub struct QueueView {
     /// Version of this document: 1.
     pub v: u8,
-    /// False below feature level 4, where waiting maintenance, changes of settings and certificates are not listed.
+    /// False without permits, where waiting maintenance, changes of settings and certificates are not listed.
     pub complete: bool,
     /// What is under way, then the rest by age. A machine is listed once its turn in its own order has come.
     pub entries: Vec<QueueEntryView>,

@@ -27,9 +27,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         }
     }
     ensure!(harmful.is_empty(), "requests failed during {harmful:?}");
-    let claims =
-        "k -n kube-node-lease get lease -l qb.io/kubelet-restart -o name >/tmp/claims; test ! -s /tmp/claims";
-    run(first, "no node keeps its turn", claims)?;
+    until(first, "no node keeps its turn", r#"qb site queue -o json | grep -F '"entries": []'"#)?;
     super::clean_up(hosts)?;
     run(
         first,

@@ -13,7 +13,7 @@ use crate::text::clean;
 
 const EMPTY: &str =
     "No operation is running or queued. For maintenance that is not due yet: qb node maintenance";
-const INCOMPLETE: &str = "The site is below feature level 4, so waiting maintenance and changes of settings and certificates are not listed. See `qb node maintenance` and `qb cluster show`.";
+const INCOMPLETE: &str = "The site does not use permits yet, so waiting maintenance and changes of settings and certificates are not listed. See `qb node maintenance` and `qb cluster show`.";
 
 fn why(entry: &QueueEntryView) -> String {
     entry.waiting_on.as_ref().map(waiting::short).unwrap_or_default()

@@ -100,7 +100,7 @@ impl Exec {
             match self.update_registries(cluster, may_restart).await {
                 Ok(false) => {
                     may_restart =
-                        self.0.permits.ask(Request::new(Operation::Registries, Phase::Restart, None)).await
+                        self.0.permits.ask(Request::new(Operation::Registries, Phase::Restart, None)).await;
                 }
                 done => break done.map(drop),
             }

@@ -64,6 +64,11 @@ impl Exec {
     /// Takes up the permit of a run from before this start, ahead of the agent's first request.
     pub(crate) fn resume_maintenance(&self) {
         // The loop of the steps reports a record that cannot be read.
-        _ = self.with_runs(|_| ());
+        _ = self.with_runs(|runs| {
+            // The permit for a restart that was not requested yet may be hours old.
+            let unrequested =
+                runs.iter_mut().filter(|run| run.progress.step == Step::Rebooting && run.boot.is_none());
+            unrequested.for_each(|run| self.expect_permit(run));
+        });
     }
 }

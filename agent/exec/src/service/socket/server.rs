@@ -88,6 +88,11 @@ impl Server {
         match self.answer(stream).await {
             // The caller has its answer, or cancelled.
             Ok(()) | Err(WireError::Closed) => {}
+            Err(WireError::Io(error))
+                if matches!(
+                    error.kind(),
+                    std::io::ErrorKind::BrokenPipe | std::io::ErrorKind::ConnectionReset
+                ) => {}
             Err(error) => tracing::warn!("closed a connection at the socket: {error}"),
         }
     }

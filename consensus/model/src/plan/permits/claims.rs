@@ -125,6 +125,9 @@ fn is_overdue(health: &Health<'_>, claim: &Claim<'_>) -> bool {
         return claim.request.operation != Operation::Detach
             && now.since(heard.map_or(claim.since, |heard| heard.at)) >= REBOOT_MS;
     }
+    if claim.status == Status::Running && claim.request.operation == Operation::Upgrade {
+        return health.is_broken(&claim.node) && now.since(claim.since) >= 2 * REBOOT_MS;
+    }
     // The node has `REBOOT_MS` to become ready, and less for the replacements of its pods.
     heard.into_iter().flat_map(|heard| &heard.report.maintenance).any(|progress| {
         Some(progress.cites) == claim.request.order

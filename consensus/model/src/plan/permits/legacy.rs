@@ -1,4 +1,4 @@
-//! How machines take turns below feature level 4, where agents of 0.3.0 and earlier may be among them. Each one looks at
+//! How machines take turns without permits, where agents of 0.3.0 and earlier may be among them. Each one looks at
 //! the reports of the others, so two can begin at the same moment. In a site that uses permits, no check here holds anything up.
 
 use super::health::Health;
@@ -107,4 +107,9 @@ pub fn in_maintenance<'a>(state: &'a SiteState, board: &Board, cluster: &Name) -
 /// Whether the settings of groups wait for an upgrade, a restore or a rotation.
 pub fn holds_groups(state: &SiteState, cluster: &Cluster, now: Millis) -> bool {
     !state.uses_permits() && (cluster.upgrades() || cluster.restores() || cluster.rotation_restarts(now))
+}
+
+/// Whether a version of qb is one without permits.
+pub fn is_old_release(version: &str) -> bool {
+    ["0.1.", "0.2.", "0.3."].iter().any(|old| version.starts_with(old))
 }

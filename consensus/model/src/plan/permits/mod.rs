@@ -9,7 +9,7 @@
 //! | `health.rs` | what has failed |
 //! | `rules.rs` | whether one more disruption fits |
 //! | `blocker.rs` | why it does not, and what helps |
-//! | `legacy.rs` | how machines take turns below feature level 4 |
+//! | `legacy.rs` | how machines take turns without permits |
 
 mod blocker;
 mod claims;
@@ -152,9 +152,9 @@ impl<'a> Schedule<'a> {
     }
 }
 
-/// Whether an operation is a reason to raise a site to [`crate::site::permit::LEVEL`]. Those that the leader orders are
-/// scheduled at any level; an upgrade also asks again after its drain.
-fn raises_level(operation: &Operation) -> bool {
+/// Whether an operation is a reason to enable permits. Those that the leader orders are scheduled without
+/// them, too; an upgrade also asks again after its drain.
+fn enables_permits(operation: &Operation) -> bool {
     operation.needs_permit()
         && !matches!(operation, Operation::AgentUpgrade | Operation::Join | Operation::Detach)
 }
@@ -163,9 +163,18 @@ fn has_kubernetes(state: &SiteState) -> bool {
     state.clusters().values().any(|cluster| capabilities(cluster.driver.as_str()).kubernetes)
 }
 
+/// Whether all agents and executors have reported that they know permits, and none may roll back.
+pub fn can_enable(state: &SiteState, board: &Board) -> bool {
+    let has_old_executor =
+        |id| board.get(id).is_some_and(|heard| legacy::is_old_release(&heard.report.executor));
+    !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
+        && state.below_level(board, crate::site::permit::LEVEL).is_empty()
+        && !state.nodes().keys().any(has_old_executor)
+}
+
 /// Whether a site should begin to use permits before it accepts this action.
 pub fn are_wanted_for(state: &SiteState, action: &Action) -> bool {
-    !state.uses_permits() && has_kubernetes(state) && action.operations().iter().any(raises_level)
+    !state.uses_permits() && has_kubernetes(state) && action.operations().iter().any(enables_permits)
 }
 
 /// Whether it should for orders that it has already, such as a fleet's or a weekly one of an earlier release.
@@ -177,5 +186,5 @@ pub fn are_wanted(state: &SiteState, now: Millis) -> bool {
             || state
                 .maintenance(now)
                 .iter()
-                .any(|(order, _)| order.task.operation().as_ref().is_some_and(raises_level)))
+                .any(|(order, _)| order.task.operation().as_ref().is_some_and(enables_permits)))
 }

@@ -56,15 +56,12 @@ impl SiteState {
             origins,
             fleet,
             proposals,
-            permits,
+            // They have no authority, and released programs verify this hash.
+            permits: _,
         } = self;
         let head = (format, site, name, charter, founded, feature_level, log_time, issued_floor, observing);
         let body = (nodes, tombstones, clusters, generations, intents, seats, agents, tokens);
         let all = (head, (ticks, applied, trust, replay, pending, chain, chained), body);
-        if self.uses_permits() {
-            let all = (all, standing, healing, origins, fleet, proposals, permits);
-            return hash_plain(*feature_level, &all, Hashing(hash)).unwrap_or(Digest([0; 32]));
-        }
         if !proposals.is_empty() {
             let all = (all, standing, healing, origins, fleet, proposals);
             return hash_plain(*feature_level, &all, Hashing(hash)).unwrap_or(Digest([0; 32]));

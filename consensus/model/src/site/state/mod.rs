@@ -166,8 +166,8 @@ pub struct SiteState {
     /// From feature level 3 on.
     #[serde(default)]
     proposals: Proposals,
-    /// From feature level 4 on.
-    #[serde(default)]
+    /// Written ahead of the rest, and only for agents: see [`Self::to_snapshot`].
+    #[serde(skip)]
     permits: permits::Permits,
 }
 
@@ -175,6 +175,8 @@ pub struct SiteState {
 const FORMAT: u8 = 3;
 /// Format at later levels: this byte, the level, and the state as sites of that level have it.
 const LEVELLED: u8 = 4;
+/// Format in a site that uses permits: this byte, the permits, and the state in one of the other formats.
+const WITH_PERMITS: u8 = 5;
 
 /// First Raft id of founding nodes. Later ids are log indexes, which never get this high.
 pub const FOUNDER_SEAT: u64 = 1 << 39;
@@ -186,7 +188,7 @@ pub enum SnapshotError {
     #[error("the snapshot does not decode: {0}")]
     Malformed(String),
     /// Of a newer agent.
-    #[error("the snapshot has format {0}, this agent reads {LEVELLED}: install a newer agent")]
+    #[error("the snapshot has format {0}, this agent reads {WITH_PERMITS}: install a newer agent")]
     Format(u8),
     /// Of an agent from before the first release.
     #[error(
@@ -267,9 +269,17 @@ impl SiteState {
     ///
     /// The format is that of the site's feature level, so that a node can return to an older agent.
     pub fn to_snapshot(&self) -> Vec<u8> {
+        let permits = self
+            .uses_permits()
+            .then(|| postcard::to_stdvec(&(WITH_PERMITS, &self.permits)).unwrap_or_default());
+        self.append_without_permits(permits.unwrap_or_default())
+    }
+
+    /// Appends the state as backups have it, which a `qb` of any release that knows the site's feature level reads.
+    pub(crate) fn append_without_permits(&self, out: Vec<u8>) -> Vec<u8> {
         let head = match self.feature_level {
-            ..2 => Vec::new(),
-            level => wire::plain(level, &(LEVELLED, level), Vec::new()).unwrap_or_default(),
+            ..2 => out,
+            level => wire::plain(level, &(LEVELLED, level), out).unwrap_or_default(),
         };
         // Serialization to a growing vector fails only for types that postcard cannot hold
         // (unsized sequences, maps without length), none of which the state has.
@@ -313,6 +323,12 @@ impl SiteState {
     /// Reads a snapshot that this node wrote itself; its checksum was checked by the caller.
     pub fn from_own_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |e: String| SnapshotError::Malformed(e);
+        let (permits, bytes) = match bytes {
+            [WITH_PERMITS, rest @ ..] => {
+                postcard::take_from_bytes(rest).map_err(|e| malformed(e.to_string()))?
+            }
+            _ => (permits::Permits::default(), bytes),
+        };
         // The first byte: what follows it may be of another form.
         let (level, body) = match bytes.first() {
             Some(&LEVELLED) => {
@@ -329,7 +345,7 @@ impl SiteState {
         }
         let state: Self = wire::from_plain(level, body).map_err(|e| malformed(e.to_string()))?;
         match state.feature_level == level {
-            true => Ok(state),
+            true => Ok(Self { permits, ..state }),
             false if state.feature_level > FEATURE_LEVEL => Err(SnapshotError::Level(state.feature_level)),
             false => Err(malformed(format!("written for level {level}, of level {}", state.feature_level))),
         }

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::SiteState;
 use crate::basics::ids::NodeId;
 use crate::basics::shared::CopyOnWrite;
-use crate::site::permit::{Change, LEVEL, Operation, Permit, PermitCommand, Request};
+use crate::site::permit::{Change, Operation, Permit, PermitCommand, Phase, Request};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Permits {
+    are_enabled: bool,
     all: CopyOnWrite<BTreeMap<(NodeId, Operation), Permit>>,
     /// The index of the last entry with which a disruption began.
     last_begun: u64,
@@ -19,7 +20,7 @@ pub(super) struct Permits {
 impl SiteState {
     /// Whether machines ask for permits. Otherwise they take turns as [released agents](crate::plan::permits::legacy) do.
     pub fn uses_permits(&self) -> bool {
-        self.feature_level >= LEVEL
+        self.permits.are_enabled
     }
 
     /// All requests, granted or not, by node.
@@ -37,8 +38,8 @@ impl SiteState {
         self.permit(node, request.operation).is_some_and(|own| own.is_granted && own.request == *request)
     }
 
-    /// The changes that bring the state to the requests that a machine has. Unless that list `is_complete`, no permit is
-    /// returned.
+    /// The changes that bring the state to the requests that a machine has. Unless that list `is_complete`, a restart may be
+    /// under way that it lacks: no permit is returned then, and none to restart is replaced.
     pub fn permit_changes(&self, node: NodeId, requests: &[Request], is_complete: bool) -> Vec<Change> {
         let change = |operation: &Operation| {
             let stored = self.permit(&node, *operation);
@@ -48,7 +49,11 @@ impl SiteState {
                 Some(new) if new.has_begun => {
                     stored.is_some_and(|it| it.is_granted && it.request.phase == new.phase)
                 }
-                Some(_) => old == new,
+                Some(_) => {
+                    old == new
+                        || (!is_complete
+                            && stored.is_some_and(|it| it.is_granted && it.request.phase == Phase::Restart))
+                }
                 None => old.is_none() || !is_complete,
             };
             (!is_settled).then_some(Change { node, old, new })
@@ -66,7 +71,7 @@ impl SiteState {
     /// Why the change would have no effect.
     pub fn check_permit_change(&self, change: &Change) -> Result<Operation, &'static str> {
         if !self.uses_permits() || !self.nodes.contains_key(&change.node) {
-            return Err("only members of a site at feature level 4 ask for permits");
+            return Err("the site does not use permits, or the node is not a member");
         }
         match change.new.or(change.old).map(|request| request.operation) {
             None | Some(Operation::Detach) => Err("the change names no operation that a machine asks for"),
@@ -80,6 +85,10 @@ impl SiteState {
     pub(super) fn apply_permit(&mut self, command: &PermitCommand) -> Result<(), String> {
         let (since, index) = (self.log_time, self.applied);
         match command {
+            PermitCommand::Enable if self.agent_upgrade().is_some_and(|upgrade| upgrade.rolling()) => {
+                return Err("agents are being upgraded, and may still roll back".into());
+            }
+            PermitCommand::Enable => self.permits.are_enabled = true,
             PermitCommand::Change(change) => {
                 let key = (change.node, self.check_permit_change(change)?);
                 self.permits.all.remove(&key);

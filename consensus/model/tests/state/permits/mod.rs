@@ -37,7 +37,13 @@ fn site(control: &[u8], voters: &[u8], level: u32) -> Site {
     for seed in voters.iter().filter(|seed| **seed != FIRST) {
         assert_eq!(site.propose(Command::Seat(node(*seed))), Applied::Done);
     }
-    assert_eq!(site.propose(Command::Level(level)), Applied::Done);
+    assert_eq!(site.propose(Command::Level(3)), Applied::Done);
+    if level == qb_model::site::permit::LEVEL {
+        assert_eq!(
+            site.propose(Command::Permit(qb_model::site::permit::PermitCommand::Enable)),
+            Applied::Done
+        );
+    }
     site
 }
 

@@ -308,7 +308,7 @@ fn stale_grants_and_changes_do_nothing() {
 }
 
 #[test]
-fn snapshots_have_permits_from_level_4_on() {
+fn permits_are_in_snapshots_and_change_nothing_that_released_programs_read() {
     let mut scene = Scene::new(3);
     scene.order(upgrade());
     let change = Change { node: node(106), old: None, new: Some(options()) };
@@ -317,8 +317,10 @@ fn snapshots_have_permits_from_level_4_on() {
     let old = scene.site.state.to_snapshot();
     assert!(SiteState::from_own_snapshot(&old).unwrap() == scene.site.state);
     let index = scene.site.state.applied();
-    scene.site.state.apply(index, &Command::Level(LEVEL).encode().unwrap()).unwrap();
-    assert!(old.len() < scene.site.state.to_snapshot().len(), "level 3 does not write the new field");
+    let digest = scene.site.state.digest();
+    scene.site.state.apply(index, &Command::Permit(PermitCommand::Enable).encode().unwrap()).unwrap();
+    assert!(scene.site.state.to_snapshot().ends_with(&old));
+    assert_eq!((scene.site.state.digest(), scene.site.state.feature_level()), (digest, 3));
 
     assert_eq!(scene.ask(101, Request::new(Upgrade, Phase::Restart, None)), Status::Running);
     assert_eq!(scene.ask(106, options()), behind(101, Upgrade));

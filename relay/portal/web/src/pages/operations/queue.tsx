@@ -36,7 +36,7 @@ export function Queue({ view }: { view: QueueView | null | undefined }) {
         none={view.complete ? 'No operation is running or queued.' : 'The list is empty.'}
         rows={view.entries.slice(0, MAX_ROWS).map(row)}
       />
-      {view.complete ? null : <p class="pad muted">The site is below feature level 4, so waiting maintenance and changes of settings and certificates are not listed.</p>}
+      {view.complete ? null : <p class="pad muted">The site does not use permits yet, so waiting maintenance and changes of settings and certificates are not listed.</p>}
     </Card>
   );
 }
