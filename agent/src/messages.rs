@@ -60,9 +60,9 @@ pub mod kind {
     pub const LINK: u8 = 23;
     /// Get what voters have signed: [`super::ProofRequest`], answered by [`super::ProofAnswer`].
     pub const PROOF: u8 = 24;
-    /// Remove a node from the cluster: [`super::Release`], answered with an empty message once that has
+    /// Remove a node from the cluster: [`super::Removal`], answered with an empty message once that has
     /// started.
-    pub const RELEASE: u8 = 25;
+    pub const REMOVAL: u8 = 25;
     /// Compare epochs: a [`crate::context::epochs::EpochId`], answered by a [`crate::site::epochs::EpochAnswer`],
     /// which contains the trust log on the bulk lane only.
     pub const EPOCH: u8 = 26;
@@ -207,7 +207,7 @@ pub struct SecretRequest {
 
 /// Requests that a control plane node removes another node from its cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Release {
+pub struct Removal {
     /// The cluster.
     pub cluster: Name,
     /// The node that leaves.

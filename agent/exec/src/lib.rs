@@ -88,7 +88,7 @@ pub use network::policies::standby::run_network_standby;
 pub use network::probe;
 pub use nodes::NodesRequest;
 pub use nodes::drain::preview::DrainPreview;
-pub use nodes::drain::{ReleaseRequest, VerifiedDrain};
+pub use nodes::drain::{RemovalRequest, VerifiedDrain};
 pub use nodes::membership::{JoinedMember, Membership};
 pub use security::access::{
     AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,

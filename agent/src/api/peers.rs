@@ -21,7 +21,7 @@ use crate::cluster::{secret_keys, successors, tunnel};
 use crate::membership::duplicates::{self, Duplicates};
 use crate::membership::knock;
 use crate::messages::{
-    AlertsAnswer, BlobPart, BlobRequest, BoardAnswer, HistoryAnswer, OpenPorts, Propose, Release,
+    AlertsAnswer, BlobPart, BlobRequest, BoardAnswer, HistoryAnswer, OpenPorts, Propose, Removal,
     SecretRequest, kind,
 };
 use crate::monitor::reports::{self, Reports};
@@ -133,8 +133,8 @@ impl PeerRequests {
             }
             kind::KEEP_COPY => answer(body, &bundles::backups::keep(&self.with.bundles, from, &read(body)?)?),
             kind::BUNDLES => answer(body, &self.with.bundles.store.list()),
-            kind::RELEASE => {
-                let request: Release = read(body)?;
+            kind::REMOVAL => {
+                let request: Removal = read(body)?;
                 answer(body, &drain::start(&self.drainer, request).await?)
             }
             kind::OPEN => {

@@ -14,7 +14,7 @@ use qb_model::fields;
 use qb_model::intent::Intent;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::turns;
-use qb_model::plan::{place, release};
+use qb_model::plan::{place, removal};
 use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::{Digest, Generation, Millis, Name, NodeId, Version, sentence};
 use qb_portal::view::{Head, PlanView, PlannedNode, PlannedStage, Problem};
@@ -87,7 +87,7 @@ impl Planner<'_> {
                 let leaving: Vec<NodeId> = nodes.clone();
                 self.leave(cluster, &leaving, (Stage::Leave, "pool"), view)?;
                 let now = self.now;
-                if release::detaches(self.state, self.board, cluster, nodes, now)? == Some(2) {
+                if removal::detaches(self.state, self.board, cluster, nodes, now)? == Some(2) {
                     view.changes.push(format!(
                         "! cluster {cluster}  2 control plane nodes remain: the loss of either stops its API; attach one more"
                     ));

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use qb_exec::{ReleaseRequest, StepProgress, StepState};
+use qb_exec::{RemovalRequest, StepProgress, StepState};
 use qb_model::assignment::{Assignment, NodeResult};
-use qb_model::board::{MAX_RELEASING, Releasing, Unfinished};
+use qb_model::board::{MAX_REMOVALS, RemovalProgress, Unfinished};
 use qb_model::{Name, NodeId};
 use tokio::sync::watch;
 
@@ -17,7 +17,7 @@ use super::grounds::grounds;
 use super::standing::drain_policy;
 use crate::context::events;
 use crate::context::node::Node;
-use crate::messages::Release;
+use crate::messages::Removal;
 use crate::site::node_commands::NodeCommands;
 
 /// How long this node waits until its own copy of the state shows the order to take a node out.
@@ -38,7 +38,7 @@ pub struct Drainer {
 pub struct Drains(Mutex<BTreeMap<NodeId, Entry>>);
 
 struct Entry {
-    shown: Releasing,
+    shown: RemovalProgress,
     runs: bool,
     /// Why the last attempt failed.
     failed: String,
@@ -46,7 +46,7 @@ struct Entry {
 
 impl Drains {
     /// The progress of every removal, for the node's report.
-    pub fn shown(&self) -> Vec<Releasing> {
+    pub fn shown(&self) -> Vec<RemovalProgress> {
         self.0.lock().values().map(|at| at.shown.clone()).collect()
     }
 
@@ -54,17 +54,17 @@ impl Drains {
     /// without a running attempt makes room, since the leader requests that removal again.
     fn register(&self, node: NodeId) -> Result<bool, String> {
         let mut all = self.0.lock();
-        if all.len() >= MAX_RELEASING && !all.contains_key(&node) {
+        if all.len() >= MAX_REMOVALS && !all.contains_key(&node) {
             let idle = all.iter().find(|(_, at)| !at.runs).map(|(idle, _)| *idle);
             let idle = idle.ok_or_else(|| {
                 format!(
-                    "this node is already removing {MAX_RELEASING} others from its cluster: try again later"
+                    "this node is already removing {MAX_REMOVALS} others from its cluster: try again later"
                 )
             })?;
             all.remove(&idle);
         }
         let at = all.entry(node).or_insert_with(|| Entry {
-            shown: Releasing {
+            shown: RemovalProgress {
                 node,
                 since: events::now(),
                 title: "starting".to_owned(),
@@ -80,7 +80,7 @@ impl Drains {
     fn show(&self, node: &NodeId, title: &str, state: Unfinished<'_>) {
         if let Some(at) = self.0.lock().get_mut(node) {
             let (title, (text, remedy)) = (title.to_owned(), state.encode());
-            at.shown = Releasing { title, text, remedy, ..at.shown.clone() };
+            at.shown = RemovalProgress { title, text, remedy, ..at.shown.clone() };
         }
     }
 
@@ -108,16 +108,16 @@ impl Drains {
 ///
 /// # Errors
 /// The state has no such order, or too many removals run.
-pub async fn start(drainer: &Arc<Drainer>, request: Release) -> Result<(), String> {
+pub async fn start(drainer: &Arc<Drainer>, request: Removal) -> Result<(), String> {
     let me = drainer.node.id();
-    let Release { cluster, node: leaving } = request;
-    if !drainer.node.wait_state(CATCH_UP, |s| s.release_order(&cluster, &leaving, &me).is_some()).await {
+    let Removal { cluster, node: leaving } = request;
+    if !drainer.node.wait_state(CATCH_UP, |s| s.removal_order(&cluster, &leaving, &me).is_some()).await {
         return Err(format!("this node has no order to remove a node from cluster {cluster}"));
     }
     let state = drainer.node.site();
-    let open = |n: &NodeId| state.clusters().values().any(|c| c.releases.contains_key(n));
+    let open = |n: &NodeId| state.clusters().values().any(|c| c.removals.contains_key(n));
     drainer.drains.retain(open);
-    let Some(order) = state.release_order(&cluster, &leaving, &me) else { return Ok(()) };
+    let Some(order) = state.removal_order(&cluster, &leaving, &me) else { return Ok(()) };
     if drainer.drains.register(leaving)? {
         let task_drainer = drainer.clone();
         drainer.node.tasks.spawn(async move {
@@ -131,7 +131,7 @@ pub async fn start(drainer: &Arc<Drainer>, request: Release) -> Result<(), Strin
 async fn drain(drainer: &Arc<Drainer>, cluster: &Name, order: Assignment) {
     let leaving = order.node;
     let gone = |s: &qb_model::state::SiteState| {
-        s.cluster(cluster).is_none_or(|c| !c.releases.contains_key(&leaving))
+        s.cluster(cluster).is_none_or(|c| !c.removals.contains_key(&leaving))
     };
     let mut state = drainer.node.state.clone();
     tokio::select! {
@@ -153,7 +153,7 @@ async fn drain(drainer: &Arc<Drainer>, cluster: &Name, order: Assignment) {
     }
     drainer.drains.end_attempt(&leaving);
     let state = drainer.node.site();
-    drainer.drains.retain(|n| state.clusters().values().any(|c| c.releases.contains_key(n)));
+    drainer.drains.retain(|n| state.clusters().values().any(|c| c.removals.contains_key(n)));
 }
 
 /// Has the executor take the node out and submits the result. An error holds the title of the step, what
@@ -172,7 +172,8 @@ async fn carry_out(drainer: &Arc<Drainer>, order: Assignment) -> Result<(), (Str
     let (leaving, generation) = (order.node, order.generation);
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = drainer.node.tasks.spawn(publish_progress(drainer.clone(), leaving, shown));
-    let done = exec.release(&drainer.node, ReleaseRequest { order, grounds, drain_policy }, progress).await;
+    let done =
+        exec.remove_node(&drainer.node, RemovalRequest { order, grounds, drain_policy }, progress).await;
     // The task ends by itself once the sender is dropped.
     let _ = publisher.await;
     done.map_err(|e| (e.title, e.text, e.remedy))?;
@@ -219,21 +220,21 @@ mod tests {
         releases.end_attempt(&node(1));
         assert_eq!(releases.shown()[0].text, "a budget holds web-1");
         assert_eq!(releases.register(node(1)), Ok(true), "and again");
-        for n in 2..=MAX_RELEASING {
+        for n in 2..=MAX_REMOVALS {
             assert_eq!(releases.register(node(n)), Ok(true));
         }
         assert!(releases.register(node(99)).is_err());
         assert_eq!(releases.register(node(1)), Ok(false));
         releases.end_attempt(&node(1));
         releases.retain(|_| false);
-        assert_eq!(releases.shown().len(), MAX_RELEASING - 1, "those that run stay");
+        assert_eq!(releases.shown().len(), MAX_REMOVALS - 1, "those that run stay");
     }
 
     #[test]
     fn those_that_wait_for_another_try_hold_up_nobody_and_say_why_once() {
         let releases = Drains::default();
         let node = |n: usize| NodeId([n as u8; 32]);
-        for n in 1..=MAX_RELEASING {
+        for n in 1..=MAX_REMOVALS {
             assert_eq!(releases.register(node(n)), Ok(true));
         }
         let fails = |why| releases.fail(&node(1), "drain", why, "make room");
@@ -241,6 +242,6 @@ mod tests {
         assert!(fails("a budget holds web-2"));
         releases.end_attempt(&node(1));
         assert_eq!(releases.register(node(99)), Ok(true));
-        assert_eq!(releases.shown().len(), MAX_RELEASING);
+        assert_eq!(releases.shown().len(), MAX_REMOVALS);
     }
 }

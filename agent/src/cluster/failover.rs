@@ -37,7 +37,7 @@ fn gone_members(node: &Node) -> Option<(Name, Vec<HostName>)> {
     let state = node.site();
     let cluster = state.cluster(state.node(&node.id())?.phase.cluster()?)?;
     let is_kubernetes = capabilities(cluster.driver.as_str()).kubernetes;
-    if !is_kubernetes || cluster.restores() || !state.may_release(&cluster.name, &node.id()) {
+    if !is_kubernetes || cluster.restores() || !state.may_remove(&cluster.name, &node.id()) {
         return None;
     }
     let board = node.board();

@@ -21,12 +21,12 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// The request of a round that creates nothing; none unless this is a control plane node that has joined.
 fn request(node: &Node, state: &SiteState) -> Option<NodesRequest> {
     let cluster = state.cluster(state.node(&node.id())?.phase.cluster()?)?;
-    if !capabilities(cluster.driver.as_str()).kubernetes || !state.may_release(&cluster.name, &node.id()) {
+    if !capabilities(cluster.driver.as_str()).kubernetes || !state.may_remove(&cluster.name, &node.id()) {
         return None;
     }
     let mut members = Membership { is_restoring: cluster.restores(), ..Membership::default() };
     // Revoked nodes are no longer on the roster.
-    members.changing.extend(cluster.releases.values().map(|release| release.member.host.to_string()));
+    members.changing.extend(cluster.removals.values().map(|release| release.member.host.to_string()));
     for member in state.members(&cluster.name) {
         let name = member.host.to_string();
         match member.phase {
@@ -34,7 +34,7 @@ fn request(node: &Node, state: &SiteState) -> Option<NodesRequest> {
                 members.joined.insert(name, JoinedMember { role, attached_by: cites.digest });
                 continue;
             }
-            NodePhase::Detaching { .. } if !cluster.releases.contains_key(&member.node) => {
+            NodePhase::Detaching { .. } if !cluster.removals.contains_key(&member.node) => {
                 members.removed.push(name.clone());
             }
             _ => {}

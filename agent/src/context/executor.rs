@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use qb_exec::{
     AddonRequest, BackupRequest, BindingsRequest, Credential, CredentialRequest, DesiredStateRequest, Exec,
-    ExecConfig, ExportRequest, MintRequest, Order, Peers, ReleaseRequest, RemoteError, RemoteExec,
+    ExecConfig, ExportRequest, MintRequest, Order, Peers, RemoteError, RemoteExec, RemovalRequest,
     SealSecret, SealedSecret, SiteSource, StageDone, StageError, StepProgress, Supplies, SurveyRequest,
     UnitHealth, Units,
 };
@@ -176,18 +176,18 @@ impl Executor {
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
-    pub async fn release(
+    pub async fn remove_node(
         &self,
         node: &Node,
-        request: ReleaseRequest,
+        request: RemovalRequest,
         progress: watch::Sender<Vec<StepProgress>>,
     ) -> Result<(), StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
-                let verified = exec.verify_release(request).map_err(unverified)?;
-                exec.release(verified, progress, &node.cancel).await
+                let verified = exec.verify_removal(request).map_err(unverified)?;
+                exec.remove_node(verified, progress, &node.cancel).await
             }
-            Kind::Separate(exec) => until_shutdown(node, exec.release(request, &progress)).await,
+            Kind::Separate(exec) => until_shutdown(node, exec.remove_node(request, &progress)).await,
         }
     }
 

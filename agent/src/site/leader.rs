@@ -24,7 +24,7 @@ use super::{clocks, seats};
 use crate::cluster::drain;
 use crate::context::events;
 use crate::context::node::Node;
-use crate::messages::{Release, kind};
+use crate::messages::{Removal, kind};
 use crate::monitor::preflight;
 use crate::monitor::preflight::{Cause, RunSpec, schedule};
 
@@ -48,9 +48,9 @@ const IDLE: Duration = Duration::from_millis(500);
 const MAX_FINDINGS: usize = 64;
 
 /// Pause before a control plane node is asked again to remove another node.
-const RELEASE_AGAIN: Duration = Duration::from_secs(2);
+const REMOVAL_AGAIN: Duration = Duration::from_secs(2);
 /// Deadline of that request. The node may first have to catch up with the log.
-const RELEASE: Duration = Duration::from_secs(8);
+const REMOVAL: Duration = Duration::from_secs(8);
 
 /// A job that runs beside the planner: the preflight of an intent, the regular check of a cluster, or the
 /// removal of a node from its cluster.
@@ -58,7 +58,7 @@ const RELEASE: Duration = Duration::from_secs(8);
 enum Job {
     Preflight(Digest),
     Check(Name),
-    Release(NodeId),
+    Removal(NodeId),
 }
 
 /// The jobs that are running.
@@ -123,10 +123,10 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
                     run_preflight(&leader, cluster, intent, nodes).await;
                 });
             }
-            Effect::Release { cluster, node: leaving, by } => {
+            Effect::Remove { cluster, node: leaving, by } => {
                 let leader = leader.clone();
-                spawn_once(running, jobs, Job::Release(leaving), async move {
-                    release(&leader, by, Release { cluster, node: leaving }).await;
+                spawn_once(running, jobs, Job::Removal(leaving), async move {
+                    remove_node(&leader, by, Removal { cluster, node: leaving }).await;
                 });
             }
         }
@@ -153,18 +153,18 @@ fn spawn_once(
 
 /// Asks a control plane node to remove another node from its cluster. That node then reports its progress
 /// itself.
-async fn release(leader: &Arc<Leader>, by: NodeId, asked: Release) {
+async fn remove_node(leader: &Arc<Leader>, by: NodeId, asked: Removal) {
     let leaving = asked.node;
     let started = if by == leader.node.id() {
         drain::start(&leader.drainer, asked).await
     } else {
-        leader.node.request::<_, ()>(by, kind::RELEASE, &asked, RELEASE).await.map_err(|e| e.to_string())
+        leader.node.request::<_, ()>(by, kind::REMOVAL, &asked, REMOVAL).await.map_err(|e| e.to_string())
     };
     if let Err(why) = started {
         tracing::debug!(%by, node = %leaving, "cannot remove a node from its cluster yet: {why}");
     }
     tokio::select! {
-        () = tokio::time::sleep(RELEASE_AGAIN) => {}
+        () = tokio::time::sleep(REMOVAL_AGAIN) => {}
         () = leader.node.cancel.cancelled() => {}
     }
 }

@@ -12,7 +12,7 @@ use qb_model::judge::{Record, Refusal, Verdict};
 use qb_model::judgement::proposals;
 use qb_model::outcome::{Outcome, Reason};
 use qb_model::plan::first_reports::LeaderView;
-use qb_model::plan::release;
+use qb_model::plan::removal;
 use qb_model::site::permit::PermitCommand;
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::revocation;
@@ -392,7 +392,7 @@ pub(crate) fn harm(node: &Node, action: &Action) -> Option<Reason> {
         return super::addons::check(&node.site(), action).err();
     };
     let board = node.board().clone();
-    release::detaches(&node.site(), &board, cluster, nodes, node.site_now()).err()
+    removal::detaches(&node.site(), &board, cluster, nodes, node.site_now()).err()
 }
 
 fn remedy_of_refusal(code: &str) -> Option<String> {

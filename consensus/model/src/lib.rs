@@ -57,6 +57,6 @@ pub use preflight::facts;
 pub use proofs::{attest, backup};
 pub use reports::{board, history, inspection, liveness};
 pub use signing::{dsse, envelope, key, strict};
-pub use site::{agent_order, assignment, audit_log, command, release, state, ticks};
+pub use site::{agent_order, assignment, audit_log, command, release, removal, state, ticks};
 
 pub use basics::ids::*;

@@ -1,6 +1,6 @@
 //! Taking other nodes out, and who the members are: what a caller can say, and what is made of it.
 
-use qb_exec::{CitedIntent, Peers, ReleaseRequest, StepProgress};
+use qb_exec::{CitedIntent, Peers, RemovalRequest, StepProgress};
 use qb_model::action::Action;
 use qb_model::assignment::{Member, Stage};
 use qb_model::drain::DrainChoices;
@@ -12,15 +12,15 @@ use crate::program::Program;
 use crate::signed::{Signed, node};
 
 /// The order of node 2 to leave.
-fn leaving(site: &Signed) -> ReleaseRequest {
-    ReleaseRequest {
+fn leaving(site: &Signed) -> RemovalRequest {
+    RemovalRequest {
         order: site.assignment(2, Stage::Leave, 3),
         grounds: site.grounds(Stage::Leave),
         drain_policy: None,
     }
 }
 
-async fn refused(program: &Program, request: ReleaseRequest, want: &str) {
+async fn refused(program: &Program, request: RemovalRequest, want: &str) {
     let (progress, _shown) = watch::channel(Vec::<StepProgress>::new());
     let why = program.remote.release(request, &progress).await.unwrap_err().to_string();
     assert!(why.contains(want), "{why}, not {want}");
@@ -39,7 +39,7 @@ async fn nobody_is_taken_out_without_a_signed_intent_that_says_so() {
     let mut joins = leaving(&site);
     joins.order.stage = Stage::Join;
     refused(&program, joins, "for another node").await;
-    let attach = ReleaseRequest { grounds: site.grounds(Stage::Join), ..leaving(&site) };
+    let attach = RemovalRequest { grounds: site.grounds(Stage::Join), ..leaving(&site) };
     refused(&program, attach, "intent is not valid").await;
     let mut attach = leaving(&site);
     attach.order.cites = site.assignment(2, Stage::Join, 2).cites;
@@ -63,7 +63,7 @@ async fn nobody_is_taken_out_without_a_signed_intent_that_says_so() {
         (policy, "driver rehearsal does not release nodes"),
     ] {
         let drain_policy = Some(CitedIntent { envelope, cites, at: leaving(&site).grounds.order.1 });
-        refused(&program, ReleaseRequest { drain_policy, ..leaving(&site) }, want).await;
+        refused(&program, RemovalRequest { drain_policy, ..leaving(&site) }, want).await;
     }
     // Numbers of others do not count here.
     let mut old = leaving(&site);

@@ -68,7 +68,7 @@ impl Planner<'_> {
         };
         let has_new_settings =
             |cluster: &Name| serves(cluster) && settings(state, cluster) != settings(after, cluster);
-        let leaves = |of: &SiteState| of.clusters().values().any(|it| it.releases.contains_key(&node.node));
+        let leaves = |of: &SiteState| of.clusters().values().any(|it| it.removals.contains_key(&node.node));
         let own = planned.iter().find(|it| it.node == node.node);
         match action {
             Action::NodeMaintain(order) => order.nodes.contains(&node.node),

@@ -52,7 +52,7 @@ impl LeaderView<'_> {
                 self.unreported(cluster)
             }
             Action::ClusterDetach { cluster, nodes }
-                if super::release::detaches(self.state, self.board, cluster, nodes, self.now).is_err() =>
+                if super::removal::detaches(self.state, self.board, cluster, nodes, self.now).is_err() =>
             {
                 self.unreported(cluster)
             }

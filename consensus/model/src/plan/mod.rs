@@ -11,7 +11,7 @@ pub mod maintenance;
 pub mod permits;
 pub mod place;
 pub mod registration;
-pub mod release;
+pub mod removal;
 pub mod restore;
 pub mod rotation;
 pub(crate) mod text;
@@ -48,7 +48,7 @@ pub enum Effect {
     },
     /// Ask a control plane member to remove a leaving node from the cluster. This is repeated until the member
     /// confirms it; repeating it does no harm.
-    Release {
+    Remove {
         /// The cluster.
         cluster: Name,
         /// The node that leaves.
@@ -71,7 +71,7 @@ pub fn next(state: &SiteState, board: &Board, now: Millis) -> Vec<Effect> {
             }
             next_of_attach(state, board, cluster, attach, now, &mut effects);
         }
-        release::next(state, board, &schedule, cluster, now, &mut effects);
+        removal::next(state, board, &schedule, cluster, now, &mut effects);
         cluster_upgrade::next(state, &schedule, cluster, now, &mut effects);
         restore::next(state, board, cluster, now, &mut effects);
         for node in state.members(&cluster.name) {

@@ -48,7 +48,7 @@ fn turn_of<'a>(
     let (Some(rotation), Some((own, first))) = (cluster.rotating(), queued) else {
         return Turn::Idle;
     };
-    let changes_etcd = cluster.releases.values().any(|release| release.member.role == NodeRole::ControlPlane);
+    let changes_etcd = cluster.removals.values().any(|release| release.member.role == NodeRole::ControlPlane);
     if state.held(&rotation.cites) || cluster.restores() || changes_etcd {
         return Turn::Blocked;
     }

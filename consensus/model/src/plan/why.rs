@@ -210,7 +210,7 @@ fn cluster_cause(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         .members(&cluster.name)
         .filter(|n| matches!(n.phase, NodePhase::Detaching { .. }) || is_to_be_managed(n))
         .filter_map(|n| Some((n.node, of_node(state, board, n, now)?)));
-    let revoked = cluster.releases.iter().filter(|(_, release)| release.revoked);
+    let revoked = cluster.removals.iter().filter(|(_, release)| release.revoked);
     let revoked = revoked.filter_map(|(id, _)| Some((*id, leaving::of(state, board, cluster, id, now)?)));
     let mut waits: Vec<_> = leaving.chain(revoked).collect();
     // Show what a person must do before what continues by itself.
@@ -321,7 +321,7 @@ pub fn of_intent(state: &SiteState, board: &Board, digest: &Digest, now: Millis)
                 || c.management().any(|cites| cites.digest == *digest)
                 || c.upgrade.as_ref().is_some_and(|u| u.cites.digest == *digest)
                 || c.rotating().is_some_and(|r| r.cites.digest == *digest)
-                || c.releases.values().any(|r| r.cites.digest == *digest)
+                || c.removals.values().any(|r| r.cites.digest == *digest)
         })
         .map(|c| &c.name)
         .or_else(|| {

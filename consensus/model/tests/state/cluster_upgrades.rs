@@ -362,7 +362,7 @@ fn whoever_leaves_is_not_waited_for() {
     site.done(105);
     site.must("opal", detach("blue", &[106]), &[OPAL]);
     // What it runs is what its order to leave names: 106 never said that it runs the new one.
-    let order = site.state.release_order(&name("blue"), &node(106), &node(102)).unwrap();
+    let order = site.state.removal_order(&name("blue"), &node(106), &node(102)).unwrap();
     assert_eq!(order.version, "1.36.2".parse::<Version>().unwrap());
     site.must("opal", revoke(107), &[OPAL]);
     assert_eq!((version(&site), phase(&site)), ("1.37.0", &UpgradePhase::Done));

@@ -5,11 +5,11 @@ use qb_model::command::Command;
 use qb_model::drain::{DrainChoices, OnTimeout};
 use qb_model::ids::Millis;
 use qb_model::outcome::Outcome;
-use qb_model::release::verify_release;
+use qb_model::removal::verify_removal;
 use qb_model::state::{Applied, SiteState};
 
 use super::cluster_upgrades::{blue, heard, wave};
-use super::releases::handed;
+use super::removals::handed;
 use crate::support::actions::{
     EVERY_CHOICE, delete, detach, remove_addon, set_addon, upgrade_cluster, wrappers,
 };
@@ -78,7 +78,7 @@ fn a_second_detach_gives_its_choices_to_the_waiting_nodes_that_it_names() {
     let third = site.must("opal", detach("blue", &[107]).with_drain(EVERY_CHOICE), &[OPAL]).digest();
     let verified = [105, 106, 107].map(|seed| {
         let (order, grounds, floor) = handed(&site, seed);
-        verify_release(order, &grounds, &floor).unwrap().0.action().drain_choices()
+        verify_removal(order, &grounds, &floor).unwrap().0.action().drain_choices()
     });
     assert_eq!(verified, [EVERY_CHOICE, DrainChoices::default(), EVERY_CHOICE]);
     assert_eq!(site.state.intents()[&second].finished, None);

@@ -26,7 +26,7 @@ mod permits;
 mod place;
 mod proposals;
 mod recovery;
-mod releases;
+mod removals;
 mod restores;
 mod revocations;
 mod room;

@@ -71,7 +71,7 @@ fn a_backup_is_known_by_the_intent_that_asked() {
 fn the_others_are_reset_then_the_store_is_restored_then_they_join() {
     let mut site = blue();
     let digest = site.must("olga", restore(103, &[102, 104]), &[OLGA]).digest();
-    assert!(site.blue().releases.is_empty(), "there may be nobody who could take them out");
+    assert!(site.blue().removals.is_empty(), "there may be nobody who could take them out");
     assert_eq!(site.blue().first, Some(node(103)));
     site.must_not("opal", detach("blue", &[103]), &[OPAL], "last_control_plane");
     site.lead(&[]);

@@ -69,7 +69,7 @@ fn go_to(site: &mut Site, step: RotationStep) {
 fn removed(site: &mut Site, seed: u8) {
     site.must("opal", detach("blue", &[seed]), &[OPAL]);
     assert!(!CONTROL.contains(&seed) || acting(site, Millis(u64::MAX)).is_empty(), "etcd loses a member");
-    let by = CONTROL.into_iter().find(|by| site.state.may_release(&name("blue"), &node(*by))).unwrap();
+    let by = CONTROL.into_iter().find(|by| site.state.may_remove(&name("blue"), &node(*by))).unwrap();
     assert_eq!(site.released(by, seed), Applied::Done);
 }
 

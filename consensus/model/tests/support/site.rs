@@ -273,7 +273,7 @@ impl Site {
     /// Nodes of clusters that nobody heard yet report, where somebody is to be taken out or upgraded: only
     /// who answers can do that.
     fn hear_rulers(&mut self) {
-        let all = self.state.clusters().values().filter(|c| !c.releases.is_empty() || c.upgrades());
+        let all = self.state.clusters().values().filter(|c| !c.removals.is_empty() || c.upgrades());
         let members = all.flat_map(|c| self.state.members(&c.name)).map(|n| n.node).collect::<Vec<_>>();
         let seeds = (FIRST..=140).filter(|n| members.contains(&node(*n)));
         for seed in seeds.filter(|n| self.board.get(&node(*n)).is_none()).collect::<Vec<_>>() {
@@ -284,7 +284,7 @@ impl Site {
     /// A control plane member says that a node is out.
     pub(crate) fn released(&mut self, by: u8, node_seed: u8) -> Applied {
         let cluster = self.record(by).phase.cluster().cloned().unwrap();
-        let release = self.state.cluster(&cluster).and_then(|c| c.releases.get(&node(node_seed)));
+        let release = self.state.cluster(&cluster).and_then(|c| c.removals.get(&node(node_seed)));
         let generation = release.map_or(Generation(0), |r| r.generation);
         self.say(by, None, &NodeResult::Released { node: node(node_seed), generation })
     }
@@ -303,8 +303,8 @@ impl Site {
                     let findings = findings.to_vec();
                     self.propose(Command::Preflight(PreflightDone { cluster, intent, findings }))
                 }
-                Effect::Release { .. } if !self.takes_out => continue,
-                Effect::Release { node: leaving, by, .. } => {
+                Effect::Remove { .. } if !self.takes_out => continue,
+                Effect::Remove { node: leaving, by, .. } => {
                     let seed = |id| (FIRST..=140).find(|n| node(*n) == id).unwrap();
                     self.released(seed(by), seed(leaving))
                 }

@@ -39,7 +39,7 @@ use qb_model::assignment::{Assignment, AssignmentError, Grounds};
 use qb_model::basics::driver::capabilities;
 use qb_model::drain::{DrainChoices, DrainKind, DrainOptions};
 use qb_model::ids::Digest;
-use qb_model::release::{VerifiedRelease, verify_release};
+use qb_model::removal::{VerifiedRemoval, verify_removal};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
@@ -64,7 +64,7 @@ const HELPER_LIMIT: Duration = Duration::from_secs(180);
 
 /// A request to take a node out of a cluster. Everything in it is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReleaseRequest {
+pub struct RemovalRequest {
     /// The order of the node that leaves.
     pub order: Assignment,
     /// The signed intents that the order cites.
@@ -74,10 +74,10 @@ pub struct ReleaseRequest {
     pub drain_policy: Option<CitedIntent>,
 }
 
-/// A verified removal of a node, with the options of its drain. Only [`Exec::verify_release`] makes one.
+/// A verified removal of a node, with the options of its drain. Only [`Exec::verify_removal`] makes one.
 #[derive(Debug)]
 pub struct VerifiedDrain {
-    release: VerifiedRelease,
+    release: VerifiedRemoval,
     options: Options,
 }
 
@@ -86,7 +86,7 @@ impl Exec {
     ///
     /// # Errors
     /// The first check that fails.
-    pub fn verify_release(&self, request: ReleaseRequest) -> Result<VerifiedDrain, OrderError> {
+    pub fn verify_removal(&self, request: RemovalRequest) -> Result<VerifiedDrain, OrderError> {
         let policy = self
             .policy_of_release(&request)
             .map_err(|why| AssignmentError::Intent { what: "drain policy", why })?;
@@ -97,7 +97,7 @@ impl Exec {
         // The trust log must not be older than the newest one here. Generations are not compared, since each node has
         // its own.
         let lowest = floor.for_other(site, me);
-        let (release, head) = verify_release(request.order, &request.grounds, &lowest)?;
+        let (release, head) = verify_removal(request.order, &request.grounds, &lowest)?;
         floor.record_trust_log(&inner.root, site, head)?;
         drop(floor);
         self.check_order_of_other(release.order(), &request.grounds)?;
@@ -106,7 +106,7 @@ impl Exec {
         Ok(VerifiedDrain { release, options: Options { is_revoked, ..chosen.into() } })
     }
 
-    fn policy_of_release(&self, request: &ReleaseRequest) -> Result<DrainChoices, String> {
+    fn policy_of_release(&self, request: &RemovalRequest) -> Result<DrainChoices, String> {
         let Some(policy) = &request.drain_policy else { return Ok(DrainChoices::default()) };
         let (charter, trust_log) = (request.grounds.charter.clone(), request.grounds.trust_log.clone());
         let trust = self.admins(&TrustGrounds { charter, trust_log }).map_err(|e| e.to_string())?;
@@ -118,7 +118,7 @@ impl Exec {
     ///
     /// # Errors
     /// What failed, why, and what to do.
-    pub async fn release(
+    pub async fn remove_node(
         &self,
         verified: VerifiedDrain,
         progress: watch::Sender<Vec<StepProgress>>,

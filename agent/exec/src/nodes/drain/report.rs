@@ -2,11 +2,11 @@
 //!
 //! The site cuts longer texts. Here every cause and every remedy stays, and names that do not fit are counted.
 
-use qb_model::board::RELEASING_BYTES;
+use qb_model::board::REPORT_TEXT_BYTES;
 use serde::{Deserialize, Serialize};
 
 /// Most bytes of a text. The rest is room for the words that callers put before it.
-const TEXT_BYTES: usize = RELEASING_BYTES - 48;
+const TEXT_BYTES: usize = REPORT_TEXT_BYTES - 48;
 
 /// Names of pods or workloads, grouped by cause, with what helps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

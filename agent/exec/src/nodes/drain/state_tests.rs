@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use qb_drivers::kube::Pod;
-use qb_model::board::RELEASING_BYTES;
+use qb_model::board::REPORT_TEXT_BYTES;
 use qb_model::drain::OnTimeout;
 use qb_model::ids::Millis;
 use serde_json::{Value, json};
@@ -196,7 +196,7 @@ fn every_cause_and_remedy_fits_into_a_report_however_many_pods_block() {
         let pods: Vec<&Pod> = seen.pods.iter().collect();
         let report = blockers::find("h2", &pods, &seen.budgets, &Options::DETACH).unwrap();
         for text in [report.cause(), report.text()] {
-            assert!(text.len() <= RELEASING_BYTES, "{text}");
+            assert!(text.len() <= REPORT_TEXT_BYTES, "{text}");
             for cause in ["no controller", "never allows", "several", "an emptyDir"] {
                 assert!(text.contains(cause), "{text}");
             }

@@ -14,7 +14,7 @@ use super::requests::Request;
 use super::wire::{self, Order, Response, Session, WireError};
 use crate::addons::AddonRequest;
 use crate::etcd::backup::ExportRequest;
-use crate::nodes::drain::ReleaseRequest;
+use crate::nodes::drain::RemovalRequest;
 use crate::security::access::{CitedIntent, TrustGrounds};
 use crate::service::limits::{ANSWER_BYTES, FRAME_LIMIT, REQUEST_BYTES};
 use crate::service::progress::{StageDone, StageError, StepProgress};
@@ -102,12 +102,12 @@ impl RemoteExec {
     }
 
     /// Removes another node from a cluster.
-    pub async fn release(
+    pub async fn remove_node(
         &self,
-        request: ReleaseRequest,
+        request: RemovalRequest,
         progress: &watch::Sender<Vec<StepProgress>>,
     ) -> Result<(), RemoteError> {
-        self.send_release(request, Attached { progress: Some(progress), ..Attached::default() }).await
+        self.send_removal(request, Attached { progress: Some(progress), ..Attached::default() }).await
     }
 
     /// The newest backup of a cluster on this machine, sealed to the people who may open it.

@@ -42,7 +42,7 @@ use crate::machine::questions::QuestionRequest;
 use crate::machine::settings::SettingRequest;
 use crate::network::Peers;
 use crate::nodes::NodesRequest;
-use crate::nodes::drain::ReleaseRequest;
+use crate::nodes::drain::RemovalRequest;
 use crate::nodes::drain::preview::DrainPreview;
 use crate::security::access::{
     BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,
@@ -144,10 +144,10 @@ requests! {
     Confirm(version: Version) -> Versions(VersionsView), pub fn confirm, ANSWER_LIMIT
         => call.versions()?.confirm(call.pid, &version).await.map_err(refused)?;
     /// Removes another node from a cluster.
-    Release(request: ReleaseRequest), pub(super) fn send_release(attached), SILENCE
+    Release(request: RemovalRequest), pub(super) fn send_removal(attached), SILENCE
         => call.execute(
-            move |exec| exec.verify_release(request),
-            |drain, progress, stop| exec.release(drain, progress, stop),
+            move |exec| exec.verify_removal(request),
+            |drain, progress, stop| exec.remove_node(drain, progress, stop),
         ).await?;
     /// Reports the current members of a cluster.
     Peers(peers: Peers), pub fn peers, ANSWER_LIMIT

@@ -31,7 +31,7 @@ const GROWN: [Grown; 20] = [
     until(1, "Privileged", 7),
     until(1, "BindingsRequest", 2),
     until(1, "CredentialRequest", 4),
-    until(1, "ReleaseRequest", 2),
+    until(1, "RemovalRequest", 2),
     until(1, "BlobRequest", 2),
     until(1, "BlobAnswer", 5),
 ];

@@ -6,7 +6,7 @@ use crate::basics::driver::capabilities;
 use crate::basics::ids::{HostName, Millis, Name, NodeId};
 use crate::basics::limits::AGENT_WELL_MS;
 use crate::orders::action::NodeRole;
-use crate::plan::{cluster_upgrade, maintenance, release};
+use crate::plan::{cluster_upgrade, maintenance, removal};
 use crate::reports::board::{MaintenanceStep, REBOOT_MS, StepState};
 use crate::site::assignment::{Citation, Stage};
 use crate::site::permit::{Component, Operation, Permit, Phase, Request};
@@ -55,7 +55,7 @@ pub struct Claim<'a> {
 
 impl<'a> Claim<'a> {
     pub(super) fn new(state: &SiteState, node: &'a NodeRecord, request: Request, since: Millis) -> Self {
-        let is_leaving = |name| state.cluster(name).is_some_and(|it| it.releases.contains_key(&node.node));
+        let is_leaving = |name| state.cluster(name).is_some_and(|it| it.removals.contains_key(&node.node));
         let is_member = node.phase.serves() || request.operation == Operation::Join;
         let cluster = node.phase.cluster().filter(|name| is_member || is_leaving(name));
         Self {
@@ -224,9 +224,9 @@ fn add_upgrade<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Clai
 
 fn add_removals<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Claim<'a>>) {
     let state = health.state;
-    let due = release::due(state, health.board, cluster, health.now);
+    let due = removal::due(state, health.board, cluster, health.now);
     // A worker stays cordoned while no member reports that could remove it, and its removal then continues unasked.
-    let interrupted = cluster.releases.values().filter(|it| {
+    let interrupted = cluster.removals.values().filter(|it| {
         it.member.role == NodeRole::Worker
             && state.permit(&it.member.node, Operation::Detach).is_some()
             && !state.held(&it.cites)
@@ -251,7 +251,7 @@ fn add_removals<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Cla
             cluster: Some(&cluster.name),
             is_control_plane: leaving.member.role == NodeRole::ControlPlane,
             request: Request::new(Operation::Detach, Phase::Restart, Some(leaving.cites.digest)),
-            batch: release::WORKERS,
+            batch: removal::WORKERS,
             is_drained: false,
             since,
             status,

@@ -115,7 +115,7 @@ impl<'a> Health<'a> {
             }
         }
         for cluster in self.state.clusters().values() {
-            let leaving = cluster.releases.values().filter(|it| it.member.role == NodeRole::ControlPlane);
+            let leaving = cluster.removals.values().filter(|it| it.member.role == NodeRole::ControlPlane);
             all.entry(&cluster.name).or_default().etcd.extend(leaving.map(|it| it.member.node));
         }
         all

@@ -109,7 +109,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// The other members of a group that count as down. None for a change of etcd's members, since that changes the
-    /// majority itself: [`crate::plan::release`] checks it for a removal, and kubeadm for a join.
+    /// majority itself: [`crate::plan::removal`] checks it for a removal, and kubeadm for a join.
     fn down(&self, claim: &Claim<'a>, component: Component, members: &[NodeId]) -> Vec<NodeId> {
         #[cfg(mutant)]
         if crate::mutant::planted("permits-ignore-failures") {

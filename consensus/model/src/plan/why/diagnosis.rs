@@ -5,7 +5,7 @@
 use super::{UNHEALTHY, check_agent, planned};
 use crate::basics::ids::Millis;
 use crate::plan::waiting::WaitingOn;
-use crate::plan::{release, text};
+use crate::plan::{removal, text};
 use crate::reports::board::{
     API_SERVER, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE, POD_NETWORK, STORE, STORE_SILENT,
     Unit,
@@ -90,7 +90,7 @@ impl Diagnosis<'_> {
         let run =
             |command: String| WaitingOn::person(UNHEALTHY, host, &waits.text, since, ("operator", command));
         let logs = |of: &str| run(format!("qb node logs {host} {of}"));
-        let quorum = || release::quorum(state, board, cluster, now);
+        let quorum = || removal::quorum(state, board, cluster, now);
         Some(match Fault::of(unit) {
             Fault::AddressLost => {
                 let address = node.address.as_deref().unwrap_or_default();

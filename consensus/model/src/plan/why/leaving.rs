@@ -3,10 +3,10 @@
 use super::Diagnosis;
 use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
-use crate::plan::release::{self, Quorum, Wait};
+use crate::plan::removal::{self, Quorum, Wait};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
-use crate::reports::board::{Board, MAX_RELEASING, Unfinished};
+use crate::reports::board::{Board, MAX_REMOVALS, Unfinished};
 use crate::site::assignment::Stage;
 use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodePhase, NodeRecord, SiteState};
@@ -19,26 +19,26 @@ pub(super) fn of(
     node: &NodeId,
     now: Millis,
 ) -> Option<WaitingOn> {
-    let release = cluster.releases.get(node)?;
-    let (host, name) = (release.member.host.as_str(), &cluster.name);
-    let itself = |text: String| WaitingOn::itself("node.release", host, text, release.since);
+    let removal = cluster.removals.get(node)?;
+    let (host, name) = (removal.member.host.as_str(), &cluster.name);
+    let itself = |text: String| WaitingOn::itself("node.release", host, text, removal.since);
     // Only the first ones are due, and asking the scheduler for each of a thousand would be slow.
     let queued = || {
-        let is_early = cluster.releases.keys().take(MAX_RELEASING).any(|id| id == node);
-        let is_due = is_early || release.member.role == NodeRole::ControlPlane;
+        let is_early = cluster.removals.keys().take(MAX_REMOVALS).any(|id| id == node);
+        let is_due = is_early || removal.member.role == NodeRole::ControlPlane;
         let waits = is_due.then(|| super::queued(state, board, node, Operation::Detach, now))??;
         Some(WaitingOn { code: "node.release".to_owned(), ..waits })
     };
-    Some(match release::wait(state, board, cluster, node, now)? {
-        Wait::InProgress(by) => at_work(state, board, node, &by, host, release.since)
+    Some(match removal::wait(state, board, cluster, node, now)? {
+        Wait::InProgress(by) => at_work(state, board, node, &by, host, removal.since)
             .or_else(queued)
             .unwrap_or_else(|| itself(text::removal_queued(host_of(state, &by), name))),
         Wait::Turn(other) => itself(text::removal_turn(other)),
-        Wait::Quorum(lost) => quorum(Diagnosis { state, board, cluster, now }, host, &lost, release.since),
+        Wait::Quorum(lost) => quorum(Diagnosis { state, board, cluster, now }, host, &lost, removal.since),
         Wait::NoMember => {
             let text = text::no_remover(name);
             let command = format!("qb cluster show {name}");
-            WaitingOn::person("node.release", host, text, release.since, ("operator", command))
+            WaitingOn::person("node.release", host, text, removal.since, ("operator", command))
         }
     })
 }
@@ -92,7 +92,7 @@ pub(super) fn before(cluster: &Cluster, node: &NodeRecord) -> Option<String> {
     let enters = node.phase.role() == Some(NodeRole::ControlPlane)
         && matches!(node.phase, NodePhase::Attached { done: Some(Stage::Prepare), .. })
         && node.assignment.as_ref().is_none_or(|a| a.stage != Stage::Join);
-    let mut leaving = cluster.releases.values().filter(|r| r.member.role == NodeRole::ControlPlane);
+    let mut leaving = cluster.removals.values().filter(|r| r.member.role == NodeRole::ControlPlane);
     let other = leaving.next().filter(|_| enters)?;
     Some(text::for_removal(&other.member.host))
 }

@@ -63,7 +63,7 @@ pub struct Work {
 
 /// What a control plane node is doing to take another one out of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Releasing {
+pub struct RemovalProgress {
     /// The node that leaves.
     pub node: NodeId,
     /// Since when, by the clock of who says this.
@@ -216,7 +216,7 @@ pub struct NodeReport {
     /// What it is doing.
     pub work: Option<Work>,
     /// Nodes that it takes out of its cluster.
-    pub releasing: Vec<Releasing>,
+    pub releasing: Vec<RemovalProgress>,
     /// What it keeps inside its cluster.
     pub keeping: Vec<ApplyResult>,
     /// Its units.
@@ -276,11 +276,11 @@ pub const RESTARTS_MS: u64 = 600_000;
 /// Most units in a report: a node serves one cluster, which has a handful.
 pub const MAX_UNITS: usize = 64;
 /// Most nodes that one takes out at a time.
-pub const MAX_RELEASING: usize = 16;
+pub const MAX_REMOVALS: usize = 16;
 /// Most things that are kept in a cluster and told: its add-ons, removed ones, and labels.
 pub const MAX_KEEPING: usize = 40;
 /// Most bytes of each text about one that is taken out, about upkeep, or about a thing that is kept.
-pub const RELEASING_BYTES: usize = 512;
+pub const REPORT_TEXT_BYTES: usize = 512;
 /// Most backups in a report: a node keeps ten.
 pub const MAX_BACKUPS: usize = 16;
 /// Most bundles in a report: each may have a GiB.
@@ -299,7 +299,7 @@ impl NodeReport {
         self.memory_used_bytes = self.memory_used_bytes.min(facts.memory_bytes);
         self.uptime_s = self.uptime_s.min(MOST);
         self.units.truncate(MAX_UNITS);
-        self.releasing.truncate(MAX_RELEASING);
+        self.releasing.truncate(MAX_REMOVALS);
         for at in &mut self.releasing {
             for text in [&mut at.title, &mut at.text, &mut at.remedy] {
                 cut(text);
@@ -344,8 +344,8 @@ impl NodeReport {
 }
 
 fn cut(text: &mut String) {
-    if text.len() > RELEASING_BYTES {
-        *text = crate::basics::words::abridged(text, RELEASING_BYTES);
+    if text.len() > REPORT_TEXT_BYTES {
+        *text = crate::basics::words::abridged(text, REPORT_TEXT_BYTES);
     }
 }
 

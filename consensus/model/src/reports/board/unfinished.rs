@@ -1,6 +1,6 @@
 //! Why work is not done. Reports and errors of executors carry this as two texts, which are converted here.
 
-use super::{ApplyResult, ImagesAhead, Releasing};
+use super::{ApplyResult, ImagesAhead, RemovalProgress};
 
 /// Why work is not done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl<'a> Unfinished<'a> {
     }
 }
 
-impl Releasing {
+impl RemovalProgress {
     /// What the removal waits for, which is its current step unless it says more, or why it failed.
     pub fn unfinished(&self) -> Unfinished<'_> {
         match Unfinished::decode(&self.text, &self.remedy) {

@@ -47,7 +47,7 @@ impl SystemUpdates {
     pub fn bound(&mut self) {
         self.named.truncate(MAX_NAMED_UPDATES);
         let names = self.named.iter_mut().flat_map(|one| [&mut one.name, &mut one.kept_back]);
-        let texts = names.map(|text| (text, NAME_BYTES)).chain([(&mut self.error, super::RELEASING_BYTES)]);
+        let texts = names.map(|text| (text, NAME_BYTES)).chain([(&mut self.error, super::REPORT_TEXT_BYTES)]);
         for (text, bytes) in texts.filter(|(text, bytes)| text.len() > *bytes) {
             *text = abridged(text, bytes);
         }

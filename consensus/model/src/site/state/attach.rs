@@ -154,7 +154,7 @@ impl SiteState {
     fn free_slots(&self, name: &Name) -> Vec<u16> {
         let most = self.clusters.get(name).map_or(0, Cluster::slots);
         // A revoked member keeps its slot until it has left: its pods may still use their addresses.
-        let leaving = self.clusters.get(name).into_iter().flat_map(|c| c.releases.values());
+        let leaving = self.clusters.get(name).into_iter().flat_map(|c| c.removals.values());
         let taken: BTreeSet<u16> =
             self.members(name).filter_map(|n| n.slot).chain(leaving.map(|r| r.member.slot)).collect();
         (0..most).filter(|slot| !taken.contains(slot)).collect()

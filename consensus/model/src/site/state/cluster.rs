@@ -18,7 +18,7 @@ use crate::orders::outcome::Reason;
 use crate::orders::settings::Settings;
 use crate::preflight::Finding;
 use crate::site::assignment::Citation;
-use crate::site::release::Release;
+use crate::site::removal::Removal;
 
 /// Most clusters of a site.
 pub(super) const MAX_CLUSTERS: usize = 1_000;
@@ -135,7 +135,7 @@ pub struct Cluster {
     /// Secrets that wait, by recipient.
     pub offers: BTreeMap<NodeId, SecretOffer>,
     /// Nodes that leave and that a control plane member has to take out first.
-    pub releases: BTreeMap<NodeId, Release>,
+    pub removals: BTreeMap<NodeId, Removal>,
     /// Labels and taints that qb keeps on nodes of members that stay.
     pub marks: BTreeMap<NodeId, NodeMarks>,
     /// Its add-ons, and those that were removed.

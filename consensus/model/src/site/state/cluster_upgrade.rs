@@ -243,7 +243,7 @@ impl SiteState {
         let open = |n: &&NodeRecord| is_control_plane(n) && !upgrade.is_done(&n.node);
         let due = if is_control_plane(record) {
             let first = cluster.first.is_none_or(|first| first == *node || upgrade.is_done(&first));
-            let leaving = cluster.releases.values().any(|r| r.member.role == NodeRole::ControlPlane);
+            let leaving = cluster.removals.values().any(|r| r.member.role == NodeRole::ControlPlane);
             first && !leaving && flying(&is_control_plane) == 0
         } else {
             self.staying(name).find(open).is_none()

@@ -119,7 +119,7 @@ impl SiteState {
             first: None,
             public: Vec::new(),
             offers: BTreeMap::new(),
-            releases: BTreeMap::new(),
+            removals: BTreeMap::new(),
             marks: BTreeMap::new(),
             addons: BTreeMap::new(),
             stages: Vec::new(),

@@ -48,7 +48,7 @@ impl SiteState {
             "being upgraded"
         } else if cluster.restore.as_ref().is_some_and(super::Restore::is_open) {
             "being restored"
-        } else if !cluster.releases.is_empty() || self.members(name).any(|member| !member.phase.serves()) {
+        } else if !cluster.removals.is_empty() || self.members(name).any(|member| !member.phase.serves()) {
             "detaching nodes"
         } else {
             return self.dissolve(name, cites, ClusterPhase::HandingBack);

@@ -36,7 +36,7 @@ impl SiteState {
         }
         // Mark all of them as leaving first, so that none is chosen to take another one out.
         for leaving in nodes.iter().filter_map(|n| self.nodes.get(n).cloned()).collect::<Vec<_>>() {
-            self.begin_release(name, &leaving, cites, false);
+            self.begin_removal(name, &leaving, cites, false);
         }
         self.forget_attached(name);
         self.settle_attach(name);
@@ -51,12 +51,12 @@ impl SiteState {
         nodes: &[NodeId],
         cites: Citation,
     ) -> Result<Generation, Reason> {
-        let release = |node: &NodeId| self.clusters.get(name)?.releases.get(node);
+        let release = |node: &NodeId| self.clusters.get(name)?.removals.get(node);
         let (waiting, new): (Vec<NodeId>, Vec<NodeId>) =
             nodes.iter().partition(|node| release(node).is_some_and(|release| !release.revoked));
         let generation = self.detach(name, &new, cites)?;
         for node in &waiting {
-            if let Some(release) = self.clusters.get_mut(name).and_then(|c| c.releases.get_mut(node)) {
+            if let Some(release) = self.clusters.get_mut(name).and_then(|c| c.removals.get_mut(node)) {
                 release.cites = cites;
             }
         }
@@ -143,7 +143,7 @@ impl SiteState {
     /// members, removes one that is being deleted.
     pub(super) fn forget_attached(&mut self, name: &Name) {
         let now = self.log_time;
-        self.forget_releases(name);
+        self.forget_removals(name);
         self.settle_adoption(name);
         self.leave_lost_store(name);
         let left = self.members(name).count();

@@ -130,7 +130,7 @@ impl SiteState {
     pub(super) fn prune_permits(&mut self) {
         let (nodes, clusters) = (&self.nodes, &self.clusters);
         let stays = |(node, operation): &(NodeId, Operation)| match operation {
-            Operation::Detach => clusters.values().any(|cluster| cluster.releases.contains_key(node)),
+            Operation::Detach => clusters.values().any(|cluster| cluster.removals.contains_key(node)),
             _ => nodes.contains_key(node),
         };
         if !self.permits.all.keys().all(stays) {

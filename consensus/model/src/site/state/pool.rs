@@ -149,8 +149,8 @@ impl SiteState {
         let node = &record.node;
         if let Some(cluster) = record.phase.cluster().cloned() {
             match record.phase {
-                NodePhase::Detaching { .. } => self.release_revoked(&cluster, node, cites),
-                _ => self.begin_release(&cluster, record, cites, true),
+                NodePhase::Detaching { .. } => self.removal_revoked(&cluster, node, cites),
+                _ => self.begin_removal(&cluster, record, cites, true),
             }
             // A leaving control plane node has the cluster's CA key until it confirms that it has left.
             let held_ca = record.phase.role() == Some(NodeRole::ControlPlane);

@@ -115,7 +115,7 @@ impl SiteState {
             cluster.stage_begins("restore", now);
             cluster.first = Some(node);
             // The old store is replaced: no member has to be removed from it.
-            cluster.releases.retain(|_, release| release.member.role != NodeRole::ControlPlane);
+            cluster.removals.retain(|_, release| release.member.role != NodeRole::ControlPlane);
             cluster.restore = Some(Restore {
                 cites,
                 node,

@@ -171,7 +171,7 @@ impl SiteState {
         }
         let doing = if cluster.restore.as_ref().is_some_and(Restore::is_open) {
             "being restored"
-        } else if !cluster.releases.is_empty() {
+        } else if !cluster.removals.is_empty() {
             "detaching nodes"
         } else {
             return Ok(());

@@ -93,7 +93,7 @@ impl SiteState {
                 && cluster.deleting.is_none_or(|c| cited.rests(&c, |a| deletes(a, name)))
                 && (cluster.adoption.iter().flat_map(|adoption| &adoption.to_manage))
                     .all(|(node, cites)| cited.rests(cites, |a| manages(a, name, node)))
-                && cluster.releases.iter().all(|(node, release)| {
+                && cluster.removals.iter().all(|(node, release)| {
                     *node == release.member.node
                         && cited.rests(&release.cites, |a| {
                             takes_out(a, name, node) || replaces(a, Some(release.member.role))

@@ -31,7 +31,7 @@ impl SiteState {
                 .chain(cluster.attach.iter().map(|attach| attach.cites))
                 .chain(cluster.deleting)
                 .chain(cluster.management())
-                .chain(cluster.releases.values().map(|release| release.cites))
+                .chain(cluster.removals.values().map(|release| release.cites))
         });
         // Voters come first among them: the founding intent has few nodes.
         let voters = self.seats.values().filter_map(|seat| self.nodes.get(&seat.node));

@@ -1,7 +1,7 @@
 //! Orders to nodes, and the results that nodes sign. An order must follow from an intent.
 
 use super::nodes::NodePhase;
-use super::release::as_member;
+use super::removal::as_member;
 use super::{Cluster, NodeRecord, SecretOffer, SiteState};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Digest, Generation, Name, NodeId};
@@ -71,7 +71,7 @@ impl SiteState {
             }
             NodePhase::Detaching { cluster, role, cites } => {
                 let left = self.clusters.get(cluster)?;
-                if stage != left.leaving_stage() || left.releases.contains_key(node) {
+                if stage != left.leaving_stage() || left.removals.contains_key(node) {
                     return None;
                 }
                 (cluster, *role, *cites)
@@ -157,7 +157,7 @@ impl SiteState {
         !capabilities(cluster.driver.as_str()).etcd
             || self.nodes.get(node).filter(is_control_plane).is_none()
             || (!self.members(&cluster.name).filter(is_control_plane).any(|n| n.node != *node && joins(n))
-                && cluster.releases.values().all(|r| r.member.role != NodeRole::ControlPlane))
+                && cluster.removals.values().all(|r| r.member.role != NodeRole::ControlPlane))
     }
 
     /// Members of a cluster as orders name them, those that leave included, sorted by node.
@@ -232,7 +232,7 @@ impl SiteState {
             }
             NodeResult::AgentUpgraded { version, level } => self.agent_upgraded(&command, &version, level)?,
             NodeResult::AgentReturned { version, why } => self.agent_returned(&command, version, why)?,
-            NodeResult::Released { node, generation } => self.released(&command.node, &node, generation)?,
+            NodeResult::Released { node, generation } => self.removed(&command.node, &node, generation)?,
             // Replicas of release 0.1.0 cannot read these, and ignore them.
             NodeResult::Access(records)
                 if self.feature_level < 2
@@ -351,7 +351,7 @@ impl SiteState {
         let deleting: Vec<Digest> =
             self.clusters.values().filter_map(|c| c.deleting).map(|c| c.digest).collect();
         let releasing: Vec<Digest> =
-            self.clusters.values().flat_map(|c| c.releases.values()).map(|r| r.cites.digest).collect();
+            self.clusters.values().flat_map(|c| c.removals.values()).map(|r| r.cites.digest).collect();
         // An intent that minted a token stays open as long as the token exists.
         let minted: Vec<Digest> = self.tokens.values().map(|t| t.cites.digest).collect();
         let clusters = self.clusters.values().filter(|c| c.upgrades()).filter_map(|c| c.upgrade.as_ref());

@@ -135,7 +135,7 @@ impl World {
     pub(super) fn work(&mut self, at: usize) {
         let (wanted, step) = (self.wanted(at), self.step);
         let machine = &mut self.machines[at];
-        let is_leaving = self.site.blue().releases.contains_key(&machine.id);
+        let is_leaving = self.site.blue().removals.contains_key(&machine.id);
         machine.failures.retain(|(_, until)| step < *until);
         machine.jobs.retain(|operation, job| {
             job.is_restarting &= step < job.until;
@@ -337,7 +337,7 @@ impl World {
                 self.note(at, "is removed");
                 self.check_removal(at);
                 let node = self.machines[at].id;
-                let generation = self.site.blue().releases[&node].generation;
+                let generation = self.site.blue().removals[&node].generation;
                 assert!(self.say(by, &NodeResult::Released { node, generation }));
             }
             Some(_) => {}

@@ -78,7 +78,7 @@ impl World {
     pub(super) fn membership(&self, at: usize) -> Membership {
         let Machine { id, is_voter, .. } = self.machines[at];
         let phase = &self.site.state.node(&id).unwrap().phase;
-        let is_leaving = self.site.blue().releases.contains_key(&id);
+        let is_leaving = self.site.blue().removals.contains_key(&id);
         Membership { role: phase.role().filter(|_| phase.serves() || is_leaving), is_leaving, is_voter }
     }
 

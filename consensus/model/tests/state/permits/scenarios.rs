@@ -94,7 +94,7 @@ impl Scene {
     }
 
     fn removes(&self, seed: u8) -> bool {
-        self.site.plan().iter().any(|it| matches!(it, Effect::Release { node: id, .. } if *id == node(seed)))
+        self.site.plan().iter().any(|it| matches!(it, Effect::Remove { node: id, .. } if *id == node(seed)))
     }
 }
 

@@ -230,7 +230,7 @@ impl World {
                 Effect::Preflight { cluster, intent, .. } => {
                     self.submit(Command::Preflight(PreflightDone { cluster, intent, findings: Vec::new() }));
                 }
-                Effect::Release { node, by, .. } => self.remove(self.index(&node), self.index(&by)),
+                Effect::Remove { node, by, .. } => self.remove(self.index(&node), self.index(&by)),
             }
         }
     }

@@ -65,8 +65,8 @@ pub(super) fn nobody_leaves_before_it_is_out(
     for (name, was) in before.clusters() {
         let is = after.cluster(name).filter(|c| c.deleting.is_none());
         let stays = is.is_some() && after.members(name).any(is_control_plane);
-        for (node, release) in &was.releases {
-            let still = is.and_then(|c| c.releases.get(node));
+        for (node, release) in &was.removals {
+            let still = is.and_then(|c| c.removals.get(node));
             assert!(still.is_none_or(|r| r.generation == release.generation && stays), "{node} is out twice");
             if still.is_none() && stays {
                 let id = (*node, release.generation);
@@ -76,7 +76,7 @@ pub(super) fn nobody_leaves_before_it_is_out(
         }
     }
     for (name, cluster) in after.clusters() {
-        for node in cluster.releases.keys() {
+        for node in cluster.removals.keys() {
             let record = after.node(node);
             let ordered = record.and_then(|n| n.assignment.as_ref()).is_some_and(|a| a.stage == Stage::Leave);
             assert!(!ordered, "{node} is ordered to leave {name} and still in it");
@@ -275,7 +275,7 @@ pub(super) fn open_work_waits_for_a_person(world: &World) {
     let (state, board) = (world.newest(), world.board());
     for cluster in state.clusters().values() {
         let leaving = state.members(&cluster.name).any(|n| matches!(n.phase, NodePhase::Detaching { .. }))
-            || !cluster.releases.is_empty()
+            || !cluster.removals.is_empty()
             || cluster.upgrades();
         if cluster.attach.is_some() || cluster.deleting.is_some() || leaving {
             let cause = why::of_cluster(state, board, cluster, world.now);

@@ -218,7 +218,7 @@ impl World {
         for effect in effects {
             let command = match effect {
                 Effect::Propose(command) => command,
-                Effect::Release { cluster, node, by } => match self.take_out(&cluster, &node, &by, faults) {
+                Effect::Remove { cluster, node, by } => match self.take_out(&cluster, &node, &by, faults) {
                     Some(said) => said,
                     None => continue,
                 },
@@ -260,7 +260,7 @@ impl World {
     fn take_out(&mut self, cluster: &Name, of: &NodeId, by: &NodeId, faults: bool) -> Option<Command> {
         let n = HOSTS.clone().find(|n| node(*n) == *by).unwrap();
         let view = if faults { self.random.below(REPLICAS) } else { self.leader };
-        let order = self.replicas[view].release_order(cluster, of, by)?;
+        let order = self.replicas[view].removal_order(cluster, of, by)?;
         if !self.hosts[&n].greeted || (faults && self.random.one_in(4)) {
             return None;
         }

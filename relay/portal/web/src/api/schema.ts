@@ -386,7 +386,7 @@ export interface components {
              */
             pods: number;
         };
-        /** @description A site's maintenance, drain and healing policies, and the state of healing. */
+        /** @description A site's maintenance, drain and healing policies, the state of healing, and the queue. */
         CareView: {
             /** @description The site's policy for drains. Agents before 0.3.0 leave it out. */
             drains?: components["schemas"]["DrainPolicyView"];
@@ -394,6 +394,7 @@ export interface components {
             healing: components["schemas"]["HealingView"];
             /** @description When nodes may be drained, rebooted or updated. */
             maintenance: components["schemas"]["MaintenancePolicyView"];
+            queue?: components["schemas"]["QueueView"] | null;
             /**
              * Format: int32
              * @description Version of this document: 1.
@@ -1890,6 +1891,44 @@ export interface components {
          * @enum {string}
          */
         Proto: "tcp" | "udp";
+        /** @description One operation on one machine. */
+        QueueEntryView: {
+            /** @description The command that cancels its order; none if there is no such command. */
+            cancel_command: string | null;
+            /** @description What that command does, or why there is none. */
+            cancel_note: string;
+            /** @description Its cluster; none in the pool. */
+            cluster: string | null;
+            /** @description The machine's name. */
+            node: string;
+            /**
+             * @description `drain`, `reboot`, `update`, `upgrade`, `agent-upgrade`, `join`, `detach`, `options`, `groups`, `registries`,
+             *     `rotation`, `renewal`, `restore` or `power-off`.
+             */
+            operation: string;
+            /**
+             * Format: int64
+             * @description Since when it waits or runs.
+             */
+            since: number;
+            /** @description `running`, `waiting`, or `stalled` if it keeps failing or the machine has not come back. */
+            state: string;
+            /** @description What it may make unavailable: `agent`, `runtime`, `kubelet`, `api-server`, `etcd`, `pods`, `machine`. */
+            takes: string[];
+            waiting_on: components["schemas"]["WaitingOn"] | null;
+        };
+        /** @description The operations that disrupt machines now, or are next. */
+        QueueView: {
+            /** @description False without permits, where waiting maintenance, changes of settings and certificates are not listed. */
+            complete: boolean;
+            /** @description What is under way, then the rest by age. A machine is listed once its turn in its own order has come. */
+            entries: components["schemas"]["QueueEntryView"][];
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description What `site.recover` would do now. */
         RecoveryView: {
             /**
@@ -2823,6 +2862,8 @@ export type PreflightRun = components['schemas']['PreflightRun'];
 export type PreflightView = components['schemas']['PreflightView'];
 export type Problem = components['schemas']['Problem'];
 export type Proto = components['schemas']['Proto'];
+export type QueueEntryView = components['schemas']['QueueEntryView'];
+export type QueueView = components['schemas']['QueueView'];
 export type RecoveryView = components['schemas']['RecoveryView'];
 export type RegisteredView = components['schemas']['RegisteredView'];
 export type Registration = components['schemas']['Registration'];

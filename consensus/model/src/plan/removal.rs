@@ -14,14 +14,14 @@ use crate::orders::action::NodeRole;
 use crate::orders::outcome::Reason;
 use crate::plan::Effect;
 use crate::plan::permits::{Schedule, Status};
-use crate::reports::board::{Board, MAX_RELEASING, STORE, STORE_SILENT, Unit};
+use crate::reports::board::{Board, MAX_REMOVALS, STORE, STORE_SILENT, Unit};
 use crate::site::permit::Operation;
-use crate::site::release::Release;
+use crate::site::removal::Removal;
 use crate::site::state::{Cluster, SiteState, is_control_plane};
 
 /// Most workers that one member removes at a time. A drain may take days, so there is always room for all control
 /// plane nodes.
-pub const WORKERS: usize = MAX_RELEASING - CONTROL_PLANES;
+pub const WORKERS: usize = MAX_REMOVALS - CONTROL_PLANES;
 
 /// Why a node is not removed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Quorum {
     pub(super) fn revoked(&self, cluster: &Cluster) -> Option<&HostName> {
         self.silent
             .as_ref()
-            .filter(|host| cluster.releases.values().any(|r| r.revoked && r.member.host == **host))
+            .filter(|host| cluster.removals.values().any(|r| r.revoked && r.member.host == **host))
     }
 }
 
@@ -80,7 +80,7 @@ pub(super) fn next(
             }
             _ => false,
         };
-        effects.extend(may_run.then(|| Effect::Release { cluster: cluster.name.clone(), node, by }));
+        effects.extend(may_run.then(|| Effect::Remove { cluster: cluster.name.clone(), node, by }));
     }
 }
 
@@ -90,8 +90,8 @@ pub(super) fn due<'a>(
     board: &Board,
     cluster: &'a Cluster,
     now: Millis,
-) -> Vec<(&'a Release, NodeId)> {
-    let of = |role: NodeRole| cluster.releases.values().filter(move |r| r.member.role == role);
+) -> Vec<(&'a Removal, NodeId)> {
+    let of = |role: NodeRole| cluster.removals.values().filter(move |r| r.member.role == role);
     let mut workers = Vec::from_iter(of(NodeRole::Worker));
     workers.sort_by_key(|r| state.permit(&r.member.node, Operation::Detach).is_none());
     // Remove dead members of etcd first, since they weaken it.
@@ -106,14 +106,14 @@ pub(super) fn due<'a>(
 
 /// Which member removes a node, or why none does yet. None if the node is not leaving.
 pub fn wait(state: &SiteState, board: &Board, cluster: &Cluster, node: &NodeId, now: Millis) -> Option<Wait> {
-    cluster.releases.get(node)?;
+    cluster.removals.get(node)?;
     Some(decide(state, board, cluster, node, now).unwrap_or(Wait::NoMember))
 }
 
 fn decide(state: &SiteState, board: &Board, cluster: &Cluster, node: &NodeId, now: Millis) -> Option<Wait> {
-    let release = cluster.releases.get(node)?;
+    let removal = cluster.removals.get(node)?;
     let by = remover(state, board, cluster, node, now)?;
-    if release.member.role == NodeRole::Worker {
+    if removal.member.role == NodeRole::Worker {
         return Some(Wait::InProgress(by));
     }
     let first = order(board, cluster, now).into_iter().next()?;
@@ -127,9 +127,9 @@ fn decide(state: &SiteState, board: &Board, cluster: &Cluster, node: &NodeId, no
 
 /// Control plane nodes that are to be taken out: those that do not answer first, since each that is gone
 /// makes the rest stronger.
-fn order<'a>(board: &Board, cluster: &'a Cluster, now: Millis) -> Vec<&'a Release> {
-    let mut all: Vec<&Release> =
-        cluster.releases.values().filter(|r| r.member.role == NodeRole::ControlPlane).collect();
+fn order<'a>(board: &Board, cluster: &'a Cluster, now: Millis) -> Vec<&'a Removal> {
+    let mut all: Vec<&Removal> =
+        cluster.removals.values().filter(|r| r.member.role == NodeRole::ControlPlane).collect();
     all.sort_by_key(|r| (!r.revoked, etcd_answers(board, &r.member.node, now), r.since, r.member.node));
     all
 }
@@ -170,7 +170,7 @@ impl Etcd {
     fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Self {
         let stay = state.members(&cluster.name).filter(|n| is_control_plane(n));
         let stay = stay.map(|n| (n.node, n.host.clone(), etcd_answers(board, &n.node, now)));
-        let leave = cluster.releases.values().filter(|r| r.member.role == NodeRole::ControlPlane);
+        let leave = cluster.removals.values().filter(|r| r.member.role == NodeRole::ControlPlane);
         let mut leave = Vec::from_iter(leave);
         // A revoked member cannot come back, so it is named only if no other one is silent.
         leave.sort_by_key(|r| r.revoked);

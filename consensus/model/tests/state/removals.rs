@@ -1,11 +1,11 @@
 //! The first half of leaving: who is taken out of a real cluster, by whom, when, and what that rests on.
 
 use qb_model::assignment::{Assignment, AssignmentError, Citation, Floor, Grounds, NodeResult, Stage};
-use qb_model::board::{Releasing, STORE, STORE_SILENT, Unit};
+use qb_model::board::{RemovalProgress, STORE, STORE_SILENT, Unit};
 use qb_model::ids::{Digest, Generation, Millis};
 use qb_model::outcome::Reason;
-use qb_model::plan::{Effect, release, why};
-use qb_model::release::verify_release;
+use qb_model::plan::{Effect, removal, why};
+use qb_model::removal::verify_removal;
 use qb_model::state::Applied;
 
 use crate::support::site::{Site, attach_explicit, create, create_with, delete, detach, revoke};
@@ -36,7 +36,7 @@ fn asked(site: &Site) -> Vec<(u8, u8)> {
         .plan()
         .into_iter()
         .filter_map(|e| match e {
-            Effect::Release { node, by, .. } => Some((seed(node), seed(by))),
+            Effect::Remove { node, by, .. } => Some((seed(node), seed(by))),
             _ => None,
         })
         .collect();
@@ -45,7 +45,7 @@ fn asked(site: &Site) -> Vec<(u8, u8)> {
 }
 
 fn pending(site: &Site) -> Vec<u8> {
-    (102..=110).filter(|n| site.blue().releases.contains_key(&node(*n))).collect()
+    (102..=110).filter(|n| site.blue().removals.contains_key(&node(*n))).collect()
 }
 
 fn cause(site: &Site, seed: u8) -> (String, String, Option<String>) {
@@ -71,7 +71,7 @@ fn a_worker_is_out_before_it_is_ordered_to_leave() {
 fn only_a_control_plane_node_that_stays_says_so_once() {
     let mut site = three();
     site.must("opal", detach("blue", &[104, 105]), &[OPAL]);
-    let generation = site.blue().releases[&node(105)].generation;
+    let generation = site.blue().removals[&node(105)].generation;
     let said = |node, generation| NodeResult::Released { node, generation };
     let rows = [
         (105, said(node(105), generation), "itself"),
@@ -162,7 +162,7 @@ fn a_node_that_is_revoked_on_its_way_out_is_taken_out_by_the_revoke() {
     let mut site = three();
     site.must("opal", detach("blue", &[105]), &[OPAL]);
     let revoked = site.must("opal", revoke(105), &[OPAL]).digest();
-    let release = &site.blue().releases[&node(105)];
+    let release = &site.blue().removals[&node(105)];
     assert!(release.revoked && release.cites.digest == revoked);
     assert_eq!(site.released(102, 105), Applied::Done);
     // Out already: nobody is asked again.
@@ -199,7 +199,7 @@ fn control_plane_nodes_go_one_at_a_time_the_silent_first() {
     let sequence = site.now.0 + 100;
     site.report(104, |r| {
         r.sequence = sequence;
-        r.releasing = vec![Releasing {
+        r.releasing = vec![RemovalProgress {
             node: node(105),
             since: Millis(1),
             title: "drain".into(),
@@ -228,9 +228,9 @@ fn workers_that_stay_in_the_way_hold_up_no_control_plane_node() {
     }
     site.must("opal", detach("blue", workers), &[OPAL]);
     site.must("opal", revoke(control[2]), &[OPAL]);
-    let released = |e: Effect| if let Effect::Release { node, .. } = e { Some(node) } else { None };
+    let released = |e: Effect| if let Effect::Remove { node, .. } = e { Some(node) } else { None };
     let all: Vec<_> = site.plan().into_iter().filter_map(released).collect();
-    assert_eq!((all[0], all.len()), (node(control[2]), 1 + release::WORKERS));
+    assert_eq!((all[0], all.len()), (node(control[2]), 1 + removal::WORKERS));
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn a_leader_refuses_a_detach_that_would_leave_too_few() {
     let mut site = three();
     let detaches = |site: &Site, nodes: &[u8]| {
         let nodes: Vec<_> = nodes.iter().map(|n| node(*n)).collect();
-        release::detaches(&site.state, &site.board, &name("blue"), &nodes, site.now)
+        removal::detaches(&site.state, &site.board, &name("blue"), &nodes, site.now)
     };
     heard(&mut site, &[102, 103, 104, 105, 106]);
     assert_eq!(detaches(&site, &[103]), Ok(Some(2)), "to be warned of");
@@ -310,7 +310,7 @@ fn a_held_detach_takes_nobody_out() {
 
 /// What 102 hands to its executor to take a node out.
 pub(super) fn handed(site: &Site, seed: u8) -> (Assignment, Grounds, Floor) {
-    let order = site.state.release_order(&name("blue"), &node(seed), &node(102)).unwrap();
+    let order = site.state.removal_order(&name("blue"), &node(seed), &node(102)).unwrap();
     let of = |cites: &Citation| {
         let live = &site.state.intents()[&cites.digest];
         (live.envelope.clone(), live.at)
@@ -333,7 +333,7 @@ fn s71_a_release_rests_on_a_detach_or_a_revoke_of_that_node() {
     site.must("opal", revoke(104), &[OPAL]);
     for seed in [105, 104] {
         let (order, grounds, floor) = handed(&site, seed);
-        let (stands, head) = verify_release(order.clone(), &grounds, &floor).unwrap();
+        let (stands, head) = verify_removal(order.clone(), &grounds, &floor).unwrap();
         assert_eq!((stands.order(), stands.member().node, head), (&order, node(seed), floor.trust_head));
         let rows: [(&str, Change<'_>); 10] = [
             ("another node", &|a, _, _| a.node = node(106)),
@@ -353,7 +353,7 @@ fn s71_a_release_rests_on_a_detach_or_a_revoke_of_that_node() {
         for (what, change) in rows {
             let (mut order, mut grounds, mut floor) = (order.clone(), grounds.clone(), floor.clone());
             change(&mut order, &mut grounds, &mut floor);
-            let error: AssignmentError = verify_release(order, &grounds, &floor).unwrap_err();
+            let error: AssignmentError = verify_removal(order, &grounds, &floor).unwrap_err();
             assert!(!error.to_string().is_empty(), "{what}");
         }
     }

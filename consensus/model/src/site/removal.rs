@@ -10,12 +10,12 @@ use crate::site::assignment::{cited, installs, trusted};
 
 /// A node that leaves and is still in its cluster, as the state keeps it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Release {
+pub struct Removal {
     /// The node as the cluster knows it.
     pub member: Member,
     /// The detach or revoke intent.
     pub cites: Citation,
-    /// Generation of its order to leave: what tells this release from an earlier one of the same node.
+    /// Generation of its order to leave: what tells this removal from an earlier one of the same node.
     pub generation: Generation,
     /// Since when, by log time.
     pub since: Millis,
@@ -23,15 +23,15 @@ pub struct Release {
     pub revoked: bool,
 }
 
-/// A verified removal of a node. Only [`verify_release`] makes one, and the executor accepts nothing else.
+/// A verified removal of a node. Only [`verify_removal`] makes one, and the executor accepts nothing else.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VerifiedRelease {
+pub struct VerifiedRemoval {
     order: Assignment,
     member: Member,
     action: Action,
 }
 
-impl VerifiedRelease {
+impl VerifiedRemoval {
     /// The leaving node's order.
     pub fn order(&self) -> &Assignment {
         &self.order
@@ -54,11 +54,11 @@ impl VerifiedRelease {
 ///
 /// # Errors
 /// The first check that fails.
-pub fn verify_release(
+pub fn verify_removal(
     order: Assignment,
     grounds: &Grounds,
     floor: &Floor,
-) -> Result<(VerifiedRelease, Digest), AssignmentError> {
+) -> Result<(VerifiedRemoval, Digest), AssignmentError> {
     if order.site != floor.site || order.node == floor.node || order.stage != Stage::Leave {
         return Err(AssignmentError::NotForMe);
     }
@@ -66,15 +66,15 @@ pub fn verify_release(
     let leaves = cited("ordering", &grounds.order, &trust, &order.cites)?;
     let create = cited("creating", &grounds.create, &trust, &order.created_by)?;
     installs(&order, &create.action)?;
-    releases(&order, &leaves.action, floor.node)?;
+    removes(&order, &leaves.action, floor.node)?;
     let member = order.member().cloned();
     let member = member.ok_or(AssignmentError::NotImplied("the node is not among the members"))?;
-    Ok((VerifiedRelease { order, member, action: leaves.action }, trust.head()))
+    Ok((VerifiedRemoval { order, member, action: leaves.action }, trust.head()))
 }
 
 /// Whether the intent makes the order's node leave a cluster in which `by` is a control plane member. The deletion of a
 /// cluster needs no removals, since no member stays.
-pub(crate) fn releases(order: &Assignment, action: &Action, by: NodeId) -> Result<(), AssignmentError> {
+pub(crate) fn removes(order: &Assignment, action: &Action, by: NodeId) -> Result<(), AssignmentError> {
     let fail = |why| Err(AssignmentError::NotImplied(why));
     let is_control_plane = |m: &Member| m.node == by && m.role == NodeRole::ControlPlane;
     if !order.members.iter().any(is_control_plane) {

@@ -7,33 +7,33 @@ use crate::basics::ids::{Generation, Name, NodeId};
 use crate::orders::action::NodeRole;
 use crate::orders::intent::ObjectRef;
 use crate::site::assignment::{Assignment, Citation, Member, Stage};
-use crate::site::release::Release;
+use crate::site::removal::Removal;
 
 impl SiteState {
     /// The leaving node's order to leave, as proof for the control plane member `by` that removes it. A revoked node gets no
     /// such order itself. None while the intent is held, or if `by` cannot remove nodes.
-    pub fn release_order(&self, name: &Name, node: &NodeId, by: &NodeId) -> Option<Assignment> {
+    pub fn removal_order(&self, name: &Name, node: &NodeId, by: &NodeId) -> Option<Assignment> {
         let cluster = self.clusters.get(name)?;
-        let release = cluster.releases.get(node)?;
-        if self.held(&release.cites) || !self.may_release(name, by) {
+        let removal = cluster.removals.get(node)?;
+        if self.held(&removal.cites) || !self.may_remove(name, by) {
             return None;
         }
-        let mut order = self.assignment(cluster, node, (release.member.role, Stage::Leave), release.cites);
-        if release.revoked {
-            order.members.push(release.member.clone());
+        let mut order = self.assignment(cluster, node, (removal.member.role, Stage::Leave), removal.cites);
+        if removal.revoked {
+            order.members.push(removal.member.clone());
             order.members.sort_by_key(|m| m.node);
         }
-        Some(Assignment { generation: release.generation, first: cluster.first.unwrap_or(*by), ..order })
+        Some(Assignment { generation: removal.generation, first: cluster.first.unwrap_or(*by), ..order })
     }
 
     /// Whether a node is a control plane member that stays, so that it can remove others.
-    pub fn may_release(&self, name: &Name, by: &NodeId) -> bool {
+    pub fn may_remove(&self, name: &Name, by: &NodeId) -> bool {
         self.nodes.get(by).is_some_and(|n| n.phase.cluster() == Some(name) && is_control_plane(n))
     }
 
     /// Records that a leaving member has to be removed, if control plane members stay that can do it. Call it after the
     /// member was marked as leaving.
-    pub(super) fn begin_release(
+    pub(super) fn begin_removal(
         &mut self,
         name: &Name,
         leaving: &NodeRecord,
@@ -51,30 +51,30 @@ impl SiteState {
             return;
         }
         let (generation, since) = (leaving.assignments.next(), self.log_time);
-        let release = Release { member, cites, generation, since, revoked };
+        let removal = Removal { member, cites, generation, since, revoked };
         if let Some(cluster) = self.clusters.get_mut(name) {
-            cluster.releases.entry(leaving.node).or_insert(release);
+            cluster.removals.entry(leaving.node).or_insert(removal);
         }
     }
 
     /// Continues the removal of a leaving member that was revoked meanwhile.
-    pub(super) fn release_revoked(&mut self, name: &Name, node: &NodeId, cites: Citation) {
-        let release = self.clusters.get_mut(name).and_then(|c| c.releases.get_mut(node));
-        if let Some(release) = release {
-            (release.revoked, release.cites) = (true, cites);
+    pub(super) fn removal_revoked(&mut self, name: &Name, node: &NodeId, cites: Citation) {
+        let removal = self.clusters.get_mut(name).and_then(|c| c.removals.get_mut(node));
+        if let Some(removal) = removal {
+            (removal.revoked, removal.cites) = (true, cites);
         }
     }
 
     /// Drops all removals if no control plane member is left.
-    pub(super) fn forget_releases(&mut self, name: &Name) {
+    pub(super) fn forget_removals(&mut self, name: &Name) {
         let nobody = !self.staying(name).any(is_control_plane);
         if let Some(cluster) = self.clusters.get_mut(name).filter(|c| nobody || c.deleting.is_some()) {
-            cluster.releases.clear();
+            cluster.removals.clear();
         }
     }
 
     /// Records that a control plane member has removed a node.
-    pub(super) fn released(
+    pub(super) fn removed(
         &mut self,
         by: &NodeId,
         node: &NodeId,
@@ -84,15 +84,15 @@ impl SiteState {
         let name = record.phase.cluster().cloned().filter(|_| is_control_plane(record));
         let name = name.ok_or("only control plane nodes that serve take others out")?;
         let cluster = self.clusters.get_mut(&name).ok_or("no such cluster")?;
-        match cluster.releases.get(node) {
-            Some(release) if release.generation == generation => {}
+        match cluster.removals.get(node) {
+            Some(removal) if removal.generation == generation => {}
             Some(_) => return Err("answers an earlier way out of that node".into()),
             None => return Err("that node is not to be taken out".into()),
         }
-        let release = cluster.releases.remove(node).ok_or("that node is not to be taken out")?;
+        let removal = cluster.removals.remove(node).ok_or("that node is not to be taken out")?;
         self.bump(ObjectRef::Node(*node));
         self.finish_detach(&name);
-        Ok(format!("{} was removed from cluster {name}", release.member.host))
+        Ok(format!("{} was removed from cluster {name}", removal.member.host))
     }
 }
 
