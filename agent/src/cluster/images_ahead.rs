@@ -63,8 +63,11 @@ async fn import(
     shown: &watch::Sender<Option<ImagesAhead>>,
 ) -> Result<(), Trouble> {
     let itself = |why: String| Unfinished::Waiting(&why).encode();
-    let exec = node.exec.get().ok_or_else(|| itself("the executor is not up".to_owned()))?;
-    let grounds = grounds(&node.site(), &order).map_err(|why| itself(why.to_owned()))?;
+    let exec = node.exec.get().ok_or_else(|| {
+        Unfinished::Failed { cause: "the executor is not up", remedy: "systemctl status qb-exec" }.encode()
+    })?;
+    let grounds = grounds(&node.site(), &order)
+        .map_err(|cause| Unfinished::Failed { cause, remedy: "qb audit verify" }.encode())?;
     // This is also called while nothing arrives, and then the trouble of the last attempt still applies.
     let (digest, before) = (order.bundle, AtomicU32::new(u32::MAX));
     let go_on = |_: &str| {

@@ -101,7 +101,10 @@ impl Machine for SiteMachine {
     fn shared(&self) -> Option<Shared> {
         let ProvedState { state, checkpoint } = self.with.attest.proved()?;
         let proof = prove(&self.with.attest, &state, Some(checkpoint));
-        Some(Shared { index: Some(state.applied()), write: Box::new(move || backup::write(&proof, &state)) })
+        Some(Shared {
+            index: Some(state.applied()),
+            write: Box::new(move || backup::write_for_member(&proof, &state)),
+        })
     }
 
     fn load(&mut self, own: &[u8]) -> Result<(), MachineError> {

@@ -22,7 +22,7 @@ fn leaving(site: &Signed) -> RemovalRequest {
 
 async fn refused(program: &Program, request: RemovalRequest, want: &str) {
     let (progress, _shown) = watch::channel(Vec::<StepProgress>::new());
-    let why = program.remote.release(request, &progress).await.unwrap_err().to_string();
+    let why = program.remote.remove_node(request, &progress).await.unwrap_err().to_string();
     assert!(why.contains(want), "{why}, not {want}");
 }
 

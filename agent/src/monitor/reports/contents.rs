@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::Digest;
-use qb_model::board::{ImagesAhead, Measure, NodeReport, Unit, Upkeep, Work};
+use qb_model::board::{ImagesAhead, Measure, NodeReport, POD_NETWORK, STORE, Unit, Upkeep, Work};
 use qb_model::limits::FEATURE_LEVEL;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -124,8 +124,14 @@ impl Collector {
             let at = node.clone();
             let read = || tokio::spawn(async move { units(&at).await });
             if let Some(mut units) = self.units_query.result_within(REQUEST_DEADLINE, read).await {
+                // etcd gets time to start after another fault has ended, before anybody is advised to replace it.
+                let lasts = |old: &Unit| units.iter().any(|new| new.name == old.name && !new.well);
+                let is_repaired =
+                    self.units.iter().any(|old| !old.well && old.name != POD_NETWORK && !lasts(old));
                 for unit in units.iter_mut().filter(|unit| !unit.well) {
                     let before = self.units.iter().find(|before| before.name == unit.name);
+                    let before = before
+                        .filter(|before| unit.name != STORE || (!is_repaired && before.state == unit.state));
                     unit.since = before.and_then(|before| before.since).or(Some(node.site_now()));
                 }
                 self.units = units;

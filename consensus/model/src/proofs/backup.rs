@@ -50,13 +50,21 @@ pub struct Backup {
 
 /// The bytes of a backup. That the proof is of this state, [`read`] finds out.
 pub fn write(proof: &Attestation, state: &SiteState) -> Vec<u8> {
+    state.append_without_permits(head(proof))
+}
+
+/// The same for a member that goes on with the log, and so needs the permits. The proof does not cover those.
+pub fn write_for_member(proof: &Attestation, state: &SiteState) -> Vec<u8> {
+    [head(proof), state.to_snapshot()].concat()
+}
+
+fn head(proof: &Attestation) -> Vec<u8> {
     // An attestation is strings and numbers, which always become JSON.
     let proof = serde_json::to_vec(proof).unwrap_or_default();
     let mut out = MAGIC.to_vec();
     out.push(VERSION);
     out.extend_from_slice(&(proof.len() as u32).to_le_bytes());
     out.extend_from_slice(&proof);
-    out.extend_from_slice(&state.append_without_permits(Vec::new()));
     out
 }
 

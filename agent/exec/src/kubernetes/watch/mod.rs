@@ -259,7 +259,8 @@ async fn read(
         }
     }
     if lists.workloads.iter().any(|workload| workload.lacks_pods) {
-        lists.add_causes(&inspect::warnings(api).await?);
+        // Without the events, the workload is still reported.
+        lists.add_causes(&inspect::warnings(api).await.unwrap_or_default());
     }
     read_claims(api, &mut lists).await?;
     let mut allocatable = Capacity::default();

@@ -23,14 +23,14 @@ enum Fault {
     ServiceDown,
     /// A service restarts, or fails its health check.
     ServiceFailing,
+    /// Host settings cannot be applied, or another program keeps changing them.
+    HostSettings,
     /// Its etcd member does not answer.
     EtcdDown,
     /// etcd has raised an alarm.
     EtcdAlarm,
     /// Its API server is not ready.
     ApiServerDown,
-    /// Host settings cannot be applied, or another program keeps changing them.
-    HostSettings,
     /// Its pods reach no DNS or no API server.
     PodNetwork,
 }
