@@ -140,6 +140,8 @@ fn upgrade_beside_reboot(cluster: &Cluster<'_>) -> Result<()> {
         cluster.run("the slow pod ends", &format!("qb site queue; {}", finalizers("null")))?;
         shell::comes_back(cluster.lab, &cluster.hosts[1])?;
         cluster.until("h2 has restarted", &rebooted)?;
+        let begun = "test -s /root/upgrade.code || qb site queue | grep -E 'upgrade .*running'";
+        cluster.until("the upgrade has begun", begun)?;
         for host in cluster.hosts {
             let script =
                 format!("test -s /root/upgrade.code || k get node {} | grep ' {version}$'", host.name());

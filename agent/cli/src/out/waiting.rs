@@ -31,7 +31,7 @@ pub fn remedy(waiting: &WaitingOn) -> Option<String> {
     match waiting.clears {
         _ if waiting.code == STALE => Some("Check that its machines run and can reach the relay.".to_owned()),
         Clears::Itself if waiting.code == UNHEALTHY => {
-            Some("Wait: it may recover within minutes. If it does not, qb names a remedy.".to_owned())
+            Some("Wait: it may recover within minutes. If it does not, a remedy is shown here.".to_owned())
         }
         Clears::Itself => Some("This resolves itself.".to_owned()),
         Clears::Person => command,
