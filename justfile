@@ -380,7 +380,7 @@ test-kubernetes FILTER="" CLUSTERS="1" TOOLS="servers browser publish oidc regis
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test kubernetes --no-fail-fast -- {{ FILTER }} --test-threads={{ CLUSTERS }} --nocapture
 
-# Three control plane nodes under load go through an upgrade, a reboot, a power cut and a restore. QB_STAGES chooses some
+# Three control plane nodes under load go through a reboot beside an upgrade, a power cut and a restore. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
 test-lifecycle: (test-kubernetes "lifecycle::" "1" "")
 
