@@ -62,7 +62,7 @@ pub(super) fn next(
     }
 }
 
-/// The members that are next, and only need the scheduler's consent.
+/// The members that are next, and only wait for the scheduler.
 pub(super) fn due<'a>(
     state: &'a SiteState,
     board: &Board,

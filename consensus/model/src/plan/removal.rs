@@ -84,7 +84,7 @@ pub(super) fn next(
     }
 }
 
-/// The removals that only need the scheduler's consent, each with the member that carries it out.
+/// The removals that only wait for the scheduler, each with the member that carries it out.
 pub(super) fn due<'a>(
     state: &SiteState,
     board: &Board,

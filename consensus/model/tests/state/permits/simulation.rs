@@ -57,7 +57,7 @@ impl World {
         true
     }
 
-    /// Starts an operation. False if the site refuses it for now.
+    /// Starts an operation. False if the site refuses it in its present state.
     fn start(&mut self, operation: Operation) -> bool {
         let members = self.seeds(|it| it.phase.serves());
         let control = self.seeds(|it| it.phase.serves() && it.phase.role() == Some(NodeRole::ControlPlane));
