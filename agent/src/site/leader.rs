@@ -44,6 +44,8 @@ pub struct Leader {
 
 /// How often the planner runs while nothing changes, since some decisions depend only on time.
 const IDLE: Duration = Duration::from_millis(500);
+/// How long the planner waits for entries that are not committed yet.
+const APPLY_DEADLINE: Duration = Duration::from_secs(3);
 /// Largest number of preflight findings that are proposed. The state stores no more.
 const MAX_FINDINGS: usize = 64;
 
@@ -80,7 +82,8 @@ pub async fn run(leader: Arc<Leader>) {
             _ => (view.term, events::now()),
         });
         if let Some((_, since)) = lead {
-            let mut changed = plan_round(&leader, &running, &mut jobs).await;
+            let mut changed = has_applied_log(&leader.node, consensus).await
+                && plan_round(&leader, &running, &mut jobs).await;
             changed |= upgrade_agents(&leader, consensus, since).await;
             check_clusters(&leader, &running, &mut jobs, since);
             seats::run_autopilot(&leader.seats).await;
@@ -97,6 +100,15 @@ pub async fn run(leader: Arc<Leader>) {
             () = leader.node.next_round(if lead.is_some() { IDLE } else { IDLE * 2 }) => {}
             () = leader.node.cancel.cancelled() => return,
         }
+    }
+}
+
+/// Waits until the state has all entries of the log; false if too few voters answer. A new leader, or one whose proposal
+/// timed out, would otherwise order a disruption beside a grant that it has not applied yet.
+async fn has_applied_log(node: &Node, consensus: &Consensus) -> bool {
+    match node.raft().last_log {
+        Some(index) => consensus.wait_applied(index, APPLY_DEADLINE).await,
+        None => true,
     }
 }
 
@@ -172,10 +184,11 @@ async fn remove_node(leader: &Arc<Leader>, by: NodeId, asked: Removal) {
 /// Runs the planner for upgrades of the agents once. Returns true if a command was applied. `watching` is the
 /// time since which this node has led.
 async fn upgrade_agents(leader: &Arc<Leader>, consensus: &Consensus, watching: Millis) -> bool {
-    let (state, raft) = (leader.node.site(), leader.node.raft());
-    if !state.agent_upgrade().is_some_and(AgentUpgrade::rolling) {
+    let is_rolling = leader.node.site().agent_upgrade().is_some_and(AgentUpgrade::rolling);
+    if !is_rolling || !has_applied_log(&leader.node, consensus).await {
         return false;
     }
+    let (state, raft) = (leader.node.site(), leader.node.raft());
     let board = leader.node.board().clone();
     let voters = raft.voters.values().copied().collect();
     let scene = UpgradeInput {
