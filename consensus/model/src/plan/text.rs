@@ -95,6 +95,8 @@ crate::basics::words::messages! {
     for_etcd_member(host) "for {host}, whose etcd member is down: etcd would lose its quorum";
     for_api_server(host) "for {host}, whose API server is down: no API server would be left";
     for_workers(host, workers, n) "for {host}: the cluster has {workers} down, and at most {n} may be unavailable";
+    for_cordoned(host, workers) "for {host}, which is cordoned: at most {workers} may be unavailable";
+    for_zone(host) "for {host}, whose zone has no worker left: another zone would lose its last one";
     for_agent(host) "for the agent of {host} to answer";
     for_window() "for its maintenance window";
 

@@ -11,6 +11,7 @@ mod planned;
 pub mod signing;
 mod upgrading;
 
+pub(crate) use health::newest as newest_reading;
 pub use health::{STARTING, is_restoring, kubernetes, unhealthy_units};
 pub use planned::Planned;
 

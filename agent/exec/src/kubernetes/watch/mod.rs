@@ -263,9 +263,10 @@ async fn read(
         lists.add_causes(&inspect::warnings(api).await.unwrap_or_default());
     }
     read_claims(api, &mut lists).await?;
-    let mut allocatable = Capacity::default();
+    let (mut allocatable, mut cordoned) = (Capacity::default(), BTreeMap::new());
     api.for_each(Resource::Nodes.all(), 50, |node: Node| {
         lists.pressed.extend(objects::judge_node(&node, &mut allocatable));
+        cordoned.extend(objects::cordoned_since(&node, clock::now()));
         lists.ready_since.extend(objects::ready_since(&node));
     })
     .await?;
@@ -288,7 +289,7 @@ async fn read(
     let server = (node.own_member()?.address, qb_drivers::kubeadm::API_SERVER_PORT).into();
     let api_names =
         crate::security::certificates::serving::served_names(&node.root, server).await.unwrap_or_default();
-    Ok((KubernetesHealth { allocatable, requested, api_names, ..health }, workloads, others))
+    Ok((KubernetesHealth { allocatable, requested, api_names, cordoned, ..health }, workloads, others))
 }
 
 /// Reads the claims that have no volume.

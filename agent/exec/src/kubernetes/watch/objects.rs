@@ -23,8 +23,18 @@ fn add(amounts: &Texts, sum: &mut Capacity) {
 /// A node's name and the time at which it became ready; none if it is not.
 pub(super) fn ready_since(node: &Node) -> Option<(String, Millis)> {
     let ready = node.ready_condition().filter(|_| node.is_ready())?;
-    let since: jiff::Timestamp = ready.last_transition_time.parse().ok()?;
-    Some((node.metadata.name.clone(), Millis(since.as_millisecond().try_into().ok()?)))
+    Some((node.metadata.name.clone(), parse_time(&ready.last_transition_time)?))
+}
+
+/// A node's name and the time at which it was cordoned; none if it is not. That is `now` until it has its taint.
+pub(super) fn cordoned_since(node: &Node, now: Millis) -> Option<(String, Millis)> {
+    let taint = node.spec.taints.iter().find(|taint| taint.key == "node.kubernetes.io/unschedulable");
+    let since = taint.and_then(|taint| parse_time(taint.rest.get("timeAdded")?.as_str()?));
+    node.is_cordoned().then(|| (node.metadata.name.clone(), since.unwrap_or(now)))
+}
+
+fn parse_time(text: &str) -> Option<Millis> {
+    Some(Millis(text.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()?))
 }
 
 /// Adds what a node offers to pods, and returns the conditions under which it takes none or evicts them.
@@ -96,5 +106,17 @@ mod tests {
         let trouble = judge_node(&serde_json::from_str::<Node>(node).unwrap(), &mut sum);
         assert_eq!(trouble.unwrap().to_string(), "node h2: DiskPressure");
         assert_eq!(sum, Capacity { cpu_milli: 1_900, memory_bytes: 4_096, pods: 110 });
+    }
+
+    #[test]
+    fn a_cordon_is_as_old_as_its_taint() {
+        let taint = r#"[{"key": "node.kubernetes.io/unschedulable", "timeAdded": "1970-01-01T00:00:02Z"}]"#;
+        for (is_cordoned, taints, since) in
+            [(true, taint, Some(2_000)), (true, "[]", Some(9)), (false, taint, None)]
+        {
+            let node = format!(r#"{{"spec": {{"unschedulable": {is_cordoned}, "taints": {taints}}}}}"#);
+            let found = cordoned_since(&serde_json::from_str(&node).unwrap(), Millis(9));
+            assert_eq!(found.map(|it| it.1.0), since, "{node}");
+        }
     }
 }

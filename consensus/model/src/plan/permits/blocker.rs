@@ -34,6 +34,18 @@ pub enum Blocker {
         /// How many may be unavailable.
         budget: usize,
     },
+    /// Cordoned workers have used it up.
+    Cordoned {
+        /// One of them.
+        node: NodeId,
+        /// How many may be unavailable.
+        budget: usize,
+    },
+    /// The machine is the last working one of its zone, and too many other zones have none.
+    Zone {
+        /// A worker of such a zone.
+        failed: NodeId,
+    },
     /// The machine itself does not report.
     Silent(NodeId),
     /// The order's window is closed.
@@ -58,7 +70,7 @@ impl Blocker {
         match self {
             Self::Behind { .. } => "permit.queued",
             Self::Redundancy { .. } => "permit.quorum",
-            Self::Workers { .. } => "permit.budget",
+            Self::Workers { .. } | Self::Cordoned { .. } | Self::Zone { .. } => "permit.budget",
             Self::Silent(_) => "node.silent",
             Self::Window => "permit.window",
             Self::Consent => "permit.consent",
@@ -78,6 +90,8 @@ impl Blocker {
             Self::Workers { failed, count: down, budget } => {
                 text::for_workers(host(failed), count(*down, "worker"), budget)
             }
+            Self::Cordoned { node, budget } => text::for_cordoned(host(node), count(*budget, "worker")),
+            Self::Zone { failed } => text::for_zone(host(failed)),
             Self::Silent(node) => text::for_agent(host(node)),
             Self::Window => text::for_window(),
             Self::Consent => text::no_consent(),
@@ -108,8 +122,12 @@ impl Schedule<'_> {
         let fault = match cause {
             Blocker::Redundancy { failed, .. }
             | Blocker::Workers { failed, .. }
+            | Blocker::Zone { failed }
             | Blocker::Silent(failed) => {
                 state.node(failed).and_then(|node| why::fault(state, board, node, now))
+            }
+            Blocker::Cordoned { node, .. } => {
+                Some(person(&format!("qb node uncordon {}", host(state, node))))
             }
             Blocker::Consent => Some(person("sudo touch /etc/qb/consent")),
             Blocker::Halted(_) => Some(person("qb node maintenance")),

@@ -3,8 +3,10 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use super::cordons::is_cordoned;
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::orders::action::NodeRole;
+use crate::plan::why::newest_reading;
 use crate::reports::board::{API_SERVER, Board, SETTLE_MS, STORE, STORE_SILENT, Unit};
 use crate::site::assignment::Stage;
 use crate::site::permit::Component;
@@ -21,6 +23,10 @@ pub(super) struct Members {
     pub(super) workers: usize,
     /// Those of them that cannot run pods.
     pub(super) failed_workers: Vec<NodeId>,
+    /// Those of the others that are cordoned.
+    pub(super) cordoned_workers: Vec<NodeId>,
+    /// For each zone with workers, how many of them have not failed.
+    pub(super) zones: BTreeMap<String, usize>,
 }
 
 /// What the scheduler decides on.
@@ -93,7 +99,7 @@ impl<'a> Health<'a> {
     }
 
     /// The machine's zone; none if it has not reported one.
-    fn zone(&self, node: &NodeId) -> Option<&str> {
+    pub(super) fn zone(&self, node: &NodeId) -> Option<&str> {
         Some(self.board.get(node)?.report.facts.zone.as_str()).filter(|zone| !zone.is_empty())
     }
 
@@ -103,6 +109,8 @@ impl<'a> Health<'a> {
 
     fn count_members(&self) -> BTreeMap<&'a Name, Members> {
         let mut all = BTreeMap::<_, Members>::new();
+        let read = |(name, cluster)| Some((name, newest_reading(self.state, self.board, cluster, self.now)?));
+        let readings: BTreeMap<&Name, _> = self.state.clusters().iter().filter_map(read).collect();
         for node in self.state.nodes().values().filter(|node| node.phase.serves() || is_entering_etcd(node)) {
             let Some(cluster) = node.phase.cluster() else { continue };
             let members = all.entry(cluster).or_default();
@@ -111,7 +119,15 @@ impl<'a> Health<'a> {
                 members.api_servers.extend(node.phase.serves().then_some(node.node));
             } else {
                 members.workers += 1;
-                members.failed_workers.extend(self.is_down(&node.node, Component::Pods).then_some(node.node));
+                let has_failed = self.is_down(&node.node, Component::Pods);
+                if has_failed {
+                    members.failed_workers.push(node.node);
+                } else if readings.get(cluster).is_some_and(|reading| is_cordoned(self, node, reading)) {
+                    members.cordoned_workers.push(node.node);
+                }
+                if let Some(zone) = self.zone(&node.node) {
+                    *members.zones.entry(zone.to_owned()).or_default() += usize::from(!has_failed);
+                }
             }
         }
         for cluster in self.state.clusters().values() {

@@ -6,13 +6,14 @@
 //! | file | what |
 //! |---|---|
 //! | `claims.rs` | what is under way or due |
-//! | `health.rs` | what has failed |
+//! | `health.rs`, `cordons.rs` | what has failed, or takes no pods |
 //! | `rules.rs` | whether one more disruption fits |
 //! | `blocker.rs` | why it does not, and what helps |
 //! | `legacy.rs` | how machines take turns without permits |
 
 mod blocker;
 mod claims;
+mod cordons;
 mod health;
 pub mod legacy;
 mod rules;

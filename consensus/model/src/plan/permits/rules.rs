@@ -1,5 +1,7 @@
 //! Whether one more disruption fits beside what has failed and what is under way.
 
+use std::collections::BTreeMap;
+
 use super::{Blocker, Claim, Schedule};
 use crate::basics::ids::NodeId;
 use crate::site::permit::{Component, Operation};
@@ -137,24 +139,44 @@ impl<'a> Schedule<'a> {
                 return Err(Blocker::Redundancy { component: *component, failed: *first });
             }
         }
-        match self.workers(claim) {
-            Some((failed, budget)) if failed.len() >= budget => failed.first().map_or(Ok(()), |first| {
-                Err(Blocker::Workers { failed: *first, count: failed.len(), budget })
-            }),
-            _ => Ok(()),
-        }
+        self.worker_room(claim).map(drop)
     }
 
-    /// The workers that have failed by themselves, and the budget; none if the claim takes no worker that runs pods.
-    fn workers(&self, claim: &Claim<'a>) -> Option<(Vec<NodeId>, usize)> {
+    /// How many workers may be drained at a time beside those that are unavailable; none if the claim takes no worker that
+    /// runs pods.
+    ///
+    /// # Errors
+    /// Not even one may.
+    fn worker_room(&self, claim: &Claim<'a>) -> Result<Option<usize>, Blocker> {
         let is_free = claim.is_drained || self.health.is_down(&claim.node, Component::Pods);
         let cluster =
-            claim.cluster.filter(|_| claim.takes(Component::Pods) && !claim.is_control_plane && !is_free)?;
-        let members = self.health.members(cluster)?;
-        let is_held =
-            |id: &NodeId| self.others(claim).any(|other| other.node == *id && concerns_cluster(other));
-        let failed = members.failed_workers.iter().copied().filter(|id| !is_held(id));
-        Some((failed.collect(), worker_budget(members.workers, claim.batch)))
+            claim.cluster.filter(|_| claim.takes(Component::Pods) && !claim.is_control_plane && !is_free);
+        let Some(members) = cluster.and_then(|name| self.health.members(name)) else { return Ok(None) };
+        let is_idle =
+            |id: &NodeId| !self.others(claim).any(|other| other.node == *id && concerns_cluster(other));
+        let failed = Vec::from_iter(members.failed_workers.iter().copied().filter(is_idle));
+        // Who drains or detaches nodes wants them out of service together, and a cordoned one is out already.
+        let returns = !matches!(claim.request.operation, Operation::Drain | Operation::Detach)
+            && !members.cordoned_workers.contains(&claim.node);
+        let cordoned =
+            Vec::from_iter(members.cordoned_workers.iter().copied().filter(|id| returns && is_idle(id)));
+        let (count, budget) = (failed.len() + cordoned.len(), worker_budget(members.workers, claim.batch));
+        match (failed.first(), cordoned.first()) {
+            (Some(&failed), _) if count >= budget => return Err(Blocker::Workers { failed, count, budget }),
+            (_, Some(&node)) if count >= budget => return Err(Blocker::Cordoned { node, budget }),
+            _ => {}
+        }
+        let room = budget.saturating_sub(count);
+        // With its budget of zones lost, a cluster keeps a worker in each of the others.
+        let working = |id: &NodeId| members.zones.get(self.health.zone(id)?).copied();
+        let lost = failed.iter().filter(|id| working(id) == Some(0));
+        let lost = BTreeMap::from_iter(lost.map(|id| (self.health.zone(id), *id)));
+        match lost.values().next().zip(working(&claim.node)) {
+            Some((&failed, own)) if returns && lost.len() >= worker_budget(members.zones.len(), 1) => {
+                if own > 1 { Ok(Some(room.min(own - 1))) } else { Err(Blocker::Zone { failed }) }
+            }
+            _ => Ok(Some(room)),
+        }
     }
 
     /// A machine does one thing at a time.
@@ -218,9 +240,9 @@ impl<'a> Schedule<'a> {
         }
         let mut batch = beside.filter(|other| !other.is_control_plane);
         let mut room = claim.batch;
-        if let Some((failed, budget)) = self.workers(claim) {
+        if let Some(left) = self.worker_room(claim)? {
             behind(batch.clone().find(|other| self.health.may_differ_in_zone(&claim.node, &other.node)))?;
-            room = room.min(budget.saturating_sub(failed.len()));
+            room = room.min(left);
         }
         behind(batch.nth(room.saturating_sub(1)))
     }

@@ -29,7 +29,8 @@ fn reading<'a>(
     upkeep.kubernetes.as_ref().filter(|health| now.since(heard.at) < SILENT_MS && health.is_fresh(now))
 }
 
-fn newest<'a>(
+/// The latest reading of a cluster's API; none if all are old.
+pub(crate) fn newest<'a>(
     state: &SiteState,
     board: &'a Board,
     cluster: &Cluster,

@@ -24,6 +24,9 @@ const TEXT_BYTES: usize = 200;
 /// Most names of an API server in a report, and most bytes of each.
 const API_NAMES: (usize, usize) = (256, 253);
 
+/// Most cordoned nodes in a report.
+const MAX_CORDONED: usize = 256;
+
 /// A reading of a cluster's API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KubernetesHealth {
@@ -62,6 +65,9 @@ pub struct KubernetesHealth {
     /// The names and addresses in the certificate that this node's API server presented; empty if that is not known.
     #[serde(default)]
     pub api_names: Vec<String>,
+    /// The nodes that are cordoned, and since when.
+    #[serde(default)]
+    pub cordoned: BTreeMap<String, Millis>,
 }
 
 /// Processors, memory and places for pods.
@@ -140,6 +146,8 @@ impl KubernetesHealth {
         });
         self.api_names.truncate(API_NAMES.0);
         self.api_names.retain(|name| name.len() <= API_NAMES.1);
+        let cordoned = std::mem::take(&mut self.cordoned).into_iter();
+        self.cordoned = cordoned.filter(|(node, _)| node.len() <= API_NAMES.1).take(MAX_CORDONED).collect();
         self.unreached.truncate(MAX_TROUBLES);
         self.unreached.retain(|node| node.len() <= TEXT_BYTES);
         for trouble in self.troubles.iter_mut().chain(&mut self.starting) {

@@ -1,7 +1,9 @@
 //! One short test for each rule. 101 to 103 are the control plane, and 106 to 109 the workers.
 
 use qb_model::action::{Action, MaintenancePolicy, RevokeReason, Task};
-use qb_model::board::{MaintenanceProgress, MaintenanceStep, NodeReport, REBOOT_MS, SILENT_MS, STORE};
+use qb_model::board::{
+    KubernetesHealth, MaintenanceProgress, MaintenanceStep, NodeReport, REBOOT_MS, SILENT_MS, STORE, Upkeep,
+};
 use qb_model::command::Command;
 use qb_model::plan::Effect;
 use qb_model::plan::permits::{Blocker, Schedule, Status};
@@ -199,6 +201,47 @@ fn failed_workers_use_up_the_budget() {
     let failed = node(108).min(node(109));
     assert_eq!(scene.status(107, Reboot), Status::Waiting(Blocker::Workers { failed, count: 2, budget: 2 }));
     assert_eq!(scene.ask(108, reboot), Status::Running, "it is down already");
+}
+
+#[test]
+fn cordoned_workers_use_up_the_budget_unless_they_have_returned_since() {
+    for (age, has_returned, counts) in [(0, false, true), (0, true, false), (2 * REBOOT_MS, true, true)] {
+        let mut scene = Scene::new(LEVEL);
+        let (reboot, now) = (scene.reboot(&WORKERS, 1), scene.site.now);
+        let cordon = |seed| (scene.site.record(seed).host.to_string(), qb_model::Millis(now.0 - age));
+        let cordoned = [106, 107].map(cordon).into();
+        scene.report(101).upkeep = Some(Upkeep {
+            cluster: name("blue"),
+            certificate: String::new(),
+            ends: now,
+            backups: Vec::new(),
+            backups_signature: None,
+            authorities: Vec::new(),
+            trouble: Default::default(),
+            kubernetes: Some(KubernetesHealth { read: now, cordoned, ..Default::default() }),
+        });
+        let (cites, step) = (reboot.order.unwrap(), MaintenanceStep::Done);
+        let done = MaintenanceProgress { cites, step, since: now, text: String::new() };
+        scene.report(107).maintenance.extend(has_returned.then_some(done));
+        scene.hear();
+        let schedule = Schedule::of(&scene.site.state, &scene.site.board, scene.site.now);
+        let blocker = Blocker::Cordoned { node: node(106).min(node(107)), budget: 2 };
+        assert_eq!(schedule.check(&node(108), Reboot, 1).err(), counts.then_some(blocker));
+        for (seed, operation, batch) in [(106, Reboot, 1), (108, Reboot, 3), (108, Operation::Drain, 1)] {
+            assert_eq!(schedule.check(&node(seed), operation, batch), Ok(()));
+        }
+    }
+}
+
+#[test]
+fn beside_a_failed_zone_the_others_keep_a_worker() {
+    let mut scene = Scene::new(LEVEL);
+    let reboot = scene.reboot(&WORKERS, 4);
+    scene.report(108).facts.zone = "north".to_owned();
+    scene.crash(109);
+    assert_eq!(scene.ask(108, reboot), Status::Waiting(Blocker::Zone { failed: node(109) }));
+    assert_eq!(scene.ask(106, reboot), Status::Running);
+    assert_eq!(scene.ask(107, reboot), behind(106, Reboot));
 }
 
 #[test]
