@@ -100,6 +100,38 @@ pub(crate) fn refuse<T>(code: &str, text: impl Into<String>, remedy: impl Into<S
 
 /// What a busy cluster does while nodes join it. Wording is fixed: it is stored.
 pub(crate) const ATTACHING: &str = "attaching nodes";
+/// The same during an upgrade.
+pub(crate) const UPGRADING: &str = "being upgraded";
+/// The same during a restore.
+pub(crate) const RESTORING: &str = "being restored";
+/// The same during a rotation.
+pub(crate) const ROTATING: &str = "rotating its certificate authorities";
+/// The same while nodes leave it.
+pub(crate) const DETACHING: &str = "detaching nodes";
+/// The same while it is deleted.
+pub(crate) const DELETING: &str = "being deleted";
+/// The same while it is handed back.
+pub(crate) const HANDING_BACK: &str = "being released";
+
+/// How to wait for the order that keeps a cluster busy, and how to cancel it. `doing` is all that a rejection stores of it.
+fn busy_remedy(cluster: &Name, doing: &str) -> String {
+    let show = format!("qb cluster show {cluster}");
+    match doing {
+        ATTACHING => {
+            format!("wait until they have joined: {show}; or take them out: qb cluster detach {cluster} NODE")
+        }
+        UPGRADING => format!(
+            "wait until the upgrade has finished: {show}; or stop it before the next node: qb cluster halt {cluster}"
+        ),
+        ROTATING => format!(
+            "a rotation cannot be cancelled, so wait until it has finished: {show}; to skip its pause: qb cluster rotate-ca {cluster} --set-pause 0m"
+        ),
+        RESTORING | DETACHING | DELETING | HANDING_BACK => {
+            format!("that cannot be cancelled, so wait until it has finished: {show}")
+        }
+        _ => show,
+    }
+}
 
 /// Phrases of stored rejections, and what is displayed instead. Replicas of all releases must store the same bytes.
 const REWORDED: &[(&str, &str)] = &[
@@ -327,12 +359,8 @@ impl Reason {
                 "qb node list".into()
             }
             Self::UnknownCluster { .. } | Self::ClusterExists { .. } => "qb cluster list".into(),
-            Self::ClusterBusy { cluster, doing } if doing == ATTACHING => format!(
-                "wait until they have joined: qb cluster show {cluster}; or take them out: qb cluster detach {cluster} NODE"
-            ),
-            Self::NodeNotInCluster { cluster, .. } | Self::ClusterBusy { cluster, .. } => {
-                format!("qb cluster show {cluster}")
-            }
+            Self::ClusterBusy { cluster, doing } => busy_remedy(cluster, doing),
+            Self::NodeNotInCluster { cluster, .. } => format!("qb cluster show {cluster}"),
             Self::NodeRevoked { .. } => {
                 "qb-agent identity reset on that host, then authorize it again".into()
             }
@@ -351,6 +379,21 @@ impl Reason {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_cluster_says_how_to_cancel_its_order() {
+        for (doing, expected) in [
+            ("being upgraded", "qb cluster halt blue"),
+            ("rotating its certificate authorities", "qb cluster rotate-ca blue --set-pause 0m"),
+            ("being restored", "cannot be cancelled"),
+            ("detaching nodes", "cannot be cancelled"),
+            ("being deleted", "cannot be cancelled"),
+            ("being released", "cannot be cancelled"),
+        ] {
+            let busy = Reason::ClusterBusy { cluster: "blue".parse().unwrap(), doing: doing.into() };
+            assert!(busy.remedy().unwrap().contains(expected), "{doing}");
+        }
+    }
 
     #[test]
     fn only_a_reason_that_was_cut_points_to_the_plan() {

@@ -9,7 +9,7 @@ use super::upgrade::UpgradePhase;
 use crate::basics::ids::{Generation, Name, NodeId, Version};
 use crate::orders::action::{NodeRole, PlacedNode, Placement};
 use crate::orders::intent::ObjectRef;
-use crate::orders::outcome::{ATTACHING, Reason, refuse};
+use crate::orders::outcome::{ATTACHING, RESTORING, Reason, UPGRADING, refuse};
 use crate::preflight::Severity;
 use crate::site::assignment::{Citation, Stage};
 use crate::site::command::{Place, PreflightDone};
@@ -96,9 +96,9 @@ impl SiteState {
         let doing = if cluster.attach.is_some() {
             Some(ATTACHING)
         } else if cluster.upgrades() {
-            Some("being upgraded")
+            Some(UPGRADING)
         } else if cluster.restores() {
-            Some("being restored")
+            Some(RESTORING)
         } else {
             None
         };

@@ -5,7 +5,7 @@ use super::cluster::ClusterPhase;
 use super::{Cluster, SiteState};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Generation, Name};
-use crate::orders::outcome::{Reason, refuse};
+use crate::orders::outcome::{DELETING, DETACHING, HANDING_BACK, RESTORING, Reason, UPGRADING, refuse};
 use crate::site::assignment::{Citation, Stage};
 
 impl Cluster {
@@ -22,8 +22,8 @@ impl Cluster {
     /// Fails while it is being deleted or handed back.
     pub(super) fn check_stays(&self) -> Result<(), Reason> {
         let doing = match self.phase {
-            ClusterPhase::Deleting => "being deleted",
-            ClusterPhase::HandingBack => "being released",
+            ClusterPhase::Deleting => DELETING,
+            ClusterPhase::HandingBack => HANDING_BACK,
             _ => return Ok(()),
         };
         Err(Reason::ClusterBusy { cluster: self.name.clone(), doing: doing.into() })
@@ -45,11 +45,11 @@ impl SiteState {
         // A stopped upgrade still finishes the nodes that it has begun.
         let is_upgraded = |node| cluster.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_upgrading(node));
         let doing = if self.members(name).any(|member| is_upgraded(&member.node)) {
-            "being upgraded"
+            UPGRADING
         } else if cluster.restore.as_ref().is_some_and(super::Restore::is_open) {
-            "being restored"
+            RESTORING
         } else if !cluster.removals.is_empty() || self.members(name).any(|member| !member.phase.serves()) {
-            "detaching nodes"
+            DETACHING
         } else {
             return self.dissolve(name, cites, ClusterPhase::HandingBack);
         };

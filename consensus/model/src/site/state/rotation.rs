@@ -10,7 +10,7 @@ use super::cluster::ClusterPhase;
 use super::work::MAX_PUBLIC;
 use super::{Cluster, NodeRecord, Restore, SiteState, UpgradePhase, is_control_plane};
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId};
-use crate::orders::outcome::{Reason, refuse};
+use crate::orders::outcome::{DETACHING, RESTORING, ROTATING, Reason, refuse};
 use crate::site::assignment::Citation;
 
 /// Most bytes of a new authority's certificate. kubeadm's have about 1,100.
@@ -123,7 +123,7 @@ impl Cluster {
 
     /// Fails during a rotation.
     pub(super) fn check_not_rotating(&self) -> Result<(), Reason> {
-        let doing = "rotating its certificate authorities".to_owned();
+        let doing = ROTATING.to_owned();
         self.rotating().map_or(Ok(()), |_| Err(Reason::ClusterBusy { cluster: self.name.clone(), doing }))
     }
 }
@@ -170,9 +170,9 @@ impl SiteState {
             return refuse("half_upgraded", text, format!("finish it first: qb cluster show {name}"));
         }
         let doing = if cluster.restore.as_ref().is_some_and(Restore::is_open) {
-            "being restored"
+            RESTORING
         } else if !cluster.removals.is_empty() {
-            "detaching nodes"
+            DETACHING
         } else {
             return Ok(());
         };
