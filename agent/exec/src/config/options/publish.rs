@@ -45,7 +45,7 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
         options::check(&wanted, minor)
             .map_err(|text| StepError::new(text, format!("qb cluster set {cluster}")))?;
         // This node's own API server restarts on the way.
-        let waits = match advance(&node, &wanted, &record, minor).await {
+        let waits = match advance(&node, cluster, &wanted, &record, minor).await {
             Ok(None) => return Ok(()),
             Ok(Some(waits)) => waits,
             Err(error) => error.to_string(),
@@ -63,6 +63,7 @@ pub(crate) async fn publish(inner: &Inner, cluster: &Name) -> Result<(), StepErr
 /// Takes the next step. Returns what is waited for; none if all is done.
 async fn advance(
     node: &ControlPlane,
+    cluster: &Name,
     wanted: &Options,
     record: &Object,
     minor: u32,
@@ -112,7 +113,7 @@ async fn advance(
         }
     }
     if let Some(late) = late(&control) {
-        return Ok(Some(late));
+        return Ok(Some(format!("{late}{}", cause(cluster, &control, &published).unwrap_or_default())));
     }
     let key = published.write_key.to_string();
     if map.text("secrets") != key {
@@ -124,6 +125,18 @@ async fn advance(
         return Ok(Some(late));
     }
     kubelets::mismatch(|| connect(node), &all, &published).await
+}
+
+/// Names the control plane node that the rollout waits for, as the end of a sentence. One that is down is not skipped: these
+/// options may have broken it, and it has to know a key for Secrets before the others write with it.
+fn cause(cluster: &Name, control: &[Node], published: &Published) -> Option<String> {
+    let pending = control.iter().filter(|node| !node.is_ready() || !has_applied(node, published));
+    let (is_ready, name) = pending.map(|node| (node.is_ready(), &node.metadata.name)).min()?;
+    Some(if is_ready {
+        format!("; {name} is next: see `qb site queue` and `qb node show {name}`")
+    } else {
+        format!("; {name} is not ready: start it, or remove it with `qb cluster detach {cluster} {name}`")
+    })
 }
 
 async fn let_nodes_read(api: &mut Api) -> Result<(), ApiError> {
@@ -169,6 +182,26 @@ fn workloads_patch(node: &Node, is_open: bool, minor: u32) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_names_a_node_that_is_down_or_else_the_next() {
+        let (cluster, published) = ("main".parse::<Name>().unwrap(), Published::default());
+        let node = |name: &str, ready: &str, is_applied: bool| -> Node {
+            let mark = if is_applied { published.mark() } else { "older".to_owned() };
+            let metadata = json!({"name": name, "annotations": {"qb.io/options": mark}});
+            let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+            serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap()
+        };
+        for (other, expected) in [
+            (node("h1", "Unknown", false), "qb cluster detach main h1"),
+            (node("h3", "Unknown", false), "qb cluster detach main h3"),
+            (node("h1", "True", false), "h1 is next"),
+            (node("h1", "True", true), "h2 is next"),
+        ] {
+            let text = cause(&cluster, &[node("h2", "True", false), other], &published).unwrap();
+            assert!(text.contains(expected), "{text}");
+        }
+    }
 
     #[test]
     fn only_the_taint_of_the_role_comes_and_goes() {
