@@ -1,6 +1,6 @@
 //! What is known of a member of a cluster's store (etcd). Pure.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use qb_model::alerts::Metric;
 use qb_model::board::{Measure, STORE_SILENT};
@@ -10,6 +10,8 @@ use crate::machine::facts::vitals::Increase;
 
 /// A member that was started lately, or is started anew by an upgrade, is silent in one probe.
 const SILENT_PROBES: u32 = 2;
+/// How long after a planned restart elections are attributed to it: until the metrics have been read again.
+const PLANNED_FOR: Duration = Duration::from_secs(60);
 
 /// What the page says. It has status 503 if the member is unhealthy.
 #[derive(Deserialize)]
@@ -55,9 +57,30 @@ pub(crate) struct StoreFigures {
     /// Seconds in syncs of its log, and their number, at the reading before.
     syncs: Option<(f64, f64)>,
     elections: Increase,
+    /// The member's count of elections at the reading before, and how many of those were planned.
+    counted: (u64, u64),
+    planned_until: Option<Instant>,
 }
 
 impl StoreFigures {
+    /// Notes that qb restarts another member, which causes an election if that one leads.
+    pub(super) fn expect_elections(&mut self, now: Instant) {
+        self.planned_until = Some(now + PLANNED_FOR);
+    }
+
+    /// The recent elections outside planned restarts, from the member's `total` since its start.
+    fn unplanned_elections(&mut self, total: u64, now: Instant) -> u64 {
+        if total < self.counted.0 {
+            (self.counted, self.elections) = ((0, 0), Increase::default());
+        }
+        let (before, mut planned) = self.counted;
+        if self.planned_until.is_some_and(|until| now < until) {
+            planned += total - before;
+        }
+        self.counted = (total, planned);
+        self.elections.add(total - planned, now)
+    }
+
     /// Reads its page of metrics, in the text format of Prometheus.
     pub(super) fn read(&mut self, page: &str, now: Instant) {
         let value = |name: &str| -> Option<f64> {
@@ -78,7 +101,8 @@ impl StoreFigures {
             ));
         }
         if let Some(elections) = whole("server_leader_changes_seen_total") {
-            self.measures.push(Metric::StoreElections.at(self.elections.add(elections, now), ""));
+            let unplanned = self.unplanned_elections(elections, now);
+            self.measures.push(Metric::StoreElections.at(unplanned, ""));
         }
         let syncs =
             value("disk_wal_fsync_duration_seconds_sum").zip(value("disk_wal_fsync_duration_seconds_count"));
@@ -115,6 +139,16 @@ mod tests {
             [used.clone(), Metric::StoreElections.at(2, ""), Metric::StoreSyncTime.at(250, "")]
         );
         assert_eq!(read(0.1, 5, 1), [used, Metric::StoreElections.at(0, "")], "it was started anew");
+    }
+
+    #[test]
+    fn elections_during_planned_restarts_are_not_counted() {
+        let (mut figures, now) = (StoreFigures::default(), Instant::now());
+        assert_eq!([1, 2].map(|total| figures.unplanned_elections(total, now)), [0, 1]);
+        figures.expect_elections(now);
+        assert_eq!(figures.unplanned_elections(7, now), 1);
+        // The member restarts after the first of these readings.
+        assert_eq!([9, 1, 2].map(|total| figures.unplanned_elections(total, now + PLANNED_FOR)), [3, 0, 1]);
     }
 
     #[test]

@@ -142,6 +142,9 @@ impl Exec {
         let observed = all.entry(cluster.clone()).or_default();
         observed.probed(API_SERVER, checks(api.ok().flatten()));
         observed.store = observed.store.with_probe(store.as_ref().ok().map(|(_, page)| &page[..]));
+        if self.0.permits.is_restart_elsewhere() {
+            observed.figures.expect_elections(Instant::now());
+        }
         if let Some((_, page)) = metrics {
             observed.figures.read(&String::from_utf8_lossy(&page), Instant::now());
         }
