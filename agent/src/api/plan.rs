@@ -172,8 +172,7 @@ impl Planner<'_> {
             ));
         }
         if qb_model::action::level(&intent.action).0 >= 3 && self.state.feature_level() < 3 {
-            view.changes
-                .push("! site  rises to feature level 3: no node can return to 0.2 afterwards, and every admin needs qb 0.3".to_owned());
+            view.changes.push(qb_model::plan::level::WARNING.to_owned());
         }
         after
     }

@@ -126,7 +126,8 @@ impl Session<'_> {
         } else if matches!(change.action.base(), Action::ClusterAddonRemove { .. }) {
             // The plan says what stays. A site that is out of reach has none, and still takes the order through its relay.
             match self.plan(&intent).await {
-                Ok(plan) => plan.changes.iter().for_each(|line| self.ctx.out.hint(&crate::text::clean(line))),
+                Ok(plan) => plan::before_signing(&plan.changes)
+                    .for_each(|line| self.ctx.out.hint(&crate::text::clean(line))),
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
             }
         } else if change.disrupts() {

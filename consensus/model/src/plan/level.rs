@@ -29,3 +29,7 @@ impl SiteState {
         self.below_level(board, level)
     }
 }
+
+/// The line of a plan whose order raises the site to level 3. Wording is fixed: it is in the digest of the plan.
+pub const WARNING: &str =
+    "! site  rises to feature level 3: no node can return to 0.2 afterwards, and every admin needs qb 0.3";
