@@ -1,5 +1,9 @@
 //! `qb site queue`.
 
+use qb_cli::cmd::help::parse;
+use qb_model::Name;
+use qb_model::plan::cancellation::RunningOrders;
+use qb_model::site::permit::Operation;
 use qb_model::waiting::WaitingOn;
 use serde_json::{Value, json};
 
@@ -60,5 +64,28 @@ fn only_a_complete_queue_says_that_nothing_is_queued() {
         assert_eq!((ran.code, ran.out.as_str()), (code, ""), "{ran:?}");
         assert!(ran.err.contains(text), "{ran:?}");
         assert_eq!(ran.err.contains("No operation is running or queued"), complete == Some(true), "{ran:?}");
+    }
+}
+
+#[test]
+fn every_operation_has_a_command_that_cancels_it_or_says_why_not() {
+    let [cluster, order] = ["main", "m1"].map(|name| name.parse::<Name>().unwrap());
+    let orders = |are_running: bool| RunningOrders {
+        host: "h1",
+        cluster: Some(&cluster),
+        maintenance: are_running.then_some(&order),
+        is_cluster_upgrading: are_running,
+        are_agents_upgrading: are_running,
+    };
+    for &operation in Operation::ALL {
+        let (command, note) = orders(true).cancellation(operation);
+        let Some(command) = command else {
+            let reasons = ["cannot be cancelled, because", "always apply the newest"];
+            assert!(reasons.iter().any(|reason| note.contains(reason)), "{operation:?}: {note}");
+            continue;
+        };
+        assert!(parse(Vec::from_iter(command.split(' ').map(String::from))).is_ok(), "{command}");
+        let (after_end, _) = orders(false).cancellation(operation);
+        assert_eq!(after_end.is_some(), operation == Operation::Join, "{operation:?}");
     }
 }

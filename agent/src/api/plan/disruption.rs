@@ -168,3 +168,6 @@ fn holds_without_permits(blocker: &Blocker) -> bool {
         other => matches!(other, Blocker::Redundancy { .. } | Blocker::Silent(_)),
     }
 }
+
+#[cfg(test)]
+mod tests;

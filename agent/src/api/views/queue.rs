@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 
 use qb_model::NodeId;
+use qb_model::plan::cancellation::RunningOrders;
 use qb_model::plan::permits::{Blocker, Claim, Schedule, Status};
 use qb_model::plan::why;
 use qb_model::site::permit::Operation;
@@ -55,7 +56,9 @@ impl SiteData<'_> {
                 Status::Waiting(blocker) => {
                     ("waiting", Some(schedule.waiting_on(blocker, claim.host.as_str(), claim.since)))
                 }
-                Status::Stalled => ("stalled", self.stalled_on(&claim.node)),
+                Status::Stalled => {
+                    ("stalled", Some(self.stalled_on(&claim.node).unwrap_or_else(|| stalled(claim))))
+                }
             };
             let (operation, (cancel_command, note)) = (claim.request.operation, self.cancellation(claim));
             let takes = operation.takes().iter().filter(|component| claim.takes(**component));
@@ -81,68 +84,25 @@ impl SiteData<'_> {
 
     /// The command that cancels a claim's order with what it does, or why there is none.
     fn cancellation(&self, claim: &Claim<'_>) -> (Option<String>, &'static str) {
-        const HALTS_UPGRADE: &str = "No further node is upgraded.";
         let (state, now) = (self.state, self.now);
-        let halt_maintenance = || {
-            let mut orders = state.maintenance(now).into_iter();
-            let own =
-                orders.find(|(order, cites)| Some(order.round(&cites.digest, now)) == claim.request.order);
-            own.map(|(order, _)| format!("qb node halt {}", order.name))
+        let mut orders = state.maintenance(now).into_iter();
+        let own = orders.find(|(order, cites)| Some(order.round(&cites.digest, now)) == claim.request.order);
+        let running = RunningOrders {
+            host: claim.host.as_str(),
+            cluster: claim.cluster,
+            maintenance: own.map(|(order, _)| &order.name),
+            is_cluster_upgrading: claim.cluster.and_then(|name| state.cluster(name)).is_some_and(is_rolling),
+            are_agents_upgrading: state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling()),
         };
-        let unless_ended = |command: Option<String>, note: &'static str| match command {
-            Some(_) => (command, note),
-            None => (
-                None,
-                "Its order has already ended or halted. The machine finishes or undoes its current step.",
-            ),
-        };
-        match claim.request.operation {
-            Operation::Drain | Operation::Reboot | Operation::Update => unless_ended(
-                halt_maintenance(),
-                "A running drain is undone, and a running update or reboot completes.",
-            ),
-            Operation::PowerOff => {
-                (halt_maintenance(), "A machine that is already shutting down has to be switched on by hand.")
-            }
-            Operation::Upgrade => {
-                let rolling = claim.cluster.filter(|name| state.cluster(name).is_some_and(is_rolling));
-                unless_ended(rolling.map(|name| format!("qb cluster halt {name}")), HALTS_UPGRADE)
-            }
-            Operation::AgentUpgrade => {
-                let rolling = state.agent_upgrade().filter(|upgrade| upgrade.rolling());
-                unless_ended(rolling.map(|_| "qb agent stop".to_owned()), HALTS_UPGRADE)
-            }
-            Operation::Join => (
-                claim.cluster.map(|name| format!("qb cluster detach {name} {}", claim.host)),
-                "The machine returns to the pool.",
-            ),
-            Operation::Detach => (
-                None,
-                "A detach cannot be cancelled, because the site has already recorded that the node leaves. Attach a machine afterwards.",
-            ),
-            Operation::Options => {
-                (None, "Nodes always apply the newest options. Set the earlier values with `qb cluster set`.")
-            }
-            Operation::Groups => (
-                None,
-                "Nodes always apply the newest settings of their groups. Change them back with `qb cluster group`.",
-            ),
-            Operation::Registries => (
-                None,
-                "Nodes always apply the newest registry settings. Change them back with `qb cluster registry`, or the proxy with `qb cluster set`.",
-            ),
-            Operation::Rotation => (
-                None,
-                "A rotation cannot be cancelled, because nodes may already depend on the new authorities.",
-            ),
-            Operation::Renewal => {
-                (None, "A renewal cannot be cancelled, because the certificates would expire.")
-            }
-            Operation::Restore => {
-                (None, "A restore cannot be cancelled, because etcd's data may already be replaced.")
-            }
-        }
+        running.cancellation(claim.request.operation)
     }
+}
+
+/// The reason of a stalled claim whose machine reports no fault.
+fn stalled(claim: &Claim<'_>) -> WaitingOn {
+    let (host, noun) = (claim.host.as_str(), claim.request.operation.noun());
+    let text = format!("has not finished its {noun}, which is overdue, failing or on hold");
+    WaitingOn::person("permit.stalled", host, text, claim.since, ("operator", format!("qb node logs {host}")))
 }
 
 fn is_rolling(cluster: &Cluster) -> bool {

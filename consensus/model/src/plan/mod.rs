@@ -1,6 +1,7 @@
 //! The planner: what the leader should order next, as a pure function of state, reports and time. Every replica
 //! checks each proposal again when it applies it, so a wrong or lying leader cannot order what no intent implies.
 
+pub mod cancellation;
 pub mod cluster_upgrade;
 pub mod first_reports;
 pub mod fleet;
