@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blockers::Options;
+use super::controllers::taint_matches_cordon;
 use super::state::{Action, Drain, Replacements, Snapshot, Status};
 use crate::kubernetes::client::{Api, ApiError, ObjectRef, Refusal, Resource};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
@@ -19,6 +20,8 @@ use crate::service::progress::StepError;
 const DECISIONS: usize = 3;
 /// Most bytes of the reason for which an eviction is refused. An admission webhook can send any text: the log gets a longer one.
 const REASON_BYTES: usize = 240;
+/// How often a node is read for its taint right after the cordon, and the pause in between.
+const TAINT_READS: (u32, Duration) = (20, Duration::from_millis(25));
 /// Pause between two readings of a terminating pod.
 const TERMINATING_PAUSE: Duration = Duration::from_millis(150);
 /// Seconds after its deletion from which a pod is read only once in a round: it may stay for hours.
@@ -116,6 +119,9 @@ impl NodeApi {
                 Action::SetCordoned(cordoned) => {
                     store(&drain)?;
                     self.set_cordoned(cordoned).await?;
+                    if cordoned {
+                        self.await_taint().await?;
+                    }
                 }
                 Action::Report(status) => {
                     if let Status::Blocked(report) | Status::TakenBack(report) = &status
@@ -141,6 +147,17 @@ impl NodeApi {
             }
         }
         Ok(Status::Waiting(format!("something else keeps changing the cordon of {}", self.name)))
+    }
+
+    /// Gives an active controller manager time to respond to the cordon, which saves the drain a round.
+    async fn await_taint(&mut self) -> Result<(), StepError> {
+        for _ in 0..TAINT_READS.0 {
+            if taint_matches_cordon(&self.node().await?) {
+                break;
+            }
+            sleep(TAINT_READS.1).await;
+        }
+        Ok(())
     }
 
     /// The pause after [`Status::Waiting`]. It lasts for `limit`, or until the pods that were terminating have gone. They are

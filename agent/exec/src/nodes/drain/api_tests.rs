@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::api::NodeApi;
 use super::blockers::Options;
+use super::controllers::{CHECK_MS, DOWN_MS, SETTLE_MS};
 use super::leaving;
 use super::state::{BLOCKED_MS, Drain, Replacements, Status};
 use super::state_tests::{budget, empty_dir, node, patched, pod, tolerant, unmanaged};
@@ -30,12 +31,17 @@ struct Cluster {
     budgets: Vec<Value>,
     ready: u32,
     lacks_rights: bool,
+    lacks_controllers: bool,
     /// The requests that changed something.
     changes: Vec<String>,
 }
 
 impl Cluster {
     fn answer(&mut self, method: &str, path: &str, body: &Value) -> (StatusCode, Value) {
+        if !self.lacks_controllers && !self.node.is_null() {
+            let is_cordoned = self.node["spec"]["unschedulable"] == true;
+            self.node["spec"]["taints"] = node(is_cordoned)["spec"]["taints"].clone();
+        }
         let found = match (method, Vec::from_iter(path.split('/').skip(1)).as_slice()) {
             ("GET", ["api", "v1", "nodes", "h2"]) => self.node.clone(),
             ("PATCH", ["api", "v1", "nodes", "h2"]) => {
@@ -154,6 +160,17 @@ impl Fixture {
         self.api.drain(drain, options, Millis(now), store).await.unwrap()
     }
 
+    /// Rounds before `until`, all of which wait for a controller manager that does not run.
+    async fn miss_controllers(&mut self, until: u64) {
+        self.cluster().lacks_controllers = true;
+        for round in 0..until / CHECK_MS {
+            let Status::Waiting(text) = self.drain(round * CHECK_MS).await else {
+                panic!("it does not wait")
+            };
+            assert!(text.contains("waits for kube-controller-manager"), "{text}");
+        }
+    }
+
     async fn detach(&mut self, order: u8) -> Result<(), StepError> {
         let file = DrainFile { root: &self.root, path: "drain.json" };
         leaving::drain(
@@ -164,6 +181,46 @@ impl Fixture {
             |_| (),
         )
         .await
+    }
+}
+
+#[tokio::test]
+async fn evictions_wait_for_the_controller_manager_even_with_a_stale_taint() {
+    for is_tainted in [false, true] {
+        let mut site = Fixture::new(vec![pod("web", 1)], vec![]).await;
+        site.cluster().node = patched(node(is_tainted), &json!({"spec": {"unschedulable": false}}));
+        site.miss_controllers(3 * CHECK_MS).await;
+        // The time between two rounds, as during an outage of the API, does not count in full.
+        assert!(matches!(site.drain(DOWN_MS).await, Status::Waiting(_)));
+        site.cluster().lacks_controllers = false;
+        for (now, pods) in [(0, 1), (SETTLE_MS - 1, 1), (SETTLE_MS, 0)] {
+            site.drain(DOWN_MS + now).await;
+            assert_eq!(site.cluster().pods.len(), pods, "at {now}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_a_controller_manager_a_worker_keeps_its_pods_and_tries_again() {
+    let mut site = Fixture::new(vec![pod("web", 1)], vec![]).await;
+    site.miss_controllers(DOWN_MS).await;
+    let Status::TakenBack(report) = site.drain(DOWN_MS).await else { panic!("it goes on") };
+    assert!(report.text().starts_with("kube-controller-manager does not respond"), "{report:?}");
+    assert_eq!(site.cluster().changes, ["unschedulable=true", "unschedulable=false"]);
+    site.cluster().lacks_controllers = false;
+    site.drain(2 * DOWN_MS).await;
+    assert!(site.cluster().pods.is_empty());
+}
+
+#[tokio::test]
+async fn without_a_controller_manager_a_control_plane_node_or_a_forced_drain_goes_ahead() {
+    let control_plane = json!({"node-role.kubernetes.io/control-plane": ""});
+    for (labels, on_timeout) in [(control_plane, OnTimeout::Undo), (json!({}), OnTimeout::Delete)] {
+        let mut site = Fixture::new(vec![pod("web", 1)], vec![]).await;
+        site.cluster().node["metadata"]["labels"] = labels;
+        site.miss_controllers(DOWN_MS).await;
+        site.drain_with(&Options { on_timeout, ..Options::MAINTENANCE }, DOWN_MS).await;
+        assert_eq!(site.cluster().changes, ["unschedulable=true", "evict web-1 by policy/v1"]);
     }
 }
 

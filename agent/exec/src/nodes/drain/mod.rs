@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `blockers.rs` | the options of a drain; which pods must leave, and which never could. Pure |
 //! | `choices.rs` | verifies the site's policy for drains |
+//! | `controllers.rs` | whether kube-controller-manager is active. Pure |
 //! | `state.rs` | what a drain does next, when it is taken back, and whether evicted pods are replaced. Pure |
 //! | `report.rs` | words what it waits for. Pure |
 //! | `api.rs` | carries that out at the API server |
@@ -20,6 +21,7 @@ pub(crate) mod api;
 mod api_tests;
 pub(crate) mod blockers;
 pub(crate) mod choices;
+mod controllers;
 mod leaving;
 pub(crate) mod on_host;
 pub(crate) mod preview;

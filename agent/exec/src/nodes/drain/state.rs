@@ -17,6 +17,7 @@ use qb_model::words::span;
 use serde::{Deserialize, Serialize};
 
 use super::blockers::{self, Options};
+use super::controllers::{Activity, Controllers, DOWN_MS, taint_matches_cordon};
 use super::report::Report;
 
 /// Milliseconds for which a drain may be blocked before it is taken back. A workload may be scaling just now, and some
@@ -42,7 +43,7 @@ pub(super) struct Snapshot {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Drained,
-    /// Pods are being evicted.
+    /// Pods are being evicted, or will be once the controller manager is active.
     Waiting(String),
     /// It could not end, so it evicts nothing. The node is still cordoned.
     Blocked(Report),
@@ -104,6 +105,8 @@ pub(crate) struct Drain {
     pub(super) unanswered: Vec<String>,
     /// Since when a node that leaves has not been ready.
     unready_since: Option<Millis>,
+    /// The wait for the controller manager, before the first eviction.
+    controllers: Controllers,
 }
 
 /// When the grace period of a terminating pod ends.
@@ -150,17 +153,27 @@ impl Drain {
                 Phase::TimedOut { since, held, report, limit }
                     if *limit == (options.timeout_ms, options.on_timeout) =>
                 {
-                    (now.since(*since) < RETRY_MS && !held.is_disjoint(&self.pods)).then(|| report.clone())
+                    let pause_ms = if self.controllers.is_down() { DOWN_MS } else { RETRY_MS };
+                    (now.since(*since) < pause_ms && !held.is_disjoint(&self.pods)).then(|| report.clone())
                 }
                 _ => blockers(&pods),
             };
             match cause {
                 Some(_) if self.owns_cordon => return Action::SetCordoned(false),
                 Some(report) => return Action::Report(Status::TakenBack(report)),
-                None => self.phase = Phase::Checking { since: now },
+                None => {
+                    (self.phase, self.controllers) = (Phase::Checking { since: now }, Controllers::default())
+                }
             }
         }
         if !is_cordoned {
+            // The taint of an earlier cordon would pass for the response to this one.
+            if !is_skipped
+                && !taint_matches_cordon(&seen.node)
+                && let Some(action) = self.await_controllers(seen, &pods, options, now)
+            {
+                return action;
+            }
             (self.phase, self.owns_cordon) = (Phase::New, true);
             return Action::SetCordoned(true);
         }
@@ -181,11 +194,53 @@ impl Drain {
                     return self.decide(seen, options, now);
                 }
                 None => {
-                    self.phase = Phase::Evicting { since: now, steps_left: 2 * pods.len(), deletes: false }
+                    if let Some(action) = self.await_controllers(seen, &pods, options, now) {
+                        return action;
+                    }
+                    self.controllers = Controllers::default();
+                    self.phase = Phase::Evicting { since: now, steps_left: 2 * pods.len(), deletes: false };
                 }
             }
         }
         if pods.is_empty() { Action::Report(Status::Drained) } else { Action::Evict(pods) }
+    }
+
+    /// What to do instead of evicting `pods` while the controller manager is not active. If it is down, a control plane
+    /// node goes ahead, since its restart or replacement may be the repair.
+    fn await_controllers<'a>(
+        &mut self,
+        seen: &'a Snapshot,
+        pods: &[&Pod],
+        options: &Options,
+        now: Millis,
+    ) -> Option<Action<'a>> {
+        if pods.is_empty() {
+            return None;
+        }
+        let text = match self.controllers.check(&seen.node, now) {
+            Activity::Active => return None,
+            Activity::Late => "the drain waits for kube-controller-manager, which replaces evicted pods",
+            Activity::Settling => {
+                "the drain waits a few seconds, since kube-controller-manager has just returned"
+            }
+            Activity::Down if seen.node.is_control_plane() || options.on_timeout == OnTimeout::Delete => {
+                return None;
+            }
+            Activity::Down => {
+                let report =
+                    Report::new("kube-controller-manager does not respond, so nothing would replace");
+                let names = pods.iter().map(|pod| pod.full_name()).collect();
+                let remedy = options.or_delete("find the cause with `qb cluster health` and repair it");
+                self.phase = Phase::TimedOut {
+                    since: now,
+                    held: pods.iter().map(|pod| pod.metadata.uid.clone()).collect(),
+                    report: report.with("these pods", names, &remedy),
+                    limit: (options.timeout_ms, options.on_timeout),
+                };
+                return Some(self.decide(seen, options, now));
+            }
+        };
+        Some(Action::Report(Status::Waiting(text.to_owned())))
     }
 
     /// Takes note of a round of evictions, and returns what the drain waits for. `refusals` has the API's reason by UID.

@@ -11,6 +11,7 @@ use qb_model::ids::Millis;
 use serde_json::{Value, json};
 
 use super::blockers::{self, Options};
+use super::controllers::TAINT;
 use super::state::{
     Action, BLOCKED_MS, Drain, REPLACEMENTS_MS, RETRY_MS, Replacements, Snapshot, Status, UNREADY_MS,
 };
@@ -50,8 +51,9 @@ pub(super) fn budget(app: &str, desired: i64, expected: i64) -> Value {
 }
 
 pub(super) fn node(cordoned: bool) -> Value {
+    let taints = Vec::from_iter(cordoned.then(|| json!({"key": TAINT, "effect": "NoSchedule"})));
     json!({
-        "metadata": {"name": "h2"}, "spec": {"unschedulable": cordoned},
+        "metadata": {"name": "h2"}, "spec": {"unschedulable": cordoned, "taints": taints},
         "status": {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": "v1.36.2"}},
     })
 }
