@@ -12,6 +12,7 @@
 //! | `record.rs` | the orders that this machine has begun, on its disk; which step comes next |
 //! | `permit.rs` | asks the site before a drain, an installation and a restart |
 //! | `pods.rs` | the steps in Kubernetes: the [drain](crate::nodes::drain) of this node, and its return |
+//! | `left_cordon.rs` | lifts the cordon of a failed run when the API is back |
 //! | `upgrade.rs` | drains this node for an upgrade of its cluster |
 //! | `cordons.rs` | on a control plane node: cordons the nodes that healing names |
 //! | `update.rs` | the two steps of an update: download, and install |
@@ -20,6 +21,7 @@
 //! | `on_host.rs` | in the helper: the restart |
 
 mod cordons;
+mod left_cordon;
 pub(crate) mod on_host;
 pub(crate) mod packages;
 mod pending;
@@ -100,8 +102,7 @@ impl Exec {
             .transpose()?;
         let stands = |run: &Run| request.standing.contains(&run.progress.cites);
         let change = |runs: &mut Vec<Run>| {
-            // An order is remembered for as long as it could be presented again.
-            runs.retain(|run| !run.progress.step.is_final() || clock::now() < run.until);
+            runs.retain(|run| run.is_kept(clock::now()));
             // A run that has changed nothing yet makes room for another order, and is begun again later.
             let is_wanted = |run: &Run| {
                 stands(run) && new.as_ref().is_none_or(|new| new.progress.cites == run.progress.cites)

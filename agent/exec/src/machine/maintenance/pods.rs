@@ -1,5 +1,6 @@
 //! The steps of maintenance that happen in Kubernetes: this node is drained, and later takes pods again.
 
+use qb_drivers::kube::Node;
 use qb_model::action::Task;
 use qb_model::board::MaintenanceStep as Step;
 use qb_model::board::REBOOT_MS;
@@ -22,13 +23,23 @@ impl Exec {
         // A run that was halted meanwhile must not cordon or evict any more.
         let store =
             |run: &Run| self.save_run(run, Step::Draining)?.then_some(()).ok_or_else(StepError::cancelled);
-        let mut api = NodeApi::own().await?;
+        let found = own_node().await;
+        let left = self.left_cordon()?;
+        // The node is still drained from its last restart, and another one may bring the API back.
+        if found.is_err()
+            && run.task.may_restart()
+            && let Some(left) = left.as_ref().filter(|left| left.boot.is_some())
+        {
+            run.kubelet_boot.clone_from(&left.kubelet_boot);
+            return Ok(StepOutcome::Next(run.after_drain()));
+        }
+        let (mut api, node) = found?;
         if run.was_cordoned.is_none() {
-            let node = api.node().await?;
             run.kubelet_boot = node.boot_id().to_owned();
-            run.was_cordoned = Some(node.is_cordoned());
+            run.was_cordoned = Some(node.is_cordoned() && left.is_none());
             store(run)?;
         }
+        self.forget_left_cordon()?;
         if !run.task.disrupts() {
             api.set_cordoned(run.task == Task::Cordon).await?;
             return Ok(StepOutcome::Next(run.after_drain()));
@@ -64,11 +75,33 @@ async fn awaits_api_server(exec: &Exec) -> bool {
     !answer.is_ok_and(|(status, _)| status.is_success())
 }
 
-/// Advances the step `returning`. Replacements that are not ready in time fail the run, so that the next machine does not
-/// take down the remaining replicas.
-pub(super) async fn return_to_service(exec: &Exec, run: &mut Run) -> Result<StepOutcome, StepError> {
+async fn own_node() -> Result<(NodeApi, Node), StepError> {
     let mut api = NodeApi::own().await?;
     let node = api.node().await?;
+    Ok((api, node))
+}
+
+/// Advances the step `returning`. An API that keeps failing fails the run.
+pub(super) async fn return_to_service(exec: &Exec, run: &mut Run) -> Result<StepOutcome, StepError> {
+    // It has neither cordoned nor restarted the node, so it needs no API.
+    if run.was_cordoned.is_none() && run.boot.is_none() {
+        return Ok(StepOutcome::Next(run.end()));
+    }
+    let outcome = try_return(exec, run).await;
+    if let Err(error) = &outcome {
+        if run.miss_api(&error.text, clock::now()) {
+            return Ok(StepOutcome::Next(run.end()));
+        }
+    } else {
+        run.errors_since = None;
+    }
+    outcome
+}
+
+/// Replacements that are not ready in time fail the run, so that the next machine does not take down the remaining
+/// replicas.
+async fn try_return(exec: &Exec, run: &mut Run) -> Result<StepOutcome, StepError> {
+    let (mut api, node) = own_node().await?;
     // The kubelet's status from before the restart may still stand.
     if run.boot.is_some() && (node.boot_id() == run.kubelet_boot || !node.is_ready()) {
         if clock::now().since(run.progress.since) <= REBOOT_MS {

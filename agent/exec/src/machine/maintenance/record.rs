@@ -4,6 +4,7 @@ use qb_model::action::{Maintenance, Task};
 use qb_model::board::{MaintenanceProgress, MaintenanceStep as Step, REBOOT_MS};
 use qb_model::drain::{DrainKind, DrainOptions};
 use qb_model::ids::{Digest, Millis};
+use qb_model::words::abridged;
 use serde::{Deserialize, Serialize};
 
 use crate::host::dir::Dir;
@@ -14,6 +15,8 @@ use crate::service::progress::StepError;
 /// The file, in the executor's directory.
 const FILE: &str = "maintenance.json";
 const FILE_BYTES: u64 = 4 << 20;
+/// Most bytes of an error of the API in the text of a failure.
+const CAUSE_BYTES: usize = 240;
 
 /// This machine's part of one order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +52,12 @@ pub(super) struct Run {
     /// Whether the step needs a permit that it does not have yet. A download needs none.
     #[serde(default)]
     pub(super) awaits_permit: bool,
+    /// Since when every attempt to return to service has ended with an error.
+    #[serde(default)]
+    pub(super) errors_since: Option<Millis>,
+    /// Whether it has failed without lifting its cordon, which is still to be done.
+    #[serde(default)]
+    pub(super) has_left_cordon: bool,
 }
 
 fn default_options() -> DrainOptions {
@@ -74,6 +83,8 @@ impl Run {
             note: String::new(),
             is_announced: false,
             awaits_permit: false,
+            errors_since: None,
+            has_left_cordon: false,
         }
     }
 
@@ -133,6 +144,29 @@ impl Run {
         if now.since(self.progress.since) > REBOOT_MS {
             self.fail("the node's API server did not become ready; `qb cluster health` shows why".to_owned());
         }
+    }
+
+    /// Notes an error of the API in the step `returning`. Returns whether the run has failed: if it stayed open, it would
+    /// block this machine's next order, which may be the repair.
+    pub(super) fn miss_api(&mut self, cause: &str, now: Millis) -> bool {
+        if now.since(*self.errors_since.get_or_insert(now)) <= REBOOT_MS {
+            return false;
+        }
+        self.has_left_cordon =
+            self.drain.as_ref().map_or(self.was_cordoned == Some(false), |drain| drain.owns_cordon);
+        let (minutes, cause) = (REBOOT_MS / 60_000, abridged(cause, CAUSE_BYTES));
+        let cordon = if self.has_left_cordon { ". The node is uncordoned when the API is back" } else { "" };
+        let earlier = self.failure.take().map(|why| format!("{why}; then ")).unwrap_or_default();
+        self.fail(format!(
+            "{earlier}requests to the Kubernetes API failed for {minutes} minutes: {cause}; `qb cluster health` shows \
+             what to repair{cordon}"
+        ));
+        true
+    }
+
+    /// Whether it stays on record: while something is left to do, or its order could be presented again.
+    pub(super) fn is_kept(&self, now: Millis) -> bool {
+        !self.progress.step.is_final() || self.has_left_cordon || now < self.until
     }
 
     /// The last step.
@@ -201,6 +235,24 @@ mod tests {
             let mut run = Run { boot, is_stopped, ..rebooted() };
             run.miss_api_server(Millis(run.progress.since.0 + waited_ms));
             assert_eq!((run.needs_api_server(), run.end()), (waits, end), "{run:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_without_an_api_fails_and_is_kept_until_its_own_cordon_is_lifted() {
+        for (drain, is_left) in
+            [(Some(Drain::new(true)), true), (Some(Drain::new(false)), false), (None, true)]
+        {
+            let (mut run, end) = (Run { drain, ..rebooted() }, Millis(3 * REBOOT_MS + 1));
+            let times = [Millis(2 * REBOOT_MS), Millis(3 * REBOOT_MS), end];
+            assert_eq!(times.map(|now| run.miss_api("connection refused", now)), [false, false, true]);
+            run.go_to(run.end(), end);
+            let run: Run = serde_json::from_value(json!(run)).expect("a run");
+            assert_eq!(
+                (run.progress.step, run.has_left_cordon, run.is_kept(end)),
+                (Step::Failed, is_left, is_left)
+            );
+            assert!(run.progress.text.contains("connection refused; `qb cluster health`"), "{run:?}");
         }
     }
 

@@ -56,10 +56,13 @@ pub(crate) async fn run(ticker: Ticker) {
     }
 }
 
-/// Makes one attempt at the current step. Returns the pause before the next attempt; none if no order is under way.
+/// Makes one attempt at the current step. Returns the pause before the next attempt; none if nothing is left to do.
 async fn advance(exec: &Exec) -> Result<Option<Duration>, StepError> {
     let open = exec.with_runs(|runs| runs.iter().find(|run| !run.progress.step.is_final()).cloned())?;
-    let Some(mut run) = open else { return Ok(None) };
+    let Some(mut run) = open else { return exec.lift_left_cordon().await };
+    if run.is_queued() {
+        exec.lift_left_cordon().await?;
+    }
     let step = run.progress.step;
     if run.awaits_permit && !run.is_downloading() {
         let pause = match exec.0.check_not_held() {

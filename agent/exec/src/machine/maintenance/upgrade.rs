@@ -73,12 +73,13 @@ impl Exec {
         let was_cordoned = match before {
             Some(record) => record.was_cordoned,
             None => {
-                let was_cordoned = api.node().await?.is_cordoned();
+                let was_cordoned = api.node().await?.is_cordoned() && self.left_cordon()?.is_none();
                 file.remove()?;
                 self.save_upgrade_drain(&Record { was_cordoned, drained_for: None })?;
                 was_cordoned
             }
         };
+        self.forget_left_cordon()?;
         let drain = match file.read()? {
             Some((of, drain)) if of == order => drain,
             Some((_, earlier)) => Drain::new(earlier.owns_cordon),
