@@ -4,9 +4,11 @@
 //! | file | what |
 //! |---|---|
 //! | `reconcile/upgrade.rs` | the drain around an upgrade, and the reason for its rollback |
+//! | `reconcile/upgrade_start.rs` | the order of drain and permits before an upgrade, and when a halt ends them |
 //! | `reconcile/work.rs` | progress and failures, for this node's reports |
 
 mod upgrade;
+mod upgrade_start;
 mod work;
 
 use std::sync::Arc;
@@ -22,7 +24,8 @@ use qb_model::site::permit::Operation;
 use qb_model::state::{NodePhase, SiteState};
 use tokio::sync::watch;
 
-use self::upgrade::{Start, begin_upgrade, end_drain, plain_reason};
+use self::upgrade::{begin_upgrade, end_drain, plain_reason};
+use self::upgrade_start::Start;
 use self::work::{clear_work, publish_progress, record_failure, set_work};
 use super::grounds::grounds;
 use super::{balancer, join_secrets};
@@ -92,15 +95,11 @@ pub async fn run(reconciler: Arc<Reconciler>) {
                 }
                 tries.1 += 1;
                 permit.get_or_insert_with(|| reconciler.node.permits.guard(Operation::Upgrade));
-                // A stage that hangs must not hold up the order that takes this machine out of its cluster.
-                let is_superseded = |state: &Arc<SiteState>| {
-                    open_order(state, &reconciler)
-                        .is_some_and(|new| new.stage == Stage::Leave && new != *order)
+                let open = |state: &Arc<SiteState>| {
+                    open_order(state, &reconciler).map(|new| (new.stage, new.digest()))
                 };
-                let done = tokio::select! {
-                    done = carry_out(&reconciler, order, tries.1) => done,
-                    Ok(()) = state.wait_for(is_superseded) => continue,
-                };
+                let work = Box::pin(carry_out(&reconciler, order, tries.1));
+                let Some(done) = unless_superseded(work, digest, &mut state, open).await else { continue };
                 match done {
                     // If the state does not show the result by then, the order is carried out again.
                     Ok(()) => Some(RETRY_PAUSE.1),
@@ -126,6 +125,22 @@ pub async fn run(reconciler: Arc<Reconciler>) {
             () = pause_over => {}
             () = reconciler.node.cancel.cancelled() => return,
         }
+    }
+}
+
+/// Runs the `work` for an order, and drops it when the `open` order is another one that takes this machine out of its
+/// cluster: a stage that hangs must not hold that up.
+async fn unless_superseded<S: Clone, T>(
+    work: impl Future<Output = T>,
+    order: Digest,
+    watched: &mut Snapshots<S>,
+    open: impl Fn(&S) -> Option<(Stage, Digest)>,
+) -> Option<T> {
+    let is_superseded =
+        |state: &S| open(state).is_some_and(|(stage, new)| stage == Stage::Leave && new != order);
+    tokio::select! {
+        done = work => Some(done),
+        Ok(()) = watched.wait_for(is_superseded) => None,
     }
 }
 
@@ -322,6 +337,21 @@ async fn supplies(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_another_order_to_leave_interrupts_a_hung_stage() {
+        let (own, other) = (Digest([1; 32]), Digest([2; 32]));
+        let (state, watched) = watch::channel(Some((Stage::Restore, own)));
+        let mut watched = Snapshots::from(watched);
+        let hung = std::future::pending::<()>();
+        let mut work = Box::pin(unless_superseded(hung, own, &mut watched, |open| *open));
+        for open in [None, Some((Stage::Join, other)), Some((Stage::Leave, own))] {
+            state.send_replace(open);
+            assert!(tokio::time::timeout(CATCH_UP, &mut work).await.is_err(), "{open:?}");
+        }
+        state.send_replace(Some((Stage::Leave, other)));
+        assert_eq!(tokio::time::timeout(CATCH_UP, work).await, Ok(None));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_its_own_order_cuts_a_pause_short() {

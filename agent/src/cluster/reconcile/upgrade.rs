@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use qb_exec::{RemoteError, StageError, remedy_without_retry};
 use qb_model::assignment::Assignment;
 use qb_model::board::StepState as Shown;
@@ -11,21 +12,58 @@ use qb_model::site::permit::{Operation, Phase, Request};
 use qb_model::strict::is_plain_text;
 use qb_model::waiting::NODE_LOGS;
 
+use super::upgrade_start::{self, Begun, Start, Steps};
 use super::work::set_work;
 use super::{Reconciler, StageFailure, open_order};
 use crate::cluster::grounds::{cited, of_trust};
 use crate::cluster::standing::drain_policy;
+use crate::context::files;
 
 /// Pause between two checks of the drain for an upgrade.
 const DRAIN_PAUSE: Duration = Duration::from_secs(1);
+/// The file, in the agent's directory, with the digest of the last order to upgrade that went to the executor.
+const BEGUN_FILE: &str = "cluster-upgrade";
 
-/// How the wait before an upgrade ended.
-#[derive(PartialEq, Eq)]
-pub(super) enum Start {
-    /// The node may be upgraded now.
-    Ready,
-    /// The upgrade was halted, and has not touched this node's software.
-    CalledOff,
+/// One attempt at an order to upgrade.
+struct Attempt<'a> {
+    reconciler: &'a Reconciler,
+    order: &'a Assignment,
+    tries: u32,
+}
+
+impl Steps for Attempt<'_> {
+    fn is_halted(&self) -> Option<bool> {
+        let node = &self.reconciler.node;
+        let state = node.site();
+        let is_active =
+            !node.cancel.is_cancelled() && open_order(&state, self.reconciler).as_ref() == Some(self.order);
+        is_active.then(|| !state.cluster(&self.order.cluster).is_some_and(|cluster| cluster.upgrades()))
+    }
+
+    fn drain(&self) -> BoxFuture<'_, Result<bool, RemoteError>> {
+        Box::pin(drain(self.reconciler, self.order, self.tries))
+    }
+
+    fn ask(&self, phase: Phase) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let request = Request::new(Operation::Upgrade, phase, Some(self.order.cites.digest));
+            let is_granted = self.reconciler.node.ask_permit(request).await;
+            if !is_granted {
+                set_work(
+                    self.reconciler,
+                    self.order,
+                    self.tries,
+                    (1, 1),
+                    ("wait for a permit", Shown::Applying),
+                );
+            }
+            is_granted
+        })
+    }
+
+    fn end_drain(&self) -> BoxFuture<'_, ()> {
+        Box::pin(end_drain(self.reconciler, self.order, self.tries))
+    }
 }
 
 /// Drains this node unless the site's policy says otherwise, and waits for the permit to restart its services.
@@ -42,45 +80,38 @@ pub(super) async fn begin_upgrade(
             "to upgrade without drains: qb node policy --drain-upgrades off",
         )
     };
-    let request = |phase| Request::new(Operation::Upgrade, phase, Some(order.cites.digest));
     // The order is the permit for the first attempt. After a failure, other work may have got its turn.
     let is_held =
         |own: &Request| own.operation == Operation::Upgrade && (own.has_begun || own.phase == Phase::Restart);
-    let mut may_drain = tries == 1 || node.permits.requests().iter().any(is_held);
-    // A drain that is not done proves that no earlier attempt has begun the upgrade, which would have to be finished.
-    let mut is_untouched = false;
-    loop {
-        let state = node.site();
-        let upgrade = cited(&state, &state.upgrade_drain_intent(order)).filter(|_| {
-            !node.cancel.is_cancelled() && open_order(&state, reconciler).as_ref() == Some(order)
-        });
-        let upgrade = upgrade.ok_or_else(|| failed("the order is no longer active".to_owned()))?;
-        let is_halted = !state.cluster(&order.cluster).is_some_and(|cluster| cluster.upgrades());
-        if is_halted && is_untouched {
-            return Ok(Start::CalledOff);
-        }
-        let exec = node.exec.get().and_then(|exec| exec.remote());
-        if let Some(exec) = exec.filter(|_| may_drain && cluster_upgrade::drains(&state, &node.id())) {
-            match exec
-                .drain_for_upgrade(upgrade, of_trust(&state), drain_policy(Some(exec), &state).await)
-                .await
-            {
-                Ok(None) => {}
-                Ok(Some(left)) => {
-                    is_untouched = true;
-                    show_and_pause(reconciler, order, tries, &format!("drain: {left}")).await;
-                    continue;
-                }
-                Err(RemoteError::Refused(_)) if is_halted => return Ok(Start::CalledOff),
-                Err(error) => return Err(failed(error.to_string())),
-            }
-        }
-        if !node.ask_permit(request(if may_drain { Phase::Restart } else { Phase::Drain })).await {
-            set_work(reconciler, order, tries, (1, 1), ("wait for a permit", Shown::Applying));
-        } else if std::mem::replace(&mut may_drain, true) {
-            return Ok(Start::Ready);
-        }
+    let may_drain = tries == 1 || node.permits.requests().iter().any(is_held);
+    let (path, digest) = (node.config.state.join(BEGUN_FILE), order.digest().0);
+    let begun = match files::read_bounded(&path, 32) {
+        Ok(Some(stored)) if stored == digest => Begun::Yes,
+        Ok(_) if node.site().uses_permits() => Begun::No,
+        _ => Begun::Unknown,
+    };
+    let attempt = Attempt { reconciler, order, tries };
+    let start = upgrade_start::wait(&attempt, begun, may_drain).await.map_err(failed)?;
+    if start == Start::Ready && begun != Begun::Yes {
+        files::write_atomic(&path, &digest, 0o600)
+            .map_err(|e| StageFailure::new("record the upgrade", e.to_string(), "the agent tries again"))?;
     }
+    Ok(start)
+}
+
+/// See [`Steps::drain`].
+async fn drain(reconciler: &Reconciler, order: &Assignment, tries: u32) -> Result<bool, RemoteError> {
+    let (node, state) = (&reconciler.node, reconciler.node.site());
+    let exec = node.exec.get().and_then(|exec| exec.remote());
+    let Some(exec) = exec.filter(|_| cluster_upgrade::drains(&state, &node.id())) else { return Ok(true) };
+    let upgrade = cited(&state, &state.upgrade_drain_intent(order))
+        .ok_or_else(|| RemoteError::Refused("the order is no longer active".to_owned()))?;
+    let policy = drain_policy(Some(exec), &state).await;
+    let Some(left) = exec.drain_for_upgrade(upgrade, of_trust(&state), policy).await? else {
+        return Ok(true);
+    };
+    show_and_pause(reconciler, order, tries, &format!("drain: {left}")).await;
+    Ok(false)
 }
 
 /// Waits until this node takes pods again, so that the next one is not drained before. Its API server may have just

@@ -105,6 +105,24 @@ fn the_others_are_reset_then_the_store_is_restored_then_they_join() {
 }
 
 #[test]
+fn a_delete_orders_a_node_to_leave_whose_restore_hangs() {
+    let mut site = blue();
+    site.must("olga", restore(103, &[102, 104]), &[OLGA]);
+    site.lead(&[]);
+    site.done(102);
+    site.done(104);
+    site.lead(&[]);
+    assert_eq!(site.order_of(103).stage, Stage::Restore);
+    site.must("olga", delete("blue"), &[OLGA]);
+    site.lead(&[]);
+    site.done(105);
+    site.lead(&[]);
+    assert_eq!(site.order_of(103).stage, Stage::Leave);
+    site.done(103);
+    assert!(site.state.cluster(&name("blue")).is_none());
+}
+
+#[test]
 fn nobody_waits_for_those_that_are_away() {
     let mut site = blue();
     heard(&mut site, &[103, 104, 105]);
