@@ -68,6 +68,7 @@ async fn import(
     })?;
     let grounds = grounds(&node.site(), &order)
         .map_err(|cause| Unfinished::Failed { cause, remedy: "qb audit verify" }.encode())?;
+    bundles::publisher::check(bundles, &order.bundle).await?;
     // This is also called while nothing arrives, and then the trouble of the last attempt still applies.
     let (digest, before) = (order.bundle, AtomicU32::new(u32::MAX));
     let go_on = |_: &str| {

@@ -11,6 +11,7 @@
 //! | `bundles/offers.rs` | which bundles of Kubernetes the site has |
 //! | `bundles/fleet.rs` | downloads the bundles that orders of the fleet name |
 //! | `bundles/remote.rs` | lists the bundles of other members |
+//! | `bundles/publisher.rs` | says when the publisher of a bundle is no longer trusted |
 //! | `bundles/backups.rs` | copies of clusters' backups on other machines |
 //! | `bundles/push.rs` | receives and sends whole files over the API |
 //! | `bundles/pieces.rs` | receives over the API only the chunks that the site lacks |
@@ -27,6 +28,7 @@ mod maintenance;
 mod offers;
 mod origin;
 pub(crate) mod pieces;
+pub(crate) mod publisher;
 pub(crate) mod push;
 pub(crate) mod releases;
 pub(crate) mod remote;

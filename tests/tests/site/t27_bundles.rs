@@ -1,6 +1,6 @@
 //! A large bundle goes through a site: to those that install from it, and beside everything else.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use qb_drivers::bundle::{CHUNK_BYTES, packed, piece};
 use qb_tests::http;
 use qb_tests::kubernetes::sham_folder;
@@ -20,6 +20,34 @@ fn a_large_bundle_goes_to_those_that_need_it_and_holds_nobody_up() {
     let mut fixture = authorized(34).expect("a site starts");
     let result = travels(&mut fixture.site);
     or_logs(&fixture, result);
+}
+
+#[test]
+fn the_remedy_for_a_distrusted_publisher_finishes_an_attach() {
+    let fixture = authorized(227).expect("a site starts");
+    let result = distrusted(&fixture.site);
+    or_logs(&fixture, result);
+}
+
+fn distrusted(site: &Site) -> Result<()> {
+    site.qb.ok(&["cluster", "create", "clus100", "-y"])?;
+    let key = site.qb.ok(&["key", "export-public", "lyon-publisher"])?.stdout;
+    site.qb.ok(&["bundle", "distrust", key.trim(), "-y"])?;
+    site.qb.ok(&["cluster", "attach", "clus100", "-n", "3", "-y", "--no-wait"])?;
+    let remedy = eventually(3 * SOON, "a person is asked to trust the publisher", || {
+        let shown = site.qb.json(&["cluster", "show", "clus100"])?;
+        let waits = &shown["waiting_on"];
+        ensure!(waits["clears"] == "person" && waits["host"].is_null(), "{waits}");
+        let command = waits["command"].as_str().context("no command")?;
+        ensure!(command.starts_with("qb bundle trust lyon-publisher "), "{waits}");
+        Ok(command.to_owned())
+    })?;
+    site.qb.ok(&Vec::from_iter(remedy.split(' ').skip(1).chain(["-y"])))?;
+    eventually(3 * SOON, "the cluster is ready", || {
+        let shown = site.qb.json(&["cluster", "show", "clus100"])?;
+        ensure!(shown["state"] == "ready", "{shown}");
+        Ok(())
+    })
 }
 
 fn holds(site: &mut Site, node: &str, digest: &str) -> Result<bool> {

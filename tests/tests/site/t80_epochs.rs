@@ -30,9 +30,24 @@ fn majority_gone(site: &mut Site) -> Result<()> {
 
     site.agent(&gone[1])?.kill();
     let door = format!("unix:{}", site.agent(left)?.socket().display());
-    let heard = site.qb.run(&["--door", &door, "site", "recover", "--confirm", "lyon"])?.ended(3)?;
+    let remedy = eventually(SOON, "a person is asked to recover the site", || {
+        let status = site.qb.run(&["--door", &door, "site", "status", "-o", "json"])?.json()?;
+        let waits = &status["waiting_on"][0];
+        ensure!(waits["code"] == "site.leader" && waits["clears"] == "person", "{waits}");
+        waits["command"].as_str().map(str::to_owned).context("no command")
+    })?;
+    let follow = |advice: &str| {
+        let (_, command) = advice.rsplit_once("qb ").context("no command")?;
+        site.qb.run(&Vec::from_iter(command.split_whitespace().chain([
+            "--door",
+            door.as_str(),
+            "--confirm",
+            "lyon",
+        ])))
+    };
+    let heard = follow(&remedy)?.ended(3)?;
     ensure!(heard.stderr.contains("may come back") && heard.stderr.contains("--force"), "{}", heard.stderr);
-    let done = site.qb.ok(&["--door", &door, "site", "recover", "--force", "--confirm", "lyon"])?;
+    let done = follow(&heard.stderr)?.ended(0)?;
     ensure!(done.stderr.contains("in epoch 1"), "{} {}", done.stdout, done.stderr);
 
     eventually(SOON, "orders are taken", || site.qb.ok(&["cluster", "create", "clus101", "-y"]).map(drop))?;

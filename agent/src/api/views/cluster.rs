@@ -32,6 +32,8 @@ fn kubernetes(cluster: &Name, health: KubernetesHealth) -> KubernetesView {
         memory_bytes: c.memory_bytes,
         pods: c.pods,
     });
+    let with_remedy =
+        |one| TroubleView { remedy: clean_line(&health.remedy(one, cluster)), ..trouble(cluster, one) };
     KubernetesView {
         allocatable,
         requested,
@@ -40,7 +42,7 @@ fn kubernetes(cluster: &Name, health: KubernetesHealth) -> KubernetesView {
         nodes: health.nodes,
         pods_ready: health.pods_ready,
         pods: health.pods,
-        troubles: health.troubles.iter().map(|one| trouble(cluster, one)).collect(),
+        troubles: health.troubles.iter().map(with_remedy).collect(),
         more: health.more,
     }
 }

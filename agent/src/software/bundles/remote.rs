@@ -17,13 +17,13 @@ use crate::monitor::board;
 use crate::software::bundles::Bundles;
 
 /// How long a list of bundles waits for the head of one that this node has not read before.
-const HEAD_DEADLINE: Duration = Duration::from_secs(2);
+pub(super) const HEAD_DEADLINE: Duration = Duration::from_secs(2);
 /// Most heads that are requested for one list. The next list continues with the rest.
 const MAX_REQUESTED: usize = 128;
 /// Most bundles of one member in a list.
 const MAX_OF_MEMBER: usize = 256;
 /// Most members that are asked for the head of one bundle.
-const MAX_ASKED: usize = 3;
+pub(super) const MAX_ASKED: usize = 3;
 
 /// The first bytes of a bundle's file, with manifest and signature.
 #[derive(Debug, Clone)]

@@ -248,8 +248,8 @@ impl Evaluator<'_> {
                 (severity, text::certificates_expire(span(left), &upkeep.certificate))
             }
         };
-        if !upkeep.trouble.0.is_empty() {
-            text = format!("{text}: {}", upkeep.trouble.0);
+        if let Some(problem) = upkeep.problem() {
+            text = format!("{text}: {problem}");
         }
         failing(severity, &text, self.now)
     }
@@ -341,19 +341,19 @@ impl Evaluator<'_> {
     fn backup(&self, cluster: &Cluster) -> Reading {
         let control = self.input.state.members(&cluster.name);
         let control = control.filter(|n| n.phase.role() == Some(NodeRole::ControlPlane));
-        let (mut newest, mut trouble) = (None, "");
+        let (mut newest, mut trouble) = (None, None);
         for node in control {
             let Some(upkeep) = self.report(node).and_then(|r| r.upkeep.as_ref()) else {
                 return Reading::Unknown;
             };
             newest = newest.max(upkeep.backups.iter().map(|backup| backup.taken).max());
-            trouble = if upkeep.trouble.0.is_empty() { trouble } else { &upkeep.trouble.0 };
+            trouble = upkeep.problem().or(trouble);
         }
         let every_ms = self.input.state.backup_schedule().unwrap_or_default().every_ms();
         let Some((severity, age)) = backups::late(newest, cluster.since, every_ms, self.now) else {
             return Reading::Healthy;
         };
-        let why = if trouble.is_empty() { String::new() } else { format!(": {trouble}") };
+        let why = trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default();
         let text = text::backup_late(span(age)) + &why;
         failing(severity, &text, self.now)
     }

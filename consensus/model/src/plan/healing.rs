@@ -11,9 +11,7 @@ use crate::basics::ids::{Millis, NodeId};
 use crate::basics::words::span;
 use crate::orders::action::HealingPolicy;
 use crate::orders::action::NodeRole;
-use crate::reports::board::{
-    Board, KUBELET_CERTIFICATE, MaintenanceStep, NOT_REGISTERED, REBOOT_MS, STORE, Subject,
-};
+use crate::reports::board::{Board, KUBELET_CERTIFICATE, MaintenanceStep, REBOOT_MS, STORE, Subject};
 use crate::signing::strict::is_plain_text;
 use crate::site::state::{Cluster, HealingNode, HealingStep, NodePhase, NodeRecord, Remedy, SiteState};
 
@@ -126,10 +124,8 @@ impl<'a> Healing<'a> {
                     .find(|unit| ![STORE, KUBELET_CERTIFICATE].contains(&unit.name.as_str()));
                 let about = Subject::Node(node.host.as_str());
                 // A missing Node object is created again, and says nothing about the machine.
-                let trouble = troubles
-                    .iter()
-                    .flatten()
-                    .find(|one| one.subject() == about && one.reason != NOT_REGISTERED);
+                let trouble =
+                    troubles.iter().flatten().find(|one| one.subject() == about && !one.is_unregistered());
                 unit.map(|unit| (text::unhealthy(&unit.name, &unit.state), unit.since)).or_else(|| {
                     trouble.map(|trouble| {
                         (format!("is unhealthy in Kubernetes: {}", trouble.reason), trouble.since)

@@ -157,7 +157,11 @@ fn of_member(
                             .about_machine(host),
                     );
                 }
-                Some(said) => text::rotation_waits(n, all, step, &said.text),
+                Some(said) => {
+                    let text = text::rotation_waits(n, all, step, &said.text);
+                    let waits = WaitingOn::itself(ROTATING, host, text, said.since);
+                    return Some(why::overdue::limit(waits, now, &format!("qb node logs {host} qb-exec")));
+                }
                 None => text::rotation_step(n, all, step),
             }
         }

@@ -22,7 +22,7 @@ crate::basics::words::messages! {
     member_lost(symptom, host) "{symptom}, and its etcd member has not recovered (see `qb node logs {host} etcd`). The other members have all data, so replace this one";
     no_quorum(symptom) "{symptom}, and etcd has no quorum";
     quorum_away(symptom, host, cluster) "{symptom}, and the agent of {host} does not answer, so etcd may have no quorum. Check that machine. Only if most control plane machines are lost, run `qb cluster restore {cluster} latest`, after `qb site recover` if the site has no leader";
-    quorum_lost(symptom) "{symptom}, and etcd has lost its quorum. Unless `qb node logs NODE etcd` shows a cause that you can correct, restore a backup, which loses all later changes";
+    quorum_lost(symptom, host) "{symptom}, and etcd has lost its quorum. Unless `qb node logs {host} etcd` shows a cause that you can correct, restore a backup, which loses all later changes";
     no_backup(symptom) "{symptom}, and etcd has lost its quorum. No control plane node has a backup: recreate the cluster from a copy with `qb backup adopt`";
     // Nodes that leave.
     removal_revoked(host) "cannot be removed: {host} was revoked";

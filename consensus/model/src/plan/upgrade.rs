@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use super::permits::{Blocker, Schedule};
 use super::text;
-use super::why::held;
+use super::why::{fault, held, overdue};
 use crate::basics::ids::{Millis, NodeId};
 use crate::basics::limits::{AGENT_BACK_MS, AGENT_WELL_MS, AGENT_WHY_BYTES};
 use crate::basics::words::span;
@@ -310,19 +310,39 @@ pub fn waiting_on(input: &UpgradeInput<'_>) -> Option<WaitingOn> {
         return Some(held(input.state, subject, &upgrade.cites.digest, since));
     }
     let Next::Waits(wait) = input.decide() else { return None };
+    let waits = describe(input, upgrade, &wait)?;
+    if !overdue::is_overdue(&waits, input.now) {
+        return Some(waits);
+    }
+    let (cause, command) = match &wait {
+        Wait::Away(nodes) => {
+            let node = input.state.node(nodes.first()?)?;
+            (fault(input.state, input.board, node, input.now), format!("qb node show {}", node.host))
+        }
+        Wait::Permit(_, blocker) => {
+            (Some(input.schedule().waiting_on(blocker, subject, since)), "qb site queue".to_owned())
+        }
+        Wait::Back(_) | Wait::OnTrial(_) | Wait::Voters => (None, "qb node list".to_owned()),
+    };
+    Some(overdue::limit(waits.with_remedy_of(cause), input.now, &command))
+}
+
+/// Words a wait of an upgrade that is neither halted nor held.
+fn describe(input: &UpgradeInput<'_>, upgrade: &AgentUpgrade, wait: &Wait) -> Option<WaitingOn> {
+    let (subject, version, since) = ("upgrade", &upgrade.version, upgrade.ordered_at.max(upgrade.since));
     let (code, text) = match wait {
-        Wait::Back(node) => ("agent.back", text::agent_restarting(input.host(&node), version)),
+        Wait::Back(node) => ("agent.back", text::agent_restarting(input.host(node), version)),
         Wait::OnTrial(node) => {
-            ("agent.well", text::agent_on_trial(input.host(&node), version, span(AGENT_WELL_MS)))
+            ("agent.well", text::agent_on_trial(input.host(node), version, span(AGENT_WELL_MS)))
         }
         Wait::Permit(_, blocker @ Blocker::Behind { .. }) => {
-            return Some(input.schedule().waiting_on(&blocker, subject, upgrade.ordered_at.max(since)));
+            return Some(input.schedule().waiting_on(blocker, subject, since));
         }
-        Wait::Permit(node, _) => ("agent.quorum", text::agent_quorum(input.host(&node))),
+        Wait::Permit(node, _) => ("agent.quorum", text::agent_quorum(input.host(node))),
         Wait::Voters => ("agent.voters", text::voters_changing()),
-        Wait::Away(nodes) => return away(input, upgrade, &nodes),
+        Wait::Away(nodes) => return away(input, upgrade, nodes),
     };
-    Some(WaitingOn::itself(code, subject, text, upgrade.ordered_at.max(since)))
+    Some(WaitingOn::itself(code, subject, text, since))
 }
 
 /// None of the remaining nodes can be upgraded now. In the first wave a person must act, since the upgrade cannot

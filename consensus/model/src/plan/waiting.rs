@@ -6,6 +6,8 @@ use crate::basics::ids::Millis;
 
 /// How a machine's remedy refers to its own logs. [`WaitingOn::about_machine`] fills in the name.
 pub const NODE_LOGS: &str = "qb node logs NODE";
+/// Begins a machine's remedy for a publisher that is no longer trusted.
+pub const TRUST_PUBLISHER: &str = "qb bundle trust";
 
 /// What ends a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,6 +93,10 @@ impl WaitingOn {
             Some(command) => {
                 Self { command: Some(command.replace(NODE_LOGS, &format!("qb node logs {host}"))), ..self }
             }
+            // An owner signs this on their own computer.
+            None if self.command.as_ref().is_some_and(|command| command.starts_with(TRUST_PUBLISHER)) => {
+                Self { role: Some("owner".to_owned()), ..self }
+            }
             None => Self { host: Some(host.to_owned()), ..self },
         }
     }
@@ -108,6 +114,7 @@ mod tests {
             (host, command.unwrap_or_default())
         };
         assert_eq!(shown("see `qb node logs NODE kubelet`"), (None, "see `qb node logs h2 kubelet`".into()));
+        assert_eq!(shown("qb bundle trust a b"), (None, "qb bundle trust a b".into()));
         assert_eq!(shown("swapoff -a"), (Some("h2".into()), "swapoff -a".into()));
     }
 }

@@ -6,7 +6,7 @@ mod diagnosis;
 mod health;
 pub mod keeping;
 mod leaving;
-mod overdue;
+pub(super) mod overdue;
 mod planned;
 pub mod signing;
 mod upgrading;
@@ -311,7 +311,9 @@ pub fn of_intent(state: &SiteState, board: &Board, digest: &Digest, now: Millis)
         }
         let (all, left) = (state.nodes().len(), state.nodes().keys().filter(|n| !upgrade.is_done(n)).count());
         let text = text::agents_left(left, count(all, "node"), &upgrade.version);
-        return Some(WaitingOn::itself("agent.rolling", "upgrade", text, upgrade.since));
+        let waits =
+            WaitingOn::itself("agent.rolling", "upgrade", text, upgrade.ordered_at.max(upgrade.since));
+        return Some(overdue::limit(waits, now, "qb site status"));
     }
     let cluster: Option<&Name> = state
         .clusters()

@@ -130,19 +130,15 @@ fn duplicate_addresses(hosts: &[HostCheck], out: &mut Findings) {
             continue;
         }
         let text = format!("have the same address, {address}");
-        let remedy = format!(
-            "on one of them: ip address del {address}/PREFIX dev LINK, and make the change permanent"
-        );
+        let remedy = format!("on one of them: ip address flush to {address}, and make the change permanent");
         let seen = seen(format!("{} machines", owners.len()), "1 machine");
         out.add(CODE, &names_of(hosts, &owners), text, seen, remedy);
     }
     for (at, addresses) in claims {
         let (name, all) = (hosts[at].host.as_str(), listed(&addresses, NAMED));
         let text = format!("also has the address of {}: {all}", count(addresses.len(), "other node"));
-        let remedy = format!(
-            "on {name}: ip address del {}/PREFIX dev LINK, and make the change permanent",
-            addresses[0]
-        );
+        let remedy =
+            format!("on {name}: ip address flush to {}, and make the change permanent", addresses[0]);
         out.add(CODE, name, text, seen(all, "addresses of its own"), remedy);
     }
 }

@@ -2,6 +2,7 @@
 //! that is final. The report with the highest (incarnation, sequence) wins, so late and repeated ones do no harm.
 
 mod authority;
+mod condition;
 mod groups;
 mod kubernetes;
 mod maintenance;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use authority::CertificateAuthority;
+pub use condition::LinkAddress;
+pub(crate) use condition::NodeCondition;
 pub use groups::{GroupCheck, GroupProgress, GroupReport, GroupStep, PendingNode};
 pub(crate) use kubernetes::CUT;
 pub use kubernetes::{

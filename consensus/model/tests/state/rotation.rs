@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use qb_model::action::{Action, ClusterOptions};
 use qb_model::assignment::NodeResult;
+use qb_model::board::ApplyResult;
 use qb_model::command::Command;
 use qb_model::ids::{Digest, Millis};
 use qb_model::plan::rotation::{Turn, check, turn};
@@ -235,5 +236,19 @@ fn rotation_ends_whatever_interrupts_it() {
             }
         }
         assert!(disks.values().all(|(taken, has)| *taken >= Some(Distrust) && *has == site.blue().public));
+    }
+}
+
+#[test]
+fn rotation_needs_a_person_for_an_obstacle_that_lasts() {
+    let mut site = rotating(0);
+    site.wait(3_600_000);
+    let (cites, since) = (rotation(&site).cites.digest, site.now);
+    for (ms, command) in [(899_999, None), (900_000, Some("qb node logs host-102.plant qb-exec"))] {
+        site.now = since.plus(ms);
+        let said = ApplyResult { addon: None, cites, since, text: "no answer".into(), remedy: String::new() };
+        site.report(102, |r| r.rotation = Some(said));
+        let waits = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
+        assert_eq!(waits.command.as_deref(), command, "{waits:?}");
     }
 }

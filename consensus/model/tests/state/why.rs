@@ -2,15 +2,17 @@
 
 use qb_model::action::{Action, RevokeReason};
 use qb_model::assignment::Stage;
-use qb_model::board::{Backup, StepState, Unit, Upkeep, Work};
+use qb_model::board::{Backup, KubernetesHealth, StepState, Trouble, Unit, Upkeep, Work};
 use qb_model::ids::{Digest, Generation, Millis};
 use qb_model::plan::why;
 use qb_model::preflight::Severity;
 use qb_model::state::Applied;
 use qb_model::waiting::{Clears, WaitingOn};
 
+use super::cluster_upgrades::{blue, heard, wave};
 use crate::support::site::{
     Site, attach_auto, attach_explicit, attach_named, authorize, create, delete, detach, finding, revoke,
+    upgrade_cluster,
 };
 use crate::support::{OLGA, OPAL, name, node, public};
 
@@ -310,6 +312,8 @@ fn a_fault_that_lasts_has_the_command_that_repairs_it() {
         "systemctl restart kubelet"
     );
     assert!(of(&[102], &[etcd(102), (102, "host address", "wrong")], 1).starts_with("ip address add "));
+    let lost = (102, "host address", "wrong; it had 10.0.0.102/24 dev eth0");
+    assert_eq!(of(&[102], &[lost], 1), "ip address add 10.0.0.102/24 dev eth0");
     assert_eq!(of(&[102], &[(102, "x; reboot", "stopped")], 60), "qb node logs host-102.plant qb-exec");
 }
 
@@ -336,5 +340,36 @@ fn only_work_that_advances_may_take_any_time() {
         site.report(102, |r| r.work = work);
         site.report(103, |_| {});
         assert!(of_blue(&site).ends_with(end), "{}", of_blue(&site));
+    }
+}
+
+#[test]
+fn the_remedy_for_an_api_server_names_its_node() {
+    let mut site = Site::with_blue(4, &[102, 103, 104], &[]);
+    remedy(&mut site, &[102, 103, 104], &[(103, "API server", "silent")], 1);
+    let mut upkeep = site.board.get(&node(103)).unwrap().report.upkeep.clone().unwrap();
+    let troubles = vec![Trouble::of_core("API server", "does not answer")];
+    upkeep.kubernetes = Some(KubernetesHealth { read: site.now, troubles, ..Default::default() });
+    site.now = site.now.plus(1);
+    site.report(103, |r| r.upkeep = Some(upkeep));
+    let health = why::kubernetes(&site.state, &site.board, site.blue(), site.now).unwrap();
+    assert_eq!(
+        health.remedy(&health.troubles[0], &name("blue")),
+        "qb node logs host-103.plant kube-apiserver"
+    );
+}
+
+#[test]
+fn the_wait_for_the_next_order_counts_from_the_last_upgraded_node() {
+    let mut site = blue();
+    site.must("opal", upgrade_cluster("blue", "1.37.0", 1), &[OPAL]);
+    assert_eq!(wave(&mut site), [102]);
+    site.wait(3_600_000);
+    site.done(102);
+    for clears in [Clears::Itself, Clears::Person] {
+        heard(&mut site, &[102, 103, 104, 105, 106, 107]);
+        let waits = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
+        assert_eq!((waits.code.as_str(), waits.clears), ("upgrade.order", clears));
+        site.wait(900_000);
     }
 }

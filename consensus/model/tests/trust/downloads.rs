@@ -53,3 +53,14 @@ fn a_request_counts_if_an_accepted_publisher_signed_it_for_this_site_and_time() 
     let long = Download { expires_ms: Millis(NOW + DOWNLOAD_MS + 1), ..good };
     assert!(matches!(judge(&world, &long, PUBLISHER, NOW), Err(DownloadError::Document(_))));
 }
+
+#[test]
+fn a_removed_publisher_is_known_by_name_until_it_is_added_again() {
+    let (mut world, key) = (World::staffed(), public(PUBLISHER));
+    for called in ["acme", "shop"] {
+        world.must("olga", Action::PublisherAdd { publisher: name(called), key }, &[OLGA]);
+        assert!(world.trust.former_publishers().is_empty());
+        world.must("olga", Action::PublisherRemove { key }, &[OLGA]);
+        assert_eq!(Vec::from_iter(world.trust.former_publishers()), [(key, Some(name(called)))]);
+    }
+}

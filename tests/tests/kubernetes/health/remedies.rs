@@ -1,4 +1,4 @@
-//! Follows the advice that qb prints, and faults that need a person.
+//! Follows the advice that qb prints, and faults that need a person. `QB_STAGES` chooses some of [`STAGES`].
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
@@ -39,8 +39,6 @@ pub(super) fn follow(hosts: &[Host]) -> Result<Option<String>> {
     let (name, command) =
         remedy.strip_prefix("on ").and_then(|rest| rest.split_once(": ")).unwrap_or(("h1", remedy.as_str()));
     let host = hosts.iter().find(|host| host.name() == name).context("the remedy names an unknown host")?;
-    let command =
-        command.replace("PREFIX", "24").replace("DEVICE", "eth0").replace("CONTROL-PLANE-NODE", "h1");
     let ran = host.exec_within(ENTER * 2, &["sh", "-c", &format!("{CONFIRM}\n{command}")])?;
     eprintln!("`{remedy}` ended with {}: {}", ran.code, ran.stderr);
     // A command that shows a fault may end with a failure, but it must exist and accept its arguments.
@@ -58,42 +56,81 @@ fn repair(hosts: &[Host], words: &str) -> Result<()> {
     until(first, "the data is there", "k get configmap ledger")
 }
 
-fn story(hosts: &[Host]) -> Result<()> {
+fn dead_webhook(hosts: &[Host]) -> Result<()> {
     let first = &hosts[0];
-    run(first, "a backup", "k create configmap ledger; qb cluster backup main -y")?;
-
     run(first, "a dead webhook", WEBHOOK)?;
     until(first, "the webhook is named", "qb cluster health main | grep -q dead.example.com")?;
     run(first, "it is deleted", "k delete validatingwebhookconfiguration dead")?;
-    wait_healthy(first)?;
+    wait_healthy(first)
+}
 
-    first.shell("ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0")?;
-    repair(hosts, "ip address add").context("a lost address")?;
-    first.shell("ip address delete 10.77.0.201/24 dev eth0; ip address replace 10.77.0.1/24 dev eth0")?;
+fn lost_address(hosts: &[Host]) -> Result<()> {
+    let first = &hosts[0];
+    // The default route goes with the last address of its link.
+    let change = |from: u8, to: u8| {
+        let script = format!(
+            r#"route=$(ip route show default)
+            ip address delete 10.77.0.{from}/24 dev eth0; ip address replace 10.77.0.{to}/24 dev eth0
+            [ -z "$route" ] || ip route replace $route"#
+        );
+        run(first, "another address", &script)
+    };
+    until(first, "the host was checked once", "test -e /var/lib/qb/exec/clusters/main/link-address")?;
+    change(1, 201)?;
+    repair(hosts, "ip address add")?;
+    change(201, 1)
+}
 
+fn only_member(hosts: &[Host]) -> Result<()> {
+    let first = &hosts[0];
+    run(first, "a backup", "qb cluster backup main -y")?;
     first.shell(DAMAGE)?;
     until(first, "the log of etcd shows why", "qb node logs h1 etcd | grep -qiE 'panic|fatal'")?;
-    repair(hosts, "qb cluster restore").context("the only member of etcd")?;
+    repair(hosts, "qb cluster restore")
+}
 
+/// Grows the control plane to three nodes, unless an earlier stage has.
+fn grow(first: &Host) -> Result<()> {
+    if qb(first, &["cluster", "show", MAIN, "-o", "json"])?.json()?["members"][2].is_object() {
+        return Ok(());
+    }
     until(first, "all machines are in the pool", "qb cluster attach main -n 2 --control-planes 1 --plan")?;
-    run(
-        first,
-        "three members",
-        "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h2,h3 -y",
-    )?;
-    hosts[2].shell(DAMAGE)?;
-    repair(hosts, "qb cluster detach").context("one member of three")?;
+    run(first, "three members", "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h2,h3 -y")
+}
 
-    run(first, "another backup", "qb cluster backup main -y")?;
+fn one_of_three(hosts: &[Host]) -> Result<()> {
+    grow(&hosts[0])?;
+    hosts[2].shell(DAMAGE)?;
+    repair(hosts, "qb cluster detach")
+}
+
+fn two_of_three(hosts: &[Host]) -> Result<()> {
+    grow(&hosts[0])?;
+    run(&hosts[0], "a backup", "qb cluster backup main -y")?;
     for host in &hosts[1..] {
         host.shell(DAMAGE)?;
     }
-    repair(hosts, "qb cluster restore").context("two members of three")
+    repair(hosts, "qb cluster restore")
 }
+
+type Stage = fn(&[Host]) -> Result<()>;
+
+const STAGES: &[(&str, Stage)] = &[
+    ("webhook", dead_webhook),
+    ("address", lost_address),
+    ("etcd", only_member),
+    ("member", one_of_three),
+    ("majority", two_of_three),
+];
 
 #[test]
 fn printed_remedies_repair_the_cluster() -> Result<()> {
+    let chosen = qb_tests::stages::chosen(STAGES)?;
     let lab = qb_tests::lab::Lab::create("t-remedies")?;
     let hosts = crate::ready::pool(&lab, 3)?;
-    story(&hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
+    run(&hosts[0], "some data", "k create configmap ledger")?;
+    for (name, stage) in chosen {
+        stage(&hosts).map_err(|e| anyhow::anyhow!("{}\nstage {name}: {e:#}", lab.journals(40)))?;
+    }
+    Ok(())
 }

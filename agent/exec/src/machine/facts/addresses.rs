@@ -5,6 +5,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
+use qb_model::board::LinkAddress;
+
 use super::read_text;
 
 /// Destinations that show which address the machine uses towards the internet. These are addresses for documentation:
@@ -82,6 +84,16 @@ pub fn mtu(address: IpAddr) -> Option<u32> {
 pub(super) fn link_name(address: IpAddr) -> Option<String> {
     let links = if_addrs::get_if_addrs().unwrap_or_default();
     links.into_iter().find(|link| link.ip() == address).map(|link| link.name)
+}
+
+/// The link and prefix with which this machine has an address.
+pub(crate) fn link_address(address: IpAddr) -> Option<LinkAddress> {
+    let link = if_addrs::get_if_addrs().ok()?.into_iter().find(|link| link.ip() == address)?;
+    let prefix = match &link.addr {
+        if_addrs::IfAddr::V4(own) => own.prefixlen,
+        if_addrs::IfAddr::V6(own) => own.prefixlen,
+    };
+    Some(LinkAddress { address, prefix, link: link.name })
 }
 
 /// IPv4 addresses of this machine that other machines can reach.

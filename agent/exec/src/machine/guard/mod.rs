@@ -26,7 +26,7 @@ mod record;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use qb_model::board::{HOST_ADDRESS, HOST_SETTINGS};
+use qb_model::board::{HOST_ADDRESS, HOST_SETTINGS, LinkAddress};
 use qb_model::ids::Name;
 use qb_model::inspection::ServiceLog;
 
@@ -36,13 +36,15 @@ use crate::host::files::rel_path;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::host::supervisor::UnitHealth;
-use crate::machine::facts::addresses::mtu;
+use crate::machine::facts::addresses::{link_address, mtu};
 use crate::network::reachability::answers::OtherPod;
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::{Reconciler, Ticker};
 use crate::service::exec::problems::GUARDING;
 use crate::service::progress::StepError;
 
+/// The last known link and prefix of this member's address, in its cluster's directory. It is used only for advice.
+const ADDRESS_FILE: &str = "link-address";
 /// How often the host is compared.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 /// The images are compared when containerd has written this file, and every so many times: that starts another program.
@@ -95,6 +97,7 @@ impl Reconciler for Guard {
 
     fn report(&mut self, exec: &Exec, result: &Result<Outcome, StepError>) {
         let cluster = &self.cluster;
+        exec.record_address(cluster);
         if let Ok(Outcome::Guarded { answers, measures }) = result {
             answers.iter().for_each(|answers| exec.record_pod_network_probe(cluster, answers));
             exec.0.watched.lock().entry(cluster.clone()).or_default().of_host.clone_from(measures);
@@ -134,6 +137,20 @@ impl Exec {
         members.pointer("/own/address")?.as_str()?.parse().ok()
     }
 
+    fn recorded_address(&self, cluster: &Name) -> Option<LinkAddress> {
+        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
+        let bytes = dir.read(&rel_path(ADDRESS_FILE).ok()?, 256).ok()??;
+        LinkAddress::parse(&String::from_utf8_lossy(&bytes))
+    }
+
+    /// Writes [`ADDRESS_FILE`] if it is outdated. After a failure, the next comparison tries again.
+    fn record_address(&self, cluster: &Name) -> Option<()> {
+        let own = link_address(self.member_address(cluster)?)
+            .filter(|own| self.recorded_address(cluster).as_ref() != Some(own))?;
+        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
+        dir.write(&rel_path(ADDRESS_FILE).ok()?, own.to_string().as_bytes(), 0o600).ok()
+    }
+
     /// Settings that others undo again and again or that cannot be set, as if they were a service that does not run.
     pub(crate) fn undone_settings(&self, cluster: &Name) -> Option<UnitHealth> {
         let failed =
@@ -145,7 +162,10 @@ impl Exec {
         let is_address_lost =
             failed.is_some() && self.member_address(cluster).is_some_and(|own| mtu(own).is_none());
         let name = if is_address_lost { HOST_ADDRESS } else { HOST_SETTINGS };
-        let (detail, since) = failed.or_else(often)?;
+        let (mut detail, since) = failed.or_else(often)?;
+        if is_address_lost && let Some(lost) = self.recorded_address(cluster) {
+            detail = lost.encode_lost(&detail);
+        }
         Some(UnitHealth { since, ..UnitHealth::unhealthy(name, &detail) })
     }
 }

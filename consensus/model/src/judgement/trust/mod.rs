@@ -13,12 +13,14 @@
 //! | `membership.rs` | the site's fleet, and the admins that follow from it |
 //! | `sso.rs` | the OpenID provider, and the people who follow from it |
 //! | `log.rs` | an entry, its hash, and the replay of a whole log from the charter |
+//! | `former_publishers.rs` | the publishers that are no longer trusted |
 //!
 //! Invariants: every change is an entry with its envelope; the head commits to all entries; a key
 //! has one owner and one use, now and in the past; an owner with a lasting key is always left.
 
 mod authority;
 mod change;
+mod former_publishers;
 mod log;
 mod membership;
 mod people;

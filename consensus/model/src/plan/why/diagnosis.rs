@@ -7,8 +7,8 @@ use crate::basics::ids::Millis;
 use crate::plan::waiting::WaitingOn;
 use crate::plan::{removal, text};
 use crate::reports::board::{
-    API_SERVER, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE, POD_NETWORK, STORE, STORE_SILENT,
-    Unit,
+    API_SERVER, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE, LinkAddress, POD_NETWORK, STORE,
+    STORE_SILENT, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
 
@@ -94,7 +94,9 @@ impl Diagnosis<'_> {
         Some(match Fault::of(unit) {
             Fault::AddressLost => {
                 let address = node.address.as_deref().unwrap_or_default();
-                run(format!("ip address add {address}/PREFIX dev DEVICE")).about_machine(host)
+                let lost = LinkAddress::decode_lost(&unit.state)
+                    .map_or_else(|| format!("{address}/PREFIX dev DEVICE"), |lost| lost.to_string());
+                run(format!("ip address add {lost}")).about_machine(host)
             }
             Fault::ServiceDown => {
                 let down = units.iter().filter(|unit| Fault::of(unit) == Fault::ServiceDown);
@@ -157,6 +159,10 @@ impl Diagnosis<'_> {
             let taken = report(node)?.upkeep.as_ref()?.backups.iter().map(|backup| backup.taken).max()?;
             Some((taken, &node.host))
         });
+        let failed = members.iter().copied().find(|node| {
+            report(node)
+                .is_some_and(|report| report.units.iter().any(|unit| Fault::of(unit) == Fault::EtcdDown))
+        });
         let (text, command) = match newest.max() {
             _ if cluster.is_adopted() || cluster.attach.is_some() => {
                 (text::no_quorum(&waits.text), format!("qb cluster show {name}"))
@@ -165,7 +171,7 @@ impl Diagnosis<'_> {
                 let halt =
                     if cluster.upgrades() { format!("qb cluster halt {name} && ") } else { String::new() };
                 (
-                    text::quorum_lost(&waits.text),
+                    text::quorum_lost(&waits.text, failed.map_or(host, |node| &node.host)),
                     format!("{halt}qb cluster restore {name} latest --on {host}"),
                 )
             }

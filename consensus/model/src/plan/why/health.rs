@@ -9,8 +9,8 @@ use crate::orders::action::NodeRole;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
-    Board, CUT, DNS, KubernetesHealth, NOT_REGISTERED, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS,
-    SILENT_MS, Subject, Trouble, Unit,
+    Board, CUT, DNS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS, SILENT_MS, Subject,
+    Trouble, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState};
 
@@ -54,11 +54,11 @@ pub(super) fn unregistered(
     now: Millis,
 ) -> Option<WaitingOn> {
     let (health, host) = (newest(state, board, cluster, now)?, node.host.as_str());
-    let mut missing = health.troubles.iter().filter(|trouble| trouble.reason == NOT_REGISTERED);
+    let mut missing = health.troubles.iter().filter(|trouble| trouble.is_unregistered());
     let trouble = missing.find(|trouble| trouble.subject() == Subject::Node(host))?;
     let since = trouble.since.unwrap_or(health.read);
     Some(WaitingOn {
-        command: Some(trouble.remedy(&cluster.name)),
+        command: Some(health.remedy(trouble, &cluster.name)),
         // Clients of all releases show a node with this code as broken.
         ..WaitingOn::itself(UNHEALTHY, host, text::unregistered(), since)
     })
@@ -97,7 +97,13 @@ pub fn kubernetes(
     let mut health = newest.clone();
     // Each reader knows only which nodes it does not reach itself.
     let mut pairs = Vec::new();
+    let api_server = newest.troubles.iter().find(|trouble| trouble.subject() == Subject::ApiServer);
     for reader in &members {
+        if let Some(trouble) = api_server
+            && read(&reader.node) == Some(newest)
+        {
+            health.pod_nodes.insert(trouble.about.clone(), reader.host.to_string());
+        }
         let unreached = read(&reader.node).map(|health| health.unreached.as_slice()).unwrap_or_default();
         pairs.extend(unreached.iter().map(|node| (reader.host.as_str(), node.as_str())));
     }
@@ -109,7 +115,7 @@ pub fn kubernetes(
         silent(about) || says_itself || newest.troubles.iter().any(|trouble| trouble.subject() == about)
     };
     pairs.retain(|(one, other)| !is_reported(one) && !is_reported(other));
-    health.troubles.retain(|trouble| trouble.reason == NOT_REGISTERED || !silent(trouble.subject()));
+    health.troubles.retain(|trouble| trouble.is_unregistered() || !silent(trouble.subject()));
     // After the nodes, which are worse.
     let nodes =
         health.troubles.iter().take_while(|trouble| matches!(trouble.subject(), Subject::Node(_))).count();
@@ -210,12 +216,13 @@ fn of_kubernetes(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     let planned = Planned::new(state, board, cluster, now);
     let mut core = health.troubles.iter().filter(|trouble| trouble.core);
     if let Some(fault) = core.clone().find(|trouble| !planned.explains(trouble, &health)) {
-        let (since, remedy) = (fault.since.unwrap_or(health.read), ("operator", fault.remedy(&cluster.name)));
+        let (since, remedy) =
+            (fault.since.unwrap_or(health.read), ("operator", health.remedy(fault, &cluster.name)));
         return Some(WaitingOn::person("kubernetes.unwell", name, text::degraded(fault), since, remedy));
     }
     let trouble = core.next().or(health.starting.as_ref())?;
     Some(WaitingOn {
-        command: Some(trouble.remedy(&cluster.name)),
+        command: Some(health.remedy(trouble, &cluster.name)),
         ..WaitingOn::itself(STARTING, name, text::starting(trouble), trouble.since.unwrap_or(health.read))
     })
 }

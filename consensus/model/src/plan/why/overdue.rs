@@ -18,12 +18,12 @@ pub(super) fn check(
     waits: WaitingOn,
     now: Millis,
 ) -> WaitingOn {
-    if waits.clears != Clears::Itself || now.since(waits.since) < LIMIT_MS {
+    if !is_overdue(&waits, now) {
         return waits;
     }
     let advances = |name: &Name| state.members(name).any(|node| is_at_work(state, board, node, now));
     let command = match (waits.code.as_str(), cluster) {
-        // A rotation has a planned pause. It and the import of images report their own failures.
+        // A rotation applies the limit to each obstacle. The import of images reports when it stops advancing.
         (crate::plan::rotation::ROTATING | "upgrade.images", _) => return waits,
         ("node.admission", _) | (_, None) => "run `journalctl -u qb-agent` on that machine".to_owned(),
         (STARTING | UNHEALTHY, Some(name)) => format!("qb cluster show {name}"),
@@ -31,7 +31,20 @@ pub(super) fn check(
         ("cluster.preflight", Some(name)) => format!("qb preflight {name}"),
         (_, Some(_)) => "qb site status; qb site queue".to_owned(),
     };
-    let command = waits.command.clone().or(Some(command));
+    limit(waits, now, &command)
+}
+
+/// Whether a wait has been shown as clearing by itself for too long.
+pub(in crate::plan) fn is_overdue(waits: &WaitingOn, now: Millis) -> bool {
+    waits.clears == Clears::Itself && now.since(waits.since) >= LIMIT_MS
+}
+
+/// Makes an overdue wait one for an operator, who runs `command` unless it has its own. `since` must be the last progress.
+pub(in crate::plan) fn limit(waits: WaitingOn, now: Millis, command: &str) -> WaitingOn {
+    if !is_overdue(&waits, now) {
+        return waits;
+    }
+    let command = waits.command.clone().or_else(|| Some(command.to_owned()));
     WaitingOn { clears: Clears::Person, role: Some("operator".to_owned()), command, ..waits }
 }
 

@@ -9,7 +9,7 @@ use crate::basics::ids::Millis;
 use crate::plan::maintenance::is_control_plane;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::{
-    API_SERVER, Board, CUT, KubernetesHealth, MaintenanceStep, NOT_REGISTERED, NodeReport, PLANNED_RESTART,
+    API_SERVER, Board, KubernetesHealth, MaintenanceStep, NodeCondition, NodeReport, PLANNED_RESTART,
     POD_NETWORK, REBOOT_MS, SETTLE_MS, STORE, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, MemberUpgrade, NodeRecord, SiteState};
@@ -106,18 +106,20 @@ impl<'a> Planned<'a> {
         // A restored store has the Nodes of its backup until all members are registered and have reported.
         let is_restored =
             self.cluster.restore.as_ref().is_some_and(|restore| self.now.since(restore.since) < SETTLE_MS);
-        let is_unready =
-            [NOT_REGISTERED, "Unknown", "NotReady"].iter().any(|word| trouble.reason.starts_with(word));
-        if is_restored && is_unready && matches!(trouble.subject(), Subject::Node(_)) {
+        let is_unready = matches!(
+            trouble.node_condition(),
+            Some(NodeCondition::NotRegistered | NodeCondition::Unknown | NodeCondition::NotReady)
+        );
+        if is_restored && is_unready {
             return true;
         }
         // Nodes that do not reach each other have no time of their own.
         self.causes(trouble.since.or(Some(health.read))).any(|cause| {
             let host = cause.host.as_str();
             if let Subject::Node(node) = trouble.subject() {
-                return match trouble.reason.strip_prefix(CUT) {
-                    Some(other) => node == host || other == host,
-                    None => node == host && trouble.reason.starts_with("NotReady"),
+                return match trouble.node_condition() {
+                    Some(NodeCondition::CutOff(other)) => node == host || other == host,
+                    condition => node == host && condition == Some(NodeCondition::NotReady),
                 };
             }
             let needs_it =

@@ -8,7 +8,7 @@ use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::{Board, ImagesAhead, Unfinished};
 use crate::site::permit::Operation;
-use crate::site::state::{Cluster, ClusterUpgrade, NodeRecord, SiteState, UpgradePhase};
+use crate::site::state::{Cluster, ClusterUpgrade, MemberUpgrade, NodeRecord, SiteState, UpgradePhase};
 
 /// What a node that is being upgraded does now.
 pub(super) fn at_work(board: &Board, node: &NodeRecord) -> WaitingOn {
@@ -49,6 +49,16 @@ fn queued(schedule: &Schedule<'_>, cluster: &Cluster) -> Option<WaitingOn> {
     })
 }
 
+/// When an upgrade last advanced.
+fn last_progress(upgrade: &ClusterUpgrade) -> Millis {
+    let times = upgrade.nodes.values().map(|member| match member {
+        MemberUpgrade::Ordered { at, .. }
+        | MemberUpgrade::Done { at }
+        | MemberUpgrade::Returned { at, .. } => *at,
+    });
+    times.chain(upgrade.checked).fold(upgrade.since, Ord::max)
+}
+
 /// Why a cluster is not upgraded yet; none if no upgrade is open.
 pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
     let upgrade = cluster.upgrade.as_ref()?;
@@ -87,6 +97,6 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
             let waits = person(&host(&id), text::until_healthy(host(&id)));
             waits.with_remedy_of(super::unhealthy(state, board, node(&id)?, now))
         }
-        None => WaitingOn::itself("upgrade.order", name, text::upgrade_order(), upgrade.since),
+        None => WaitingOn::itself("upgrade.order", name, text::upgrade_order(), last_progress(upgrade)),
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::{NodeCondition, Subject};
 use crate::basics::ids::{Millis, Name};
 use crate::basics::words::beginning;
 
@@ -59,7 +60,7 @@ pub struct KubernetesHealth {
     /// What pods have requested of it.
     #[serde(default)]
     pub requested: Capacity,
-    /// The node of each pod among the troubles, by [`Trouble::about`].
+    /// The node of each pod or API server among the troubles, by [`Trouble::about`].
     #[serde(default)]
     pub pod_nodes: BTreeMap<String, String>,
     /// The names and addresses in the certificate that this node's API server presented; empty if that is not known.
@@ -107,9 +108,11 @@ impl Trouble {
     pub fn remedy(&self, cluster: &Name) -> String {
         let Some((kind, name)) = self.about.split_once(' ') else { return String::new() };
         match (kind, name.split_once('/')) {
-            ("API", _) => "qb node logs CONTROL-PLANE-NODE kube-apiserver".to_owned(),
-            ("node", _) if self.reason.starts_with(CUT) => format!("qb preflight {cluster}"),
-            ("node", _) if self.reason == NOT_REGISTERED => "qb events".to_owned(),
+            _ if self.subject() == Subject::ApiServer => format!("qb cluster health {cluster}"),
+            _ if matches!(self.node_condition(), Some(NodeCondition::CutOff(_))) => {
+                format!("qb preflight {cluster}")
+            }
+            _ if self.is_unregistered() => "qb events".to_owned(),
             ("pod", Some((namespace, name))) if self.restarts > 0 => {
                 format!("qb kubectl {cluster} -- logs -n {namespace} {name} --all-containers --previous")
             }
@@ -133,6 +136,14 @@ impl std::fmt::Display for Trouble {
 }
 
 impl KubernetesHealth {
+    /// The command that shows more about one of its troubles.
+    pub fn remedy(&self, trouble: &Trouble, cluster: &Name) -> String {
+        match (trouble.subject(), self.pod_nodes.get(&trouble.about)) {
+            (Subject::ApiServer, Some(host)) => format!("qb node logs {host} kube-apiserver"),
+            _ => trouble.remedy(cluster),
+        }
+    }
+
     /// Whether it is recent enough to say something about now.
     pub fn is_fresh(&self, now: Millis) -> bool {
         now.since(self.read) < KUBERNETES_FRESH_MS
@@ -189,7 +200,7 @@ mod tests {
                 "qb kubectl prod -- logs -n shop cart-x --all-containers --previous",
             ),
             ("pvc shop/data", "its volume is lost", 0, "qb kubectl prod -- describe pvc -n shop data"),
-            ("API server", "does not answer", 0, "qb node logs CONTROL-PLANE-NODE kube-apiserver"),
+            ("API server", "does not answer", 0, "qb cluster health prod"),
             ("cluster", "", 0, ""),
         ] {
             let (about, reason) = (about.to_owned(), reason.to_owned());

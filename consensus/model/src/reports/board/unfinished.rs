@@ -1,6 +1,6 @@
 //! Why work is not done. Reports and errors of executors carry this as two texts, which are converted here.
 
-use super::{ApplyResult, ImagesAhead, RemovalProgress};
+use super::{ApplyResult, ImagesAhead, RemovalProgress, Upkeep};
 
 /// Why work is not done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +73,13 @@ impl ImagesAhead {
     pub fn unfinished(&self) -> Option<Unfinished<'_>> {
         let (text, remedy) = &self.trouble;
         (!text.is_empty()).then(|| Unfinished::decode(text, remedy))
+    }
+}
+
+impl Upkeep {
+    /// Why its last work did not succeed; none if it did.
+    pub fn problem(&self) -> Option<&str> {
+        Some(self.trouble.0.as_str()).filter(|text| !text.is_empty())
     }
 }
 

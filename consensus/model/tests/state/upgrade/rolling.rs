@@ -123,6 +123,9 @@ fn who_is_away_is_upgraded_when_it_returns() {
         fleet.waits(),
         "agent.away: upgrade waits for host-104.plant, which is unreachable. by itself"
     );
+    fleet.site.wait(900_000);
+    fleet.hear();
+    assert!(fleet.waits().ends_with("> systemctl status qb-agent"), "{}", fleet.waits());
     fleet.down.clear();
     fleet.hear();
     assert_eq!(fleet.lead(), [104]);
@@ -152,6 +155,9 @@ fn a_voter_goes_only_if_the_others_are_enough() {
     assert!(fleet.moves().is_empty());
     let want = "agent.quorum: upgrade waits for unreachable voters: restarting host-102.plant would break the quorum. by itself";
     assert_eq!(fleet.waits(), want);
+    fleet.site.wait(900_000);
+    fleet.hear();
+    assert!(fleet.waits().ends_with("> systemctl status qb-agent"), "{}", fleet.waits());
     fleet.down.clear();
     fleet.hear();
     assert_eq!(fleet.lead(), [102]);
