@@ -303,6 +303,8 @@ async fn supplies(
         // A worker that is only watched needs no programs.
         Stage::Adopt if order.role == qb_model::action::NodeRole::Worker => {}
         Stage::Prepare | Stage::Upgrade | Stage::Adopt | Stage::Manage => {
+            let trusted = bundles::publisher::check(&reconciler.bundles, &order.bundle).await;
+            trusted.map_err(|(why, remedy)| StageFailure::new("check the bundle", why, &remedy))?;
             let go_on = |progress: &str| {
                 let title = format!("download the bundle: {progress}");
                 set_work(reconciler, order, tries, (1, 1), (&title, Shown::Applying));

@@ -163,8 +163,6 @@ fn power_cut(cluster: &Cluster<'_>) -> Result<()> {
     let lost = &cluster.hosts[1];
     let lead = "etcd --endpoints $(seq -s, -f https://10.77.0.%g:2379 3) move-leader $(etcd member list | grep ' h2,' | cut -d, -f1)";
     cluster.spread()?;
-    // This stage forces two elections, minutes after those of the upgrade. Five would raise an alert for a quarter of an hour.
-    cluster.run("elections are expected", "qb alert threshold store-elections --warning 10 -y")?;
     cluster.until("h2 leads etcd", lead)?;
     cluster.under_load("the power cut", || {
         lost.kill()?;

@@ -60,6 +60,8 @@ fn dead_webhook(hosts: &[Host]) -> Result<()> {
     let first = &hosts[0];
     run(first, "a dead webhook", WEBHOOK)?;
     until(first, "the webhook is named", "qb cluster health main | grep -q dead.example.com")?;
+    // The advice shows the refusal. Only the webhook's owner can decide whether to repair or delete it.
+    ensure!(follow(hosts)?.is_some(), "qb names no command");
     run(first, "it is deleted", "k delete validatingwebhookconfiguration dead")?;
     wait_healthy(first)
 }
