@@ -225,7 +225,7 @@ impl Agent {
             ahead: current_ahead,
             registries: current_registries,
             rotation: current_rotation,
-            releases: self.drainer.drains.clone(),
+            drains: self.drainer.drains.clone(),
             keeps: maintained,
             upkeep: current_upkeep,
             measures: current_measures,

@@ -148,7 +148,7 @@ pub fn of_command(state: &SiteState, record: &AuditRecord) -> (String, String) {
         Ok(NodeResult::UpgradeReturned { why }) => {
             format!("{host} was not upgraded: {why}")
         }
-        Ok(NodeResult::Released { node, .. }) => {
+        Ok(NodeResult::Removed { node, .. }) => {
             format!("removed {} from its cluster", qb_model::words::fingerprint(&node.0))
         }
         Ok(NodeResult::Rotated(progress)) => format!("took the step {} of a rotation", progress.step.word()),

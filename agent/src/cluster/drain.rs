@@ -177,7 +177,7 @@ async fn carry_out(drainer: &Arc<Drainer>, order: Assignment) -> Result<(), (Str
     // The task ends by itself once the sender is dropped.
     let _ = publisher.await;
     done.map_err(|e| (e.title, e.text, e.remedy))?;
-    let result = NodeResult::Released { node: leaving, generation };
+    let result = NodeResult::Removed { node: leaving, generation };
     drainer
         .commands
         .submit(None, &result)
@@ -212,36 +212,36 @@ mod tests {
 
     #[test]
     fn one_at_a_time_of_each_and_bounded() {
-        let releases = Drains::default();
+        let drains = Drains::default();
         let node = |n: usize| NodeId([n as u8; 32]);
-        assert_eq!(releases.register(node(1)), Ok(true));
-        assert_eq!(releases.register(node(1)), Ok(false), "it runs");
-        releases.show(&node(1), "drain", Unfinished::Waiting("a budget holds web-1"));
-        releases.end_attempt(&node(1));
-        assert_eq!(releases.shown()[0].text, "a budget holds web-1");
-        assert_eq!(releases.register(node(1)), Ok(true), "and again");
+        assert_eq!(drains.register(node(1)), Ok(true));
+        assert_eq!(drains.register(node(1)), Ok(false), "it runs");
+        drains.show(&node(1), "drain", Unfinished::Waiting("a budget holds web-1"));
+        drains.end_attempt(&node(1));
+        assert_eq!(drains.shown()[0].text, "a budget holds web-1");
+        assert_eq!(drains.register(node(1)), Ok(true), "and again");
         for n in 2..=MAX_REMOVALS {
-            assert_eq!(releases.register(node(n)), Ok(true));
+            assert_eq!(drains.register(node(n)), Ok(true));
         }
-        assert!(releases.register(node(99)).is_err());
-        assert_eq!(releases.register(node(1)), Ok(false));
-        releases.end_attempt(&node(1));
-        releases.retain(|_| false);
-        assert_eq!(releases.shown().len(), MAX_REMOVALS - 1, "those that run stay");
+        assert!(drains.register(node(99)).is_err());
+        assert_eq!(drains.register(node(1)), Ok(false));
+        drains.end_attempt(&node(1));
+        drains.retain(|_| false);
+        assert_eq!(drains.shown().len(), MAX_REMOVALS - 1, "those that run stay");
     }
 
     #[test]
     fn those_that_wait_for_another_try_hold_up_nobody_and_say_why_once() {
-        let releases = Drains::default();
+        let drains = Drains::default();
         let node = |n: usize| NodeId([n as u8; 32]);
         for n in 1..=MAX_REMOVALS {
-            assert_eq!(releases.register(node(n)), Ok(true));
+            assert_eq!(drains.register(node(n)), Ok(true));
         }
-        let fails = |why| releases.fail(&node(1), "drain", why, "make room");
+        let fails = |why| drains.fail(&node(1), "drain", why, "make room");
         assert!(fails("a budget holds web-1") && !fails("a budget holds web-1"));
         assert!(fails("a budget holds web-2"));
-        releases.end_attempt(&node(1));
-        assert_eq!(releases.register(node(99)), Ok(true));
-        assert_eq!(releases.shown().len(), MAX_REMOVALS);
+        drains.end_attempt(&node(1));
+        assert_eq!(drains.register(node(99)), Ok(true));
+        assert_eq!(drains.shown().len(), MAX_REMOVALS);
     }
 }

@@ -54,7 +54,7 @@ pub fn clean_report(mut report: NodeReport) -> NodeReport {
     for outcome in &mut report.keeping {
         (outcome.text, outcome.remedy) = (clean_line(&outcome.text), clean_line(&outcome.remedy));
     }
-    for text in report.releasing.iter_mut().flat_map(|one| [&mut one.title, &mut one.text, &mut one.remedy]) {
+    for text in report.removals.iter_mut().flat_map(|one| [&mut one.title, &mut one.text, &mut one.remedy]) {
         *text = clean_line(text);
     }
     if let Some(work) = &mut report.work {

@@ -187,7 +187,7 @@ pub(crate) mod tests {
             uptime_s: 900_000,
             started: Millis(1_780_000_000_000),
             work: None,
-            releasing: vec![],
+            removals: vec![],
             keeping: vec![],
             units: vec![],
             applied: 812,

@@ -68,7 +68,7 @@ fn board() -> Board {
         uptime_s: 60,
         started: Millis(5),
         work: None,
-        releasing: Vec::new(),
+        removals: Vec::new(),
         keeping: Vec::new(),
         units: Vec::new(),
         applied: 0,

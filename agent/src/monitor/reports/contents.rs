@@ -46,7 +46,7 @@ pub struct Sources {
     /// What keeps this node from its step of a rotation.
     pub rotation: watch::Receiver<Option<qb_model::board::ApplyResult>>,
     /// The nodes that it takes out of its cluster.
-    pub releases: Arc<Drains>,
+    pub drains: Arc<Drains>,
     /// The labels, taints and add-ons that it applies to its cluster.
     pub keeps: Arc<Maintained>,
     /// The certificates and backups of its control plane.
@@ -163,7 +163,7 @@ impl Collector {
             uptime_s: load.uptime_s + read.elapsed().as_secs(),
             started: reports.node.started,
             work: sources.work.borrow().clone(),
-            releasing: sources.releases.shown(),
+            removals: sources.drains.shown(),
             keeping: sources.keeps.shown(),
             units: self.units.clone(),
             applied: reports.node.site().applied(),

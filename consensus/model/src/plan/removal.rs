@@ -144,7 +144,7 @@ fn remover(
     now: Millis,
 ) -> Option<NodeId> {
     let removes_it =
-        |n: &NodeId| board.get(n).is_some_and(|h| h.report.releasing.iter().any(|r| r.node == *node));
+        |n: &NodeId| board.get(n).is_some_and(|h| h.report.removals.iter().any(|r| r.node == *node));
     state
         .members(&cluster.name)
         .filter(|n| is_control_plane(n) && board.answers(&n.node, now))

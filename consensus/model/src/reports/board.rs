@@ -219,7 +219,7 @@ pub(crate) mod tests {
             uptime_s: 60,
             started: Millis(5),
             work: None,
-            releasing: Vec::new(),
+            removals: Vec::new(),
             keeping: Vec::new(),
             units: Vec::new(),
             applied: 0,

@@ -171,7 +171,8 @@ pub enum NodeResult {
     },
     /// Another node that leaves is out of the cluster; said by the control plane member that did it, as
     /// no answer to an order of its own.
-    Released {
+    #[serde(rename = "Released")]
+    Removed {
         /// The node that leaves.
         node: NodeId,
         /// Generation of its order to leave.

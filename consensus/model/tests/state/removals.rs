@@ -72,7 +72,7 @@ fn only_a_control_plane_node_that_stays_says_so_once() {
     let mut site = three();
     site.must("opal", detach("blue", &[104, 105]), &[OPAL]);
     let generation = site.blue().removals[&node(105)].generation;
-    let said = |node, generation| NodeResult::Released { node, generation };
+    let said = |node, generation| NodeResult::Removed { node, generation };
     let rows = [
         (105, said(node(105), generation), "itself"),
         (106, said(node(105), generation), "a worker"),
@@ -199,7 +199,7 @@ fn control_plane_nodes_go_one_at_a_time_the_silent_first() {
     let sequence = site.now.0 + 100;
     site.report(104, |r| {
         r.sequence = sequence;
-        r.releasing = vec![RemovalProgress {
+        r.removals = vec![RemovalProgress {
             node: node(105),
             since: Millis(1),
             title: "drain".into(),

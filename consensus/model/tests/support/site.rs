@@ -286,7 +286,7 @@ impl Site {
         let cluster = self.record(by).phase.cluster().cloned().unwrap();
         let release = self.state.cluster(&cluster).and_then(|c| c.removals.get(&node(node_seed)));
         let generation = release.map_or(Generation(0), |r| r.generation);
-        self.say(by, None, &NodeResult::Released { node: node(node_seed), generation })
+        self.say(by, None, &NodeResult::Removed { node: node(node_seed), generation })
     }
 
     /// Does what the planner wants, once; preflight finds `findings`. Returns how much it wanted.
@@ -439,7 +439,7 @@ pub(crate) fn report(seed: u8, sequence: u64) -> NodeReport {
         uptime_s: 86_400,
         started: Millis(NOW),
         work: None,
-        releasing: vec![],
+        removals: vec![],
         keeping: vec![],
         units: vec![],
         applied: 0,

@@ -210,7 +210,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             let check = || actions::check(host, action);
             ensure(check, actions::apply(host, action), actions::finding(action)).await
         }
-        Work::Release(node) => {
+        Work::Removal(node) => {
             let check = || drain::on_host::is_removed(host, node);
             let finding = "the Node or its etcd member still exists";
             ensure(check, drain::on_host::remove_node(host, node), finding).await

@@ -29,7 +29,7 @@ pub(crate) enum Lane {
     /// Steps of this node's orders.
     Order,
     /// Taking workers out of a cluster: each may wait for a disruption budget.
-    Release,
+    Removal,
     /// Updates of the pod network's members.
     Peers,
     /// Role bindings of administrators.
@@ -58,7 +58,7 @@ impl Lane {
     /// All lanes, in the order of their numbers.
     pub(crate) const ALL: [Self; 13] = [
         Self::Order,
-        Self::Release,
+        Self::Removal,
         Self::Peers,
         Self::Bindings,
         Self::Backup,
@@ -80,7 +80,7 @@ impl Lane {
     fn name(self) -> &'static str {
         match self {
             Self::Order => "order",
-            Self::Release => "release",
+            Self::Removal => "release",
             Self::Peers => "peers",
             Self::Bindings => "bindings",
             Self::Backup => "backup",
@@ -324,7 +324,8 @@ pub(crate) enum Work {
     /// Apply a verified setting of this machine. It needs no cluster.
     Setting(Box<Action>),
     /// Take another node out of the cluster.
-    Release(LeavingNode),
+    #[serde(rename = "release")]
+    Removal(LeavingNode),
     /// Update the role bindings to these administrators.
     Bindings(BTreeMap<Name, Role>),
     /// Read the last lines of the services of qb and Kubernetes.

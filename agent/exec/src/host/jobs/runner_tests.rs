@@ -81,8 +81,8 @@ fn task(name: &str) -> Task<'static> {
         role: qb_model::action::NodeRole::Worker,
         version: "1.20.2".parse().unwrap(),
     };
-    let order = HostJob::new("clus100".parse().unwrap(), Work::Release(leaver));
-    Task { lane: Lane::Release, title: "take a node out", job: order, limit: Duration::from_secs(60) }
+    let order = HostJob::new("clus100".parse().unwrap(), Work::Removal(leaver));
+    Task { lane: Lane::Removal, title: "take a node out", job: order, limit: Duration::from_secs(60) }
 }
 
 fn open() -> (tempfile::TempDir, Arc<Runner>, Arc<Fake>) {

@@ -193,7 +193,7 @@ impl Exec {
         self.0.check_not_held()?;
         let lane = match member.role {
             NodeRole::ControlPlane => Lane::Member,
-            NodeRole::Worker => Lane::Release,
+            NodeRole::Worker => Lane::Removal,
         };
         let leaver = LeavingNode {
             name: member.host.clone(),
@@ -204,7 +204,7 @@ impl Exec {
         let task = Task {
             lane,
             title: "remove a node",
-            job: HostJob::new(order.cluster.clone(), Work::Release(leaver)),
+            job: HostJob::new(order.cluster.clone(), Work::Removal(leaver)),
             limit: HELPER_LIMIT,
         };
         self.0.runner.run(helpers, task, stop, on_status).await?;

@@ -235,7 +235,7 @@ fn add_removals<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec<Cla
     for (leaving, by) in due.iter().map(|(it, by)| (*it, Some(*by))).chain(interrupted.map(|it| (it, None))) {
         let node = leaving.member.node;
         let reported =
-            by.and_then(|by| health.board.get(&by)?.report.releasing.iter().find(|it| it.node == node));
+            by.and_then(|by| health.board.get(&by)?.report.removals.iter().find(|it| it.node == node));
         let (status, since) = match (reported, state.permit(&node, Operation::Detach)) {
             // Its drain was undone, and may wait for a person for days. It is tried again whenever nothing else is due.
             (Some(reported), _) if reported.has_failed() => {

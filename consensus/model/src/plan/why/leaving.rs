@@ -57,7 +57,7 @@ fn at_work(
     since: Millis,
 ) -> Option<WaitingOn> {
     let report = &board.get(by)?.report;
-    let removal = report.releasing.iter().find(|r| r.node == *node)?;
+    let removal = report.removals.iter().find(|r| r.node == *node)?;
     let by = host_of(state, by);
     Some(match removal.unfinished() {
         Unfinished::Waiting(progress) => {

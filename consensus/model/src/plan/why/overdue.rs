@@ -56,6 +56,6 @@ fn is_at_work(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) 
     let mut permits = Operation::ALL.iter().filter_map(|operation| state.permit(&node.node, *operation));
     now.since(node.assigned_at) < LIMIT_MS
         || heard.report.work.as_ref().is_some_and(|work| work.error.is_none())
-        || heard.report.releasing.iter().any(|removal| !removal.has_failed())
+        || heard.report.removals.iter().any(|removal| !removal.has_failed())
         || permits.any(|permit| permit.is_granted)
 }

@@ -94,7 +94,7 @@ impl VerifiedSite {
         // Results of later releases change nothing that this one knows.
         match postcard::from_bytes(&command.result) {
             Ok(NodeResult::Done { .. }) => self.stage_done(command.node, command.stage),
-            Ok(NodeResult::Released { node, .. }) => self.bump(&ObjectRef::Node(node)),
+            Ok(NodeResult::Removed { node, .. }) => self.bump(&ObjectRef::Node(node)),
             Ok(NodeResult::Healed(HealingStep { node, remedy: Remedy::Replace(spare), .. })) => {
                 let Some(cluster) = self.cluster_of(&node) else { return self.forget_inexact_generations() };
                 self.detach(&[node]);

@@ -216,7 +216,8 @@ pub struct NodeReport {
     /// What it is doing.
     pub work: Option<Work>,
     /// Nodes that it takes out of its cluster.
-    pub releasing: Vec<RemovalProgress>,
+    #[serde(rename = "releasing")]
+    pub removals: Vec<RemovalProgress>,
     /// What it keeps inside its cluster.
     pub keeping: Vec<ApplyResult>,
     /// Its units.
@@ -299,8 +300,8 @@ impl NodeReport {
         self.memory_used_bytes = self.memory_used_bytes.min(facts.memory_bytes);
         self.uptime_s = self.uptime_s.min(MOST);
         self.units.truncate(MAX_UNITS);
-        self.releasing.truncate(MAX_REMOVALS);
-        for at in &mut self.releasing {
+        self.removals.truncate(MAX_REMOVALS);
+        for at in &mut self.removals {
             for text in [&mut at.title, &mut at.text, &mut at.remedy] {
                 cut(text);
             }

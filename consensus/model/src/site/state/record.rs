@@ -57,9 +57,9 @@ impl SiteState {
                 self.clusters.get(cluster).is_some_and(|c| c.deleting.is_some())
             }
             Action::ClusterDetach { cluster, .. } => {
-                let releases = self.clusters.get(cluster).into_iter().flat_map(|c| c.removals.values());
+                let removals = self.clusters.get(cluster).into_iter().flat_map(|c| c.removals.values());
                 let leaving = self.nodes.values().filter_map(|n| n.phase.cites());
-                leaving.chain(releases.map(|release| release.cites)).any(|c| c.digest == record.digest)
+                leaving.chain(removals.map(|removal| removal.cites)).any(|c| c.digest == record.digest)
             }
             Action::ClusterUpgrade { cluster, .. } => {
                 self.clusters.get(cluster).is_some_and(|c| c.upgrades())

@@ -232,7 +232,7 @@ impl SiteState {
             }
             NodeResult::AgentUpgraded { version, level } => self.agent_upgraded(&command, &version, level)?,
             NodeResult::AgentReturned { version, why } => self.agent_returned(&command, version, why)?,
-            NodeResult::Released { node, generation } => self.removed(&command.node, &node, generation)?,
+            NodeResult::Removed { node, generation } => self.removed(&command.node, &node, generation)?,
             // Replicas of release 0.1.0 cannot read these, and ignore them.
             NodeResult::Access(records)
                 if self.feature_level < 2
@@ -350,7 +350,7 @@ impl SiteState {
             self.clusters.values().filter_map(|c| c.attach.as_ref()).map(|a| a.cites.digest).collect();
         let deleting: Vec<Digest> =
             self.clusters.values().filter_map(|c| c.deleting).map(|c| c.digest).collect();
-        let releasing: Vec<Digest> =
+        let removing: Vec<Digest> =
             self.clusters.values().flat_map(|c| c.removals.values()).map(|r| r.cites.digest).collect();
         // An intent that minted a token stays open as long as the token exists.
         let minted: Vec<Digest> = self.tokens.values().map(|t| t.cites.digest).collect();
@@ -362,7 +362,7 @@ impl SiteState {
         let restores = self.clusters.values().filter_map(|c| c.restore.as_ref());
         let restoring: Vec<Digest> = restores.filter(|r| r.is_open()).map(|r| r.cites.digest).collect();
         for (digest, live) in self.intents.iter_mut() {
-            let open = [&busy, &attaching, &deleting, &releasing, &minted, &upgrading, &restoring]
+            let open = [&busy, &attaching, &deleting, &removing, &minted, &upgrading, &restoring]
                 .iter()
                 .any(|list| list.contains(digest));
             if live.finished.is_none() && !open {

@@ -338,7 +338,7 @@ impl World {
                 self.check_removal(at);
                 let node = self.machines[at].id;
                 let generation = self.site.blue().removals[&node].generation;
-                assert!(self.say(by, &NodeResult::Released { node, generation }));
+                assert!(self.say(by, &NodeResult::Removed { node, generation }));
             }
             Some(_) => {}
         }

@@ -271,7 +271,7 @@ impl World {
         }
         let host = self.hosts.get_mut(&n).unwrap();
         host.sequence += 1;
-        let result = NodeResult::Released { node: *of, generation: order.generation };
+        let result = NodeResult::Removed { node: *of, generation: order.generation };
         let said = node_command(self.charter.site_id(), n, (host.incarnation, host.sequence), None, &result);
         Some(Command::Node(said.sign(&key(n)).to_bytes()))
     }
