@@ -1,4 +1,4 @@
-//! Healing, a rotation and an upgrade, each beside another order. They follow the seeded steps, since an upgrade cannot be
+//! Healing, a cordon, a rotation and an upgrade, each beside another order. They follow the seeded steps, since an upgrade cannot be
 //! repeated.
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,7 +11,8 @@ use crate::shell::run;
 
 type Stage = fn(&Lab, &[Host]) -> Result<()>;
 
-const STAGES: [(&str, Stage); 3] = [("healing", healing), ("rotation", rotation), ("upgrade", upgrade)];
+const STAGES: [(&str, Stage); 4] =
+    [("healing", healing), ("cordon", cordon), ("rotation", rotation), ("upgrade", upgrade)];
 
 const REBOOT: &str = "k get node h2 -o jsonpath={..bootID} >/root/boot; qb node reboot h2 -y --no-wait";
 const REBOOTED: &str = "boot=$(k get node h2 -o jsonpath={..bootID}); test $boot != $(cat /root/boot); idle";
@@ -28,6 +29,20 @@ fn healing(lab: &Lab, hosts: &[Host]) -> Result<()> {
     hosts[2].shell("systemctl start qb-agent")?;
     until("h2 has restarted", REBOOTED)?;
     until("healing has ended", "k get node h3 | grep ' Ready '; qb heal set --budget 0 -y")
+}
+
+/// The same while a person has cordoned it.
+fn cordon(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let until = |what, script| awaited(lab, hosts, &hosts[0], what, script);
+    until("each worker has a replica", "spread")?;
+    run(&hosts[0], "a cordon and a reboot", &format!("qb node cordon h3 -y; {REBOOT}"))?;
+    until("it names a remedy", "qb site queue -o json | grep -o 'qb node uncordon h3' >/root/remedy")?;
+    run(
+        &hosts[0],
+        "that is run",
+        "qb site queue; k get node h2 | grep ' Ready '; $(head -n 1 /root/remedy) -y",
+    )?;
+    until("h2 has restarted", REBOOTED)
 }
 
 fn rotation(lab: &Lab, hosts: &[Host]) -> Result<()> {

@@ -90,7 +90,7 @@ impl Exec {
     /// The first check that fails.
     pub fn verify_removal(&self, request: RemovalRequest) -> Result<VerifiedDrain, OrderError> {
         let policy = self
-            .policy_of_release(&request)
+            .policy_of_removal(&request)
             .map_err(|why| AssignmentError::Intent { what: "drain policy", why })?;
         let site = self.site()?;
         let me = self.node().ok_or(NodeError::Unknown)?;
@@ -108,7 +108,7 @@ impl Exec {
         Ok(VerifiedDrain { release, options: Options { is_revoked, ..chosen.into() } })
     }
 
-    fn policy_of_release(&self, request: &RemovalRequest) -> Result<DrainChoices, String> {
+    fn policy_of_removal(&self, request: &RemovalRequest) -> Result<DrainChoices, String> {
         let Some(policy) = &request.drain_policy else { return Ok(DrainChoices::default()) };
         let (charter, trust_log) = (request.grounds.charter.clone(), request.grounds.trust_log.clone());
         let trust = self.admins(&TrustGrounds { charter, trust_log }).map_err(|e| e.to_string())?;

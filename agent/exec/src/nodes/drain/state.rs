@@ -162,7 +162,7 @@ impl Drain {
                 Some(_) if self.owns_cordon => return Action::SetCordoned(false),
                 Some(report) => return Action::Report(Status::TakenBack(report)),
                 None => {
-                    (self.phase, self.controllers) = (Phase::Checking { since: now }, Controllers::default())
+                    (self.phase, self.controllers) = (Phase::Checking { since: now }, Controllers::default());
                 }
             }
         }

@@ -48,8 +48,11 @@ struct Waves<'a> {
 impl<'a> Earlier<'a> {
     /// None if it holds nobody up. `later` is the task of the order that would wait.
     fn of(turns: &Turns<'_>, order: &'a Maintenance, intent: &Digest, later: Task) -> Option<Self> {
-        // Restarts can be done in any sequence, and the later one may be the repair that the earlier one waits for.
-        if turns.state.uses_permits() && order.task.may_restart() && later.may_restart() {
+        // These can be done in any sequence, and the later one may be the repair that the earlier one waits for.
+        if turns.state.uses_permits()
+            && order.task.may_restart()
+            && (later.may_restart() || later == Task::Uncordon)
+        {
             return None;
         }
         turns.check_window_of(order).ok()?;

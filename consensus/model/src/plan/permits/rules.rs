@@ -155,11 +155,15 @@ impl<'a> Schedule<'a> {
         let is_idle =
             |id: &NodeId| !self.others(claim).any(|other| other.node == *id && concerns_cluster(other));
         let failed = Vec::from_iter(members.failed_workers.iter().copied().filter(is_idle));
-        // Who drains or detaches nodes wants them out of service together, and a cordoned one is out already.
-        let returns = !matches!(claim.request.operation, Operation::Drain | Operation::Detach)
-            && !members.cordoned_workers.contains(&claim.node);
+        let is_temporary_drain = match claim.request.operation {
+            // These are meant to take several nodes out of service.
+            Operation::Drain | Operation::Detach => false,
+            Operation::Upgrade => self.health.state.maintenance_policy().drain_upgrades,
+            _ => true,
+        };
+        let needs_room = is_temporary_drain && !members.cordoned_workers.contains(&claim.node);
         let cordoned =
-            Vec::from_iter(members.cordoned_workers.iter().copied().filter(|id| returns && is_idle(id)));
+            Vec::from_iter(members.cordoned_workers.iter().copied().filter(|id| needs_room && is_idle(id)));
         let (count, budget) = (failed.len() + cordoned.len(), worker_budget(members.workers, claim.batch));
         match (failed.first(), cordoned.first()) {
             (Some(&failed), _) if count >= budget => return Err(Blocker::Workers { failed, count, budget }),
@@ -172,8 +176,12 @@ impl<'a> Schedule<'a> {
         let lost = failed.iter().filter(|id| working(id) == Some(0));
         let lost = BTreeMap::from_iter(lost.map(|id| (self.health.zone(id), *id)));
         match lost.values().next().zip(working(&claim.node)) {
-            Some((&failed, own)) if returns && lost.len() >= worker_budget(members.zones.len(), 1) => {
-                if own > 1 { Ok(Some(room.min(own - 1))) } else { Err(Blocker::Zone { failed }) }
+            Some((&failed, own)) if needs_room && lost.len() >= worker_budget(members.zones.len(), 1) => {
+                if own > 1 {
+                    Ok(Some(room.min(own - 1)))
+                } else {
+                    Err(Blocker::Zone { failed })
+                }
             }
             _ => Ok(Some(room)),
         }

@@ -6,6 +6,7 @@ use qb_model::board::{
 };
 use qb_model::command::Command;
 use qb_model::plan::Effect;
+use qb_model::plan::maintenance::Turns;
 use qb_model::plan::permits::{Blocker, Schedule, Status};
 use qb_model::site::permit::Operation::{Detach, Options, Reboot, Renewal, Upgrade};
 use qb_model::site::permit::{Change, Component, LEVEL, Operation, PermitCommand, Phase, Request};
@@ -231,6 +232,17 @@ fn cordoned_workers_use_up_the_budget_unless_they_have_returned_since() {
             assert_eq!(schedule.check(&node(seed), operation, batch), Ok(()));
         }
     }
+}
+
+#[test]
+fn an_uncordon_overtakes_the_reboot_that_may_wait_for_it() {
+    let mut scene = Scene::new(LEVEL);
+    scene.reboot(&WORKERS, 1);
+    let action = Action::NodeMaintain(maintenance(&scene.site, Task::Uncordon, &[107], 1));
+    let intent = scene.site.must("olga", action, &[OLGA]).digest();
+    let Site { state, board, now, .. } = &scene.site;
+    let turns = Turns { state, board, now: *now, check_window: &|_| Ok(()) };
+    assert_eq!(turns.check(scene.site.record(107), &intent), Ok(()));
 }
 
 #[test]
