@@ -24,7 +24,7 @@ use qb_model::site::permit::Operation;
 use qb_model::state::{NodePhase, SiteState};
 use tokio::sync::watch;
 
-use self::upgrade::{begin_upgrade, end_drain, plain_reason};
+use self::upgrade::{begin_upgrade, call_off_if_halted, end_drain, plain_reason};
 use self::upgrade_start::Start;
 use self::work::{clear_work, publish_progress, record_failure, set_work};
 use super::grounds::grounds;
@@ -226,6 +226,13 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
     }
     let grounds = grounds(&state, order)
         .map_err(|why| StageFailure::new("verify the order", why, "qb audit verify"))?;
+    let called_off = || NodeResult::UpgradeReturned {
+        why: "the upgrade was halted before it changed this node".to_owned(),
+    };
+    // A bundle or a backup that keeps failing may be the reason for the halt.
+    if order.stage == Stage::Upgrade && call_off_if_halted(reconciler, order, tries).await {
+        return finish(reconciler, order, tries, called_off()).await;
+    }
     set_work(reconciler, order, tries, (1, 1), ("get supplies", Shown::Applying));
     let supplies = supplies(reconciler, order, tries).await?;
     if order.stage == Stage::Upgrade {
@@ -245,8 +252,7 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
             })?;
         }
         if begin_upgrade(reconciler, order, tries).await? == Start::CalledOff {
-            let why = "the upgrade was halted before it changed this node".to_owned();
-            return finish(reconciler, order, tries, NodeResult::UpgradeReturned { why }).await;
+            return finish(reconciler, order, tries, called_off()).await;
         }
     }
     let (progress, shown) = watch::channel(Vec::new());

@@ -66,6 +66,24 @@ impl Steps for Attempt<'_> {
     }
 }
 
+fn begun(reconciler: &Reconciler, order: &Assignment) -> Begun {
+    match files::read_bounded(&reconciler.node.config.state.join(BEGUN_FILE), 32) {
+        Ok(Some(stored)) if stored == order.digest().0 => Begun::Yes,
+        Ok(_) if reconciler.node.site().uses_permits() => Begun::No,
+        _ => Begun::Unknown,
+    }
+}
+
+/// Undoes the drain of an upgrade that was halted before it changed this node. Returns whether the order ends with that.
+pub(super) async fn call_off_if_halted(reconciler: &Reconciler, order: &Assignment, tries: u32) -> bool {
+    let attempt = Attempt { reconciler, order, tries };
+    if attempt.is_halted() != Some(true) || begun(reconciler, order) != Begun::No {
+        return false;
+    }
+    attempt.end_drain().await;
+    attempt.is_halted() == Some(true)
+}
+
 /// Drains this node unless the site's policy says otherwise, and waits for the permit to restart its services.
 pub(super) async fn begin_upgrade(
     reconciler: &Reconciler,
@@ -84,16 +102,11 @@ pub(super) async fn begin_upgrade(
     let is_held =
         |own: &Request| own.operation == Operation::Upgrade && (own.has_begun || own.phase == Phase::Restart);
     let may_drain = tries == 1 || node.permits.requests().iter().any(is_held);
-    let (path, digest) = (node.config.state.join(BEGUN_FILE), order.digest().0);
-    let begun = match files::read_bounded(&path, 32) {
-        Ok(Some(stored)) if stored == digest => Begun::Yes,
-        Ok(_) if node.site().uses_permits() => Begun::No,
-        _ => Begun::Unknown,
-    };
+    let begun = begun(reconciler, order);
     let attempt = Attempt { reconciler, order, tries };
     let start = upgrade_start::wait(&attempt, begun, may_drain).await.map_err(failed)?;
     if start == Start::Ready && begun != Begun::Yes {
-        files::write_atomic(&path, &digest, 0o600)
+        files::write_atomic(&node.config.state.join(BEGUN_FILE), &order.digest().0, 0o600)
             .map_err(|e| StageFailure::new("record the upgrade", e.to_string(), "the agent tries again"))?;
     }
     Ok(start)
