@@ -56,7 +56,9 @@ const FAULTS: &[Fault] = &[
 ];
 
 /// The faults that the advice alone must end. For the others it shows the cause, which only their author can remove.
-const REPAIRED: [&str; 6] = [
+const REPAIRED: [&str; 8] = [
+    "agent paused",
+    "address changed",
     "kubelet stopped",
     "kubelet frozen",
     "runtime stopped",

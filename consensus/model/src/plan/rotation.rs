@@ -162,7 +162,20 @@ fn of_member(
                     let waits = WaitingOn::itself(ROTATING, host, text, said.since);
                     return Some(why::overdue::limit(waits, now, &format!("qb node logs {host} qb-exec")));
                 }
-                None => text::rotation_step(n, all, step),
+                None => {
+                    let text = text::rotation_step(n, all, step);
+                    if let Some(permit) =
+                        state.permit(&node.node, Operation::Rotation).filter(|it| it.is_granted)
+                    {
+                        let waits = WaitingOn::itself(ROTATING, host, text, permit.since);
+                        return Some(why::overdue::limit(
+                            waits,
+                            now,
+                            &format!("qb node logs {host} qb-exec"),
+                        ));
+                    }
+                    text
+                }
             }
         }
     };

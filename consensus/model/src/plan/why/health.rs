@@ -9,8 +9,8 @@ use crate::orders::action::NodeRole;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
-    Board, CUT, DNS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS, SILENT_MS, Subject,
-    Trouble, Unit,
+    Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS,
+    SILENT_MS, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState};
 
@@ -174,11 +174,15 @@ pub fn unhealthy_units<'a>(
 /// What a cluster that serves waits for: a fault of a member, one in Kubernetes, or the end of a planned restart.
 pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
     let (name, planned) = (cluster.name.as_str(), Planned::new(state, board, cluster, now));
-    let faults =
-        state.members(&cluster.name).filter_map(|node| Some((node.phase.role(), planned.fault(node)?)));
-    // Causes come before their effects: silent machines, then the control plane, then workers.
-    let first = faults.min_by_key(|(role, fault)| {
-        (fault.code == UNHEALTHY).then_some((*role, fault.clears != Clears::Person))
+    let faults = state.members(&cluster.name).filter_map(|node| Some((node, planned.fault(node)?)));
+    // Causes come before their effects: a lost address, silent machines, then the control plane, then workers.
+    let first = faults.min_by_key(|(node, fault)| {
+        let mut units = board.present(&node.node, now).into_iter().flat_map(|heard| &heard.report.units);
+        let has_address = units.all(|unit| unit.well || unit.name != HOST_ADDRESS);
+        (
+            has_address,
+            (fault.code == UNHEALTHY).then_some((node.phase.role(), fault.clears != Clears::Person)),
+        )
     });
     if let Some((_, fault)) = first {
         let text = text::degraded(format_args!("{} {}", fault.subject, fault.text));
