@@ -25,6 +25,14 @@ done
 END
 systemd-run --quiet --unit=writer --working-directory=/root sh writer.sh"#;
 
+/// A pod on h2 that ignores SIGTERM. A finalizer would not hold a drain, which does not wait for pods that have ended.
+const SLOW_POD: &str = r#"k create -f - <<END
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: slow}, spec: {selector: {matchLabels: {app: slow}},
+  template: {metadata: {labels: {app: slow}}, spec: {nodeSelector: {kubernetes.io/hostname: h2}, terminationGracePeriodSeconds: 1200,
+    containers: [{name: slow, image: "$(image)", command: [busybox, sleep, "7200"]}]}}}}
+END
+k rollout status deployment/slow --timeout=200s"#;
+
 /// Notes each second how many nodes are cordoned. It uses the certificate of [`WRITER`].
 const CORDONS: &str = r#"cd /root; cat >cordons.sh <<'END'
 while sleep 1; do
@@ -114,8 +122,6 @@ pub(super) fn push_bundle(lab: &Lab, host: &Host, version: Version) -> Result<()
 /// The upgrade is ordered while the reboot waits for a slow pod. h2 is the node of the ledger, and of a replica.
 fn upgrade_beside_reboot(cluster: &Cluster<'_>) -> Result<()> {
     let (version, boot) = (Version::second()?, "$(k get node h2 -o jsonpath={..bootID})");
-    let finalizers =
-        |list| format!(r#"k -n shop patch pod/ledger-0 -p '{{"metadata": {{"finalizers": {list}}}}}'"#);
     let reboot = format!("echo {boot} >/root/boot; qb node reboot h2 -y --no-wait");
     let upgrade = format!(
         "qb cluster upgrade main --version {version} --plan 2>&1 | grep 'the reboot of h2'
@@ -132,12 +138,16 @@ fn upgrade_beside_reboot(cluster: &Cluster<'_>) -> Result<()> {
     cluster.spread()?;
     cluster.without_outage("the reboot and the upgrade", || {
         push_bundle(cluster.lab, &cluster.hosts[0], version)?;
-        cluster.run("a slow pod", &format!("{CORDONS}\n{}", finalizers(r#"["qb.test/slow"]"#)))?;
+        cluster.run("a slow pod", &format!("{CORDONS}\n{SLOW_POD}"))?;
         cluster.run("the reboot is ordered", &reboot)?;
         cluster.until("h2 is being drained", "k get node h2 | grep SchedulingDisabled")?;
         cluster.run("the upgrade is ordered", &upgrade)?;
         cluster.until("it waits", "qb site queue | grep -E 'h1 .*upgrade .*waiting .*the reboot of h2'")?;
-        cluster.run("the slow pod ends", &format!("qb site queue; {}", finalizers("null")))?;
+        cluster.run(
+            "h2 still drains",
+            "qb site queue; qb node maintenance | grep default/slow; k delete deployment slow",
+        )?;
+        shell::run(&cluster.hosts[1], "the slow pod ends", "pkill -KILL -xf 'busybox sleep 7200'")?;
         shell::comes_back(cluster.lab, &cluster.hosts[1])?;
         cluster.until("h2 has restarted", &rebooted)?;
         let begun = "test -s /root/upgrade.code || qb site queue | grep -E 'upgrade .*running'";
