@@ -6,9 +6,9 @@ use std::time::Duration;
 use qb_drivers::RelPath;
 use qb_drivers::host_step::{HostUnit, Kubeadm, KubeadmVerb};
 
-use super::api::{has, minor};
+use super::api::{has, kubectl, minor};
 use super::kubeadm::{KUBELET_PKI, MANIFESTS, UPGRADED, end_marker, has_joined, sync};
-use super::{etcd_upgrade, manual_edits};
+use super::{etcd_upgrade, kubelet, manual_edits};
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::host::programs::{Call, Output};
@@ -44,7 +44,13 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         crate::security::rotation::on_host::drop_bridge(host)?;
     }
     if is_upgrade {
-        upgrade(host, run).await?;
+        if let Some(error) = upgrade(host, run).await? {
+            eprintln!("kubeadm runs again once the kubelet has created the mirror pod of its API server");
+            if !await_mirror_pod(host).await? {
+                return Err(error);
+            }
+            upgrade(host, run).await?.map_or(Ok(()), Err)?;
+        }
     } else {
         let own = if makes_node { crate::config::groups::on_host::tainted(host, run)? } else { run.clone() };
         let own = super::keys::make(host, &own).await?;
@@ -71,7 +77,27 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     Ok(())
 }
 
-async fn upgrade(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
+/// Waits until the API lists this node's API server. If the kubelet could not create that mirror pod, it tries again at
+/// its next sync, after up to 90 seconds.
+async fn await_mirror_pod(host: &Host) -> Result<bool, StepError> {
+    const LIMIT: Duration = Duration::from_secs(180);
+    const PAUSE: Duration = Duration::from_secs(2);
+    let (pod, begun) =
+        (format!("kube-apiserver-{}", kubelet::node_name().await?), tokio::time::Instant::now());
+    while begun.elapsed() < LIMIT {
+        if host.programs.run(kubectl(host, ["get", "pod", &pod, "--namespace=kube-system"])?).await?.is_ok() {
+            return Ok(true);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(false)
+}
+
+/// Upgrades this node, which may be repeated. Returns kubeadm's error as a value if it replaced all manifests and then did
+/// not find the mirror pod of the API server, which it looks for only once.
+async fn upgrade(host: &Host, run: &Kubeadm) -> Result<Option<StepError>, StepError> {
+    const NO_MIRROR_POD: &str =
+        "failed to determine whether all the control plane instances have been upgraded";
     fill_instance_file(host)?;
     super::runtime_socket::annotate(host, run, INSTANCE).await?;
     let upgrades_etcd = etcd_upgrade::is_allowed(host, run).await?;
@@ -84,6 +110,9 @@ async fn upgrade(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     }
     let kubeadm = run_program(host, run, &arguments);
     let output = super::upgrade_restarts::beside(host, run, upgrades_etcd, kubeadm).await?;
+    if !output.is_ok() && output.tail.contains(NO_MIRROR_POD) {
+        return Ok(check_success(output, run.verb).err());
+    }
     check_success(output, run.verb).map_err(|mut error| {
         // One of them may be why a pod did not start.
         if !edits.is_empty() {
@@ -92,7 +121,7 @@ async fn upgrade(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         error
     })?;
     manual_edits::keep_kubelet(host, run)?;
-    etcd_upgrade::finish(host, run).await
+    etcd_upgrade::finish(host, run).await.map(|()| None)
 }
 
 /// Turns a failed run into an error with kubeadm's own message. The journal gets the progress lines before it, too.
