@@ -394,7 +394,7 @@ test-life: (test-kubernetes "lives_on_real_hosts in_spite_of_kills with_three_me
 
 # Small clusters: the install line, a slow machine, the demo, failover, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
+test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip power:: --skip moves:: --skip fencing:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company::")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
@@ -405,6 +405,14 @@ test-days:
 [group('test real Kubernetes, as root')]
 test-harm SEED="1" STEPS="12":
     {{ scaled }} QB_SEED={{ SEED }} QB_STEPS={{ STEPS }} just test-kubernetes harm::
+
+# Each of three machines loses power, its cable, one direction, and is frozen. QB_STAGES=power QB_MACHINES=h1 is one loss
+[group('test real Kubernetes, as root')]
+test-power: (test-kubernetes "power::" "1" "")
+
+# Fencing with a volume, a dead switch and stopped agents, and `qb node declare-off`. QB_STAGES chooses some
+[group('test real Kubernetes, as root')]
+test-fencing: (test-kubernetes "fencing::" "1" "")
 
 # A cluster of four runs for MINUTES with all agents and executors frozen, crash-looping and stopped
 [group('test real Kubernetes, as root')]
@@ -454,6 +462,10 @@ test-sso: (test-kubernetes "sso::")
 # Registries, charts, Secrets, groups of nodes, endpoints, and a cluster that is handed back to kubeadm; FILTER chooses one
 [group('test real Kubernetes, as root')]
 test-company FILTER="": (test-kubernetes "company::" + FILTER + " --skip rotation::")
+
+# Machines get other addresses by DHCP: one, all, a swap, a power cut half way. QB_STAGES chooses some
+[group('test real Kubernetes, as root')]
+test-moves: (test-kubernetes "moves::" "1" "")
 
 # A cluster's certificate authorities are replaced under load
 [group('test real Kubernetes, as root')]

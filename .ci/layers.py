@@ -76,7 +76,7 @@ PLACES = [
         "one file starts processes",
         "agent/exec/src",
         r"\bprocess::Command\b|\btokio::process\b|\bCommand::new\b",
-        {"host/supervisor/process.rs", "host/programs.rs"},
+        {"host/supervisor/process.rs", "host/programs.rs", "machine/shell/process.rs"},
     ),
     ("downloads start no process but docker's programs for logins", "agent/fetch/src",
      r"\bprocess::Command\b|\btokio::process\b", {"helper.rs"}),

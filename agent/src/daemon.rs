@@ -187,6 +187,8 @@ impl Agent {
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(registries));
         let settings = crate::cluster::node_settings::run(node.clone());
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(settings));
+        let declared_off = crate::cluster::declared_off::run(node.clone());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(declared_off));
         let keys = crate::cluster::secret_keys::run(node.clone());
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(keys));
         let rotation = crate::cluster::rotation::run(
@@ -210,6 +212,9 @@ impl Agent {
                 .run_until_cancelled_owned(healing::decide(node.clone(), self.commands.clone())),
         );
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(healing::cordon(node.clone())));
+        tasks.spawn(
+            node.cancel.clone().run_until_cancelled_owned(crate::cluster::etcd_member::run(node.clone())),
+        );
         tasks.spawn(
             node.cancel.clone().run_until_cancelled_owned(crate::cluster::registration::run(node.clone())),
         );

@@ -104,6 +104,8 @@ pub mod kind {
     pub const DRAIN_PLAN: u8 = 65;
     /// Get a member's signature of its own address.
     pub const ADDRESS: u8 = 66;
+    /// Get the signature of a member's executor for its address in the named cluster.
+    pub const ADDRESS_PROOF: u8 = 77;
     /// Ask a control plane node for its manual edits: the cluster's name, answered by lines of an upgrade's plan.
     pub const MANUAL_EDITS: u8 = 67;
     /// Ask a machine what Kubernetes runs on it, for the plan of an adoption.

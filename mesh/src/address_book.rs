@@ -66,6 +66,18 @@ impl AddressBook {
         entry.trim();
     }
 
+    /// Records that `other` answered at an address of `node`. A dial ends with its first handshake, so that address would
+    /// hide the node's others. It stays if there is no other.
+    pub(crate) fn reassign(&mut self, node: NodeId, address: SocketAddr, other: NodeId) {
+        if let Some(entry) = self.nodes.get_mut(&node).filter(|entry| entry.all().len() > 1) {
+            entry.heard.retain(|a| *a != address);
+            entry.confirmed.retain(|a| *a != address);
+        }
+        if self.nodes.contains_key(&other) {
+            self.confirm(other, address);
+        }
+    }
+
     /// The node's addresses, best first.
     pub(crate) fn of(&self, node: NodeId) -> Vec<SocketAddr> {
         self.nodes.get(&node).map(Entry::all).unwrap_or_default()
@@ -165,6 +177,19 @@ mod tests {
         let (all, ip) = (BTreeSet::from([NODE]), address(1).ip());
         assert!(book.is_at(&all, ip));
         assert!(!book.is_at(&all, address(2).ip()) && !book.is_at(&BTreeSet::new(), ip));
+    }
+
+    #[test]
+    fn nodes_that_swap_addresses_are_found_again() {
+        let (mut book, other, stranger) = (AddressBook::default(), NodeId([2; 32]), NodeId([3; 32]));
+        book.confirm(NODE, address(1));
+        book.confirm(other, address(2));
+        book.reassign(NODE, address(1), stranger);
+        assert_eq!((book.of(NODE), book.of(stranger)), (vec![address(1)], vec![]));
+        for (dialled, at, answers) in [(NODE, 1, other), (other, 2, NODE), (NODE, 1, other)] {
+            book.reassign(dialled, address(at), answers);
+        }
+        assert_eq!((book.of(NODE), book.of(other)), (vec![address(2)], vec![address(1)]));
     }
 
     #[test]

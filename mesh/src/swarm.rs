@@ -15,7 +15,7 @@ use futures::StreamExt;
 use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::PublishError;
 use libp2p::ping::Failure;
-use libp2p::swarm::{ConnectionId, SwarmEvent};
+use libp2p::swarm::{ConnectionId, DialError, SwarmEvent};
 use libp2p::{PeerId, Swarm};
 use parking_lot::Mutex;
 use qb_model::NodeId;
@@ -268,6 +268,11 @@ impl SwarmTask {
             }
             SwarmEvent::OutgoingConnectionError { peer_id, connection_id, error, .. } => {
                 if let Some(node) = peer_id.as_ref().and_then(node_of) {
+                    if let DialError::WrongPeerId { obtained, address } = &error
+                        && let (Some(other), Some(address)) = (node_of(obtained), to_socket(address))
+                    {
+                        self.shared.book.lock().reassign(node, address, other);
+                    }
                     self.on_dial_failed(node, connection_id, &error.to_string());
                 }
             }

@@ -15,11 +15,13 @@
 //! | `sealed.rs` | writes and reads the format |
 //! | `keys.rs` | seals the file's key to a person |
 //! | `secret.rs`, `data_key.rs` | secrets that are sealed to machines; the keys of a cluster's secrets |
+//! | `shell/` | encrypts and records shell sessions, for `qb` and the executor |
 
 mod data_key;
 mod keys;
 mod sealed;
 mod secret;
+pub mod shell;
 
 use qb_model::ids::{Digest, Millis, Name, SiteId, Version};
 use qb_model::settings::Subnet;

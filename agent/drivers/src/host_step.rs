@@ -32,6 +32,8 @@ pub enum HostUnit {
     Balancer,
     /// The standby for the pod network.
     Network,
+    /// The holder of the lease for fencing.
+    Fence,
 }
 
 impl HostUnit {
@@ -42,6 +44,7 @@ impl HostUnit {
             Self::Kubelet => "kubelet.service",
             Self::Balancer => "qb-balancer.service",
             Self::Network => "qb-network.service",
+            Self::Fence => "qb-fence.service",
         }
     }
 }

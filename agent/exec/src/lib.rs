@@ -39,7 +39,7 @@
 //! - Everything of a cluster is in one directory, and no link leads out of it.
 //! - Site, publishers, recipients of join secrets and the node itself are proved, never just claimed: by root's
 //!   enrolment file, the trust log, signed orders, and a record that the node signed.
-//! - There is no shell. Children get an argument vector, an empty environment and a process group of their own, and
+//! - Only `machine/shell/` runs a shell, for an admin and never for the agent. Other children get an argument vector, an empty environment and a process group of their own, and
 //!   end with the executor. Units of systemd continue to run, and the next executor finds them by a mark in their
 //!   environment.
 //! - Secrets are opened here only, are never formatted, and are written to files of mode 0600.
@@ -72,6 +72,7 @@ pub use addons::AddonRequest;
 pub use config::desired_state::{DesiredStateRequest, VerifiedDesiredState};
 pub use config::groups::{GroupTurn, GroupsRequest, OwnGroups};
 pub use etcd::backup::{BackupRequest, ExportError, ExportRequest};
+pub use etcd::replace::ReplaceRequest;
 pub use host::clock::scaled;
 pub use host::helper::{HelperError, host};
 pub use host::supervisor::{UnitHealth, UnitState, Units};
@@ -83,12 +84,15 @@ pub use machine::facts::{FactsConfig, FactsError, SurveyRequest, gather_facts};
 pub use machine::maintenance::{CordonRequest, MaintenanceRequest};
 pub use machine::questions::QuestionRequest;
 pub use machine::settings::SettingRequest;
+pub use machine::shell;
 pub use network::Peers;
+pub use network::address::proof::AddressProof;
 pub use network::policies::standby::run_network_standby;
 pub use network::probe;
 pub use nodes::NodesRequest;
 pub use nodes::drain::preview::DrainPreview;
 pub use nodes::drain::{RemovalRequest, VerifiedDrain};
+pub use nodes::fencing::run_fence;
 pub use nodes::membership::{JoinedMember, Membership};
 pub use security::access::{
     AccessError, BindingsRequest, CitedIntent, Credential, CredentialRequest, StandingUpdate, TrustGrounds,

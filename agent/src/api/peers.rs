@@ -159,6 +159,9 @@ impl PeerRequests {
                 answer(body, &list)
             }
             kind::ADDRESS => answer(body, &crate::cluster::members::sign_address(node)),
+            kind::ADDRESS_PROOF => {
+                answer(body, &crate::cluster::members::prove_address(node, read(body)?).await)
+            }
             kind::TIME => answer(body, &crate::context::events::now()),
             kind::WORKLOADS => answer(body, &inspection::own_workloads(node, from, read(body)?).await?),
             kind::LOGS => answer(body, &inspection::own_logs(node, from).await?),

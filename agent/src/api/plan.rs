@@ -48,6 +48,7 @@ impl Planner<'_> {
             findings: Vec::new(),
             rejected: None,
             adoptable: None,
+            level_line: None,
             digest: intent.digest(),
             head: self.head.clone(),
         };
@@ -71,12 +72,14 @@ impl Planner<'_> {
             let text = "not all agents of the site support changes of single fields yet";
             return Err(refused("feature_level", text.to_owned()));
         }
+        let rise = qb_model::plan::level::Rise::of(&intent.action, self.state.feature_level());
         if intent.action.is_about_proposal() {
             crate::site::level::check_level_may_rise(self.state, self.board, intent)?;
         }
         let after = self.state.preview(intent);
         crate::site::addons::check(self.state, intent.action.base())?;
         crate::site::settings::check_options(self.state, &intent.action)?;
+        crate::site::settings::check_agents(self.state, self.board, &intent.action)?;
         let action = self.state.merged(&intent.action)?;
         self.state.check_adopted(&action)?;
         match &*action {
@@ -109,6 +112,10 @@ impl Planner<'_> {
                 qb_model::plan::rotation::check(self.state, self.board, cluster, self.now)?;
                 view.changes = qb_drivers::kubeadm::rotation::plan(self.state, cluster, *pause_minutes);
             }
+            Action::ClusterEtcdReplace(member) if after.is_ok() => {
+                qb_model::plan::etcd::check(self.state, self.board, member, self.now)?;
+                view.changes.push(format!("~ {}", view.sentence));
+            }
             Action::ClusterAdopt { .. } | Action::ClusterManage { .. } => {
                 self.adoption(&action, after.as_ref().map_err(Reason::clone)?, view)?;
             }
@@ -129,6 +136,7 @@ impl Planner<'_> {
             }
             Action::ClusterRestore { cluster, node, backup, others } => {
                 self.restore(cluster, (*node, *backup), others, view)?;
+                view.changes.extend(self.fencing_warning(cluster));
             }
             Action::ClusterLabel { cluster, node, host, labels, taints } => {
                 let now = self.state.cluster(cluster).and_then(|c| c.marks.get(node));
@@ -171,8 +179,9 @@ impl Planner<'_> {
                 self.now,
             ));
         }
-        if qb_model::action::level(&intent.action).0 >= 3 && self.state.feature_level() < 3 {
-            view.changes.push(qb_model::plan::level::WARNING.to_owned());
+        if let Some(rise) = rise {
+            view.level_line = Some(view.changes.len());
+            view.changes.push(rise.plan_line());
         }
         after
     }

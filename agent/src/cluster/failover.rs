@@ -1,5 +1,6 @@
 //! Tells the executor of a control plane node which members the site has lost. It checks their machines itself, and takes the
-//! pods of those that do not answer out of their Services. Every control plane node does this, since any of them may be lost.
+//! pods of those that do not answer out of their Services, and later moves them.
+//! Every control plane node does this, since any of them may be lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,9 @@ use tokio::time::{Instant, sleep};
 use crate::context::node::Node;
 use crate::context::text::clean_line;
 
-/// How long the check is repeated after a change: an agent may end some seconds before its machine, and the API may be busy.
-const REPEAT_FOR: Duration = Duration::from_secs(20);
+/// How long the check is repeated after a change: an agent may end some seconds before its machine, the API may be busy or
+/// still starting, and the executor moves pods only after a series of checks.
+const REPEAT_FOR: Duration = Duration::from_secs(120);
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(1);
 

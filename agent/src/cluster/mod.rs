@@ -21,8 +21,10 @@
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
 //! | `permits` | asks the site for permits to disrupt this machine |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
+//! | `declared_off` | has the pods of a machine taken over that a person declared off |
 //! | `node_settings` | has the settings of this machine applied, in a cluster or not |
 //! | `healing` | submits the steps of healing as the leader, and has its cordons set |
+//! | `etcd_member` | has this node's damaged etcd member replaced, by an order or by healing |
 //! | `backup_copies` | copies of the cluster's newest backup on other machines |
 //! | `backup_targets` | copies of backups outside the site |
 //! | `successors` | hands the secrets of targets and channels to the machines that take them over |
@@ -35,7 +37,9 @@ pub mod audit_log;
 pub mod backup_copies;
 pub mod backup_targets;
 pub mod balancer;
+pub mod declared_off;
 pub mod drain;
+pub mod etcd_member;
 pub mod failover;
 mod grounds;
 pub mod groups;

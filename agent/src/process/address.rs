@@ -1,5 +1,7 @@
 //! Watches whether the machine still has the address that this agent listens on, or has got a better one.
 
+use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,15 @@ const MISSES_ALLOWED: u32 = 3;
 /// Checks in a row without a connection to any member after which a better address is looked for: a minute.
 const ALONE_ALLOWED: u32 = 12;
 
+/// How long the executor may take to name its address.
+const EXECUTOR_DEADLINE: Duration = Duration::from_secs(2);
+
+/// The address by which a Kubernetes cluster knows this machine. None if there is none, or no executor answers at `socket`.
+pub(super) async fn of_member(socket: Option<&Path>, configured: Option<IpAddr>) -> Option<IpAddr> {
+    let exec = qb_exec::RemoteExec::new(socket?.to_owned());
+    tokio::time::timeout(EXECUTOR_DEADLINE, exec.member_address(configured)).await.ok()?.ok()?
+}
+
 /// Ends the agent when nobody can reach it at its address. The next start uses the best one that the machine has then.
 pub async fn watch(node: Arc<Node>) {
     let address = node.config.address;
@@ -26,6 +37,15 @@ pub async fn watch(node: Arc<Node>) {
             () = node.cancel.cancelled() => return,
         }
         missing = if host::has_address(address) { 0 } else { missing + 1 };
+        let configured = (!node.config.address_is_chosen).then_some(address);
+        let is_member = node.site().node(&node.id()).is_some_and(|own| own.phase.cluster().is_some());
+        let of_cluster =
+            of_member(node.config.exec_socket.as_deref().filter(|_| is_member), configured).await;
+        if let Some(new) = of_cluster.filter(|new| *new != address && configured.is_none()) {
+            break format!(
+                "the cluster knows this machine by the address {new}: the agent restarts and uses it"
+            );
+        }
         if missing >= MISSES_ALLOWED {
             break format!(
                 "this machine no longer has the address {address}: the agent restarts and uses the current one"
@@ -43,7 +63,7 @@ pub async fn watch(node: Arc<Node>) {
     node.ending.send_replace(Some(why));
 }
 
-/// A node that reaches anybody stays where it is, and so does the only one of a site. Kubernetes knows its nodes by address.
+/// A node that reaches anybody stays where it is, and so does the only one of a site. In a cluster, the executor decides.
 fn may_move(node: &Node) -> bool {
     let state = node.site();
     let is_settled =

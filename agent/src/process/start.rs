@@ -120,7 +120,9 @@ impl Prepared {
     pub async fn with_address(self) -> Result<(Config, Parts)> {
         let mut reported = String::new();
         let address = loop {
-            let why = match self.find_address()? {
+            let of_cluster =
+                super::address::of_member(self.options.exec_socket.as_deref(), self.options.address).await;
+            let why = match self.find_address(of_cluster)? {
                 Ok(address) => break address,
                 Err(why) => why,
             };
@@ -136,13 +138,13 @@ impl Prepared {
     }
 
     /// The address to listen on, or the reason why the agent has to wait for it.
-    fn find_address(&self) -> Result<Result<IpAddr, String>> {
+    /// `of_cluster` is the one that the executor uses, which also replaces a configured one that is gone.
+    fn find_address(&self, of_cluster: Option<IpAddr>) -> Result<Result<IpAddr, String>> {
+        if let Some(address) = self.options.address.filter(|own| host::has_address(*own)).or(of_cluster) {
+            return Ok(Ok(address));
+        }
         if let Some(configured) = self.options.address {
-            return Ok(if host::has_address(configured) {
-                Ok(configured)
-            } else {
-                Err(format!("waiting until this machine has the configured address {configured}"))
-            });
+            return Ok(Err(format!("waiting until this machine has the configured address {configured}")));
         }
         match address::choose(&address::see(&self.parts.enrolment.seeds)) {
             Choice::Take(address) => {

@@ -7,9 +7,9 @@ use qb_model::action::{Action, Role};
 use qb_model::board::Board;
 use qb_model::command::Command;
 use qb_model::intent::Intent;
-use qb_model::judgement::proposals;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::would_drain;
+use qb_model::plan::level::Rise;
 use qb_model::plan::permits;
 use qb_model::site::permit;
 use qb_model::state::SiteState;
@@ -84,15 +84,13 @@ pub(crate) fn undecided(node: &Node, level: u32) -> Option<String> {
         .then(|| format!("these agents have not reported their version yet: {}", list(&awaited)))
 }
 
-/// Refuses a proposal, or any intent of a viewer, for which the site must not rise to feature level 3. That cannot be
+/// Refuses a proposal, or any intent of a viewer, for which the site must not rise to a higher feature level. That cannot be
 /// undone, so it is not a viewer's decision.
 pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &Intent) -> Result<(), Reason> {
-    let (needs, what) = qb_model::action::level(&intent.action);
-    if needs < proposals::LEVEL || state.feature_level() >= proposals::LEVEL {
-        return Ok(());
-    }
+    let Some(needs) = Rise::of(&intent.action, state.feature_level()).map(Rise::level) else { return Ok(()) };
+    let (_, what) = qb_model::action::level(&intent.action);
     let is_upgrading = state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling());
-    let is_mixed = is_upgrading || !state.below_level(board, proposals::LEVEL).is_empty();
+    let is_mixed = is_upgrading || !state.below_level(board, needs).is_empty();
     let (why, remedy) = if is_mixed && intent.action.is_about_proposal() {
         ("some agents are too old, unreachable or being upgraded", "qb agent list")
     } else if state.trust().admins().get(&intent.by).is_none_or(|admin| admin.role == Role::Viewer) {
@@ -100,7 +98,7 @@ pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &In
     } else {
         return Ok(());
     };
-    let text = format!("{what} needs feature level 3, and {why}");
+    let text = format!("{what} needs feature level {needs}, and {why}");
     Err(Reason::Precondition { code: "feature_level".into(), text, remedy: Some(remedy.into()) })
 }
 

@@ -384,6 +384,14 @@ pub(crate) fn harm(node: &Node, action: &Action) -> Option<Reason> {
         let board = node.board().clone();
         return qb_model::plan::rotation::check(&node.site(), &board, cluster, node.site_now()).err();
     }
+    if let Action::ClusterEtcdReplace(member) = action.base() {
+        let board = node.board().clone();
+        return qb_model::plan::etcd::check(&node.site(), &board, member, node.site_now()).err();
+    }
+    if let Action::ClusterConfigure(_) = action.inner() {
+        let board = node.board().clone();
+        return super::settings::check_agents(&node.site(), &board, action).err();
+    }
     if let Action::ClusterRelease { cluster } = action.base() {
         let board = node.board().clone();
         return qb_model::plan::hand_back::check(&node.site(), &board, cluster, node.site_now()).err();

@@ -2,6 +2,7 @@
 
 use qb_drivers::{groups, options};
 use qb_model::action::{Action, required};
+use qb_model::board::Board;
 use qb_model::fields::{self, ObjectId};
 use qb_model::judge::Verified;
 use qb_model::outcome::Reason;
@@ -41,6 +42,37 @@ impl Proposer {
         }
         Ok(Some(guard))
     }
+}
+
+/// Refuses options of 0.4 for a cluster with older agents, which would then apply no options at all. A member without a report
+/// does not count, so that these options can be changed while a machine is lost.
+///
+/// # Errors
+/// The action gives such an option a value, and a member has reported an older agent.
+pub fn check_agents(state: &SiteState, board: &Board, action: &Action) -> Result<(), Reason> {
+    /// The feature level that agents report from 0.4 on.
+    const LEVEL: u32 = 4;
+    let Action::ClusterConfigure(set) = action.inner() else { return Ok(()) };
+    let mut names = set.options.iter().map(|option| option.key.as_str());
+    let Some(name) = names.find(|name| [options::FENCING, options::MOVE_PODS].contains(name)) else {
+        return Ok(());
+    };
+    let older: Vec<_> = state
+        .members(&set.cluster)
+        .filter(|member| board.get(&member.node).is_some_and(|heard| heard.report.level < LEVEL))
+        .map(|member| member.host.clone())
+        .collect();
+    if older.is_empty() {
+        return Ok(());
+    }
+    Err(Reason::Precondition {
+        code: "invalid_result".to_owned(),
+        text: format!(
+            "the option {name} needs qb 0.4, and these nodes have older agents: {}",
+            super::level::list(&older)
+        ),
+        remedy: Some("upgrade them first: qb agent upgrade --help".to_owned()),
+    })
 }
 
 /// Checks the options that a cluster would have after a change of some of them. Replicas cannot, since the table of

@@ -31,6 +31,38 @@ const REQUESTS: usize = qb_link::limits::STREAM_QUEUE;
 /// Shortest time between two messages about a changed state: the relay then reads the views.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long a link stays open that only asks for the addresses of members.
+const SEARCH_LIMIT: Duration = Duration::from_secs(10);
+
+fn connection(
+    uplink: &Uplink,
+    (relay, url): (PublicKey, &str),
+    waits: bool,
+) -> io::Result<(Connection, UplinkHandle)> {
+    let node = &uplink.node;
+    Connection::new(UplinkConfig {
+        dial: uplink.way.dial(url),
+        relay,
+        site: node.enrolment.site,
+        signer: Arc::new(SecretKey::from_bytes(&node.identity.seed)),
+        incarnation: node.identity.incarnation,
+        source: Arc::new(OwnState { node: node.clone(), waits }),
+    })
+}
+
+/// Asks a relay for the addresses of members, in the background. A relay sends them only to a node that knocks, so this
+/// needs a link of its own.
+pub(super) fn search(uplink: &Uplink, relay: (PublicKey, &str)) -> io::Result<()> {
+    let (connection, handle) = connection(uplink, relay, true)?;
+    let cancelled = uplink.node.cancel.clone().cancelled_owned();
+    uplink.node.tasks.spawn(connection.run(drop, async move {
+        // The link would end without its handle.
+        let _handle = handle;
+        _ = tokio::time::timeout(SEARCH_LIMIT, cancelled).await;
+    }));
+    Ok(())
+}
+
 /// A link to a relay. It closes when it is dropped.
 pub(super) struct Link {
     handle: UplinkHandle,
@@ -46,16 +78,7 @@ impl Link {
         receipts: &Arc<Receipts>,
     ) -> io::Result<Self> {
         let node = &uplink.node;
-        let source = Arc::new(OwnState { node: node.clone(), waits });
-        let config = UplinkConfig {
-            dial: uplink.way.dial(url),
-            relay,
-            site: node.enrolment.site,
-            signer: Arc::new(SecretKey::from_bytes(&node.identity.seed)),
-            incarnation: node.identity.incarnation,
-            source,
-        };
-        let (connection, handle) = Connection::new(config)?;
+        let (connection, handle) = connection(uplink, (relay, url), waits)?;
         let stop = node.cancel.child_token();
         let (streams, requests) = mpsc::channel(REQUESTS);
         let site = Arc::new(AgentSite {

@@ -50,6 +50,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an admitted node may be without the site's state before it asks relays again for the addresses of
 /// members.
 const JOIN_DELAY: Duration = Duration::from_secs(5);
+/// How long a member may be cut off from the leader before it asks relays for the addresses of members, and asks again.
+const SEARCH_EVERY: Duration = Duration::from_secs(20);
+/// Added to that for each member, so that a large site does not flood its relay.
+const SEARCH_PER_MEMBER: Duration = Duration::from_millis(100);
 
 /// Manages this node's links to relays.
 pub struct Uplink {
@@ -79,7 +83,8 @@ pub async fn run(uplink: Arc<Uplink>) {
     let node = uplink.node.clone();
     let mut state = node.state.clone();
     let mut admitted = node.admission.admitted.subscribe();
-    let mut manager = LinkManager { uplink, relays: BTreeMap::new(), settled: Instant::now() };
+    let mut manager =
+        LinkManager { uplink, relays: BTreeMap::new(), settled: Instant::now(), searched: Instant::now() };
     loop {
         manager.update();
         tokio::select! {
@@ -108,6 +113,8 @@ struct LinkManager {
     relays: BTreeMap<PublicKey, RelayLink>,
     /// When this node last was a member or waited for its admission.
     settled: Instant,
+    /// When it last asked relays for addresses, or had no need to.
+    searched: Instant,
 }
 
 impl LinkManager {
@@ -144,11 +151,31 @@ impl LinkManager {
         all.into_iter().take(if role == Role::Inactive { 0 } else { MAX_RELAYS }).collect()
     }
 
+    /// Asks the relays where the other members are, if this one is cut off: all addresses may have changed.
+    fn search(&mut self, role: Role, relays: &BTreeMap<PublicKey, String>) {
+        let node = &self.uplink.node;
+        let members = u32::try_from(node.site().nodes().len()).unwrap_or(u32::MAX);
+        if role != Role::Member
+            || members < 2
+            || node.raft().leader.is_some_and(|leader| leader != node.id() || !node.connected().is_empty())
+        {
+            self.searched = Instant::now();
+        } else if self.searched.elapsed() >= SEARCH_EVERY + SEARCH_PER_MEMBER * members {
+            self.searched = Instant::now();
+            for (key, url) in relays {
+                if let Err(why) = link::search(&self.uplink, (*key, url)) {
+                    tracing::warn!(relay = %url, "cannot ask the relay for the addresses of members: {why}");
+                }
+            }
+        }
+    }
+
     fn update(&mut self) {
         let role = self.role();
         let relays = self.relays_to_use(role);
         self.relays.retain(|key, relay| relays.get(key) == Some(&relay.url));
         self.uplink.table.set_relays(&relays);
+        self.search(role, &relays);
         for (key, url) in relays {
             let relay = self.relays.entry(key).or_insert_with(|| RelayLink {
                 url,

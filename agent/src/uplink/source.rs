@@ -134,6 +134,17 @@ async fn apply_admission(
     admission: Admission,
     trust_log: Vec<TrustEntry>,
 ) -> Result<(), String> {
+    let is_member = node.admission.is_admitted() && node.site().node(&node.id()).is_some();
+    if let Some(mesh) = node.mesh().filter(|_| is_member) {
+        // A member only looks for the others. Addresses are hints, which a handshake proves.
+        let members = node.members();
+        for (peer, addresses) in parse_addresses(&admission.hints.bounded().members) {
+            if peer != node.id() && members.contains(&peer) {
+                mesh.learn_addresses(peer, addresses);
+            }
+        }
+        return Ok(());
+    }
     if node.admission.record().founding.is_some() {
         return Err("this node is founding the site itself".into());
     }
@@ -146,12 +157,5 @@ async fn apply_admission(
         verify_admit(&admit, &at.enrolment.charter, at.id()).map(|()| admit).map_err(|e| e.to_string())
     });
     let admit = verified.await.map_err(|e| e.to_string())??;
-    if let Some(mesh) = node.mesh() {
-        for (peer, addresses) in parse_addresses(&admit.members) {
-            if peer != node.id() {
-                mesh.learn_addresses(peer, addresses);
-            }
-        }
-    }
     accept_admission(node, admit).map_err(|e| e.to_string())
 }

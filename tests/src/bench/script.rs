@@ -41,12 +41,18 @@ pub(super) fn supply(lab: &Lab, hosts: &[Host]) -> Result<()> {
 
 /// Makes the cluster. The hosts prepare side by side, and join one after the other.
 pub(super) fn cluster(hosts: &[Host]) -> Result<Times> {
+    cluster_at(hosts, &hosts.first().context("a cluster needs a host")?.address())
+}
+
+/// The same with `endpoint`, an address of the first host, as that of the API.
+pub(super) fn cluster_at(hosts: &[Host], endpoint: &str) -> Result<Times> {
     let (first, others) = hosts.split_first().context("a cluster needs a host")?;
     let version = Version::first()?;
     let run = |host: &Host, commands: &str| -> Result<String> {
-        let (address, first, slot) = (host.address(), first.address(), host.index());
-        let script =
-            format!("address={address} first={first} slot={slot} version={version}\n{FUNCTIONS}{commands}");
+        let (address, slot) = (host.address(), host.index());
+        let script = format!(
+            "address={address} first={endpoint} slot={slot} version={version}\n{FUNCTIONS}{commands}"
+        );
         Ok(host.exec_within(ENTER, &["sh", "-euc", &script])?.ended(0)?.stdout)
     };
     let on_all = |commands: &'static str| -> Result<()> {

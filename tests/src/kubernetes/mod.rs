@@ -12,7 +12,7 @@
 //!
 //! `mirror.rs` publishes the same parts as a company's mirror of registries and files does, and `addons.rs` add-ons.
 //! `provided.rs` finds what nobody packages, such as Kubernetes 1.36 and etcd 3.6. `conformance.rs` makes the images of
-//! Kubernetes' own tests. `hosts.rs` makes hosts stand for other systems.
+//! Kubernetes' own tests. `hosts.rs` makes hosts stand for other systems. `load.rs` and `shop.rs` are workloads.
 //!
 //! conda-forge has the programs of Kubernetes 1.17 to 1.34, Debian has containerd, runc, CNI plugins and etcd.
 //! Nothing is installed on this machine, nothing comes from a registry of images, and everything is made once
@@ -31,6 +31,7 @@ pub mod load;
 mod mirror;
 pub mod provided;
 mod sham;
+pub mod shop;
 mod tools;
 
 use std::fmt;

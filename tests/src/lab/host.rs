@@ -91,7 +91,7 @@ impl Host {
         address(self.index)
     }
 
-    fn dir(&self) -> PathBuf {
+    pub(super) fn dir(&self) -> PathBuf {
         self.place.host_dir(self.index)
     }
 
@@ -193,7 +193,7 @@ impl Host {
     }
 
     /// Its PID 1 as this machine counts, once that is systemd; of a virtual machine, qemu.
-    fn leader(&self) -> Result<Option<u32>> {
+    pub(super) fn leader(&self) -> Result<Option<u32>> {
         let all = cgroups::processes(&self.place.tag, &self.name())?;
         let leads: fn(u32) -> bool = if self.is_vm() { vm::is_qemu } else { is_leader };
         Ok(all.into_iter().find(|pid| leads(*pid)))
@@ -340,6 +340,19 @@ impl Host {
     /// This machine's control groups cannot limit processor time.
     pub fn limit_cpu(&self, percent: u32) -> Result<()> {
         cgroups::limit_cpu(&self.place.tag, &self.name(), percent)
+    }
+
+    /// Stops all its processes where they are, or lets them go on. Meanwhile commands on it hang, and the kernel of an ordinary
+    /// host still answers on the network.
+    ///
+    /// # Errors
+    /// This machine has no control groups of version 2.
+    pub fn freeze(&self, is_frozen: bool) -> Result<()> {
+        let groups = cgroups::make(&self.place.tag, &self.name())?;
+        let file = groups.iter().map(|dir| dir.join("cgroup.freeze")).find(|file| file.exists());
+        let file = file.context("freezing a host needs control groups of version 2")?;
+        fs::write(&file, if is_frozen { "1" } else { "0" })
+            .with_context(|| format!("cannot write {}", file.display()))
     }
 
     /// Cuts its power: its processes are gone in the middle of what they did. Its disk stays. A virtual

@@ -19,6 +19,7 @@
 //! laboratories share only root trees. `tests/lab/README.md` is for people.
 
 mod cgroups;
+mod dhcp;
 mod disks;
 mod faults;
 mod forward;
@@ -31,6 +32,7 @@ mod sweep;
 pub(crate) mod system;
 mod tree;
 mod vm;
+pub mod watchdog;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -44,6 +46,7 @@ use rustix::thread::LinkNameSpaceType;
 use crate::command::Ran;
 use crate::signals;
 
+pub use dhcp::Router;
 pub use faults::{Direction, Faults, Loss};
 pub use host::{BOOT, EXEC, Host, OFF, State};
 pub use place::{CACHE, DEFAULT, DIR, MACHINE, MAX_HOST, NAME, Place, address};

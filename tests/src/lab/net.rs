@@ -68,12 +68,11 @@ pub(super) fn connect(place: &Place, host: u8) -> Result<()> {
         ),
     )?;
     let (own_address, gateway) = (address(host), address(MACHINE));
-    ip(
-        &own,
-        &format!(
-            "link set lo up\naddr add {own_address}/24 dev eth0\nlink set eth0 up\nroute add default via {gateway}\n"
-        ),
-    )?;
+    let mut batch = "link set lo up\nlink set eth0 up\n".to_owned();
+    if !super::dhcp::marker(place, host).exists() {
+        batch += &format!("addr add {own_address}/24 dev eth0\nroute add default via {gateway}\n");
+    }
+    ip(&own, &batch)?;
     if !read(place)?.unplugged.contains(&host) {
         plug(place, host, true)?;
     }

@@ -179,7 +179,7 @@ fn story(host: &Host, mirror: &AddonMirror) -> Result<()> {
         until(host, "it is gone", &format!("test -z \"$(qb cluster addon list main | grep {name})\""))?;
     }
     // Only the newest release that fits was applied; the edits must fit the files of all.
-    // Flux and cert-manager have no edits; `company/real_charts.rs` applies them.
+    // `company/real_charts.rs` applies Flux and cert-manager.
     for (name, text) in CATALOGUE.into_iter().filter(|(name, _)| !["flux", "cert-manager"].contains(name)) {
         let values = APPLIED.iter().find(|(own, ..)| *own == name).map_or("", |(_, values, _)| values);
         for release in qb_drivers::addon_sets::Set::parse(text).map_err(|why| anyhow!(why))?.releases {

@@ -160,7 +160,6 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
         }
         eprintln!("{name:>40}: repaired within {:5.1} s", begun.elapsed().as_secs_f32());
     }
-    // The cluster's DNS runs on the first: a Service on the same node, and one on another.
     hosts.iter().try_for_each(|node| up::resolves(&hosts[0], node))?;
     eprintln!("{:>40}: after {:5.1} s", "pods reach names and Services", begun.elapsed().as_secs_f32());
     pods.are_still_shielded()?;

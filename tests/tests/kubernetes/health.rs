@@ -51,14 +51,16 @@ const FAULTS: &[Fault] = &[
     ("unit failed", 2, "systemd-run --unit=theirs false", "systemctl reset-failed theirs", "theirs.service"),
     ("API server frozen", 1, "pkill -STOP -x kube-apiserver", "pkill -CONT -x kube-apiserver || true", "API server silent"),
     ("etcd frozen", 1, "pkill -STOP -x etcd", "pkill -CONT -x etcd || true", "etcd silent"),
-    ("address changed", 1, "ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0",
+    // The label marks a virtual address, to which the cluster does not change.
+    ("address lost", 1, "ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0 label eth0:v",
         "ip address delete 10.77.0.201/24 dev eth0; ip address replace 10.77.0.1/24 dev eth0", "lost its address 10.77.0.1"),
 ];
 
 /// The faults that the advice alone must end. For the others it shows the cause, which only their author can remove.
-const REPAIRED: [&str; 8] = [
+const REPAIRED: [&str; 9] = [
+    "DNS at zero",
     "agent paused",
-    "address changed",
+    "address lost",
     "kubelet stopped",
     "kubelet frozen",
     "runtime stopped",

@@ -29,7 +29,7 @@ fn kind() -> Kind {
 /// A healthy cluster of `qb up` on h1. The other hosts have asked to join its site.
 pub(super) fn pool(lab: &Lab, count: u8) -> Result<Vec<Host>> {
     let packages = Packages::find()?;
-    let mut hosts = saved(lab, 1, || {
+    let mut hosts = saved(lab, "cluster", 1, || {
         let hosts = lab.boot([1], &kind())?;
         up::found(lab, &hosts[0], &packages).map(|()| hosts)
     })?;
@@ -43,14 +43,44 @@ pub(super) fn cluster(lab: &Lab, count: u8) -> Result<Vec<Host>> {
         let hosts = pool(lab, count)?;
         up::attach_workers(&hosts).map(|()| hosts)
     };
-    if count <= MOST_SAVED { saved(lab, count, make) } else { make().and_then(serving) }
+    if count <= MOST_SAVED { saved(lab, "cluster", count, make) } else { make().and_then(serving) }
 }
 
-/// Runs `test` on such a cluster of `count` hosts in the laboratory `name`. With `QB_LAB_REUSE=NAME`, it runs on the first hosts of
+/// A healthy cluster of three control plane nodes, which run workloads, too.
+pub(super) fn control_planes(lab: &Lab) -> Result<Vec<Host>> {
+    saved(lab, "control-planes", 3, || {
+        let hosts = pool(lab, 3)?;
+        let attach = "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h2,h3 -y";
+        super::shell::until(
+            &hosts[0],
+            "all machines are in the pool",
+            "qb cluster attach main -n 2 --control-planes 1 --plan",
+        )?;
+        super::shell::run(&hosts[0], "three control plane nodes", attach)?;
+        super::shell::until(&hosts[0], "all vote", "qb site status | grep '3 of 3 voters answer'")
+            .map(|()| hosts)
+    })
+}
+
+/// The same as [`on_machines`] with [`control_planes`].
+pub(super) fn on_control_planes(name: &str, test: impl FnOnce(&Lab, &[Host]) -> Result<()>) -> Result<()> {
+    on(name, 3, control_planes, test)
+}
+
+/// Runs `test` on a [`cluster`] of `count` hosts in the laboratory `name`. With `QB_LAB_REUSE=NAME`, it runs on the first hosts of
 /// that laboratory instead, as an earlier run with `QB_LAB_KEEP=1` left them.
 pub(super) fn on_machines(
     name: &str,
     count: u8,
+    test: impl FnOnce(&Lab, &[Host]) -> Result<()>,
+) -> Result<()> {
+    on(name, count, |lab| cluster(lab, count), test)
+}
+
+fn on(
+    name: &str,
+    count: u8,
+    make: impl FnOnce(&Lab) -> Result<Vec<Host>>,
     test: impl FnOnce(&Lab, &[Host]) -> Result<()>,
 ) -> Result<()> {
     if let Ok(kept) = std::env::var("QB_LAB_REUSE") {
@@ -62,16 +92,16 @@ pub(super) fn on_machines(
         return test(&lab, &hosts[..count]);
     }
     let lab = Lab::create(name)?;
-    let hosts = cluster(&lab, count)?;
+    let hosts = make(&lab)?;
     test(&lab, &hosts).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }
 
-fn saved(lab: &Lab, count: u8, make: impl FnOnce() -> Result<Vec<Host>>) -> Result<Vec<Host>> {
+fn saved(lab: &Lab, shape: &str, count: u8, make: impl FnOnce() -> Result<Vec<Host>>) -> Result<Vec<Host>> {
     let (packages, version, begun) = (Packages::find()?, Version::first()?, Instant::now());
     let inputs =
         SOURCES.into_iter().fold(Inputs::default(), Inputs::text).folder(&ensure_folder(lab, version)?)?;
     let setup = Setup {
-        name: &format!("cluster-{}-of-{count}", version.to_string().replace('.', "-")),
+        name: &format!("{shape}-{}-of-{count}", version.to_string().replace('.', "-")),
         hosts: 1..=count,
         kind: &kind(),
         inputs: inputs.file(&packages.deb("qb")?)?.file(&packages.deb("qb-agent")?)?,
@@ -79,6 +109,15 @@ fn saved(lab: &Lab, count: u8, make: impl FnOnce() -> Result<Vec<Host>>) -> Resu
     let hosts = lab.boot_saved(&setup, || make().and_then(serving)).and_then(serving);
     eprintln!("waited {} s for the cluster", begun.elapsed().as_secs());
     hosts.map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
+}
+
+/// Waits until qb has put the DNS on two nodes and given it a budget. It moves no pod after that.
+pub(super) fn await_spread(control_plane: &Host) -> Result<()> {
+    let script = r#"k -n kube-system get pods,pdb -o wide >&2
+        pods=$(k -n kube-system get pods -l k8s-app=kube-dns --field-selector status.phase=Running -o jsonpath='{..nodeName}')
+        set -- $pods; test $# = 2 && test $1 != $2 &&
+            test "$(k -n kube-system get pdb qb-coredns -o jsonpath='{.status.disruptionsAllowed}')" = 1"#;
+    super::shell::until(control_plane, "the DNS is spread", script)
 }
 
 /// Waits until every node has reported since its host booted and the cluster's own pods run. Until then the API shows what
@@ -95,6 +134,9 @@ fn serving(hosts: Vec<Host>) -> Result<Vec<Host>> {
             ensure!(shown == format!("{} True", boot.trim()), "its boot and readiness are {shown}");
             Ok(())
         })?;
+    }
+    if hosts.len() > 1 {
+        await_spread(&hosts[0])?;
     }
     hosts[0].eventually(ENTER, "the cluster's own pods are ready", |_| {
         let pods = get(&["pods", "-A", "--no-headers"])?;

@@ -9,6 +9,7 @@ mod hosts;
 mod install;
 mod preflight;
 mod saved;
+mod shell;
 mod slow;
 mod story;
 mod sweep;

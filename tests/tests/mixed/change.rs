@@ -141,8 +141,9 @@ impl Mixed {
         let order = match self.release.feature_level() {
             1 => "node rename node-5 spare",
             2 => "node drain-policy --force",
-            // The old release knows every order: level 4 adds none.
-            3..=FEATURE_LEVEL => return Ok(()),
+            3 => "heal etcd on",
+            // The old release knows every order.
+            FEATURE_LEVEL => return Ok(()),
             level => bail!("this test needs an order of feature level {}", level + 1),
         };
         let before = self.site.desired()?;

@@ -33,6 +33,7 @@ mod t74_files_and_values;
 mod t75_policy;
 mod t80_epochs;
 mod t80_mesh;
+mod t81_addresses;
 mod t92_theft;
 mod t94_sso;
 mod t95_developers;

@@ -45,9 +45,13 @@ fn majority_gone(site: &mut Site) -> Result<()> {
             "lyon",
         ])))
     };
-    let heard = follow(&remedy)?.ended(3)?;
-    ensure!(heard.stderr.contains("may come back") && heard.stderr.contains("--force"), "{}", heard.stderr);
-    let done = follow(&heard.stderr)?.ended(0)?;
+    let refused = follow(&remedy)?.ended(3)?;
+    ensure!(
+        refused.stderr.contains("may come back") && refused.stderr.contains("--force"),
+        "{}",
+        refused.stderr
+    );
+    let done = follow(&refused.stderr)?.ended(0)?;
     ensure!(done.stderr.contains("in epoch 1"), "{} {}", done.stdout, done.stderr);
 
     eventually(SOON, "orders are taken", || site.qb.ok(&["cluster", "create", "clus101", "-y"]).map(drop))?;

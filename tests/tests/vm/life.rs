@@ -15,6 +15,7 @@ const STAGES: &[Stage] = &[
     ("kernel", update_kernel),
     ("apparmor", install_apparmor),
     ("module", unload_module),
+    ("watchdog", watchdog),
     ("leave", leave),
     ("attach-again", attach_again),
     ("upgrade", upgrade),
@@ -33,7 +34,7 @@ const AS_NODE: &str = r#"grep -q ^/swap /proc/swaps; systemctl is-active qb-cont
 
 const LEFTOVERS: &str = r"for path in /etc/kubernetes /var/lib/kubelet /var/lib/qb/containerd /var/lib/qb/exec/clusters/* \
         /opt/cni /etc/cni /etc/modules-load.d/qb-* /etc/sysctl.d/*qb-*; do [ ! -e $path ] || echo $path; done
-    find /etc/systemd/system -name 'kubelet*' -o -name 'qb-containerd*'
+    find /etc/systemd/system -name 'kubelet*' -o -name 'qb-containerd*' -o -name 'qb-fence*'
     find /sys/fs/cgroup -name 'kubepods*'
     ls /sys/class/net | grep -vx -e lo -e eth0 || true
     iptables-save | grep -e KUBE -e QB- || true
@@ -100,6 +101,60 @@ fn install_apparmor(site: &Site) -> Result<()> {
 fn unload_module(site: &Site) -> Result<()> {
     site.worker.shell("modprobe -r br_netfilter")?;
     site.until("the executor loads it again", || site.worker.shell(AS_NODE).map(drop))
+}
+
+/// The option stays on, so that later stages remove, install and upgrade the service.
+fn watchdog(site: &Site) -> Result<()> {
+    let Site { fleet, control, worker } = site;
+    ensure!(worker.is_vm(), "a real watchdog needs a kernel of its own");
+    // The chipset's watchdog may be the first one.
+    worker.shell(
+        "modprobe softdog; name=$(grep -l Software /sys/class/watchdog/*/identity | cut -d/ -f5)
+        ln -s /sys/class/watchdog/$name /run/softdog; systemctl set-environment QB_WATCHDOG=/dev/$name",
+    )?;
+    fleet.order(&["cluster", "set", CLUSTER, "fencing=on"])?;
+    let image = site.kubectl(&[
+        "get",
+        "daemonset",
+        "web",
+        "-o",
+        "jsonpath={.spec.template.spec.containers[0].image}",
+    ])?;
+    let labels = serde_json::json!({"qb.io/fence": "on"});
+    let pod = serde_json::json!({
+        "nodeSelector": {"kubernetes.io/hostname": "h3"},
+        "containers": [{"name": "c", "image": image.trim(), "command": ["busybox", "sleep", "86400"]}],
+    });
+    let set = serde_json::json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "once"},
+        "spec": {"serviceName": "once", "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}},
+    });
+    control.write_file("/root/once.json", set.to_string().as_bytes(), 0o644)?;
+    site.kubectl(&["apply", "-f", "/root/once.json"])?;
+    let uid = || site.kubectl(&["get", "pod", "once-0", "-o", "jsonpath={.metadata.uid}"]);
+    let first = worker.eventually(STEP, "the pod exists", |_| uid())?;
+    let node_has = |text: &str, wanted: bool| {
+        let node =
+            site.kubectl(&["get", "node", "h3", "-o", "jsonpath={.metadata.annotations} {.spec.taints}"])?;
+        ensure!(node.contains(text) == wanted, "{node}");
+        Ok(())
+    };
+    site.until("the pod is protected", || node_has(first.trim(), true))?;
+    worker.shell(
+        "grep -x active /run/softdog/state; grep -x 10 /run/softdog/timeout
+        systemctl stop qb-fence; grep -x inactive /run/softdog/state; systemctl start qb-fence",
+    )?;
+    site.until("it is protected again", || node_has(first.trim(), true))?;
+    worker.shell("sync; systemctl kill --kill-who=main -s STOP qb-fence")?;
+    control.eventually(STEP, "the pod is replaced", |_| {
+        ensure!(uid()? != first, "it is the same");
+        Ok(())
+    })?;
+    ensure!(worker.state()? == State::Off, "the pod was taken over from a machine that still runs");
+    site.kubectl(&["delete", "statefulset", "once"])?;
+    fleet.lab.boot_again([3])?;
+    site.until("the taint is lifted", || node_has("qb.io/fenced", false))?;
+    site.await_pod(Version::first()?)
 }
 
 fn leave(site: &Site) -> Result<()> {

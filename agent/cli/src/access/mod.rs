@@ -14,5 +14,6 @@ pub mod kubeconfig;
 pub mod kubectl;
 pub mod proxy;
 pub mod question;
+pub mod shell;
 pub mod target;
 pub mod tunnel;

@@ -22,10 +22,13 @@ const REPLY_BYTES: u64 = 2 << 20;
 /// How long a reply may take: more than the node gives its own programs.
 const WAIT_LIMIT: std::time::Duration = std::time::Duration::from_secs(90);
 
-/// The replies to a question.
-pub struct Replies(BufReader<NoiseStream<Box<dyn qb_portal::tunnel::Duplex>>>);
+/// An encrypted stream to a node's agent.
+pub type Tunnel = NoiseStream<Box<dyn qb_portal::tunnel::Duplex>>;
 
-fn failed(error: impl std::fmt::Display) -> CliError {
+/// The replies to a question.
+pub struct Replies(BufReader<Tunnel>);
+
+pub(super) fn failed(error: impl std::fmt::Display) -> CliError {
     CliError::unreachable(sentence(&format!("The tunnel failed: {error}"))).remedy("qb doctor")
 }
 
@@ -56,9 +59,23 @@ pub async fn ask(
     node: &NodeView,
     question: &Question,
 ) -> Result<Replies, CliError> {
+    let request = serde_json::to_vec(question).map_err(failed)?;
+    let target = GrantTarget::Question(Digest(Sha256::digest(&request).into()));
+    Ok(Replies(BufReader::new(open(session, node, target, request).await?)))
+}
+
+/// Signs a grant with this target, and opens a tunnel that ends at this very node.
+///
+/// # Errors
+/// See [`ask`].
+pub async fn open(
+    session: &mut Session<'_>,
+    node: &NodeView,
+    target: GrantTarget,
+    request: Vec<u8>,
+) -> Result<Tunnel, CliError> {
     let is_proven = session.roster().await?.contains(&node.id);
-    let (request, name) =
-        (serde_json::to_vec(question).map_err(failed)?, tunnel_name(&node.id).map_err(failed)?);
+    let name = tunnel_name(&node.id).map_err(failed)?;
     let (noise, site) = (StaticKey::generate().map_err(failed)?, session.site.config.id);
     let key = session.key()?;
     let issued_ms = now();
@@ -66,7 +83,7 @@ pub async fn ask(
         v: 1,
         site,
         scope: GrantScope::Node(node.id),
-        target: GrantTarget::Question(Digest(Sha256::digest(&request).into())),
+        target,
         admin_key: key.public,
         client_key: PublicKey(noise.public()),
         issued_ms,
@@ -77,7 +94,11 @@ pub async fn ask(
     let io = session.api.client.tunnel(&paths::tunnel(&site.to_string(), name.as_str())).await?;
     let known = |end: &NodeId| is_proven && *end == node.id;
     match dial(io, &ClientEnd { noise: &noise, site, cluster: &name, known: &known }, &ask).await {
-        Ok((stream, ..)) => Ok(Replies(BufReader::new(stream))),
+        Ok((stream, ..)) => Ok(stream),
+        Err(LinkError::Turned { code, .. }) if code == "malformed" && target == GrantTarget::ShellTunnel => {
+            Err(CliError::refused(format!("The agent of {} is too old for shells.", node.name))
+                .remedy("qb agent list"))
+        }
         Err(LinkError::Turned { code, text }) => Err(CliError::refused(format!("Refused: {text} ({code})."))),
         Err(LinkError::Mismatch { remedy, .. }) => {
             Err(CliError::refused(format!("The tunnel cannot be trusted: it does not end at {}.", node.name))

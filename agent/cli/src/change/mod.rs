@@ -65,7 +65,10 @@ impl Change {
             && (matches!(self.confirm, Confirm::Type(_))
                 || matches!(
                     self.action.base(),
-                    Action::ClusterDetach { .. } | Action::ClusterAdopt { .. } | Action::ClusterManage { .. }
+                    Action::ClusterDetach { .. }
+                        | Action::ClusterEtcdReplace(_)
+                        | Action::ClusterAdopt { .. }
+                        | Action::ClusterManage { .. }
                 ))
     }
 
@@ -126,8 +129,9 @@ impl Session<'_> {
         } else if matches!(change.action.base(), Action::ClusterAddonRemove { .. }) {
             // The plan says what stays. A site that is out of reach has none, and still takes the order through its relay.
             match self.plan(&intent).await {
-                Ok(plan) => plan::before_signing(&plan.changes)
-                    .for_each(|line| self.ctx.out.hint(&crate::text::clean(line))),
+                Ok(plan) => {
+                    plan::before_signing(&plan).for_each(|line| self.ctx.out.hint(&crate::text::clean(line)));
+                }
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
             }
         } else if change.disrupts() {
@@ -139,7 +143,7 @@ impl Session<'_> {
         let mut hosts = change.hosts.clone();
         hosts.extend(site.hosts());
         attestation::check_before_signing(self).await?;
-        site.level_warning(&intent.action).into_iter().for_each(|warning| self.ctx.out.hint(warning));
+        site.level_warning(&intent.action).into_iter().for_each(|warning| self.ctx.out.hint(&warning));
         self.warn_of_undelivered(&intent, &site);
         self.source().confirm_holders(&site, &change.action).await?;
         if change.confirm != Confirm::Done {

@@ -13,8 +13,8 @@ use crate::text::{clean, short_hash};
 use super::Change;
 
 /// The lines of a plan without its warning about the feature level. Before it signs, `qb` gives its own, from the verified site.
-pub(super) fn before_signing(changes: &[String]) -> impl Iterator<Item = &String> {
-    changes.iter().filter(|line| line.as_str() != qb_model::plan::level::WARNING)
+pub(super) fn before_signing(plan: &PlanView) -> impl Iterator<Item = &String> {
+    plan.changes.iter().enumerate().filter(|(at, _)| Some(*at) != plan.level_line).map(|(_, line)| line)
 }
 
 impl Session<'_> {
@@ -90,7 +90,7 @@ impl Session<'_> {
 
     /// Prints the lines of a plan that warn, on stderr.
     pub(super) fn show_warnings(&self, plan: &PlanView) {
-        for line in before_signing(&plan.changes).filter(|line| line.starts_with('!')) {
+        for line in before_signing(plan).filter(|line| line.starts_with('!')) {
             self.ctx.out.hint(&clean(line));
         }
     }
@@ -107,7 +107,7 @@ impl Session<'_> {
             return Err(CliError::refused(text).remedy(format!("{} --plan", change.command)));
         }
         if change.shows_plan() && !self.ctx.out.quiet && !self.ctx.out.documents() {
-            for line in before_signing(&plan.changes) {
+            for line in before_signing(plan) {
                 self.ctx.out.print_err(&clean(line));
             }
         } else if change.disrupts() {

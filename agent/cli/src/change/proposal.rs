@@ -25,7 +25,7 @@ impl Session<'_> {
         let mut intent = self.anchored(&action, &[], &author, &site)?;
         intent.expect = direct.expect;
         attestation::check_before_signing(self).await?;
-        site.level_warning(&action).into_iter().for_each(|warning| self.ctx.out.hint(warning));
+        site.level_warning(&action).into_iter().for_each(|warning| self.ctx.out.hint(&warning));
         self.print_difference(&change.action).await?;
         self.confirm(&author, &sentence::of(&action, &site.hosts()), &Confirm::YesNo)?;
         self.sign_and_send(&intent).await?;

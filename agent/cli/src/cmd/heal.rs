@@ -28,6 +28,13 @@ pub enum HealCommand {
   qb heal set --budget 2 --cordon-after 2m --replace-after 30m
   qb heal set --budget 0")]
     Set(HealArgs),
+    /// Let healing replace an etcd member whose database is damaged, once on each machine
+    #[command(after_help = "Examples:\n  qb heal etcd on\n  qb heal etcd on --plan\n  qb heal etcd off")]
+    Etcd {
+        /// Giving `on` again allows one more replacement on each machine
+        #[arg(value_parser = ["on", "off"])]
+        choice: String,
+    },
     /// Pause healing until `qb heal resume`; cordoned nodes stay cordoned
     #[command(after_help = "Examples:\n  qb heal pause\n  qb heal pause --plan\n  qb heal pause --yes")]
     Pause,
@@ -76,12 +83,20 @@ pub(super) fn action(verb: &HealCommand) -> Option<(Action, &'static str)> {
     Some(match verb {
         HealCommand::Status => return None,
         HealCommand::Set(args) => (Action::HealSet(args.policy()), "the healing policy is set"),
+        HealCommand::Etcd { choice } => {
+            (Action::HealEtcd { allowed: choice == "on" }, "the healing of etcd is set")
+        }
         HealCommand::Pause => (Action::HealPause { paused: true }, "healing is paused"),
         HealCommand::Resume => (Action::HealPause { paused: false }, "healing is resumed"),
     })
 }
 
 fn summary(view: &HealingView) -> String {
+    let etcd = "\nRegardless of that, a damaged etcd member is replaced, once on each machine.";
+    policy_summary(view) + if view.replaces_etcd { etcd } else { "" }
+}
+
+fn policy_summary(view: &HealingView) -> String {
     if let Some(why) = &view.idle {
         return format!("Healing is inactive: {}", clean(why));
     }

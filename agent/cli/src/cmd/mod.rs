@@ -230,6 +230,9 @@ impl Command {
         match self {
             Self::Node(
                 node::NodeCommand::RunCheck { .. }
+                | node::NodeCommand::Shell(_)
+                | node::NodeCommand::Cp(_)
+                | node::NodeCommand::ShellPolicy(_)
                 | node::NodeCommand::Policy(_)
                 | node::NodeCommand::DrainPolicy(_),
             ) => false,

@@ -228,6 +228,10 @@ fn unreachable(current: &CurrentSite, causes: &[String]) -> CliError {
     let causes =
         if causes.is_empty() { vec!["this computer knows no other door of it".to_owned()] } else { causes };
     let text = format!("{} cannot be reached: {}.", current.name, causes.join("; "));
-    CliError::unreachable(text)
-        .remedy("qb doctor, or connect to another machine: --door https://ADDRESS:8443")
+    let mut remedy = "qb doctor, or connect to another machine: --door https://ADDRESS:8443".to_owned();
+    if current.config.doors.iter().any(|door| matches!(door, Door::Https(_))) {
+        let add = format!("qb site use {} --add-door https://ADDRESS:8443", current.name);
+        remedy = format!("{remedy}; if its addresses have changed: {add}");
+    }
+    CliError::unreachable(text).remedy(remedy)
 }

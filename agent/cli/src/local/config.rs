@@ -233,6 +233,11 @@ impl Paths {
     pub fn intents(&self) -> PathBuf {
         self.folder().join("intents")
     }
+
+    /// The folder of the recordings of shell sessions.
+    pub fn recordings(&self) -> PathBuf {
+        self.folder().join("recordings")
+    }
 }
 
 /// Reads the file. If it does not exist, the configuration is empty.

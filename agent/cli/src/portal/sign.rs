@@ -84,7 +84,7 @@ fn question(
 ) -> String {
     let what = sentence::of(&intent.action, &verified.hosts());
     let warnings = verified.warning.iter().chain(&verified.incomplete).cloned();
-    let warnings = warnings.chain(verified.level_warning(&intent.action).map(String::from));
+    let warnings = warnings.chain(verified.level_warning(&intent.action));
     let lines = verified.difference_lines(&intent.action).into_iter().chain(notes).chain(warnings);
     let changes: String = lines.map(|line| line + "\n").collect();
     let (asks, sign, whose) = if intent.by == author.admin.admin {

@@ -78,11 +78,9 @@ impl Snapshot {
         lines.iter().map(|line| format!("  {}", clean(line))).collect()
     }
 
-    /// A warning if this is the site's first order that release 0.2 cannot read.
-    pub fn level_warning(&self, action: &Action) -> Option<&'static str> {
-        (self.level < fields::LEVEL && qb_model::action::level(action).0 >= fields::LEVEL).then_some(
-            "This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.",
-        )
+    /// A warning if this is the site's first order that an earlier release cannot read.
+    pub fn level_warning(&self, action: &Action) -> Option<String> {
+        qb_model::plan::level::Rise::of(action, self.level).map(|rise| rise.warning())
     }
 
     /// The generation that an intent expects of an object; none if the site is not to check it.

@@ -78,6 +78,7 @@ fn an_attach_does_not_wait_for_a_pod_network_that_nobody_ordered() {
             more: 0,
             allocatable: Default::default(),
             requested: Default::default(),
+            losses: None,
         });
         assert_eq!(
             reached(&Goal::Serves, Some(&c), IntentState::Done),

@@ -51,6 +51,7 @@ fn what_kubernetes_says_is_shown_with_its_age() {
         more: 0,
         allocatable: Default::default(),
         requested: Default::default(),
+        losses: None,
     };
     let shown = |kubernetes| {
         page(
@@ -92,6 +93,7 @@ fn well() -> ClusterView {
         more: 0,
         allocatable: Default::default(),
         requested: Default::default(),
+        losses: None,
     };
     ClusterView { kubernetes: Some(counts), ..prod }
 }
@@ -191,4 +193,28 @@ fn the_most_harmful_is_told_first_and_each_fault_once() {
     ];
     assert_eq!(told, expected, "{text}");
     assert!(text.contains("prod has 8 problems.") && text.ends_with("get pods -A\n"), "{text}");
+}
+
+#[test]
+fn a_cluster_is_said_to_survive_a_loss_only_if_that_was_checked_and_nothing_is_down() {
+    let checked =
+        |prod: &mut ClusterView| prod.kubernetes.as_mut().unwrap().losses = Some(Default::default());
+    let survives = |(_, text): (State, String)| text.contains("survives the loss");
+    assert!(survives(health(&[], &[], checked)));
+    assert!(!survives(health(&[], &[], |_| {})));
+    assert!(!survives(health(&[WaitingOn::itself("relay.stale", "lyon", "is old", ago(0))], &[], checked)));
+    assert!(!survives(health(&[], &[], |prod| {
+        checked(prod);
+        silence(prod, 2);
+    })));
+    let losses = r#"{"more": 0, "nodes": [{"node": "h1", "more": 2, "effects": [
+        {"kind": "no-room", "about": "pod shop/cart", "text": "fits on no other node"}]}]}"#;
+    let (state, text) = health(&[], &[], |prod| {
+        prod.kubernetes.as_mut().unwrap().losses = serde_json::from_str(losses).unwrap();
+    });
+    assert_eq!(state, State::Healthy);
+    assert!(
+        text.ends_with("ago.\nIf h1 is lost:\n  pod shop/cart fits on no other node\n  and 2 more\n"),
+        "{text}"
+    );
 }

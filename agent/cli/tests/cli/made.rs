@@ -235,6 +235,7 @@ pub(crate) fn plan(nodes: &[NodeView], intent: &Intent, head: Head) -> PlanView 
         findings: Vec::new(),
         rejected: None,
         adoptable: None,
+        level_line: None,
         digest: Digest([0xb8; 32]),
         head,
     }

@@ -275,6 +275,7 @@ fn upkeep(backups: Vec<BackupView>) -> UpkeepView {
         backups_signature: None,
         authorities: Vec::new(),
         api_names: Vec::new(),
+        etcd: None,
         certificate: "pki/apiserver.crt".into(),
         ends: clock().now.plus(300 * 86_400_000),
         backups,

@@ -20,6 +20,9 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+/// The key of the taint that Kubernetes gives a cordoned node.
+pub const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+
 /// The keys of the label and the taint of control plane nodes: the current one, and that of older versions. No kubelet
 /// can give them to itself.
 pub const ROLE_LABELS: [&str; 2] =
@@ -86,14 +89,18 @@ objects! {
         node_name: String, node_selector: Texts, affinity: Affinity, tolerations: Vec<Toleration>, volumes: Vec<Volume>,
         containers: Vec<Container>, init_containers: Vec<Container>, resources: Resources, overhead: Texts,
     }
-    Toleration { key: String, operator: String, value: String, effect: String, }
+    Toleration { key: String, operator: String, value: String, effect: String, toleration_seconds: Option<i64>, }
     Container {
         resources: Resources, ports: Vec<Port>, restart_policy: String,
         readiness_probe: Option<IgnoredAny>, startup_probe: Option<IgnoredAny>,
     }
     Resources { requests: Texts, }
     Port { host_port: u16, protocol: String, #[serde(rename = "hostIP")] address: String, }
-    Volume { empty_dir: Option<IgnoredAny>, persistent_volume_claim: Option<Claim>, }
+    Volume {
+        empty_dir: Option<IgnoredAny>, persistent_volume_claim: Option<Claim>,
+        config_map: Option<IgnoredAny>, secret: Option<IgnoredAny>, projected: Option<IgnoredAny>, image: Option<IgnoredAny>,
+        #[serde(rename = "downwardAPI")] downward_api: Option<IgnoredAny>,
+    }
     Claim { claim_name: String, }
     PodStatus {
         phase: String, reason: String, conditions: Vec<Condition>,
@@ -124,8 +131,9 @@ objects! {
         current_healthy: i64, desired_healthy: i64, expected_pods: i64,
     }
 
-    Workload { spec: WorkloadSpec, status: WorkloadStatus, }
-    WorkloadSpec { replicas: u32, }
+    Workload { metadata: ObjectMeta, spec: WorkloadSpec, status: WorkloadStatus, }
+    WorkloadSpec { replicas: u32, strategy: Strategy, }
+    Strategy { #[serde(rename = "type")] kind: String, }
     WorkloadStatus { ready_replicas: u32, }
 
     ConfigMap { metadata: ObjectMeta, data: Texts, }

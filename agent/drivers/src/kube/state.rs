@@ -105,8 +105,7 @@ impl Pod {
     /// Whether the scheduler may put it on a cordoned node.
     pub fn tolerates_cordon(&self) -> bool {
         self.spec.tolerations.iter().any(|Toleration { key, effect, .. }| {
-            ["", "node.kubernetes.io/unschedulable"].contains(&key.as_str())
-                && ["", "NoSchedule"].contains(&effect.as_str())
+            ["", super::CORDON_TAINT].contains(&key.as_str()) && ["", "NoSchedule"].contains(&effect.as_str())
         })
     }
 

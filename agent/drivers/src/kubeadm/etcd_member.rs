@@ -1,4 +1,5 @@
-//! A joining control plane node's etcd member, when it must run etcd 3.5 although kubeadm would start 3.6.
+//! A joining control plane node's etcd member, when it must run etcd 3.5 although kubeadm would start 3.6; and a member
+//! that joins again in place of a damaged one.
 //!
 //! kubeadm writes the flags of the version that it names, and 3.5 refuses two of them. A patch cannot remove single
 //! flags, so it replaces image and command together.
@@ -77,6 +78,49 @@ pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) ->
     let flags = flags.into_iter().chain(ETCD_TIMING).map(|(flag, value)| format!("--{flag}={value}"));
     let command = Vec::from_iter(std::iter::once("etcd".to_owned()).chain(flags));
     Ok(json!({"spec": {"containers": [{"name": "etcd", "image": image, "command": command}]}}).to_string())
+}
+
+/// The name of the member that etcd's manifest starts; none if it is not kubeadm's.
+pub fn member_name(manifest: &str) -> Option<String> {
+    let pod: serde_json::Value = serde_yaml_ng::from_str(manifest).ok()?;
+    let words = pod["spec"]["containers"][0]["command"].as_array()?;
+    words.iter().rev().find_map(|word| word.as_str()?.strip_prefix("--name=")).map(str::to_owned)
+}
+
+/// Changes etcd's manifest so that a member without data joins `others`, given by name and peer URL. etcd ignores these
+/// flags once it has data. It also ignores the `token` of a member that joins: a new one only makes this a new pod, which
+/// the kubelet starts without the back-off of the old one.
+///
+/// # Errors
+/// The manifest is not kubeadm's, or has its data in another directory than `/var/lib/etcd`.
+pub fn rejoining(
+    manifest: &str,
+    peer_url: &str,
+    others: &[(String, String)],
+    token: &str,
+) -> Result<String, String> {
+    let mut pod: serde_json::Value = serde_yaml_ng::from_str(manifest).map_err(|e| e.to_string())?;
+    let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    let is_mounted = volumes.any(|volume| volume["hostPath"]["path"] == "/var/lib/etcd");
+    let command = pod.pointer_mut("/spec/containers/0/command").ok_or("it has no command")?;
+    let mut words: Vec<String> = serde_json::from_value(command.take()).map_err(|e| e.to_string())?;
+    let value = |flag: &str| words.iter().rev().find_map(|word| word.strip_prefix(flag));
+    if !is_mounted || value("--data-dir=") != Some("/var/lib/etcd") || value("--wal-dir=").is_some() {
+        return Err("it keeps data outside /var/lib/etcd".to_owned());
+    }
+    if value("--initial-advertise-peer-urls=") != Some(peer_url) {
+        return Err(format!("it does not advertise {peer_url}"));
+    }
+    let own = format!("{}={peer_url}", value("--name=").ok_or("it has no flag --name")?);
+    let all = Vec::from_iter(others.iter().map(|(name, url)| format!("{name}={url}")).chain([own]));
+    words.retain(|word| !word.starts_with("--initial-cluster"));
+    words.extend([
+        format!("--initial-cluster={}", all.join(",")),
+        "--initial-cluster-state=existing".to_owned(),
+        format!("--initial-cluster-token={token}"),
+    ]);
+    *command = json!(words);
+    serde_yaml_ng::to_string(&pod).map_err(|e| e.to_string())
 }
 
 /// The name of the node in `config`, the configuration of `kubeadm init` or `join`; none if its first document names none.

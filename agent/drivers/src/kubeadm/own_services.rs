@@ -1,4 +1,4 @@
-//! The two services that keep a node working without agent and executor: their units and their programs.
+//! The services that keep a node working without agent and executor: their units and their programs.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,8 @@ pub enum OwnService {
     Balancer,
     /// Restores the pod network and enforces network policies while the executor does not run.
     Network,
+    /// Holds the node's lease and feeds its watchdog, while the option `fencing` is on.
+    Fence,
 }
 
 /// The balancer has no privilege, and shares the agent's user so that both can listen on its port.
@@ -46,8 +48,18 @@ CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
 ReadWritePaths=/run /var/lib/qb/exec/clusters -/etc/cni
 ";
 
+/// It kills pods, blocks them in `/var/log/pods`, and reads the balancer's list. A busy machine must not starve it.
+const FENCE_SETTINGS: &str = "\
+RuntimeDirectory=qb/fence
+RuntimeDirectoryPreserve=yes
+Nice=-10
+OOMScoreAdjust=-999
+CapabilityBoundingSet=CAP_KILL CAP_DAC_OVERRIDE
+ReadWritePaths=/var/log /var/lib/qb/exec/clusters
+";
+
 impl OwnService {
-    /// Both.
+    /// Those that every node has.
     pub const ALL: [Self; 2] = [Self::Balancer, Self::Network];
 
     /// Its unit.
@@ -55,6 +67,7 @@ impl OwnService {
         match self {
             Self::Balancer => HostUnit::Balancer,
             Self::Network => HostUnit::Network,
+            Self::Fence => HostUnit::Fence,
         }
     }
 
@@ -62,7 +75,7 @@ impl OwnService {
     pub fn original(self) -> &'static str {
         match self {
             Self::Balancer => "qb-agent",
-            Self::Network => "qb-exec",
+            Self::Network | Self::Fence => "qb-exec",
         }
     }
 
@@ -85,7 +98,11 @@ impl OwnService {
                 BALANCER_SETTINGS,
             ),
             Self::Network => ("Standby for the pod network", "network".to_owned(), NETWORK_SETTINGS),
+            Self::Fence => ("Fencing of pods", "fence".to_owned(), FENCE_SETTINGS),
         };
+        // Fencing needs the API when it stops, and the watchdog's device.
+        let (after, private_devices) =
+            if self == Self::Fence { (" qb-balancer.service", "no") } else { ("", "yes") };
         let program = self.program();
         let content = format!(
             "\
@@ -93,7 +110,7 @@ impl OwnService {
 Description={description} (qb)
 # Stopped after the kubelet, which ends its pods at a shutdown.
 Before=kubelet.service
-After=network.target
+After=network.target{after}
 StartLimitIntervalSec=0
 
 [Service]
@@ -108,7 +125,7 @@ LimitCORE=0
 NoNewPrivileges=yes
 ProtectSystem=strict
 ProtectHome=yes
-PrivateDevices=yes
+PrivateDevices={private_devices}
 ProtectControlGroups=yes
 LockPersonality=yes
 MemoryDenyWriteExecute=yes

@@ -20,7 +20,8 @@ mod table;
 
 pub use published::Published;
 pub use table::{
-    AUDIT, CIS, CIS_NEEDS, ENCRYPT, KEY, KUBELET_CERTIFICATES, OPTIONS, Row, WORKLOADS, check, read,
+    AUDIT, CIS, CIS_NEEDS, ENCRYPT, FENCING, KEY, KUBELET_CERTIFICATES, MOVE_PODS, OPTIONS, Row,
+    WITHOUT_RESTART, WORKLOADS, check, read,
 };
 pub(crate) use table::{Form, row};
 pub(crate) use table::{MIRROR, PROXY};

@@ -57,6 +57,12 @@ pub const KUBELET_CERTIFICATES: &str = "kubelet-certificates";
 /// The options that [`CIS`] rests on.
 pub const CIS_NEEDS: [(&str, &str); 4] =
     [(AUDIT, "on"), (ENCRYPT, "on"), (KUBELET_CERTIFICATES, "on"), (PROFILING, "off")];
+/// Whether executors move pods off a machine that stays silent.
+pub const MOVE_PODS: &str = "move-pods";
+/// Whether pods that opt in are fenced and taken over.
+pub const FENCING: &str = "fencing";
+/// The options whose change restarts nothing.
+pub const WITHOUT_RESTART: &[&str] = &[EXTRA_ENDPOINTS, FENCING, MOVE_PODS];
 pub(super) const IMAGE_CLEANUP: &str = "image-cleanup";
 pub(super) const NVIDIA_RUNTIME: &str = "nvidia-runtime";
 pub(crate) const MIRROR: &str = "registry.mirror";
@@ -75,14 +81,24 @@ pub(crate) const fn row(name: &'static str, form: Form, meaning: &'static str) -
 }
 
 /// All options.
-pub const OPTIONS: [Row; 31] = [
+pub const OPTIONS: [Row; 33] = [
     row(AUDIT, SWITCH, "API servers log who did what, in /var/log/kubernetes"),
     row(CIS, SWITCH, "what the CIS benchmark asks for; sets the options that it needs, too"),
     row(WORKLOADS, SWITCH, "control plane nodes run ordinary pods"),
     row(ENCRYPT, SWITCH, "Secrets are encrypted in etcd"),
     row(EXTRA_ENDPOINTS, Form::Endpoints, "further names and addresses in the API servers' certificates"),
+    row(
+        FENCING,
+        SWITCH,
+        "pods labelled qb.io/fence=on leave a lost machine that has a watchdog; a dead switch stops them everywhere",
+    ),
     row(IMAGE_CLEANUP, SWITCH, "kubelets delete unused images when their disk is 85 % full"),
     row(KUBELET_CERTIFICATES, SWITCH, "API servers verify kubelets, which get certificates of the cluster"),
+    row(
+        MOVE_PODS,
+        SWITCH,
+        "pods without data leave a lost node after about 15 s; the default in clusters created since qb 0.4",
+    ),
     row(
         NVIDIA_RUNTIME,
         SWITCH,

@@ -129,6 +129,21 @@ impl VerifiedAddon {
 }
 
 impl Exec {
+    /// Fails if the add-on announces an address in a network that this node has left.
+    fn check_in_network(&self, addon: &VerifiedAddon, choice: &Choice, set: &Set) -> Result<(), StepError> {
+        let VerifiedAddon { cluster, name, .. } = addon;
+        for (option, value) in &choice.values {
+            let ranges = set.addresses(&[(option.clone(), value.clone())].into());
+            if let Some(address) = self.left_behind(cluster, ranges.into_iter().flat_map(Range::all)) {
+                return Err(StepError::new(
+                    format!("its address {address} is in a network that the nodes have left"),
+                    format!("qb cluster addon set {cluster} {name} {option}=NEW"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Takes the next steps. Once an intent is done, its objects are only applied again, and one ready pod of
     /// each workload is enough.
     pub(crate) async fn apply_addon(
@@ -155,7 +170,8 @@ impl Exec {
         });
         let all = Maintained::Addon(addon.manifest(objects.all()));
         if reached == done {
-            return run(all).await;
+            run(all).await?;
+            return self.check_in_network(addon, choice, &set);
         }
         let mut api = connect_own(&self.0, &addon.cluster).await?;
         if reached != begun {

@@ -40,13 +40,18 @@ impl Authority {
     /// # Errors
     /// A file is missing or damaged.
     pub(crate) fn read(root: &Dir) -> Result<Self, StepError> {
+        Self::read_in(root, FOLDER)
+    }
+
+    /// The same for the authority in another folder, such as etcd's.
+    pub(crate) fn read_in(root: &Dir, folder: &str) -> Result<Self, StepError> {
         let unusable = |why: &dyn std::fmt::Display| {
             StepError::new(
-                format!("the cluster's certificate authority in /{FOLDER} cannot be used: {why}"),
+                format!("the cluster's certificate authority in /{folder} cannot be used: {why}"),
                 "detach this node from its cluster, and attach it again",
             )
         };
-        let folder = root.sub(&rel_path(FOLDER)?).map_err(|e| unusable(&e))?;
+        let folder = root.sub(&rel_path(folder)?).map_err(|e| unusable(&e))?;
         let key = read_key(&folder, &rel_path("ca.key")?)?.ok_or_else(|| unusable(&"ca.key is missing"))?;
         let certificate = read_certificate(&folder, &rel_path("ca.crt")?)?;
         let certificate = certificate.ok_or_else(|| unusable(&"ca.crt is missing"))?;

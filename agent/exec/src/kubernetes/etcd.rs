@@ -1,5 +1,5 @@
-//! Members of the cluster's etcd, with the bundle's etcdctl and this node's certificates. Members are identified by
-//! their peer URL, since one that never started has no name.
+//! Members of the cluster's etcd, with the bundle's etcdctl and this node's certificates. A member that never started has
+//! no name, and is identified by its peer URL.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -37,18 +37,18 @@ struct Members {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(crate) struct Member {
     #[serde(rename = "ID")]
-    id: u64,
+    pub(crate) id: u64,
     /// Empty until it has started.
     #[serde(default)]
-    name: String,
+    pub(crate) name: String,
     #[serde(rename = "peerURLs", default)]
-    peers: Vec<String>,
+    pub(crate) peers: Vec<String>,
     /// Empty until it has started.
     #[serde(rename = "clientURLs", default)]
-    clients: Vec<String>,
+    pub(crate) clients: Vec<String>,
     /// Whether it still catches up, and has no vote yet.
     #[serde(rename = "isLearner", default)]
-    is_learner: bool,
+    pub(crate) is_learner: bool,
 }
 
 /// The peer URL of the member at an address.
@@ -78,7 +78,7 @@ pub(crate) fn etcdctl(host: &Host, endpoints: &str, args: &[&str]) -> Call {
 }
 
 /// Removes the JSON log of etcd's client, which hides etcdctl's own message.
-fn without_log(output: Output) -> Output {
+pub(crate) fn without_log(output: Output) -> Output {
     let lines = output.tail.lines().filter(|line| !line.starts_with('{') && !line.ends_with('}'));
     Output { tail: Vec::from_iter(lines).join("\n"), ..output }
 }
@@ -112,17 +112,26 @@ fn members_down(names: &[String]) -> Option<StepError> {
     Some(StepError::new(format!("etcd is down on {}", names.join(", ")), remedy))
 }
 
-async fn members(host: &Host, endpoints: &str) -> Result<Vec<Member>, StepError> {
+pub(crate) async fn members(host: &Host, endpoints: &str) -> Result<Vec<Member>, StepError> {
     let call = etcdctl(host, endpoints, &["member", "list", "--write-out=json"]);
     let bytes = without_log(host.programs.run(call).await?).success("etcdctl member list", REMEDY)?;
     let members = serde_json::from_slice::<Members>(&bytes);
     Ok(members.map_err(|_| StepError::new("etcdctl member list printed invalid output", REMEDY))?.members)
 }
 
-/// Removes the member at an address, if there is one. Returns whether there was.
-async fn remove(host: &Host, endpoints: &str, address: &str) -> Result<bool, StepError> {
+/// Whether a member is that of a node. Names decide where both are known: while machines change their addresses, a node's peer URL
+/// can still be another member's.
+fn is_member_of(member: &Member, name: Option<&str>, address: &str) -> bool {
+    match name.filter(|_| !member.name.is_empty()) {
+        Some(name) => member.name == name,
+        None => member.peers.contains(&peer_url(address)),
+    }
+}
+
+/// Removes the member of a node, if there is one. Returns whether there was.
+async fn remove(host: &Host, endpoints: &str, name: Option<&str>, address: &str) -> Result<bool, StepError> {
     let url = peer_url(address);
-    let found = members(host, endpoints).await?.into_iter().find(|m| m.peers.contains(&url));
+    let found = members(host, endpoints).await?.into_iter().find(|m| is_member_of(m, name, address));
     let Some(member) = found else { return Ok(false) };
     let id = format!("{:x}", member.id);
     let call = etcdctl(host, endpoints, &["member", "remove", &id]);
@@ -131,10 +140,9 @@ async fn remove(host: &Host, endpoints: &str, address: &str) -> Result<bool, Ste
     Ok(true)
 }
 
-/// Whether the node at an address has a member, according to this node's member.
-pub(crate) async fn has_member(host: &Host, address: &str) -> Result<bool, StepError> {
-    let url = peer_url(address);
-    Ok(members(host, OWN).await?.iter().any(|m| m.peers.contains(&url)))
+/// Whether a node has a member, according to this node's member.
+pub(crate) async fn has_member(host: &Host, name: &str, address: &str) -> Result<bool, StepError> {
+    Ok(members(host, OWN).await?.iter().any(|m| is_member_of(m, Some(name), address)))
 }
 
 /// Whether this node's own member runs, and votes.
@@ -156,10 +164,10 @@ pub(crate) async fn other_members(host: &Host) -> Result<Vec<IpAddr>, StepError>
     Ok(others)
 }
 
-/// Saves a snapshot of this node's member to a file.
-pub(crate) async fn save(host: &Host, file: &str, limit: Duration) -> Result<(), StepError> {
+/// Saves a snapshot of the member at `endpoint` to a file.
+pub(crate) async fn save(host: &Host, endpoint: &str, file: &str, limit: Duration) -> Result<(), StepError> {
     // Without a command timeout: it would apply to the whole snapshot.
-    let mut all = connection_flags(host, OWN);
+    let mut all = connection_flags(host, endpoint);
     all.extend(["snapshot", "save", file].map(str::to_owned));
     let call = Call::tree("etcdctl", all).limit(limit);
     without_log(host.programs.run(call).await?).success("etcdctl snapshot save", REMEDY).map(drop)
@@ -189,8 +197,8 @@ fn addresses_of_others(members: Vec<Member>, own: &str) -> Result<Vec<IpAddr>, S
 }
 
 /// Removes the member of another node.
-pub(crate) async fn remove_member(host: &Host, address: &str) -> Result<(), StepError> {
-    remove(host, OWN, address).await.map(drop)
+pub(crate) async fn remove_member(host: &Host, name: &str, address: &str) -> Result<(), StepError> {
+    remove(host, OWN, Some(name), address).await.map(drop)
 }
 
 /// The client URLs of all members separated by commas between them, as the API has them: for a node without a member.
@@ -230,7 +238,8 @@ pub(crate) async fn remove_unstarted_own(host: &Host) -> Result<(), StepError> {
     if urls.is_empty() {
         return Ok(());
     }
-    if remove(host, &urls, &own).await? {
+    let pod = super::pod_identity::static_pod_name(host.root.path(), "etcd");
+    if remove(host, &urls, pod.as_deref().and_then(|pod| pod.strip_prefix("etcd-")), &own).await? {
         host.status.set("removed an etcd member that an interrupted join had added");
         let data = rel_path(DATA)?;
         host.root.remove_tree(&data).map_err(|e| StepError::disk(format!("/{DATA}"), &e))?;
@@ -284,6 +293,12 @@ mod tests {
         let members: Members = serde_json::from_str(text).unwrap();
         let found = members.members.iter().find(|m| m.peers.contains(&peer_url("10.77.0.2"))).unwrap();
         assert_eq!(found.id, 7);
+        let started = Member { name: "h2".to_owned(), ..found.clone() };
+        assert!(
+            is_member_of(&started, Some("h2"), "10.77.0.9")
+                && !is_member_of(&started, Some("h1"), "10.77.0.2")
+        );
+        assert!(is_member_of(&Member { name: String::new(), ..started }, Some("h2"), "10.77.0.2"));
         assert_eq!(peer_url("fd00::1"), "https://[fd00::1]:2380");
     }
 

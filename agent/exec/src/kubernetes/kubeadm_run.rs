@@ -44,12 +44,14 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
         crate::security::rotation::on_host::drop_bridge(host)?;
     }
     if is_upgrade {
-        if let Some(error) = upgrade(host, run).await? {
+        let upgrades_etcd = etcd_upgrade::is_allowed(host, run).await?;
+        if let Some(error) = upgrade(host, run, upgrades_etcd).await? {
             eprintln!("kubeadm runs again once the kubelet has created the mirror pod of its API server");
             if !await_mirror_pod(host).await? {
                 return Err(error);
             }
-            upgrade(host, run).await?.map_or(Ok(()), Err)?;
+            // etcd is done. Its new patch release must not let this member alone take the next minor version.
+            upgrade(host, run, false).await?.map_or(Ok(()), Err)?;
         }
     } else {
         let own = if makes_node { crate::config::groups::on_host::tainted(host, run)? } else { run.clone() };
@@ -59,6 +61,9 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
     }
     if makes_node {
         manual_edits::record_kubelet(host)?;
+    }
+    if run.verb == KubeadmVerb::Init {
+        crate::nodes::failover::moves::enable_by_default(host).await?;
     }
     // The kubelet of a worker logs every second that this folder is missing.
     host.root.make_dirs(&rel_path(MANIFESTS)?).map_err(|e| StepError::disk(format!("/{MANIFESTS}"), &e))?;
@@ -82,10 +87,12 @@ pub(crate) async fn run(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
 async fn await_mirror_pod(host: &Host) -> Result<bool, StepError> {
     const LIMIT: Duration = Duration::from_secs(180);
     const PAUSE: Duration = Duration::from_secs(2);
-    let (pod, begun) =
-        (format!("kube-apiserver-{}", kubelet::node_name().await?), tokio::time::Instant::now());
+    let of_node = format!("--field-selector=spec.nodeName={}", kubelet::node_name().await?);
+    // kubeadm looks for it by this label.
+    let list = ["get", "pods", "-nkube-system", "-lcomponent=kube-apiserver", &of_node, "-oname"];
+    let begun = tokio::time::Instant::now();
     while begun.elapsed() < LIMIT {
-        if host.programs.run(kubectl(host, ["get", "pod", &pod, "--namespace=kube-system"])?).await?.is_ok() {
+        if !host.programs.run(kubectl(host, list)?).await?.stdout.is_empty() {
             return Ok(true);
         }
         tokio::time::sleep(PAUSE).await;
@@ -95,12 +102,11 @@ async fn await_mirror_pod(host: &Host) -> Result<bool, StepError> {
 
 /// Upgrades this node, which may be repeated. Returns kubeadm's error as a value if it replaced all manifests and then did
 /// not find the mirror pod of the API server, which it looks for only once.
-async fn upgrade(host: &Host, run: &Kubeadm) -> Result<Option<StepError>, StepError> {
+async fn upgrade(host: &Host, run: &Kubeadm, upgrades_etcd: bool) -> Result<Option<StepError>, StepError> {
     const NO_MIRROR_POD: &str =
         "failed to determine whether all the control plane instances have been upgraded";
     fill_instance_file(host)?;
     super::runtime_socket::annotate(host, run, INSTANCE).await?;
-    let upgrades_etcd = etcd_upgrade::is_allowed(host, run).await?;
     let manual_edits::Patches { folder, edits } =
         manual_edits::write_patches(host, run, upgrades_etcd).await?;
     let mut arguments = arguments(host, &Kubeadm { patches: folder, ..run.clone() })?;

@@ -1,4 +1,4 @@
-//! The systemd services of a Kubernetes node: kubelet, containerd and qb's own two. They are restarted when their programs
+//! The systemd services of a Kubernetes node: kubelet, containerd and qb's own. They are restarted when their programs
 //! or configuration files have changed.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ const UNITS: &str = "etc/systemd/system";
 fn config_files(unit: HostUnit) -> &'static [&'static str] {
     match unit {
         HostUnit::Containerd => &["config/containerd.toml"],
-        HostUnit::Kubelet | HostUnit::Balancer | HostUnit::Network => &[],
+        HostUnit::Kubelet | HostUnit::Balancer | HostUnit::Network | HostUnit::Fence => &[],
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `maintenance/` | drains, updates and restarts this machine |
 //! | `settings/` | applies the settings that are ordered for this machine |
 //! | `guard/` | sets again what others changed on the host |
+//! | `shell/` | root shells, commands and copies of files that an admin signed |
 //! | `questions/` | answers operators: lines of the journal, and checks that change nothing |
 
 pub mod facts;
@@ -15,3 +16,4 @@ pub(crate) mod maintenance;
 pub(crate) mod preflight;
 pub(crate) mod questions;
 pub(crate) mod settings;
+pub mod shell;

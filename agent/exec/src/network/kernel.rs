@@ -128,6 +128,19 @@ impl Kernel {
         Ok(())
     }
 
+    /// Adds a route to one address, over the link that has the address `own`. Does nothing if no link has it.
+    pub(crate) async fn add_host_route(&self, to: Ipv4Addr, own: Ipv4Addr) -> Result<(), KernelError> {
+        let carrier = self.addresses().await?.into_iter().find(|(_, address, _)| *address == IpAddr::V4(own));
+        let Some((index, ..)) = carrier else { return Ok(()) };
+        let add = self.handle.route().add(on_link(Subnet::host(to), index).build());
+        add.execute().await.or_else(refused(format!("add a route to {to}")))
+    }
+
+    /// Removes all routes of [`Self::add_host_route`].
+    pub(crate) async fn drop_host_routes(&self) -> Result<(), KernelError> {
+        self.drop_routes(|route| route.ours && route.to.1 == 32).await
+    }
+
     async fn route_messages(&self) -> Result<Vec<RouteMessage>, KernelError> {
         let mut routes = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {

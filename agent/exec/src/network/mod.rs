@@ -9,10 +9,12 @@
 //! | `kernel.rs` | reads and changes them over netlink |
 //! | `tables.rs` | reads `iptables-save`, and decides about rules. Pure |
 //! | `cni.rs` | configuration of the CNI plugins |
+//! | `address/` | follows a change of this machine's address, and verifies those of other members |
 //! | `policies/` | enforces the cluster's network policies on this host |
 //! | `reachability/` | what pods reach: the cluster's DNS, its API, pods on other nodes |
 //! | `probe/` | probes of ports between nodes |
 
+pub(crate) mod address;
 pub(crate) mod cni;
 pub(crate) mod kernel;
 pub(crate) mod on_host;
@@ -100,17 +102,20 @@ impl Exec {
         }
         if differed {
             return Err(
-                "a member's address has changed or is not signed yet: check its agent, give the address back, or detach the node and attach it again"
+                "a member's address has changed or is not signed yet: check its agent and its executor"
                     .to_owned(),
             );
         }
         Ok(())
     }
 
-    /// The other members that get no route until they have signed their address.
+    /// The other members whose reported address is not used until they have signed it.
     pub(crate) fn unsigned_peers(&self, peers: &Peers) -> Result<Vec<NodeId>, String> {
         let (history, me) = (self.0.history(Owner::Cluster(&peers.cluster))?, self.node());
-        let unsigned = peers.members.iter().filter(|m| Some(m.node) != me && !history.allows(&m.address));
+        let is_known = |m: &Member| {
+            history.allows(&m.address) && history.address(m.slot).is_none_or(|known| *known == m.address)
+        };
+        let unsigned = peers.members.iter().filter(|m| Some(m.node) != me && !is_known(m));
         Ok(unsigned.map(|member| member.node).collect())
     }
 
@@ -149,8 +154,15 @@ impl Exec {
 }
 
 /// Updates a pod network: to these members, or to those that are stored if none were reported yet.
-async fn update(inner: &Inner, cluster: &Name, peers: Option<Vec<NetworkMember>>) -> Result<(), StepError> {
+async fn update(
+    inner: &Inner,
+    cluster: &Name,
+    mut peers: Option<Vec<NetworkMember>>,
+) -> Result<(), StepError> {
     inner.check_not_held()?;
+    if let Some(peers) = &mut peers {
+        inner.drop_displaced(cluster, peers)?;
+    }
     let job = HostJob::new(cluster.clone(), peers.map_or(Work::Restore, Work::Peers));
     inner.run_job(Task { lane: Lane::Peers, title: "pod network", job, limit: TIME_LIMIT }).await.map(drop)
 }

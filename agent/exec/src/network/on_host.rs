@@ -149,6 +149,16 @@ pub(crate) async fn set_peers(host: &Host, peers: &[NetworkMember]) -> Result<()
     update(host, &all).await.map(drop)
 }
 
+/// Stores this member's new address. A peer that had it is left out until its own new address is known.
+pub(crate) fn set_own_address(host: &Host, address: Ipv4Addr) -> Result<(), StepError> {
+    let Some(mut all) = stored(host)? else { return Ok(()) };
+    all.own.address = address;
+    all.peers.retain(|peer| peer.address != address);
+    all.check()?;
+    let bytes = serde_json::to_vec(&all).map_err(|_| StepError::damaged(NETWORK_FILE))?;
+    host.dir.write(&file()?, &bytes, 0o600).map_err(|e| StepError::disk(NETWORK_FILE, &e))
+}
+
 /// Restores the pod network from the stored members, and returns what was not as it should be. Does nothing if no
 /// members are stored.
 pub(crate) async fn restore(host: &Host) -> Result<Vec<&'static str>, StepError> {
@@ -243,7 +253,7 @@ fn link_mtu(members: &PodMembers, actual: &Actual) -> Result<u32, StepError> {
     actual.link_mtu.ok_or_else(|| {
         StepError::new(
             format!("this host has lost its address {own}, by which the cluster knows it"),
-            "give the address back (`ip address`), or detach the node and attach it again",
+            "the node changes to its new address by itself; `qb alert list` shows if it cannot",
         )
     })
 }
@@ -272,7 +282,8 @@ pub(crate) fn networks(dir: &Dir) -> Result<Networks, StepError> {
     stored_in(dir)?.map(|members| members.networks).ok_or_else(|| StepError::damaged(NETWORK_FILE))
 }
 
-fn stored_in(dir: &Dir) -> Result<Option<PodMembers>, StepError> {
+/// The members that are stored in a cluster's directory.
+pub(crate) fn stored_in(dir: &Dir) -> Result<Option<PodMembers>, StepError> {
     let bytes = dir.read(&file()?, FILE_BYTES).map_err(|e| StepError::disk(NETWORK_FILE, &e))?;
     // An unreadable file counts as missing: the next order writes it again.
     let members = bytes.and_then(|bytes| serde_json::from_slice::<PodMembers>(&bytes).ok());

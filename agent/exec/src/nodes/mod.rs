@@ -13,14 +13,18 @@
 //! | `drain/` | drains a node; takes another node out of a cluster |
 //! | `labels/` | labels and taints of nodes |
 //! | `failover/` | takes the pods of a machine that no longer answers out of their Services |
+//! | `spread/` | keeps the replicas of the DNS and of add-ons on different nodes, with budgets |
+//! | `fencing/` | stops the pods that must run once on a machine that is cut off, and starts them elsewhere |
 //! | `workloads/` | lets all control plane nodes take workloads, or none |
 
 pub(crate) mod drain;
 pub(crate) mod failover;
+pub(crate) mod fencing;
 pub(crate) mod labels;
 pub(crate) mod membership;
 pub(crate) mod on_host;
 mod saved;
+mod spread;
 pub(crate) mod workloads;
 
 use std::collections::BTreeMap;
@@ -168,6 +172,12 @@ impl Exec {
                 }
                 continue;
             };
+            if node.has_taint(fencing::record::FENCED)
+                && self.0.check_not_held().is_ok()
+                && let Err(error) = fencing::takeover::lift(api, name).await
+            {
+                tracing::warn!(%cluster, "cannot lift the taints of {name}: {error}");
+            }
             let lost = node.lost(copy, member, has_workers);
             if lost.is_none() {
                 saved.nodes.insert(name.clone(), node.to_saved(member));
@@ -182,7 +192,11 @@ impl Exec {
                 }
             }
         }
-        write(&own.dir, &saved).map(|()| missing)
+        write(&own.dir, &saved)?;
+        if let Err(error) = self.spread(api, &own, &members, is_responsible).await {
+            tracing::warn!(%cluster, "cannot check whether the DNS and add-ons are spread: {error}");
+        }
+        Ok(missing)
     }
 
     async fn create_node(&self, api: &mut Api, cluster: &Name, node: &Node) -> Result<(), StepError> {

@@ -74,6 +74,10 @@ impl Node {
         self.metadata.annotations.get(ATTACHED_BY) == Some(&member.attached_by.to_string())
     }
 
+    pub(super) fn has_taint(&self, key: &str) -> bool {
+        self.spec.taints.iter().any(|taint| taint["key"] == key)
+    }
+
     /// What is saved of it. That does not change with the node's status.
     pub(super) fn to_saved(&self, member: &JoinedMember) -> Self {
         let mut saved = self.clone().marked(member);

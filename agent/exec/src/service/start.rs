@@ -20,7 +20,9 @@ impl Exec {
         exec.start_watch();
         exec.start_workloads();
         exec.spawn_loop(upkeep::run);
+        exec.spawn_loop(crate::network::address::run);
         exec.spawn_loop(guard::run);
+        exec.spawn_loop(crate::lifecycle::address_change::run);
         exec.spawn_loop(policies::heartbeat);
         exec.spawn_loop(policies::run);
         exec.spawn_loop(options::run);

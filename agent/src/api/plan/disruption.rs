@@ -72,6 +72,7 @@ impl Planner<'_> {
         let own = planned.iter().find(|it| it.node == node.node);
         match action {
             Action::NodeMaintain(order) => order.nodes.contains(&node.node),
+            Action::ClusterEtcdReplace(member) => member.node == node.node,
             Action::AgentUpgrade { .. } => true,
             Action::ClusterUpgrade { .. } => own.is_some_and(|it| !it.stages.is_empty()),
             Action::ClusterAttach { .. } => own.is_some_and(|it| it.role == Some(NodeRole::ControlPlane)),
@@ -122,6 +123,15 @@ impl Planner<'_> {
         lines.collect()
     }
 
+    /// The line for an order that takes away the API and most control plane nodes, if the cluster has fencing.
+    pub(super) fn fencing_warning(&self, cluster: &qb_model::Name) -> Option<String> {
+        let (set, _) = self.state.options(cluster)?;
+        set.options.iter().find(|one| one.key == qb_drivers::options::FENCING && one.value == "on")?;
+        Some(format!(
+            "! cluster {cluster}  has fencing: labelled pods may stop, and machines with their volumes be reset; to avoid that, first run `qb cluster set {cluster} fencing=off`"
+        ))
+    }
+
     /// The clusters, and the site, that cannot spare one of `nodes`. Other operations have warnings of their own.
     fn downtime(&self, operation: Operation, nodes: &[&NodeRecord]) -> Vec<String> {
         let mut lines = Vec::new();
@@ -129,6 +139,7 @@ impl Planner<'_> {
             let control = nodes.iter().filter(|node| is_control_plane(node));
             for cluster in BTreeSet::from_iter(control.filter_map(|node| node.phase.cluster())) {
                 let members = self.state.control_plane(cluster);
+                lines.extend(self.fencing_warning(cluster).filter(|_| members == 1));
                 if members <= 2 && has_kubernetes(self.state, cluster) {
                     let members =
                         if members == 1 { "one control plane node" } else { "two control plane nodes" };

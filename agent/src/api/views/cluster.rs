@@ -12,11 +12,11 @@ use qb_model::plan::{rotation, why};
 use qb_model::preflight::Finding;
 use qb_model::state::{Cluster, ClusterPhase, NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
-use qb_portal::view::CapacityView;
 use qb_portal::view::{
     AdoptionState, BackupView, ClusterState, ClusterView, KubernetesView, MemberView, StageView, TroubleView,
     UpkeepView,
 };
+use qb_portal::view::{CapacityView, LossesView};
 
 use super::queue::Blockers;
 use super::{SiteData, rehearsal};
@@ -44,6 +44,7 @@ fn kubernetes(cluster: &Name, health: KubernetesHealth) -> KubernetesView {
         pods: health.pods,
         troubles: health.troubles.iter().map(with_remedy).collect(),
         more: health.more,
+        losses: health.losses.as_ref().map(|losses| LossesView::of(losses, clean_line)),
     }
 }
 
@@ -200,7 +201,23 @@ impl SiteData<'_> {
         });
         let backups = backups.collect();
         let authorities = upkeep.authorities.into_iter();
+        let (state, board, now) = (self.state, self.board, self.now);
+        let etcd = qb_portal::view::EtcdView {
+            answers: qb_model::plan::removal::etcd_answers(board, &record.node, now),
+            needs_recovery: qb_model::plan::etcd::needs_recovery(
+                state,
+                board,
+                state.cluster(&upkeep.cluster)?,
+                now,
+            ),
+            replacement: upkeep.replacement.map(|it| qb_portal::view::ReplacementView {
+                intent: it.intent,
+                state: it.state,
+                text: it.text,
+            }),
+        };
         Some(UpkeepView {
+            etcd: board.answers(&record.node, now).then_some(etcd),
             authorities: authorities
                 .map(|one| qb_portal::view::AuthorityView { file: one.file, ends: one.ends })
                 .collect(),

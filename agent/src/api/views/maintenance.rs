@@ -81,6 +81,7 @@ impl SiteData<'_> {
             healing: HealingView {
                 idle: assessment.idle,
                 paused: state.is_healing_paused(),
+                replaces_etcd: state.etcd_healing().is_some(),
                 budget: policy.map_or(0, |policy| policy.budget),
                 cordon_after_s: policy.map(|policy| policy.cordon_after_s),
                 replace_after_s: policy.and_then(|policy| policy.replace_after_s),

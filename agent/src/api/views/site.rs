@@ -7,7 +7,9 @@ use qb_portal::view::{Counts, DoorView, LinkView, RelayView, SiteView, VoterView
 
 use super::SiteData;
 use crate::api::upgrades;
+use crate::context::config::STATE;
 use crate::context::text::words_of;
+use crate::membership::knock::client::PEERS_FILE;
 
 /// Maximum age of a report whose links to relays count, in milliseconds: three reports.
 const LINK_MS: u64 = 3_000;
@@ -88,6 +90,20 @@ impl SiteData<'_> {
         let text =
             format!("waits for a leader: {alive} of {voters} voters answer, and a quorum needs {quorum}");
         let name = self.state.name().as_str();
+        if alive < quorum
+            && let (Some(new), Some(missing)) = (
+                self.new_address(),
+                all.iter().filter(|voter| !voter.connected).find_map(|voter| self.state.node(&voter.node)),
+            )
+        {
+            let text = format!(
+                "{text}. A member has the new address {new}, which the others find only by multicast, by a relay or \
+                by this command. Only if they are permanently lost, use `qb site recover`"
+            );
+            let remedy = ("operator", format!("echo {new} >>{STATE}/{PEERS_FILE}"));
+            let waits = WaitingOn::person("site.leader", name, text, self.majority_lost(all), remedy);
+            return Some(waits.about_machine(missing.host.as_str()));
+        }
         Some(if alive < quorum {
             WaitingOn::person(
                 "site.leader",
@@ -98,6 +114,14 @@ impl SiteData<'_> {
             )
         } else {
             WaitingOn::itself("site.leader", name, text, self.now)
+        })
+    }
+
+    /// An address that a member reports and that the site's state does not have yet.
+    fn new_address(&self) -> Option<std::net::IpAddr> {
+        self.board.iter().find_map(|entry| {
+            let recorded = self.state.node(&entry.report.node)?.address.as_ref()?;
+            entry.report.facts.addresses.first().filter(|address| *address != recorded)?.parse().ok()
         })
     }
 

@@ -14,7 +14,7 @@ use qb_link::noise::NoiseStream;
 use qb_link::tunnel::{Asked, Credential, ServerEnd, TunnelAnswer, accept, answer};
 use qb_link::{MuxEnd, Stream};
 use qb_model::document::GrantTarget;
-use qb_model::grant::{Access, AccessRecord, GrantContext, Granted, judge_grant};
+use qb_model::grant::{Access, GrantContext, Granted, judge_grant};
 use qb_model::{Millis, Name};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -77,7 +77,7 @@ where
                         at: tunnels.node.site_now(),
                         expires: Millis(credential.expires_ms),
                     };
-                    super::records::record(tunnels, record(&granted, what));
+                    super::records::record(tunnels, granted.record(what));
                     answer(&mut stream, &TunnelAnswer::Certificate(credential)).await?;
                     linger(stream).await;
                     Ok(())
@@ -97,7 +97,7 @@ where
                     }
                 };
             let asked = Access::Asked { at: tunnels.node.site_now(), question: question.clone() };
-            if let Err(text) = super::questions::record(tunnels, record(&granted, asked)).await {
+            if let Err(text) = super::questions::record(tunnels, granted.record(asked)).await {
                 return refuse(&tunnels.node, cluster, stream, Refusal { code: "audit", text }).await;
             }
             answer(&mut stream, &TunnelAnswer::Open).await?;
@@ -109,8 +109,18 @@ where
             Ok(())
         }
         GrantTarget::Apiserver => open(tunnels, granted, stream).await,
-        // `judge_grant` rejects grants for this target.
-        GrantTarget::AgentPortal => Ok(()),
+        GrantTarget::ShellTunnel => super::shell::serve(tunnels, &handshake.ask.grant, stream).await,
+        GrantTarget::ShellApproval(_) => {
+            if let Err(text) = super::shell::approve(tunnels, &granted, handshake.ask.grant) {
+                return refuse(&tunnels.node, cluster, stream, Refusal { code: "approval", text }).await;
+            }
+            answer(&mut stream, &TunnelAnswer::Open).await?;
+            linger(stream).await;
+            Ok(())
+        }
+        GrantTarget::AgentPortal | GrantTarget::Shell(_) => {
+            refuse(&tunnels.node, cluster, stream, qb_model::grant::GrantError::Target.into()).await
+        }
     }
 }
 
@@ -178,16 +188,6 @@ async fn certify(node: &Node, granted: &Granted, handshake: Asked) -> Result<Cre
     Ok(Credential { certificate, authority, expires_ms: done.expires.0 })
 }
 
-fn record(granted: &Granted, what: Access) -> AccessRecord {
-    AccessRecord {
-        admin: granted.admin().clone(),
-        key: granted.key(),
-        cluster: granted.cluster().clone(),
-        grant: granted.digest(),
-        what,
-    }
-}
-
 /// Bytes that went through a tunnel: to the API server and back.
 #[derive(Default)]
 struct ByteCounts {
@@ -219,7 +219,7 @@ where
     };
     answer(&mut stream, &TunnelAnswer::Open).await?;
     let opened = tunnels.node.site_now();
-    super::records::record(tunnels, record(&granted, Access::Opened { at: opened }));
+    super::records::record(tunnels, granted.record(Access::Opened { at: opened }));
     let counts = Arc::new(ByteCounts::default());
     let cut = tokio::select! {
         () = serve_streams(stream, target, &counts) => false,
@@ -228,7 +228,7 @@ where
     };
     let (up, down) = (counts.up.load(Ordering::Relaxed), counts.down.load(Ordering::Relaxed));
     let closed = Access::Closed { opened, closed: tunnels.node.site_now(), up, down, cut };
-    super::records::record(tunnels, record(&granted, closed));
+    super::records::record(tunnels, granted.record(closed));
     Ok(())
 }
 

@@ -8,7 +8,8 @@
 //! A tunnel ends at a control plane node that serves, since it has the cluster's authority. Its streams go to
 //! one fixed address. Doors on the way forward bytes that they cannot decrypt. The use of every grant is
 //! recorded (`records.rs`). A tunnel with the name of a node ends at that node, which answers one question
-//! (`questions.rs`). People without a role at the site get a tunnel only while one of their groups has a role in
+//! (`questions.rs`) or carries a shell session (`shell.rs`, `shell_audit.rs`).
+//! People without a role at the site get a tunnel only while one of their groups has a role in
 //! the cluster (`rights.rs`).
 
 pub mod end;
@@ -16,6 +17,8 @@ pub mod forward;
 mod questions;
 pub mod records;
 mod rights;
+mod shell;
+mod shell_audit;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -60,12 +63,16 @@ pub struct Tunnels {
     carried: Mutex<forward::Table>,
     records: Mutex<Vec<AccessRecord>>,
     recorded: Notify,
+    shell_audit: shell_audit::Queue,
+    shell_approvals: shell::Approvals,
 }
 
 impl Tunnels {
     /// Starts without tunnels.
     pub fn new(node: Arc<Node>, commands: Arc<NodeCommands>) -> Self {
         Self {
+            shell_audit: shell_audit::Queue::load(&node),
+            shell_approvals: Mutex::default(),
             node,
             commands,
             noise: OnceLock::new(),

@@ -40,12 +40,17 @@ pub fn record(tunnels: &Tunnels, record: AccessRecord) {
 
 /// Submits waiting records to the log for as long as the agent runs.
 pub async fn run(tunnels: Arc<Tunnels>) {
+    let of_shells = tunnels.node.cancel.run_until_cancelled(super::shell_audit::run(&tunnels));
+    tokio::join!(submit(&tunnels), of_shells);
+}
+
+async fn submit(tunnels: &Tunnels) {
     loop {
         tokio::select! {
             () = tunnels.recorded.notified() => {}
             () = tunnels.node.cancel.cancelled() => return,
         }
-        while let Some(batch) = next(&tunnels) {
+        while let Some(batch) = next(tunnels) {
             let count = batch.len();
             let pause = match tunnels.commands.submit(None, &NodeResult::Access(batch)).await {
                 Ok(()) => {

@@ -18,7 +18,7 @@ impl Options {
         let beside = runtime.unwrap_or(&state).join("agent.sock");
         Config {
             address,
-            address_is_chosen: self.address.is_none(),
+            address_is_chosen: self.address != Some(address),
             join_token: self.join_token,
             mesh_port: self.mesh_port.unwrap_or(MESH_PORT),
             knock_port: self.knock_port.unwrap_or(KNOCK_PORT),

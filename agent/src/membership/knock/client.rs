@@ -1,10 +1,11 @@
 //! The side that knocks: a machine asks at every seed address until it is admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use qb_mesh::KnockStream;
 use qb_model::dsse::Purpose;
 use qb_model::statement::{Knock, SignedBytes, Statement as _};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 use super::token::JoinToken;
 use crate::context::executor::seal_record;
+use crate::context::files;
 use crate::context::node::Node;
 use crate::membership::record::{RevocationClaim, parse_addresses, verify_admit, verify_revoked};
 use crate::messages::{Admit, Challenge, KnockAnswer, TokenRefused};
@@ -91,11 +93,21 @@ fn targets(node: &Node, found: &[SocketAddr]) -> BTreeSet<SocketAddr> {
 
 /// How long a member may have no connection before it asks whether it was revoked.
 const LONELY_AFTER: Duration = Duration::from_secs(4);
+/// How long a member with connections may be without a leader before it looks for the other members.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(15);
+/// Most addresses at which it asks then.
+const LEADERLESS_KNOCKS: usize = 32;
+/// Knocks at a time. One at an outdated address takes seconds to fail.
+const PARALLEL_KNOCKS: usize = 8;
+/// A file in the state directory in which an administrator lists IP addresses of members, one on each line.
+pub const PEERS_FILE: &str = "peers";
+const PEERS_BYTES: u64 = 64 * 1024;
 /// How often it checks its connections.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Finds out whether this node was revoked while it was offline. Other members then refuse its connections
 /// without giving a reason. So a member without connections, or with refused ones, asks at the knock ports.
+/// The answers have the members' addresses, so this also finds them again after those have changed.
 pub async fn check_membership(node: Arc<Node>) {
     let Some(mesh) = node.mesh() else { return };
     let (peers, mut refusals) = (mesh.watch_peers(), mesh.watch_refusals());
@@ -122,44 +134,62 @@ pub async fn check_membership(node: Arc<Node>) {
                 last_asked = Some(Instant::now());
                 let place = SocketAddr::new(at.ip(), node.config.knock_port);
                 tracing::debug!(%who, %place, "a member refuses this node's connection: asking it for the reason");
-                check_at(&node, place, &mut reported).await;
+                is_final(place, knock(&node, place, None).await, &mut reported);
             }
             continue;
         }
         // A member that refuses this node closes the connection right after the handshake, so young ones do
         // not count.
         let connected = peers.borrow().values().any(|p| p.connected_since.elapsed() > CHECK_INTERVAL);
-        if connected || node.members().len() < 2 {
+        if (connected && node.raft().leader.is_some()) || node.members().len() < 2 {
             alone = Duration::ZERO;
             continue;
         }
         alone += CHECK_INTERVAL;
-        if alone >= LONELY_AFTER {
-            check_everywhere(&node, &mut reported).await;
+        let limit = if connected { LEADERLESS_AFTER } else { LONELY_AFTER };
+        if alone >= limit {
+            check_everywhere(&node, connected, &mut reported).await;
             alone = Duration::ZERO;
         }
     }
 }
 
-/// Knocks at the seeds, then at the last known addresses of members, until one gives a final answer.
-async fn check_everywhere(node: &Arc<Node>, reported: &mut String) {
+/// The addresses in [`PEERS_FILE`], the newest first.
+fn listed_peers(node: &Node) -> Result<Vec<IpAddr>, String> {
+    let path = node.config.state.join(PEERS_FILE);
+    let text = files::read_text(&path, PEERS_BYTES).map_err(|e| e.to_string())?.unwrap_or_default();
+    let wrong = |word| format!("{word:?} is not an IP address: remove it from {}", path.display());
+    text.split_whitespace().rev().map(|word| word.parse().map_err(|_| wrong(word))).collect()
+}
+
+/// Knocks at listed peers and seeds, then at the last known addresses of members, until one gives a final answer. A node
+/// that is `connected` goes on after that, since the members that answer first may be cut off with it.
+async fn check_everywhere(node: &Arc<Node>, connected: bool, reported: &mut String) {
     let Some(mesh) = node.mesh() else { return };
-    let port = node.config.knock_port;
-    let first = targets(node, &mesh.watch_found().borrow());
-    let known: BTreeSet<SocketAddr> =
-        mesh.addresses().values().flatten().map(|a| SocketAddr::new(a.ip(), port)).collect();
-    let others = known.iter().filter(|place| !first.contains(place) && **place != node.config.knock());
-    for place in first.iter().chain(others) {
-        if check_at(node, *place, reported).await {
+    let at = |ip| SocketAddr::new(ip, node.config.knock_port);
+    let listed = listed_peers(node).inspect_err(|why| tracing::warn!("{why}")).unwrap_or_default();
+    let mut places = Vec::from_iter(listed.into_iter().map(at));
+    places.extend(targets(node, &mesh.watch_found().borrow()));
+    // After a swap, another member has this node's former address.
+    places.extend(node.site().node(&node.id()).and_then(|own| own.address.as_ref()?.parse().ok()).map(at));
+    places.extend(mesh.addresses().values().flatten().map(|known| at(known.ip())));
+    let mut seen = BTreeSet::from([node.config.knock()]);
+    places.retain(|place| seen.insert(*place));
+    if connected {
+        places.truncate(LEADERLESS_KNOCKS);
+    }
+    let ask = |place: SocketAddr| async move { (place, knock(node, place, None).await) };
+    let mut answers = futures::stream::iter(places).map(ask).buffer_unordered(PARALLEL_KNOCKS);
+    while let Some((place, answer)) = answers.next().await {
+        if is_final(place, answer, reported) && (!connected || *node.revoked.borrow()) {
             return;
         }
     }
 }
 
-/// Knocks once. Returns whether the answer was final. A quarantine is logged, but only once: `reported` holds
-/// the last logged text.
-async fn check_at(node: &Arc<Node>, place: SocketAddr, reported: &mut String) -> bool {
-    match knock(node, place, None).await {
+/// Whether the answer to a knock was final. A quarantine is logged, but only once: `reported` holds the last logged text.
+fn is_final(place: SocketAddr, answer: Result<Option<()>, KnockError>, reported: &mut String) -> bool {
+    match answer {
         Ok(decision) => decision.is_some(),
         Err(failed @ KnockError::Quarantined(..)) => {
             let text = failed.to_string();

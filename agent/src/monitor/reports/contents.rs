@@ -201,6 +201,7 @@ async fn units(node: &Node) -> Vec<Unit> {
         .map(|u| Unit {
             cluster: cluster.clone(),
             name: u.name,
+            address: u.address,
             since: None,
             well: u.state == qb_exec::UnitState::Running,
             state: if u.detail.is_empty() { word(u.state).to_owned() } else { u.detail },

@@ -220,6 +220,10 @@ table! {
         "cannot apply the cluster's registries: DETAIL",
         "The node pulls images with the mirrors or logins that it had before, and a new node does not join. qb keeps retrying.",
         "qb cluster registry list CLUSTER";
+    FencingUnavailable "fencing-unavailable", Kubernetes, Node, from 1, critical None, hold 60, "clusters in which the node cannot be fenced",
+        "has trouble with fencing: DETAIL",
+        "The option fencing is on. If this machine is lost, its pods with the label qb.io/fence=on may stay there until you run `qb node declare-off`.",
+        "qb node logs NAME qb-fence";
 }
 
 impl Metric {

@@ -161,6 +161,14 @@ impl Step {
     /// # Errors
     /// The first value that is out of bounds.
     pub fn check(&self) -> Result<(), ValueError> {
+        // Every site reads every entry, and one of level 3 must do so as release 0.3 does. It would stop at this one, and
+        // miss all later orders and revocations.
+        let (level, what) = crate::orders::action::level(&self.sample());
+        ensure(
+            level <= 3,
+            "steps",
+            format_args!("hold {what}, which is ordered site by site, with --site NAME"),
+        )?;
         match self {
             Self::Do(action) => {
                 let is_local = ["site.found", "site.recover", "site.restore", "fleet.join"]

@@ -15,6 +15,7 @@ use crate::judgement::trust::{Signatory, TrustState};
 use crate::orders::action::{KeyClass, Role};
 use crate::orders::document::{DocumentError, Grant, GrantScope, GrantTarget, open, peek};
 use crate::orders::question::{Question, tunnel_name};
+use crate::orders::shell::Event;
 use crate::orders::sso::{Credential, LoginError, Person, person_id};
 use crate::signing::envelope::Envelope;
 use crate::signing::key::KeyKind;
@@ -164,6 +165,17 @@ impl Granted {
         self.grant.client_key.0
     }
 
+    /// The value that makes it unique; for a shell, the executor's challenge.
+    pub fn nonce(&self) -> Nonce16 {
+        self.grant.nonce
+    }
+
+    /// The audit's record of what happened with it.
+    pub fn record(&self, what: Access) -> AccessRecord {
+        let (admin, cluster) = (self.admin.clone(), self.cluster.clone());
+        AccessRecord { admin, key: self.key(), cluster, grant: self.digest, what }
+    }
+
     /// The grant's digest: what the audit names.
     pub fn digest(&self) -> Digest {
         self.digest
@@ -214,8 +226,8 @@ pub fn judge_grant(ctx: &GrantContext<'_>, envelope: &[u8]) -> Result<Granted, G
         GrantScope::Node(node) if tunnel_name(node).is_ok_and(|name| name == *ctx.cluster) => {}
         GrantScope::Cluster(_) | GrantScope::Node(_) => return Err(GrantError::OtherCluster),
     }
-    let is_question = matches!(grant.target, GrantTarget::Question(_));
-    if grant.target == GrantTarget::AgentPortal || is_question != matches!(grant.scope, GrantScope::Node(_)) {
+    let is_for_node = !matches!(grant.target, GrantTarget::Apiserver | GrantTarget::Certificate(_));
+    if grant.target == GrantTarget::AgentPortal || is_for_node != matches!(grant.scope, GrantScope::Node(_)) {
         return Err(GrantError::Target);
     }
     if !ctx.exists {
@@ -316,6 +328,13 @@ pub enum Access {
         /// What.
         question: Question,
     },
+    /// A shell session on the node that records this. From feature level 4 on.
+    Shell {
+        /// When, by the node's clock. Without a leader, the record reaches the log later.
+        at: Millis,
+        /// What.
+        event: Event,
+    },
 }
 
 impl fmt::Display for AccessRecord {
@@ -330,6 +349,9 @@ impl fmt::Display for AccessRecord {
             }
             Access::Certificate { .. } => write!(f, "{admin} was given a certificate for {cluster}"),
             Access::Asked { question, .. } => write!(f, "{admin} asked for {question}"),
+            Access::Shell { at, event } => {
+                write!(f, "{admin} {event} ({})", crate::orders::sentence::utc(*at))
+            }
         }
     }
 }

@@ -9,6 +9,7 @@
 //! | `chain` `audit` | the hash chain of all outcomes, and its verification |
 //! | `cited` | intents that orders rest on, verified under the trust of their time |
 //! | `token` `grant` | join tokens; short-lived access to a cluster |
+//! | `shell` | who may open and keep a shell on a machine |
 //! | `download` | a publisher's request that a node downloads a release |
 
 pub mod audit;
@@ -19,5 +20,6 @@ pub mod grant;
 pub mod judge;
 pub mod proposals;
 pub mod replay;
+pub mod shell;
 pub mod token;
 pub mod trust;

@@ -13,6 +13,8 @@ mod backups;
 mod channels;
 mod clusters;
 pub mod drain;
+mod etcd;
+mod fencing;
 mod fleet;
 mod grants;
 mod groups;
@@ -32,6 +34,7 @@ mod relays;
 mod review;
 mod rotation;
 mod secrets;
+mod shell;
 mod sso;
 mod time;
 mod tokens;
@@ -44,7 +47,7 @@ pub use secrets::{AddonSecrets, Audience, ClusterSecret, SecretScope};
 
 // The documentation lists the orders in this sequence.
 register! {
-    nodes, labels, ntp, tokens, clusters, adoption, upgrades, rotation, addons, options, groups, registries, grants, maintenance, drain, healing, alerts,
+    nodes, labels, ntp, shell, tokens, clusters, adoption, upgrades, rotation, addons, options, groups, registries, grants, maintenance, drain, fencing, healing, etcd, alerts,
     channels, backups, admins, sso, review, policy, publishers, relays, fleet, intents, proposals, time, recovery,
     wrappers,
 }
@@ -92,6 +95,14 @@ pub enum Standing {
     Registry(Registry),
     /// The login for a registry.
     RegistryLogin(RegistryLogin),
+    /// The policy for shells. From feature level 4 on.
+    Shell(ShellPolicy),
+    /// The replacement of an etcd member. From feature level 4 on, like all that follow.
+    EtcdReplacement(EtcdMember),
+    /// Whether healing may replace damaged etcd members.
+    EtcdHealing(bool),
+    /// A machine is off. From feature level 4 on.
+    DeclaredOff(DeclaredOff),
 }
 
 impl Standing {
@@ -101,14 +112,19 @@ impl Standing {
             Self::Silence(silence) => Scope::until(silence.until_ms),
             Self::Acknowledgement(_) | Self::DeletedBackup(..) => Scope::until(since.plus(SILENCE_MS)),
             Self::Maintenance(order) => Scope::until(order.until_ms),
+            Self::DeclaredOff(_) => Scope::until(since.plus(DECLARED_OFF_MS)),
             Self::TimeServers(setting) => Scope::node(&setting.node),
             Self::Grant(grant) => grant.scope(),
             Self::Options(options) => Scope::cluster(&options.cluster),
             Self::Registry(registry) => Scope::cluster(&registry.cluster),
             Self::RegistryLogin(login) => Scope::cluster(&login.cluster),
             Self::Group(group) => Scope::cluster(&group.cluster),
+            Self::EtcdReplacement(member) => {
+                Scope { until: Some(since.plus(HOUR_MS)), ..Scope::cluster(&member.cluster) }
+            }
+            Self::EtcdHealing(_) => Scope::SITE,
             Self::Thresholds(..) | Self::Channel(_) | Self::ChannelTest(_) => Scope::SITE,
-            Self::Schedule(_) | Self::Target(_) => Scope::SITE,
+            Self::Schedule(_) | Self::Target(_) | Self::Shell(_) => Scope::SITE,
             Self::MaintenancePolicy(_) | Self::DrainPolicy(_) => Scope::SITE,
             Self::Healing(_) | Self::HealingPaused | Self::KeyReviewed(_) => Scope::SITE,
         }

@@ -142,6 +142,12 @@ pub enum GrantTarget {
     Certificate(Digest),
     /// The answer of a node to one [question](crate::question::Question): SHA-256 of its bytes.
     Question(Digest),
+    /// A tunnel to a node's executor, to get a challenge for a shell. It authorizes nothing there.
+    ShellTunnel,
+    /// One period of a shell session: see [`crate::orders::shell::session_target`].
+    Shell(Digest),
+    /// An owner's approval of such a grant: see [`crate::orders::shell::approval_target`].
+    ShellApproval(Digest),
 }
 
 /// An admin asks for a tunnel, or for a certificate inside one. No host, no port: the agent dials only

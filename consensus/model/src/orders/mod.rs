@@ -13,6 +13,7 @@
 //! | `charter` `enrolment` | the founding document, and the file that leads a machine to its site |
 //! | `invitation` | the enrolment file and a join token, in one line to paste on a machine |
 //! | `document` `statement` | other documents that admins sign, and what nodes sign |
+//! | `shell` | what is signed, sent and audited in a shell session |
 //! | `sso` | ID tokens of an OpenID provider, and the keys that they name |
 //! | `outcome` | whether an intent was accepted, and the reasons why not |
 //! | `sentence` | what an action does, in words |
@@ -33,6 +34,7 @@ pub mod outcome;
 pub mod question;
 pub mod sentence;
 pub mod settings;
+pub mod shell;
 pub mod sso;
 pub mod standing;
 pub mod statement;

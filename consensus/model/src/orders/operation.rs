@@ -94,6 +94,8 @@ operations! {
     Restore "restore" "restore" [Kubelet, ApiServer, Etcd];
     /// The machine is switched off.
     PowerOff "power-off" "power-off" [Agent, Runtime, Kubelet, ApiServer, Etcd, Pods, Machine];
+    /// A damaged etcd member is replaced from the others.
+    EtcdReplacement "etcd-replacement" "etcd member replacement" [Etcd];
 }
 
 impl Operation {

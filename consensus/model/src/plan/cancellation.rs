@@ -69,6 +69,9 @@ impl RunningOrders<'_> {
                 None,
                 "A rotation cannot be cancelled, because nodes may already depend on the new authorities.",
             ),
+            Operation::EtcdReplacement => {
+                (None, "A replacement cannot be cancelled, because the old member may already be removed.")
+            }
             Operation::Renewal => {
                 (None, "A renewal cannot be cancelled, because the certificates would expire.")
             }

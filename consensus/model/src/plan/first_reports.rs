@@ -51,6 +51,7 @@ impl LeaderView<'_> {
             Action::ClusterRelease { cluster } | Action::ClusterRotateCa { cluster, .. } => {
                 self.unreported(cluster)
             }
+            Action::ClusterEtcdReplace(member) => self.unreported(&member.cluster),
             Action::ClusterDetach { cluster, nodes }
                 if super::removal::detaches(self.state, self.board, cluster, nodes, self.now).is_err() =>
             {

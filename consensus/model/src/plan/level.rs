@@ -2,6 +2,7 @@
 
 use crate::Millis;
 use crate::basics::ids::HostName;
+use crate::orders::action::{self, Action};
 use crate::reports::board::Board;
 use crate::site::state::{NodeRecord, SiteState};
 
@@ -12,7 +13,9 @@ impl SiteState {
     /// The members whose agents have not reported that they support a feature level. It can be raised when there are
     /// none.
     pub fn below_level(&self, board: &Board, level: u32) -> Vec<HostName> {
-        let knows = |node| board.get(node).is_some_and(|heard| heard.report.level >= level);
+        // Permits have already locked older agents out, so a machine that is off need not be waited for.
+        let least = if self.uses_permits() { crate::site::permit::LEVEL } else { 0 };
+        let knows = |node| board.get(node).map_or(least, |heard| heard.report.level) >= level;
         self.nodes().iter().filter(|(id, _)| !knows(id)).map(|(_, node)| node.host.clone()).collect()
     }
 
@@ -30,6 +33,35 @@ impl SiteState {
     }
 }
 
-/// The line of a plan whose order raises the site to level 3. Wording is fixed: it is in the digest of the plan.
-pub const WARNING: &str =
-    "! site  rises to feature level 3: no node can return to 0.2 afterwards, and every admin needs qb 0.3";
+/// A rise of the feature level that its signer is warned of, since it cannot be undone. Level N came with release 0.N.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rise(u32);
+
+impl Rise {
+    /// The rise that an action causes at a site of level `current`. None up to level 2, whose released plans have no warning.
+    pub fn of(action: &Action, current: u32) -> Option<Self> {
+        let (needed, _) = action::level(action);
+        (needed > current.max(2)).then_some(Self(needed))
+    }
+
+    /// The new level.
+    pub fn level(self) -> u32 {
+        self.0
+    }
+
+    /// The line of a plan. Wording is fixed: it is in the digest of the plan.
+    pub fn plan_line(self) -> String {
+        let (new, old) = (self.0, self.0 - 1);
+        format!(
+            "! site  rises to feature level {new}: no node can return to 0.{old} afterwards, and every admin needs qb 0.{new}"
+        )
+    }
+
+    /// The warning before a signature.
+    pub fn warning(self) -> String {
+        let (new, old) = (self.0, self.0 - 1);
+        format!(
+            "This needs feature level {new}: afterwards no node can return to 0.{old}, and all administrators need qb 0.{new}."
+        )
+    }
+}

@@ -3,6 +3,7 @@
 
 pub mod cancellation;
 pub mod cluster_upgrade;
+pub mod etcd;
 pub mod first_reports;
 pub mod fleet;
 pub mod hand_back;

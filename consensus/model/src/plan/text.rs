@@ -9,6 +9,7 @@ crate::basics::words::messages! {
     silent(time) "is silent: no report for {time}";
     unreachable() "is gone: most voters cannot reach it";
     unhealthy(unit, state) "is unhealthy ({unit} {state})";
+    too_old_for_address(symptom, host) "{symptom}, and the agent of {host} is too old to follow a change of address";
     unregistered() "is not registered in Kubernetes";
     not_ordered() "waits for its order from the leader";
     not_started() "waits for its agent to start the next step";
@@ -21,8 +22,11 @@ crate::basics::words::messages! {
     // Faults of etcd. Each continues the sentence about its symptom.
     member_lost(symptom, host) "{symptom}, and its etcd member has not recovered (see `qb node logs {host} etcd`). The other members have all data, so replace this one";
     no_quorum(symptom) "{symptom}, and etcd has no quorum";
-    quorum_away(symptom, host, cluster) "{symptom}, and the agent of {host} does not answer, so etcd may have no quorum. Check that machine. Only if most control plane machines are lost, run `qb cluster restore {cluster} latest`, after `qb site recover` if the site has no leader";
+    quorum_away(symptom, host, cluster) "{symptom}, and the agent of {host} does not answer, so etcd may have no quorum. Check that machine. Only if most control plane machines are lost, run `qb cluster recover {cluster}`";
     quorum_lost(symptom, host) "{symptom}, and etcd has lost its quorum. Unless `qb node logs {host} etcd` shows a cause that you can correct, restore a backup, which loses all later changes";
+    majority_lost(symptom) "{symptom}, and etcd has lost its quorum. Unless its other members can be repaired, continue with the data of one that is left";
+    member_replacing(reason) "is replacing its etcd member: {reason}";
+    member_not_replaced(symptom, reason) "{symptom}, and its etcd member was not replaced, because {reason}";
     no_backup(symptom) "{symptom}, and etcd has lost its quorum. No control plane node has a backup: recreate the cluster from a copy with `qb backup adopt`";
     // Nodes that leave.
     removal_revoked(host) "cannot be removed: {host} was revoked";

@@ -5,9 +5,11 @@ mod authority;
 mod condition;
 mod groups;
 mod kubernetes;
+mod losses;
 mod maintenance;
 mod measure;
 mod node_report;
+mod replacement;
 mod still;
 mod subject;
 mod unfinished;
@@ -19,22 +21,24 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use authority::CertificateAuthority;
-pub use condition::LinkAddress;
 pub(crate) use condition::NodeCondition;
+pub use condition::{AddressFault, LinkAddress};
 pub use groups::{GroupCheck, GroupProgress, GroupReport, GroupStep, PendingNode};
 pub(crate) use kubernetes::CUT;
 pub use kubernetes::{
     Capacity, DNS, KUBERNETES_FRESH_MS, KubernetesHealth, MAX_TROUBLES, NOT_A_MEMBER, NOT_REGISTERED, Trouble,
 };
+pub use losses::{LossEffect, Losses, NodeLoss};
 pub use maintenance::{MaintenanceProgress, MaintenanceStep, REBOOT_MS, SETTLE_MS};
 pub use measure::{MAX_MEASURES, Measure};
 pub use node_report::{
-    API_SERVER, ApplyResult, Backup, HOST_ADDRESS, HOST_SETTINGS, ImagesAhead, KUBELET_CERTIFICATE,
-    MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING, MAX_REMOVALS, MAX_UNITS, NodeReport, PLANNED_RESTART, POD_NETWORK,
-    POD_NETWORK_DEAD, POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS, REPORT_TEXT_BYTES, RESTARTS_MS,
-    RemovalProgress, STORE, STORE_SILENT, StepState, Unit, Upkeep, Work,
+    ADDRESS_CHANGE, API_SERVER, ApplyResult, Backup, HOST_ADDRESS, HOST_SETTINGS, ImagesAhead,
+    KUBELET_CERTIFICATE, MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING, MAX_REMOVALS, MAX_UNITS, NodeReport,
+    PLANNED_RESTART, POD_NETWORK, POD_NETWORK_DEAD, POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS,
+    REPORT_TEXT_BYTES, RESTARTS_MS, RemovalProgress, STORE, STORE_SILENT, StepState, Unit, Upkeep, Work,
 };
 
+pub use replacement::{ReplacementProgress, ReplacementState};
 pub use still::Still;
 pub use subject::Subject;
 pub use unfinished::Unfinished;

@@ -147,6 +147,7 @@ fn a_cluster_is_degraded_by_what_its_own_api_says() {
             backups: Vec::new(),
             backups_signature: None,
             authorities: Vec::new(),
+            replacement: None,
             trouble: (String::new(), String::new()),
             kubernetes: Some(health),
         };
@@ -175,6 +176,7 @@ fn certificates_that_nobody_renews_are_told_a_month_before_they_end() {
         backups: Vec::new(),
         backups_signature: None,
         authorities: Vec::new(),
+        replacement: None,
         trouble: (String::new(), String::new()),
         kubernetes: None,
     };
@@ -367,8 +369,14 @@ fn unit(watch: &mut Watch, seed: u8, well: bool) -> Verdict {
         watch.site.report(other, |_| {});
     }
     let state = if well { "running" } else { "restarting" };
-    let unit =
-        Unit { cluster: name("blue"), name: "node-service".into(), state: state.into(), well, since: None };
+    let unit = Unit {
+        cluster: name("blue"),
+        name: "node-service".into(),
+        address: None,
+        state: state.into(),
+        well,
+        since: None,
+    };
     watch.site.report(seed, |r| r.units = vec![unit]);
     watch.judge()
 }
@@ -462,6 +470,7 @@ fn a_dead_machine_is_one_alert() {
 fn a_cluster_without_dns_is_told_once_and_not_for_every_node() {
     let mut watch = Watch::new();
     let unit = |state: &str| Unit {
+        address: None,
         cluster: name("blue"),
         name: POD_NETWORK.into(),
         state: state.into(),
@@ -483,6 +492,7 @@ fn a_cluster_without_dns_is_told_once_and_not_for_every_node() {
                 backups: Vec::new(),
                 backups_signature: None,
                 authorities: Vec::new(),
+                replacement: None,
                 trouble: (String::new(), String::new()),
                 kubernetes: Some(health),
             };
@@ -532,11 +542,13 @@ fn a_cut_is_told_unless_a_node_says_more_itself() {
                 backups: Vec::new(),
                 backups_signature: None,
                 authorities: Vec::new(),
+                replacement: None,
                 trouble: (String::new(), String::new()),
                 kubernetes: Some(health),
             };
             for seed in (101..=104).filter(|seed| !silent.contains(seed)) {
                 let unit = Unit {
+                    address: None,
                     cluster: name("blue"),
                     name: POD_NETWORK.into(),
                     state: POD_NETWORK_WITHOUT_API.into(),

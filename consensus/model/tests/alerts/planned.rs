@@ -16,7 +16,14 @@ use crate::support::site::{detach, upgrade_cluster};
 const WORKER: &str = "host-103.plant";
 
 fn down(unit: &str, since: Millis) -> Unit {
-    Unit { cluster: name("blue"), name: unit.into(), state: "silent".into(), well: false, since: Some(since) }
+    Unit {
+        cluster: name("blue"),
+        address: None,
+        name: unit.into(),
+        state: "silent".into(),
+        well: false,
+        since: Some(since),
+    }
 }
 
 fn reading(report: &mut NodeReport, now: Millis, trouble: Trouble, pod_node: &str) {
@@ -30,6 +37,7 @@ fn reading(report: &mut NodeReport, now: Millis, trouble: Trouble, pod_node: &st
         backups: Vec::new(),
         backups_signature: None,
         authorities: Vec::new(),
+        replacement: None,
         trouble: Default::default(),
         kubernetes: Some(health),
     });

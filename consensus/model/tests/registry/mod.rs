@@ -67,7 +67,11 @@ fn each_generated_file_is_what_the_table_says() {
 #[test]
 fn released_feature_levels_gain_no_orders() {
     let count = |level| descriptions().iter().filter(|order| order.class.level == level).count();
-    assert_eq!([count(1), count(2)], [39, 19], "a new order needs `.since` with the unreleased level");
+    assert_eq!(
+        [count(1), count(2), count(3)],
+        [39, 19, 26],
+        "a new order needs `.since` with the unreleased level"
+    );
 }
 
 /// Values just outside the declared bounds of a field.

@@ -102,7 +102,9 @@ fn no_order_replaces_an_object_that_changed_after_its_anchor() {
         pair("cluster.group.set", &json!({}), json!({"priority": 1})),
         pair("cluster.registry", &blue, json!({"insecure": true})),
         pair("cluster.registry.login", &blue, json!({"secret": sealed})),
+        pair("shell.set", &json!({}), json!({"allow": "operators"})),
         pair("heal.set", &json!({}), json!({"budget": 0})),
+        pair("heal.etcd", &json!({}), json!({"allowed": false})),
         pair("alert.threshold", &json!({}), json!({"thresholds": {"warning": 5, "critical": null}})),
         pair("alert.acknowledge", &json!({}), json!({"since_ms": 6})),
         pair("alert.channel.set", &json!({}), json!({"after_minutes": 6})),
@@ -118,8 +120,9 @@ fn no_order_replaces_an_object_that_changed_after_its_anchor() {
         [policy(|new| new.anchor_max_age_ms = 30 * HOUR), policy(|new| new.browser_actions.clear())],
     ];
     // These have no value that could be lost.
-    let exempt = ["alert.channel.test", "backup.delete", "key.review"];
-    let (mut site, mut wrong) = (at_level(3), Vec::new());
+    let exempt =
+        ["alert.channel.test", "backup.delete", "cluster.etcd.replace", "key.review", "node.declare.off"];
+    let (mut site, mut wrong) = (at_level(4), Vec::new());
     for action in
         descriptions().iter().filter(|order| !order.class.wrapper).map(|order| example(order.class.name))
     {

@@ -16,6 +16,29 @@ fn rename(seed: u8, to: &str) -> Action {
 }
 
 #[test]
+fn whatever_carries_or_names_an_order_needs_its_level() {
+    use qb_model::action::{Action, FleetLimits, Role};
+    use qb_model::plan::level::Rise;
+    for (name, level) in [("node.ntp", 3), ("heal.etcd", 4)] {
+        let order = crate::support::example(name);
+        let limits = FleetLimits { role: Role::Owner, refused: vec![name.to_owned()] };
+        assert_eq!(qb_model::fleet::step::Step::Do(order.clone()).check().is_ok(), level == 3);
+        for action in
+            [order.clone(), Action::ProposalOpen { order: Box::new(order) }, Action::FleetLimit { limits }]
+        {
+            assert_eq!(Rise::of(&action, level - 1).map(Rise::level), Some(level), "{action:?}");
+            assert_eq!(Rise::of(&action, level), None);
+        }
+    }
+    assert_eq!(
+        Rise::of(&crate::support::example("node.ntp"), 1).unwrap().plan_line(),
+        "! site  rises to feature level 3: no node can return to 0.2 afterwards, and every admin needs qb 0.3",
+        "released plans have this line in their digest"
+    );
+    assert_eq!(Rise::of(&crate::support::example("heal.set"), 1), None);
+}
+
+#[test]
 fn the_level_rises_once_and_never_falls() {
     let mut site = Site::with_pool(2);
     let (before, bytes) = (site.state.digest(), site.state.to_snapshot());

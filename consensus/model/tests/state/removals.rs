@@ -275,7 +275,14 @@ fn a_leader_refuses_a_detach_that_would_leave_too_few() {
     site.report(104, |r| {
         r.sequence += 1_000;
         let (name, state) = (STORE.to_owned(), STORE_SILENT.to_owned());
-        r.units = vec![Unit { cluster: "blue".parse().unwrap(), name, state, well: false, since: None }];
+        r.units = vec![Unit {
+            cluster: "blue".parse().unwrap(),
+            address: None,
+            name,
+            state,
+            well: false,
+            since: None,
+        }];
     });
     assert!(matches!(detaches(&site, &[103]), Err(Reason::Precondition { .. })));
     assert_eq!(detaches(&site, &[104]), Ok(Some(2)), "the rest is stronger without it");

@@ -2,6 +2,7 @@
 
 use qb_model::action::{Action, RevokeReason};
 use qb_model::assignment::Stage;
+use qb_model::board::{AddressFault, LinkAddress};
 use qb_model::board::{Backup, KubernetesHealth, StepState, Trouble, Unit, Upkeep, Work};
 use qb_model::ids::{Digest, Generation, Millis};
 use qb_model::plan::why;
@@ -196,7 +197,14 @@ fn silence_and_what_is_unwell() {
     site.now = site.now.plus(1);
     site.report(103, |r| {
         let (name, state) = ("kubelet".into(), "restarting".into());
-        r.units = vec![Unit { cluster: crate::support::name("blue"), name, state, well: false, since: None }];
+        r.units = vec![Unit {
+            cluster: crate::support::name("blue"),
+            address: None,
+            name,
+            state,
+            well: false,
+            since: None,
+        }];
     });
     let want = "unit.unwell: blue is degraded: host-103.plant is unhealthy (kubelet restarting). by itself";
     assert_eq!(of_blue(&site), want);
@@ -253,12 +261,17 @@ fn a_lost_control_plane_is_said() {
 /// A node's seed, and the name and state of its unhealthy unit.
 type Symptom = (u8, &'static str, &'static str);
 
-/// All `nodes` report a backup, and units that have been unhealthy for `seconds`. Returns the cluster's remedy.
-fn remedy(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) -> Option<String> {
+/// All `nodes` report a backup, and units that have been unhealthy for `seconds`.
+fn report_symptoms(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) {
     let since = site.now;
     site.now = since.plus(seconds * 1_000);
     for seed in nodes {
         let units = symptoms.iter().filter(|one| one.0 == *seed).map(|&(_, unit, state)| Unit {
+            address: match state {
+                "lost" => Some(AddressFault::Lost(None)),
+                "overlap" => Some(AddressFault::Overlap),
+                _ => LinkAddress::parse(state).map(|lost| AddressFault::Lost(Some(lost))),
+            },
             cluster: name("blue"),
             name: unit.into(),
             state: state.into(),
@@ -281,11 +294,17 @@ fn remedy(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) -> 
             }],
             backups_signature: None,
             authorities: Vec::new(),
+            replacement: None,
             trouble: Default::default(),
             kubernetes: None,
         };
         site.report(*seed, |r| (r.units, r.upkeep) = (units.collect(), Some(upkeep)));
     }
+}
+
+/// The cluster's remedy after [`report_symptoms`].
+fn remedy(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) -> Option<String> {
+    report_symptoms(site, nodes, symptoms, seconds);
     let waits = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
     assert_eq!(waits.clears == Clears::Person, waits.command.is_some(), "{waits:?}");
     waits.command
@@ -304,17 +323,50 @@ fn a_fault_that_lasts_has_the_command_that_repairs_it() {
     );
     assert_eq!(of(&[102], &[etcd(102)], 240), "qb cluster restore blue latest --on host-102.plant");
     let majority = [(102, "API server", "not ready: etcd"), etcd(103), etcd(104)];
-    assert_eq!(of(&three, &majority, 240), "qb cluster restore blue latest --on host-104.plant");
+    assert_eq!(of(&three, &majority, 240), "qb cluster recover blue");
+    assert_eq!(of(&three, &three.map(etcd), 240), "qb cluster restore blue latest --on host-104.plant");
+    let mut current = Site::with_blue(4, &three, &[]);
+    current.propose(qb_model::command::Command::Level(4));
+    let in_place = remedy(&mut current, &three, &[etcd(103)], 240);
+    assert_eq!(in_place.unwrap(), "qb cluster replace-etcd blue host-103.plant");
     assert_eq!(of(&three, &majority[..1], 240), "qb node logs host-102.plant kube-apiserver");
     // No data is given up while something else explains the fault.
     assert_eq!(
         of(&three, &[etcd(103), etcd(104), (104, "kubelet", "stopped")], 240),
         "systemctl restart kubelet"
     );
-    assert!(of(&[102], &[etcd(102), (102, "host address", "wrong")], 1).starts_with("ip address add "));
-    let lost = (102, "host address", "wrong; it had 10.0.0.102/24 dev eth0");
+    assert!(of(&[102], &[etcd(102), (102, "host address", "lost")], 1).starts_with("ip address add "));
+    assert_eq!(of(&[102], &[(102, "host settings", "wrong")], 1), "qb node logs host-102.plant qb-exec");
+    assert_eq!(of(&[102], &[(102, "host address", "overlap")], 1), "systemctl reboot");
+    let changing = [etcd(102), (102, "address change", "under way")];
+    assert_eq!(of(&[102], &changing, 179), "");
+    // These agents report feature level 1.
+    assert_eq!(of(&[102], &changing, 240), "qb agent upgrade BUNDLE --first host-102.plant");
+    let lost = (102, "host address", "10.0.0.102/24 dev eth0");
     assert_eq!(of(&[102], &[lost], 1), "ip address add 10.0.0.102/24 dev eth0");
     assert_eq!(of(&[102], &[(102, "x; reboot", "stopped")], 60), "qb node logs host-102.plant qb-exec");
+}
+
+#[test]
+fn a_member_is_replaced_only_from_a_healthy_majority() {
+    use qb_model::plan::etcd::{check, needs_recovery};
+    let of = |control: &[u8], reporting: &[u8], symptoms: &[Symptom]| {
+        let mut site = Site::with_blue(6, control, &[]);
+        report_symptoms(&mut site, reporting, symptoms, 240);
+        let member = qb_model::action::EtcdMember { cluster: name("blue"), node: crate::support::node(102) };
+        let instead = check(&site.state, &site.board, &member, site.now).err().and_then(|why| why.remedy());
+        (instead.unwrap_or_default(), needs_recovery(&site.state, &site.board, site.blue(), site.now))
+    };
+    let (three, five) = ([102, 103, 104], [102, 103, 104, 105, 106]);
+    let (etcd, api) = (|seed: u8| (seed, "etcd", "silent"), (104, "API server", "not ready: etcd"));
+    let recover = ("qb cluster recover blue".to_owned(), true);
+    assert_eq!(of(&three, &three, &[etcd(102)]), (String::new(), false));
+    assert_eq!(of(&three, &three, &[etcd(103)]), ("qb cluster show blue".to_owned(), false));
+    assert_eq!(of(&three, &three, &[etcd(102), etcd(103), api]), recover);
+    assert_eq!(of(&[102], &[102], &[etcd(102)]), recover);
+    assert_eq!(of(&three, &[104], &[api]), recover);
+    assert!(!of(&three, &[104], &[]).1, "only the agents of the others are down");
+    assert!(of(&five, &five, &[etcd(102), etcd(103)]).0.ends_with("qb cluster detach blue host-103.plant"));
 }
 
 #[test]
@@ -323,10 +375,8 @@ fn a_revoked_member_is_not_waited_for() {
     for seed in [103, 104] {
         site.must("opal", revoke(seed), &[OPAL]);
     }
-    assert_eq!(
-        remedy(&mut site, &[102], &[], 1).unwrap(),
-        "qb cluster restore blue latest --on host-102.plant"
-    );
+    assert_eq!(remedy(&mut site, &[102], &[], 1).unwrap(), "qb cluster recover blue");
+    assert!(qb_model::plan::etcd::needs_recovery(&site.state, &site.board, site.blue(), site.now));
     assert!(!of_blue(&site).contains("come back"), "{}", of_blue(&site));
 }
 

@@ -12,5 +12,6 @@ mod judging;
 mod owners;
 mod passkeys;
 mod roles;
+mod shell;
 mod signatures;
 mod strict;

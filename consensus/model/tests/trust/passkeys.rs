@@ -89,7 +89,7 @@ fn submit(site: &mut Site, by: &str, action: Action, seeds: &[u8]) -> String {
 /// A site at which `admin` has a browser key and `key`.
 fn site_with(admin: &str, key: NewKey) -> Site {
     let mut site = Site::staffed();
-    site.propose(Command::Level(3));
+    site.propose(Command::Level(qb_model::limits::FEATURE_LEVEL));
     for key in [key, new_key(BROWSER, KeyClass::Browser)] {
         site.must("olga", Action::KeyAdd { admin: name(admin), key }, &[OLGA]);
     }

@@ -8,7 +8,7 @@ use qb_model::{Digest, Generation, HostName, Millis, Name, NodeId, Version};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::CapacityView;
+use super::{CapacityView, LossesView};
 use crate::view::WorkView;
 use crate::view::schemas;
 
@@ -89,6 +89,34 @@ pub struct UpkeepView {
     /// The names and addresses in the certificate that the node's API server presents. Left out if that is not known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub api_names: Vec<String>,
+    /// The node's etcd member. Left out while the node is silent, and before release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<EtcdView>,
+}
+
+/// The etcd member of a control plane node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EtcdView {
+    /// Whether it answers, with or without a quorum.
+    pub answers: bool,
+    /// Whether the cluster's etcd has lost its quorum.
+    pub needs_recovery: bool,
+    /// Its last replacement since the node's executor started; none if there was none.
+    #[schema(required)]
+    pub replacement: Option<ReplacementView>,
+}
+
+/// The replacement of an etcd member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReplacementView {
+    /// The order, or the intent that allows healing.
+    #[schema(value_type = String)]
+    pub intent: Digest,
+    /// `working`, `failed` (it is tried again), `replaced`, or `unneeded` for a member that was healthy.
+    #[schema(value_type = String)]
+    pub state: qb_model::board::ReplacementState,
+    /// The current step, or why it failed and what helps; empty at its end.
+    pub text: String,
 }
 
 /// A rotation of a cluster's certificate authorities. `waiting_on` of the cluster and its members says what it waits for.
@@ -363,6 +391,9 @@ pub struct KubernetesView {
     #[serde(default)]
     #[schema(required)]
     pub requested: CapacityView,
+    /// What the loss of each node would take down, as old as `requested`; none if that was not checked.
+    #[serde(default)]
+    pub losses: Option<LossesView>,
 }
 
 /// A part of a cluster that does not work: a node, a pod, a workload or a volume.

@@ -198,6 +198,9 @@ pub struct PlanView {
     /// For `cluster.adopt`: what the machines run, if they can be adopted. Left out otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adoptable: Option<AdoptableView>,
+    /// The index in `changes` of the warning that the site's feature level rises. Left out if there is none, and before 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level_line: Option<usize>,
     /// Digest of everything that the plan depends on. The same digest means the same plan.
     #[schema(value_type = String)]
     pub digest: Digest,

@@ -127,6 +127,9 @@ pub struct HealingView {
     /// Seconds after its cordon at which a worker is replaced; none for never.
     #[schema(required)]
     pub replace_after_s: Option<u32>,
+    /// Whether damaged etcd members are replaced now. Left out if they are not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_etcd: bool,
     /// The nodes that are unhealthy or still being healed, by name.
     pub nodes: Vec<HealingNodeView>,
 }

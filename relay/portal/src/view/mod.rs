@@ -18,6 +18,7 @@ mod inspection;
 mod intent;
 mod join;
 mod login;
+mod losses;
 mod maintenance;
 mod node;
 mod package;
@@ -39,7 +40,7 @@ pub use cluster::{
     AddonState, AddonView, AdoptionState, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView,
     ClusterView, GrantView, KubernetesView, MemberView, StageView, TroubleView, UpkeepView,
 };
-pub use cluster::{AuthorityView, RotationView};
+pub use cluster::{AuthorityView, EtcdView, ReplacementView, RotationView};
 pub use download::{DownloadRequest, DownloadState, DownloadView, ManifestView};
 pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
@@ -57,6 +58,7 @@ pub use join::{
     InviteRequest, JoinKey, JoinKeyClass, JoinLinkView, JoinRequestView, JoinStatusView, JoinSubmission,
 };
 pub use login::{LoginChallenge, LoginView, SsoLogin, SsoLogins, SsoPersonView};
+pub use losses::{LossEffectView, LossesView, NodeLossView};
 pub use maintenance::{
     CareView, DrainPolicyView, HealingNodeView, HealingView, MaintenancePolicyView, MaintenanceView,
     PendingUpdateView, UpdatesView,

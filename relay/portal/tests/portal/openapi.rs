@@ -168,7 +168,7 @@ fn schemas_are_what_is_sent() {
 
 /// Fields that an answer may lack: those that are left out where they say nothing, and those that an older release did not
 /// send. Whoever adds a field that every door sends marks it `#[schema(required)]`, also where it may be null.
-const MAY_BE_MISSING: [&str; 29] = [
+const MAY_BE_MISSING: &[&str] = &[
     "AddonView.bundle",
     "AddonView.kubernetes",
     "AddonView.values",
@@ -183,9 +183,11 @@ const MAY_BE_MISSING: [&str; 29] = [
     "ClusterView.rotation",
     "DownloadView.manifest_signature",
     "GrantView.group",
+    "HealingView.replaces_etcd",
     "IntentView.approvals",
     "IntentView.receipt",
     "IntentView.says",
+    "KubernetesView.losses",
     "LinkView.agent",
     "LoginView.sso",
     "NodeView.agent_upgrade",
@@ -193,11 +195,13 @@ const MAY_BE_MISSING: [&str; 29] = [
     "NodeView.let_in_as",
     "NodeView.updates",
     "PlanView.adoptable",
+    "PlanView.level_line",
     "SiteView.agent_upgrade",
     "TargetView.note",
     "UpkeepView.api_names",
     "UpkeepView.authorities",
     "UpkeepView.backups_signature",
+    "UpkeepView.etcd",
 ];
 
 #[test]

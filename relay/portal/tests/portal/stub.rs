@@ -504,6 +504,7 @@ impl Site for Stub {
             findings: vec![],
             rejected: None,
             adoptable: None,
+            level_line: None,
             digest: digest(),
             head: head(),
         })

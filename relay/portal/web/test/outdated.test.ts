@@ -9,7 +9,7 @@ import type { ClusterView, Event, NodeView, SiteView } from '../src/api/schema.t
 import { now, route } from '../src/state/app.ts';
 import { withSite } from '../src/state/commands.ts';
 import { data, SiteData } from '../src/state/data.ts';
-import { tolerance } from '../src/state/health.ts';
+import { assess, survivesOneLoss, tolerance } from '../src/state/health.ts';
 import { ActionsPage } from '../src/pages/actions.tsx';
 import { AddPage } from '../src/pages/add.tsx';
 import { PolicyPage } from '../src/pages/policy.tsx';
@@ -49,13 +49,22 @@ function html(path: string): string {
 }
 
 test('no page shows a site that cannot be reached as healthy', () => {
-  const healthy = (): string[] => PATHS.filter((path) => /t-ok|m-vote|3 of 3|3 <small>of 3|1 ready|Survives|Nothing (is firing|needs)|>connected<|<h2>Now</.test(html(path)));
+  const healthy = (): string[] => PATHS.filter((path) => /t-ok|m-vote|3 of 3|3 <small>of 3|1 ready|survives the loss|Nothing (is firing|needs)|>connected<|<h2>Now</.test(html(path)));
   show(0, []);
   assert.deepEqual(healthy(), PATHS);
   show(0, [{ code: 'relay.stale', since: now.value - 180_000, clears: 'itself' }]);
   assert.deepEqual(healthy(), [], 'the relay has no connection to the site');
   show(180_000, []);
   assert.deepEqual(healthy(), [], 'the door does not answer');
+});
+
+test('a cluster survives a loss only if that was checked and nothing is down', () => {
+  const verdict = (losses: object | null, silent: string[] = [], unreached = false): boolean | null => {
+    const c = { ...cluster(silent), kubernetes: { troubles: [], losses } } as unknown as ClusterView;
+    return survivesOneLoss(c, assess(c, [], unreached));
+  };
+  const none = { nodes: [] };
+  assert.deepEqual([verdict(none), verdict({ nodes: [{}] }), verdict(null), verdict(none, ['h2']), verdict(none, [], true)], [true, false, null, null, null]);
 });
 
 test('a site opens on its clusters, and has voters and terms a level below', () => {

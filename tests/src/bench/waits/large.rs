@@ -53,11 +53,16 @@ pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
     let rounds = rounds.clamp(1, MOST_ROUNDS);
     let of_members = of_members(rounds);
     // The worker is drained below, and the time for that must not depend on the pods of other figures.
-    let foreign = "k get pods -A --field-selector spec.nodeName!=h1 -l k8s-app!=kube-proxy -o name";
+    let foreign =
+        "k get pods -A --field-selector spec.nodeName!=h1 -l 'k8s-app notin (kube-proxy,kube-dns)' -o name";
     if run(site.first(), foreign).is_ok_and(|pods| !pods.trim().is_empty()) {
         site.without_cluster()?;
     }
     site.with_cluster(1, 1)?;
+    // A DNS pod that is evicted from the worker would go to a simulated node.
+    let pin = r#"k -n kube-system patch deployment coredns -p '{"spec": {"template": {"spec": {"nodeSelector": {"kubernetes.io/hostname": "h1"}}}}}'
+        k -n kube-system rollout status deployment/coredns --timeout=200s"#;
+    run(site.first(), pin)?;
     let mut costs = [Costs::new(), Costs::new()];
     let measured = site.lab.in_net(|| {
         let mut kubelets = Kubelets::connect(site.first())?;

@@ -23,6 +23,7 @@ type Figure = fn(&Site, u32) -> Result<()>;
 
 /// The figures, in an order in which few clusters have to be made.
 const FIGURES: &[(&str, Figure)] = &[
+    ("shop", power::shop::measure),
     ("attach", attach::measure),
     ("join", join::measure),
     ("disk", disk::measure),

@@ -1,5 +1,7 @@
 //! How long requests to a Service fail after a node with one of its pods lost power, beside Kubernetes alone.
 
+pub(super) mod shop;
+
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};

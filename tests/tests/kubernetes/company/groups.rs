@@ -11,7 +11,7 @@ use crate::shell::{run, until};
 const TOOLS: &str = r#"node() { k get node $1 -o jsonpath="$2"; }
     shown='{.status.allocatable.pods} {.metadata.labels.tier} {.metadata.labels.node-restriction\.kubernetes\.io/gpu} [{.spec.taints[*].key}]'
     marks() { node $1 "$shown"; }
-    containers() { k get pods -A --field-selector spec.nodeName=$1 -o jsonpath='{..containerID}'; }
+    containers() { k get pods -A -l k8s-app!=kube-dns --field-selector spec.nodeName=$1 -o jsonpath='{..containerID}'; }
     pod() { k -n groups run $1 --image="$(image)" --overrides="{\"spec\": {\"terminationGracePeriodSeconds\": 0,
         \"nodeSelector\": {\"kubernetes.io/hostname\": \"$2\"}, \"tolerations\": [${3-}]}}" --command -- busybox sleep 3600; }
     runs() { k -n groups wait --for=condition=Ready --timeout=90s pod/$1; }

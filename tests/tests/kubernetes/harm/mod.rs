@@ -11,6 +11,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::ENTER;
 use qb_tests::kubernetes::load;
+use qb_tests::kubernetes::shop::Shop;
 use qb_tests::lab::{Host, Lab, State};
 
 use self::judge::Judge;
@@ -42,6 +43,8 @@ k label deployment/web service/web pdb/web foreign=yes"#;
 const NOT_DONE: [i32; 3] = [1, 3, 6];
 /// Exit codes of an order that is done or still going.
 const ACCEPTED: [i32; 2] = [0, 5];
+/// So many lookups in a row fail only if the DNS is gone for five seconds. Single ones may still go to a pod that was evicted.
+const DNS_IS_GONE: usize = 10;
 
 /// Starts an action, and returns its error if it was not accepted.
 fn start(hosts: &[Host], action: &Action, number: u64, is_obstructed: bool) -> Result<Option<String>> {
@@ -143,18 +146,37 @@ pub(super) fn deploy(lab: &Lab, hosts: &[Host]) -> Result<Judge> {
     Judge::new(hosts)
 }
 
+/// Does `work`, during which no request to the Service may fail and the DNS must stay. Afterwards the shop's single pods serve
+/// again, and never had two writers.
+fn without_harm(
+    lab: &Lab,
+    first: &Host,
+    shop: &Shop<'_>,
+    what: &str,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let since = SystemTime::now();
+    ensure!(load::during(lab, first, what, work)?.is_empty(), "requests failed");
+    shop.await_service()?;
+    let failed = shop.failed_lookups(first, since)?;
+    ensure!(failed < DNS_IS_GONE, "{failed} lookups in a row failed");
+    shop.check_one_writer()
+}
+
 fn story(lab: &Lab, hosts: &[Host], seed: u64, count: usize) -> Result<()> {
     let first = &hosts[0];
     clean_up(hosts)?;
     let mut judge = deploy(lab, hosts)?;
+    let shop = Shop::open(hosts)?;
     for (number, (action, obstacle)) in (1..).zip(steps::sequence(seed).take(count)) {
         let what = format!("seed {seed}, step {number}: {}, with {}", action.name, obstacle.name);
-        let failed = load::during(lab, first, &what, || {
+        without_harm(lab, first, &shop, &what, || {
             step(lab, hosts, seed % 1000 * 37 + number, action, obstacle).and_then(|()| judge.check(hosts))
-        });
-        ensure!(failed.context(what.clone())?.is_empty(), "{what}: requests failed");
+        })
+        .context(what)?;
     }
-    overlaps::story(lab, hosts, &mut judge)?;
+    overlaps::story(lab, hosts, &shop, &mut judge)?;
+    shop.close()?;
     planted_faults(lab, hosts)?;
     clean_up(hosts)
 }

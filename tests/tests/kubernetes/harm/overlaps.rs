@@ -1,12 +1,13 @@
 //! Healing, a cordon, a rotation and an upgrade, each beside another order. They follow the seeded steps, since an upgrade cannot be
 //! repeated.
 
-use anyhow::{Context as _, Result, ensure};
-use qb_tests::kubernetes::{Version, load};
+use anyhow::{Context as _, Result};
+use qb_tests::kubernetes::Version;
+use qb_tests::kubernetes::shop::Shop;
 use qb_tests::lab::{Host, Lab};
 
-use super::awaited;
 use super::judge::Judge;
+use super::{awaited, without_harm};
 use crate::shell::run;
 
 type Stage = fn(&Lab, &[Host]) -> Result<()>;
@@ -42,18 +43,22 @@ fn cordon(lab: &Lab, hosts: &[Host]) -> Result<()> {
         "that is run",
         "qb site queue; k get node h2 | grep ' Ready '; $(head -n 1 /root/remedy) -y",
     )?;
-    until("h2 has restarted", REBOOTED)
+    until("h2 has restarted", REBOOTED)?;
+    until("each worker has a replica again", "spread")?;
+    let drain = "k -n kube-system get leases --field-selector metadata.name=kube-controller-manager --as system:node:h3 --as-group system:nodes
+        qb node cordon h3 -y; qb node drain h3 -y; qb node uncordon h3 -y";
+    run(&hosts[0], "a drain after a cordon", drain)
 }
 
 fn rotation(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let until = |what, script| awaited(lab, hosts, &hosts[0], what, script);
     until("each worker has a replica", "spread; qb cluster rotate-ca main --plan")?;
     let orders = "cp /etc/kubernetes/pki/ca.crt /root/old.crt; qb cluster rotate-ca main --pause 0m --confirm main --no-wait
-        qb cluster group set main all --all kubelet.maxPods=119 -y --no-wait";
+        qb cluster group set main all --all kubelet.containerLogMaxFiles=7 -y --no-wait";
     run(&hosts[0], "a rotation and a group", orders)?;
     until(
         "the group is applied",
-        "test $(k get nodes -o jsonpath={..capacity.pods} | grep -ow 119 | wc -l) = 3",
+        "for h in h1 h2 h3; do k get --raw /api/v1/nodes/$h/proxy/configz | grep -q 'containerLogMaxFiles.:7'; done",
     )?;
     until(
         "the old authority is gone",
@@ -65,7 +70,12 @@ fn rotation(lab: &Lab, hosts: &[Host]) -> Result<()> {
 fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let (first, version) = (&hosts[0], Version::second()?);
     crate::lifecycle::push_bundle(lab, first, version)?;
-    run(first, "an upgrade", &format!("qb cluster upgrade main --version {version} -y --no-wait"))?;
+    let order = format!("qb cluster upgrade main --version {version} -y --no-wait");
+    run(first, "an upgrade that is called off", &format!("{order}; qb cluster halt main -y"))?;
+    let is_halted =
+        "qb cluster show main | grep halted; test -z \"$(qb site queue | grep -E 'upgrade .*running')\"";
+    awaited(lab, hosts, first, "it has halted", is_halted)?;
+    run(first, "it is ordered again", &order)?;
     awaited(lab, hosts, first, "it has begun", "qb site queue | grep -E 'upgrade .*running'")?;
     // The API may be down by now, so the boot is read on the host.
     let boot = hosts[1].shell("cat /proc/sys/kernel/random/boot_id")?.stdout;
@@ -86,14 +96,14 @@ fn upgrade(lab: &Lab, hosts: &[Host]) -> Result<()> {
     awaited(lab, hosts, first, "h2 has restarted", REBOOTED)
 }
 
-pub(super) fn story(lab: &Lab, hosts: &[Host], judge: &mut Judge) -> Result<()> {
+pub(super) fn story(lab: &Lab, hosts: &[Host], shop: &Shop<'_>, judge: &mut Judge) -> Result<()> {
     for (name, stage) in qb_tests::stages::chosen(&STAGES)? {
-        let failed = load::during(lab, &hosts[0], name, || {
+        without_harm(lab, &hosts[0], shop, name, || {
             stage(lab, hosts)?;
             awaited(lab, hosts, &hosts[0], "the cluster is healthy", "settled")?;
             judge.check(hosts)
-        });
-        ensure!(failed.with_context(|| format!("stage {name}"))?.is_empty(), "stage {name}: requests failed");
+        })
+        .with_context(|| format!("stage {name}"))?;
     }
     Ok(())
 }

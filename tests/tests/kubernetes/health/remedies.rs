@@ -10,10 +10,13 @@ use crate::up::{MAIN, qb};
 
 /// Answers the questions of `qb`.
 const CONFIRM: &str = r#"qb() { case "$1 ${2-}" in
-    "cluster restore") command qb "$@" --confirm main;; cluster*) command qb "$@" -y;; *) command qb "$@";; esac; }"#;
+    "cluster restore"|"cluster recover") command qb "$@" --confirm main;; cluster*) command qb "$@" -y;; *) command qb "$@";; esac; }"#;
 /// Replaces etcd's database with noise.
 const DAMAGE: &str =
     "cd /var/lib/etcd/member/snap; head -c 1M /dev/urandom >noise; mv noise db; pkill -KILL -x etcd";
+/// What explains a failed stage.
+const EVIDENCE: &str = "exec 2>&1; hostname; qb cluster show main; qb site queue; ls /var/lib/etcd /var/log/pods
+    journalctl -n 20 -u qb-host-order -u qb-host-member; tail -n 8 /var/log/pods/*_etcd-*/etcd/*.log | cut -c-400";
 /// Registers a webhook for pods that nothing serves, and takes kube-proxy away.
 const WEBHOOK: &str = r#"echo '{"apiVersion":"admissionregistration.k8s.io/v1","kind":"ValidatingWebhookConfiguration",
     "metadata":{"name":"dead"},"webhooks":[{"name":"dead.example.com","admissionReviewVersions":["v1"],"sideEffects":"None",
@@ -69,18 +72,19 @@ fn dead_webhook(hosts: &[Host]) -> Result<()> {
 fn lost_address(hosts: &[Host]) -> Result<()> {
     let first = &hosts[0];
     // The default route goes with the last address of its link.
-    let change = |from: u8, to: u8| {
+    let change = |from: u8, to: u8, label: &str| {
         let script = format!(
             r#"route=$(ip route show default)
-            ip address delete 10.77.0.{from}/24 dev eth0; ip address replace 10.77.0.{to}/24 dev eth0
+            ip address delete 10.77.0.{from}/24 dev eth0; ip address replace 10.77.0.{to}/24 dev eth0 label {label}
             [ -z "$route" ] || ip route replace $route"#
         );
         run(first, "another address", &script)
     };
-    until(first, "the host was checked once", "test -e /var/lib/qb/exec/clusters/main/link-address")?;
-    change(1, 201)?;
+    until(first, "the host was checked once", "test -e /var/lib/qb/exec/clusters/main/own-address.json")?;
+    // The cluster does not change to a virtual address.
+    change(1, 201, "eth0:v")?;
     repair(hosts, "ip address add")?;
-    change(201, 1)
+    change(201, 1, "eth0")
 }
 
 fn only_member(hosts: &[Host]) -> Result<()> {
@@ -100,19 +104,109 @@ fn grow(first: &Host) -> Result<()> {
     run(first, "three members", "qb node authorize h2 h3 -y; qb cluster attach main --control-plane h2,h3 -y")
 }
 
+/// The processes of a node that a replacement must leave alone, and the directories with files of replaced members.
+fn traces(host: &Host) -> Result<(String, String)> {
+    let read = |script: &str| anyhow::Ok(host.exec_within(ENTER, &["sh", "-c", script])?.ended(0)?.stdout);
+    Ok((
+        read("pgrep -x kube-proxy && pgrep -x containerd")?,
+        read("find /var/lib/etcd -path '*/replaced-*/snap/db'")?,
+    ))
+}
+
+/// Expects that the member was replaced in place since `before`, and that only its own old files are kept.
+fn check_replaced(host: &Host, before: &(String, String)) -> Result<()> {
+    let (processes, kept) = traces(host)?;
+    ensure!(processes == before.0, "the processes {} became {processes}", before.0);
+    ensure!(kept.lines().count() == 1 && kept != before.1, "the kept databases are {kept:?}");
+    Ok(())
+}
+
 fn one_of_three(hosts: &[Host]) -> Result<()> {
-    grow(&hosts[0])?;
-    hosts[2].shell(DAMAGE)?;
-    repair(hosts, "qb cluster detach")
+    // The first node's manifest would begin a new cluster.
+    let first = &hosts[0];
+    grow(first)?;
+    let before = traces(first)?;
+    first.shell(DAMAGE)?;
+    first.shell("touch /tmp/damaged")?;
+    repair(hosts, "qb cluster replace-etcd")?;
+    run(
+        first,
+        "a backup came first",
+        "find /var/lib/qb/exec/clusters/main/backups -name record.json -newer /tmp/damaged | grep .",
+    )?;
+    run(
+        first,
+        "a healthy member stays",
+        "qb cluster replace-etcd main h1 -y 2>&1 | grep 'nothing was replaced'",
+    )?;
+    check_replaced(first, &before)
+}
+
+fn healing(hosts: &[Host]) -> Result<()> {
+    let (first, third) = (&hosts[0], &hosts[2]);
+    let record = "/var/lib/qb/exec/clusters/main/etcd-replacement.json";
+    grow(first)?;
+    for is_interrupted in [false, true] {
+        let before = traces(third)?;
+        run(first, "owners allow one replacement", "qb heal etcd on -y")?;
+        third.shell(DAMAGE)?;
+        let crash = "systemctl kill -s KILL qb-host-order; systemctl restart qb-exec qb-agent";
+        let then = if is_interrupted { crash } else { "true" };
+        let begins =
+            format!("timeout 400 sh -c 'until grep -sq begun.:..cause {record}; do sleep 0.2; done'");
+        run(third, "healing begins", &format!("{begins}; {then}"))?;
+        until(third, "healing ends", &format!("grep '\"begun\":null' {record}"))?;
+        wait_healthy(first)?;
+        check_replaced(third, &before)?;
+    }
+    run(first, "owners forbid it", "qb heal etcd off -y; k get configmap ledger")
 }
 
 fn two_of_three(hosts: &[Host]) -> Result<()> {
-    grow(&hosts[0])?;
-    run(&hosts[0], "a backup", "qb cluster backup main -y")?;
+    let first = &hosts[0];
+    grow(first)?;
+    run(first, "data that no backup has", "k create configmap before-damage")?;
     for host in &hosts[1..] {
         host.shell(DAMAGE)?;
     }
-    repair(hosts, "qb cluster restore")
+    until(
+        first,
+        "a replacement is refused",
+        "qb cluster replace-etcd main h3 --plan | grep 'qb cluster recover main'",
+    )?;
+    repair(hosts, "qb cluster recover")?;
+    run(first, "that data is there", "k get configmap before-damage")
+}
+
+/// Two machines are lost for good, and with them the site's majority. No stage can follow.
+fn lost_machines(hosts: &[Host]) -> Result<()> {
+    let first = &hosts[0];
+    grow(first)?;
+    until(first, "all three vote", "qb site recover --plan -o json | grep '\"voters\": *3'")?;
+    run(first, "data that no backup has", "k create configmap before-loss")?;
+    for host in &hosts[1..] {
+        host.kill()?;
+    }
+    let command = "qb cluster recover main --lost h2,h3";
+    until(
+        first,
+        "a script must name them",
+        "qb cluster recover main --confirm main >/tmp/said 2>&1 || test $? = 3; cat /tmp/said; grep -E 'lost (h2,h3|h3,h2)' /tmp/said",
+    )?;
+    run(first, "one plan", &format!("{command} --plan | grep -cE '^(~ site|- node|~ cluster)' | grep -x 4"))?;
+    let interrupted = format!(
+        "timeout 300 {command} --force --confirm main 2>/tmp/said & job=$!
+        while kill -0 $job && ! grep -q 'is revoked' /tmp/said; do sleep 0.1; done
+        cat /tmp/said >&2; kill $job"
+    );
+    run(first, "an interrupted recovery", &interrupted)?;
+    run(first, "the same command again", &format!("{command} --confirm main"))?;
+    wait_healthy(first)?;
+    run(
+        first,
+        "nothing is left to do",
+        &format!("{command} --confirm main 2>&1 | grep 'has a quorum'; k get configmap before-loss"),
+    )
 }
 
 type Stage = fn(&[Host]) -> Result<()>;
@@ -122,7 +216,9 @@ const STAGES: &[(&str, Stage)] = &[
     ("address", lost_address),
     ("etcd", only_member),
     ("member", one_of_three),
+    ("healing", healing),
     ("majority", two_of_three),
+    ("lost", lost_machines),
 ];
 
 #[test]
@@ -132,7 +228,12 @@ fn printed_remedies_repair_the_cluster() -> Result<()> {
     let hosts = crate::ready::pool(&lab, 3)?;
     run(&hosts[0], "some data", "k create configmap ledger")?;
     for (name, stage) in chosen {
-        stage(&hosts).map_err(|e| anyhow::anyhow!("{}\nstage {name}: {e:#}", lab.journals(40)))?;
+        stage(&hosts).map_err(|e| {
+            for ran in hosts.iter().filter_map(|host| host.exec_within(ENTER, &["sh", "-c", EVIDENCE]).ok()) {
+                eprintln!("{}", ran.stdout);
+            }
+            anyhow::anyhow!("{}\nstage {name}: {e:#}", lab.journals(40))
+        })?;
     }
     Ok(())
 }

@@ -183,7 +183,12 @@ impl Runner<'_> {
             "start" => text.split(' ').try_for_each(|name| self.site.start_one(name))?,
             "backup" => {
                 let (cluster, node) = text.split_once(' ').context("write: backup CLUSTER NODE")?;
-                let (digest, bytes) = t29_backups::copy(self.site, node, cluster, now().0)?;
+                // Two copies of the same millisecond would be one file.
+                let taken = now();
+                while now() == taken {
+                    std::thread::yield_now();
+                }
+                let (digest, bytes) = t29_backups::copy(self.site, node, cluster, taken.0)?;
                 fs::write(self.site.agent(node)?.state.join(format!("blobs/{digest}.qbb")), bytes)?;
             }
             "checkpoint" => eventually(GROWN, "the voters sign the newest record", || {

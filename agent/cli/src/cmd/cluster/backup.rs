@@ -154,11 +154,21 @@ pub async fn restore(session: &mut Session<'_>, args: &RestoreArgs) -> Result<()
     };
     let is_digest_typed = id::until(&args.backup, &clock).is_none() && begins(&backup.digest, &args.backup);
     check_signed(session.site.config.id, &cluster, is_digest_typed)?;
+    restore_backup(session, &cluster, (member, backup), Confirm::Type(cluster.name.to_string())).await
+}
+
+/// Restores a backup whose list has passed [`check_signed`], and follows that.
+pub(super) async fn restore_backup(
+    session: &mut Session<'_>,
+    cluster: &ClusterView,
+    (member, backup): (&MemberView, &BackupView),
+    confirm: Confirm,
+) -> Result<(), CliError> {
     if let Some(version) = &backup.version {
         qb_drivers::kubeadm::upkeep::check_restorable(version, &cluster.version)
             .map_err(|(text, remedy)| CliError::refused(crate::error::sentence(&text)).remedy(remedy))?;
     }
-    let name = &args.cluster;
+    let (name, clock) = (&cluster.name, session.ctx.out.clock());
     let id = id::of(name, backup.taken);
     // What is signed names the backup by its digest.
     session.ctx.out.hint(&format!(
@@ -169,7 +179,7 @@ pub async fn restore(session: &mut Session<'_>, args: &RestoreArgs) -> Result<()
     ));
     let command = format!("qb cluster restore {name} {id} --on {}", member.host);
     let site = session.verified().await?;
-    let change = restore_change(&site, &cluster, member, backup, command);
+    let change = Change { confirm, ..restore_change(&site, cluster, member, backup, command) };
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("the data of {name} is being restored on {}", member.host));
     follow(session, &view, name, Goal::Restored).await
@@ -201,6 +211,5 @@ fn restore_change(
     let mut change = Change::new(action, command);
     change.expect.push(expectation(&cluster.name));
     change.hosts = cluster.members.iter().map(|m| (m.node, m.host.clone())).collect();
-    change.confirm = Confirm::Type(cluster.name.to_string());
     change
 }

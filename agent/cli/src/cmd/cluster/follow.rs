@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use qb_model::board::ReplacementState;
 use qb_model::settings::Cni;
 use qb_model::waiting::Clears;
 use qb_model::{Digest, Millis, Name, NodeId, Version};
@@ -9,6 +10,7 @@ use qb_portal::view::{ClusterState, ClusterUpgradeState, ClusterView, IntentStat
 use tokio::time::Instant;
 
 use super::create::PodNetwork;
+use super::replace_etcd::replacement;
 use crate::change::outcome;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -41,6 +43,8 @@ pub enum Goal {
     BackedUp(Digest),
     /// The data is restored, and all control plane nodes are ready again.
     Restored,
+    /// The etcd member that this intent names is healthy.
+    EtcdReplaced(Digest),
     /// The old certificate authorities are replaced.
     Rotated,
     /// These nodes have left the cluster.
@@ -85,6 +89,8 @@ pub fn reached(goal: &Goal, cluster: Option<&ClusterView>, intent: IntentState) 
             nodes.peek().is_some() && nodes.all(|u| u.backups.iter().any(|b| b.asked == Some(*asked)))
         }
         (Goal::Restored, Some(c)) => intent == IntentState::Done && c.state == ClusterState::Ready,
+        (Goal::EtcdReplaced(order), Some(c)) => replacement(c, order)
+            .is_some_and(|it| matches!(it.state, ReplacementState::Replaced | ReplacementState::Unneeded)),
         (Goal::Rotated, Some(c)) => c.rotation.as_ref().is_some_and(|rotation| rotation.step == "done"),
         (Goal::Left(nodes), Some(c)) => {
             intent == IntentState::Done && !c.members.iter().any(|m| nodes.contains(&m.node))
@@ -129,6 +135,15 @@ pub fn check_stopped(
 ) -> Result<(), CliError> {
     if intent.state == IntentState::Rejected {
         return outcome::verdict(intent);
+    }
+    if let (Goal::EtcdReplaced(order), Some(c)) = (goal, cluster)
+        && let Some(failed) = replacement(c, order).filter(|it| it.state == ReplacementState::Failed)
+    {
+        let text = format!(
+            "The etcd member is not replaced yet, and its node keeps trying: {}.",
+            clean(&failed.text)
+        );
+        return Err(CliError::still_going(text).remedy(format!("qb cluster show {} --watch", c.name)));
     }
     // The reason is in `waiting_on` of the cluster.
     let halted = cluster.and_then(|c| c.upgrade.as_ref()).filter(|u| u.intent == intent.digest);
@@ -343,6 +358,12 @@ fn report_done(
         Goal::Upgraded(version) => format!("{name} runs {version} on all nodes"),
         Goal::BackedUp(_) => format!("the data of {name} is backed up on all control plane nodes"),
         Goal::Restored => format!("the data of {name} is restored, and its control plane is ready"),
+        Goal::EtcdReplaced(order) => match cluster.and_then(|c| replacement(c, order)).map(|it| it.state) {
+            Some(ReplacementState::Unneeded) => {
+                "nothing was replaced: the etcd member was found healthy".to_owned()
+            }
+            _ => "the old files are kept in /var/lib/etcd, and the new etcd member is healthy".to_owned(),
+        },
         Goal::Rotated => format!("{name} accepts only its new certificates and tokens"),
         Goal::Left(nodes) => format!("{} back in the pool", plural(nodes.len(), "node")),
         Goal::Gone => format!("{name} is deleted, and its nodes are back in the pool"),

@@ -3,7 +3,7 @@
 use qb_model::action::NodeRole;
 use qb_model::waiting::WaitingOn;
 use qb_model::{Millis, Name};
-use qb_portal::view::{AlertView, ClusterState, ClusterView, KubernetesView, MemberView};
+use qb_portal::view::{AlertView, ClusterState, ClusterView, KubernetesView, LossesView, MemberView};
 use serde::Serialize;
 
 use crate::context::session::Session;
@@ -99,6 +99,10 @@ pub struct Health {
     pub problems: Vec<Problem>,
     /// How many more problems there are.
     pub more: u32,
+    /// Whether the loss of any one machine would take nothing down; none if that is not known.
+    pub survives_one_loss: Option<bool>,
+    /// What the loss of each machine would take down; none if that is not known.
+    pub losses: Option<LossesView>,
 }
 
 /// Nodes and pods.
@@ -220,8 +224,35 @@ pub fn assess(cluster: &ClusterView, site: &[WaitingOn], alerts: &[AlertView]) -
         pods_ready: health.pods_ready,
         pods: health.pods,
     });
+    let is_settled = matches!(state, State::Healthy | State::Unhealthy);
+    let losses = kubernetes.filter(|_| is_settled).and_then(|health| health.losses.clone());
+    // Kubernetes may not know yet of a machine that has just failed.
+    let is_whole = problems.iter().all(|problem| problem.harm > Harm::Cluster);
+    let survives_one_loss =
+        losses.as_ref().map(|losses| losses.nodes.is_empty()).filter(|survives| !survives || is_whole);
     let (cluster, old) = (cluster.name.clone(), stale.is_some());
-    Health { v: 1, cluster, state, text, old, kubernetes: counts, problems, more }
+    Health { v: 1, cluster, state, text, old, kubernetes: counts, problems, more, survives_one_loss, losses }
+}
+
+/// What depends on each machine, as lines.
+fn loss_lines(losses: &LossesView) -> String {
+    let mut out = String::new();
+    for loss in &losses.nodes {
+        out.push_str(&format!("If {} is lost:\n", clean(&loss.node)));
+        for effect in &loss.effects {
+            out.push_str(&format!("  {} {}\n", clean(&effect.about), clean(&effect.text)));
+        }
+        if loss.more > 0 {
+            out.push_str(&format!("  and {} more\n", loss.more));
+        }
+    }
+    if losses.more > 0 {
+        out.push_str(&format!(
+            "Something also depends on {}.\n",
+            plural(losses.more as usize, "other machine")
+        ));
+    }
+    out
 }
 
 /// The output of `qb cluster health`.
@@ -258,6 +289,10 @@ pub fn page(health: &Health, clock: &Clock, paint: &Paint) -> String {
     if health.more > 0 {
         out.push_str(&format!("  and {} more: qb kubectl {} -- get pods -A\n", health.more, health.cluster));
     }
+    if health.survives_one_loss == Some(true) {
+        out.push_str("It survives the loss of any one machine.\n");
+    }
+    out.extend(health.losses.as_ref().map(loss_lines));
     out
 }
 

@@ -17,7 +17,9 @@ pub mod label;
 pub mod list;
 pub(super) mod options;
 pub mod proxy;
+pub mod recover;
 pub mod registry;
+pub mod replace_etcd;
 pub mod rotate;
 pub mod show;
 pub mod upgrade;
@@ -133,6 +135,10 @@ the cluster. `qb cluster show CLUSTER` lists the backups.")]
     },
     /// Restore a cluster's data from a backup; later changes are lost
     Restore(RestoreArgs),
+    /// Replace a node's damaged etcd member from the healthy ones; its pods keep running
+    ReplaceEtcd(replace_etcd::ReplaceEtcdArgs),
+    /// Continue a cluster, and its site, after most of its control plane is lost
+    Recover(recover::RecoverArgs),
     /// Replace a cluster's certificate authorities and its key for service accounts, while it keeps running
     RotateCa(rotate::RotateArgs),
     /// Set or remove labels of a node in Kubernetes
@@ -288,6 +294,8 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Halt { cluster } => upgrade::halt(&mut session, &cluster).await,
         ClusterCommand::Backup { cluster } => backup::run(&mut session, &cluster).await,
         ClusterCommand::Restore(args) => backup::restore(&mut session, &args).await,
+        ClusterCommand::ReplaceEtcd(args) => Box::pin(replace_etcd::run(&mut session, &args)).await,
+        ClusterCommand::Recover(args) => Box::pin(recover::run(&mut session, &args)).await,
         ClusterCommand::RotateCa(args) => Box::pin(rotate::run(&mut session, &args)).await,
         ClusterCommand::Label(args) => label::run(&mut session, &args, false).await,
         ClusterCommand::Taint(args) => label::run(&mut session, &args, true).await,

@@ -103,7 +103,9 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
     } else {
         let planes =
             cluster.members.iter().filter(|member| member.role == qb_model::action::NodeRole::ControlPlane);
-        if planes.count() == 1 && changes.keys().any(|name| name != options::endpoints::EXTRA_ENDPOINTS) {
+        if planes.count() == 1
+            && changes.keys().any(|name| !options::WITHOUT_RESTART.contains(&name.as_str()))
+        {
             session
                 .ctx
                 .out

@@ -2,6 +2,7 @@
 
 pub mod authorize;
 pub mod compare;
+mod declare_off;
 pub mod find;
 pub mod label;
 pub mod list;
@@ -11,6 +12,7 @@ pub(super) mod ntp;
 pub(super) mod policy;
 pub mod rename;
 pub mod revoke;
+mod shell;
 pub mod show;
 mod updates;
 
@@ -79,6 +81,12 @@ pub enum NodeCommand {
         #[arg(value_parser = check)]
         check: qb_model::question::Check,
     },
+    /// Open a root shell on a machine, or run one command, without SSH; it is recorded and audited
+    Shell(shell::ShellArgs),
+    /// Copy a file to or from a machine, as root
+    Cp(shell::CopyArgs),
+    /// Show or set who may open shells and copy files; nobody may by default
+    ShellPolicy(shell::ShellPolicyArgs),
     /// Let waiting machines into the site; the first time, this starts the site
     Authorize(AuthorizeArgs),
     /// Set or remove labels that the site uses, such as zone
@@ -177,6 +185,8 @@ pub enum NodeCommand {
         /// Its name, as `qb node maintenance` shows it
         name: qb_model::Name,
     },
+    /// Declare that a lost machine is off, so that its pods and volumes move to other nodes
+    DeclareOff(declare_off::DeclareOffArgs),
     /// Remove a node from the site permanently
     #[command(after_help = "Examples:
   qb node revoke lyon-r1-01 --plan
@@ -197,6 +207,8 @@ impl NodeCommand {
         match self {
             Self::Policy(args) => args.changes(),
             Self::DrainPolicy(args) => args.changes(),
+            Self::ShellPolicy(args) => args.allow.is_some(),
+            Self::Shell(_) | Self::Cp(_) => false,
             _ => !matches!(
                 self,
                 Self::List(_)
@@ -221,6 +233,9 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
         NodeCommand::Show { node } => show_one(&mut session, &node).await,
         NodeCommand::Logs(args) => logs::run(&mut session, &args).await,
         NodeCommand::RunCheck { node, check } => logs::run_check(&mut session, &node, check).await,
+        NodeCommand::Shell(args) => Box::pin(shell::run(&mut session, args)).await,
+        NodeCommand::Cp(args) => Box::pin(shell::copy(&mut session, &args)).await,
+        NodeCommand::ShellPolicy(args) => Box::pin(shell::policy(&mut session, &args)).await,
         NodeCommand::Policy(args) => policy::run(&mut session, &args).await,
         NodeCommand::DrainPolicy(args) => policy::drains(&mut session, &args).await,
         NodeCommand::Authorize(args) => authorize::run(&mut session, args).await,
@@ -248,6 +263,7 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
             )
             .await
         }
+        NodeCommand::DeclareOff(args) => declare_off::run(&mut session, &args).await,
         NodeCommand::Updates => updates::list(&mut session).await,
         NodeCommand::Maintenance => maintain::list(&mut session).await,
         NodeCommand::Halt { name } => maintain::halt(&mut session, name).await,

@@ -56,16 +56,8 @@ pub async fn run(session: &mut Session<'_>, args: &RecoverArgs) -> Result<(), Cl
     if plans {
         return Ok(());
     }
-    let may_return: Vec<String> =
-        view.fenced.iter().filter(|f| f.heard_ms.is_some()).map(|f| f.host.to_string()).collect();
-    if !args.force && !may_return.is_empty() {
-        let text = format!(
-            "{} answered less than a minute ago and may come back. Nothing was changed.",
-            names(&may_return)
-        );
-        return Err(
-            CliError::refused(text).remedy("wait a minute, or exclude it anyway: qb site recover --force")
-        );
+    if !args.force {
+        check_gone(&view, "qb site recover")?;
     }
     let change = change(&view, args.force, session.site.name.to_string())?;
     let Some(done) = session.change(&change).await? else { return Ok(()) };
@@ -74,9 +66,23 @@ pub async fn run(session: &mut Session<'_>, args: &RecoverArgs) -> Result<(), Cl
     session.finish(&done, &what, Some("qb site status"))
 }
 
+/// Fails if a voter that would lose its vote answered lately. `command` is the one that takes `--force`.
+pub(in crate::cmd) fn check_gone(view: &RecoveryView, command: &str) -> Result<(), CliError> {
+    let may_return: Vec<String> =
+        view.fenced.iter().filter(|f| f.heard_ms.is_some()).map(|f| f.host.to_string()).collect();
+    if may_return.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "{} answered less than a minute ago and may come back. Nothing was changed.",
+        names(&may_return)
+    );
+    Err(CliError::refused(text).remedy(format!("wait a minute, or exclude it anyway: {command} --force")))
+}
+
 /// Replaces the epoch and the names by verified ones. Which members answer, and how long their logs are, only the door
 /// can observe.
-fn check(view: &mut RecoveryView, site: &Snapshot) -> Result<(), CliError> {
+pub(in crate::cmd) fn check(view: &mut RecoveryView, site: &Snapshot) -> Result<(), CliError> {
     view.epoch = site.trust.epoch() + 1;
     let hosts = site.hosts();
     let members = view.members.iter_mut().map(|member| (member.node, &mut member.host));
@@ -96,7 +102,7 @@ fn check(view: &mut RecoveryView, site: &Snapshot) -> Result<(), CliError> {
 }
 
 /// The change that the user has seen in the table.
-fn change(view: &RecoveryView, force: bool, site: String) -> Result<Change, CliError> {
+pub(in crate::cmd) fn change(view: &RecoveryView, force: bool, site: String) -> Result<Change, CliError> {
     let carries = view.members.iter().find(|m| m.carries);
     let node = carries.ok_or_else(|| CliError::failed("No machine can continue the site."))?.node;
     let named = view.members.iter().filter(|m| m.named);

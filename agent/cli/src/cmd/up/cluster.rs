@@ -313,9 +313,10 @@ pub(super) async fn merge_kubeconfig(inner: &Ctx, cluster: &Name) -> Result<(), 
     let args = KubeconfigArgs {
         cluster: Some(cluster.clone()),
         merge: true,
-        direct: true,
+        direct: false,
         endpoint: None,
-        port: None,
+        // This node's balancer stays where it is when the machine gets another address.
+        port: qb_drivers::kubeadm::BALANCER.rsplit_once(':').and_then(|(_, port)| port.parse().ok()),
     };
     // The file is for every later command, which finds the agent by the site's configuration.
     let mut inner = inner.clone();

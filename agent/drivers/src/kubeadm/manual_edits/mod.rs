@@ -24,9 +24,10 @@ pub(crate) const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertis
 /// What kubeadm makes of the 30 minutes that the configuration of `init` and `join` allows for a start.
 const STARTUP_FAILURES: u32 = 180;
 /// Beginnings of kubeadm's own flags that `base` may lack: those of a member that joined, or that stayed at etcd 3.5.
-const ETCD_FLAGS: [&str; 4] = [
+const ETCD_FLAGS: [&str; 5] = [
     "--initial-cluster=",
     "--initial-cluster-state=",
+    "--initial-cluster-token=",
     "--experimental-initial-corrupt-check=true",
     "--experimental-watch-progress-notify-interval=5s",
 ];

@@ -44,9 +44,18 @@ enum Command {
         /// The file with the job
         file: PathBuf,
     },
+    /// Run the job of one shell session; started by the executor through systemd
+    #[command(hide = true)]
+    Shell {
+        /// The executor's socket for this session
+        socket: PathBuf,
+    },
     /// Keep the pod network while the executor does not run; run by qb-network.service
     #[command(hide = true)]
     Network,
+    /// Hold this node's lease and feed its watchdog; run by qb-fence.service
+    #[command(hide = true)]
+    Fence,
     /// Run a process of the rehearsal driver; started by the executor
     #[command(hide = true, disable_help_flag = true)]
     StandIn {
@@ -80,12 +89,17 @@ fn main() -> ExitCode {
             qb_exec::removal::give_up(&root, &allowed).map_err(anyhow::Error::from)
         }
         Command::Host { file } => qb_exec::host(&file).map_err(anyhow::Error::from),
+        Command::Shell { socket } => qb_exec::shell::run_helper(&socket).map_err(anyhow::Error::from),
         Command::Network => {
             qb_service::log("qb-network", "info", &[]);
             qb_service::release_memory_at_rest();
             qb_exec::run_network_standby("/var/lib/qb/exec".as_ref(), "/etc/qb/hold".as_ref())
                 .map(drop)
                 .map_err(anyhow::Error::from)
+        }
+        Command::Fence => {
+            qb_service::log("qb-fence", "info", &[]);
+            qb_exec::run_fence("/var/lib/qb/exec".as_ref(), "/etc/qb/hold".as_ref())
         }
         Command::StandIn { args } => qb_exec::standin::main(&args).map_err(anyhow::Error::from),
     };

@@ -135,7 +135,8 @@ fn replace(root: &Dir, pem: &str) -> Result<(), StepError> {
     root.write(&at, pem.as_bytes(), mode).map_err(disk)
 }
 
-async fn configure(host: &Host, change: &NameChange) -> Result<(), StepError> {
+/// Changes the names in kubeadm's ConfigMap.
+pub(crate) async fn configure(host: &Host, change: &NameChange) -> Result<(), StepError> {
     let get =
         kubectl(host, ["get", "configmap", CONFIG.1, "-n", CONFIG.0, "-o", "json"])?.max_output(1 << 20);
     let found = host.programs.run(get).await?.success("kubectl get configmap kubeadm-config", AGAIN)?;

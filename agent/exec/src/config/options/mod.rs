@@ -26,7 +26,7 @@
 //! | `pods.rs` | in the helper: ends old pods of the control plane, so that the new ones start at once |
 
 pub(crate) mod audit_log;
-mod endpoints;
+pub(crate) mod endpoints;
 mod hardening;
 mod kubelets;
 pub(crate) mod on_host;

@@ -191,7 +191,8 @@ pub(crate) async fn apply(host: &Host, published: &Published, server: Option<&st
     if let Some(server) = server {
         super::endpoints::apply(host, published, server).await?;
     }
-    store(&host.dir, published)
+    store(&host.dir, published)?;
+    crate::nodes::fencing::on_host::follow_option(host).await
 }
 
 /// Writes the files, and waits for the kubelet and the API server if they restart. `served` says that the API server was ready

@@ -33,7 +33,7 @@ use crate::service::progress::{StageError, StepError};
 
 /// How long a backup may take: six passes over the largest store, each at 16 MiB/s. They take, check, restore, check
 /// again, hash and sync its snapshot.
-const TIME_LIMIT: Duration = Duration::from_secs(3_600);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(3_600);
 /// Least time between two requested backups, in milliseconds.
 const REQUESTS_APART_MS: u64 = 60_000;
 /// Pause after a scheduled backup that failed.

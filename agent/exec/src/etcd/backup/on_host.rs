@@ -47,11 +47,11 @@ const MOST: usize = 64;
 /// etcd's database. A snapshot has the same size.
 const STORE: &str = "var/lib/etcd/member/snap/db";
 /// Bytes that must stay free besides the snapshot: etcd stops when the disk is full.
-pub(super) const SPARE: u64 = 256 << 20;
+pub(crate) const SPARE: u64 = 256 << 20;
 /// Time limit for a snapshot: 8 GiB, the largest database, at 16 MiB/s.
 const SAVE_LIMIT: Duration = Duration::from_secs(600);
 /// Time limit for checking a snapshot, which reads all of it.
-const STATUS_LIMIT: Duration = SAVE_LIMIT;
+pub(crate) const STATUS_LIMIT: Duration = SAVE_LIMIT;
 /// The program that checks and restores snapshots since etcd 3.6. Before, `etcdctl` did.
 const UTILITY: &str = "bin/etcdutl";
 const REMEDY: &str = "it is tried again; `qb cluster show` shows the newest backup";
@@ -105,17 +105,28 @@ pub(crate) fn is_taken(host: &Host, backup: &BackupJob) -> Result<bool, StepErro
     Ok(records(&host.dir)?.iter().any(|r| r.taken == backup.taken && r.asked == backup.asked))
 }
 
-/// Takes a backup and checks it. Older ones are deleted only after that.
+/// Takes a backup of this node's member and checks it. Older ones are deleted only after that.
 pub(crate) async fn take(host: &Host, backup: &BackupJob) -> Result<(), StepError> {
+    take_from(host, backup, None).await
+}
+
+/// The same of an `other` member, given by its client URL and the bytes of its database.
+pub(crate) async fn take_from(
+    host: &Host,
+    backup: &BackupJob,
+    other: Option<(&str, u64)>,
+) -> Result<(), StepError> {
     let error = |e: io::Error| StepError::disk(FOLDER, &e);
-    let taking = rel_path(&format!("{FOLDER}/{TAKING}"))?;
+    let (endpoint, size) = other.unzip();
+    // A backup of the own member may be waiting for it meanwhile.
+    let taking = rel_path(&format!("{FOLDER}/{TAKING}{}", other.map_or("", |_| "-other")))?;
     host.dir.remove_tree(&taking).map_err(error)?;
     host.dir.make_dirs(&taking).map_err(error)?;
-    check_space(host)?;
+    check_space(host, size)?;
     let folder = host.dir.sub(&taking).map_err(error)?;
     host.status.set("taking an etcd snapshot");
     let file = folder.path().join(SNAPSHOT).display().to_string();
-    etcd::save(host, &file, SAVE_LIMIT).await?;
+    etcd::save(host, endpoint.unwrap_or(etcd::OWN), &file, SAVE_LIMIT).await?;
     // The program may have chosen another mode.
     use std::os::unix::fs::PermissionsExt as _;
     let snapshot = folder.file(&rel_path(SNAPSHOT)?).map_err(error)?;
@@ -164,20 +175,21 @@ fn delete_surplus(host: &Host, now: Millis) -> Result<(), StepError> {
     Ok(())
 }
 
-fn check_space(host: &Host) -> Result<(), StepError> {
+fn check_space(host: &Host, size: Option<u64>) -> Result<(), StepError> {
     let error = |e: io::Error| StepError::disk(FOLDER, &e);
     let adopted = crate::lifecycle::adoption::Record::read(&host.dir)?.unwrap_or_default();
-    let store = match adopted.etcd_data {
-        Some(data) => {
-            std::fs::metadata(format!("{data}/member/snap/db")).map_err(|e| StepError::disk(&data, &e))?
+    let store = match (size, adopted.etcd_data) {
+        (Some(size), _) => size,
+        (None, Some(data)) => {
+            std::fs::metadata(format!("{data}/member/snap/db")).map_err(|e| StepError::disk(&data, &e))?.len()
         }
-        None => {
+        (None, None) => {
             let store = host.root.file(&rel_path(STORE)?).map_err(error)?;
-            store.ok_or_else(|| StepError::damaged(format!("/{STORE}")))?.metadata().map_err(error)?
+            store.ok_or_else(|| StepError::damaged(format!("/{STORE}")))?.metadata().map_err(error)?.len()
         }
     };
     // The snapshot, and the store that is made of it for a moment.
-    let store = store.len().saturating_mul(2).saturating_add(adopted.evicts_below);
+    let store = store.saturating_mul(2).saturating_add(adopted.evicts_below);
     let free = host.dir.free_bytes().map_err(error)?;
     if free >= store.saturating_add(SPARE) {
         return Ok(());

@@ -40,11 +40,11 @@ const RESTORED: &str = "restored";
 /// Bytes of a manifest.
 const FILE_BYTES: u64 = 256 * 1024;
 /// The store's directory, its data, and the directory into which a snapshot is unpacked.
-const STORE: &str = "var/lib/etcd";
-const DATA: &str = "var/lib/etcd/member";
+pub(super) const STORE: &str = "var/lib/etcd";
+pub(super) const DATA: &str = "var/lib/etcd/member";
 const RESTORING: &str = "var/lib/etcd/restoring";
 /// The file on which etcd holds an exclusive `flock` while it runs.
-const DATABASE: &str = "var/lib/etcd/member/snap/db";
+pub(super) const DATABASE: &str = "var/lib/etcd/member/snap/db";
 /// Prefix of the old data's name; the order's number follows.
 const BEFORE: &str = "before-";
 /// Time limit for unpacking: 8 GiB at 16 MiB/s.
@@ -119,7 +119,7 @@ async fn running_part(host: &Host) -> Result<Option<&'static str>, StepError> {
 /// Whether a process has etcd's database open for writing. This also finds an etcd whose pod was renamed by hand.
 ///
 /// A file that cannot be opened does not count, since a restore is the remedy for that.
-fn is_database_locked(host: &Host) -> Result<bool, StepError> {
+pub(super) fn is_database_locked(host: &Host) -> Result<bool, StepError> {
     let opened = host.root.file(&rel_path(DATABASE)?).map_err(TryLockError::Error);
     match opened.and_then(|file| file.map_or(Ok(()), |file| file.try_lock_shared())) {
         Ok(()) => Ok(false),
@@ -259,6 +259,7 @@ async fn install(
     if is_database_locked(host)? {
         return Err(database_locked());
     }
+    super::replace::Record::abandon(&host.dir)?;
     let aside = rel_path(&format!("{STORE}/{BEFORE}{order}"))?;
     if !host.root.has_dir(&aside) {
         for name in store.names().map_err(error)?.iter().filter(|name| name.as_str().starts_with(BEFORE)) {

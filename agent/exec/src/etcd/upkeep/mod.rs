@@ -42,7 +42,8 @@ impl Exec {
                 health.unreached.retain(|node| members.joined.contains_key(node));
             }
         }
-        Some(Upkeep { kubernetes, ..report(&ControlPlane::find(&self.0, cluster)?, problem) })
+        let replacement = self.0.problems().replacements.get(cluster).cloned();
+        Some(Upkeep { kubernetes, replacement, ..report(&ControlPlane::find(&self.0, cluster)?, problem) })
     }
 }
 
@@ -72,7 +73,9 @@ impl Reconciler for Defragment<'_> {
     async fn observe(&mut self, exec: &Exec) -> Result<Self::Observed, StepError> {
         let is_full =
             exec.0.watched.lock().get(&self.0.cluster).is_some_and(|observed| observed.store_is_full());
-        Ok((is_full, self.0.own_member().ok().map(|own| own.slot), crate::host::clock::now()))
+        // Waiting for a member that is down would hold up its repair.
+        let own = self.0.own_member().ok().filter(|_| !exec.is_etcd_silent(&self.0.cluster));
+        Ok((is_full, own.map(|own| own.slot), crate::host::clock::now()))
     }
 
     fn decide((is_full, slot, now): Self::Observed) -> bool {
@@ -121,6 +124,7 @@ fn report(node: &ControlPlane, problem: Option<(String, String)>) -> Upkeep {
         trouble,
         kubernetes: None,
         backups_signature: None,
+        replacement: None,
         authorities: expiry::authorities(&node.root),
     }
 }

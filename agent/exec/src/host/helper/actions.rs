@@ -121,8 +121,20 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
         HostAction::Enable { unit } => services::enable(host, *unit).await,
         HostAction::Start { unit: HostUnit::Kubelet } => upgrade_kubelet::start(host).await,
         HostAction::Start { unit } => services::start(host, *unit).await,
-        HostAction::Install { service } => own_services::install(host, *service).await,
-        HostAction::Stop { unit } => services::stop(host, *unit).await,
+        HostAction::Install { service } => {
+            // Both run a copy of the executor.
+            if service.unit() == HostUnit::Network {
+                crate::nodes::fencing::on_host::renew(host).await?;
+            }
+            own_services::install(host, *service).await
+        }
+        HostAction::Stop { unit } => {
+            // Fencing ends first, since it withdraws through the balancer.
+            if *unit == HostUnit::Balancer {
+                crate::nodes::fencing::on_host::remove(host).await?;
+            }
+            services::stop(host, *unit).await
+        }
         HostAction::Images { tree, without, pause } => {
             images::import(host, &images::RequiredImages { tree: tree.as_ref(), without, pause }).await
         }

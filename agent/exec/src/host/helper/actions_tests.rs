@@ -179,7 +179,9 @@ async fn kubeadm_is_given_a_file_and_names_and_is_not_believed() {
     machine.apply(&init).await.unwrap();
     let file = machine.base.join("cluster/config/kubeadm.yaml");
     let wanted = format!("kubeadm init --config={} --ignore-preflight-errors=ImagePull,Swap", file.display());
-    assert_eq!(machine.asked(), [wanted]);
+    let [first, second]: [String; 2] = machine.asked().try_into().unwrap();
+    assert_eq!(first, wanted);
+    assert!(second.ends_with(" namespace kube-system qb.io/move-pods-default=on"), "{second}");
     // It said that it did it, and nothing is there.
     assert!(!machine.is(&init).await);
     machine.manifests();

@@ -18,7 +18,7 @@ async fn the_authorities_come_first_and_no_key_is_made_twice() {
     let machine = Machine::new(|_| ok(""));
     machine.apply(&of_version(KubeadmVerb::Init, "1.33.4")).await.unwrap();
     let asked = machine.asked();
-    let (init, phases) = asked.split_last().unwrap();
+    let [phases @ .., init, _annotate] = asked.as_slice() else { panic!("{asked:?}") };
     assert_eq!(phases.len(), 16);
     let is_authority = |call: &String| call.contains("ca --config=") || call.contains(" sa --config=");
     assert!(phases[..4].iter().all(is_authority) && !phases[4..].iter().any(is_authority), "{phases:?}");

@@ -228,6 +228,10 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             let answers = reachability::on_host::probe(host, others)?;
             Ok(Outcome::Guarded { answers, measures: guard::on_host::measure(host) })
         }
+        Work::AddressChange(addresses) => {
+            let waiting = crate::lifecycle::address_change::on_host::round(host, addresses).await?;
+            Ok(waiting.map_or(Outcome::Done, Outcome::AddressChange))
+        }
         Work::Logs => guard::logs::of_services(host).await.map(Outcome::Logs),
         Work::PlanAddonRemoval(addon) => {
             crate::addons::on_host::plan_removal(host, addon).await.map(Outcome::Plan)
@@ -245,6 +249,8 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             maintenance::packages::install(host, *security, prepared.as_deref()).await
         }
         Work::Restore => policies::on_host::restore_with_network(host).await.map(|_| Outcome::Done),
+        Work::PrepareReplacement(job) => crate::etcd::replace::on_host::prepare(host, job).await,
+        Work::ReplaceEtcdMember(job) => crate::etcd::replace::on_host::replace(host, job).await,
         Work::Defragment => crate::etcd::upkeep::defragment::run(host).await.map(done),
         Work::Options { published, server } => {
             options::on_host::apply(host, published, server.as_deref()).await.map(done)
@@ -259,6 +265,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
         Work::Reboot => maintenance::on_host::reboot(host).await,
         Work::PowerOff => maintenance::on_host::power_off(host).await.map(done),
         Work::Policies(rules) => policies::on_host::replace(host, rules).await.map(done),
+        Work::OwnAddress(address) => network::on_host::set_own_address(host, *address).map(done),
         Work::Peers(peers) => network::on_host::set_peers(host, peers).await.map(done),
         Work::AddonImages { addon, bundle, previous } => {
             crate::addons::on_host::update(host, addon, bundle.as_ref(), previous.as_ref()).await.map(done)

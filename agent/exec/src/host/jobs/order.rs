@@ -193,6 +193,8 @@ pub(crate) enum Outcome {
         /// What only root can measure.
         measures: Vec<Measure>,
     },
+    /// A change of address needs another round.
+    AddressChange(crate::lifecycle::address_change::waiting::Waiting),
     /// The last lines of services.
     Logs(Vec<ServiceLog>),
     /// What Kubernetes runs on the machine.
@@ -263,6 +265,10 @@ pub(crate) enum Work {
     Restore,
     /// Update the pod network to these members.
     Peers(Vec<NetworkMember>),
+    /// Store this member's new address.
+    OwnAddress(std::net::Ipv4Addr),
+    /// Take the next steps that bring Kubernetes and etcd to these addresses.
+    AddressChange(crate::network::address::state::Addresses),
     /// Set the rules that follow from the cluster's network policies.
     Policies(crate::network::policies::rules::Rules),
     /// Compare what qb set on the host, and set it again where others changed it. Then probe the pod network.
@@ -334,6 +340,10 @@ pub(crate) enum Work {
     Defragment,
     /// Take a backup of the store.
     Backup(BackupJob),
+    /// Check whether this node's etcd member can be replaced, and take a backup of another one.
+    PrepareReplacement(crate::etcd::replace::Job),
+    /// Replace this node's etcd member.
+    ReplaceEtcdMember(crate::etcd::replace::Job),
     /// Import the images of an add-on of the catalogue, and release those of its other bundles.
     AddonImages {
         /// Its name.

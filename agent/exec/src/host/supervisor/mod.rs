@@ -96,6 +96,9 @@ pub struct UnitHealth {
     /// What is wrong, where the state does not tell it.
     #[serde(default)]
     pub detail: String,
+    /// What is wrong with the machine's address, if this is about that.
+    #[serde(default)]
+    pub address: Option<qb_model::board::AddressFault>,
 }
 
 impl UnitHealth {
@@ -108,6 +111,7 @@ impl UnitHealth {
             since: Millis(0),
             pid: None,
             detail: detail.to_owned(),
+            address: None,
         }
     }
 }

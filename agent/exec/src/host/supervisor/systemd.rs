@@ -6,6 +6,7 @@ mod bus;
 mod helper;
 mod host;
 mod report;
+mod shell;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -234,6 +235,7 @@ impl Systemd {
                 since: Millis(unit.state_change_timestamp().await? / 1_000),
                 pid: Some(service.main_pid().await?).filter(|pid| *pid != 0),
                 detail: String::new(),
+                address: None,
             };
             let environment = service.environment().await?;
             let mark =

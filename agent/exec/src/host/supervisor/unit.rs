@@ -66,6 +66,7 @@ impl Unit {
             since: self.since,
             pid,
             detail: String::new(),
+            address: None,
         }
     }
 

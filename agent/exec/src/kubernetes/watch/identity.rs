@@ -54,11 +54,15 @@ const RULES: &[(&str, &str, &str, &str)] = &[
     ("", "nodes", "create", ""),
     // Pods of a machine that no longer answers.
     ("", "pods/status", "patch", ""),
+    ("", "nodes/status", "patch", ""),
     ("discovery.k8s.io", "endpointslices", "list patch", ""),
     // Drains. The rights to read are passed on to kubelets.
     ("", "pods/eviction", "create", ""),
     ("policy", "poddisruptionbudgets", "list", ""),
     ("apps", "replicasets", "get", ""),
+    (RBAC_GROUP, "clusterroles", "patch", "qb-nodes-drain"),
+    // Budgets of the DNS and of add-ons.
+    ("policy", "poddisruptionbudgets", "create delete", ""),
     // Plans of drains.
     ("", "persistentvolumes", "list", ""),
     // Options, among them encrypted Secrets and serving certificates of kubelets.

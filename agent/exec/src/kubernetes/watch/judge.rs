@@ -48,6 +48,12 @@ pub(super) type Waiting = BTreeMap<String, Instant>;
 /// A pod, by namespace and name.
 pub(super) type PodName = (String, String);
 
+/// The ReplicaSet of a pod in `kube-system` that qb may move at any time, to spread its replicas.
+fn spread_set<'a>(namespace: &str, pod: &'a str) -> Option<&'a str> {
+    let set = pod.rsplit_once('-')?.0;
+    (namespace == CORE && ["coredns", "metrics-server"].contains(&set.rsplit_once('-')?.0)).then_some(set)
+}
+
 /// The lists of one reading.
 #[derive(Default)]
 pub(super) struct Lists {
@@ -67,6 +73,8 @@ pub(super) struct Lists {
     lost: Vec<PodName>,
     /// Pods that are unhealthy, with their restarts.
     unhealthy: Vec<(PodName, PodState, u32)>,
+    /// The [spread ReplicaSets](spread_set) that have a ready pod.
+    serving: BTreeSet<String>,
     /// Addresses of pods that run, by node.
     running: BTreeMap<String, BTreeSet<Ipv4Addr>>,
     /// Workloads with fewer pods ready than wanted.
@@ -134,6 +142,8 @@ impl Lists {
                 PodState::Healthy => {
                     self.pods_ready += 1;
                     counts.pods_ready += 1;
+                    let set = spread_set(namespace, &name).filter(|_| status == "Running");
+                    self.serving.extend(set.map(str::to_owned));
                     let of_node = self.running.entry(node).or_default();
                     if status == "Running" && of_node.len() < KNOWN_PODS {
                         of_node.extend(address.parse::<Ipv4Addr>());
@@ -240,7 +250,10 @@ impl Lists {
                 }
             };
             if is_starting {
-                if pod.0 == CORE && reason != "Terminating" {
+                // A new replica beside one that serves does not make the whole cluster count as starting.
+                let is_spare = self.pod_ages.contains_key(&about)
+                    && spread_set(&pod.0, &pod.1).is_some_and(|set| self.serving.contains(set));
+                if pod.0 == CORE && reason != "Terminating" && !is_spare {
                     starting.get_or_insert(Trouble::of_core(about, reason));
                 }
                 continue;
@@ -309,6 +322,7 @@ impl Lists {
             nodes_ready: (self.nodes.len() - self.unready.len()) as u32,
             nodes: self.nodes.len() as u32,
             pod_nodes: self.pod_nodes,
+            dns_at_zero: self.workloads.iter().any(|workload| workload.is_dns() && workload.wanted == 0),
             pods_ready: self.pods_ready,
             pods: self.pods,
             troubles,

@@ -68,6 +68,20 @@ fn reported(seconds: u64, make: impl Fn() -> Lists) -> Vec<String> {
 }
 
 #[test]
+fn a_dns_pod_that_moves_does_not_make_the_cluster_start() {
+    for (other, status, starts) in
+        [("a-1", "Running", false), ("a-1", "Completed", true), ("old-1", "Running", true)]
+    {
+        let mut lists = nodes("Ready");
+        pod(&mut lists, &format!("kube-system/coredns-{other}"), "1/1", status, "cp");
+        let new = json!(["coredns-a-2", "0/1", "ContainerCreating", 0, "2s", "", "web"]);
+        lists.add_pods(CORE, &table(&PODS, vec![new]));
+        let health = lists.judge(&mut Waiting::new(), Instant::now(), Millis(1)).0;
+        assert_eq!(health.starting.is_some(), starts, "{other} {status}");
+    }
+}
+
+#[test]
 fn members_are_counted_and_each_difference_is_named() {
     let member = crate::JoinedMember {
         role: qb_model::action::NodeRole::Worker,

@@ -19,6 +19,7 @@
 //! | `objects.rs` | what is read of whole objects. Pure |
 //! | `inspect.rs` | warnings and last lines of containers, on request |
 //! | `table.rs` | the form of the lists, and how a pod is. Pure |
+//! | `whole_pods.rs` | the requests of all pods, and what the loss of a node would take down |
 //! | `workloads.rs` | deployments and their like, and claims of volumes. Pure |
 
 pub(crate) mod ended_pods;
@@ -31,13 +32,14 @@ mod objects;
 pub(crate) mod observed;
 mod probes;
 mod table;
+mod whole_pods;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_drivers::kube::{Lease, Node, Pod};
+use qb_drivers::kube::{Lease, Node};
 use qb_model::board::{Capacity, KubernetesHealth, Trouble};
 use qb_model::ids::{Millis, Name};
 use qb_model::inspection::Workloads;
@@ -63,8 +65,6 @@ const READ_SOON: (Duration, u32) = (Duration::from_secs(2), 105);
 /// The same for the first of those readings, which a command may wait for. A slow cluster is read no more than a fifth
 /// of the time.
 const READ_FIRST: (Duration, u32) = (Duration::from_millis(250), 20);
-/// How often the requests of all pods are added up, which takes reading each one whole.
-const REQUESTS_EVERY: Duration = Duration::from_secs(300);
 /// What the API server is called among troubles and services.
 pub(crate) const API_SERVER: &str = "API server";
 /// Time limit of one page of a list.
@@ -81,8 +81,7 @@ const MOST_NAMES: usize = 16;
 struct Reader {
     waiting: Waiting,
     failed: ended_pods::Known,
-    /// The requests of all pods, and when they were added up.
-    requested: Option<(Capacity, Instant)>,
+    summary: Option<whole_pods::Summary>,
     /// The cluster's last change, and the readings since.
     changed: (Millis, u32),
 }
@@ -137,7 +136,7 @@ impl Exec {
         };
         let members = || self.0.watched.lock().get(cluster).and_then(|observed| observed.members.clone());
         if reader.changed.0 != changed || is_recovering {
-            (reader.changed, reader.requested) = ((changed, 0), None);
+            (reader.changed, reader.summary) = ((changed, 0), None);
         }
         let (mut health, workloads) = match read(node, reader, members).await {
             Ok((health, workloads, others)) => {
@@ -206,21 +205,6 @@ async fn list(
     Ok(())
 }
 
-/// What all pods that have not ended request.
-async fn requested(api: &mut Api, reader: &mut Reader, pods: u32) -> Result<Capacity, ApiError> {
-    const POD_PAGE: usize = 50;
-    if let Some((sum, _)) =
-        reader.requested.filter(|(_, at)| at.elapsed() < REQUESTS_EVERY && pods as usize > POD_PAGE)
-    {
-        return Ok(sum);
-    }
-    let mut sum = Capacity::default();
-    let running = Resource::Pods.all().fields("status.phase!=Succeeded,status.phase!=Failed");
-    api.for_each(running, POD_PAGE, |pod: Pod| objects::add_requests(&pod, &mut sum)).await?;
-    reader.requested = Some((sum, Instant::now()));
-    Ok(sum)
-}
-
 async fn read(
     node: &ControlPlane,
     reader: &mut Reader,
@@ -263,11 +247,12 @@ async fn read(
         lists.add_causes(&inspect::warnings(api).await.unwrap_or_default());
     }
     read_claims(api, &mut lists).await?;
-    let (mut allocatable, mut cordoned) = (Capacity::default(), BTreeMap::new());
+    let (mut allocatable, mut cordoned, mut nodes) = (Capacity::default(), BTreeMap::new(), Vec::new());
     api.for_each(Resource::Nodes.all(), 50, |node: Node| {
         lists.pressed.extend(objects::judge_node(&node, &mut allocatable));
         cordoned.extend(objects::cordoned_since(&node, clock::now()));
         lists.ready_since.extend(objects::ready_since(&node));
+        nodes.push(node);
     })
     .await?;
     // The active scheduler and controller manager renew their leases every two seconds.
@@ -278,7 +263,9 @@ async fn read(
         }
     })
     .await?;
-    let requested = requested(api, reader, lists.pods()).await?;
+    let summary = whole_pods::read(api, reader.summary.take(), nodes, lists.pods()).await?;
+    let (requested, losses) = (summary.requested, summary.losses.clone());
+    reader.summary = Some(summary);
     let networks = network::on_host::networks(&node.dir)?;
     let own = networks.pods_of(node.own_member()?.slot);
     let others = lists.pods_to_ask(|address| {
@@ -289,7 +276,11 @@ async fn read(
     let server = (node.own_member()?.address, qb_drivers::kubeadm::API_SERVER_PORT).into();
     let api_names =
         crate::security::certificates::serving::served_names(&node.root, server).await.unwrap_or_default();
-    Ok((KubernetesHealth { allocatable, requested, api_names, cordoned, ..health }, workloads, others))
+    Ok((
+        KubernetesHealth { allocatable, requested, api_names, cordoned, losses, ..health },
+        workloads,
+        others,
+    ))
 }
 
 /// Reads the claims that have no volume.

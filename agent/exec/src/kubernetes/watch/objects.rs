@@ -28,7 +28,7 @@ pub(super) fn ready_since(node: &Node) -> Option<(String, Millis)> {
 
 /// A node's name and the time at which it was cordoned; none if it is not. That is `now` until it has its taint.
 pub(super) fn cordoned_since(node: &Node, now: Millis) -> Option<(String, Millis)> {
-    let taint = node.spec.taints.iter().find(|taint| taint.key == "node.kubernetes.io/unschedulable");
+    let taint = node.spec.taints.iter().find(|taint| taint.key == qb_drivers::kube::CORDON_TAINT);
     let since = taint.and_then(|taint| parse_time(taint.rest.get("timeAdded")?.as_str()?));
     node.is_cordoned().then(|| (node.metadata.name.clone(), since.unwrap_or(now)))
 }

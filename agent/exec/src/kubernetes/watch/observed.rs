@@ -59,6 +59,11 @@ impl Observed {
         self.store.trouble().is_some_and(|trouble| trouble.contains("NOSPACE"))
     }
 
+    /// Whether this node's etcd member does not answer.
+    pub(crate) fn store_is_silent(&self) -> bool {
+        self.store.trouble() == Some(qb_model::board::STORE_SILENT)
+    }
+
     /// Records a probe of a service.
     pub(super) fn probed(&mut self, service: &'static str, result: Result<(), String>) {
         let before = self.failing.remove(service).map_or(0, |(count, _)| count);

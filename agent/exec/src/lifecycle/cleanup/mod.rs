@@ -106,6 +106,7 @@ pub(crate) async fn apply(host: &Host) -> Result<(), StepError> {
     trees::unmount_all(host, &before)?;
     host.status.set("removing network links and rules");
     links(&before).await?;
+    Kernel::connect()?.drop_host_routes().await?;
     addons::remove_routes(host.root.path(), &before).await?;
     filters(host, &before).await?;
     host.status.set("removing files");

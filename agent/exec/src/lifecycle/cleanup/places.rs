@@ -142,6 +142,7 @@ pub(crate) fn is_our_unit(name: &str) -> bool {
             || matches!(part, "qb-containerd.service" | "qb-containerd.service.d")
             || matches!(part, "qb-balancer.service" | "qb-balancer.service.d")
             || matches!(part, "qb-network.service" | "qb-network.service.d")
+            || part == "qb-fence.service"
     })
 }
 

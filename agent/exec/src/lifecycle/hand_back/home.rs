@@ -56,7 +56,7 @@ impl Paths {
 pub(super) fn copy(root: &Path, dir: &Path) -> Result<(), StepError> {
     let (home, paths) = (root.join(HOME), Paths::of(root, dir));
     make_dir(&home).map_err(failed(&home))?;
-    if !super::has_begun(root) {
+    if !has_begun(root) {
         if fs::read_dir(&home)
             .map_err(failed(&home))?
             .any(|entry| entry.is_ok_and(|e| e.file_name() != "lost+found"))
@@ -197,6 +197,12 @@ pub(super) fn switch(root: &Path, dir: &Path) -> Result<(), StepError> {
     renameat_with(CWD, &aside, CWD, dir, RenameFlags::EXCHANGE).map_err(|errno| failed(dir)(errno.into()))?;
     sync(&aside)?;
     remove()
+}
+
+/// Whether the machine with the root directory `root` was handed back, or has begun to be. That is read from the node's
+/// own files, so it outlasts a purge of qb and a restore of the site. True if it cannot be checked.
+pub(crate) fn has_begun(root: &Path) -> bool {
+    root.join(HOME).join(MARKER).try_exists().unwrap_or(true)
 }
 
 #[cfg(test)]

@@ -14,10 +14,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use qb_drivers::kubeadm::hand_back::shared::{ALLOCATE, kubelet_patch};
-use qb_drivers::kubeadm::hand_back::{HOME, HandBack, NETWORK_READY, NETWORK_UNIT};
+use qb_drivers::kubeadm::hand_back::{HandBack, NETWORK_READY, NETWORK_UNIT};
 use qb_model::assignment::{Assignment, Stage};
 use qb_model::basics::driver::capabilities;
 
+pub(crate) use self::home::has_begun;
 use crate::config::groups::on_host::{RECORD, record_at};
 use crate::config::options::processes;
 use crate::config::options::stored::{read, write};
@@ -33,12 +34,6 @@ use crate::service::progress::StepError;
 const START_LIMIT: Duration = Duration::from_secs(90);
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 const CONTROLLER_MANAGER: &str = "kube-controller-manager";
-
-/// Whether the machine with the root directory `root` was handed back, or has begun to be. That is read from the node's
-/// own files, so it outlasts a purge of qb and a restore of the site. True if it cannot be checked.
-pub(crate) fn has_begun(root: &Path) -> bool {
-    root.join(HOME).join(home::MARKER).try_exists().unwrap_or(true)
-}
 
 /// Whether nothing is left to do for an order, since this machine was handed back. `own` is the executor's directory.
 ///

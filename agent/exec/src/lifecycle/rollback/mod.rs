@@ -87,11 +87,23 @@ struct StoredState {
 }
 
 fn stored(host: &Host, target: &RelPath) -> Result<Option<StoredState>, StepError> {
+    Ok(read_state(host)?.filter(|state| state.target == *target))
+}
+
+fn read_state(host: &Host) -> Result<Option<StoredState>, StepError> {
     let at = rel_path(BEFORE)?;
     let bytes = host.dir.read(&at, STATE_BYTES).map_err(|e| StepError::disk(&at, &e))?;
     let Some(bytes) = bytes else { return Ok(None) };
-    let state: StoredState = serde_json::from_slice(&bytes).map_err(|_| StepError::damaged(&at))?;
-    Ok((state.target == *target).then_some(state))
+    serde_json::from_slice(&bytes).map(Some).map_err(|_| StepError::damaged(&at))
+}
+
+/// Changes the text of all stored files, for a change that a rollback must not undo.
+pub(crate) fn edit_stored(host: &Host, edit: impl Fn(&str) -> String) -> Result<(), StepError> {
+    let Some(mut state) = read_state(host)? else { return Ok(()) };
+    for (text, _) in state.files.iter_mut().filter_map(|file| file.was.as_mut()) {
+        *text = edit(text);
+    }
+    write_state(host, &state)
 }
 
 /// Whether the state before this upgrade is stored.
@@ -156,8 +168,11 @@ pub(crate) fn store(host: &Host, target: &RelPath) -> Result<(), StepError> {
     let all = all.chain(units.iter().map(|path| (Owner::OwnedFiles, *path)));
     let all = all.chain(CLUSTER_FILES.map(|path| (Owner::Cluster, path)));
     let files = all.map(|(owner, path)| read_file(host, owner, path)).collect::<Result<_, _>>()?;
-    let state = StoredState { v: 1, target: target.clone(), tree, files };
-    let bytes = serde_json::to_vec(&state).map_err(|_| StepError::damaged(BEFORE))?;
+    write_state(host, &StoredState { v: 1, target: target.clone(), tree, files })
+}
+
+fn write_state(host: &Host, state: &StoredState) -> Result<(), StepError> {
+    let bytes = serde_json::to_vec(state).map_err(|_| StepError::damaged(BEFORE))?;
     host.dir.write(&rel_path(BEFORE)?, &bytes, 0o600).map_err(|e| StepError::disk(BEFORE, &e))
 }
 

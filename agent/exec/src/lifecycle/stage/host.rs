@@ -25,6 +25,7 @@ pub(super) async fn apply(context: &Context, id: u16, action: &HostAction) -> Re
         // The members in an order are not signed.
         let corrected = context.inner.correct_addresses(&context.order.cluster, &mut network.peers);
         corrected.map_err(|why| StepError::new(why, "it is tried again"))?;
+        context.inner.drop_displaced(&context.order.cluster, &mut network.peers)?;
     }
     let task = Task {
         lane: Lane::Order,

@@ -247,7 +247,7 @@ fn waiting(step: &Step) -> StepProgress {
 
 /// Checks whether the order may run here, and compiles it into steps.
 fn prepare(inner: Arc<Inner>, run: Run) -> Result<(Context, Vec<Step>), StepError> {
-    let order = run.order;
+    let mut order = run.order;
     inner.check_not_held()?;
     if capabilities(order.driver.as_str()).kubernetes {
         inner.helpers()?;
@@ -258,6 +258,9 @@ fn prepare(inner: Arc<Inner>, run: Run) -> Result<(Context, Vec<Step>), StepErro
     if !run.ahead {
         let accepted = inner.floor().accept(&inner.root, &order);
         accepted.map_err(|e| StepError::new(e.to_string(), "nothing was changed"))?;
+    }
+    if order.stage != Stage::Leave {
+        inner.update_addresses(&mut order)?;
     }
     let refused = |e: TakeError| StepError::new(e.to_string(), "nothing was installed");
     let open = |file: &Arc<File>| Bundle::open(Arc::clone(file), &run.publishers, &order.bundle);

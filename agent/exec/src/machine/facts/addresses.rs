@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use qb_model::board::LinkAddress;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
 use super::read_text;
 
@@ -53,18 +54,23 @@ fn is_inside(link: &str) -> bool {
 
 /// Reads the machine's addresses. Nothing is sent: connecting a datagram socket only looks up the route.
 pub fn addresses(seeds: &[SocketAddr]) -> Addresses {
-    let links = if_addrs::get_if_addrs().unwrap_or_default();
-    // Some drivers do not report whether their link is up: those count as up.
-    let down = |link: &if_addrs::Interface| link.oper_status == if_addrs::IfOperStatus::Down;
-    let reached = links.iter().filter(|link| !down(link) && !is_inside(&link.name));
-    let own = reached.map(if_addrs::Interface::ip).collect();
+    let own = usable_addresses().into_iter().map(|one| one.address).collect();
     let sources = seeds.iter().chain(&INTERNET).filter_map(source).collect();
     Addresses { own, sources }
 }
 
+/// The addresses of the links that are up and lead to other machines.
+pub(crate) fn usable_addresses() -> Vec<LinkAddress> {
+    let links = if_addrs::get_if_addrs().unwrap_or_default();
+    // Some drivers do not report whether their link is up: those count as up.
+    let down = |link: &if_addrs::Interface| link.oper_status == if_addrs::IfOperStatus::Down;
+    links.into_iter().filter(|link| !down(link) && !is_inside(&link.name)).map(with_link).collect()
+}
+
 fn source(to: &SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
+    let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    // The executor's unit forbids it to bind a socket.
+    let socket = UdpSocket::from(socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, None).ok()?);
     socket.connect(to).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }
@@ -88,12 +94,15 @@ pub(super) fn link_name(address: IpAddr) -> Option<String> {
 
 /// The link and prefix with which this machine has an address.
 pub(crate) fn link_address(address: IpAddr) -> Option<LinkAddress> {
-    let link = if_addrs::get_if_addrs().ok()?.into_iter().find(|link| link.ip() == address)?;
+    if_addrs::get_if_addrs().ok()?.into_iter().find(|link| link.ip() == address).map(with_link)
+}
+
+fn with_link(link: if_addrs::Interface) -> LinkAddress {
     let prefix = match &link.addr {
         if_addrs::IfAddr::V4(own) => own.prefixlen,
         if_addrs::IfAddr::V6(own) => own.prefixlen,
     };
-    Some(LinkAddress { address, prefix, link: link.name })
+    LinkAddress { address: link.ip(), prefix, link: link.name }
 }
 
 /// IPv4 addresses of this machine that other machines can reach.

@@ -23,28 +23,23 @@ pub(crate) mod logs;
 pub(crate) mod on_host;
 mod record;
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use qb_model::board::{HOST_ADDRESS, HOST_SETTINGS, LinkAddress};
+use qb_model::board::HOST_SETTINGS;
 use qb_model::ids::Name;
 use qb_model::inspection::ServiceLog;
 
 use crate::host::clock;
-use crate::host::cluster_dir::{NETWORK_FILE, cluster_dir};
-use crate::host::files::rel_path;
+use crate::host::cluster_dir::cluster_dir;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::host::supervisor::UnitHealth;
-use crate::machine::facts::addresses::{link_address, mtu};
 use crate::network::reachability::answers::OtherPod;
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::{Reconciler, Ticker};
 use crate::service::exec::problems::GUARDING;
 use crate::service::progress::StepError;
 
-/// The last known link and prefix of this member's address, in its cluster's directory. It is used only for advice.
-const ADDRESS_FILE: &str = "link-address";
 /// How often the host is compared.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 /// The images are compared when containerd has written this file, and every so many times: that starts another program.
@@ -97,7 +92,6 @@ impl Reconciler for Guard {
 
     fn report(&mut self, exec: &Exec, result: &Result<Outcome, StepError>) {
         let cluster = &self.cluster;
-        exec.record_address(cluster);
         if let Ok(Outcome::Guarded { answers, measures }) = result {
             answers.iter().for_each(|answers| exec.record_pod_network_probe(cluster, answers));
             exec.0.watched.lock().entry(cluster.clone()).or_default().of_host.clone_from(measures);
@@ -129,43 +123,19 @@ impl Exec {
         }
     }
 
-    /// The address by which a cluster knows this machine.
-    fn member_address(&self, cluster: &Name) -> Option<IpAddr> {
-        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
-        let bytes = dir.read(&rel_path(NETWORK_FILE).ok()?, 1 << 20).ok()??;
-        let members: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
-        members.pointer("/own/address")?.as_str()?.parse().ok()
-    }
-
-    fn recorded_address(&self, cluster: &Name) -> Option<LinkAddress> {
-        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
-        let bytes = dir.read(&rel_path(ADDRESS_FILE).ok()?, 256).ok()??;
-        LinkAddress::parse(&String::from_utf8_lossy(&bytes))
-    }
-
-    /// Writes [`ADDRESS_FILE`] if it is outdated. After a failure, the next comparison tries again.
-    fn record_address(&self, cluster: &Name) -> Option<()> {
-        let own = link_address(self.member_address(cluster)?)
-            .filter(|own| self.recorded_address(cluster).as_ref() != Some(own))?;
-        let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
-        dir.write(&rel_path(ADDRESS_FILE).ok()?, own.to_string().as_bytes(), 0o600).ok()
-    }
-
     /// Settings that others undo again and again or that cannot be set, as if they were a service that does not run.
     pub(crate) fn undone_settings(&self, cluster: &Name) -> Option<UnitHealth> {
+        // Without its address, the pod network cannot be set either.
+        if let Some(cause) = self.0.address.lock().trouble.clone() {
+            return Some(cause);
+        }
         let failed =
             self.0.problems().guarding(cluster).map(|e| (format!("wrong: {}", e.text), clock::now()));
         let often = || {
             let dir = self.0.root.sub(&cluster_dir(cluster).ok()?).ok()?;
             record::read(&dir).ok()?.problem(clock::now())
         };
-        let is_address_lost =
-            failed.is_some() && self.member_address(cluster).is_some_and(|own| mtu(own).is_none());
-        let name = if is_address_lost { HOST_ADDRESS } else { HOST_SETTINGS };
-        let (mut detail, since) = failed.or_else(often)?;
-        if is_address_lost && let Some(lost) = self.recorded_address(cluster) {
-            detail = lost.encode_lost(&detail);
-        }
-        Some(UnitHealth { since, ..UnitHealth::unhealthy(name, &detail) })
+        let (detail, since) = failed.or_else(often)?;
+        Some(UnitHealth { since, ..UnitHealth::unhealthy(HOST_SETTINGS, &detail) })
     }
 }

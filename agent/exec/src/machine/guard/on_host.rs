@@ -41,6 +41,7 @@ pub(crate) async fn repair(host: &Host, compare_images: bool) -> Result<(), Step
     }
     // Its failure is returned last, so that it does not hold up the repairs below.
     let installed = own_services::install_missing(host).await;
+    let installed = installed.and(crate::nodes::fencing::on_host::follow_option(host).await);
     if kubelet_certificate::renew_ended(host).await? {
         add("certificate of the kubelet".to_owned(), String::new());
     }
@@ -79,5 +80,6 @@ pub(crate) fn measure(host: &Host) -> Vec<qb_model::board::Measure> {
         .chain(kubelet_certificate::measure(&host.root))
         .chain(crate::kubernetes::stray_manifests::measure(&host.root))
         .chain(crate::config::options::on_host::measure(host))
+        .chain(crate::nodes::fencing::on_host::measure(host))
         .collect()
 }

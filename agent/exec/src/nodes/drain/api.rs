@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use qb_drivers::kube::{Node, Pod, Workload};
+use qb_drivers::kube::{Lease, Node, Pod, Workload};
 use qb_model::ids::Millis;
 use qb_model::words::abridged;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blockers::Options;
-use super::controllers::taint_matches_cordon;
+use super::controllers::{LEASE, taint_matches_cordon};
 use super::state::{Action, Drain, Replacements, Snapshot, Status};
 use crate::kubernetes::client::{Api, ApiError, ObjectRef, Refusal, Resource};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
@@ -206,7 +206,21 @@ impl NodeApi {
             let all = Resource::PodDisruptionBudgets.all_in_version(node.policy_version());
             budgets = if_allowed(drain, "PodDisruptionBudgets", self.api.list(&all).await)?;
         }
-        Ok(Snapshot { node, pods, budgets })
+        let was_cordoned = drain.needs_budgets() && node.is_cordoned() && !drain.has_cordoned;
+        let renewal = if was_cordoned { self.lease_renewal().await? } else { None };
+        Ok(Snapshot { node, pods, budgets, renewal })
+    }
+
+    /// None without leader election, and while the control plane nodes run a release that does not grant this.
+    async fn lease_renewal(&mut self) -> Result<Option<String>, ApiError> {
+        let named = Resource::Leases.within("kube-system").fields(&format!("metadata.name={LEASE}"));
+        match self.api.list::<Lease>(&named).await {
+            Err(error) if error.is_forbidden() => {
+                tracing::warn!("the drain cannot check kube-controller-manager: {error}");
+                Ok(None)
+            }
+            leases => Ok(leases?.pop().and_then(|lease| lease.spec.renew_time)),
+        }
     }
 
     /// Reads the workload that [`Pod::workload`] names; none if it is gone.

@@ -29,6 +29,7 @@ struct Cluster {
     node: Value,
     pods: Vec<Value>,
     budgets: Vec<Value>,
+    leases: Vec<Value>,
     ready: u32,
     lacks_rights: bool,
     lacks_controllers: bool,
@@ -62,6 +63,7 @@ impl Cluster {
                 json!({})
             }
             ("GET", ["apis", ..]) if self.lacks_rights => return (StatusCode::FORBIDDEN, json!({})),
+            ("GET", ["apis", "coordination.k8s.io", ..]) => json!({"items": self.leases}),
             ("GET", ["apis", "policy", "v1", "poddisruptionbudgets"]) => json!({"items": self.budgets}),
             ("GET", ["apis", "apps", "v1", "namespaces", "shop", "replicasets", "web"]) => {
                 json!({"spec": {"replicas": 2}, "status": {"readyReplicas": self.ready}})
@@ -197,6 +199,20 @@ async fn evictions_wait_for_the_controller_manager_even_with_a_stale_taint() {
             site.drain(DOWN_MS + now).await;
             assert_eq!(site.cluster().pods.len(), pods, "at {now}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_was_cordoned_before_waits_for_a_renewal_of_the_lease() {
+    let mut site = Fixture::new(vec![pod("web", 1)], vec![]).await;
+    let lease = |time: &str| vec![json!({"spec": {"renewTime": time}})];
+    site.cluster().node = node(true);
+    site.cluster().leases = lease("2027-01-01T00:00:00Z");
+    site.miss_controllers(3 * CHECK_MS).await;
+    site.cluster().leases = lease("2027-01-01T00:00:30Z");
+    for (now, pods) in [(0, 1), (SETTLE_MS, 0)] {
+        site.drain(3 * CHECK_MS + now).await;
+        assert_eq!(site.cluster().pods.len(), pods, "at {now}");
     }
 }
 

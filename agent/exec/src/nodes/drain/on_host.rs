@@ -18,7 +18,8 @@ const STATUS: &str = "ClusterStatus";
 const REMEDY: &str = "it is tried again; `qb cluster list` shows the control plane nodes";
 
 pub(crate) async fn is_removed(host: &Host, node: &LeavingNode) -> Result<bool, StepError> {
-    let member = node.role == NodeRole::ControlPlane && etcd::has_member(host, &node.address).await?;
+    let member = node.role == NodeRole::ControlPlane
+        && etcd::has_member(host, node.name.as_str(), &node.address).await?;
     Ok(!member && api::node(host, node.name.as_str()).await?.is_none())
 }
 
@@ -26,7 +27,7 @@ pub(crate) async fn remove_node(host: &Host, node: &LeavingNode) -> Result<(), S
     let name = node.name.as_str();
     if node.role == NodeRole::ControlPlane {
         host.status.set(&format!("removing the etcd member of {name}"));
-        etcd::remove_member(host, &node.address).await?;
+        etcd::remove_member(host, name, &node.address).await?;
         if minor(&node.version) < FIRST_WITHOUT_CLUSTER_STATUS {
             remove_api_endpoint(host, name).await?;
         }

@@ -37,6 +37,8 @@ pub(super) struct Snapshot {
     pub(super) pods: Vec<Pod>,
     /// Empty unless [`Drain::needs_budgets`].
     pub(super) budgets: Vec<Budget>,
+    /// When the controller manager last renewed its Lease. Read with the budgets, if the cordon is not this drain's.
+    pub(super) renewal: Option<String>,
 }
 
 /// How far a drain is.
@@ -93,6 +95,8 @@ pub(crate) struct Drain {
     phase: Phase,
     /// Whether this drain cordoned the node. No other cordon is ever lifted.
     pub(crate) owns_cordon: bool,
+    /// Whether it has set the cordon itself, and did not take it over from an earlier order.
+    pub(super) has_cordoned: bool,
     /// The UIDs of the pods that have to go. Pods that come later tolerate the cordon, and would come again.
     pods: BTreeSet<String>,
     /// By [workload](Pod::workload), how many pods were ready before its first eviction.
@@ -174,7 +178,7 @@ impl Drain {
             {
                 return action;
             }
-            (self.phase, self.owns_cordon) = (Phase::New, true);
+            (self.phase, self.owns_cordon, self.has_cordoned) = (Phase::New, true, true);
             return Action::SetCordoned(true);
         }
         if is_skipped {
@@ -217,7 +221,7 @@ impl Drain {
         if pods.is_empty() {
             return None;
         }
-        let text = match self.controllers.check(&seen.node, now) {
+        let text = match self.controllers.check(&seen.node, seen.renewal.as_deref(), now) {
             Activity::Active => return None,
             Activity::Late => "the drain waits for kube-controller-manager, which replaces evicted pods",
             Activity::Settling => {

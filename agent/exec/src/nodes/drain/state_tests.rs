@@ -11,7 +11,6 @@ use qb_model::ids::Millis;
 use serde_json::{Value, json};
 
 use super::blockers::{self, Options};
-use super::controllers::TAINT;
 use super::state::{
     Action, BLOCKED_MS, Drain, REPLACEMENTS_MS, RETRY_MS, Replacements, Snapshot, Status, UNREADY_MS,
 };
@@ -51,7 +50,9 @@ pub(super) fn budget(app: &str, desired: i64, expected: i64) -> Value {
 }
 
 pub(super) fn node(cordoned: bool) -> Value {
-    let taints = Vec::from_iter(cordoned.then(|| json!({"key": TAINT, "effect": "NoSchedule"})));
+    let taints = Vec::from_iter(
+        cordoned.then(|| json!({"key": qb_drivers::kube::CORDON_TAINT, "effect": "NoSchedule"})),
+    );
     json!({
         "metadata": {"name": "h2"}, "spec": {"unschedulable": cordoned, "taints": taints},
         "status": {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": "v1.36.2"}},
@@ -80,7 +81,7 @@ fn terminating() -> Value {
 
 fn snapshot(cordoned: bool, pods: &[Value], budgets: &[Value]) -> Snapshot {
     let (node, pods, budgets) = serde_json::from_value(json!([node(cordoned), pods, budgets])).unwrap();
-    Snapshot { node, pods, budgets }
+    Snapshot { node, pods, budgets, renewal: None }
 }
 
 /// One decision as a word. Evictions are all refused.

@@ -1,7 +1,7 @@
 //! Takes the pods of a machine that no longer answers out of their Services, which Kubernetes does after 40 to 50 seconds.
 //!
 //! The agent only says when to look: a silent agent may run on a healthy machine, and this node's agent may lie. The executor
-//! marks pods as not ready and leaves the Node alone, so no taint and no eviction comes earlier. Nothing here undoes that.
+//! marks pods as not ready, and moves some if the machine stays silent. Nothing here undoes that.
 //! A kubelet compares its pods with the API every ten seconds and corrects them, and the controller of EndpointSlices follows.
 //!
 //! | file | what |
@@ -10,10 +10,14 @@
 //! | `machines.rs` | which machines are checked, and which of them are lost. Pure |
 //! | `silence.rs` | whether a machine answers at all |
 //! | `rule.rs` | which pods and endpoints change. Pure |
+//! | `moves.rs` | marks the Node of a machine that stays silent, and deletes pods there |
+//! | `movable.rs` | when that happens, and to which pods. Pure |
 
 mod machines;
-mod rule;
-mod silence;
+mod movable;
+pub(crate) mod moves;
+pub(crate) mod rule;
+pub(crate) mod silence;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -44,9 +48,12 @@ const FIRST_WITH_V1: u32 = 21;
 /// The machines that were dealt with and have not answered since. So if only this node cannot reach one, its kubelet has the
 /// last word, however often the agent asks. Locked during a check.
 static HANDLED: Mutex<BTreeSet<Ipv4Addr>> = Mutex::const_new(BTreeSet::new());
+/// Those of them whose agents are still gone, until their pods are moved. Locked after [`HANDLED`].
+static PENDING: Mutex<moves::Pending> = Mutex::const_new(moves::Pending::new());
 
 impl Exec {
     /// Checks the members whose agents are `gone`, and takes the pods of those that do not answer out of their Services.
+    /// Later calls move the pods of those that stay silent.
     /// Returns a sentence for each thing that it found or did. Does nothing on a worker or in an adopted cluster.
     ///
     /// # Errors
@@ -66,26 +73,31 @@ impl Exec {
         let addresses = Vec::from_iter(checked.iter().map(|(_, address)| *address));
         let silent = silent_among(&addresses).await?;
         let machines::Findings { lost, answering } = machines::judge(&checked, &silent, &mut handled);
-        let mut news = Vec::new();
+        let mut news = crate::nodes::fencing::takeover::events(gone).await;
         for host in answering {
             news.push(format!("the machine {host} still answers, so its pods stay in their Services"));
         }
+        let mut pending = PENDING.lock().await;
+        let still_gone = machines::to_check(&members, gone, &BTreeSet::new());
+        pending.retain(|address, _| still_gone.iter().any(|(_, other)| other == address));
         if lost.is_empty() {
+            match moves::advance(&self.0, &own, cluster, &mut pending).await {
+                Ok(moved) => news.extend(moved),
+                Err(error) => {
+                    news.push(format!("cannot move the pods of lost nodes: {error}; it is tried again"));
+                }
+            }
             return Ok(news);
         }
         self.0.check_not_held()?;
         let mut api = connect(&own).await?.with_timeout(LIMIT);
-        let nodes = ready_nodes(&mut api).await?;
-        let is_lost = |node: &&Node| node.address().is_some_and(|address| lost.contains(&address));
-        let others: Vec<Ipv4Addr> =
-            nodes.iter().filter(|node| !is_lost(node)).filter_map(Node::address).collect();
-        let mut lost_nodes: Vec<&Node> = nodes.iter().filter(is_lost).collect();
+        let mut nodes = all_nodes(&mut api).await?;
+        // The pods of the others have left their Services.
+        nodes.retain(Node::is_ready);
+        let mut lost_nodes: Vec<&Node> = nodes.iter().filter(|node| rule::is_among(node, &lost)).collect();
         if !lost_nodes.is_empty() {
-            let (count, all) = (lost_nodes.len() + silent_among(&others).await?.len(), nodes.len());
-            if !rule::are_few(count, all) {
-                news.push(format!(
-                    "no answer from {count} of {all} nodes, which is more than a third, so pods stay in their Services until Kubernetes gives them up"
-                ));
+            if let Some(cause) = too_many(&nodes, &lost).await? {
+                news.push(format!("{cause}, so pods stay in their Services until Kubernetes gives them up"));
                 return Ok(news);
             }
             lost_nodes.retain(|node| !rule::has_opted_out(node));
@@ -94,6 +106,7 @@ impl Exec {
             let version = version_of_slices(&running_version(&own.root)?);
             news.extend(take_out(&mut api, &lost_nodes, version).await?);
         }
+        pending.extend(lost.iter().map(|address| (*address, movable::Silence::default())));
         handled.extend(lost);
         Ok(news)
     }
@@ -111,12 +124,30 @@ async fn silent_among(machines: &[Ipv4Addr]) -> Result<Vec<Ipv4Addr>, StepError>
     })
 }
 
-/// The Nodes that Kubernetes takes for ready. It has dealt with the pods of the others.
-async fn ready_nodes(api: &mut Api) -> Result<Vec<Node>, ApiError> {
+/// Checks those of the `nodes` that are not known to be `lost`, and says so if more than a third of all are silent.
+async fn too_many(nodes: &[Node], lost: &[Ipv4Addr]) -> Result<Option<String>, StepError> {
+    let (known, others): (Vec<Ipv4Addr>, Vec<Ipv4Addr>) =
+        nodes.iter().filter_map(Node::address).partition(|address| lost.contains(address));
+    let (count, all) = (known.len() + silent_among(&others).await?.len(), nodes.len());
+    Ok((!rule::are_few(count, all))
+        .then(|| format!("no answer from {count} of {all} nodes, which is more than a third")))
+}
+
+/// The present time, as conditions have it.
+fn timestamp() -> String {
+    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+async fn all_nodes(api: &mut Api) -> Result<Vec<Node>, ApiError> {
     let mut nodes = Vec::new();
     api.for_each(Resource::Nodes.all(), PAGE, |node: Node| nodes.push(node)).await?;
-    nodes.retain(Node::is_ready);
     Ok(nodes)
+}
+
+async fn pods_of(api: &mut Api, node: &str) -> Result<Vec<Pod>, ApiError> {
+    let (of_node, mut pods) = (Resource::Pods.all().fields(&format!("spec.nodeName={node}")), Vec::new());
+    api.for_each(of_node, PAGE, |pod: Pod| pods.push(pod)).await?;
+    Ok(pods)
 }
 
 /// The pods of these nodes, and the EndpointSlices of their namespaces, read in this `version` of the API.
@@ -127,8 +158,7 @@ async fn read(
 ) -> Result<(Vec<Pod>, Vec<EndpointSlice>), ApiError> {
     let (mut pods, mut slices) = (Vec::new(), Vec::new());
     for node in nodes {
-        let of_node = Resource::Pods.all().fields(&format!("spec.nodeName={}", node.metadata.name));
-        api.for_each(of_node, PAGE, |pod: Pod| pods.push(pod)).await?;
+        pods.extend(pods_of(api, &node.metadata.name).await?);
     }
     let namespaces: BTreeSet<String> = pods.iter().map(|pod| pod.metadata.namespace.clone()).collect();
     let keep = |slice: EndpointSlice| {
@@ -145,7 +175,7 @@ async fn read(
 async fn take_out(api: &mut Api, nodes: &[&Node], version: &str) -> Result<Vec<String>, ApiError> {
     // The controller of EndpointSlices may have run there. Another one takes over only when its lease of 15 s has ended.
     let may_lack_controller = nodes.iter().any(|node| node.is_control_plane());
-    let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+    let now = timestamp();
     let (mut pods, mut slices) = read(api, nodes, version).await?;
     let mut refusal = None;
     for _ in 0..ROUNDS {

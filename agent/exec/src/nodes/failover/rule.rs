@@ -3,20 +3,25 @@
 //! Every patch names the resource version that was read, so it fails if a kubelet or controller has written since.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
-use qb_drivers::kube::{EndpointSlice, Node, ObjectMeta, Pod};
+use qb_drivers::kube::{Condition, EndpointSlice, Node, ObjectMeta, Pod};
 use serde_json::{Value, json};
 
 /// The label with which a Node keeps its pods in their Services for as long as Kubernetes waits, and its value.
 const OPT_OUT: (&str, &str) = ("qb.io/failover", "off");
 /// The label of an EndpointSlice that names its Service.
 const SERVICE: &str = "kubernetes.io/service-name";
-/// The reason in the condition `Ready` of a pod that was taken out.
+/// The reason in the condition `Ready` of a pod that was taken out, and of its Node.
 const REASON: &str = "MachineUnreachable";
-const MESSAGE: &str = "The machine of this pod does not answer the control plane.";
+const MESSAGE: &str = "The machine does not answer the control plane.";
 
-pub(super) fn has_opted_out(node: &Node) -> bool {
+pub(crate) fn has_opted_out(node: &Node) -> bool {
     node.metadata.labels.get(OPT_OUT.0).is_some_and(|value| value == OPT_OUT.1)
+}
+
+pub(super) fn is_among(node: &Node, machines: &[Ipv4Addr]) -> bool {
+    node.address().is_some_and(|address| machines.contains(&address))
 }
 
 /// Whether an executor has marked a pod as not ready.
@@ -63,20 +68,19 @@ pub(super) fn pod_patches<'a>(
         if !pod.is_ready() || !replaceable.contains(metadata.uid.as_str()) {
             continue;
         }
-        let not_ready = json!({
-            "type": "Ready", "status": "False", "reason": REASON, "message": MESSAGE, "lastTransitionTime": now,
-        });
-        let conditions: Vec<Value> = status
-            .conditions
-            .iter()
-            .map(|one| if one.kind == "Ready" { not_ready.clone() } else { json!(one) })
-            .collect();
-        let patch = json!({
-            "metadata": {"resourceVersion": metadata.resource_version}, "status": {"conditions": conditions},
-        });
-        patches.push((metadata, patch));
+        patches.push((metadata, readiness_patch(metadata, &status.conditions, "False", now)));
     }
     patches
+}
+
+/// The patch that gives the condition `Ready` of a pod or Node this `status` at the time `now`.
+pub(super) fn readiness_patch(of: &ObjectMeta, conditions: &[Condition], status: &str, now: &str) -> Value {
+    let mut conditions = conditions.to_vec();
+    for ready in conditions.iter_mut().filter(|one| one.kind == "Ready") {
+        [ready.status, ready.reason, ready.message, ready.last_transition_time] =
+            [status, REASON, MESSAGE, now].map(str::to_owned);
+    }
+    json!({"metadata": {"resourceVersion": of.resource_version}, "status": {"conditions": conditions}})
 }
 
 /// The patches that give endpoints the conditions of those of the `lost` pods that were taken out, as their controller would.
@@ -104,8 +108,6 @@ pub(super) fn slice_patches<'a>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     const NOW: &str = "2026-12-24T10:00:00Z";

@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// This machine cannot try, for example without a route or a free socket. That says nothing about the others.
-pub(super) async fn silent_among(machines: &[Ipv4Addr]) -> io::Result<Vec<Ipv4Addr>> {
+pub(crate) async fn silent_among(machines: &[Ipv4Addr]) -> io::Result<Vec<Ipv4Addr>> {
     let checks: Vec<_> = machines.iter().copied().map(|address| has_answered(address, PORTS)).collect();
     let answers = try_join_all(checks).await?;
     Ok(machines.iter().zip(answers).filter(|(_, answered)| !answered).map(|(address, _)| *address).collect())

@@ -180,9 +180,7 @@ fn fits(granted: &Granted, request: &[u8]) -> Result<(), AccessError> {
     match granted.target() {
         GrantTarget::Certificate(digest) if digest == Digest(Sha256::digest(request).into()) => Ok(()),
         GrantTarget::Certificate(_) => Err(AccessError::Request("the grant names another one".to_owned())),
-        GrantTarget::Apiserver | GrantTarget::AgentPortal | GrantTarget::Question(_) => {
-            Err(GrantError::Target.into())
-        }
+        _ => Err(GrantError::Target.into()),
     }
 }
 

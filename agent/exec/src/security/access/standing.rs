@@ -50,7 +50,7 @@ pub enum StandingUpdate {
     },
     /// The addresses of all members, once this node has joined and every agent of the site can sign its own.
     PresentAddresses(Name, Vec<String>),
-    /// The address of a member that came or moved later.
+    /// The address of a member that came later. Its agent signs it, since the node may not have joined yet.
     SignedAddress {
         /// The cluster.
         cluster: Name,
@@ -61,6 +61,8 @@ pub enum StandingUpdate {
         /// The intent that attached, detaches or restores that member.
         order: CitedIntent,
     },
+    /// A member of a cluster with a new address, and its executor's signature of that.
+    ChangedAddress(Name, qb_model::assignment::Member, crate::AddressProof),
 }
 
 impl Exec {
@@ -131,6 +133,9 @@ impl Exec {
                     history.allow_signed(address);
                     Ok(())
                 })
+            }
+            StandingUpdate::ChangedAddress(cluster, member, proof) => {
+                self.accept_address(trust, cluster, member, proof)
             }
             StandingUpdate::Members { cluster, addresses, order } => {
                 let order = order.as_ref().map(|intent| intent.open(self, trust)).transpose()?;

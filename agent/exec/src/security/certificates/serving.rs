@@ -67,7 +67,7 @@ pub(crate) async fn served_names(root: &Dir, server: SocketAddr) -> Result<Vec<S
 /// # Errors
 /// The certificate or the authority is damaged.
 pub(crate) fn with_names(pem: &str, names: &[String], authority: &Authority) -> Result<String, PkiError> {
-    let damaged = || PkiError::Damaged("the API server's certificate");
+    let damaged = || PkiError::Damaged("the serving certificate");
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| damaged())?;
     let (_, old) = X509Certificate::from_der(&der).map_err(|_| damaged())?;
     let mut params = CertificateParams::new(names)?;
@@ -85,6 +85,10 @@ pub(crate) fn with_names(pem: &str, names: &[String], authority: &Authority) -> 
         params.key_usages.push(KeyUsagePurpose::KeyEncipherment);
     }
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    // etcd's members are each other's clients, too.
+    if old.extended_key_usage().ok().flatten().is_some_and(|usage| usage.value.client_auth) {
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+    }
     params.is_ca = IsCa::ExplicitNoCa;
     params.use_authority_key_identifier_extension = true;
     // The library's default depends on the key alone, and an authority must not use a serial number twice.

@@ -133,7 +133,7 @@ pub(super) fn public_half(key: &str) -> Result<Vec<u8>, StepError> {
 }
 
 /// Whether the owner of a public key signed a message.
-pub(super) fn verifies(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+pub(crate) fn verifies(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     let all = pki::provider().signature_verification_algorithms.all;
     all.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }

@@ -12,7 +12,7 @@
 //! | `kubelet.rs` | in the helper: new certificates for the kubelet, and new tokens for its pods |
 //! | `objects.rs` | in the helper: Secrets, ConfigMaps and the cluster's own pods |
 
-mod certificates;
+pub(crate) mod certificates;
 mod files;
 mod keys;
 mod kubelet;

@@ -87,6 +87,7 @@ impl Exec {
             self.add_probes(cluster, &mut all);
             // First, since it is why the kubelet does not run.
             all.splice(0..0, self.renewal_trouble(cluster));
+            all.splice(0..0, self.unfinished_address_change(cluster));
             all.extend(self.pod_network_trouble(cluster));
             return all;
         }

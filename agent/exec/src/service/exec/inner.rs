@@ -42,6 +42,8 @@ pub(crate) struct Inner {
     pub(crate) peers: Mutex<BTreeMap<Name, Vec<NetworkMember>>>,
     /// The requests for permits of the work that this executor begins by itself.
     pub(crate) permits: crate::service::permits::Permits,
+    /// Whether this machine has the address by which its cluster knows it.
+    pub(crate) address: Mutex<crate::network::address::state::AddressState>,
     /// Hands jobs to helpers.
     pub(crate) runner: Runner,
     /// Unpacks bundles.

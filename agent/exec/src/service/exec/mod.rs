@@ -105,6 +105,7 @@ impl Exec {
             running,
             floor,
             history_lock: Mutex::default(),
+            address: Mutex::default(),
             site,
             opened,
             waits,

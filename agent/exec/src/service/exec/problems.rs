@@ -25,6 +25,10 @@ pub(crate) struct Problems {
     pub(crate) next_backup: BTreeMap<Name, Instant>,
     /// Milliseconds between two backups, where the agent has asked for more than one a day.
     pub(crate) backup_every: BTreeMap<Name, u64>,
+    /// Since when a change of address is unfinished, and why.
+    pub(crate) address_changes: BTreeMap<Name, (qb_model::ids::Millis, String)>,
+    /// Where the replacement of this node's etcd member stands.
+    pub(crate) replacements: BTreeMap<Name, qb_model::board::ReplacementProgress>,
     /// Why settings of this machine could not be applied, by the name of their action.
     pub(crate) settings: BTreeMap<&'static str, String>,
 }

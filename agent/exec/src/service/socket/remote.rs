@@ -118,6 +118,14 @@ impl RemoteExec {
         Ok((description, file.ok_or(WireError::Form)?))
     }
 
+    /// Begins a [shell session](crate::shell), and returns its socket.
+    pub async fn open_shell(&self) -> Result<UnixStream, RemoteError> {
+        let mut file = None;
+        self.send_shell(Attached { file: Some(&mut file), ..Attached::default() }).await?;
+        let socket = std::os::fd::OwnedFd::from(file.ok_or(WireError::Form)?);
+        Ok(UnixStream::from_std(socket.into()).map_err(WireError::Io)?)
+    }
+
     /// Installs another version of qb's programs. When this returns, its trial has started.
     pub async fn upgrade(
         &self,
@@ -183,7 +191,7 @@ impl RemoteExec {
             }
         };
         if let Some(file) = attached.file {
-            *file = Some(wire::receive_file(&session.stream).await?);
+            *file = Some(wire::receive_descriptor(&session.stream).await?);
         }
         Ok(result)
     }

@@ -316,7 +316,7 @@ requests! {
         pub fn hand_over_rotation, SILENCE
         => call.verify(move |exec| exec.hand_over_rotation(&order, &to)).await?;
     /// On a control plane node: checks the machines of members whose agents are gone, and takes the pods of those that do not
-    /// answer out of their Services. Returns a sentence for each thing that was found or done.
+    /// answer out of their Services, and later moves them. Returns a sentence for each thing that was found or done.
     FailOver(cluster: Name, gone: Vec<HostName>) -> Findings(Vec<String>), pub fn fail_over, ANSWER_LIMIT
         => exec.fail_over(&cluster, &gone).await.map_err(failed)?;
     /// The bundles of trusted publishers that are unpacked: ahead of an order, and for this cluster.
@@ -332,6 +332,28 @@ requests! {
     /// Hands over the site's grants. Returns the requests for permits: at once, or when they differ from `seen`.
     Permits(grants: Grants, seen: Option<Vec<permit::Request>>) -> Permits(PermitRequests), pub fn exchange_permits, SILENCE
         => call.run(|_, stop| async move { Ok(exec.exchange_permits(&grants, seen, stop).await) }).await?;
+    /// Begins a shell session, whose socket follows the response.
+    Shell, pub(super) fn send_shell(attached), ANSWER_LIMIT
+        => call.file = Some(exec.open_shell().map_err(refused)?);
+    /// Replaces this node's etcd member if that is ordered, if healing may, or if a replacement was interrupted.
+    ReplaceEtcd(request: crate::ReplaceRequest), pub fn replace_etcd_member, SILENCE
+        => call.execute(
+            move |exec| exec.verify_replacement(request),
+            |verified, _, stop| exec.replace_etcd_member(verified, stop),
+        ).await?;
+    /// The address by which a Kubernetes cluster knows this machine, while it has it. `configured` is the agent's option.
+    MemberAddress(configured: Option<std::net::IpAddr>) -> MemberAddress(Option<std::net::IpAddr>),
+        pub fn member_address, ANSWER_LIMIT
+        => exec.member_address(configured);
+    /// Signs this member's address for the executors of the others.
+    SignAddress(cluster: Name) -> AddressProof(crate::AddressProof), pub fn sign_address, ANSWER_LIMIT
+        => exec.sign_address(&cluster).map_err(refused)?;
+    /// On a control plane node: takes over the pods of a machine that was declared off. Returns a sentence about the result.
+    DeclareOff(cluster: Name, intent: crate::CitedIntent, grounds: TrustGrounds) -> Observed(String), pub fn declare_off, SILENCE
+        => {
+            let order = call.verify(move |exec| exec.verify_declared_off(&intent, &grounds)).await?;
+            exec.take_over_declared(&cluster, order).await.map_err(failed)?
+        };
 }
 
 #[cfg(test)]

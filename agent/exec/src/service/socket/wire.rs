@@ -174,6 +174,10 @@ pub(crate) enum Response {
     Unpacked(crate::software::bundle::ahead::Unpacked),
     /// The requests for permits.
     Permits(crate::service::exec::permits::PermitRequests),
+    /// The address by which a cluster knows this machine.
+    MemberAddress(Option<std::net::IpAddr>),
+    /// The executor's signature of that address.
+    AddressProof(crate::AddressProof),
 }
 
 /// What an executor reports about itself.
@@ -334,6 +338,12 @@ pub(crate) async fn send_file(to: &UnixStream, file: &File) -> Result<(), WireEr
 
 /// Receives an open file. It must be a regular file, since reading others may block for ever.
 pub(crate) async fn receive_file(from: &UnixStream) -> Result<File, WireError> {
+    let file = receive_descriptor(from).await?;
+    if file.metadata()?.is_file() { Ok(file) } else { Err(WireError::Form) }
+}
+
+/// Receives a descriptor of any kind. Only for the agent, which trusts the executor.
+pub(crate) async fn receive_descriptor(from: &UnixStream) -> Result<File, WireError> {
     let receive = from.async_io(Interest::READABLE, || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut beside = RecvAncillaryBuffer::new(&mut space);
@@ -346,8 +356,7 @@ pub(crate) async fn receive_file(from: &UnixStream) -> Result<File, WireError> {
         Ok(file)
     });
     let file = timeout(FRAME_LIMIT, receive).await.map_err(|_| WireError::Late(FRAME_LIMIT))??;
-    let file = File::from(file.ok_or(WireError::Form)?);
-    if file.metadata()?.is_file() { Ok(file) } else { Err(WireError::Form) }
+    Ok(File::from(file.ok_or(WireError::Form)?))
 }
 
 /// Greets, and agrees on a protocol version.

@@ -130,7 +130,19 @@ pub const ACTIONS: [&str; NAMES.1] = *NAMES.0.first_chunk().expect("the count is
 /// The feature level that an action needs, and what needs it: the order itself, or a value that a later release allowed.
 pub fn level(action: &Action) -> (u32, &'static str) {
     let order = action.order();
-    (order.level)(action).unwrap_or((order.class.level, order.class.name))
+    let own = (order.level)(action).unwrap_or((order.class.level, order.class.name));
+    // A replica cannot read an action that carries or names an order which it does not know.
+    let carried = match action {
+        Action::ProposalOpen { order } => Some(level(order)),
+        Action::FleetJoin { limits, .. } | Action::FleetLimit { limits } => limits
+            .refused
+            .iter()
+            .filter_map(|name| required_by_name(name))
+            .map(|it| (it.level, it.name))
+            .max(),
+        _ => order.class.wrapper.then(|| level(action.inner())),
+    };
+    carried.filter(|carried| carried.0 > own.0).unwrap_or(own)
 }
 
 /// The rights of the order with this name.

@@ -184,6 +184,7 @@ pub fn are_wanted(state: &SiteState, now: Millis) -> bool {
         && state.observing().is_none()
         && has_kubernetes(state)
         && (state.clusters().values().any(|cluster| cluster.upgrades() || cluster.rotating().is_some())
+            || state.etcd_healing().is_some()
             || state
                 .maintenance(now)
                 .iter()

@@ -104,8 +104,12 @@ impl<'a> Schedule<'a> {
             all.push((Component::Agent, self.voters.iter().copied().collect()));
         }
         // A machine whose agent is silent may still run etcd.
-        let is_free =
-            |component| !self.health.is_silent(&claim.node) && self.health.is_down(&claim.node, component);
+        // A replacement needs all other members, so it waits for their restarts although its own member is down.
+        let is_free = |component| {
+            claim.request.operation != Operation::EtcdReplacement
+                && !self.health.is_silent(&claim.node)
+                && self.health.is_down(&claim.node, component)
+        };
         all.retain(|(component, _)| claim.takes(*component) && !is_free(*component));
         all
     }

@@ -4,19 +4,25 @@
 
 use super::{UNHEALTHY, check_agent, planned};
 use crate::basics::ids::Millis;
+use crate::orders::action::{self, Action, EtcdMember};
 use crate::plan::waiting::WaitingOn;
-use crate::plan::{removal, text};
+use crate::plan::{etcd, removal, text};
 use crate::reports::board::{
-    API_SERVER, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE, LinkAddress, POD_NETWORK, STORE,
-    STORE_SILENT, Unit,
+    ADDRESS_CHANGE, API_SERVER, AddressFault, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE,
+    POD_NETWORK, ReplacementState, STORE, STORE_SILENT, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
+
+/// Agents that support this feature level follow a change of address, whatever the level of their site.
+const ADDRESS_CHANGE_LEVEL: u32 = 4;
 
 /// What is wrong with a member. An earlier fault can cause the later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     /// The machine does not have the address by which the cluster knows it.
     AddressLost,
+    /// The member changes to a new address.
+    AddressChange,
     /// The kubelet waits for a new certificate.
     KubeletCertificate,
     /// A service is stopped or does not answer. systemd restarts neither.
@@ -39,6 +45,7 @@ impl Fault {
     fn of(unit: &Unit) -> Self {
         match (unit.name.as_str(), unit.state.as_str()) {
             (HOST_ADDRESS, _) => Self::AddressLost,
+            (ADDRESS_CHANGE, _) => Self::AddressChange,
             (HOST_SETTINGS, _) => Self::HostSettings,
             (KUBELET_CERTIFICATE, _) => Self::KubeletCertificate,
             (STORE, STORE_SILENT) => Self::EtcdDown,
@@ -55,6 +62,7 @@ impl Fault {
         match self {
             Self::AddressLost | Self::ServiceDown | Self::HostSettings | Self::EtcdAlarm => 0,
             Self::ServiceFailing | Self::PodNetwork => 60_000,
+            Self::AddressChange => 180_000,
             // The kubelet kills a static pod after eight probes of 15 s and a grace period of 30 s. Then it has to start.
             Self::EtcdDown | Self::ApiServerDown | Self::KubeletCertificate => 240_000,
         }
@@ -84,6 +92,11 @@ impl Diagnosis<'_> {
         let (host, name) = (node.host.as_str(), &cluster.name);
         let since = unit.since.or_else(|| board.get(&node.node).map(|heard| heard.at)).unwrap_or_default();
         let waits = WaitingOn::itself(UNHEALTHY, host, text::unhealthy(&unit.name, &unit.state), since);
+        if Fault::of(unit) >= Fault::EtcdDown
+            && let Some(step) = self.replacement(node, ReplacementState::Working)
+        {
+            return Some(WaitingOn { text: text::member_replacing(step), ..waits });
+        }
         if !self.has_lasted(node, unit) {
             return Some(waits);
         }
@@ -91,32 +104,78 @@ impl Diagnosis<'_> {
             |command: String| WaitingOn::person(UNHEALTHY, host, &waits.text, since, ("operator", command));
         let logs = |of: &str| run(format!("qb node logs {host} {of}"));
         let quorum = || removal::quorum(state, board, cluster, now);
+        // An older executor reports its lost address as a fault of the host's settings, and keeps its routes to old addresses.
+        if matches!(Fault::of(unit), Fault::AddressChange | Fault::HostSettings | Fault::PodNetwork)
+            && let Some(old) = self.too_old_to_follow(unit)
+        {
+            let upgrade = run(format!("qb agent upgrade BUNDLE --first {}", old.host));
+            return Some(WaitingOn { text: text::too_old_for_address(&waits.text, &old.host), ..upgrade });
+        }
         Some(match Fault::of(unit) {
-            Fault::AddressLost => {
-                let address = node.address.as_deref().unwrap_or_default();
-                let lost = LinkAddress::decode_lost(&unit.state)
-                    .map_or_else(|| format!("{address}/PREFIX dev DEVICE"), |lost| lost.to_string());
-                run(format!("ip address add {lost}")).about_machine(host)
-            }
+            Fault::AddressLost => match &unit.address {
+                Some(AddressFault::Lost(Some(lost))) if lost.is_safe() => {
+                    run(format!("ip address add {lost}")).about_machine(host)
+                }
+                // The unit's state names the address, and what to change before a reboot.
+                Some(AddressFault::Overlap) => run("systemctl reboot".to_owned()).about_machine(host),
+                _ => run("ip address add ADDRESS/PREFIX dev DEVICE".to_owned()).about_machine(host),
+            },
             Fault::ServiceDown => {
                 let down = units.iter().filter(|unit| Fault::of(unit) == Fault::ServiceDown);
                 let names = Vec::from_iter(down.map(|unit| unit.name.as_str()));
                 run(format!("systemctl restart {}", names.join(" "))).about_machine(host)
             }
             Fault::ServiceFailing if is_service(&unit.name) => logs(&unit.name),
-            Fault::ServiceFailing | Fault::KubeletCertificate | Fault::HostSettings => logs("qb-exec"),
+            Fault::AddressChange
+            | Fault::ServiceFailing
+            | Fault::KubeletCertificate
+            | Fault::HostSettings => logs("qb-exec"),
             Fault::PodNetwork => run(format!("qb preflight {name}")),
             Fault::EtcdAlarm => logs(STORE),
             Fault::EtcdDown | Fault::ApiServerDown if !quorum().holds() => self.without_quorum(waits.clone()),
             Fault::ApiServerDown => logs("kube-apiserver"),
             Fault::EtcdDown if !self.can_replace() => logs(STORE),
             Fault::EtcdDown => WaitingOn {
-                text: text::member_lost(&waits.text, host),
-                ..run(format!(
-                    "qb cluster detach {name} {host} && qb cluster attach {name} --control-plane {host}"
-                ))
+                text: match self.replacement(node, ReplacementState::Failed) {
+                    Some(why) => text::member_not_replaced(&waits.text, why),
+                    None => text::member_lost(&waits.text, host),
+                },
+                ..run(self.replacing_command(node))
             },
         })
+    }
+
+    /// What a node says about the replacement of its etcd member, if that is in this state.
+    fn replacement(&self, node: &NodeRecord, state: ReplacementState) -> Option<&str> {
+        let progress = self.board.get(&node.node)?.report.upkeep.as_ref()?.replacement.as_ref()?;
+        (progress.state == state).then_some(progress.text.as_str())
+    }
+
+    /// Replaces the member in place if the site would accept that, and otherwise the whole node.
+    fn replacing_command(self, node: &NodeRecord) -> String {
+        let Self { state, board, cluster, now } = self;
+        let (name, host) = (&cluster.name, &node.host);
+        let member = EtcdMember { cluster: name.clone(), node: node.node };
+        let (level, _) = action::level(&Action::ClusterEtcdReplace(member.clone()));
+        let is_known = state.feature_level() >= level || state.below_level(board, level).is_empty();
+        if is_known && etcd::check(state, board, &member, now).is_ok() {
+            format!("qb cluster replace-etcd {name} {host}")
+        } else {
+            format!("qb cluster detach {name} {host} && qb cluster attach {name} --control-plane {host}")
+        }
+    }
+
+    /// A member whose agent cannot follow a change of address, if `unit` is one or a member has moved since its last order.
+    fn too_old_to_follow(&self, unit: &Unit) -> Option<&NodeRecord> {
+        let members = || self.state.members(&self.cluster.name);
+        let has_moved = |node: &NodeRecord| {
+            let mut ordered = node.assignment.iter().flat_map(|order| &order.members);
+            ordered.any(|member| member.node == node.node && Some(&member.address) != node.address.as_ref())
+        };
+        let is_old = |node: &&NodeRecord| {
+            self.board.get(&node.node).is_some_and(|heard| heard.report.level < ADDRESS_CHANGE_LEVEL)
+        };
+        members().find(is_old).filter(|_| Fault::of(unit) == Fault::AddressChange || members().any(has_moved))
     }
 
     /// Whether a unit has been unhealthy for longer than its repair or a planned restart takes.
@@ -163,18 +222,18 @@ impl Diagnosis<'_> {
             report(node)
                 .is_some_and(|report| report.units.iter().any(|unit| Fault::of(unit) == Fault::EtcdDown))
         });
+        let halt = if cluster.upgrades() { format!("qb cluster halt {name} && ") } else { String::new() };
         let (text, command) = match newest.max() {
             _ if cluster.is_adopted() || cluster.attach.is_some() => {
                 (text::no_quorum(&waits.text), format!("qb cluster show {name}"))
             }
-            Some((_, host)) => {
-                let halt =
-                    if cluster.upgrades() { format!("qb cluster halt {name} && ") } else { String::new() };
-                (
-                    text::quorum_lost(&waits.text, failed.map_or(host, |node| &node.host)),
-                    format!("{halt}qb cluster restore {name} latest --on {host}"),
-                )
+            _ if members.iter().any(|node| removal::etcd_answers(board, &node.node, now)) => {
+                (text::majority_lost(&waits.text), format!("{halt}qb cluster recover {name}"))
             }
+            Some((_, host)) => (
+                text::quorum_lost(&waits.text, failed.map_or(host, |node| &node.host)),
+                format!("{halt}qb cluster restore {name} latest --on {host}"),
+            ),
             None => (text::no_backup(&waits.text), "qb backup list".to_owned()),
         };
         WaitingOn::person(&waits.code, &waits.subject, text, waits.since, ("owner", command))

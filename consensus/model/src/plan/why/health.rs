@@ -9,8 +9,8 @@ use crate::orders::action::NodeRole;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
-    Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS,
-    SILENT_MS, Subject, Trouble, Unit,
+    ADDRESS_CHANGE, Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS,
+    SETTLE_MS, SILENT_MS, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState};
 
@@ -178,7 +178,8 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     // Causes come before their effects: a lost address, silent machines, then the control plane, then workers.
     let first = faults.min_by_key(|(node, fault)| {
         let mut units = board.present(&node.node, now).into_iter().flat_map(|heard| &heard.report.units);
-        let has_address = units.all(|unit| unit.well || unit.name != HOST_ADDRESS);
+        let has_address =
+            units.all(|unit| unit.well || ![HOST_ADDRESS, ADDRESS_CHANGE].contains(&unit.name.as_str()));
         (
             has_address,
             (fault.code == UNHEALTHY).then_some((node.phase.role(), fault.clears != Clears::Person)),

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
+
 use super::{CUT, NOT_REGISTERED, Subject, Trouble};
 
 /// What a trouble says about a node.
@@ -36,7 +38,7 @@ impl Trouble {
 }
 
 /// An address on a network link. It is displayed as the arguments of `ip address add`.
-#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[display("{address}/{prefix} dev {link}")]
 pub struct LinkAddress {
     /// The address.
@@ -47,8 +49,15 @@ pub struct LinkAddress {
     pub link: String,
 }
 
-/// Precedes the lost address in the state of the unit [`super::HOST_ADDRESS`].
-const LOST: &str = "; it had ";
+/// Why a member has neither the address by which its cluster knows it, nor another one. The order of the variants is the
+/// wire format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressFault {
+    /// qb can use no other address. It holds the lost one, if its link is known.
+    Lost(Option<LinkAddress>),
+    /// The new address is inside a network of the cluster.
+    Overlap,
+}
 
 impl LinkAddress {
     /// Reads the displayed form. None unless it is safe in a command that people paste.
@@ -56,19 +65,12 @@ impl LinkAddress {
         let (network, link) = text.split_once(" dev ")?;
         let (address, prefix) = network.split_once('/')?;
         let (address, prefix) = (address.parse().ok()?, prefix.parse().ok()?);
-        let is_safe =
-            !link.is_empty() && link.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
-        is_safe.then(|| Self { address, prefix, link: link.to_owned() })
+        Some(Self { address, prefix, link: link.to_owned() }).filter(Self::is_safe)
     }
 
-    /// Adds to the state of a unit that this address was lost.
-    pub fn encode_lost(&self, state: &str) -> String {
-        format!("{state}{LOST}{self}")
-    }
-
-    /// The lost address that the state of a unit names.
-    pub(crate) fn decode_lost(state: &str) -> Option<Self> {
-        Self::parse(state.rsplit_once(LOST)?.1)
+    /// Whether it is safe in a command that people paste.
+    pub(crate) fn is_safe(&self) -> bool {
+        !self.link.is_empty() && self.link.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c))
     }
 }
 
@@ -93,7 +95,7 @@ mod tests {
     fn a_lost_address_is_read_only_if_it_is_safe_to_paste() {
         for (link, is_safe) in [("eno1.100", true), ("eth0;reboot", false), ("", false)] {
             let lost = LinkAddress { address: [10, 0, 0, 1].into(), prefix: 24, link: link.to_owned() };
-            let read = LinkAddress::decode_lost(&lost.encode_lost("wrong"));
+            let read = LinkAddress::parse(&lost.to_string());
             assert_eq!(read, is_safe.then_some(lost));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeCondition, Subject};
+use super::{Losses, NodeCondition, Subject};
 use crate::basics::ids::{Millis, Name};
 use crate::basics::words::beginning;
 
@@ -69,6 +69,12 @@ pub struct KubernetesHealth {
     /// The nodes that are cordoned, and since when.
     #[serde(default)]
     pub cordoned: BTreeMap<String, Millis>,
+    /// Whether the cluster's DNS is scaled to no replicas.
+    #[serde(default)]
+    pub dns_at_zero: bool,
+    /// What the loss of each node would take down; none if that was not checked.
+    #[serde(default)]
+    pub losses: Option<Losses>,
 }
 
 /// Processors, memory and places for pods.
@@ -136,10 +142,13 @@ impl std::fmt::Display for Trouble {
 }
 
 impl KubernetesHealth {
-    /// The command that shows more about one of its troubles.
+    /// The command that ends one of its troubles, or shows more about it.
     pub fn remedy(&self, trouble: &Trouble, cluster: &Name) -> String {
         match (trouble.subject(), self.pod_nodes.get(&trouble.about)) {
             (Subject::ApiServer, Some(host)) => format!("qb node logs {host} kube-apiserver"),
+            _ if self.dns_at_zero && trouble.about == DNS => {
+                format!("qb kubectl {cluster} -- scale deployment -n kube-system coredns --replicas=2")
+            }
             _ => trouble.remedy(cluster),
         }
     }
@@ -152,6 +161,7 @@ impl KubernetesHealth {
     /// Cuts lists and texts to what a report may have.
     pub(super) fn bound(&mut self) {
         self.troubles.truncate(MAX_TROUBLES);
+        self.losses.iter_mut().for_each(Losses::bound);
         self.pod_nodes.retain(|pod, node| {
             pod.len().max(node.len()) <= TEXT_BYTES && self.troubles.iter().any(|one| one.about == *pod)
         });

@@ -105,6 +105,9 @@ pub struct Unit {
     /// Since when it is not well, by the node's clock; none while it is.
     #[serde(default)]
     pub since: Option<Millis>,
+    /// What is wrong, if this is the unit [`HOST_ADDRESS`].
+    #[serde(default)]
+    pub address: Option<super::AddressFault>,
 }
 
 /// The name of the unit that says what is wrong with a node's member of the cluster's store (etcd).
@@ -121,6 +124,8 @@ pub const KUBELET_CERTIFICATE: &str = "kubelet certificate";
 pub const HOST_SETTINGS: &str = "host settings";
 /// The name of that unit if the machine has lost the address by which the cluster knows it.
 pub const HOST_ADDRESS: &str = "host address";
+/// The name of the unit that is listed while a member changes to a new address.
+pub const ADDRESS_CHANGE: &str = "address change";
 
 /// The name of a unit that is well, and is listed while the executor restarts services for new options or certificates.
 pub const PLANNED_RESTART: &str = "planned restart";
@@ -177,6 +182,9 @@ pub struct Upkeep {
     /// The cluster's certificate authorities that it can read; none before release 0.3.0.
     #[serde(default)]
     pub authorities: Vec<super::CertificateAuthority>,
+    /// The replacement of its etcd member; none if there was none.
+    #[serde(default)]
+    pub replacement: Option<super::ReplacementProgress>,
 }
 
 /// The images of an upgrade, which a node imports before its own turn.
@@ -308,6 +316,7 @@ impl NodeReport {
         }
         if let Some(upkeep) = &mut self.upkeep {
             upkeep.backups.truncate(MAX_BACKUPS);
+            upkeep.replacement.iter_mut().for_each(|replacement| cut(&mut replacement.text));
             upkeep.backups_signature.take_if(|text| text.len() > Observation::SIGNATURE_BYTES);
             for text in [&mut upkeep.certificate, &mut upkeep.trouble.0, &mut upkeep.trouble.1] {
                 cut(text);

@@ -59,7 +59,9 @@ impl<'a> Owner<'a> {
             Action::ClusterLabel { cluster, .. }
             | Action::ClusterAddonSet { cluster, .. }
             | Action::ClusterAddonRemove { cluster, .. } => Some(Self::Cluster(cluster)),
-            Action::HealSet(_) | Action::DrainSet(_) => Some(Self::Machine),
+            Action::HealSet(_) | Action::DrainSet(_) | Action::ShellSet(_) => Some(Self::Machine),
+            Action::HealEtcd { .. } => Some(Self::Machine),
+            Action::ClusterEtcdReplace(member) => Some(Self::Cluster(&member.cluster)),
             other => Standing::of(other)?.1?.scope(Millis(0)).node.map(|_| Self::Machine),
         }
     }
@@ -173,6 +175,8 @@ pub struct History {
     allowed: Option<BTreeSet<String>>,
     /// The policy for healing under which unsigned addresses were last offered.
     allowed_under: Option<(Digest, bool)>,
+    /// The newest counter and address that each member's executor has signed, by slot.
+    signed: BTreeMap<u16, (u64, String)>,
 }
 
 impl History {
@@ -306,7 +310,7 @@ impl History {
         Ok(())
     }
 
-    /// Records the addresses of the members that have joined. A recorded one changes only together with a new signed
+    /// Records the addresses of the members that have joined. A recorded one changes here only with a new signed
     /// `order` about the cluster's members, or if `healing` may have replaced a member.
     pub fn record_members(
         &mut self,
@@ -321,6 +325,8 @@ impl History {
         let (policy, replaces) = healing.unzip();
         if is_ordered || replaces == Some(true) || policy != self.addresses_under {
             self.addresses.clear();
+            // Another machine may have the slot now, with a counter of its own.
+            self.signed.retain(|slot, (_, address)| addresses.get(slot) == Some(&*address));
             self.addresses_under = policy;
             for object in self.objects.values_mut() {
                 object.may_be_dropped = matches!(object.value, Some(Action::ClusterLabel { .. }));
@@ -350,6 +356,31 @@ impl History {
         if let Some(allowed) = &mut self.allowed {
             allowed.insert(address.to_owned());
         }
+    }
+
+    /// Records the address of the member in a slot, after the signature of its executor was verified.
+    ///
+    /// # Errors
+    /// That executor has signed another address since.
+    pub fn change_address(&mut self, slot: u16, counter: u64, address: &str) -> Result<(), HistoryError> {
+        let new = (counter, address.to_owned());
+        if self.signed.get(&slot).is_some_and(|known| counter <= known.0 && *known != new) {
+            return Err(HistoryError::Older(format!("address of the member in slot {slot}")));
+        }
+        self.signed.insert(slot, new);
+        let old = self.addresses.insert(slot, address.to_owned());
+        if let (Some(allowed), Some(old)) = (&mut self.allowed, old)
+            && self.addresses.values().all(|used| *used != old)
+        {
+            allowed.remove(&old);
+        }
+        self.allow_signed(address);
+        Ok(())
+    }
+
+    /// The counter of the address that the executor in a slot has signed; none if it has signed none.
+    pub fn address_counter(&self, slot: u16) -> Option<u64> {
+        self.signed.get(&slot).map(|(counter, _)| *counter)
     }
 
     /// Whether pods' traffic may be routed to this address.

@@ -80,6 +80,24 @@ impl SiteState {
         select!(self.in_force(), Standing::Healing(policy) => *policy).next()
     }
 
+    /// The intent that lets healing replace damaged etcd members; none while healing is paused or turned off.
+    pub fn etcd_healing(&self) -> Option<Citation> {
+        let ((), cites) = select!(self.in_force(), Standing::EtcdHealing(true) => ()).next()?;
+        let is_off = self.healing_policy().is_some_and(|(policy, _)| policy.budget == 0);
+        (!is_off && !self.is_healing_paused()).then_some(cites)
+    }
+
+    /// The intent that orders the replacement of this etcd member.
+    pub fn etcd_replacement(&self, member: &crate::orders::action::EtcdMember) -> Option<Citation> {
+        let mut orders = select!(self.in_force(), Standing::EtcdReplacement(named) if named == member => ());
+        orders.next().map(|((), cites)| cites)
+    }
+
+    /// The policy for shells, unless it is on hold.
+    pub fn shell_policy(&self) -> Option<(crate::orders::action::ShellPolicy, Citation)> {
+        select!(self.in_force(), Standing::Shell(policy) => *policy).next()
+    }
+
     /// Whether somebody has paused healing.
     pub fn is_healing_paused(&self) -> bool {
         self.in_force().any(|stored| stored.what == Standing::HealingPaused)

@@ -167,19 +167,31 @@ impl SiteState {
         self.trusted().filter(|_| self.observing.is_none())
     }
 
+    /// The intents that declare a machine off and that this control plane node carries out, each with its cluster.
+    pub fn declared_off(&self, by: &NodeId) -> Vec<(Name, Citation)> {
+        let of_cluster = |stored: &Ordered| {
+            let Standing::DeclaredOff(order) = &stored.what else { return None };
+            let cluster = self.nodes.get(&order.node)?.phase.cluster()?;
+            (order.node != *by && self.may_remove(cluster, by)).then(|| (cluster.clone(), stored.cites))
+        };
+        self.in_force().filter_map(of_cluster).collect()
+    }
+
     /// The intents of a machine's own settings, in the order of their keys.
     pub fn node_settings(&self, node: &NodeId) -> Vec<Citation> {
         self.in_force().filter(|s| s.what.scope(s.at).node == Some(node)).map(|s| s.cites).collect()
     }
 
     /// The objects whose intents a node's executor must know in order to refuse older ones, even if they are on
-    /// hold: the policies for healing and drains, the node's own settings, and on a control plane node the grants, labels
+    /// hold: the policies for healing, drains and shells, the node's own settings, and on a control plane node the grants, labels
     /// and add-ons of its cluster.
     pub fn executor_objects(&self, node: &NodeId) -> Vec<ObjectId> {
         let own =
             self.nodes.get(node).filter(|own| is_control_plane(own)).and_then(|own| own.phase.cluster());
         let objects = self.standing_objects().map(|(object, _)| object).filter(|object| match *object {
             StandingObject::Setting(_, Standing::Healing(_) | Standing::DrainPolicy(_)) => true,
+            StandingObject::Setting(_, Standing::EtcdHealing(_)) => true,
+            StandingObject::Setting(_, Standing::Shell(_)) => true,
             StandingObject::Setting(_, Standing::Grant(grant)) => own == Some(&grant.cluster),
             StandingObject::Setting(_, Standing::Group(group)) => {
                 self.nodes.get(node).and_then(|own| own.phase.cluster()) == Some(&group.cluster)

@@ -240,6 +240,12 @@ impl SiteState {
             {
                 return Err("questions need feature level 2".into());
             }
+            NodeResult::Access(records)
+                if self.feature_level < 4
+                    && records.iter().any(|one| matches!(one.what, Access::Shell { .. })) =>
+            {
+                return Err("shells need feature level 4".into());
+            }
             NodeResult::Access(records) => accessed(&records)?,
             NodeResult::AddonReady { addon, intent } => self.addon_ready(&command.node, addon, intent)?,
             NodeResult::Rotated(progress) => self.rotated(&command.node, progress)?,

@@ -42,6 +42,7 @@ fn script(operation: Operation) -> &'static [Act] {
         Operation::Options | Operation::Groups | Operation::Registries | Operation::Rotation => {
             &[Ask(Phase::Restart), Restart]
         }
+        Operation::EtcdReplacement => &[Ask(Phase::Restart), Restart],
         Operation::Join => &[CheckEtcd, Restart],
         Operation::Renewal => &[Announce, Restart],
         Operation::AgentUpgrade | Operation::Restore | Operation::PowerOff => &[Restart],

@@ -65,5 +65,12 @@ fn maintenance(site: &Site, task: Task, seeds: &[u8], batch: u16) -> Maintenance
 
 /// A unit that does not answer. Without `since`, it has not for long.
 fn silent_unit(unit: &str, since: Option<Millis>) -> Unit {
-    Unit { cluster: name("blue"), name: unit.into(), state: STORE_SILENT.into(), well: false, since }
+    Unit {
+        cluster: name("blue"),
+        address: None,
+        name: unit.into(),
+        state: STORE_SILENT.into(),
+        well: false,
+        since,
+    }
 }

@@ -218,6 +218,7 @@ fn cordoned_workers_use_up_the_budget_unless_they_have_returned_since() {
             backups: Vec::new(),
             backups_signature: None,
             authorities: Vec::new(),
+            replacement: None,
             trouble: Default::default(),
             kubernetes: Some(KubernetesHealth { read: now, cordoned, ..Default::default() }),
         });

@@ -102,7 +102,7 @@ impl World {
             Operation::Options | Operation::Groups | Operation::Registries => {
                 return self.make_due(operation, &members);
             }
-            Operation::Renewal => return self.make_due(operation, &[one]),
+            Operation::Renewal | Operation::EtcdReplacement => return self.make_due(operation, &[one]),
         };
         self.order(action)
     }

@@ -69,7 +69,7 @@ fn new_keys(keys: Vec<SsoKey>) -> Action {
 }
 
 fn trusting(mut site: Site) -> Site {
-    site.propose(Command::Level(3));
+    site.propose(Command::Level(qb_model::limits::FEATURE_LEVEL));
     site.must("olga", Action::SsoSet { provider: provider(), keys: vec![example::key(SIGNING)] }, &[OLGA]);
     site
 }

@@ -702,6 +702,14 @@ export interface components {
             /** @description The signature as base64, standard alphabet, padded. */
             sig: string;
         };
+        /** @description The etcd member of a control plane node. */
+        EtcdView: {
+            /** @description Whether it answers, with or without a quorum. */
+            answers: boolean;
+            /** @description Whether the cluster's etcd has lost its quorum. */
+            needs_recovery: boolean;
+            replacement: components["schemas"]["ReplacementView"] | null;
+        };
         /** @description An event: a message of the event stream, a line of `qb events`. */
         Event: {
             /**
@@ -1006,6 +1014,8 @@ export interface components {
              * @description Seconds after its cordon at which a worker is replaced; none for never.
              */
             replace_after_s: number | null;
+            /** @description Whether damaged etcd members are replaced now. Left out if they are not. */
+            replaces_etcd?: boolean;
         };
         /** @description Measurements of the last hour: of a node, or summed over all nodes of a site. */
         HistoryView: {
@@ -1203,6 +1213,7 @@ export interface components {
         KubernetesView: {
             /** @description Allocatable resources of all nodes. */
             allocatable: components["schemas"]["CapacityView"];
+            losses?: components["schemas"]["LossesView"] | null;
             /**
              * Format: int32
              * @description Number of further problems.
@@ -1287,6 +1298,25 @@ export interface components {
              * @description Version of this document: 1.
              */
             v: number;
+        };
+        /** @description Something that depends on one node. */
+        LossEffectView: {
+            /** @description What it is, such as `deployment shop/cart`. */
+            about: string;
+            /** @description `control-plane`, `local-volume`, `sole-replica` or `no-room`. Later releases may add others. */
+            kind: string;
+            /** @description The rest of the sentence, such as `has no ready pod on another node`. */
+            text: string;
+        };
+        /** @description The nodes of a cluster whose loss would take something down. */
+        LossesView: {
+            /**
+             * Format: int32
+             * @description Number of further such nodes.
+             */
+            more: number;
+            /** @description These nodes, the most harmful first; empty if there is none. */
+            nodes: components["schemas"]["NodeLossView"][];
         };
         /** @description When nodes may be drained, rebooted or updated. */
         MaintenancePolicyView: {
@@ -1401,6 +1431,18 @@ export interface components {
             settings: string[];
             /** @description Taints, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`. */
             taints: string[];
+        };
+        /** @description What the loss of one node would take down. */
+        NodeLossView: {
+            /** @description What depends on it, the most harmful first. */
+            effects: components["schemas"]["LossEffectView"][];
+            /**
+             * Format: int32
+             * @description Number of further effects.
+             */
+            more: number;
+            /** @description The node's name in Kubernetes. */
+            node: string;
         };
         /**
          * @description Role of a node in a cluster.
@@ -1646,6 +1688,8 @@ export interface components {
             findings: components["schemas"]["Finding"][];
             /** @description Head of the site's history when the plan was made. */
             head: components["schemas"]["Head"];
+            /** @description The index in `changes` of the warning that the site's feature level rises. Left out if there is none, and before 0.4.0. */
+            level_line?: number | null;
             /** @description Nodes that take part, with their steps. */
             nodes: components["schemas"]["PlannedNode"][];
             /** @description True if the driver runs stand-in processes and not Kubernetes. */
@@ -2049,6 +2093,15 @@ export interface components {
             links: components["schemas"]["LinkView"][];
             /** @description Address. */
             url: string;
+        };
+        /** @description The replacement of an etcd member. */
+        ReplacementView: {
+            /** @description The order, or the intent that allows healing. */
+            intent: string;
+            /** @description `working`, `failed` (it is tried again), `replaced`, or `unneeded` for a member that was healthy. */
+            state: string;
+            /** @description The current step, or why it failed and what helps; empty at its end. */
+            text: string;
         };
         /** @description What `site.restore` would do with the uploaded backup. */
         RestoreView: {
@@ -2607,6 +2660,7 @@ export interface components {
              * @description When it expires; 0 if the certificates cannot be read.
              */
             ends: number;
+            etcd?: components["schemas"]["EtcdView"] | null;
             /** @description What to do about the error. */
             remedy: string;
             /** @description The last error; empty if there is none. */
@@ -2784,6 +2838,7 @@ export type DownloadView = components['schemas']['DownloadView'];
 export type DrainPolicyView = components['schemas']['DrainPolicyView'];
 export type Envelope = components['schemas']['Envelope'];
 export type EnvelopeSignature = components['schemas']['EnvelopeSignature'];
+export type EtcdView = components['schemas']['EtcdView'];
 export type Event = components['schemas']['Event'];
 export type Facts = components['schemas']['Facts'];
 export type FailureView = components['schemas']['FailureView'];
@@ -2825,6 +2880,8 @@ export type KubernetesView = components['schemas']['KubernetesView'];
 export type LinkView = components['schemas']['LinkView'];
 export type LoginChallenge = components['schemas']['LoginChallenge'];
 export type LoginView = components['schemas']['LoginView'];
+export type LossEffectView = components['schemas']['LossEffectView'];
+export type LossesView = components['schemas']['LossesView'];
 export type MaintenancePolicyView = components['schemas']['MaintenancePolicyView'];
 export type MaintenanceView = components['schemas']['MaintenanceView'];
 export type ManifestView = components['schemas']['ManifestView'];
@@ -2832,6 +2889,7 @@ export type MemberView = components['schemas']['MemberView'];
 export type MetricsTokenView = components['schemas']['MetricsTokenView'];
 export type NamespaceView = components['schemas']['NamespaceView'];
 export type NodeGroupView = components['schemas']['NodeGroupView'];
+export type NodeLossView = components['schemas']['NodeLossView'];
 export type NodeRole = components['schemas']['NodeRole'];
 export type NodeState = components['schemas']['NodeState'];
 export type NodeUpgradeState = components['schemas']['NodeUpgradeState'];
@@ -2872,6 +2930,7 @@ export type RegistryNodeView = components['schemas']['RegistryNodeView'];
 export type RegistryView = components['schemas']['RegistryView'];
 export type RelayChannelView = components['schemas']['RelayChannelView'];
 export type RelayView = components['schemas']['RelayView'];
+export type ReplacementView = components['schemas']['ReplacementView'];
 export type RestoreView = components['schemas']['RestoreView'];
 export type Role = components['schemas']['Role'];
 export type RoleRequest = components['schemas']['RoleRequest'];

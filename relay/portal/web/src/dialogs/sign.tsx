@@ -96,7 +96,7 @@ function Plan({ plan }: { plan: PlanView }) {
       <div class="row wrap facts">
         {plan.rehearsal ? <Rehearsal /> : null}
         {plan.findings.length > 0 ? <Status tone={errors > 0 ? 'bad' : 'act'}>{plural(errors, 'error')}, {plural(plan.findings.length - errors, 'warning')} so far</Status> : attaches ? <span class="muted">Preflight runs first and stops the attach if it finds an error</span> : null}
-        {attaches && cp > 0 && cp % 2 === 1 && cp > 1 ? <Status tone="ok">Survives the loss of {cp === 3 ? 'one node' : 'two nodes'}</Status> : null}
+        {attaches && cp > 0 && cp % 2 === 1 && cp > 1 ? <Status tone="ok">The control plane survives the loss of {cp === 3 ? 'one node' : 'two nodes'}</Status> : null}
       </div>
       {plan.findings.length > 0 ? <Findings findings={plan.findings} plain /> : null}
       {detailed.map((n) => (

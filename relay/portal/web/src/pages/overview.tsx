@@ -5,7 +5,7 @@ import { authorLabel } from '../signed/sso/names.ts';
 import { now, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
 import { age, plural, size } from '../state/format.ts';
-import { assess, HEALTH_TONES, lastBackup } from '../state/health.ts';
+import { assess, HEALTH_TONES, lastBackup, survivesOneLoss } from '../state/health.ts';
 import { clusterOf } from '../state/orders.ts';
 import { useOrders } from '../state/outcomes.ts';
 import { Card, Rows } from '../ui/card.tsx';
@@ -27,6 +27,7 @@ export function Overview({ c }: { c: ClusterView }) {
   const health = assess(c, useLive(d?.alerts) ?? [], unreached);
   const changes = (useOrders(d).orders ?? []).filter((i) => clusterOf(i) === c.name).slice(0, 5);
   const k = c.kubernetes?.nodes ? c.kubernetes : null;
+  const survives = survivesOneLoss(c, health);
   const upkeeps = c.members.flatMap((m) => m.upkeep ?? []);
   // No certificate is accepted for longer than its authority.
   const ends = Math.min(...upkeeps.flatMap((u) => [u, ...(u.authorities ?? [])]).filter((u) => u.ends > 0).map((u) => u.ends));
@@ -46,6 +47,15 @@ export function Overview({ c }: { c: ClusterView }) {
             ))}
           </ul>
         </Card>
+        {k?.losses && survives !== null ? (
+          <Card title="If a machine is lost" note={k.losses.more > 0 ? `Something also depends on ${plural(k.losses.more, 'other machine')}.` : null}>
+            <Rows
+              heads={['Machine', 'Effect']}
+              none="The cluster survives the loss of any one machine."
+              rows={k.losses.nodes.map((n) => [n.node, <>{n.effects.map((e) => <p key={e.kind + e.about}>{e.about} {e.text}</p>)}{n.more > 0 ? <p>and {n.more} more</p> : null}</>])}
+            />
+          </Card>
+        ) : null}
         <Card title="Recent changes">
           <Rows heads={['When', 'Order', 'By']} none="There are no recent changes." rows={changes.map((i) => [i.at === null ? '' : <Time at={i.at} />, `${i.sentence} (${i.state})`, authorLabel(i.by)])} />
         </Card>

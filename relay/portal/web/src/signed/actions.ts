@@ -19,6 +19,8 @@ export type TaintEffect = 'NoExecute' | 'NoSchedule' | 'PreferNoSchedule';
 export const TaintEffectForm: Form = oneOf({ }, 'NoExecute', 'NoSchedule', 'PreferNoSchedule');
 export type Taint = { key: string; effect: TaintEffect; value: string };
 export const TaintForm: Form = obj({ 'key': text(0, 65536), 'effect': TaintEffectForm, 'value': text(0, 65536) });
+export type ShellUsers = 'nobody' | 'owners' | 'operators';
+export const ShellUsersForm: Form = oneOf({ }, 'nobody', 'owners', 'operators');
 export type Cni = 'qb' | 'none';
 export const CniForm: Form = oneOf({ }, 'qb', 'none');
 export type ChosenSettings = { pods?: string; services?: string; endpoints?: string[]; port?: number; cni?: Cni };
@@ -82,6 +84,7 @@ export interface Actions {
   'node.label': { node: string; labels: Label[] };
   'cluster.label': { cluster: string; node: string; host: string; labels: Label[]; taints: Taint[] };
   'node.ntp': { node: string; servers: string[] };
+  'shell.set': { allow: ShellUsers; renew_s: number };
   'token.mint': { token: string; uses: number; expires_ms: number; host: string | null; addresses: string[]; labels: Label[] };
   'token.revoke': { token: string };
   'cluster.create': { cluster: string; driver: string; version: string; bundle: string; settings?: ChosenSettings };
@@ -110,8 +113,11 @@ export interface Actions {
   'node.maintain.stop': { name: string };
   'maintenance.set': { window: string; consent: boolean; drain_upgrades: boolean };
   'drain.set': { delete_emptydir_data: boolean | null; force: boolean | null; timeout_s: number | null; on_timeout: OnTimeout | null };
+  'node.declare.off': { node: string; host: string };
   'heal.set': { budget: number; cordon_after_s: number; replace_after_s: number | null };
   'heal.pause': { paused: boolean };
+  'cluster.etcd.replace': { cluster: string; node: string };
+  'heal.etcd': { allowed: boolean };
   'alert.silence': { rule: string | null; subject: string | null; until_ms: number; reason: string };
   'alert.unsilence': { rule: string | null; subject: string | null };
   'alert.acknowledge': { rule: string; subject: string; since_ms: number };
@@ -169,6 +175,7 @@ const FORMS: Record<ActionName, Form> = {
   'node.label': obj({ 'node': NAMED.NodeId, 'labels': set(LabelForm, 0, 32, byText('key')) }),
   'cluster.label': obj({ 'cluster': NAMED.Name, 'node': NAMED.NodeId, 'host': NAMED.HostName, 'labels': set(LabelForm, 0, 32, byText('key')), 'taints': set(TaintForm, 0, 16, null) }),
   'node.ntp': obj({ 'node': NAMED.NodeId, 'servers': set(text(1, 253), 0, 8, null) }),
+  'shell.set': obj({ 'allow': ShellUsersForm, 'renew_s': int(10, 900) }),
   'token.mint': obj({ 'token': NAMED.PublicKey, 'uses': int(1, 1000), 'expires_ms': int(0), 'host': nullable(NAMED.HostGlob), 'addresses': set(NAMED.Cidr, 0, 16, byText()), 'labels': set(LabelForm, 0, 32, byText('key')) }),
   'token.revoke': obj({ 'token': NAMED.PublicKey }),
   'cluster.create': obj({ 'cluster': NAMED.Name, 'driver': NAMED.Name, 'version': NAMED.Version, 'bundle': NAMED.Digest, 'settings?': ChosenSettingsForm }),
@@ -197,8 +204,11 @@ const FORMS: Record<ActionName, Form> = {
   'node.maintain.stop': obj({ 'name': NAMED.Name }),
   'maintenance.set': obj({ 'window': text(0, 512), 'consent': flag, 'drain_upgrades': flag }),
   'drain.set': obj({ 'delete_emptydir_data': nullable(flag), 'force': nullable(flag), 'timeout_s': nullable(int(1, 604800)), 'on_timeout': nullable(OnTimeoutForm) }),
+  'node.declare.off': obj({ 'node': NAMED.NodeId, 'host': NAMED.HostName }),
   'heal.set': obj({ 'budget': int(0, 65535), 'cordon_after_s': int(5, 4294967295), 'replace_after_s': nullable(int(0, 4294967295)) }),
   'heal.pause': obj({ 'paused': flag }),
+  'cluster.etcd.replace': obj({ 'cluster': NAMED.Name, 'node': NAMED.NodeId }),
+  'heal.etcd': obj({ 'allowed': flag }),
   'alert.silence': obj({ 'rule': nullable(NAMED.Name), 'subject': nullable(NAMED.HostName), 'until_ms': int(0), 'reason': text(1, 200) }),
   'alert.unsilence': obj({ 'rule': nullable(NAMED.Name), 'subject': nullable(NAMED.HostName) }),
   'alert.acknowledge': obj({ 'rule': NAMED.Name, 'subject': NAMED.HostName, 'since_ms': int(0) }),
@@ -251,10 +261,10 @@ const FORMS: Record<ActionName, Form> = {
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
 export const ON_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'bundle.floor', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'key.add', 'key.revoke', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
-export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
+export const NAMES_TRUST: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
 export const REMOVALS: readonly ActionName[] = ['admin.remove', 'agent.upgrade.stop', 'cluster.addon.remove', 'cluster.ungrant', 'cluster.upgrade.stop', 'fleet.leave', 'heal.pause', 'key.revoke', 'node.maintain.stop', 'node.revoke', 'publisher.remove', 'relay.remove', 'sso.remove', 'sso.revoke', 'time.assert', 'time.reset', 'token.revoke'];
-export const BY_OWNERS: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'agent.upgrade.stop', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.found', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
-export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
+export const BY_OWNERS: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'agent.upgrade.stop', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.found', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
+export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
 export const AUTOMATED: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'node.label', 'cluster.addon.set', 'cluster.backup', 'cluster.label', 'cluster.upgrade', 'cluster.upgrade.stop', 'proposal.close', 'proposal.open'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
@@ -293,10 +303,12 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'certificate-authority-expires': { warning: 1, critical: 275, unit: "days elapsed of the last year of a certificate authority" },
   'group-not-applied': { warning: 1, critical: null, unit: "clusters in which the node cannot apply its groups' settings" },
   'registries-not-applied': { warning: 1, critical: null, unit: "clusters whose registries the node cannot apply" },
+  'fencing-unavailable': { warning: 1, critical: null, unit: "clusters in which the node cannot be fenced" },
 };
 
 export const templates = (words: Words) => ({
   'node.ntp': (a: Actions['node.ntp']) => a.servers.map((e) => e).join(', ') === '' ? `reset the time servers of ${words.NodeId(a.node)}` : `set the time servers of ${words.NodeId(a.node)} to ${a.servers.map((e) => e).join(', ')}`,
+  'shell.set': (a: Actions['shell.set']) => `allow ${a.allow} to open root shells on machines, with a new signature every ${a.renew_s} s`,
   'token.revoke': (a: Actions['token.revoke']) => `revoke join token ${words.PublicKey(a.token)}`,
   'cluster.delete': (a: Actions['cluster.delete']) => `delete cluster ${a.cluster} and everything that runs on it`,
   'cluster.release': (a: Actions['cluster.release']) => `release cluster ${a.cluster}: it keeps running as plain kubeadm, and is no longer managed by qb`,
@@ -307,7 +319,10 @@ export const templates = (words: Words) => ({
   'cluster.addon.remove': (a: Actions['cluster.addon.remove']) => `remove add-on ${a.addon} of cluster ${a.cluster} and everything that it created`,
   'cluster.group.remove': (a: Actions['cluster.group.remove']) => `remove group ${a.name} of cluster ${a.cluster}`,
   'node.maintain.stop': (a: Actions['node.maintain.stop']) => `stop the maintenance ${a.name}`,
+  'node.declare.off': (a: Actions['node.declare.off']) => `declare that ${a.host} is off, and start its pods elsewhere`,
   'heal.pause': (a: Actions['heal.pause']) => (a.paused ? 'true' : '') === '' ? `resume healing` : `pause healing`,
+  'cluster.etcd.replace': (a: Actions['cluster.etcd.replace']) => `back up cluster ${a.cluster}, then replace the etcd member of ${words.NodeId(a.node)} and keep its old files`,
+  'heal.etcd': (a: Actions['heal.etcd']) => (a.allowed ? 'true' : '') === '' ? `forbid healing to replace etcd members` : `let healing replace a damaged etcd member, once on each machine`,
   'alert.acknowledge': (a: Actions['alert.acknowledge']) => `acknowledge ${a.rule} on ${a.subject}`,
   'alert.channel.remove': (a: Actions['alert.channel.remove']) => `stop sending alerts to ${a.name}`,
   'alert.channel.test': (a: Actions['alert.channel.test']) => `send a test message to ${a.name}`,

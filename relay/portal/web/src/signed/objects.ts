@@ -44,6 +44,7 @@ const OBJECTS: { [N in ActionName]?: (a: Actions[N], host: Host) => [string, Val
   'maintenance.set': (a) => [MAINTENANCE_POLICY, members(a)],
   'drain.set': (a) => ['policy for drains', members(a)],
   'heal.set': (a) => [HEALING_POLICY, members(a)],
+  'shell.set': (a) => ['policy for shells', members(a)],
   'heal.pause': (a) => ['pause of healing', members(a)],
   'alert.threshold': (a) => [thresholdKey(a.rule), members(a.thresholds)],
   'alert.silence': (a) => [silenceKey(a), members({ until_ms: a.until_ms, reason: a.reason })],

@@ -191,6 +191,7 @@ const VERBS: Partial<Record<ActionName, string>> = {
   'node.maintain.stop': 'stop',
   'node.ntp': 'set the time servers',
   'recovery.set': 'set the recovery keys',
+  'shell.set': 'set the policy',
   'sso.keys': 'replace the keys',
   'sso.remove': 'remove the provider',
   'sso.revoke': 'end the logins',

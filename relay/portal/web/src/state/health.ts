@@ -34,7 +34,16 @@ export function tolerance(c: ClusterView, unreached: boolean): { tone: 'ok' | 'a
   const cause = down.length > 0 ? `: ${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} silent or unhealthy` : '';
   if (spare < 0) return { tone: 'bad', text: `The control plane has no healthy majority${cause}`, spare };
   if (spare === 0) return { tone: 'act', text: `Cannot survive the loss of a control plane node${cause}`, spare };
-  return { tone: cause ? 'act' : 'ok', text: `Survives the loss of ${spelled(spare)} control plane ${spare === 1 ? 'node' : 'nodes'}${cause}`, spare };
+  return { tone: cause ? 'act' : 'ok', text: `The control plane survives the loss of ${spelled(spare)} ${spare === 1 ? 'node' : 'nodes'}${cause}`, spare };
+}
+
+/** Whether the loss of any one machine would take nothing down; null if that is not known. */
+export function survivesOneLoss(c: ClusterView, health: Health): boolean | null {
+  const losses = c.kubernetes?.losses;
+  if (!losses || health.state === 'unknown' || health.state === 'changing') return null;
+  if (losses.nodes.length > 0) return false;
+  // Kubernetes may not know yet of a machine that has just failed.
+  return health.problems.every((p) => p.harm > CLUSTER) ? true : null;
 }
 
 export const HEALTH_TONES = { healthy: 'ok', unhealthy: 'bad', changing: 'busy', unknown: 'idle' } as const;

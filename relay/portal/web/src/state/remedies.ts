@@ -27,6 +27,7 @@ export const COMMANDS: Record<string, [ActionName, ...string[]]> = {
   'cluster detach': ['cluster.detach', 'cluster', 'nodes'],
   'cluster manage': ['cluster.manage', 'cluster'],
   'cluster release': ['cluster.release', 'cluster'],
+  'cluster replace-etcd': ['cluster.etcd.replace', 'cluster', 'node'],
   'cluster restore': ['cluster.restore', 'cluster'],
   'cluster set': ['cluster.configure', 'cluster'],
   'cluster upgrade': ['cluster.upgrade', 'cluster'],

@@ -26,7 +26,7 @@ struct Lines {
 }
 
 /// Moves the pods that a controller replaces to other nodes. Returns, by full name, why no node takes the others.
-fn find_stranded<'a>(
+pub(super) fn find_stranded<'a>(
     cluster: &'a Cluster,
     mut rest: Rest<'a>,
     pods: &[(usize, &Pod)],

@@ -5,8 +5,10 @@
 //! | `mod.rs` | reads the cluster |
 //! | `placement.rs` | whether another node can take a pod. Pure |
 //! | `lines.rs` | the lines of the plan. Pure |
+//! | `losses.rs` | what the loss of each node would take down, for the cluster's health. Pure |
 
 mod lines;
+mod losses;
 mod placement;
 #[cfg(test)]
 mod tests;
@@ -42,19 +44,24 @@ pub struct DrainPreview {
 
 /// What the API shows.
 #[derive(Default)]
-struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<Node>,
     /// All pods that are on a node and have not finished.
     pods: Vec<Pod>,
     /// The indexes in `pods` of those on the nodes to drain.
     drained: Vec<usize>,
     budgets: Vec<Budget>,
-    volumes: Vec<PersistentVolume>,
+    pub(crate) volumes: Vec<PersistentVolume>,
 }
 
 impl Cluster {
+    /// These nodes, without pods.
+    pub(crate) fn of_nodes(nodes: Vec<Node>) -> Self {
+        Self { nodes, ..Self::default() }
+    }
+
     /// Adds a pod without the large parts that no plan reads, since there may be thousands.
-    fn add_pod(&mut self, mut pod: Pod, drained: &BTreeSet<&str>) {
+    pub(crate) fn add_pod(&mut self, mut pod: Pod, drained: &BTreeSet<&str>) {
         let ready =
             pod.ready_condition().map(|ready| Condition { rest: Default::default(), ..ready.clone() });
         let conditions = ready.as_slice().to_vec();
@@ -64,6 +71,11 @@ impl Cluster {
             self.drained.push(self.pods.len());
         }
         self.pods.push(pod);
+    }
+
+    /// Whether one of its nodes would take this pod besides those that it has.
+    pub(crate) fn has_room_for(&self, pod: &Pod) -> bool {
+        placement::Placement::of(self).without(&[]).choices(pod, 1) > 0
     }
 
     async fn read(api: Api, drained: BTreeSet<&str>) -> Result<Self, ApiError> {
@@ -76,6 +88,8 @@ impl Cluster {
         api.for_each(Resource::PersistentVolumes.all(), PAGE, |volume| cluster.volumes.push(volume)).await?;
         let budgets = api.discover(Resource::PodDisruptionBudgets).await?;
         api.for_each(budgets, PAGE, |budget| cluster.budgets.push(budget)).await?;
+        // These are removed when they would hold a drain.
+        cluster.budgets.retain(|budget| !crate::nodes::spread::is_own(budget));
         Ok(cluster)
     }
 }

@@ -121,7 +121,7 @@ impl<'a> Room<'a> {
         if !node.is_ready() {
             return Some("not ready".to_owned());
         }
-        if node.spec.unschedulable && !pod.tolerates("node.kubernetes.io/unschedulable", "", "NoSchedule") {
+        if node.spec.unschedulable && !pod.tolerates(qb_drivers::kube::CORDON_TAINT, "", "NoSchedule") {
             return Some("cordoned".to_owned());
         }
         let mut taints = node.spec.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule");

@@ -269,3 +269,68 @@ fn a_rolling_drain_of_ten_times_the_nodes_is_ten_times_the_work() {
     });
     assert!(large <= 11 * small, "{small} {large}");
 }
+
+/// The effects of losses, as `NODE KIND ABOUT`. The claim `data` has a volume on node `a` if a pod has a volume.
+fn effects(nodes: &[Value], pods: &[Value]) -> Vec<String> {
+    let mut cluster = Cluster { nodes: serde_json::from_value(json!(nodes)).unwrap(), ..Cluster::default() };
+    for pod in pods {
+        cluster.add_pod(serde_json::from_value(pod.clone()).unwrap(), &BTreeSet::new());
+        if !pod["spec"]["volumes"].is_null() {
+            let spec = json!({"claimRef": {"namespace": "shop", "name": "data"}, "nodeAffinity": {"required": terms("host", "In", "a")}});
+            cluster
+                .volumes
+                .push(serde_json::from_value(json!({"spec": spec, "status": {"phase": "Bound"}})).unwrap());
+        }
+    }
+    let mut all = Vec::new();
+    for loss in cluster.losses().nodes {
+        all.extend(loss.effects.iter().map(|one| format!("{} {} {}", loss.node, one.kind, one.about)));
+    }
+    all
+}
+
+#[test]
+fn a_loss_takes_down_sole_replicas_local_volumes_and_pods_without_room() {
+    let on = |node: &str| pod(node, node, json!({}));
+    let with = |mut pod: Value, path: &str, value: &str| {
+        *pod.pointer_mut(path).unwrap() = value.into();
+        pod
+    };
+    let of_rollout = |node: &str| {
+        let mut pod = with(on(node), "/metadata/ownerReferences/0/name", &format!("web-{node}"));
+        pod["metadata"]["labels"]["pod-template-hash"] = node.into();
+        pod
+    };
+    let owned_by = |kind: &str| with(on("a"), "/metadata/ownerReferences/0/kind", kind);
+    let large = |node: &str| pod(node, node, json!({"containers": [cpu("1500m")]}));
+    let claim = json!({"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]});
+    let sole = "a sole-replica replicaset shop/web";
+    for (pods, expected) in [
+        (vec![on("a"), on("b")], vec![]),
+        (vec![on("a"), on("a")], vec![sole]),
+        (vec![on("a"), with(on("b"), "/status/conditions/0/status", "False")], vec![sole]),
+        (vec![of_rollout("a")], vec!["a sole-replica deployment shop/web"]),
+        (vec![of_rollout("a"), of_rollout("b")], vec![]),
+        (vec![owned_by("Job"), owned_by("DaemonSet")], vec![]),
+        (vec![large("a"), large("b")], vec!["a no-room pod shop/a", "b no-room pod shop/b"]),
+        (vec![pod("a", "a", claim), on("b")], vec!["a local-volume pvc shop/data"]),
+    ] {
+        assert_eq!(effects(&nodes(["a", "b"]), &pods), expected, "{pods:?}");
+    }
+}
+
+#[test]
+fn a_loss_stops_a_control_plane_that_has_no_healthy_member_to_spare() {
+    let mut three = nodes(["a", "b", "c"]);
+    for node in &mut three {
+        node["metadata"]["labels"][qb_drivers::kube::ROLE_LABELS[0]] = "".into();
+    }
+    let both = ["a control-plane the control plane", "b control-plane the control plane"];
+    assert!(effects(&three, &[]).is_empty());
+    assert_eq!(effects(&three[..2], &[]), both);
+    assert_eq!(effects(&three[..1], &[]), ["a control-plane the cluster"]);
+    let etcd = json!({"metadata": {"labels": {"component": "etcd"}, "annotations": {MIRROR: ""}}, "spec": {"nodeName": "c"}});
+    assert_eq!(effects(&three, &[etcd]), both);
+    three[2]["status"]["conditions"][0]["status"] = "Unknown".into();
+    assert_eq!(effects(&three, &[]), both);
+}

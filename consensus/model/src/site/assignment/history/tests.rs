@@ -182,6 +182,30 @@ fn an_address_changes_only_with_a_new_order_about_the_members() {
 }
 
 #[test]
+fn a_signed_address_never_goes_back() {
+    let mut history = History::default();
+    let first = [(1, "a".to_owned()), (2, "b".to_owned())].into();
+    history.record_members(&first, Some(at(3)), None);
+    history.allow_present(&[], None);
+    // The two swap addresses, and then one moves on.
+    for (slot, counter, address, is_accepted) in [
+        (1, 5, "b", true),
+        (2, 1, "a", true),
+        (1, 5, "b", true),
+        (1, 5, "c", false),
+        (1, 6, "c", true),
+        (1, 5, "b", false),
+    ] {
+        assert_eq!(history.change_address(slot, counter, address).is_ok(), is_accepted);
+    }
+    history.record_members(&first, Some(at(3)), None);
+    assert_eq!([1, 2].map(|slot| history.address(slot).unwrap().as_str()), ["c", "a"]);
+    assert_eq!(["a", "b", "c"].map(|address| history.allows(address)), [true, false, true]);
+    history.record_members(&[(2, "a".to_owned())].into(), Some(at(4)), None);
+    assert_eq!([1, 2].map(|slot| history.address_counter(slot)), [None, Some(1)]);
+}
+
+#[test]
 fn an_unsigned_address_is_allowed_only_at_first_and_for_healing() {
     let mut history = History::default();
     assert!(history.allows("b"));

@@ -11,6 +11,8 @@ export const TOPICS: Record<string, Partial<Record<ActionName, string>>> = {
     'node.label': 'Label a node',
     'node.rename': 'Rename a node',
     'node.ntp': 'Set time servers',
+    'shell.set': 'Allow or forbid shells',
+    'node.declare.off': 'Declare a machine off',
     'node.revoke': 'Revoke a node',
   },
   Clusters: {
@@ -37,6 +39,7 @@ export const TOPICS: Record<string, Partial<Record<ActionName, string>>> = {
   Backups: {
     'cluster.backup': 'Back up a cluster',
     'cluster.restore': 'Restore a cluster',
+    'cluster.etcd.replace': 'Replace a damaged etcd member',
     'backup.schedule': 'Change the backup schedule',
     'backup.target.set': 'Add a backup target',
     'backup.target.remove': 'Remove a backup target',
@@ -49,6 +52,7 @@ export const TOPICS: Record<string, Partial<Record<ActionName, string>>> = {
     'drain.set': 'Edit the drain policy',
     'heal.set': 'Edit the healing policy',
     'heal.pause': 'Pause or resume healing',
+    'heal.etcd': 'Let healing replace etcd members',
   },
   Alerts: {
     'alert.acknowledge': 'Acknowledge an alert',

@@ -178,6 +178,13 @@ export const MACHINE_ORDERS: OrderSpecs = {
     args: (a, { site }) => [nodeArg(site, a.node), '--then', a.then],
     follow: () => [['nodes'], 'See the nodes'],
   },
+  'node.declare.off': {
+    derived: { host: ({ site }, a) => site.nodes.find(({ id }) => id === a.node)?.name ?? '' },
+    confirm: (a) => a.host,
+    warning: (a) => `If ${a.host} is only cut off and still runs, its pods will run twice and can damage their data.`,
+    command: 'qb node declare-off',
+    args: (a, { site }) => [nodeArg(site, a.node)],
+  },
   'node.ntp': {
     fields: {
       servers: {
@@ -189,6 +196,11 @@ export const MACHINE_ORDERS: OrderSpecs = {
     },
     command: 'qb node set-ntp',
     args: (a, { site }) => [nodeArg(site, a.node), ...(a.servers.length > 0 ? a.servers : ['--reset'])],
+  },
+  'shell.set': {
+    fields: { allow: { label: 'Who may open root shells' }, renew_s: { label: 'Renew every', initial: '15m' } },
+    command: 'qb node shell-policy',
+    args: (a) => ['--allow', a.allow, '--renew-every', `${a.renew_s}s`],
   },
   'token.mint': mintToken as OrderSpec<Actions['token.mint']>,
   'token.revoke': {
@@ -216,6 +228,14 @@ export const MACHINE_ORDERS: OrderSpecs = {
       `The control plane of ${a.cluster} at site ${site.trust.name} restarts three times. After the pause, all its old certificates and tokens are refused. If a node was stolen, revoke it first.`,
     command: 'qb cluster rotate-ca',
     args: (a) => [a.cluster, '--pause', `${a.pause_minutes}m`],
+  },
+  'cluster.etcd.replace': {
+    command: 'qb cluster replace-etcd',
+    args: (a, { site }) => [a.cluster, nodeArg(site, a.node)],
+  },
+  'heal.etcd': {
+    command: 'qb heal etcd',
+    args: (a) => [a.allowed ? 'on' : 'off'],
   },
   'cluster.ca.pause': {
     confirm: (a) => a.cluster,

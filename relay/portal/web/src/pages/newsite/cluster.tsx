@@ -60,7 +60,7 @@ export function Attach({ home, cluster }: { home: string; cluster: ClusterView }
   };
   return (
     <>
-      <p class="muted fld">With three control plane nodes, the cluster survives the loss of one.</p>
+      <p class="muted fld">With three control plane nodes, the Kubernetes API survives the loss of one.</p>
       <button type="button" class="btn p" onClick={choose}>Choose the nodes</button>
     </>
   );

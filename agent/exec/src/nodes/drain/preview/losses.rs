@@ -1,0 +1,112 @@
+//! What the sudden loss of each node would take down. Pure.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use qb_drivers::kube::{MIRROR, Pod};
+use qb_model::board::{LossEffect, Losses, NodeLoss};
+
+use super::Cluster;
+use super::lines::find_stranded;
+use super::placement::Placement;
+
+const CONTROL_PLANE: &str = "control-plane";
+
+/// Kind and full name of what a pod is a replica of. During a rollout, a Deployment has several ReplicaSets.
+fn workload(pod: &Pod) -> String {
+    let Some(owner) = pod.controller() else { return format!("pod {}", pod.full_name()) };
+    let hash = pod.metadata.labels.get("pod-template-hash");
+    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+    let (kind, name) = deployment.map_or((&*owner.kind, &*owner.name), |name| ("Deployment", name));
+    format!("{} {}/{name}", kind.to_lowercase(), pod.metadata.namespace)
+}
+
+/// Whether a pod is meant to keep running, on whichever node.
+fn is_lasting(pod: &Pod) -> bool {
+    !pod.belongs_to_node()
+        && !pod.is_terminating()
+        && pod.controller().is_none_or(|owner| owner.kind != "Job")
+}
+
+impl Cluster {
+    /// The control plane nodes without which no majority would have a ready etcd and API server.
+    fn needed_for_majority(&self) -> Vec<&str> {
+        let is_needed = |pod: &&Pod| {
+            let component = pod.metadata.labels.get("component").map(String::as_str);
+            pod.metadata.annotations.contains_key(MIRROR)
+                && matches!(component, Some("etcd" | "kube-apiserver"))
+        };
+        let failing = self.pods.iter().filter(is_needed).filter(|pod| !pod.is_ready());
+        let failing = BTreeSet::from_iter(failing.map(|pod| &pod.spec.node_name));
+        let all = || self.nodes.iter().filter(|node| node.is_control_plane());
+        let healthy = all().filter(|node| node.is_ready() && !failing.contains(&node.metadata.name));
+        let healthy = Vec::from_iter(healthy.map(|node| node.metadata.name.as_str()));
+        if healthy.len() > all().count() / 2 + 1 { Vec::new() } else { healthy }
+    }
+
+    /// By full name of the claim, the only node that reaches its volume.
+    fn local_volumes(&self) -> BTreeMap<String, &str> {
+        let bound = self.volumes.iter().filter(|volume| volume.status.phase == "Bound");
+        let local = bound.filter_map(|volume| {
+            let mut nodes = self.nodes.iter().filter(|node| volume.spec.node_affinity.allows(node));
+            let (only, claim) = (nodes.next()?, &volume.spec.claim_ref);
+            let claim = format!("{}/{}", claim.namespace, claim.name);
+            nodes.next().is_none().then_some((claim, only.metadata.name.as_str()))
+        });
+        local.collect()
+    }
+
+    /// Judges the loss of each node on its own. The work grows with nodes times pods, and the result fits a report.
+    pub(crate) fn losses(&self) -> Losses {
+        let mut effects = BTreeMap::<String, Vec<LossEffect>>::new();
+        self.find_effects(|node, kind, about, text| {
+            let effect = LossEffect { kind: kind.to_owned(), about: about.to_owned(), text: text.to_owned() };
+            effects.entry(node.to_owned()).or_default().push(effect);
+        });
+        let nodes = effects.into_iter().map(|(node, effects)| NodeLoss { node, effects, more: 0 });
+        let mut losses = Losses { nodes: nodes.collect(), more: 0 };
+        losses.nodes.sort_by_key(|NodeLoss { effects, .. }| {
+            Reverse((effects.first().is_some_and(|first| first.kind == CONTROL_PLANE), effects.len()))
+        });
+        losses.bound();
+        losses
+    }
+
+    /// Calls `add` with a node and the fields of a [`LossEffect`], for the most harmful kinds first.
+    fn find_effects(&self, mut add: impl FnMut(&str, &str, &str, &str)) {
+        if let [only] = self.nodes.as_slice() {
+            return add(&only.metadata.name, CONTROL_PLANE, "the cluster", "has no other node");
+        }
+        for node in self.needed_for_majority() {
+            add(node, CONTROL_PLANE, "the control plane", "has no majority");
+        }
+        let local = self.local_volumes();
+        for (claim, node) in &local {
+            add(node, "local-volume", &format!("pvc {claim}"), "has its volume on no other node");
+        }
+        let mut serving = BTreeMap::<String, BTreeSet<&str>>::new();
+        let mut movable = BTreeMap::<&String, Vec<(usize, &Pod)>>::new();
+        for (at, pod) in self.pods.iter().enumerate().filter(|(_, pod)| is_lasting(pod)) {
+            if pod.is_ready() {
+                serving.entry(workload(pod)).or_default().insert(&pod.spec.node_name);
+            }
+            let mut claims = pod.spec.volumes.iter().filter_map(|one| one.persistent_volume_claim.as_ref());
+            if !claims
+                .any(|claim| local.contains_key(&format!("{}/{}", pod.metadata.namespace, claim.claim_name)))
+            {
+                movable.entry(&pod.spec.node_name).or_default().push((at, pod));
+            }
+        }
+        for (workload, nodes) in &serving {
+            if let (Some(node), 1) = (nodes.first(), nodes.len()) {
+                add(node, "sole-replica", workload, "has no ready pod on another node");
+            }
+        }
+        let placement = Placement::of(self);
+        for (node, pods) in movable {
+            for (pod, why) in find_stranded(self, placement.without(std::slice::from_ref(node)), &pods) {
+                add(node, "no-room", &format!("pod {pod}"), &format!("fits on no other node: {why}"));
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Members find each other again after their addresses have changed. Loopback has no multicast.
+
+use anyhow::{Result, ensure};
+use qb_tests::site::Site;
+use qb_tests::wait::eventually;
+use serde_json::Value;
+
+use super::t40_relay::Linked;
+use super::{GROWN, SOON, grown};
+
+#[test]
+fn members_find_each_other_at_new_addresses() -> Result<()> {
+    let (mut linked, _) = Linked::founded(246, |_| ())?;
+    let result = story(&mut linked);
+    linked.or_logs(result);
+    Ok(())
+}
+
+fn story(linked: &mut Linked) -> Result<()> {
+    let site = &mut linked.site;
+    grown(site)?;
+    restart_at(site, [21, 22, 23])?;
+    together(site, "relay")?;
+
+    linked.relay.kill();
+    restart_at(site, [22, 21, 23])?;
+    together(site, "swap")?;
+
+    restart_at(site, [31, 32, 33])?;
+    eventually(SOON, "the site names the command", || {
+        let shown = qb_tests::http::get::<Value>(&site.agent("node-1")?.socket(), "/v1/sites/lyon")?;
+        let waits = &shown["waiting_on"][0];
+        ensure!(waits["command"] == "echo 127.0.246.31 >>/var/lib/qb/agent/peers", "{waits}");
+        Ok(())
+    })?;
+    for agent in &site.agents[1..] {
+        std::fs::write(agent.socket().with_file_name("peers"), "127.0.246.31\n")?;
+    }
+    together(site, "file")
+}
+
+/// Cuts the power, and starts the agents with these last bytes of their addresses.
+fn restart_at(site: &mut Site, lasts: [u8; 3]) -> Result<()> {
+    site.kill();
+    for (agent, last) in site.agents.iter_mut().zip(lasts) {
+        agent.spec.address = [127, 0, 246, last].into();
+    }
+    site.start()
+}
+
+fn together(site: &mut Site, way: &str) -> Result<()> {
+    eventually(GROWN * 2, &format!("{way}: all voters are connected, and take an order"), || {
+        let voters = site.view()?.voters;
+        ensure!(voters.len() == 3 && voters.iter().all(|voter| voter.connected), "{voters:?}");
+        site.qb.ok(&["node", "label", "node-1", &format!("found={way}"), "-y"]).map(drop)
+    })
+}
