@@ -110,9 +110,7 @@ pub use service::exec::{
 };
 pub use service::limits;
 pub use service::permits::{Grants, PermitGuard, Permits};
-pub use service::progress::{
-    StageDone, StageError, StepErrorKind, StepProgress, StepState, remedy_without_retry,
-};
+pub use service::progress::{StageDone, StageError, StepErrorKind, StepProgress, StepState};
 pub use service::raw;
 pub use service::socket::{About, Order, RemoteError, RemoteExec, Server, WireError};
 pub use software::bundle::ahead::{AheadRequest, Unpacked};

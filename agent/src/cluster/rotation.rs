@@ -9,6 +9,7 @@ use qb_model::NodeId;
 use qb_model::action::NodeRole;
 use qb_model::assignment::NodeResult;
 use qb_model::board::ApplyResult;
+use qb_model::board::remedy::without_retry;
 use qb_model::dsse::Purpose;
 use qb_model::plan::permits::legacy::in_maintenance;
 use qb_model::plan::rotation::{Turn, restarts, turn};
@@ -126,7 +127,7 @@ async fn take(
             Ok(Some(authority)) => break authority,
             Ok(None) => keys = Some(fetch(node, state, rotation).await?),
             Err(RemoteError::Stopped(error)) => {
-                let remedy = Vec::from_iter(qb_exec::remedy_without_retry(&error.remedy)).join("; ");
+                let remedy = Vec::from_iter(without_retry(&error.remedy)).join("; ");
                 return Err((error.text, remedy.replace("CLUSTER", cluster.name.as_str())));
             }
             Err(error) => return Err(wait(error)),

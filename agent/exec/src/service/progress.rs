@@ -41,14 +41,6 @@ impl StepErrorKind {
     }
 }
 
-/// The clauses of a remedy that still apply if the work is not retried. Executors of all releases send a remedy as one
-/// text, so a clause that promises a retry is recognized by these words.
-pub fn remedy_without_retry(remedy: &str) -> impl Iterator<Item = &str> {
-    const RETRY: [&str; 2] = ["tried again", "the step runs again"];
-    let clauses = remedy.split("; ").flat_map(|clause| clause.split(", then "));
-    clauses.filter(|clause| !clause.is_empty() && !RETRY.iter().any(|words| clause.contains(words)))
-}
-
 /// The state of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -179,6 +171,8 @@ impl StepError {
 
 #[cfg(test)]
 mod tests {
+    use qb_model::board::remedy::without_retry;
+
     use super::*;
 
     #[test]
@@ -199,7 +193,7 @@ mod tests {
     fn only_the_promise_of_a_retry_is_dropped() {
         let disk = StepError::disk("a", &std::io::Error::other("full")).remedy;
         let remedies = [disk.as_str(), "it is tried again; make room", "the step is tried again", ""];
-        let left = Vec::from_iter(remedies.into_iter().flat_map(remedy_without_retry));
+        let left = Vec::from_iter(remedies.into_iter().flat_map(without_retry));
         assert_eq!(left, ["check the disk (`df -h`, `dmesg`)", "make room"]);
     }
 }

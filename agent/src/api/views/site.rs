@@ -102,7 +102,7 @@ impl SiteData<'_> {
             );
             let remedy = ("operator", format!("echo {new} >>{STATE}/{PEERS_FILE}"));
             let waits = WaitingOn::person("site.leader", name, text, self.majority_lost(all), remedy);
-            return Some(waits.about_machine(missing.host.as_str()));
+            return Some(waits.on_machine(missing.host.as_str()));
         }
         Some(if alive < quorum {
             WaitingOn::person(

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use qb_exec::{RemoteError, StageError, remedy_without_retry};
+use qb_exec::{RemoteError, StageError};
 use qb_model::assignment::Assignment;
 use qb_model::board::StepState as Shown;
+use qb_model::board::remedy::{RemedyKind, without_retry};
 use qb_model::limits::UPGRADE_WHY_BYTES;
 use qb_model::plan::cluster_upgrade;
 use qb_model::site::permit::{Operation, Phase, Request};
 use qb_model::strict::is_plain_text;
-use qb_model::waiting::NODE_LOGS;
 
 use super::upgrade_start::{self, Begun, Start, Steps};
 use super::work::set_work;
@@ -154,7 +154,7 @@ async fn show_and_pause(reconciler: &Reconciler, order: &Assignment, tries: u32,
 /// The executor has logged all of it.
 pub(super) fn plain_reason(error: &StageError) -> String {
     // Steps promise another try, which does not happen after a rollback. The cluster's view names the log.
-    let remedy = remedy_without_retry(&error.remedy).filter(|part| !part.contains(NODE_LOGS));
+    let remedy = without_retry(&error.remedy).filter(|part| RemedyKind::decode(part) != RemedyKind::ReadLogs);
     let text =
         remedy.fold(format!("{}: {}", error.title, error.text), |text, part| format!("{text}; {part}"));
     let plain =

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use qb_drivers::bundle::{peek, signed_by};
 use qb_mesh::Lane;
-use qb_model::waiting::TRUST_PUBLISHER;
+use qb_model::board::remedy::trust_publisher;
 use qb_model::{Digest, Name, PublicKey};
 
 use super::{Bundles, fetch, publishers, remote};
@@ -30,7 +30,7 @@ pub(crate) async fn check(bundles: &Bundles, digest: &Digest) -> Result<(), (Str
          Otherwise an owner can trust it again",
         digest.short()
     );
-    Err((cause, format!("{TRUST_PUBLISHER} {name} {key}")))
+    Err((cause, trust_publisher(name, &key)))
 }
 
 /// The head of this node's copy, or else those of other nodes. Their signatures are not verified.

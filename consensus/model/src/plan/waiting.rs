@@ -3,11 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::Millis;
-
-/// How a machine's remedy refers to its own logs. [`WaitingOn::about_machine`] fills in the name.
-pub const NODE_LOGS: &str = "qb node logs NODE";
-/// Begins a machine's remedy for a publisher that is no longer trusted.
-pub const TRUST_PUBLISHER: &str = "qb bundle trust";
+use crate::reports::board::remedy::{self, RemedyKind};
 
 /// What ends a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,19 +81,24 @@ impl WaitingOn {
         }
     }
 
-    /// Says which machine a remedy is about that the machine itself worded. It is typed there, unless it asks the
-    /// machine from afar: then the name takes the place of `NODE`.
+    /// Says that the command is typed on this machine.
+    #[must_use]
+    pub fn on_machine(self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self }
+    }
+
+    /// Says who runs a remedy that the machine `host` itself has worded, and where. For a command that is worded here, use
+    /// [`Self::on_machine`].
     #[must_use]
     pub fn about_machine(self, host: &str) -> Self {
-        match self.command.as_ref().filter(|command| command.contains(NODE_LOGS)) {
-            Some(command) => {
-                Self { command: Some(command.replace(NODE_LOGS, &format!("qb node logs {host}"))), ..self }
+        let command = self.command.as_deref().unwrap_or_default();
+        match RemedyKind::decode(command) {
+            RemedyKind::ReadLogs => {
+                let command = Some(remedy::with_host_name(command, host));
+                Self { command, ..self }
             }
-            // An owner signs this on their own computer.
-            None if self.command.as_ref().is_some_and(|command| command.starts_with(TRUST_PUBLISHER)) => {
-                Self { role: Some("owner".to_owned()), ..self }
-            }
-            None => Self { host: Some(host.to_owned()), ..self },
+            RemedyKind::TrustPublisher => Self { role: Some("owner".to_owned()), ..self },
+            RemedyKind::OnMachine => self.on_machine(host),
         }
     }
 }

@@ -129,7 +129,7 @@ pub(super) fn silence(board: &Board, node: &NodeRecord, now: Millis) -> Option<W
 /// A wait for an operator, who must check the agent on `host`.
 fn check_agent(code: &str, subject: &str, text: String, since: Millis, host: &str) -> WaitingOn {
     let remedy = ("operator", "systemctl status qb-agent".to_owned());
-    WaitingOn::person(code, subject, text, since, remedy).about_machine(host)
+    WaitingOn::person(code, subject, text, since, remedy).on_machine(host)
 }
 
 /// What the node's executor reports about its current step.

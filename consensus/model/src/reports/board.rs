@@ -9,6 +9,7 @@ mod losses;
 mod maintenance;
 mod measure;
 mod node_report;
+pub mod remedy;
 mod replacement;
 mod still;
 mod subject;

@@ -12,6 +12,7 @@ mod static_pods;
 
 use std::time::Duration;
 
+use qb_model::board::remedy::without_retry;
 use qb_model::grant::{GrantContext, judge_grant};
 use qb_model::question::{Question, Reply, tunnel_name};
 use qb_model::statement::SignedBytes;
@@ -22,7 +23,6 @@ use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::security::access::TrustGrounds;
 use crate::service::exec::Exec;
-use crate::service::progress::remedy_without_retry;
 
 /// Time limit of the helper.
 const LIMIT: Duration = Duration::from_secs(45);
@@ -68,7 +68,7 @@ impl Exec {
         match self.0.run_job(task).await {
             Ok(Outcome::Answered(reply)) => Ok(reply),
             Ok(_) => Err("the helper sent no answer".to_owned()),
-            Err(e) => Err(remedy_without_retry(&e.remedy).fold(e.text, |text, part| text + "; " + part)),
+            Err(e) => Err(without_retry(&e.remedy).fold(e.text, |text, part| text + "; " + part)),
         }
     }
 }

@@ -114,16 +114,16 @@ impl Diagnosis<'_> {
         Some(match Fault::of(unit) {
             Fault::AddressLost => match &unit.address {
                 Some(AddressFault::Lost(Some(lost))) if lost.is_safe() => {
-                    run(format!("ip address add {lost}")).about_machine(host)
+                    run(format!("ip address add {lost}")).on_machine(host)
                 }
                 // The unit's state names the address, and what to change before a reboot.
-                Some(AddressFault::Overlap) => run("systemctl reboot".to_owned()).about_machine(host),
-                _ => run("ip address add ADDRESS/PREFIX dev DEVICE".to_owned()).about_machine(host),
+                Some(AddressFault::Overlap) => run("systemctl reboot".to_owned()).on_machine(host),
+                _ => run("ip address add ADDRESS/PREFIX dev DEVICE".to_owned()).on_machine(host),
             },
             Fault::ServiceDown => {
                 let down = units.iter().filter(|unit| Fault::of(unit) == Fault::ServiceDown);
                 let names = Vec::from_iter(down.map(|unit| unit.name.as_str()));
-                run(format!("systemctl restart {}", names.join(" "))).about_machine(host)
+                run(format!("systemctl restart {}", names.join(" "))).on_machine(host)
             }
             Fault::ServiceFailing if is_service(&unit.name) => logs(&unit.name),
             Fault::AddressChange
