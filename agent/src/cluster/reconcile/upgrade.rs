@@ -77,11 +77,9 @@ fn begun(reconciler: &Reconciler, order: &Assignment) -> Begun {
 /// Undoes the drain of an upgrade that was halted before it changed this node. Returns whether the order ends with that.
 pub(super) async fn call_off_if_halted(reconciler: &Reconciler, order: &Assignment, tries: u32) -> bool {
     let attempt = Attempt { reconciler, order, tries };
-    if attempt.is_halted() != Some(true) || begun(reconciler, order) != Begun::No {
-        return false;
-    }
-    attempt.end_drain().await;
     attempt.is_halted() == Some(true)
+        && begun(reconciler, order) == Begun::No
+        && upgrade_start::call_off(&attempt).await
 }
 
 /// Drains this node unless the site's policy says otherwise, and waits for the permit to restart its services.

@@ -34,14 +34,19 @@ pub(super) trait Steps: Sync {
     fn end_drain(&self) -> BoxFuture<'_, ()>;
 }
 
+/// Undoes the drain of a halted upgrade. Returns whether it is still halted afterwards, so that the order may end.
+pub(super) async fn call_off(steps: &dyn Steps) -> bool {
+    steps.end_drain().await;
+    steps.is_halted() == Some(true)
+}
+
 /// Drains the node and waits for the permit to restart its services. `may_drain` says that it has the permit to drain.
 pub(super) async fn wait(steps: &dyn Steps, begun: Begun, mut may_drain: bool) -> Result<Start, String> {
     let mut is_untouched = begun == Begun::No;
     loop {
         let is_halted = steps.is_halted().ok_or("the order is no longer active")?;
         if is_halted && is_untouched {
-            steps.end_drain().await;
-            if steps.is_halted() == Some(true) {
+            if call_off(steps).await {
                 return Ok(Start::CalledOff);
             }
             // The upgrade was ordered again meanwhile, and that result would halt it.
