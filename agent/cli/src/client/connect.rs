@@ -56,13 +56,33 @@ where
     Ok(sender)
 }
 
-/// What the cause of a failed connection says if a different node answers than before.
-pub const REPLACED: &str = "if you replaced that machine";
+/// Why a door cannot be used.
+struct Failure {
+    /// The reason, as part of a sentence.
+    cause: String,
+    /// Whether a different node answers there than before.
+    is_replaced: bool,
+}
 
-async fn open(target: &Target) -> Result<Connection, String> {
+impl From<String> for Failure {
+    fn from(cause: String) -> Self {
+        Self { cause, is_replaced: false }
+    }
+}
+
+/// Why none of several doors can be used.
+#[derive(Debug)]
+pub struct Unreached {
+    /// Each door with its reason.
+    pub causes: Vec<String>,
+    /// Whether a different node than before answers at one of them.
+    pub is_replaced: bool,
+}
+
+async fn open(target: &Target) -> Result<Connection, Failure> {
     match &target.door {
         #[cfg(windows)]
-        Door::Unix(_) => Err("no agent runs on Windows".to_owned()),
+        Door::Unix(_) => Err("no agent runs on Windows".to_owned().into()),
         #[cfg(unix)]
         Door::Unix(path) => {
             let stream = tokio::net::UnixStream::connect(path).await.map_err(|e| cause(&e))?;
@@ -79,10 +99,13 @@ async fn open(target: &Target) -> Result<Connection, String> {
             let stream = tokio_rustls::TlsConnector::from(Arc::clone(&config)).connect(name, stream).await;
             let stream = match (stream, proof.get()) {
                 (_, Some(Err(refusal @ tls::TlsRefusal::Changed { .. }))) => {
-                    return Err(format!("{refusal}; {REPLACED}: qb site use SITE --replaced-door {door}"));
+                    let cause = format!(
+                        "{refusal}; if you replaced that machine: qb site use SITE --replaced-door {door}"
+                    );
+                    return Err(Failure { cause, is_replaced: true });
                 }
-                (_, Some(Err(refusal))) => return Err(refusal.to_string()),
-                (Err(e), _) => return Err(format!("the TLS handshake failed: {e}")),
+                (_, Some(Err(refusal))) => return Err(refusal.to_string().into()),
+                (Err(e), _) => return Err(format!("the TLS handshake failed: {e}").into()),
                 (Ok(stream), _) => stream,
             };
             let node = proof.get().and_then(Result::ok);
@@ -156,30 +179,37 @@ fn cause(error: &std::io::Error) -> String {
 /// # Errors
 /// The reason, as part of a sentence.
 pub async fn connect(target: &Target) -> Result<Connection, String> {
+    open_in_time(target).await.map_err(|failure| failure.cause)
+}
+
+async fn open_in_time(target: &Target) -> Result<Connection, Failure> {
     tokio::time::timeout(CONNECT_TIMEOUT, open(target))
         .await
-        .unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        .unwrap_or_else(|_| Err("no answer in time".to_owned().into()))
 }
 
 /// Connects to the first of several doors that answers. Returns its position as well.
 ///
 /// # Errors
 /// The reason for each door.
-pub async fn race(targets: &[Target]) -> Result<(usize, Connection), Vec<String>> {
+pub async fn race(targets: &[Target]) -> Result<(usize, Connection), Unreached> {
     let mut waiting: FuturesUnordered<_> = targets
         .iter()
         .enumerate()
         .map(|(at, target)| async move {
             tokio::time::sleep(STAGGER.saturating_mul(u32::try_from(at).unwrap_or(u32::MAX))).await;
-            (at, connect(target).await)
+            (at, open_in_time(target).await)
         })
         .collect();
-    let mut causes = vec![String::new(); targets.len()];
+    let mut unreached = Unreached { causes: vec![String::new(); targets.len()], is_replaced: false };
     while let Some((at, result)) = waiting.next().await {
         match result {
             Ok(connection) => return Ok((at, connection)),
-            Err(cause) => causes[at] = format!("{}: {cause}", targets[at].door),
+            Err(failure) => {
+                unreached.causes[at] = format!("{}: {}", targets[at].door, failure.cause);
+                unreached.is_replaced |= failure.is_replaced;
+            }
         }
     }
-    Err(causes)
+    Err(unreached)
 }

@@ -5,7 +5,7 @@ use tokio::sync::Mutex;
 
 use crate::client::Client;
 use crate::client::api::Api;
-use crate::client::connect::{REPLACED, Target, race};
+use crate::client::connect::{Target, Unreached, race};
 use crate::door::{Door, RelayUrl};
 use crate::error::CliError;
 use crate::local::keyfile::Kind;
@@ -107,11 +107,11 @@ impl Ctx {
         let targets: Vec<Target> = doors.into_iter().map(target).collect();
         let (at, connection) = match race(&targets).await {
             Ok(first) => first,
-            Err(causes) if !self.completing && causes.iter().any(|cause| cause.contains(REPLACED)) => {
+            Err(Unreached { causes, is_replaced: true }) if !self.completing => {
                 let member = Box::pin(self.proven_member(current, targets, memory, key)).await;
                 return member.ok_or_else(|| unreachable(current, &causes));
             }
-            Err(causes) => return Err(unreachable(current, &causes)),
+            Err(unreached) => return Err(unreachable(current, &unreached.causes)),
         };
         let target = targets.into_iter().nth(at).ok_or_else(|| CliError::failed("No door was chosen."))?;
         if at > 0 {

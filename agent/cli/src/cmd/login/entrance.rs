@@ -90,7 +90,7 @@ impl Entrance {
         // Only a machine's certificate is compared with the site.
         let target = |door| Target { door, site: site.unwrap_or(connect::NO_SITE), memory: memory.clone() };
         let mut targets = Vec::from_iter(doors.into_iter().map(target));
-        let (at, connection) = connect::race(&targets).await.map_err(|causes| unreachable(&causes))?;
+        let (at, connection) = connect::race(&targets).await.map_err(|failed| unreachable(&failed.causes))?;
         let node = connection.node.map(|(node, _)| node);
         Ok(Self {
             client: Client::new(targets.swap_remove(at), connection, ctx.out.clone()),
