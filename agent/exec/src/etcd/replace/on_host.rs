@@ -63,6 +63,11 @@ impl Members {
         let is_own =
             |it: &Member| it.name == name || (it.name.is_empty() && it.peers.contains(&peer_url(job)));
         let (mut own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
+        // A member that lost its files may have begun an empty cluster, and answers with that one's list. This node would
+        // join it, even with a healthy member.
+        if others.len() * 2 <= urls.len() {
+            return Err(no_majority(host, "an etcd that answered does not know most of the control plane"));
+        }
         Ok(Self { own: own.pop(), others })
     }
 
@@ -85,13 +90,18 @@ impl Members {
             return Err(no_majority(host, "the other etcd members are not a majority"));
         }
         for other in &self.others {
-            if other.clients.is_empty()
-                || ask(host, &other.clients.join(","), &["endpoint", "health"]).await.is_err()
-            {
-                return Err(no_majority(
-                    host,
-                    &format!("the etcd member at {} is not healthy", other.peers.join(",")),
-                ));
+            let unhealthy =
+                || no_majority(host, &format!("the etcd member at {} is not healthy", other.peers.join(",")));
+            if other.clients.is_empty() {
+                return Err(unhealthy());
+            }
+            match ask(host, &other.clients.join(","), &["endpoint", "health"]).await {
+                Ok(_) => {}
+                // etcdctl calls every member unhealthy then, although there is a quorum and a recovery would be refused.
+                Err(error) if error.text.contains("Active Alarm") => {
+                    return Err(StepError::new("etcd has an alarm, which has to end first", REMEDY));
+                }
+                Err(_) => return Err(unhealthy()),
             }
         }
         Ok(())

@@ -32,6 +32,9 @@ struct Etcd {
     /// The id of this node's member, and whether it is a learner.
     own: Option<(u64, bool)>,
     is_third_down: bool,
+    /// Whether the second member has begun a cluster of its own, and is the one that answers.
+    is_second_alone: bool,
+    has_alarm: bool,
     changes: Vec<String>,
     calls: usize,
     /// The call that has its effect and never returns.
@@ -47,6 +50,10 @@ impl Programs for Arc<Mutex<Etcd>> {
             || (etcd.is_third_down && call.args[0] == "--endpoints=https://192.0.2.3:2379");
         match args[..] {
             _ if is_down => output.status = Some(1),
+            ["endpoint", "health"] if etcd.has_alarm => {
+                output.status = Some(1);
+                output.tail = "is unhealthy: Active Alarm(s): CORRUPT \nError: unhealthy cluster".to_owned();
+            }
             ["member", "list"] => {
                 let member = |n: u8, (id, is_learner): (u64, bool)| {
                     let url = |port: u16| [format!("https://192.0.2.{n}:{port}")];
@@ -54,6 +61,9 @@ impl Programs for Arc<Mutex<Etcd>> {
                 };
                 let mut all = vec![member(2, (2, false)), member(3, (3, false))];
                 all.extend(etcd.own.map(|own| member(1, own)));
+                if etcd.is_second_alone {
+                    all.truncate(1);
+                }
                 output.stdout = json!({"members": all}).to_string().into();
             }
             ["member", verb, what] => {
@@ -156,4 +166,22 @@ async fn nothing_changes_without_damage_or_without_a_majority() {
     assert_eq!(Record::read(&host.dir).unwrap().due(Some(INTENT), None), None);
     assert!(etcd.lock().changes.is_empty());
     assert_eq!(fs::read_to_string(temp.path().join(MANIFEST)).unwrap(), POD);
+}
+
+#[tokio::test]
+async fn nothing_changes_beside_an_empty_cluster_or_during_an_alarm() {
+    for (played, why) in [
+        (Etcd { own: Some((NEW, false)), is_second_alone: true, ..Etcd::default() }, "does not know most"),
+        (Etcd { own: Some((1, false)), has_alarm: true, ..Etcd::default() }, "has an alarm"),
+    ] {
+        let temp = tempfile::tempdir().unwrap();
+        let (host, etcd) = machine(temp.path(), played);
+        let order = job(Cause::Order(INTENT));
+        for result in [on_host::prepare(&host, &order).await, on_host::replace(&host, &order).await] {
+            let error = result.unwrap_err();
+            assert!(error.text.contains(why), "{error:?}");
+        }
+        assert!(etcd.lock().changes.is_empty());
+        assert_eq!(fs::read_to_string(temp.path().join(MANIFEST)).unwrap(), POD);
+    }
 }
