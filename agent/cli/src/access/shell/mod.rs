@@ -13,7 +13,7 @@ use qb_backup::shell::recording::{KEPT_BYTES, Recording, file_name, surplus};
 use qb_model::document::{Document as _, Grant, GrantScope, GrantTarget};
 use qb_model::envelope::Envelope;
 use qb_model::limits::GRANT_MS;
-use qb_model::orders::shell::{Down, Job, Message, Refusal, Up, WINDOW, approval_code, session_target};
+use qb_model::orders::shell::{Down, Job, Message, Refusal, Up, approval_code, session_target};
 use qb_model::{Name, Nonce16, PublicKey};
 use qb_portal::view::NodeView;
 use tokio::sync::mpsc::{Receiver, Sender};
@@ -175,13 +175,16 @@ impl Client<'_, '_> {
         let (to_output, mut written) = streams::writer(output);
         let (to_input, mut chunks) = tokio::sync::mpsc::channel(1);
         let mut unstarted = Some((input, to_input));
-        let (mut unacknowledged, mut unwritten, mut ended) = (0_usize, 0_usize, None);
+        let (mut backlog, mut unwritten, mut ended) = (streams::Backlog::default(), 0_usize, None);
         let (mut escape, mut resizes) = (terminal::Escape::default(), tokio::time::interval(RESIZE_EVERY));
         loop {
             if unwritten == 0
                 && let Some(ended) = ended
             {
                 return ended;
+            }
+            while let Some(bytes) = backlog.pop() {
+                self.send(Message::Input(bytes)).await?;
             }
             tokio::select! {
                 frame = incoming.recv(), if ended.is_none() => match frame.unwrap_or(Down::End) {
@@ -195,7 +198,7 @@ impl Client<'_, '_> {
                         streams::read(input.unwrap_or_else(|| terminal::stdin(self.raw.is_some())), to_input);
                     },
                     Down::Sealed(sealed) => match self.open(&sealed)? {
-                        Message::Ack => unacknowledged = unacknowledged.saturating_sub(1),
+                        Message::Ack => backlog.acknowledge(),
                         Message::Exit(result) => {
                             let explain = |why| CliError::failed(clean(&format!("{} {why}.", self.node.name)));
                             ended = Some(result.map_err(explain));
@@ -226,7 +229,7 @@ impl Client<'_, '_> {
                     unwritten -= 1;
                     self.send(Message::Ack).await?;
                 }
-                Some(chunk) = chunks.recv(), if unacknowledged < WINDOW => {
+                Some(chunk) = chunks.recv(), if backlog.has_room(self.raw.is_some()) => {
                     let mut bytes = chunk.map_err(|e| local("read the input", e))?;
                     if self.raw.is_some() && !bytes.is_empty() {
                         bytes = escape.filter(&bytes).ok_or_else(|| CliError::interrupted("You closed the session."))?;
@@ -234,8 +237,7 @@ impl Client<'_, '_> {
                             continue;
                         }
                     }
-                    unacknowledged += 1;
-                    self.send(Message::Input(bytes)).await?;
+                    backlog.push(bytes);
                 }
                 _ = resizes.tick(), if self.raw.is_some() => {
                     let current = terminal::size();

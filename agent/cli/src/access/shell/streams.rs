@@ -1,5 +1,6 @@
 //! Turns the tunnel, the input and the output of a session into channels, so that none of them can block a renewal.
 
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
@@ -12,6 +13,41 @@ use crate::access::question::Tunnel;
 
 /// After this time without a frame, several pings are missing, and the tunnel counts as lost.
 const SILENCE: Duration = Duration::from_secs(90);
+/// Most chunks of a terminal that wait for the machine. Each key can be one.
+const TYPED_AHEAD: usize = 1_024;
+
+/// Holds input back while the machine has not acknowledged [`WINDOW`] chunks.
+#[derive(Default)]
+pub(super) struct Backlog {
+    waiting: VecDeque<Vec<u8>>,
+    unacknowledged: usize,
+}
+
+impl Backlog {
+    /// Whether to read another chunk. A terminal is read ahead, or `~.` could not close a session that hangs.
+    pub(super) fn has_room(&self, is_terminal: bool) -> bool {
+        self.waiting.len() < if is_terminal { TYPED_AHEAD } else { 1 }
+    }
+
+    pub(super) fn push(&mut self, chunk: Vec<u8>) {
+        self.waiting.push_back(chunk);
+    }
+
+    /// Notes that the machine has consumed one chunk.
+    pub(super) fn acknowledge(&mut self) {
+        self.unacknowledged = self.unacknowledged.saturating_sub(1);
+    }
+
+    /// The oldest chunk, if it may be sent now.
+    pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
+        if self.unacknowledged >= WINDOW {
+            return None;
+        }
+        let chunk = self.waiting.pop_front()?;
+        self.unacknowledged += 1;
+        Some(chunk)
+    }
+}
 
 /// Carries frames over the tunnel. The receiver closes when that breaks.
 pub(super) fn frames(tunnel: Tunnel) -> (Sender<Up>, Receiver<Down>) {
@@ -74,4 +110,24 @@ pub(super) fn writer(mut to: impl Write + Send + 'static) -> (Sender<Message>, R
         }
     });
     (sender, receiver)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Backlog, WINDOW};
+
+    #[test]
+    fn only_a_terminal_is_read_on_while_the_machine_takes_no_input() {
+        let mut backlog = Backlog::default();
+        for _ in 0..WINDOW {
+            backlog.push(vec![0]);
+            assert_eq!(backlog.pop(), Some(vec![0]));
+        }
+        backlog.push(vec![1]);
+        assert!(backlog.has_room(true) && !backlog.has_room(false));
+        backlog.push(vec![2]);
+        assert_eq!(backlog.pop(), None);
+        backlog.acknowledge();
+        assert_eq!([backlog.pop(), backlog.pop()], [Some(vec![1]), None]);
+    }
 }
