@@ -56,6 +56,13 @@ impl From<qb_model::grant::GrantError> for Refusal {
     }
 }
 
+fn busy(granted: &Granted) -> Refusal {
+    let admin = granted.admin();
+    let text =
+        format!("{admin} has {TUNNELS_ADMIN} open tunnels at this node, which is the limit: close one");
+    Refusal { code: "busy", text }
+}
+
 async fn run<S>(tunnels: &Arc<Tunnels>, cluster: &Name, io: S) -> Result<(), qb_link::LinkError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -109,7 +116,13 @@ where
             Ok(())
         }
         GrantTarget::Apiserver => open(tunnels, granted, stream).await,
-        GrantTarget::ShellTunnel => super::shell::serve(tunnels, &handshake.ask.grant, stream).await,
+        GrantTarget::ShellTunnel => {
+            // Even a refused session keeps its tunnel until the client closes it.
+            let Some(_counted) = tunnels.count_tunnel(granted.admin()) else {
+                return refuse(&tunnels.node, cluster, stream, busy(&granted)).await;
+            };
+            super::shell::serve(tunnels, &handshake.ask.grant, stream).await
+        }
         GrantTarget::ShellApproval(_) => {
             if let Err(text) = super::shell::approve(tunnels, &granted, handshake.ask.grant) {
                 return refuse(&tunnels.node, cluster, stream, Refusal { code: "approval", text }).await;
@@ -211,11 +224,7 @@ where
         return refuse(&tunnels.node, &cluster, stream, Refusal { code: "not_here", text }).await;
     };
     let Some(_counted) = tunnels.count_tunnel(granted.admin()) else {
-        let text = format!(
-            "{} has {TUNNELS_ADMIN} open tunnels at this node, which is the limit: close one",
-            granted.admin()
-        );
-        return refuse(&tunnels.node, &cluster, stream, Refusal { code: "busy", text }).await;
+        return refuse(&tunnels.node, &cluster, stream, busy(&granted)).await;
     };
     answer(&mut stream, &TunnelAnswer::Open).await?;
     let opened = tunnels.node.site_now();
