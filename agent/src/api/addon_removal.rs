@@ -24,8 +24,8 @@ pub(super) async fn ask_executor(
 }
 
 /// Puts the cluster's answer in place of the lines that the site made from the manifest. Without an answer these stay, and
-/// the plan says so.
-fn merge(changes: &mut Vec<String>, answer: Result<Vec<String>, String>) {
+/// the plan says so. `level_line` follows its line, since `qb` hides the line at that index.
+fn merge(changes: &mut Vec<String>, level_line: &mut Option<usize>, answer: Result<Vec<String>, String>) {
     match answer {
         Ok(lines) => {
             let warnings = Vec::from_iter(
@@ -34,8 +34,10 @@ fn merge(changes: &mut Vec<String>, answer: Result<Vec<String>, String>) {
                     .filter(|line| line.starts_with("! site") || line.starts_with(HOOKS_NOT_RUN))
                     .cloned(),
             );
+            let about_level = level_line.and_then(|at| changes.get(at).cloned());
             changes.truncate(1);
             changes.extend(lines.iter().map(|line| clean_line(line)).chain(warnings));
+            *level_line = about_level.and_then(|wanted| changes.iter().rposition(|line| *line == wanted));
         }
         Err(why) => changes.push(format!(
             "! The cluster cannot be queried, so this plan does not show which objects stay: {}",
@@ -60,7 +62,7 @@ pub(super) async fn complete(node: &Arc<Node>, action: &Action, view: &mut PlanV
     let asked = ask_cluster(node, cluster, kind::ADDON_REMOVAL, &request, local);
     let answer = tokio::time::timeout(DEADLINE, asked).await;
     let late = |_| Err(format!("it did not answer within {} s", DEADLINE.as_secs()));
-    merge(&mut view.changes, answer.unwrap_or_else(late));
+    merge(&mut view.changes, &mut view.level_line, answer.unwrap_or_else(late));
     view.digest = plan::digest(view);
 }
 
@@ -72,17 +74,24 @@ mod tests {
     fn a_plan_has_the_clusters_objects_or_says_why_not() {
         let merged = |answer| {
             let mut changes = vec!["- add-on web".to_owned(), "  - Service a  unless".to_owned()];
-            merge(&mut changes, answer);
+            merge(&mut changes, &mut None, answer);
             changes
         };
         assert_eq!(merged(Ok(vec!["  - Service b\u{1b}".to_owned()])), ["- add-on web", "  - Service b"]);
         let mut with_hooks = vec!["- add-on web".to_owned(), format!("{HOOKS_NOT_RUN}Job a (pre-delete)")];
-        merge(&mut with_hooks, Ok(vec!["  - Service b".to_owned()]));
+        merge(&mut with_hooks, &mut None, Ok(vec!["  - Service b".to_owned()]));
         assert_eq!(with_hooks[1..], ["  - Service b", "! These hooks are not run: Job a (pre-delete)"]);
         let without = merged(Err("h1: upgrade it".to_owned()));
         assert!(
             without.len() == 3 && without[2].ends_with("which objects stay: h1: upgrade it"),
             "{without:?}"
         );
+    }
+
+    #[test]
+    fn the_index_of_the_warning_about_the_level_follows_it() {
+        let (mut changes, mut at) = (vec!["- add-on web".to_owned(), "! site  rises".to_owned()], Some(1));
+        merge(&mut changes, &mut at, Ok(vec!["  - Service a".to_owned(), "  - Service b".to_owned()]));
+        assert_eq!((at, changes[3].as_str()), (Some(3), "! site  rises"));
     }
 }
