@@ -111,15 +111,19 @@ pub(super) async fn apply(host: &Host, published: &Published, server: &str) -> R
     record(&host.dir, earlier.union(&change.wanted))?;
     configure(host, &change).await?;
     let (before, names) = certificate(&host.root)?;
-    let after = change.apply(&names);
-    if let Some(names) = &after {
+    let mut written = None;
+    if let Some(names) = change.apply(&names) {
         check_others(host).await?;
-        let new = serving::with_names(&before, names, &Authority::read(&host.root)?);
-        replace(&host.root, &new.map_err(|e| StepError::new(e.to_string(), AGAIN))?)?;
+        let new = serving::with_names(&before, &names, &Authority::read(&host.root)?);
+        let new = new.map_err(|e| StepError::new(e.to_string(), AGAIN))?;
+        replace(&host.root, &new)?;
+        written = Some(new);
     }
     if let Err(why) = await_served(host, server, &change).await {
         let text = format!("the endpoints are not served after {} s: {why}", RELOAD_LIMIT.as_secs());
-        if after.is_none() {
+        // A change of address may have signed it again meanwhile, and the earlier one lacks the new address.
+        let present = read(&host.root, serving::FILE)?;
+        if written.zip(present).is_none_or(|(written, present)| written != *present) {
             return Err(StepError::new(text, AGAIN));
         }
         replace(&host.root, &before)?;

@@ -20,6 +20,7 @@ use crate::security::certificates::serving;
 use crate::service::progress::StepError;
 
 pub(super) const ETCD_MANIFEST: &str = "etc/kubernetes/manifests/etcd.yaml";
+const API_SERVER_MANIFEST: &str = "etc/kubernetes/manifests/kube-apiserver.yaml";
 const PEER_CERTIFICATE: &str = "etc/kubernetes/pki/etcd/peer.crt";
 const SERVER_CERTIFICATES: [&str; 2] = [serving::FILE, "etc/kubernetes/pki/etcd/server.crt"];
 /// kubeadm's configuration, in the cluster's directory.
@@ -34,12 +35,14 @@ const FILES: [&str; 5] = [
 ];
 const NODE_IP: &str = "node-ip";
 const NAME_SERVER: &str = "echo nameserver";
-const CLIENT_URLS: &str = "advertise-client-urls";
+/// kubeadm's annotations in the two manifests. They have the node's address, whatever the flags say.
+const ETCD_ANNOTATION: &str = "etcd.advertise-client-urls";
+const API_SERVER_ANNOTATION: &str = "advertise-address.endpoint";
 /// A line with one of these has this node's address, and no other node's.
 const SETTINGS: [&str; 10] = [
     NODE_IP,
     NAME_SERVER,
-    CLIENT_URLS,
+    "advertise-client-urls",
     "advertise-address",
     "advertiseAddress:",
     "--bind-address=",
@@ -53,18 +56,32 @@ fn is_separator(c: char) -> bool {
     !c.is_ascii_digit() && c != '.'
 }
 
-/// The addresses other than `own` for which this node is configured. They are read where nobody sets another by hand. A file that
-/// cannot be read is no sign of a change.
+/// The first address that a file gives a setting. Only lines that [`with_address`] changes count: an address that stayed would restart
+/// the control plane in each round.
+fn address_of(text: &str, setting: &str) -> Option<Ipv4Addr> {
+    std::iter::once("").chain(text.lines()).zip(text.lines()).find_map(|(previous, line)| {
+        let is_value = setting == NODE_IP && previous.trim_end().ends_with(NODE_IP);
+        let value = if is_value { line } else { line.split_once(setting)?.1 };
+        value.split(is_separator).find_map(|word| word.parse().ok())
+    })
+}
+
+/// The addresses other than `own` for which this node is configured. They are read where nobody sets another by hand, and in each file
+/// that an upgrade or a change of options can put back. A file that cannot be read is no sign of a change.
 pub(super) fn old_addresses(root: &Dir, dir: &Dir, own: Ipv4Addr) -> BTreeSet<Ipv4Addr> {
     let find = |(dir, path, setting): (&Dir, &str, &str)| {
-        let text = read(dir, path).ok()??;
-        text.split_once(setting)?.1.split(is_separator).find_map(|word| word.parse().ok())
+        address_of(&read(dir, path).ok()??, setting).filter(|address| *address != own)
     };
-    [(dir, KUBEADM_CONFIG, NODE_IP), (root, KUBELET_UNIT, NAME_SERVER), (root, ETCD_MANIFEST, CLIENT_URLS)]
-        .into_iter()
-        .filter_map(find)
-        .filter(|address| *address != own)
-        .collect()
+    // An edited unit may name a real name server.
+    let is_unedited =
+        || Some(!OwnedFiles::open(dir, root).ok()?.is_foreign(&rel_path(KUBELET_UNIT).ok()?).ok()?);
+    let of_unit = find((root, KUBELET_UNIT, NAME_SERVER)).filter(|_| is_unedited() == Some(true));
+    let places = [
+        (dir, KUBEADM_CONFIG, NODE_IP),
+        (root, ETCD_MANIFEST, ETCD_ANNOTATION),
+        (root, API_SERVER_MANIFEST, API_SERVER_ANNOTATION),
+    ];
+    places.into_iter().filter_map(find).chain(of_unit).collect()
 }
 
 /// The name of the etcd member in its manifest.
@@ -161,7 +178,38 @@ fn replace(dir: &Dir, path: &str, text: &str) -> Result<(), StepError> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::config::options::stored::write;
+
+    #[test]
+    fn only_an_address_that_qb_or_kubeadm_wrote_is_a_sign_of_a_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let (root, own) = (Dir::open(folder.path()).unwrap(), Ipv4Addr::new(10, 0, 0, 1));
+        let found = || Vec::from_iter(old_addresses(&root, &root, own).iter().map(|old| old.octets()[3]));
+        let put = |path: &str, text: &str| write(&root, path, text).unwrap();
+        put(KUBEADM_CONFIG, "name: node-ip-a\nother: 10.0.0.9\n- name: node-ip\n  value: 10.0.0.1\n");
+        put(ETCD_MANIFEST, "- --advertise-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379\n");
+        let unit = "ExecStartPre=/bin/sh -c 'echo nameserver 10.0.0.2 >resolv.conf'\n";
+        put(KUBELET_UNIT, unit);
+        assert!(found().is_empty(), "{:?}", found());
+
+        let mut ours = OwnedFiles::open(&root, &root).unwrap();
+        ours.write(&rel_path(KUBELET_UNIT).unwrap(), unit.as_bytes(), 0o644).unwrap();
+        put(KUBEADM_CONFIG, "- name: node-ip\n  value: 10.0.0.3\n");
+        put(ETCD_MANIFEST, "kubeadm.kubernetes.io/etcd.advertise-client-urls: https://10.0.0.4:2379\n");
+        put(
+            API_SERVER_MANIFEST,
+            "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint: 10.0.0.5:6443\n",
+        );
+        assert_eq!(found(), [2, 3, 4, 5]);
+
+        let former = old_addresses(&root, &root, own);
+        for path in [KUBEADM_CONFIG, ETCD_MANIFEST, API_SERVER_MANIFEST, KUBELET_UNIT] {
+            put(path, &with_address(&read(&root, path).unwrap().unwrap(), &former, own));
+        }
+        assert!(found().is_empty(), "{:?}", found());
+    }
 
     #[test]
     fn only_the_nodes_own_address_is_replaced() {
