@@ -51,7 +51,10 @@ impl Record {
         } else if self.counter == 0 {
             self.counter = now.0;
         }
-        self.others.retain(|other| other.address != own.address);
+        // Virtual addresses that come and go would fill the list, and a link that is not in it can replace the member's.
+        let is_full = self.others.len() >= REMEMBERED;
+        let makes_room = |other: &LinkAddress| is_full && other.link == own.link && !all.contains(other);
+        self.others.retain(|other| other.address != own.address && !makes_room(other));
         for one in all.iter().filter(|one| one.address != own.address && host_v4(one).is_some()) {
             if !self.had(one) && self.others.len() < REMEMBERED {
                 self.others.push(one.clone());
@@ -148,6 +151,19 @@ mod tests {
             let chosen = record.replacement(&seen).map(|(address, wait)| format!("{address} {wait:?}"));
             assert_eq!(chosen.unwrap_or_default(), expected, "{usable}");
         }
+    }
+
+    #[test]
+    fn addresses_that_are_gone_make_room_for_a_new_link() {
+        let mut record = Record::default();
+        for last in 0..200 {
+            let all = list(&format!("10.0.0.1/24 dev eth0, 10.5.0.{last}/32 dev eth0"));
+            record.update(&all[0], &all, Millis(1));
+        }
+        let all = list("10.0.0.1/24 dev eth0, 10.9.0.1/24 dev wwan0");
+        record.update(&all[0], &all, Millis(1));
+        let seen = Seen { usable: all[1..].to_vec(), routed: Vec::new(), configured: None };
+        assert_eq!(record.replacement(&seen), None);
     }
 
     #[test]
