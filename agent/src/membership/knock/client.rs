@@ -95,6 +95,8 @@ fn targets(node: &Node, found: &[SocketAddr]) -> BTreeSet<SocketAddr> {
 const LONELY_AFTER: Duration = Duration::from_secs(4);
 /// How long a member with connections may be without a leader before it looks for the other members.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(15);
+/// Added to that for each member. All members ask the same ones, and each answer lists the whole site.
+const LEADERLESS_PER_MEMBER: Duration = Duration::from_millis(100);
 /// Most addresses at which it asks then.
 const LEADERLESS_KNOCKS: usize = 32;
 /// Knocks at a time. One at an outdated address takes seconds to fail.
@@ -146,7 +148,8 @@ pub async fn check_membership(node: Arc<Node>) {
             continue;
         }
         alone += CHECK_INTERVAL;
-        let limit = if connected { LEADERLESS_AFTER } else { LONELY_AFTER };
+        let members = u32::try_from(node.members().len()).unwrap_or(u32::MAX);
+        let limit = if connected { LEADERLESS_AFTER + LEADERLESS_PER_MEMBER * members } else { LONELY_AFTER };
         if alone >= limit {
             check_everywhere(&node, connected, &mut reported).await;
             alone = Duration::ZERO;
