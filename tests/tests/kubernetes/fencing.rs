@@ -50,6 +50,19 @@ spec:
       containers: [{name: c, image: "$(image)", command: [busybox, sleep, "86400"], volumeMounts: [{name: data, mountPath: /data}]}]
 END
 k -n checkout rollout status statefulset/ledger --timeout=120s"#;
+/// A webhook without a Service, so that the API refuses every update of a Node.
+const WEBHOOK: &str = r#"k apply -f - <<END
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: absent}
+webhooks:
+  - name: absent.example.com
+    clientConfig: {service: {namespace: checkout, name: absent}}
+    rules: [{apiGroups: [""], apiVersions: [v1], resources: [nodes], operations: [UPDATE]}]
+    failurePolicy: Fail
+    sideEffects: None
+    admissionReviewVersions: [v1]
+END"#;
 
 struct Site<'a> {
     lab: &'a Lab,
@@ -167,8 +180,10 @@ fn outages(site: &Site<'_>) -> Result<()> {
         site.await_renewals(25)?;
         site.on_all("pkill -CONT -x kube-apiserver; systemctl start qb-exec qb-agent")?;
         site.shop.await_return()?;
+        run(site.first, "a webhook for Nodes is down", WEBHOOK)?;
         witnesses("stop")?;
         site.await_renewals(20)?;
+        run(site.first, "it is deleted", "k delete validatingwebhookconfiguration absent")?;
         until(site.third, "the witnesses are missed", "grep 7445/udp /run/qb/fence/problem")?;
         witnesses("start")
     })

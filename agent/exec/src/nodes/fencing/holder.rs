@@ -178,7 +178,8 @@ impl<'a> Holder<'a> {
             if exists {
                 let metadata =
                     json!({"resourceVersion": node.metadata.resource_version, "annotations": {FENCE: text}});
-                api.patch(&object, &json!({"metadata": metadata}))
+                // The status takes annotations, too. A webhook for Nodes may run in a pod that waits for this write.
+                api.patch(&object.status(), &json!({"metadata": metadata}))
                     .await
                     .context("cannot annotate this Node")?;
             }
