@@ -166,7 +166,10 @@ impl<'a> Holder<'a> {
             (record, promise) = Record::new(&node, key, &witnesses, &[]);
         }
         record.serial.clone_from(&old.serial);
-        if is_due || is_ending || record != old || promise != lease.promise {
+        // The guard may have blocked a pod that began after the list of an earlier write.
+        let is_stuck = |pod: &Pod| !pod.is_terminating() && pods::is_blocked(Path::new("/"), &log_name(pod));
+        let has_stuck = is_listed && self.pods.iter().any(is_stuck);
+        if is_due || is_ending || has_stuck || record != old || promise != lease.promise {
             if !is_listed {
                 self.pods = pods_of(api, self.name).await?;
             }

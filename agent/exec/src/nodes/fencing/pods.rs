@@ -34,6 +34,11 @@ pub(super) fn started(root: &Path) -> BTreeSet<String> {
     names.filter(|name| !name.starts_with('.') && uid(name).len() == 36).collect()
 }
 
+/// Whether the kubelet is kept from starting a pod.
+pub(super) fn is_blocked(root: &Path, pod: &str) -> bool {
+    places(root, pod).0.is_file()
+}
+
 fn block(root: &Path, pod: &str) -> io::Result<()> {
     let (logs, aside) = places(root, pod);
     if logs.is_file() {
@@ -125,8 +130,9 @@ mod tests {
         for pod in ["n_p_1", "n_new_2"] {
             let create = || fs::create_dir_all(places(root, pod).0.join("c"));
             block(root, pod).and_then(|()| block(root, pod)).unwrap();
-            assert!(create().is_err());
+            assert!(create().is_err() && is_blocked(root, pod));
             unblock(root, pod).and_then(|()| unblock(root, pod)).and_then(|()| create()).unwrap();
+            assert!(!is_blocked(root, pod));
         }
         assert_eq!(fs::read_to_string(root.join(log)).unwrap(), "line");
     }
