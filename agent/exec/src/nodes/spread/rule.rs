@@ -24,9 +24,11 @@ parts! {
     DeploymentSpec { replicas: usize, selector: Selector, }
 }
 
-/// Whether qb created this budget and nobody has changed it.
+/// Whether qb created this budget and nobody has changed it. Somebody's copy has the label, too, but another name.
 pub(crate) fn is_own(budget: &Budget) -> bool {
-    budget.metadata.labels.contains_key(LABEL) && budget.metadata.generation <= 1
+    let ObjectMeta { name, labels, generation, owner_references, .. } = &budget.metadata;
+    let is_of = |deployment: &str| owner_references.iter().all(|owner| owner.name == deployment);
+    labels.contains_key(LABEL) && *generation <= 1 && name.strip_prefix("qb-").is_some_and(is_of)
 }
 
 impl Deployment {

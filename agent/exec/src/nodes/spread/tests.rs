@@ -85,7 +85,7 @@ fn a_pod_stays_if_it_cannot_go_elsewhere_or_would_lose_something() {
 
 #[test]
 fn a_budget_exists_only_while_it_cannot_block_a_drain_and_is_the_only_one() {
-    let cases: [(&str, Change); 7] = [
+    let cases: [(&str, Change); 8] = [
         ("delete 90, create 100", |seen| seen.budgets[0].status.disruptions_allowed = 0),
         ("create 0", |seen| seen.budgets.clear()),
         ("delete 0", |seen| seen.is_enabled = false),
@@ -95,6 +95,11 @@ fn a_budget_exists_only_while_it_cannot_block_a_drain_and_is_the_only_one() {
             seen.pods[1].status.conditions = vec![Condition { kind, status, ..Condition::default() }];
         }),
         ("delete 0", |seen| seen.budgets.push(from_value(json!({"spec": {"selector": {}}})).unwrap())),
+        ("delete 0", |seen| {
+            let mut copy = budget(&seen.deployment);
+            copy.metadata.name.push_str("-copy");
+            seen.budgets.push(copy);
+        }),
         // Somebody has edited it.
         ("", |seen| (seen.budgets[0].metadata.generation, seen.is_enabled) = (2, false)),
     ];
