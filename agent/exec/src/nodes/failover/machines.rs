@@ -17,6 +17,11 @@ pub(super) struct Findings<'a> {
     pub(super) answering: Vec<&'a HostName>,
 }
 
+/// Removes the addresses that no member has any more from `handled`, so that the loss of their next holder counts.
+pub(super) fn forget_unused(members: &[(&HostName, &str)], handled: &mut BTreeSet<Ipv4Addr>) {
+    handled.retain(|address| members.iter().any(|(_, used)| used.parse::<Ipv4Addr>() == Ok(*address)));
+}
+
 /// The `members` to check: those whose agents are `gone` and that were not `handled` yet, and handled ones whose agents are
 /// back. Members without an IPv4 address are left to Kubernetes.
 pub(super) fn to_check<'a>(
@@ -52,6 +57,15 @@ pub(super) fn judge<'a>(
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn an_address_is_forgotten_once_its_machine_has_another() {
+        let host: HostName = "a".parse().unwrap();
+        let (old, new) = (Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(10, 0, 1, 1));
+        let mut handled = BTreeSet::from([old, new]);
+        forget_unused(&[(&host, "10.0.1.1")], &mut handled);
+        assert_eq!(handled, BTreeSet::from([new]));
+    }
 
     #[test]
     fn a_machine_is_lost_once_for_each_silence_and_only_if_its_agent_is_gone() {

@@ -69,6 +69,7 @@ impl Exec {
         let peers = self.0.reported_peers().get(cluster).cloned().unwrap_or_default();
         let mut handled = HANDLED.lock().await;
         let members = Vec::from_iter(peers.iter().map(|peer| (&peer.host, peer.address.as_str())));
+        machines::forget_unused(&members, &mut handled);
         let checked = machines::to_check(&members, gone, &handled);
         let addresses = Vec::from_iter(checked.iter().map(|(_, address)| *address));
         let silent = silent_among(&addresses).await?;
