@@ -34,6 +34,9 @@ impl Planner<'_> {
         planned: &[PlannedNode],
     ) -> Vec<String> {
         let state = self.state;
+        if action.operations().contains(&Operation::PowerOff) {
+            return state.clusters().keys().filter_map(|cluster| self.fencing_warning(cluster)).collect();
+        }
         // An order's further operations follow from its first.
         let Some(operation) = action.operations().first().copied().filter(|it| it.needs_permit()) else {
             return Vec::new();
