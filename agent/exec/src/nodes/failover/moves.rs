@@ -123,16 +123,20 @@ pub(super) async fn advance(
 
 /// Marks a Node as unreachable, and returns the pods that it has once the scheduler avoids it.
 async fn mark(api: &mut Api, name: &str) -> Result<Vec<Pod>, ApiError> {
+    let mut is_refused = false;
     for _ in 0..ROUNDS {
         let node = api.find::<Node>(&Resource::Nodes.named(name)).await?.unwrap_or_default();
         let pods = pods_of(api, name).await?;
-        let patches = movable::marks(&node, &pods, &timestamp());
+        // A webhook that refuses one pod's status must not keep the others on the machine.
+        let marks_pods = !is_refused;
+        let patches = movable::marks(&node, if marks_pods { &pods } else { &[] }, &timestamp());
         if patches.is_empty() {
             return Ok(pods);
         }
         for (object, patch) in &patches {
             match api.patch(object, patch).await {
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
+                Err(error) if error.is_refusal() && marks_pods => is_refused = true,
                 sent => sent?,
             }
         }
@@ -170,4 +174,44 @@ async fn delete_movable(api: &mut Api, pods: &[Pod]) -> Result<(usize, Option<St
         }
     }
     Ok((count, refused))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::{Arc, Mutex};
+
+    use axum::Json;
+    use axum::http::{Method, StatusCode, Uri};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::security::tls::client::Connection;
+
+    #[tokio::test]
+    async fn a_node_is_marked_although_a_webhook_refuses_the_status_of_its_pod() {
+        let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        let pod = json!({"metadata": {"name": "a", "namespace": "n"}, "status": ready});
+        let node = Arc::new(Mutex::new(json!({"metadata": {"name": "h1"}, "status": ready})));
+        let shared = Arc::clone(&node);
+        let router = axum::Router::new().fallback(move |method: Method, uri: Uri, body: String| {
+            let mut node = shared.lock().unwrap();
+            let patch: Value = serde_json::from_str(&body).unwrap_or_default();
+            let mut answer = (StatusCode::OK, Json(node.clone()));
+            match (method.as_str(), uri.path()) {
+                ("GET", "/api/v1/nodes/h1") => {}
+                ("GET", "/api/v1/pods") => answer.1 = Json(json!({"metadata": {}, "items": [pod]})),
+                ("PATCH", "/api/v1/nodes/h1/status") => node["status"] = patch["status"].clone(),
+                ("PATCH", "/api/v1/nodes/h1") => node["spec"] = patch["spec"].clone(),
+                _ => answer.0 = StatusCode::FORBIDDEN,
+            }
+            std::future::ready(answer)
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let mut api = Api::new(Connection::open_plain(address, LIMIT).await.unwrap());
+        assert_eq!(mark(&mut api, "h1").await.unwrap().len(), 1);
+        assert_eq!(node.lock().unwrap()["spec"]["taints"][0]["key"], "node.kubernetes.io/unreachable");
+    }
 }
