@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 const SHORT_WAIT: Duration = Duration::from_secs(10);
 /// The same for any other address, since the lost one may only be late.
 const LONG_WAIT: Duration = Duration::from_secs(60);
+/// How the names of wireless, mobile and dial-up links begin. Such a link often comes up only while the cable is out.
+const BACKUP_LINKS: [&str; 3] = ["wl", "ww", "ppp"];
 /// Most entries in each list of a [`Record`].
 const REMEMBERED: usize = 64;
 
@@ -72,6 +74,12 @@ impl Record {
         on_link.any(|other| other.address == one.address || !self.is_own_link(one))
     }
 
+    /// Whether the member may change to this other link: it was there before, or it is a wired one that was unused.
+    fn may_change_to(&self, one: &LinkAddress) -> bool {
+        let is_backup = BACKUP_LINKS.iter().any(|prefix| one.link.starts_with(prefix));
+        self.former.iter().any(|former| former.link == one.link) || !(is_backup || self.had(one))
+    }
+
     /// The address that replaces the lost one, and how long it must last first. None if there is none, or several fit.
     pub(super) fn replacement(&self, seen: &Seen) -> Option<(Ipv4Addr, Duration)> {
         if let Some(named) = seen.usable.iter().find(|one| Some(one.address) == seen.configured) {
@@ -89,8 +97,8 @@ impl Record {
                 // The new address may have come a while before the old one went.
                 (true, true) if is_routed => LONG_WAIT,
                 // The cable is in another port.
-                (false, false) => LONG_WAIT,
-                (_, true) => return None,
+                (false, _) if self.may_change_to(one) => LONG_WAIT,
+                _ => return None,
             };
             Some(((!self.is_own_link(one), !is_routed), host_v4(one)?, wait))
         };
@@ -138,6 +146,8 @@ mod tests {
             ("", "", "", ""),
             ("10.1.0.1/24 dev eth0, 10.2.0.1/24 dev usb0", "10.2.0.1", "", "10.1.0.1 10s"),
             ("10.1.0.1/24 dev eth1", "", "", "10.1.0.1 60s"),
+            ("10.1.0.1/24 dev wlan0, 10.2.0.1/24 dev wwp0s1", "10.2.0.1", "", ""),
+            ("10.1.0.1/24 dev wlan0", "", "10.1.0.1", "10.1.0.1 10s"),
             ("169.254.3.4/16 dev eth0, fd00::1/64 dev eth0", "169.254.3.4", "", ""),
             ("10.0.0.7/32 dev eth0, 10.0.0.8/24 dev eth0:1", "10.0.0.7", "", ""),
             ("10.0.0.9/24 dev eth0, 10.9.7.7/24 dev wwan0", "10.9.7.7", "", ""),
@@ -151,6 +161,15 @@ mod tests {
             let chosen = record.replacement(&seen).map(|(address, wait)| format!("{address} {wait:?}"));
             assert_eq!(chosen.unwrap_or_default(), expected, "{usable}");
         }
+    }
+
+    #[test]
+    fn a_member_returns_to_its_former_link() {
+        let (all, mut record) = (list("10.0.0.1/24 dev eth0, 10.9.0.1/24 dev usb0"), Record::default());
+        record.update(&all[0], &all[..1], Millis(1));
+        record.update(&all[1], &all, Millis(2));
+        let seen = Seen { usable: all[..1].to_vec(), routed: Vec::new(), configured: None };
+        assert_eq!(record.replacement(&seen), Some((Ipv4Addr::new(10, 0, 0, 1), LONG_WAIT)));
     }
 
     #[test]
