@@ -2,6 +2,7 @@
 //! h3 when a stage begins. `power` has the loss of each single machine.
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::fleet::Packages;
 use qb_tests::kubernetes::shop::Shop;
 use qb_tests::lab::watchdog::{DEVICE, Watchdogs, wait_protected};
 use qb_tests::lab::{Host, Lab};
@@ -16,6 +17,7 @@ const STAGES: &[Stage] = &[
     ("volume", volume),
     ("declared", declared),
     ("outages", outages),
+    ("agents", agents),
     ("switch", dead_switch),
     ("off", off),
 ];
@@ -186,6 +188,20 @@ fn outages(site: &Site<'_>) -> Result<()> {
         run(site.first, "it is deleted", "k delete validatingwebhookconfiguration absent")?;
         until(site.third, "the witnesses are missed", "grep 7445/udp /run/qb/fence/problem")?;
         witnesses("start")
+    })
+}
+
+/// Agents and executors are frozen for longer than a takeover would take, and then one machine's are upgraded.
+fn agents(site: &Site<'_>) -> Result<()> {
+    let (packages, folder) = (Packages::find()?, tempfile::tempdir()?);
+    let newer = packages.newer(&packages.deb("qb-agent")?, "99.0.0-1", folder.path(), "true")?;
+    site.spares("till", || {
+        site.on_all("systemctl kill -s STOP qb-agent qb-exec")?;
+        site.await_renewals(45)?;
+        site.on_all("systemctl kill -s CONT qb-agent qb-exec || true")?;
+        site.third.push(&newer, "/root/newer.deb")?;
+        site.third.apt_install("/root/newer.deb")?;
+        site.await_renewals(20)
     })
 }
 
