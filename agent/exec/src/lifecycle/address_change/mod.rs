@@ -135,7 +135,7 @@ impl Exec {
         let text = match result {
             Ok(None | Some(Waiting::Unreported)) => return,
             Ok(Some(waiting @ Waiting::Quorum)) => {
-                format!("{waiting}; if most of them are lost for good, run `qb cluster recover {cluster}`")
+                format!("{waiting}; if most of them are lost permanently, run `qb cluster recover {cluster}`")
             }
             Ok(Some(waiting)) => waiting.to_string(),
             Err(error) => format!("{}; {}", error.text, error.remedy),
