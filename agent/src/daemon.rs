@@ -95,23 +95,35 @@ pub async fn run(prepared: Prepared, stop: impl Future<Output = ()>) -> Result<(
         "agent is ready"
     );
     let ended = wait_for_end(&node, &mesh, stop).await;
-    let why = ended.as_deref().unwrap_or("a stop was requested");
+    let why = match &ended {
+        End::Requested => "a stop was requested",
+        End::Restart(why) | End::Failure(why) => why,
+    };
     tracing::info!("the agent is stopping: {why}");
     qb_service::stopping(&format!("ending: {why}"));
     if tokio::time::timeout(END, end(&node, mesh)).await.is_err() {
         tracing::warn!("some parts of the agent did not end within {} s", END.as_secs());
     }
-    match ended {
-        None => {
-            if let Err(e) = record.end() {
-                tracing::warn!(
-                    "cannot record that this stop was requested, so the next start counts it as a crash: {e}"
-                );
-            }
-            Ok(())
-        }
-        Some(why) => bail!("{why}"),
+    if !matches!(ended, End::Failure(_))
+        && let Err(e) = record.end()
+    {
+        tracing::warn!(
+            "cannot record that this stop was planned, so the next start counts it as a crash: {e}"
+        );
     }
+    match ended {
+        End::Requested => Ok(()),
+        // systemd restarts only a service that has failed.
+        End::Restart(why) | End::Failure(why) => bail!("{why}"),
+    }
+}
+
+/// Why the agent ends.
+enum End {
+    Requested,
+    /// It needs another address. That is planned, and so raises no alert.
+    Restart(String),
+    Failure(String),
 }
 
 impl Agent {
@@ -137,7 +149,6 @@ impl Agent {
         tasks.spawn(duplicates::run(node.clone(), self.duplicates.clone(), services.proposer.clone()));
         tasks.spawn(entry::run(node.clone(), services.proposer.clone(), token));
         tasks.spawn(knock::client::check_membership(node.clone()));
-        tasks.spawn(address::watch(node.clone()));
 
         // The site's state.
         tasks.spawn(node_commands::announce(node.clone(), self.commands.clone()));
@@ -331,8 +342,8 @@ fn check_ports(config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the agent has to end. Returns the reason, or `None` if `stop` completed.
-async fn wait_for_end(node: &Arc<Node>, mesh: &MeshTask, stop: impl Future<Output = ()>) -> Option<String> {
+/// Waits until the agent has to end, or `stop` completes.
+async fn wait_for_end(node: &Arc<Node>, mesh: &MeshTask, stop: impl Future<Output = ()>) -> End {
     let mut ending = node.ending.subscribe();
     let consensus = node.consensus.get();
     let fatal = async {
@@ -348,10 +359,11 @@ async fn wait_for_end(node: &Arc<Node>, mesh: &MeshTask, stop: impl Future<Outpu
         }
     };
     tokio::select! {
-        () = stop => None,
-        why = fatal => Some(format!("consensus had to stop: {why}{}", disk_remedy(&node.config.state))),
-        why = requested => why,
-        () = mesh.stopped() => Some("the mesh stopped unexpectedly".into()),
+        () = stop => End::Requested,
+        why = address::watch(node) => End::Restart(why),
+        why = fatal => End::Failure(format!("consensus had to stop: {why}{}", disk_remedy(&node.config.state))),
+        why = requested => why.map_or(End::Requested, End::Failure),
+        () = mesh.stopped() => End::Failure("the mesh stopped unexpectedly".into()),
     }
 }
 

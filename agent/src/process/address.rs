@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::context::node::Node;
@@ -27,15 +26,13 @@ pub(super) async fn of_member(socket: Option<&Path>, configured: Option<IpAddr>)
     tokio::time::timeout(EXECUTOR_DEADLINE, exec.member_address(configured)).await.ok()?.ok()?
 }
 
-/// Ends the agent when nobody can reach it at its address. The next start uses the best one that the machine has then.
-pub async fn watch(node: Arc<Node>) {
+/// Returns why the agent has to restart, once nobody can reach it at its address. The next start uses the best one that the
+/// machine has then.
+pub async fn watch(node: &Node) -> String {
     let address = node.config.address;
     let (mut missing, mut alone) = (0, 0_u32);
-    let why = loop {
-        tokio::select! {
-            () = node.next_round(CHECK_INTERVAL) => {}
-            () = node.cancel.cancelled() => return,
-        }
+    loop {
+        node.next_round(CHECK_INTERVAL).await;
         missing = if host::has_address(address) { 0 } else { missing + 1 };
         let configured = (!node.config.address_is_chosen).then_some(address);
         let is_member = node.site().node(&node.id()).is_some_and(|own| own.phase.cluster().is_some());
@@ -51,7 +48,7 @@ pub async fn watch(node: Arc<Node>) {
                 "this machine no longer has the address {address}: the agent restarts and uses the current one"
             );
         }
-        alone = if may_move(&node) { alone.saturating_add(1) } else { 0 };
+        alone = if may_move(node) { alone.saturating_add(1) } else { 0 };
         if alone >= ALONE_ALLOWED
             && let Some(better) = address::better(&address::see(&node.enrolment.seeds), address)
         {
@@ -59,8 +56,7 @@ pub async fn watch(node: Arc<Node>) {
                 "no member is reachable from {address}: the agent restarts and uses {better}, which has a route to the site"
             );
         }
-    };
-    node.ending.send_replace(Some(why));
+    }
 }
 
 /// A node that reaches anybody stays where it is, and so does the only one of a site. In a cluster, the executor decides.

@@ -68,6 +68,11 @@ impl Site<'_> {
     /// Cuts the power of all hosts, and starts the first `count` in 10.SUBNET.0.0/24. Returns when they were switched on.
     fn ship(&mut self, subnet: u8, count: usize) -> Result<Instant> {
         self.hosts.iter().try_for_each(Host::kill)?;
+        self.start_in(subnet, count)
+    }
+
+    /// The same for hosts that are off.
+    fn start_in(&mut self, subnet: u8, count: usize) -> Result<Instant> {
         self.leases =
             self.hosts.iter().map(|host| Ipv4Addr::new(10, subnet, 0, 100 + host.index())).collect();
         self.replace_router()?;
@@ -120,7 +125,9 @@ fn one(site: &mut Site<'_>) -> Result<()> {
     site.replace_router()?;
     let begun = Instant::now();
     site.hosts[last].renew_lease()?;
-    site.await_move(&format!("one of {}, running", site.hosts.len()), begun)
+    site.await_move(&format!("one of {}, running", site.hosts.len()), begun)?;
+    let is_planned = r#"tr -d ' \n' </var/lib/qb/agent/starts | grep -E '"asked":true[}],[{]"at":[0-9]+,"asked":false[}][]]'"#;
+    shell::run(&site.hosts[last], "the agent's restart does not count as a crash", is_planned)
 }
 
 fn all(site: &mut Site<'_>) -> Result<()> {
@@ -148,6 +155,17 @@ fn power_cut(site: &mut Site<'_>) -> Result<()> {
     let begun = Instant::now();
     site.lab.boot_again([3])?;
     site.await_move("the machine that stayed off", begun)
+}
+
+/// The new router's range is that of the pods. The alert's remedy is another range and a reboot.
+fn clash(site: &mut Site<'_>) -> Result<()> {
+    site.ship(244, site.hosts.len())?;
+    let named = r#"qb alert list -o json | grep "in the cluster's network 10.244.0.0/16"
+        qb cluster show main | grep 'systemctl reboot'; test ! -e $own/address-change.json"#;
+    shell::until(&site.hosts[0], "an alert names the clash", named)?;
+    site.hosts.iter().try_for_each(Host::power_off)?;
+    let begun = site.start_in(75, site.hosts.len())?;
+    site.await_move("after a clash with the pod network", begun)
 }
 
 fn join(site: &mut Site<'_>) -> Result<()> {
@@ -202,7 +220,7 @@ fn a_single_machine_moves() -> Result<()> {
     let lab = Lab::create("t-move-one")?;
     let [one, all, ..] = &STAGES;
     let hosts = ready::pool(&lab, 1)?;
-    story(&lab, &hosts, &[all, one])?;
+    story(&lab, &hosts, &[all, one, &("clash", clash)])?;
     shell::run(
         &hosts[0],
         "root's kubeconfig still works",
