@@ -36,6 +36,7 @@ use super::plan::Planner;
 use super::{intents, metrics};
 use crate::api::services::Services;
 use crate::monitor::board;
+use crate::site::clocks::await_recent_head;
 use crate::site::{epochs, read_index};
 use crate::software::bundles;
 use crate::uplink::receipts::Receipts;
@@ -186,6 +187,7 @@ impl Site for AgentSite {
     }
 
     async fn head(&self) -> Answer<Head> {
+        await_recent_head(&self.with.node).await;
         Ok(self.with_data(false, |data| data.head()).await)
     }
 
@@ -348,6 +350,7 @@ impl Site for AgentSite {
     }
 
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        await_recent_head(&self.with.node).await;
         let state = self.with.node.site();
         let max_bytes = self.receipts.as_ref().map(|_| AUDIT_LINK_BYTES);
         Ok(AuditExport {

@@ -169,6 +169,24 @@ pub fn is_idle(clocks: &Clocks, state: &SiteState) -> bool {
     state.founded() && newest.is_idle(clocks.time(state))
 }
 
+/// Waits for a short time while the site has a leader and a head that is too old to anchor an intent. After a site was off for
+/// days, the leader's first tick comes a moment after its election.
+pub async fn await_recent_head(node: &Node) {
+    const LIMIT: Duration = Duration::from_secs(3);
+    const PAUSE: Duration = Duration::from_millis(50);
+    let is_outdated = |state: &SiteState| {
+        state.founded()
+            && node.site_now().since(state.newest_head_time()) > state.trust().policy().anchor_max_age_ms
+    };
+    let recent = async {
+        while is_outdated(&node.site()) && node.raft().leader.is_some() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    // The site's time may stand still. The refusal of the intent then says so.
+    _ = tokio::time::timeout(LIMIT, recent).await;
+}
+
 /// Logs and publishes once that the site's time stands still. Called with each report of this node.
 pub fn check_lag(node: &Node, clocks: &Clocks) {
     let state = node.site();
