@@ -1,7 +1,8 @@
 //! An executor's signature of its member's address.
 //!
 //! The key is that of the kubelet's client certificate. No agent can read it, and every member already has the authority
-//! that verifies it, also in a cluster that an older release made.
+//! that verifies it, also in a cluster that an older release made. The certificate has the member's name, which cannot change
+//! while the node is in a cluster.
 
 use qb_model::assignment::Member;
 use qb_model::assignment::history::Owner;
@@ -46,9 +47,9 @@ impl AddressProof {
         Some(Self { counter, certificate: CertificateDer::from_pem_slice(pem).ok()?.to_vec(), signature })
     }
 
-    /// Whether a node of one of the `authorities` (PEM) signed it. An expired certificate counts: a machine that was stored
-    /// for months can renew it only after the cluster runs again.
-    fn is_valid(&self, authorities: &[u8], slot: u16, address: &str) -> bool {
+    /// Whether the kubelet of `host` signed it, with a certificate from one of the `authorities` (PEM). An expired certificate
+    /// counts: a machine that was stored for months can renew it only after the cluster runs again.
+    fn is_valid(&self, authorities: &[u8], host: &str, slot: u16, address: &str) -> bool {
         let Ok((_, node)) = X509Certificate::from_der(&self.certificate) else { return false };
         let has_signed = |signer: &X509Certificate<'_>, bytes: &[u8], signature: &[u8]| {
             verifies(&signer.public_key().subject_public_key.data, bytes, signature)
@@ -60,7 +61,7 @@ impl AddressProof {
         });
         let user = node.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         is_issued
-            && user.is_some_and(|user| user.starts_with("system:node:"))
+            && user.and_then(|user| user.strip_prefix("system:node:")) == Some(host)
             && has_signed(&node, &message(slot, address, self.counter), &self.signature)
     }
 }
@@ -83,7 +84,7 @@ impl Exec {
     /// Verifies and records the address of another member.
     ///
     /// # Errors
-    /// The proof is not for this address and slot, not from a node of the cluster, or outdated.
+    /// The proof is not for this address and slot, not from that member's kubelet, or outdated.
     pub(crate) fn accept_address(
         &self,
         trust: &TrustState,
@@ -93,7 +94,7 @@ impl Exec {
     ) -> Result<(), String> {
         let authorities =
             std::fs::read(format!("/{AUTHORITY}")).map_err(|e| format!("cannot read /{AUTHORITY}: {e}"))?;
-        if !proof.is_valid(&authorities, member.slot, &member.address) {
+        if !proof.is_valid(&authorities, member.host.as_str(), member.slot, &member.address) {
             return Err(format!(
                 "the executor of {} has not signed the address {}",
                 member.host, member.address
@@ -114,7 +115,7 @@ mod tests {
     use crate::kubernetes::authority::{Authority, Subject};
 
     #[test]
-    fn a_proof_holds_only_for_what_a_node_of_the_cluster_signed() {
+    fn a_proof_holds_only_for_what_the_member_itself_signed() {
         let (own, other) = (Authority::for_test(), Authority::for_test());
         let by = |user| {
             let expired = own.issue(Subject { group: "system:nodes", user }, Millis(1 << 40), 1_000).unwrap();
@@ -122,10 +123,12 @@ mod tests {
         };
         let (proof, both) =
             (by("system:node:h1"), [other.certificate.as_bytes(), own.certificate.as_bytes()].concat());
-        assert!(proof.is_valid(&both, 1, "10.0.0.1"));
-        assert!(!proof.is_valid(&both, 2, "10.0.0.1") && !proof.is_valid(&both, 1, "10.0.0.2"));
-        assert!(!proof.is_valid(other.certificate.as_bytes(), 1, "10.0.0.1"));
-        assert!(!by("alice").is_valid(&both, 1, "10.0.0.1"));
-        assert!(!AddressProof { counter: 8, ..proof }.is_valid(&both, 1, "10.0.0.1"));
+        assert!(proof.is_valid(&both, "h1", 1, "10.0.0.1"));
+        assert!(!proof.is_valid(&both, "h1", 2, "10.0.0.1") && !proof.is_valid(&both, "h1", 1, "10.0.0.2"));
+        assert!(!proof.is_valid(other.certificate.as_bytes(), "h1", 1, "10.0.0.1"));
+        assert!(!by("system:node:h2").is_valid(&both, "h1", 1, "10.0.0.1"));
+        assert!(!by("h1").is_valid(&both, "h1", 1, "10.0.0.1"));
+        assert!(!by("alice").is_valid(&both, "h1", 1, "10.0.0.1"));
+        assert!(!AddressProof { counter: 8, ..proof }.is_valid(&both, "h1", 1, "10.0.0.1"));
     }
 }
