@@ -16,7 +16,7 @@ use crate::kubernetes::authority::Authority;
 use crate::kubernetes::kubeadm::{MANIFESTS, PARTS};
 use crate::kubernetes::pod_identity::KUBELET_UNIT;
 use crate::lifecycle::rollback;
-use crate::security::certificates::serving;
+use crate::security::certificates::{on_host as renewal, serving};
 use crate::service::progress::StepError;
 
 pub(super) const ETCD_MANIFEST: &str = "etc/kubernetes/manifests/etcd.yaml";
@@ -125,7 +125,11 @@ pub(super) fn only(own: Ipv4Addr, addresses: &BTreeSet<Ipv4Addr>) -> NameChange 
 ///
 /// # Errors
 /// A certificate or its authority is damaged, or the disk fails.
-pub(super) fn update(host: &Host, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr) -> Result<(), StepError> {
+pub(crate) fn update(host: &Host, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr) -> Result<(), StepError> {
+    renewal::change_files(host, || write_address(host, addresses, own))
+}
+
+fn write_address(host: &Host, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr) -> Result<(), StepError> {
     for path in SERVER_CERTIFICATES {
         change_names(&host.root, path, &only(own, addresses))?;
     }
@@ -152,8 +156,8 @@ pub(super) fn update(host: &Host, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr)
 }
 
 /// Takes the former addresses out of etcd's peer certificate. etcd reads the file for each connection.
-pub(super) fn finish(root: &Dir, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr) -> Result<(), StepError> {
-    change_names(root, PEER_CERTIFICATE, &only(own, addresses))
+pub(crate) fn finish(host: &Host, addresses: &BTreeSet<Ipv4Addr>, own: Ipv4Addr) -> Result<(), StepError> {
+    renewal::change_files(host, || change_names(&host.root, PEER_CERTIFICATE, &only(own, addresses)))
 }
 
 /// Signs a certificate again, if it exists, with the authority in its folder. The key stays, so one file changes atomically.

@@ -14,7 +14,7 @@
 //! | `pods.rs` | restarts the pods that have the old address |
 
 mod etcd;
-mod files;
+pub(crate) mod files;
 mod members;
 pub(crate) mod on_host;
 mod pods;

@@ -47,7 +47,7 @@ pub(crate) async fn round(host: &Host, addresses: &Addresses) -> Result<Option<W
     record.store(&host.dir)?;
     if matches!(waiting, Ok(None)) {
         redirects::clear(host).await?;
-        files::finish(&host.root, &record.addresses, own)?;
+        files::finish(host, &record.addresses, own)?;
         Record::delete(&host.dir)?;
         eprintln!("the change of address is complete on this node, which has {own}");
     }

@@ -113,6 +113,25 @@ pub(crate) fn prepare_renewal(host: &Host) -> Result<(), StepError> {
     )
 }
 
+/// Runs a `change` of certificates or credentials that an unfinished renewal must not undo. It finds no file that the renewal
+/// has damaged, and the renewal's copies are replaced afterwards. The caller repeats this call if it was interrupted.
+///
+/// # Errors
+/// `change` or the disk fails.
+pub(crate) fn change_files(
+    host: &Host,
+    change: impl FnOnce() -> Result<(), StepError>,
+) -> Result<(), StepError> {
+    // Nothing is ever restored from an unreadable file, and the renewal itself reports it.
+    let Ok(Some(mut left)) = unfinished(host) else { return change() };
+    if expiry::read(&host.root).is_err() {
+        restore_files(host, &left)?;
+    }
+    change()?;
+    left.files = files(host)?;
+    store(host, &left)
+}
+
 fn files(host: &Host) -> Result<BTreeMap<String, OldFile>, StepError> {
     let mut all = BTreeMap::new();
     for path in expiry::files() {

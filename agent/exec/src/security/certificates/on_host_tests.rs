@@ -259,6 +259,53 @@ async fn files_that_a_power_cut_emptied_are_put_back() {
     assert_eq!(machine.asked(), [""; 0]);
 }
 
+#[test]
+fn an_interrupted_renewal_neither_blocks_nor_undoes_a_change_of_address() {
+    use std::net::Ipv4Addr;
+
+    use secrecy::ExposeSecret as _;
+
+    use crate::lifecycle::address_change::files as address;
+    use crate::security::certificates::serving;
+    use crate::security::tls::pki;
+
+    const SERVING: [&str; 3] = ["pki/apiserver.crt", "pki/etcd/server.crt", "pki/etcd/peer.crt"];
+    let (old, new) = (Ipv4Addr::new(10, 77, 0, 1), Ipv4Addr::new(10, 78, 0, 1));
+    for is_damaged_first in [false, true] {
+        let machine = Machine::new(10);
+        let at = |name: &str| machine.base.join("root/etc/kubernetes").join(name);
+        let read = |name: &str| fs::read_to_string(at(name)).unwrap();
+        let key = pki::new_key().unwrap();
+        for folder in ["pki", "pki/etcd"] {
+            fs::write(at(folder).join("ca.crt"), pki::authority("test", &key).unwrap()).unwrap();
+            fs::write(at(folder).join("ca.key"), key.expose_secret().as_bytes()).unwrap();
+        }
+        for name in SERVING {
+            let params = rcgen::CertificateParams::new(vec![old.to_string()]).unwrap();
+            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            fs::write(at(name), certificate.pem()).unwrap();
+        }
+        let admin = format!("{}    server: https://{old}:6443\n", read("admin.conf"));
+        fs::write(at("admin.conf"), admin).unwrap();
+
+        prepare_renewal(&machine.host).unwrap();
+        if is_damaged_first {
+            fs::write(at(SERVING[0]), "").unwrap();
+        }
+        let both = BTreeSet::from([old, new]);
+        address::update(&machine.host, &both, new).unwrap();
+        address::finish(&machine.host, &both, new).unwrap();
+        fs::write(at("scheduler.conf"), "").unwrap();
+        prepare_renewal(&machine.host).unwrap();
+
+        assert!(expiry::read(&machine.host.root).is_ok());
+        for name in SERVING {
+            assert_eq!(serving::names(&read(name)).unwrap(), [new.to_string()], "{name}");
+        }
+        assert!(read("admin.conf").contains("server: https://10.78.0.1:6443"));
+    }
+}
+
 #[tokio::test]
 async fn nothing_is_done_while_another_member_is_not_well() {
     let machine = Machine::new(10);
