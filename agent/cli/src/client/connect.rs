@@ -20,7 +20,7 @@ use crate::local::memory::{Memory, Trust};
 use super::{Outgoing, proxy, tls, webpki};
 
 /// How long connecting may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before the next door is tried as well.
 const STAGGER: Duration = Duration::from_millis(300);
 

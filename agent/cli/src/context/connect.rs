@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::client::api::Api;
 use crate::client::connect::{Target, Unreached, race};
 use crate::door::{Door, RelayUrl};
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 use crate::local::keyfile::Kind;
 use crate::local::memory::{Memory, Trust};
 use crate::proof::audit;
@@ -57,9 +57,7 @@ impl Ctx {
         let (doors, key) = (self.doors(&current), self.open_key(name, Kind::Recovery, &current.name)?);
         // A relay, and an agent of release 0.1.0, let administrators in and nobody else.
         match self.session_as(current, doors, Some(key)).await {
-            Err(refused) if refused.exit == crate::error::Exit::Refused => {
-                self.session().await.or(Err(refused))
-            }
+            Err(refused) if refused.exit == Exit::Refused => self.session().await.or(Err(refused)),
             session => session,
         }
     }
@@ -74,12 +72,20 @@ impl Ctx {
         if self.config.site.len() > 1 || self.has_fleet() {
             self.out.name_site(&current.name);
         }
-        let client = self.client(&current, doors, &mut key).await?;
+        let follows = self.follows(&current, &doors);
+        let mut client = self.client(&current, doors, &mut key).await;
+        // Not in `client`: commands that wait call that again and again while an agent restarts.
+        if follows && client.as_ref().is_err_and(|error| error.exit == Exit::Unreachable) {
+            let moved = Box::pin(self.follow_by_relay(&current, &mut key)).await;
+            if let Some(doors) = moved {
+                client = self.client(&current, doors, &mut key).await;
+            }
+        }
         let id = current.config.id;
         Ok(Session {
             ctx: self,
             site: current,
-            api: Api::new(client, id),
+            api: Api::new(client?, id),
             proven: Mutex::default(),
             pinned: Mutex::default(),
             key,
@@ -87,7 +93,7 @@ impl Ctx {
     }
 
     /// Connects to the first door that answers, and logs in where that is required. `key` is decrypted if needed and
-    /// stays available to the caller.
+    /// stays available to the caller. Configured doors that did not answer are followed to their new addresses.
     ///
     /// # Errors
     /// No door answers, or it refuses the key.
@@ -100,6 +106,20 @@ impl Ctx {
         if let Some(login) = &self.login {
             return Ok(login.with_same_login());
         }
+        let follows = self.follows(current, &doors);
+        let client = Box::pin(self.first_door(current, doors, key)).await?;
+        if follows {
+            Box::pin(self.follow_skipped(current, &client)).await;
+        }
+        Ok(client)
+    }
+
+    async fn first_door(
+        &self,
+        current: &CurrentSite,
+        doors: Vec<Door>,
+        key: &mut Option<Key>,
+    ) -> Result<Client, CliError> {
         let path = self.paths.memory(&current.name);
         let mut memory = Memory::load(&path)?;
         memory.nodes.extend(&current.config.known_nodes);
@@ -181,7 +201,8 @@ impl Ctx {
         memory.save(&self.paths.memory(&current.name))
     }
 
-    async fn log_in(
+    /// Logs in at a door that must have the key `server`. `key` is decrypted if needed.
+    pub(super) async fn log_in(
         &self,
         current: &CurrentSite,
         mut client: Client,

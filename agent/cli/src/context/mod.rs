@@ -2,6 +2,7 @@
 
 pub mod connect;
 pub mod keyring;
+mod moved;
 pub mod session;
 
 use std::io::IsTerminal as _;
