@@ -220,7 +220,15 @@ fn a_single_machine_moves() -> Result<()> {
     let lab = Lab::create("t-move-one")?;
     let [one, all, ..] = &STAGES;
     let hosts = ready::pool(&lab, 1)?;
+    let plain = "qb cluster kubeconfig main -o /root/plain.yaml";
+    shell::run(&hosts[0], "a kubeconfig with the node's address", plain)?;
     story(&lab, &hosts, &[all, one, &("clash", clash)])?;
+    // Without the cached certificate, as an hour later.
+    let mended = r#"export KUBECONFIG=/root/plain.yaml; find /root /run -name 'credential-*.json' -delete || true
+        if $bin/kubectl --request-timeout=5s get --raw /readyz 2>/tmp/said; then exit 1; fi
+        remedy=$(grep -m 1 -o 'qb --site .* --merge' /tmp/said); $remedy
+        $bin/kubectl get nodes"#;
+    shell::run(&hosts[0], "kubectl names the command that updates its kubeconfig", mended)?;
     shell::run(
         &hosts[0],
         "root's kubeconfig still works",

@@ -1,5 +1,6 @@
 //! Creates kubeconfigs in which kubectl runs `qb` for a certificate, and the answer of `qb` to that.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -126,6 +127,12 @@ pub fn version(info: Option<&str>) -> Result<&'static str, CliError> {
     }
 }
 
+/// The API server that `KUBERNETES_EXEC_INFO` names by its IP address. kubectl passes it on only with `provideClusterInfo`.
+pub(crate) fn named_server(info: Option<&str>) -> Option<SocketAddr> {
+    let asked: Value = serde_json::from_str(info?).ok()?;
+    asked["spec"]["cluster"]["server"].as_str()?.strip_prefix("https://")?.parse().ok()
+}
+
 /// The answer to kubectl. It contains the private key.
 pub fn exec_credential(credential: &Credential, version: &str) -> Value {
     json!({
@@ -148,6 +155,15 @@ fn timestamp(at: Millis) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_server_is_known_if_kubectl_names_its_address() {
+        let of = |spec: Value| named_server(Some(json!({ "spec": spec }).to_string().as_str()));
+        let named = of(json!({ "cluster": { "server": "https://10.0.0.1:6443" } }));
+        assert_eq!(named, Some(SocketAddr::from(([10, 0, 0, 1], 6443))));
+        assert_eq!(of(json!({ "cluster": { "server": "https://api.example:6443" } })), None);
+        assert_eq!(of(json!({ "interactive": false })), None);
+    }
 
     #[test]
     fn a_credential_ends_at_a_time_that_kubectl_reads() {

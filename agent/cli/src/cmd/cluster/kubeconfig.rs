@@ -1,20 +1,28 @@
 //! `qb cluster kubeconfig` and `qb cluster credential`.
 
+use std::net::SocketAddr;
+use std::time::Duration;
+
 use qb_model::Name;
 use qb_model::settings::Settings;
 use qb_portal::view::{ClusterAccessView, ClusterView};
+use tokio::net::TcpStream;
 
 use crate::access::credential;
 use crate::access::kubeconfig::{
-    EVERY_SERVER, exec_credential, server, session_kubeconfig, set_namespace, version,
+    EVERY_SERVER, exec_credential, named_server, server, session_kubeconfig, set_namespace, version,
 };
 use crate::access::kubectl::merge;
 use crate::access::target::Target;
 use crate::args::{Format, values};
 use crate::context::Ctx;
+use crate::context::session::Session;
 use crate::error::CliError;
 use crate::local::files;
 use crate::out;
+
+/// How long the API server of a kubeconfig may take to accept a connection.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `qb cluster kubeconfig`.
 #[derive(Debug, clap::Args)]
@@ -93,9 +101,44 @@ pub async fn print_credential(ctx: &Ctx, cluster: &Name) -> Result<(), CliError>
     let current = ctx.current_site()?;
     let credential = match credential::cached(ctx, &current, cluster)? {
         Some(credential) => credential,
-        None => credential::request(&mut ctx.session().await?, cluster).await?,
+        None => {
+            let mut session = ctx.session().await?;
+            let credential = credential::request(&mut session, cluster).await?;
+            if let Some(old) = named_server(info.as_deref())
+                && let Err(error) = Box::pin(warn_if_moved(&session, cluster, old)).await
+            {
+                ctx.out.trace(&format!("cannot check the kubeconfig's address: {}", error.text));
+            }
+            credential
+        }
     };
     ctx.out.print(&format!("{}\n", exec_credential(&credential, version)))
+}
+
+/// Names the remedy if the kubeconfig's server does not answer and the cluster has another. kubectl would only report a timeout.
+async fn warn_if_moved(session: &Session<'_>, name: &Name, old: SocketAddr) -> Result<(), CliError> {
+    let (ctx, site) = (session.ctx, &session.site);
+    let target = Target::choose(session, Some(name)).await?;
+    let Some(endpoint) = addresses(session, &target).await?.endpoint else { return Ok(()) };
+    let new = server(&out::text::clean(&endpoint));
+    if new == format!("https://{old}")
+        || matches!(tokio::time::timeout(SERVER_TIMEOUT, TcpStream::connect(old)).await, Ok(Ok(_)))
+    {
+        return Ok(());
+    }
+    ctx.out.print_err(&format!(
+        "The API server at {old} does not answer, and {name} has one at {new}. To update your kubeconfig: qb --site {} cluster kubeconfig {name} --merge",
+        site.name
+    ));
+    // With a cached certificate, the next run of kubectl would not get here.
+    files::remove(&credential::cache_path(ctx, site, name, &ctx.key_name(site)?))
+}
+
+async fn addresses(session: &Session<'_>, target: &Target) -> Result<Addresses, CliError> {
+    Ok(match target.limited.clone() {
+        Some(limited) => limited.into(),
+        None => session.api.cluster(&target.cluster).await?.into(),
+    })
 }
 
 /// `qb cluster kubeconfig`.
@@ -106,10 +149,7 @@ pub async fn run(ctx: &Ctx, args: &KubeconfigArgs) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
     let target = Target::choose(&session, args.cluster.as_ref()).await?;
     let name = &target.cluster;
-    let cluster: Addresses = match target.limited.clone() {
-        Some(limited) => limited.into(),
-        None => session.api.cluster(name).await?.into(),
-    };
+    let cluster = addresses(&session, &target).await?;
     if args.endpoint.is_some() && cluster.rehearsal {
         return Err(CliError::usage(
             "A cluster of driver rehearsal cannot be reached through a load balancer.",
@@ -133,6 +173,10 @@ pub async fn run(ctx: &Ctx, args: &KubeconfigArgs) -> Result<(), CliError> {
     let credential = credential::get(&mut session, name).await?;
     let mut file = session_kubeconfig(&session, name, &server, &credential, !args.merge)?;
     set_namespace(&mut file, target.namespace());
+    if asked.is_none() && args.port.is_none() {
+        // The server is a node's address, which can change: kubectl then passes it to `qb cluster credential`.
+        file["users"][0]["user"]["exec"]["provideClusterInfo"] = true.into();
+    }
     if asked.is_some_and(|asked| !is_certified(&cluster, &asked))
         || (args.port.is_some() && !cluster.rehearsal)
     {
