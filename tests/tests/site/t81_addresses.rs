@@ -26,10 +26,9 @@ fn story(linked: &mut Linked) -> Result<()> {
     has_doors(&laptop, "by the relay, which is none of its doors", &[21])?;
 
     linked.relay.kill();
-    laptop.ok(&["site", "use", "lyon", "--add-door", &door(23)])?;
     restart_at(site, [22, 21, 23])?;
     together(site, "swap")?;
-    has_doors(&laptop, "by its other door", &[22, 23])?;
+    has_doors(&laptop, "of a swap, where another member serves its door", &[21])?;
 
     restart_at(site, [31, 32, 33])?;
     eventually(SOON, "the site names the command", || {
@@ -45,8 +44,8 @@ fn story(linked: &mut Linked) -> Result<()> {
 
     let lost = laptop.run(&["node", "list"])?.ended(4)?.stderr;
     ensure!(lost.contains("qb site use lyon --add-door https://ADDRESS:8443"), "{lost}");
-    laptop.ok(&["site", "use", "lyon", "--add-door", &door(32)])?;
-    has_doors(&laptop, "by the door that was typed", &[31, 33, 32])
+    laptop.ok(&["site", "use", "lyon", "--add-door", &door(33)])?;
+    has_doors(&laptop, "by the door that was typed", &[32, 33])
 }
 
 fn door(last: u8) -> String {

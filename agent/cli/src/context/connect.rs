@@ -142,6 +142,10 @@ impl Ctx {
         if let Some((node, trust)) = node {
             if trust == Trust::First {
                 self.remember_node(current, &door, node, &mut memory)?;
+            } else if memory.doors.get(&door) != Some(&node) {
+                // This computer authorized the node. It is stored only so that the door can be followed to a new address.
+                let stored = Memory::update(&path, |memory| memory.doors.extend([(door, node)]));
+                stored.unwrap_or_else(|error| self.out.trace(&error.text));
             }
             return self.log_in(current, client, node.public_key(), key).await;
         }

@@ -35,7 +35,7 @@ pub struct Memory {
     /// Nodes that are trusted at every address, since this computer authorized them.
     #[serde(default)]
     pub nodes: BTreeSet<NodeId>,
-    /// The node that answered first at each door.
+    /// The node that is expected at each door.
     #[serde(default)]
     pub doors: BTreeMap<String, NodeId>,
     /// The keys of relays by address: those that the site trusts, or that answered first.
