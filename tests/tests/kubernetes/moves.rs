@@ -168,6 +168,26 @@ fn clash(site: &mut Site<'_>) -> Result<()> {
     site.await_move("after a clash with the pod network", begun)
 }
 
+/// A node that may not move asks for its old address, as an adopted one does, and the printed command brings the cluster back.
+fn held(site: &mut Site<'_>) -> Result<()> {
+    let old = site.leases[0];
+    shell::run(&site.hosts[0], "changes are held", "touch /etc/qb/hold")?;
+    site.leases[0] = Ipv4Addr::from_bits(old.to_bits() + 50);
+    site.replace_router()?;
+    let host = &site.hosts[0];
+    host.renew_lease()?;
+    let named = format!(
+        r#"ip -4 address show dev eth0 | grep -Fw {}
+        qb alert list -o json | grep 'lost its address {old}'
+        qb cluster show main -o json | grep -o 'ip address add {old}/[0-9]* dev eth0' >/tmp/remedy"#,
+        site.leases[0]
+    );
+    shell::until(host, "an alert names the lost address", &named)?;
+    shell::run(host, "the printed command", "$(head -n 1 /tmp/remedy); rm /etc/qb/hold")?;
+    let serves = format!("k --server https://{old}:6443 get --raw /readyz; qb cluster health main >&2");
+    shell::until(host, "the cluster is healthy at its old address", &serves)
+}
+
 fn join(site: &mut Site<'_>) -> Result<()> {
     let (first, begun) = (&site.hosts[0], Instant::now());
     let detach = "qb cluster detach main h3 --confirm main -y; test $(etcd member list | wc -l) = 2";
@@ -222,7 +242,7 @@ fn a_single_machine_moves() -> Result<()> {
     let hosts = ready::pool(&lab, 1)?;
     let plain = "qb cluster kubeconfig main -o /root/plain.yaml";
     shell::run(&hosts[0], "a kubeconfig with the node's address", plain)?;
-    story(&lab, &hosts, &[all, one, &("clash", clash)])?;
+    story(&lab, &hosts, &[all, one, &("clash", clash), &("held", held)])?;
     // Without the cached certificate, as an hour later.
     let mended = r#"export KUBECONFIG=/root/plain.yaml; find /root /run -name 'credential-*.json' -delete || true
         if $bin/kubectl --request-timeout=5s get --raw /readyz 2>/tmp/said; then exit 1; fi

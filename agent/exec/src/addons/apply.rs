@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use qb_drivers::addon_sets::addresses::{self, Range};
-use qb_drivers::addon_sets::{Choice, Rendered, Set, rollout};
+use qb_drivers::addon_sets::{Choice, Rendered, Set, Values, rollout};
 use qb_drivers::addons::Addon;
 use qb_drivers::bundle::directory_name;
 use qb_drivers::kube::{Node, Service};
+use qb_model::ids::Name;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -128,22 +129,26 @@ impl VerifiedAddon {
     }
 }
 
-impl Exec {
-    /// Fails if the add-on announces an address in a network that this node has left.
-    fn check_in_network(&self, addon: &VerifiedAddon, choice: &Choice, set: &Set) -> Result<(), StepError> {
-        let VerifiedAddon { cluster, name, .. } = addon;
-        for (option, value) in &choice.values {
-            let ranges = set.addresses(&[(option.clone(), value.clone())].into());
-            if let Some(address) = self.left_behind(cluster, ranges.into_iter().flat_map(Range::all)) {
-                return Err(StepError::new(
-                    format!("its address {address} is in a network that the nodes have left"),
-                    format!("qb cluster addon set {cluster} {name} {option}=NEW"),
-                ));
-            }
+/// Fails if the add-on `name` announces an address in a network that this node has left. `left_behind` finds the first such address.
+fn check_in_network(
+    cluster: &Name,
+    name: &Name,
+    values: &Values,
+    set: &Set,
+    left_behind: impl Fn(Vec<Range>) -> Option<Ipv4Addr>,
+) -> Result<(), StepError> {
+    for (option, value) in values {
+        if let Some(address) = left_behind(set.addresses(&[(option.clone(), value.clone())].into())) {
+            return Err(StepError::new(
+                format!("its address {address} is in a network that the nodes have left"),
+                format!("qb cluster addon set {cluster} {name} {option}=NEW"),
+            ));
         }
-        Ok(())
     }
+    Ok(())
+}
 
+impl Exec {
     /// Takes the next steps. Once an intent is done, its objects are only applied again, and one ready pod of
     /// each workload is enough.
     pub(crate) async fn apply_addon(
@@ -171,7 +176,9 @@ impl Exec {
         let all = Maintained::Addon(addon.manifest(objects.all()));
         if reached == done {
             run(all).await?;
-            return self.check_in_network(addon, choice, &set);
+            return check_in_network(&addon.cluster, &addon.name, &choice.values, &set, |ranges| {
+                self.left_behind(&addon.cluster, ranges.into_iter().flat_map(Range::all))
+            });
         }
         let mut api = connect_own(&self.0, &addon.cluster).await?;
         if reached != begun {
@@ -212,6 +219,24 @@ mod tests {
     use qb_model::settings::Settings;
 
     use super::*;
+
+    #[test]
+    fn a_range_in_the_old_network_names_the_option_to_set() {
+        let set = Set::parse(include_str!("../../../../packaging/catalogue/addons/metallb.toml")).unwrap();
+        let (cluster, name): (Name, Name) = ("main".parse().unwrap(), "metallb".parse().unwrap());
+        let remedy = |range: &str, api: &str| {
+            let values = [("addresses", range), ("api-address", api)]
+                .map(|(option, value)| (option.to_owned(), value.to_owned()));
+            let checked = check_in_network(&cluster, &name, &Values::from(values), &set, |ranges| {
+                ranges.into_iter().flat_map(Range::all).find(|address| address.octets()[1] == 77)
+            });
+            checked.err().map(|error| error.remedy).unwrap_or_default()
+        };
+        let (old, new) = ("10.77.0.200-10.77.0.209", "10.78.0.200-10.78.0.209");
+        assert_eq!(remedy(old, "10.77.0.199"), "qb cluster addon set main metallb addresses=NEW");
+        assert_eq!(remedy(new, "10.77.0.199"), "qb cluster addon set main metallb api-address=NEW");
+        assert_eq!(remedy(new, "10.78.0.199"), "");
+    }
 
     #[test]
     fn missing_images_are_not_reported_while_objects_are_applied() {

@@ -93,6 +93,18 @@ pub(crate) async fn run(ticker: Ticker) {
     }
 }
 
+/// What is reported of a round; none if nothing is.
+fn describe(cluster: &Name, result: Result<Option<Waiting>, StepError>) -> Option<String> {
+    Some(match result {
+        Ok(None | Some(Waiting::Unreported)) => return None,
+        Ok(Some(waiting @ Waiting::Quorum)) => {
+            format!("{waiting}; if most of them are lost permanently, run `qb cluster recover {cluster}`")
+        }
+        Ok(Some(waiting)) => waiting.to_string(),
+        Err(error) => format!("{}; {}", error.text, error.remedy),
+    })
+}
+
 impl Exec {
     /// Runs a round if one is due. Returns none once nothing is left to do.
     async fn address_round(&self, cluster: &Name, progress: &Progress) -> Result<Option<Waiting>, StepError> {
@@ -132,14 +144,7 @@ impl Exec {
     fn report_address_round(&self, cluster: &Name, result: Result<Option<Waiting>, StepError>) {
         let mut problems = self.0.problems();
         let before = problems.address_changes.remove(cluster);
-        let text = match result {
-            Ok(None | Some(Waiting::Unreported)) => return,
-            Ok(Some(waiting @ Waiting::Quorum)) => {
-                format!("{waiting}; if most of them are lost permanently, run `qb cluster recover {cluster}`")
-            }
-            Ok(Some(waiting)) => waiting.to_string(),
-            Err(error) => format!("{}; {}", error.text, error.remedy),
-        };
+        let Some(text) = describe(cluster, result) else { return };
         if before.as_ref().is_none_or(|(_, shown)| *shown != text) {
             tracing::info!(%cluster, "address change: {text}");
         }
@@ -151,5 +156,20 @@ impl Exec {
     pub(crate) fn unfinished_address_change(&self, cluster: &Name) -> Option<UnitHealth> {
         let (since, text) = self.0.problems().address_changes.get(cluster).cloned()?;
         Some(UnitHealth { since, ..UnitHealth::unhealthy(ADDRESS_CHANGE, &format!("under way: {text}")) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn only_a_node_without_quorum_suggests_a_recovery() {
+        let cluster: Name = "main".parse().unwrap();
+        let of = |waiting: Waiting| describe(&cluster, Ok(Some(waiting)));
+        assert!(of(Waiting::Quorum).unwrap().ends_with("run `qb cluster recover main`"));
+        assert!(!of(Waiting::Registration).unwrap().contains("recover"));
+        assert_eq!(of(Waiting::Unreported), None);
     }
 }

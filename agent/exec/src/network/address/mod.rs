@@ -15,6 +15,7 @@ pub(crate) mod proof;
 pub(crate) mod state;
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::time::Duration;
 
 use qb_model::board::{ADDRESS_CHANGE, AddressFault, HOST_ADDRESS, LinkAddress};
@@ -84,6 +85,42 @@ fn update_record(dir: &Dir, own: &LinkAddress) -> Result<(), StepError> {
     dir.write(&rel_path(FILE)?, &bytes, 0o600).map_err(|e| StepError::disk(FILE, &e))
 }
 
+/// The address to change to and how long it must last first, or why there is none.
+type Decision = Result<(Ipv4Addr, Duration), (AddressFault, String)>;
+
+/// Decides for a member that has lost its address. `is_owned` says whether qb owns the node's configuration, and `hold` is the file
+/// that stops all changes, if it exists.
+fn decide(
+    members: &PodMembers,
+    record: &Record,
+    seen: &Seen,
+    is_owned: bool,
+    hold: Option<&Path>,
+) -> Decision {
+    let had = record.own.as_ref().filter(|own| own.address == members.own.address);
+    let lost = |why: &str| (AddressFault::Lost(had.cloned()), why.to_owned());
+    if !is_owned {
+        return Err(lost("qb does not change the addresses of an adopted or released cluster"));
+    }
+    if let Some(hold) = hold {
+        return Err(lost(&format!("takes no other while {} exists", hold.display())));
+    }
+    let (new, wait) = record.replacement(seen).ok_or_else(|| {
+        lost("no other clearly replaces it; add it again, or set `address` in /etc/qb/agent.toml and restart qb-agent")
+    })?;
+    let networks = members.networks;
+    let mut all = [networks.pods, networks.overlay].into_iter().chain(networks.services);
+    match all.find(|network| network.holds(Subnet::host(new))) {
+        Some(network) => Err((
+            AddressFault::Overlap,
+            format!(
+                "its new address {new} is in the cluster's network {network}; give the router another range, then reboot"
+            ),
+        )),
+        None => Ok((new, wait)),
+    }
+}
+
 impl Inner {
     /// A cluster's directory and the members that are stored there; none before it has a pod network.
     fn pod_members(&self, cluster: &Name) -> Option<(Dir, PodMembers)> {
@@ -130,37 +167,12 @@ impl Exec {
         Ok(())
     }
 
-    /// The address to change to and how long it must last first, or why there is none.
-    fn new_address(
-        &self,
-        cluster: &Name,
-        members: &PodMembers,
-        record: &Record,
-    ) -> Result<(Ipv4Addr, Duration), (AddressFault, String)> {
-        let had = record.own.as_ref().filter(|own| own.address == members.own.address);
-        let lost = |why: &str| (AddressFault::Lost(had.cloned()), why.to_owned());
-        if !self.0.may_change_address(cluster) {
-            return Err(lost("qb does not change the addresses of an adopted or released cluster"));
-        }
-        if self.is_held() {
-            return Err(lost(&format!("takes no other while {} exists", self.0.config.hold.display())));
-        }
+    /// [`decide`] with what the machine shows now.
+    fn new_address(&self, cluster: &Name, members: &PodMembers, record: &Record) -> Decision {
         let configured = self.0.address.lock().configured;
         let seen = Seen { usable: usable_addresses(), routed: addresses(&[]).sources, configured };
-        let (new, wait) = record.replacement(&seen).ok_or_else(|| {
-            lost("no other clearly replaces it; add it again, or set `address` in /etc/qb/agent.toml and restart qb-agent")
-        })?;
-        let networks = members.networks;
-        let mut all = [networks.pods, networks.overlay].into_iter().chain(networks.services);
-        match all.find(|network| network.holds(Subnet::host(new))) {
-            Some(network) => Err((
-                AddressFault::Overlap,
-                format!(
-                    "its new address {new} is in the cluster's network {network}; give the router another range, then reboot"
-                ),
-            )),
-            None => Ok((new, wait)),
-        }
+        let hold = self.is_held().then_some(self.0.config.hold.as_path());
+        decide(members, record, &seen, self.0.may_change_address(cluster), hold)
     }
 
     /// The address by which a Kubernetes cluster knows this machine; none if there is no cluster, or the address is lost.
@@ -179,5 +191,28 @@ impl Exec {
     ) -> Option<Ipv4Addr> {
         let (record, present) = (read_record(&self.0.dir_of(cluster)?).ok()?, usable_addresses());
         all.find(|address| record.has_left(*address, &present))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use qb_model::ids::Millis;
+
+    use super::*;
+
+    #[test]
+    fn an_adopted_node_asks_for_its_old_address() {
+        let stored = r#"{"v":1,"own":{"slot":1,"address":"10.77.0.1"},"peers":[],"networks":{"pods":"10.244.0.0/16","overlay":"10.245.0.0/16"},"quiet_link_local":false}"#;
+        let members: PodMembers = serde_json::from_str(stored).unwrap();
+        let (old, mut record) = (LinkAddress::parse("10.77.0.1/24 dev eth0").unwrap(), Record::default());
+        record.update(&old, &[], Millis(1));
+        let usable = vec![LinkAddress::parse("10.78.0.1/24 dev eth0").unwrap()];
+        let seen = Seen { usable, routed: Vec::new(), configured: None };
+        assert_eq!(decide(&members, &record, &seen, true, None).unwrap().0, Ipv4Addr::new(10, 78, 0, 1));
+
+        let (fault, why) = decide(&members, &record, &seen, false, None).unwrap_err();
+        assert_eq!(fault, AddressFault::Lost(Some(old)));
+        assert!(why.contains("adopted"), "{why}");
     }
 }
