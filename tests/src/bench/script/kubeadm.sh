@@ -46,7 +46,7 @@ END
     unit kubelet "$home/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf \
         --kubeconfig=/etc/kubernetes/kubelet.conf --config=/var/lib/kubelet/config.yaml \
         --node-ip=$address --resolv-conf=$home/resolv.conf \$KUBELET_KUBEADM_ARGS" \
-        EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
+        EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env StartLimitInterval=0
     systemctl enable -q containerd kubelet
     systemctl start containerd
     for image in "$home"/images/*; do

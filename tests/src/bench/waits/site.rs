@@ -116,6 +116,15 @@ impl Site {
         until(self.first(), "all machines are in the pool", &all).map(drop)
     }
 
+    /// Waits until qb has put the DNS on two nodes and given it a budget, so that no pod moves during a measurement.
+    pub(super) fn await_spread(&self) -> Result<()> {
+        let spread = r#"k -n kube-system rollout status deployment/coredns --timeout=1s
+            set -- $(k -n kube-system get pods -l k8s-app=kube-dns -o jsonpath='{.items[*].spec.nodeName}')
+            echo "its pods are on $*" >&2; test $# = 2; test $1 != $2
+            test "$(k -n kube-system get pdb qb-coredns -o jsonpath='{.status.disruptionsAllowed}')" = 1"#;
+        until(self.first(), "the DNS is spread", spread).map(drop)
+    }
+
     /// Orders the cluster `main` of the first version, without nodes.
     pub(super) fn create_cluster(&self) -> Result<()> {
         let create = format!("qb cluster create main --driver kubeadm --version {} -y", Version::first()?);
