@@ -27,6 +27,11 @@ const PLACEMENT: [(&str, &str); 2] = [
       nodeAffinity",
     ),
 ];
+/// Keeps the DNS on the same two hosts. Otherwise a pass would evict one of its pods up to four times.
+const PLACE_DNS: &str =
+    "k -n kube-system patch deployment coredns -p 'spec: {template: {spec: {affinity: {nodeAffinity: {
+    requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [
+      {key: kubernetes.io/hostname, operator: In, values: [h1, h2]}]}]}}}}}}'";
 const DELETE_SHOP: &str = "k delete --ignore-not-found deployment/web service/web pdb/web
     k delete pods -l app=web --grace-period=1";
 /// The lines of the journals that show where a pass spends its time.
@@ -39,7 +44,8 @@ pub(super) fn measure(site: &Site, rounds: u32) -> Result<()> {
         ensure!(shop.contains(from), "the Service's manifest no longer has {from:?}");
         shop = shop.replace(from, to);
     }
-    run(site.first(), &format!("{DELETE_SHOP}\n{shop}"))?;
+    run(site.first(), &format!("{PLACE_DNS}\n{DELETE_SHOP}\n{shop}"))?;
+    site.await_spread()?;
     let compared = compare(site, rounds);
     run(site.first(), DELETE_SHOP)?;
     compared

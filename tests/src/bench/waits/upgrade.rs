@@ -111,6 +111,7 @@ fn prepare(site: &Site) -> Result<()> {
     if run(site.first(), "k get deployment web").is_err() {
         run(site.first(), SHOP)?;
     }
+    site.await_spread()?;
     await_service(&site.lab, site.first())
 }
 
