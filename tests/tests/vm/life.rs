@@ -2,6 +2,7 @@
 //! kernel is updated; after that the machine has AppArmor. One life, since each attach takes many minutes.
 
 use anyhow::{Result, ensure};
+use qb_tests::fleet::ENTER;
 use qb_tests::kubernetes::Version;
 use qb_tests::lab::{State, Vm};
 use qb_tests::stages;
@@ -39,6 +40,10 @@ const LEFTOVERS: &str = r"for path in /etc/kubernetes /var/lib/kubelet /var/lib/
     ls /sys/class/net | grep -vx -e lo -e eth0 || true
     iptables-save | grep -e KUBE -e QB- || true
     pgrep -a 'kubelet|containerd' || true";
+
+/// Succeeds if the watchdog is armed with qb's timeout. Otherwise it shows the reason that `qb-fence` gives.
+const ARMED: &str = "cat /run/qb/fence/problem >&2; cd /sys/class/watchdog/watchdog0
+    grep -x active state; grep -x 10 timeout";
 
 /// Without its dependencies: rpm's database does not know Debian's packages.
 fn install_rpm(site: &Site) -> Result<()> {
@@ -107,11 +112,8 @@ fn unload_module(site: &Site) -> Result<()> {
 fn watchdog(site: &Site) -> Result<()> {
     let Site { fleet, control, worker } = site;
     ensure!(worker.is_vm(), "a real watchdog needs a kernel of its own");
-    // The chipset's watchdog may be the first one.
-    worker.shell(
-        "modprobe softdog; name=$(grep -l Software /sys/class/watchdog/*/identity | cut -d/ -f5)
-        ln -s /sys/class/watchdog/$name /run/softdog; systemctl set-environment QB_WATCHDOG=/dev/$name",
-    )?;
+    // This kernel has no driver for the chipset's watchdog.
+    worker.shell("modprobe softdog; grep Software /sys/class/watchdog/watchdog0/identity")?;
     fleet.order(&["cluster", "set", CLUSTER, "fencing=on"])?;
     let image = site.kubectl(&[
         "get",
@@ -132,25 +134,30 @@ fn watchdog(site: &Site) -> Result<()> {
     control.write_file("/root/once.json", set.to_string().as_bytes(), 0o644)?;
     site.kubectl(&["apply", "-f", "/root/once.json"])?;
     let uid = || site.kubectl(&["get", "pod", "once-0", "-o", "jsonpath={.metadata.uid}"]);
-    let first = worker.eventually(STEP, "the pod exists", |_| uid())?;
+    let first = worker.eventually(ENTER, "the pod exists", |_| uid())?;
     let node_has = |text: &str, wanted: bool| {
         let node =
             site.kubectl(&["get", "node", "h3", "-o", "jsonpath={.metadata.annotations} {.spec.taints}"])?;
         ensure!(node.contains(text) == wanted, "{node}");
         Ok(())
     };
-    site.until("the pod is protected", || node_has(first.trim(), true))?;
+    let is_protected = || {
+        worker.shell(ARMED)?;
+        node_has(first.trim(), true)
+    };
+    worker.eventually(ENTER * 2, "the pod is protected", |_| is_protected())?;
     worker.shell(
-        "grep -x active /run/softdog/state; grep -x 10 /run/softdog/timeout
-        systemctl stop qb-fence; grep -x inactive /run/softdog/state; systemctl start qb-fence",
+        "systemctl stop qb-fence; grep -x inactive /sys/class/watchdog/watchdog0/state; systemctl start qb-fence",
     )?;
-    site.until("it is protected again", || node_has(first.trim(), true))?;
+    worker.eventually(ENTER, "it is protected again", |_| is_protected())?;
     worker.shell("sync; systemctl kill --kill-who=main -s STOP qb-fence")?;
-    control.eventually(STEP, "the pod is replaced", |_| {
+    control.eventually(ENTER, "the pod is replaced", |_| {
         ensure!(uid()? != first, "it is the same");
         Ok(())
     })?;
     ensure!(worker.state()? == State::Off, "the pod was taken over from a machine that still runs");
+    eprintln!("its console ends with: {}", worker.console_end());
+    node_has("qb.io/fenced", true)?;
     site.kubectl(&["delete", "statefulset", "once"])?;
     fleet.lab.boot_again([3])?;
     site.until("the taint is lifted", || node_has("qb.io/fenced", false))?;
