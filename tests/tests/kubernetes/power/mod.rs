@@ -64,6 +64,12 @@ fn lose(lab: &Lab, hosts: &[Host], shop: &Shop<'_>, lost: &Host, fault: Fault) -
     let with_till = if fault == Fault::Thaw { others[0] } else { lost };
     shop.bring("till", with_till)?;
     shop.bring("prices", lost)?;
+    if fault == Fault::Thaw {
+        // A node notices up to 20 s late that its protected pod has left.
+        let record =
+            format!("k get node {} -o jsonpath='{{.metadata.annotations.qb\\.io/fence}}'", lost.name());
+        until(&hosts[0], "its watchdog is disarmed", &format!("{record} | grep -F '\"pods\":[]'"))?;
+    }
     shop.await_service()?;
     shop.await_fencing(with_till)?;
 
