@@ -1,6 +1,7 @@
 //! The permits of a run: one before its drain, and another before an installation and before a restart.
 
 use qb_model::board::MaintenanceStep as Step;
+use qb_model::ids::Millis;
 use qb_model::site::permit::{Phase, Request};
 
 use super::record::Run;
@@ -9,6 +10,9 @@ use crate::service::exec::Exec;
 
 /// Milliseconds after which a download is repeated: the system's own timer may have replaced its lists meanwhile.
 const DOWNLOAD_FRESH_MS: u64 = 3_600_000;
+/// Milliseconds that the repeated download may take before the drain needs a new permit. Asking after every repetition
+/// would put the machine behind each order that takes more than [`DOWNLOAD_FRESH_MS`] for one node.
+const PERMIT_FRESH_MS: u64 = 120_000;
 
 impl Run {
     /// The permit for its present step; none if its task needs none.
@@ -20,6 +24,21 @@ impl Run {
             if restarts { Phase::Restart } else { Phase::Drain },
             Some(self.progress.cites),
         ))
+    }
+
+    /// Notes that its permit was granted `now`.
+    fn take_permit(&mut self, now: Millis) {
+        if self.is_queued() && now.since(self.progress.since) > DOWNLOAD_FRESH_MS {
+            self.prepared = None;
+        }
+        (self.awaits_permit, self.progress.since) = (false, now);
+    }
+
+    /// Notes that its download ended `now` without the repositories `skipped`. After a long one, the window may have
+    /// closed or another machine failed, so an earlier permit no longer counts.
+    pub(super) fn end_download(&mut self, skipped: Vec<String>, uses_permits: bool, now: Millis) {
+        self.prepared = Some(skipped);
+        self.awaits_permit |= uses_permits && now.since(self.progress.since) > PERMIT_FRESH_MS;
     }
 }
 
@@ -39,10 +58,7 @@ impl Exec {
         {
             return;
         }
-        if run.is_queued() && clock::now().since(run.progress.since) > DOWNLOAD_FRESH_MS {
-            run.prepared = None;
-        }
-        (run.awaits_permit, run.progress.since) = (false, clock::now());
+        run.take_permit(clock::now());
     }
 
     /// Makes the permits follow the record, which outlasts a restart of the executor and of the machine.
@@ -70,5 +86,38 @@ impl Exec {
                 runs.iter_mut().filter(|run| run.progress.step == Step::Rebooting && run.boot.is_none());
             unrequested.for_each(|run| self.expect_permit(run));
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_model::ids::Digest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_drain_needs_a_new_permit_after_a_long_repeated_download() {
+        let stored = json!({
+            "progress": {"cites": Digest([1; 32]), "step": "draining", "since": 0, "text": ""},
+            "task": "update", "until": 9, "was_cordoned": null, "kubelet_boot": "", "boot": null,
+            "is_stopped": false, "failure": null, "prepared": [], "awaits_permit": true,
+        });
+        for (download_ms, uses_permits, asks_again) in [
+            (PERMIT_FRESH_MS, true, false),
+            (PERMIT_FRESH_MS + 1, true, true),
+            (PERMIT_FRESH_MS + 1, false, false),
+        ] {
+            let mut run: Run = serde_json::from_value(stored.clone()).expect("a run");
+            let granted = Millis(DOWNLOAD_FRESH_MS + 1);
+            run.take_permit(granted);
+            assert!(run.is_downloading());
+            let ended = granted.plus(download_ms);
+            run.end_download(Vec::new(), uses_permits, ended);
+            run.go_to(Step::Draining, ended);
+            assert_eq!(run.is_queued(), asks_again, "{run:?}");
+            run.take_permit(ended.plus(1));
+            assert!(!run.is_downloading() && !run.is_queued(), "{run:?}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use qb_model::board::MaintenanceStep as Step;
 use tokio_util::sync::CancellationToken;
 
 use super::record::Run;
+use crate::host::clock;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, UpdateReport, Work};
 use crate::host::jobs::runner;
 use crate::service::exec::Exec;
@@ -72,7 +73,7 @@ impl Exec {
         let work = Work::PrepareUpdate { security: run.task == Task::SecurityUpdate };
         match self.run_update(run, "downloading", work).await {
             Ok((needs_reboot, Some(report))) if needs_reboot || report.has_work => {
-                run.prepared = Some(report.skipped);
+                run.end_download(report.skipped, self.0.permits.are_required(), clock::now());
                 return Step::Draining;
             }
             Ok((_, report)) => conclude(run, report),
