@@ -9,7 +9,7 @@ use qb_model::fleet::sync::Offer;
 use qb_model::ids::{Digest, SiteId};
 
 use super::{ANN, BOB, DAY, Fleet, addon, label};
-use crate::support::site::{Site, create, remove_addon, set_addon, upgrade_cluster};
+use crate::support::site::{Site, attach_explicit, create, remove_addon, set_addon, upgrade_cluster};
 use crate::support::{MINUTE, OLGA, add, key, name, new_key, remove};
 
 fn remove_bob() -> Body {
@@ -124,6 +124,25 @@ fn the_upgrade_of_an_empty_cluster_fails_instead_of_waiting() {
     let order = f.order(Step::UpgradeCluster(upgrade_cluster("red", "1.36.3", 1)));
     f.sync();
     f.expect(order, Failed, "nothing to upgrade");
+}
+
+#[test]
+fn an_upgrade_waits_for_an_attach_of_the_site_and_can_be_stopped() {
+    let mut f = Fleet::new();
+    f.site.must("olga", attach_explicit("blue", &[], &[104]), &[OLGA]);
+    let order = f.order(Step::UpgradeCluster(upgrade_cluster("blue", "1.36.3", 1)));
+    f.sync();
+    f.expect(order, Waiting, "attaching nodes");
+    f.refuses_to_start(order);
+    let mut stopped = f.clone();
+    stopped.order(Step::StopUpgrade { cluster: Some(name("blue")) });
+    stopped.sync();
+    for (mut f, progress) in [(f, Running), (stopped, Skipped)] {
+        f.site.settle();
+        f.run();
+        f.expect(order, progress, "");
+        assert_eq!(f.site.blue().upgrades(), progress == Running);
+    }
 }
 
 #[test]
