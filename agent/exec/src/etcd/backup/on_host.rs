@@ -107,6 +107,12 @@ pub(crate) fn is_taken(host: &Host, backup: &BackupJob) -> Result<bool, StepErro
 
 /// Takes a backup of this node's member and checks it. Older ones are deleted only after that.
 pub(crate) async fn take(host: &Host, backup: &BackupJob) -> Result<(), StepError> {
+    if backup.asked.is_some() {
+        // `snapshot save` would wait for a member that is down until its time limit, and the agent with it.
+        let status = host.programs.run(etcd::etcdctl(host, etcd::OWN, &["endpoint", "status"])).await?;
+        let remedy = "`qb node logs NODE etcd` shows why etcd does not answer; it is tried again";
+        etcd::without_log(status).success("etcdctl endpoint status", remedy)?;
+    }
     take_from(host, backup, None).await
 }
 

@@ -132,6 +132,14 @@ async fn one_that_cannot_be_read_is_none_and_pushes_nothing_out() {
 }
 
 #[tokio::test]
+async fn a_requested_backup_does_not_wait_for_a_member_that_is_down() {
+    let machine = machine();
+    *machine.played.torn.lock().unwrap() = true;
+    take(&machine.host, &of_day(1, Some(1))).await.unwrap_err();
+    assert_eq!(*machine.played.asked.lock().unwrap(), ["etcdctl endpoint status"]);
+}
+
+#[tokio::test]
 async fn one_of_a_clock_that_was_ahead_pushes_no_real_one_out() {
     let machine = machine();
     for day in [1, 2, 3, 30, 4, 5, 6, 7] {
