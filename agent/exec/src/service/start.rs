@@ -20,6 +20,7 @@ impl Exec {
         exec.start_watch();
         exec.start_workloads();
         exec.spawn_loop(upkeep::run);
+        exec.spawn_loop(crate::etcd::replace::damage::run);
         exec.spawn_loop(crate::network::address::run);
         exec.spawn_loop(guard::run);
         exec.spawn_loop(crate::lifecycle::address_change::run);

@@ -21,6 +21,7 @@ crate::basics::words::messages! {
     for_removal(host) "waits until {host} has left the control plane";
     // Faults of etcd. Each continues the sentence about its symptom.
     member_lost(symptom, host) "{symptom}, and its etcd member has not recovered (see `qb node logs {host} etcd`). The other members have all data, so replace this one";
+    member_damaged(symptom, host) "{symptom}, and the etcd member of {host} has damaged data. The other members have all data, so replace that one";
     no_quorum(symptom) "{symptom}, and etcd has no quorum";
     quorum_away(symptom, host, cluster) "{symptom}, and the agent of {host} does not answer, so etcd may have no quorum. Check that machine. Only if most control plane machines are lost, run `qb cluster recover {cluster}`";
     quorum_lost(symptom, host) "{symptom}, and etcd has lost its quorum. Unless `qb node logs {host} etcd` shows a cause that you can correct, restore a backup, which loses all later changes";

@@ -36,7 +36,8 @@ pub use node_report::{
     ADDRESS_CHANGE, API_SERVER, ApplyResult, Backup, HOST_ADDRESS, HOST_SETTINGS, ImagesAhead,
     KUBELET_CERTIFICATE, MAX_BACKUPS, MAX_BUNDLES, MAX_KEEPING, MAX_REMOVALS, MAX_UNITS, NodeReport,
     PLANNED_RESTART, POD_NETWORK, POD_NETWORK_DEAD, POD_NETWORK_WITHOUT_API, POD_NETWORK_WITHOUT_DNS,
-    REPORT_TEXT_BYTES, RESTARTS_MS, RemovalProgress, STORE, STORE_SILENT, StepState, Unit, Upkeep, Work,
+    REPORT_TEXT_BYTES, RESTARTS_MS, RemovalProgress, STORE, STORE_DAMAGED, STORE_SILENT, StepState, Unit,
+    Upkeep, Work,
 };
 
 pub use replacement::{ReplacementProgress, ReplacementState};

@@ -275,7 +275,7 @@ fn report_symptoms(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds:
             cluster: name("blue"),
             name: unit.into(),
             state: state.into(),
-            well: false,
+            well: unit == qb_model::board::STORE_DAMAGED,
             since: Some(since),
         });
         let (taken, digest) = (Millis(u64::from(*seed)), Digest([1; 32]));
@@ -308,6 +308,26 @@ fn remedy(site: &mut Site, nodes: &[u8], symptoms: &[Symptom], seconds: u64) -> 
     let waits = why::of_cluster(&site.state, &site.board, site.blue(), site.now).unwrap();
     assert_eq!(waits.clears == Clears::Person, waits.command.is_some(), "{waits:?}");
     waits.command
+}
+
+#[test]
+fn damaged_data_has_its_remedy_without_waiting_for_restarts() {
+    let three = [102, 103, 104];
+    let of = |symptoms: &[Symptom], seconds| {
+        let mut site = Site::with_blue(4, &three, &[]);
+        site.propose(qb_model::command::Command::Level(4));
+        remedy(&mut site, &three, symptoms, seconds).unwrap_or_default()
+    };
+    let silent = |seed: u8| (seed, "etcd", "silent");
+    let damaged = |seed: u8| (seed, qb_model::board::STORE_DAMAGED, "running");
+    let replace = "qb cluster replace-etcd blue host-103.plant";
+    assert_eq!(of(&[silent(103), damaged(103)], 29), "");
+    assert_eq!(of(&[silent(103), damaged(103)], 30), replace);
+    assert_eq!(of(&[silent(103), damaged(103), silent(104)], 30), "", "a restart may bring a quorum back");
+    assert_eq!(of(&[silent(103), damaged(103), silent(104), damaged(104)], 30), "qb cluster recover blue");
+    let alarms = three.map(|seed: u8| (seed, "etcd", "ALARM CORRUPT"));
+    assert!(of(&alarms, 1).starts_with("qb node logs "));
+    assert_eq!(of(&[&alarms[..], &[damaged(103)][..]].concat(), 1), replace);
 }
 
 #[test]

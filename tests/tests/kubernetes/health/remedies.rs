@@ -14,6 +14,13 @@ const CONFIRM: &str = r#"qb() { case "$1 ${2-}" in
 /// Replaces etcd's database with noise.
 const DAMAGE: &str =
     "cd /var/lib/etcd/member/snap; head -c 1M /dev/urandom >noise; mv noise db; pkill -KILL -x etcd";
+/// Changes one value in the database of a running etcd, and raises the alarm as the leader's periodic comparison would.
+const CORRUPT: &str = r#"db=/var/lib/etcd/member/snap/db; p=/etc/kubernetes/pki/etcd
+    pkill -STOP -x etcd
+    for at in $(grep -abo intact-value $db | cut -d: -f1); do printf X | dd of=$db bs=1 seek=$at conv=notrunc; done
+    pkill -CONT -x etcd
+    curl -fsS -m 60 --cacert $p/ca.crt --cert $p/peer.crt --key $p/peer.key \
+        -d '{"action":"ACTIVATE","alarm":"CORRUPT"}' https://127.0.0.1:2379/v3/maintenance/alarm"#;
 /// What explains a failed stage.
 const EVIDENCE: &str = "exec 2>&1; hostname; qb cluster show main; qb site queue; ls /var/lib/etcd /var/log/pods
     journalctl -n 20 -u qb-host-order -u qb-host-member; tail -n 8 /var/log/pods/*_etcd-*/etcd/*.log | cut -c-400";
@@ -46,6 +53,8 @@ pub(super) fn follow(hosts: &[Host]) -> Result<Option<String>> {
     eprintln!("`{remedy}` ended with {}: {}", ran.code, ran.stderr);
     // A command that shows a fault may end with a failure, but it must exist and accept its arguments.
     ensure!(![2, 127].contains(&ran.code), "`{remedy}` is not a valid command");
+    let repairs = ["replace-etcd", "recover", "restore"].map(|verb| format!("qb cluster {verb} "));
+    ensure!(ran.code == 0 || !repairs.iter().any(|it| command.starts_with(it)), "`{remedy}` has failed");
     Ok(Some(remedy))
 }
 
@@ -178,6 +187,20 @@ fn two_of_three(hosts: &[Host]) -> Result<()> {
     run(first, "that data is there", "k get configmap before-damage")
 }
 
+fn corrupt_member(hosts: &[Host]) -> Result<()> {
+    let (first, second) = (&hosts[0], &hosts[1]);
+    grow(first)?;
+    let before = traces(second)?;
+    run(first, "a value to change", "k create configmap marked --from-literal=key=intact-value")?;
+    until(second, "it is in the database", "grep -aq intact-value /var/lib/etcd/member/snap/db")?;
+    run(second, "it is changed", CORRUPT)?;
+    repair(hosts, "qb cluster replace-etcd main h2")?;
+    let is_whole =
+        "etcd get /registry/configmaps/default/marked | grep -aq intact-value; k delete configmap marked";
+    run(second, "the value is back, and etcd takes writes", is_whole)?;
+    check_replaced(second, &before)
+}
+
 /// Two machines are lost for good, and with them the site's majority. No stage can follow.
 fn lost_machines(hosts: &[Host]) -> Result<()> {
     let first = &hosts[0];
@@ -218,6 +241,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("member", one_of_three),
     ("healing", healing),
     ("majority", two_of_three),
+    ("corrupt", corrupt_member),
     ("lost", lost_machines),
 ];
 

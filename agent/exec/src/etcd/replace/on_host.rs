@@ -17,7 +17,7 @@ use qb_model::board::ReplacementState;
 use qb_model::limits::HOUR_MS;
 use tokio::time::{Instant, sleep};
 
-use super::{Begun, Cause, Job, Record};
+use super::{Begun, Cause, Job, Record, corruption};
 use crate::config::options::stored::{read, write};
 use crate::etcd::backup::on_host as backup;
 use crate::etcd::restore::{DATA, DATABASE, STORE, is_database_locked};
@@ -28,7 +28,7 @@ use crate::host::{Host, clock};
 use crate::kubernetes::containers::{running, signal};
 use crate::kubernetes::etcd::{self, Member, OWN};
 use crate::kubernetes::etcd_upgrade::MANIFEST;
-use crate::kubernetes::static_pods::Watchdog;
+use crate::kubernetes::static_pods::{Watchdog, restart_kubelet};
 use crate::kubernetes::stray_manifests;
 use crate::service::progress::StepError;
 
@@ -40,12 +40,14 @@ const STALL_LIMIT: Duration = Duration::from_secs(180);
 /// How long a working kubelet may take for the new pod. It waits 34 s for each request to an API server without etcd.
 const KUBELET_LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_secs(1);
-const REMEDY: &str = "`qb node logs NODE etcd` shows more; it is tried again";
+pub(super) const REMEDY: &str = "`qb node logs NODE etcd` shows more; it is tried again";
 
 /// etcd's members, as the other nodes list them.
 struct Members {
     own: Option<Member>,
     others: Vec<Member>,
+    /// Whether etcd has the alarm `CORRUPT`.
+    is_corrupt: bool,
 }
 
 impl Members {
@@ -68,7 +70,9 @@ impl Members {
         if others.len() * 2 <= urls.len() {
             return Err(no_majority(host, "an etcd that answered does not know most of the control plane"));
         }
-        Ok(Self { own: own.pop(), others })
+        let alarm = corruption::has_alarm(host, &urls.join(",")).await;
+        let is_corrupt = alarm.map_err(|error| no_majority(host, &error.text))?;
+        Ok(Self { own: own.pop(), others, is_corrupt })
     }
 
     fn endpoints(&self) -> String {
@@ -76,35 +80,29 @@ impl Members {
     }
 
     /// Whether this node's member is healthy and in the same cluster. One that lost its files may have begun its own.
+    /// None is healthy during the alarm `CORRUPT`.
     async fn is_own_healthy(&self, host: &Host) -> bool {
         self.own.as_ref().is_some_and(|own| !own.is_learner)
-            && etcd::is_healthy(host).await
+            && !self.is_corrupt
+            && read_with_quorum(host, OWN).await.is_ok()
             && etcd::members(host, OWN).await.is_ok_and(|seen| {
                 self.others.iter().chain(&self.own).all(|member| seen.iter().any(|it| it.id == member.id))
             })
     }
 
-    /// Fails unless the others are a majority, and each completes a read that needs the quorum.
+    /// Fails unless the others are a majority, and each completes a read that needs the quorum. During the alarm
+    /// `CORRUPT`, they must also have the same data.
     async fn check_others(&self, host: &Host) -> Result<(), StepError> {
         if self.others.len() <= usize::from(self.own.as_ref().is_some_and(|own| !own.is_learner)) {
             return Err(no_majority(host, "the other etcd members are not a majority"));
         }
         for other in &self.others {
-            let unhealthy =
-                || no_majority(host, &format!("the etcd member at {} is not healthy", other.peers.join(",")));
-            if other.clients.is_empty() {
-                return Err(unhealthy());
-            }
-            match ask(host, &other.clients.join(","), &["endpoint", "health"]).await {
-                Ok(_) => {}
-                // etcdctl calls every member unhealthy then, although there is a quorum and a recovery would be refused.
-                Err(error) if error.text.contains("Active Alarm") => {
-                    return Err(StepError::new("etcd has an alarm, which has to end first", REMEDY));
-                }
-                Err(_) => return Err(unhealthy()),
+            if other.clients.is_empty() || read_with_quorum(host, &other.clients.join(",")).await.is_err() {
+                let text = format!("the etcd member at {} is not healthy", other.peers.join(","));
+                return Err(no_majority(host, &text));
             }
         }
-        Ok(())
+        if self.is_corrupt { corruption::check_agreement(host, &self.others).await } else { Ok(()) }
     }
 }
 
@@ -120,9 +118,15 @@ fn no_majority(host: &Host, text: &str) -> StepError {
     )
 }
 
-async fn ask(host: &Host, endpoints: &str, args: &[&str]) -> Result<Vec<u8>, StepError> {
+/// Runs etcdctl, and returns what it printed.
+pub(super) async fn ask(host: &Host, endpoints: &str, args: &[&str]) -> Result<Vec<u8>, StepError> {
     let output = host.programs.run(etcd::etcdctl(host, endpoints, args)).await?;
     etcd::without_log(output).success(&format!("etcdctl {}", args.join(" ")), REMEDY)
+}
+
+/// Has a member complete a linearizable read. `endpoint health` would also fail for an alarm of any member.
+pub(super) async fn read_with_quorum(host: &Host, endpoint: &str) -> Result<(), StepError> {
+    ask(host, endpoint, &["get", "health"]).await.map(drop)
 }
 
 /// Whether the database fails etcd's own integrity check. A missing one does not count: its disk may not be mounted.
@@ -136,9 +140,27 @@ async fn is_damaged(host: &Host) -> Result<bool, StepError> {
     Ok(host.programs.run(call).await?.status.is_some_and(|status| status != 0))
 }
 
+/// Checks the data of this node's member. [`Outcome::Done`] if it is proved to be damaged.
+///
+/// # Errors
+/// The check itself fails, or a running member does not answer.
+pub(crate) async fn check_data(host: &Host) -> Result<Outcome, StepError> {
+    let is_proved = if is_database_locked(host)? {
+        corruption::is_own_corrupt(host).await?
+    } else {
+        is_damaged(host).await?
+    };
+    Ok(if is_proved { Outcome::Done } else { Outcome::Already })
+}
+
 /// Records the end of a job whose member is healthy.
-fn finish(host: &Host, job: &Job) -> Result<Outcome, StepError> {
+async fn finish(host: &Host, job: &Job) -> Result<Outcome, StepError> {
     let mut record = Record::read(&host.dir)?;
+    // The API server has kept failing without etcd, so the kubelet may wait five minutes before it starts it again.
+    if record.begun.is_some() && running(host, "kube-apiserver").await?.is_empty() {
+        eprintln!("restarting the kubelet, so that it starts the API server without its back-off");
+        restart_kubelet(host).await?;
+    }
     let (state, outcome) = match record.begun.take() {
         Some(_) => (ReplacementState::Replaced, Outcome::Done),
         None => (ReplacementState::Unneeded, Outcome::Already),
@@ -164,7 +186,11 @@ pub(crate) async fn prepare(host: &Host, job: &Job) -> Result<Outcome, StepError
     let members = Members::read(host, job).await?;
     if members.is_own_healthy(host).await {
         // `replace` ends what it has begun.
-        return if Record::read(&host.dir)?.begun.is_some() { Ok(Outcome::Done) } else { finish(host, job) };
+        return if Record::read(&host.dir)?.begun.is_some() {
+            Ok(Outcome::Done)
+        } else {
+            finish(host, job).await
+        };
     }
     members.check_others(host).await?;
     let endpoints = members.endpoints();
@@ -204,7 +230,7 @@ pub(crate) async fn replace(host: &Host, job: &Job) -> Result<Outcome, StepError
     if members.is_own_healthy(host).await {
         record.begun.take_if(|begun| begun.old == present);
         record.write(&host.dir)?;
-        return finish(host, job);
+        return finish(host, job).await;
     }
     members.check_others(host).await?;
     // This commits to nothing: after a failure, the intent is needed and everything is checked again.
@@ -225,7 +251,7 @@ pub(crate) async fn replace(host: &Host, job: &Job) -> Result<Outcome, StepError
     loop {
         // etcd refuses changes for some seconds after a member has connected, and a promotion until the learner has all data.
         match step(host, job, &begun).await {
-            Ok(true) => return finish(host, job),
+            Ok(true) => return finish(host, job).await,
             Ok(false) => timer = host.stall_timer(STALL_LIMIT),
             Err(error) => {
                 timer.check().map_err(|_| error)?;
@@ -244,6 +270,12 @@ async fn step(host: &Host, job: &Job, begun: &Begun) -> Result<bool, StepError> 
             host.status.set("removing the old member");
             members.check_others(host).await?;
             ask(host, &endpoints, &["member", "remove", &format!("{:x}", own.id)]).await?;
+        }
+        None if members.is_corrupt => {
+            host.status.set("disarming etcd's alarm");
+            members.check_others(host).await?;
+            // This also ends the alarm of a full database, which the next write raises again.
+            ask(host, &endpoints, &["alarm", "disarm"]).await?;
         }
         None => {
             host.status.set("adding the new member");

@@ -25,6 +25,9 @@ const POD: &str = "spec: {volumes: [{hostPath: {path: /var/lib/etcd}}], containe
 const INTENT: Digest = Digest([1; 32]);
 /// The id of the member that works.
 const NEW: u64 = 9;
+/// etcd's types of alarms.
+const NOSPACE: u8 = 1;
+const CORRUPT: u8 = 2;
 
 #[derive(Default)]
 struct Etcd {
@@ -34,7 +37,10 @@ struct Etcd {
     is_third_down: bool,
     /// Whether the second member has begun a cluster of its own, and is the one that answers.
     is_second_alone: bool,
-    has_alarm: bool,
+    /// The type of the active alarm.
+    alarm: Option<u8>,
+    /// The members whose data differs, each in its own way. This node's is 1, and answers if it is among them.
+    corrupt: Vec<u8>,
     changes: Vec<String>,
     calls: usize,
     /// The call that has its effect and never returns.
@@ -46,13 +52,26 @@ impl Programs for Arc<Mutex<Etcd>> {
         let mut etcd = self.lock();
         let args = Vec::from_iter(call.args.iter().map(String::as_str).filter(|it| !it.starts_with("--")));
         let mut output = Output { status: Some(0), ..Output::default() };
-        let is_down = (call.args[0].ends_with(OWN) && etcd.own != Some((NEW, false)))
-            || (etcd.is_third_down && call.args[0] == "--endpoints=https://192.0.2.3:2379");
+        let asked =
+            [2_u8, 3].into_iter().find(|n| call.args[0].ends_with(&format!(".{n}:2379"))).unwrap_or(1);
+        let is_down =
+            (call.args[0].ends_with(OWN) && etcd.own != Some((NEW, false)) && !etcd.corrupt.contains(&1))
+                || (etcd.is_third_down && call.args[0] == "--endpoints=https://192.0.2.3:2379");
         match args[..] {
             _ if is_down => output.status = Some(1),
-            ["endpoint", "health"] if etcd.has_alarm => {
-                output.status = Some(1);
-                output.tail = "is unhealthy: Active Alarm(s): CORRUPT \nError: unhealthy cluster".to_owned();
+            ["endpoint", "health"] if etcd.alarm.is_some() => output.status = Some(1),
+            ["endpoint", "hashkv"] => {
+                let hash = if etcd.corrupt.contains(&asked) { asked } else { 77 };
+                let found = json!({"header": {"revision": 5}, "hash": hash, "compact_revision": -1});
+                output.stdout = json!([{"HashKV": found}]).to_string().into();
+            }
+            ["alarm", "list"] => {
+                let list = etcd.alarm.map_or(json!({}), |alarm| json!({"alarms": [{"alarm": alarm}]}));
+                output.stdout = list.to_string().into();
+            }
+            ["alarm", "disarm"] => {
+                etcd.alarm = None;
+                etcd.changes.push("disarm".to_owned());
             }
             ["member", "list"] => {
                 let member = |n: u8, (id, is_learner): (u64, bool)| {
@@ -71,6 +90,7 @@ impl Programs for Arc<Mutex<Etcd>> {
                 assert!(manifest.contains("state=existing") && !manifest.contains("alone"), "{manifest}");
                 assert_eq!(etcd.root.join(DATABASE).exists(), verb == "remove");
                 etcd.own = (verb != "remove").then_some((NEW, verb == "add"));
+                etcd.corrupt.retain(|member| *member != 1);
                 etcd.changes.push(format!("{verb} {what}"));
             }
             _ => {}
@@ -169,10 +189,13 @@ async fn nothing_changes_without_damage_or_without_a_majority() {
 }
 
 #[tokio::test]
-async fn nothing_changes_beside_an_empty_cluster_or_during_an_alarm() {
+async fn nothing_changes_beside_an_empty_cluster_or_a_corrupt_member() {
+    let alarmed =
+        |corrupt| Etcd { own: Some((NEW, false)), alarm: Some(CORRUPT), corrupt, ..Etcd::default() };
     for (played, why) in [
         (Etcd { own: Some((NEW, false)), is_second_alone: true, ..Etcd::default() }, "does not know most"),
-        (Etcd { own: Some((1, false)), has_alarm: true, ..Etcd::default() }, "has an alarm"),
+        (alarmed(vec![3]), "is that of h3"),
+        (alarmed(vec![1, 3]), "do not have the same data"),
     ] {
         let temp = tempfile::tempdir().unwrap();
         let (host, etcd) = machine(temp.path(), played);
@@ -183,5 +206,55 @@ async fn nothing_changes_beside_an_empty_cluster_or_during_an_alarm() {
         }
         assert!(etcd.lock().changes.is_empty());
         assert_eq!(fs::read_to_string(temp.path().join(MANIFEST)).unwrap(), POD);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alarm_of_a_corrupt_member_is_disarmed_once_that_is_removed() {
+    for crash_at in 1..100 {
+        let temp = tempfile::tempdir().unwrap();
+        let played = Etcd {
+            own: Some((1, false)),
+            alarm: Some(CORRUPT),
+            corrupt: vec![1],
+            crash_at,
+            ..Etcd::default()
+        };
+        let ((host, etcd), order) = (machine(temp.path(), played), job(Cause::Order(INTENT)));
+        let has_crashed = attempt(&host, &order, "a").await.is_none();
+        if has_crashed {
+            assert_eq!(attempt(&host, &order, "b").await, Some(Outcome::Done));
+        }
+        assert_eq!(etcd.lock().changes, ["remove 1", "disarm", "add new", "promote 9"], "call {crash_at}");
+        if !has_crashed {
+            return;
+        }
+    }
+    panic!("the replacement never ends");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_database_keeps_its_alarm_and_holds_up_no_replacement() {
+    let temp = tempfile::tempdir().unwrap();
+    let played = Etcd { own: Some((1, false)), alarm: Some(NOSPACE), ..Etcd::default() };
+    let (host, etcd) = machine(temp.path(), played);
+    assert_eq!(attempt(&host, &job(Cause::Order(INTENT)), "a").await, Some(Outcome::Done));
+    assert_eq!(etcd.lock().changes, ["remove 1", "add new", "promote 9"]);
+}
+
+#[tokio::test]
+async fn only_the_member_that_alone_differs_is_called_corrupt() {
+    for (alarm, corrupt, expected) in [
+        (CORRUPT, vec![1], true),
+        (CORRUPT, vec![3], false),
+        (CORRUPT, vec![1, 3], false),
+        (CORRUPT, vec![], false),
+        (NOSPACE, vec![1], false),
+    ] {
+        let temp = tempfile::tempdir().unwrap();
+        let played = Etcd { own: Some((NEW, false)), alarm: Some(alarm), corrupt, ..Etcd::default() };
+        let (host, etcd) = machine(temp.path(), played);
+        let found = corruption::is_own_corrupt(&host).await;
+        assert_eq!(found, Ok(expected), "{:?}", etcd.lock().corrupt);
     }
 }

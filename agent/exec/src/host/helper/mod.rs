@@ -250,6 +250,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
         }
         Work::Restore => policies::on_host::restore_with_network(host).await.map(|_| Outcome::Done),
         Work::PrepareReplacement(job) => crate::etcd::replace::on_host::prepare(host, job).await,
+        Work::CheckEtcdData => crate::etcd::replace::on_host::check_data(host).await,
         Work::ReplaceEtcdMember(job) => crate::etcd::replace::on_host::replace(host, job).await,
         Work::Defragment => crate::etcd::upkeep::defragment::run(host).await.map(done),
         Work::Options { published, server } => {

@@ -342,6 +342,8 @@ pub(crate) enum Work {
     Backup(BackupJob),
     /// Check whether this node's etcd member can be replaced, and take a backup of another one.
     PrepareReplacement(crate::etcd::replace::Job),
+    /// Check whether the data of this node's etcd member is damaged.
+    CheckEtcdData,
     /// Replace this node's etcd member.
     ReplaceEtcdMember(crate::etcd::replace::Job),
     /// Import the images of an add-on of the catalogue, and release those of its other bundles.

@@ -33,6 +33,8 @@ pub(crate) struct Observed {
     pub(super) restart_failed: Option<Instant>,
     /// How this node's member of the store is.
     pub(super) store: StoreHealth,
+    /// Whether a check has found its data damaged, since it was last well.
+    pub(crate) is_store_damaged: bool,
     /// What that member measures.
     pub(super) figures: StoreFigures,
     /// What the helper measured on the host.
@@ -57,6 +59,11 @@ impl Observed {
     /// Whether the store has reached its quota, and refuses writes.
     pub(crate) fn store_is_full(&self) -> bool {
         self.store.trouble().is_some_and(|trouble| trouble.contains("NOSPACE"))
+    }
+
+    /// Whether this node's etcd member does not answer, or reports an alarm.
+    pub(crate) fn store_is_unwell(&self) -> bool {
+        self.store.trouble().is_some()
     }
 
     /// Whether this node's etcd member does not answer.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use qb_model::alerts::Metric;
-use qb_model::board::{Measure, PLANNED_RESTART, REBOOT_MS, SETTLE_MS, STORE};
+use qb_model::board::{Measure, PLANNED_RESTART, REBOOT_MS, SETTLE_MS, STORE, STORE_DAMAGED};
 use qb_model::ids::Name;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -142,6 +142,9 @@ impl Exec {
         let observed = all.entry(cluster.clone()).or_default();
         observed.probed(API_SERVER, checks(api.ok().flatten()));
         observed.store = observed.store.with_probe(store.as_ref().ok().map(|(_, page)| &page[..]));
+        if !observed.store_is_unwell() {
+            observed.is_store_damaged = false;
+        }
         if self.0.permits.is_restart_elsewhere() {
             observed.figures.expect_elections(Instant::now());
         }
@@ -185,6 +188,9 @@ impl Exec {
         if observed.restarts_until.is_some_and(|until| Instant::now() < until) {
             units
                 .push(UnitHealth { state: UnitState::Running, ..UnitHealth::unhealthy(PLANNED_RESTART, "") });
+        }
+        if observed.is_store_damaged {
+            units.push(UnitHealth { state: UnitState::Running, ..UnitHealth::unhealthy(STORE_DAMAGED, "") });
         }
         // No API server is ready without its store.
         let store = observed.store.trouble().map(|trouble| UnitHealth::unhealthy(STORE, trouble));

@@ -9,12 +9,15 @@ use crate::plan::waiting::WaitingOn;
 use crate::plan::{etcd, removal, text};
 use crate::reports::board::{
     ADDRESS_CHANGE, API_SERVER, AddressFault, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE,
-    POD_NETWORK, ReplacementState, STORE, STORE_SILENT, Unit,
+    POD_NETWORK, ReplacementState, STORE, STORE_DAMAGED, STORE_SILENT, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
 
 /// Agents that support this feature level follow a change of address, whatever the level of their site.
 const ADDRESS_CHANGE_LEVEL: u32 = 4;
+/// Milliseconds after which a silent etcd member with damaged data gets its remedy. No restart helps it, but the remedy
+/// depends on the other members and on the API servers, whose probes take this long to fail.
+const DAMAGED_MS: u64 = 30_000;
 
 /// What is wrong with a member. An earlier fault can cause the later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,13 +134,24 @@ impl Diagnosis<'_> {
             | Fault::KubeletCertificate
             | Fault::HostSettings => logs("qb-exec"),
             Fault::PodNetwork => run(format!("qb preflight {name}")),
-            Fault::EtcdAlarm => logs(STORE),
+            // Every member reports the alarm. A detach would not disarm it.
+            Fault::EtcdAlarm => {
+                let mut damaged = state.members(name).filter(|member| self.is_damaged(member));
+                match damaged.find(|member| self.can_replace() && self.can_replace_in_place(member)) {
+                    Some(member) => WaitingOn {
+                        text: text::member_damaged(&waits.text, &member.host),
+                        ..run(self.replacing_command(member))
+                    },
+                    None => logs(STORE),
+                }
+            }
             Fault::EtcdDown | Fault::ApiServerDown if !quorum().holds() => self.without_quorum(waits.clone()),
             Fault::ApiServerDown => logs("kube-apiserver"),
             Fault::EtcdDown if !self.can_replace() => logs(STORE),
             Fault::EtcdDown => WaitingOn {
                 text: match self.replacement(node, ReplacementState::Failed) {
                     Some(why) => text::member_not_replaced(&waits.text, why),
+                    None if self.is_damaged(node) => text::member_damaged(&waits.text, host),
                     None => text::member_lost(&waits.text, host),
                 },
                 ..run(self.replacing_command(node))
@@ -151,14 +165,25 @@ impl Diagnosis<'_> {
         (progress.state == state).then_some(progress.text.as_str())
     }
 
-    /// Replaces the member in place if the site would accept that, and otherwise the whole node.
-    fn replacing_command(self, node: &NodeRecord) -> String {
+    /// Whether a node has found the data of its etcd member damaged.
+    fn is_damaged(self, node: &NodeRecord) -> bool {
+        let heard = self.board.present(&node.node, self.now);
+        heard.is_some_and(|heard| heard.report.units.iter().any(|unit| unit.name == STORE_DAMAGED))
+    }
+
+    /// Whether the site would accept `qb cluster replace-etcd` for a node.
+    fn can_replace_in_place(self, node: &NodeRecord) -> bool {
         let Self { state, board, cluster, now } = self;
-        let (name, host) = (&cluster.name, &node.host);
-        let member = EtcdMember { cluster: name.clone(), node: node.node };
+        let member = EtcdMember { cluster: cluster.name.clone(), node: node.node };
         let (level, _) = action::level(&Action::ClusterEtcdReplace(member.clone()));
         let is_known = state.feature_level() >= level || state.below_level(board, level).is_empty();
-        if is_known && etcd::check(state, board, &member, now).is_ok() {
+        is_known && etcd::check(state, board, &member, now).is_ok()
+    }
+
+    /// Replaces the member in place if the site would accept that, and otherwise the whole node.
+    fn replacing_command(self, node: &NodeRecord) -> String {
+        let (name, host) = (&self.cluster.name, &node.host);
+        if self.can_replace_in_place(node) {
             format!("qb cluster replace-etcd {name} {host}")
         } else {
             format!("qb cluster detach {name} {host} && qb cluster attach {name} --control-plane {host}")
@@ -182,7 +207,11 @@ impl Diagnosis<'_> {
     fn has_lasted(self, node: &NodeRecord, unit: &Unit) -> bool {
         let Self { state, board, cluster, now } = self;
         let planned = planned::downtime_ms(state, board, cluster, node, now).unwrap_or(0);
-        now.since(unit.since.unwrap_or(now)) >= Fault::of(unit).repair_ms().max(planned)
+        let repair_ms = match Fault::of(unit) {
+            Fault::EtcdDown if self.is_damaged(node) => DAMAGED_MS,
+            fault => fault.repair_ms(),
+        };
+        now.since(unit.since.unwrap_or(now)) >= repair_ms.max(planned)
     }
 
     /// Whether the site would attach a control plane node again after detaching it.

@@ -114,6 +114,9 @@ pub struct Unit {
 pub const STORE: &str = "etcd";
 /// Its state if the member does not answer.
 pub const STORE_SILENT: &str = "silent";
+/// The name of a unit that is well, and is listed beside [`STORE`] once the member's data is proved to be damaged. It is not a
+/// state of that unit, since older agents count a member in any other state than [`STORE_SILENT`] for the quorum.
+pub const STORE_DAMAGED: &str = "etcd data damaged";
 /// The name of the unit that says what is wrong with a node's API server, while its etcd member is well.
 pub const API_SERVER: &str = "API server";
 
