@@ -91,16 +91,18 @@ objects! {
     }
     Toleration { key: String, operator: String, value: String, effect: String, toleration_seconds: Option<i64>, }
     Container {
-        resources: Resources, ports: Vec<Port>, restart_policy: String,
+        resources: Resources, ports: Vec<Port>, restart_policy: String, volume_mounts: Vec<VolumeMount>,
         readiness_probe: Option<IgnoredAny>, startup_probe: Option<IgnoredAny>,
     }
     Resources { requests: Texts, }
     Port { host_port: u16, protocol: String, #[serde(rename = "hostIP")] address: String, }
     Volume {
-        empty_dir: Option<IgnoredAny>, persistent_volume_claim: Option<Claim>,
+        name: String, host_path: Option<HostPath>, empty_dir: Option<IgnoredAny>, persistent_volume_claim: Option<Claim>,
         config_map: Option<IgnoredAny>, secret: Option<IgnoredAny>, projected: Option<IgnoredAny>, image: Option<IgnoredAny>,
         #[serde(rename = "downwardAPI")] downward_api: Option<IgnoredAny>,
     }
+    VolumeMount { name: String, read_only: bool, }
+    HostPath { path: String, #[serde(rename = "type")] kind: String, }
     Claim { claim_name: String, }
     PodStatus {
         phase: String, reason: String, conditions: Vec<Condition>,
@@ -121,7 +123,7 @@ objects! {
     }
 
     PersistentVolume { spec: VolumeSpec, status: VolumeStatus, }
-    VolumeSpec { claim_ref: ObjectReference, node_affinity: NodeAffinity, }
+    VolumeSpec { claim_ref: ObjectReference, node_affinity: NodeAffinity, host_path: Option<HostPath>, }
     VolumeStatus { phase: String, }
 
     Budget { metadata: ObjectMeta, spec: BudgetSpec, status: BudgetStatus, }

@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use qb_drivers::kube::{MIRROR, Pod};
+use qb_drivers::kube::{HostPath, MIRROR, Pod};
 use qb_model::board::{LossEffect, Losses, NodeLoss};
 
 use super::Cluster;
@@ -11,6 +12,26 @@ use super::lines::find_stranded;
 use super::placement::Placement;
 
 const CONTROL_PLANE: &str = "control-plane";
+/// Folders that pods mount to reach the node's system, not to keep data. Longhorn has copies of its own on other nodes.
+const SYSTEM: [&str; 17] = [
+    "/boot",
+    "/dev",
+    "/etc",
+    "/lib",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/share",
+    "/var/lib/containerd",
+    "/var/lib/kubelet",
+    "/var/lib/longhorn",
+    "/var/lib/qb",
+    "/var/log",
+    "/var/run",
+];
 
 /// Kind and full name of what a pod is a replica of. During a rollout, a Deployment has several ReplicaSets.
 fn workload(pod: &Pod) -> String {
@@ -26,6 +47,20 @@ fn is_lasting(pod: &Pod) -> bool {
     !pod.belongs_to_node()
         && !pod.is_terminating()
         && pod.controller().is_none_or(|owner| owner.kind != "Job")
+}
+
+/// Whether a `hostPath` may hold a workload's data.
+fn may_hold_data(volume: &HostPath) -> bool {
+    let path = Path::new(&volume.path);
+    !["Socket", "CharDevice"].contains(&volume.kind.as_str())
+        && path.parent().is_some()
+        && !SYSTEM.iter().any(|folder| path.starts_with(folder))
+}
+
+/// Whether a container of a pod can write to the volume with this name.
+fn writes_to(pod: &Pod, volume: &str) -> bool {
+    let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+    containers.flat_map(|one| &one.volume_mounts).any(|mount| mount.name == volume && !mount.read_only)
 }
 
 impl Cluster {
@@ -56,6 +91,31 @@ impl Cluster {
         local.collect()
     }
 
+    /// Node, workload and path of each `hostPath` in which a pod can keep data. It may also be behind a claim that is not
+    /// among the `local` ones: without a node affinity, the data is wherever the pod runs.
+    fn host_paths(&self, local: &BTreeMap<String, &str>) -> BTreeSet<(&str, String, &str)> {
+        let mut claimed = BTreeMap::new();
+        for volume in self.volumes.iter().filter(|volume| volume.status.phase == "Bound") {
+            let claim = format!("{}/{}", volume.spec.claim_ref.namespace, volume.spec.claim_ref.name);
+            if let Some(path) = volume.spec.host_path.as_ref().filter(|_| !local.contains_key(&claim)) {
+                claimed.insert(claim, path);
+            }
+        }
+        let mut all = BTreeSet::new();
+        for pod in self.pods.iter().filter(|pod| is_lasting(pod)) {
+            for volume in pod.spec.volumes.iter().filter(|volume| writes_to(pod, &volume.name)) {
+                let found = match &volume.persistent_volume_claim {
+                    Some(claim) => {
+                        claimed.get(&format!("{}/{}", pod.metadata.namespace, claim.claim_name)).copied()
+                    }
+                    None => volume.host_path.as_ref().filter(|path| may_hold_data(path)),
+                };
+                all.extend(found.map(|it| (pod.spec.node_name.as_str(), workload(pod), it.path.as_str())));
+            }
+        }
+        all
+    }
+
     /// Judges the loss of each node on its own. The work grows with nodes times pods, and the result fits a report.
     pub(crate) fn losses(&self) -> Losses {
         let mut effects = BTreeMap::<String, Vec<LossEffect>>::new();
@@ -83,6 +143,9 @@ impl Cluster {
         let local = self.local_volumes();
         for (claim, node) in &local {
             add(node, "local-volume", &format!("pvc {claim}"), "has its volume on no other node");
+        }
+        for (node, workload, path) in self.host_paths(&local) {
+            add(node, "local-volume", &workload, &format!("loses its data in the hostPath {path}"));
         }
         let mut serving = BTreeMap::<String, BTreeSet<&str>>::new();
         let mut movable = BTreeMap::<&String, Vec<(usize, &Pod)>>::new();

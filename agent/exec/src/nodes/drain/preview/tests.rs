@@ -334,3 +334,36 @@ fn a_loss_stops_a_control_plane_that_has_no_healthy_member_to_spare() {
     three[2]["status"]["conditions"][0]["status"] = "Unknown".into();
     assert_eq!(effects(&three, &[]), both);
 }
+
+#[test]
+fn a_loss_takes_down_the_host_paths_in_which_workloads_keep_data() {
+    let at = |path: &str| json!({"hostPath": {"path": path}});
+    for (mut volume, is_read_only, owner, expected) in [
+        (at("/srv/till"), false, "ReplicaSet", Some("/srv/till")),
+        (at("/var/logbook"), false, "StatefulSet", Some("/var/logbook")),
+        (json!({"persistentVolumeClaim": {"claimName": "data"}}), false, "ReplicaSet", Some("/mnt/data")),
+        (at("/srv/till"), true, "ReplicaSet", None),
+        (at("/opt/cni/bin"), false, "DaemonSet", None),
+        (at("/var/log/pods"), false, "ReplicaSet", None),
+        (at("/"), false, "ReplicaSet", None),
+        (json!({"hostPath": {"path": "/srv/socket", "type": "Socket"}}), false, "ReplicaSet", None),
+    ] {
+        volume["name"] = "v".into();
+        let container = json!({"volumeMounts": [{"name": "v", "readOnly": is_read_only}]});
+        let mut one = pod("a", "a", json!({"volumes": [volume], "containers": [container]}));
+        one["metadata"]["ownerReferences"][0]["kind"] = owner.into();
+        let spec =
+            json!({"claimRef": {"namespace": "shop", "name": "data"}, "hostPath": {"path": "/mnt/data"}});
+        let cluster = Cluster {
+            nodes: serde_json::from_value(json!(nodes(["a", "b"]))).unwrap(),
+            pods: serde_json::from_value(json!([one, one])).unwrap(),
+            volumes: serde_json::from_value(json!([{"spec": spec, "status": {"phase": "Bound"}}])).unwrap(),
+            ..Cluster::default()
+        };
+        let all = cluster.losses().nodes.into_iter().flat_map(|loss| loss.effects);
+        let texts =
+            Vec::from_iter(all.filter(|effect| effect.kind == "local-volume").map(|effect| effect.text));
+        let expected = expected.map(|path| format!("loses its data in the hostPath {path}"));
+        assert_eq!(texts, Vec::from_iter(expected), "{one}");
+    }
+}
