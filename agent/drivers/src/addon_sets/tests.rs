@@ -217,6 +217,46 @@ fn traefik_has_its_values_in_every_release() {
 }
 
 #[test]
+fn controllers_run_twice_or_can_leave_a_lost_node() {
+    let settings = Settings { cni: Cni::None, ..Settings::default() };
+    let flux = "helm-controller image-automation-controller image-reflector-controller kustomize-controller \
+        notification-controller source-controller source-watcher";
+    for (name, deployments, replicas) in [
+        ("flux", flux, &[2, 2, 2, 2, 2, 1, 1][..]),
+        ("calico", "calico-kube-controllers", &[1][..]),
+        ("cilium", "cilium-operator", &[1][..]),
+    ] {
+        let set = built_in(name);
+        let deployment = |name: &str| {
+            let mut spec = json!({"replicas": 1, "template": {"spec": {}}});
+            match name {
+                "cilium-operator" => {
+                    spec["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}])
+                }
+                "calico-kube-controllers" | "source-controller" | "source-watcher" => {
+                    spec["strategy"] = json!({"type": "Recreate"});
+                }
+                _ => {}
+            }
+            json!({"kind": "Deployment", "metadata": {"name": name}, "spec": spec}).to_string()
+        };
+        let mut files = Vec::from_iter(deployments.split(' ').map(deployment));
+        let pod = json!({"spec": {"containers": [{"image": set.releases[0].images[0].split('@').next(), "env": []}]}});
+        files.push(
+            json!({"kind": "DaemonSet", "metadata": {"name": "calico-node"}, "spec": {"template": pod}})
+                .to_string(),
+        );
+        let all = set.render(&set.releases[0], &files, &Values::new(), &settings).unwrap();
+        for (object, replicas) in all.first.iter().zip(replicas) {
+            let spec = &object["spec"];
+            assert!(spec["replicas"] == *replicas && spec["strategy"]["type"] != "Recreate", "{object}");
+            let mut tolerations = spec["template"]["spec"]["tolerations"].as_array().into_iter().flatten();
+            assert!(tolerations.all(|one| one["key"].is_string()), "{object}");
+        }
+    }
+}
+
+#[test]
 fn a_rollout_is_over_when_only_new_pods_are_counted() {
     for (seen, [all, new, ready], expected) in [
         (2, [2, 2, 2], None),
