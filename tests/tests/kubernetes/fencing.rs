@@ -15,6 +15,7 @@ type Stage = (&'static str, fn(&Site<'_>) -> Result<()>);
 
 const STAGES: &[Stage] = &[
     ("volume", volume),
+    ("power-off", power_off),
     ("declared", declared),
     ("outages", outages),
     ("agents", agents),
@@ -110,6 +111,24 @@ impl Site<'_> {
         )
     }
 
+    /// Runs the ledger on h3, and waits until it is protected.
+    fn add_ledger(&self) -> Result<()> {
+        run(self.first, "a pod with a volume", &format!("k cordon h1 h2; {LEDGER}; k uncordon h1 h2"))?;
+        let uid = self
+            .first
+            .shell(&format!("{TOOLS}k -n checkout get pod ledger-0 -o jsonpath={{.metadata.uid}}"))?;
+        wait_protected(self.third, &uid.stdout)
+    }
+
+    fn remove_ledger(&self) -> Result<()> {
+        self.shop.await_return()?;
+        run(
+            self.first,
+            "it is deleted",
+            "k -n checkout delete statefulset/ledger pvc/data-ledger-0 pv/ledger",
+        )
+    }
+
     fn await_disarmed(&self) -> Result<()> {
         until(self.third, "the watchdog is disarmed", &format!("test $(tail -c 1 {DEVICE}) = V"))
     }
@@ -129,10 +148,7 @@ impl Site<'_> {
 
 /// A machine with a mounted volume is reset, and its pods move without any agent or executor.
 fn volume(site: &Site<'_>) -> Result<()> {
-    run(site.first, "a pod with a volume", &format!("k cordon h1 h2; {LEDGER}; k uncordon h1 h2"))?;
-    let uid =
-        site.first.shell(&format!("{TOOLS}k -n checkout get pod ledger-0 -o jsonpath={{.metadata.uid}}"))?;
-    wait_protected(site.third, &uid.stdout)?;
+    site.add_ledger()?;
     site.on_all("systemctl stop qb-agent qb-exec")?;
     site.lab.unplug(3)?;
     site.await_takeover("ledger-0")?;
@@ -140,8 +156,23 @@ fn volume(site: &Site<'_>) -> Result<()> {
     site.lab.plug(3)?;
     comes_back(site.lab, site.third)?;
     site.on_all("systemctl start qb-exec qb-agent")?;
-    site.shop.await_return()?;
-    run(site.first, "it is deleted", "k -n checkout delete statefulset/ledger pvc/data-ledger-0 pv/ledger")
+    site.remove_ledger()
+}
+
+/// A machine that is switched off without the API and with a mounted volume goes off, and is not reset. Its shutdown would
+/// outlast the watchdog, and no kubelet unmounts the volume.
+fn power_off(site: &Site<'_>) -> Result<()> {
+    site.add_ledger()?;
+    site.third.shell(
+        "systemd-run --unit slow -p Before=qb-fence.service -p RemainAfterExit=yes -p 'ExecStop=/bin/sleep 60' true
+        systemctl stop qb-agent qb-exec kubelet",
+    )?;
+    site.lab.unplug(3)?;
+    site.third.power_off()?;
+    site.await_takeover("ledger-0")?;
+    site.lab.plug(3)?;
+    comes_back(site.lab, site.third)?;
+    site.remove_ledger()
 }
 
 /// Without a watchdog the pod keeps running, and moves only on a person's word.

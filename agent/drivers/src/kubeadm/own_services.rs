@@ -48,13 +48,15 @@ CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
 ReadWritePaths=/run /var/lib/qb/exec/clusters -/etc/cni
 ";
 
-/// It kills pods, blocks them in `/var/log/pods`, and reads the balancer's list. A busy machine must not starve it.
+/// It kills pods, blocks them in `/var/log/pods`, reads the balancer's list, and may switch the machine off. A busy machine
+/// must not starve it.
 const FENCE_SETTINGS: &str = "\
 RuntimeDirectory=qb/fence
 RuntimeDirectoryPreserve=yes
 Nice=-10
 OOMScoreAdjust=-999
-CapabilityBoundingSet=CAP_KILL CAP_DAC_OVERRIDE
+CapabilityBoundingSet=CAP_KILL CAP_DAC_OVERRIDE CAP_SYS_BOOT
+SystemCallFilter=reboot
 ReadWritePaths=/var/log /var/lib/qb/exec/clusters
 ";
 
@@ -100,9 +102,9 @@ impl OwnService {
             Self::Network => ("Standby for the pod network", "network".to_owned(), NETWORK_SETTINGS),
             Self::Fence => ("Fencing of pods", "fence".to_owned(), FENCE_SETTINGS),
         };
-        // Fencing needs the API when it stops, and the watchdog's device.
+        // Fencing needs the API and D-Bus when it stops, and the watchdog's device.
         let (after, private_devices) =
-            if self == Self::Fence { (" qb-balancer.service", "no") } else { ("", "yes") };
+            if self == Self::Fence { (" qb-balancer.service dbus.service", "no") } else { ("", "yes") };
         let program = self.program();
         let content = format!(
             "\

@@ -25,6 +25,14 @@ fn has_kubernetes(state: &SiteState, cluster: &Name) -> bool {
     state.cluster(cluster).is_some_and(|it| capabilities(it.driver.as_str()).kubernetes)
 }
 
+/// Whether a power-off takes most control plane nodes away while the voters still wait for their turn.
+fn loses_witnesses_early(state: &SiteState, cluster: &Name) -> bool {
+    let is_late = |node: &&NodeRecord| {
+        node.seat.is_some() && is_control_plane(node) && node.phase.cluster() == Some(cluster)
+    };
+    state.nodes().values().filter(is_late).count() * 2 < state.control_plane(cluster)
+}
+
 impl Planner<'_> {
     /// The warnings for an action that leads to the state `after`, with the nodes of its plan.
     pub(super) fn disruption(
@@ -35,7 +43,8 @@ impl Planner<'_> {
     ) -> Vec<String> {
         let state = self.state;
         if action.operations().contains(&Operation::PowerOff) {
-            return state.clusters().keys().filter_map(|cluster| self.fencing_warning(cluster)).collect();
+            let early = state.clusters().keys().filter(|cluster| loses_witnesses_early(state, cluster));
+            return early.filter_map(|cluster| self.fencing_warning(cluster)).collect();
         }
         // An order's further operations follow from its first.
         let Some(operation) = action.operations().first().copied().filter(|it| it.needs_permit()) else {

@@ -7,6 +7,7 @@ mod helper;
 mod host;
 mod report;
 mod shell;
+mod shutdown;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

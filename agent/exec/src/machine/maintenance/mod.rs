@@ -42,6 +42,7 @@ use qb_model::statement::SignedBytes;
 use serde::{Deserialize, Serialize};
 
 use crate::host::clock;
+use crate::host::dir::Dir;
 use crate::nodes::drain::choices::verify_policy;
 use crate::security::access::{CitedIntent, TrustGrounds};
 use crate::service::exec::Exec;
@@ -71,6 +72,14 @@ pub struct MaintenanceRequest {
     /// With `begin`: whether the site uses permits. It may have begun to with this very order.
     #[serde(default)]
     pub uses_permits: bool,
+}
+
+/// Whether the executor with the directory `root` has begun an order to switch this machine off.
+///
+/// # Errors
+/// Its record cannot be read.
+pub(crate) fn is_switching_off(root: &Dir) -> Result<bool, StepError> {
+    Ok(record::read(root)?.iter().any(|run| run.is_switching_off(clock::now())))
 }
 
 impl Exec {

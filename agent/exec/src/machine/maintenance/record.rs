@@ -101,6 +101,11 @@ impl Run {
         self.awaits_permit && self.progress.step == Step::Draining && !self.is_downloading()
     }
 
+    /// Whether the machine is about to be switched off. An order that has expired does not count.
+    pub(super) fn is_switching_off(&self, now: Millis) -> bool {
+        self.progress.step == Step::Off && now < self.until
+    }
+
     /// The progress as the site sees it.
     pub(super) fn reported(&self) -> MaintenanceProgress {
         if self.awaits_permit && self.progress.step != Step::Draining {
@@ -222,6 +227,20 @@ mod tests {
             "is_stopped": false, "failure": null,
         });
         serde_json::from_value(stored).expect("a run")
+    }
+
+    #[test]
+    fn only_a_power_off_that_is_under_way_switches_off() {
+        for (step, now, is_off) in [
+            (Step::Off, 8, true),
+            (Step::Off, 9, false),
+            (Step::Rebooting, 8, false),
+            (Step::Returning, 8, false),
+        ] {
+            let mut run = rebooted();
+            run.go_to(step, Millis(1));
+            assert_eq!(run.is_switching_off(Millis(now)), is_off, "{run:?}");
+        }
     }
 
     #[test]

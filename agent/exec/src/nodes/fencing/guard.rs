@@ -1,6 +1,7 @@
 //! Keeps a node's promise: the watchdog is fed only while the lease is valid or the protected pods are stopped.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,6 +14,8 @@ use super::{RUNTIME, log_change, pods, uptime};
 pub(super) struct Guard {
     pub(super) lease: Lease,
     watchdog: Option<Watchdog>,
+    /// When this process last fed the watchdog.
+    fed: Option<Instant>,
     logged: String,
 }
 
@@ -28,7 +31,7 @@ impl Guard {
         // An earlier process may have crashed between arming and storing its promise. The first check then disarms.
         let may_be_armed = promise.pods.is_empty() && lease_file().exists();
         let watchdog = may_be_armed.then(Watchdog::arm).and_then(Result::ok);
-        Self { lease: Lease { promise, until }, watchdog, logged: String::new() }
+        Self { lease: Lease { promise, until }, watchdog, fed: None, logged: String::new() }
     }
 
     /// Checks the lease, and acts on it.
@@ -69,12 +72,18 @@ impl Guard {
             Some(watchdog) => watchdog.feed()?,
             None => self.watchdog = Some(Watchdog::arm()?),
         }
+        self.fed = Some(Instant::now());
         let (file, new) = (lease_file(), lease_file().with_extension("new"));
         let stored = fs::write(&new, self.lease.until.to_string()).and_then(|()| fs::rename(&new, &file));
         // An earlier end is safe, but the next process must learn that the lease was held.
         stored
             .or_else(|error| if file.exists() { Ok(()) } else { Err(error) })
             .context("cannot write to /run")
+    }
+
+    /// Whole seconds since the watchdog was last fed; none unless this process has armed it.
+    pub(super) fn unfed_s(&self) -> Option<u64> {
+        self.watchdog.as_ref().and(self.fed).map(|at| at.elapsed().as_secs())
     }
 
     fn disarm(&mut self) -> io::Result<()> {

@@ -10,6 +10,7 @@
 //! | `record.rs` | the annotation and the taints of a Node, and which pods are protected. Pure |
 //! | `guard.rs` | feeds the watchdog, and stops the pods when the lease has expired |
 //! | `watchdog.rs`, `pods.rs` | the device; killing pods and keeping the kubelet from restarting them |
+//! | `shutdown.rs` | before a reset: syncs the disks, and switches a machine off that was meant to go off |
 //! | `holder.rs` | renews this node's lease and writes its record |
 //! | `witness.rs` | the datagrams between nodes and witnesses |
 //! | `takeover.rs` | on control plane nodes: taints a Node, deletes its pods, and lifts the taints |
@@ -23,6 +24,7 @@ pub(crate) mod on_host;
 mod pods;
 pub(crate) mod record;
 mod rules;
+mod shutdown;
 #[cfg(test)]
 mod simulation;
 pub(crate) mod takeover;
@@ -89,7 +91,8 @@ fn log_change(last: &mut String, line: String) {
 /// pods over while `hold` exists.
 ///
 /// # Errors
-/// It cannot start, or ends with pods that it could neither release nor stop. The watchdog then stays armed.
+/// It cannot start, or ends with pods that it could neither release nor stop. The watchdog then stays armed, and a
+/// machine that is being switched off goes off at once.
 pub fn run_fence(root: &Path, hold: &Path) -> Result<()> {
     let cluster = clusters_below(root)?.into_iter().next().context("this machine is not in a cluster")?;
     let home = root.join(cluster_dir(&cluster)?.as_str());
@@ -107,6 +110,7 @@ pub fn run_fence(root: &Path, hold: &Path) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         qb_service::ready("running");
+        tokio::spawn(shutdown::run(Arc::clone(&guard), root.to_owned()));
         let name = node_name().await?;
         let mut holder = Holder::new(&name, dir, &guard);
         let control = || ControlPlane::at(Dir::open(&home).ok()?, &cluster);
@@ -124,8 +128,11 @@ pub fn run_fence(root: &Path, hold: &Path) -> Result<()> {
                 sleep(TICK).await;
             }
         };
-        timeout(LIMIT, stop)
-            .await
-            .context("the protected pods are not stopped, so the watchdog resets this machine")
+        if timeout(LIMIT, stop).await.is_ok() {
+            return Ok(());
+        }
+        let reset = "the protected pods are not stopped, so the watchdog resets this machine";
+        shutdown::power_off_if_wanted(root).await.context(reset)?;
+        Err(anyhow::Error::msg(reset))
     })
 }
