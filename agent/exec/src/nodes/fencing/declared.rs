@@ -1,5 +1,7 @@
 //! Takes over all pods of a machine that a person has declared to be off. It needs neither the option nor a watchdog.
 
+use std::net::Ipv4Addr;
+
 use qb_drivers::kube::Node;
 use qb_model::action::{Action, DECLARED_OFF_MS};
 use qb_model::assignment::signed_intent;
@@ -19,6 +21,8 @@ use crate::service::progress::StepError;
 
 /// The annotation with the signing time of the newest order that was used. No such order applies to a later silence.
 const USED: &str = "qb.io/declared-off";
+/// The annotation that says in which [`silence`] an order was refused because the Node's address answered.
+const REFUSED: &str = "qb.io/declared-off-refused";
 /// The value of the taint.
 const DECLARED: &str = "declared-off";
 
@@ -26,6 +30,46 @@ const DECLARED: &str = "declared-off";
 pub(crate) struct Declared {
     host: HostName,
     signed_ms: u64,
+}
+
+/// What becomes of an order that was not used before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// The machine may run, and the order is used up.
+    Refuse,
+    /// Kubernetes has not missed the kubelet yet.
+    Wait,
+    TakeOver,
+}
+
+/// Since when Kubernetes has not heard from a Node's kubelet; none while it does.
+fn silence(node: &Node) -> Option<&str> {
+    let ready = node.ready_condition().filter(|ready| ready.status == "Unknown")?;
+    Some(ready.last_transition_time.as_str())
+}
+
+/// Whether an order was refused in the present silence of this Node.
+fn was_refused(node: &Node) -> bool {
+    silence(node).is_some_and(|since| node.metadata.annotations.get(REFUSED).is_some_and(|at| at == since))
+}
+
+/// An answer at the address may come from the machine with a stopped kubelet, or from a device that has the address now. Only a
+/// person can tell, so it refuses one order in each silence, and the next one overrides it.
+fn judge(node: &Node, address_answers: bool) -> Verdict {
+    if address_answers && !was_refused(node) {
+        Verdict::Refuse
+    } else if node.is_ready() {
+        Verdict::Wait
+    } else {
+        Verdict::TakeOver
+    }
+}
+
+/// The result of an order that was refused although the kubelet is silent.
+fn doubt(host: &HostName, address: Ipv4Addr) -> String {
+    format!(
+        "{host} keeps its pods, since its address {address} answers; if {host} is off and another device has that address, run `qb node declare-off {host}` again to move them anyway"
+    )
 }
 
 impl Exec {
@@ -44,7 +88,7 @@ impl Exec {
         Ok(Declared { host: host.map_err(AccessError::Intent)?, signed_ms: intent.issued_ms.0 })
     }
 
-    /// Taints the Node and deletes its pods, unless the machine answers. Returns a sentence about the final result.
+    /// Taints the Node and deletes its pods, unless the machine may still run. Returns a sentence about the final result.
     ///
     /// # Errors
     /// It has to be tried again: the API does not answer, or Kubernetes still takes the Node for ready.
@@ -67,34 +111,67 @@ impl Exec {
             return Ok(format!("{host} has no Node, so Kubernetes deletes its pods by itself"));
         };
         let used = node.metadata.annotations.get(USED).and_then(|time| time.parse::<u64>().ok());
-        let answers = format!("{host} has answered since it was declared off, so it keeps its pods; {again}");
+        let refusal = |is_in_doubt: bool| match node.address().filter(|_| is_in_doubt) {
+            Some(address) => doubt(&host, address),
+            None => format!("{host} has answered since it was declared off, so it keeps its pods; {again}"),
+        };
         if used < Some(signed_ms) {
-            let mark = json!({USED: signed_ms.to_string()});
             let addresses = Vec::from_iter(node.address());
             let silent = silent_among(&addresses).await;
-            if silent
-                .map_err(|e| StepError::new(format!("cannot connect to {host}: {e}"), "it is tried again"))?
-                != addresses
-            {
-                api.patch(&object, &json!({"metadata": {"annotations": mark}})).await?;
-                return Ok(answers);
+            let silent = silent
+                .map_err(|e| StepError::new(format!("cannot connect to {host}: {e}"), "it is tried again"))?;
+            match judge(&node, silent != addresses) {
+                Verdict::Refuse => {
+                    let marks = json!({USED: signed_ms.to_string(), REFUSED: silence(&node)});
+                    api.patch(&object, &json!({"metadata": {"annotations": marks}})).await?;
+                    return Ok(refusal(silence(&node).is_some()));
+                }
+                Verdict::Wait => {
+                    return Err(StepError::new(
+                        format!("Kubernetes still takes {host} for ready"),
+                        "it is tried again",
+                    ));
+                }
+                Verdict::TakeOver => {
+                    let mut patch = taint_patch(&node, Some(DECLARED), true);
+                    patch["metadata"]["annotations"] = json!({USED: signed_ms.to_string(), REFUSED: null});
+                    api.patch(&object, &patch).await?;
+                }
             }
-            if node.is_ready() {
-                return Err(StepError::new(
-                    format!("Kubernetes still takes {host} for ready"),
-                    "it is tried again",
-                ));
-            }
-            let mut patch = taint_patch(&node, Some(DECLARED), true);
-            patch["metadata"]["annotations"] = mark;
-            api.patch(&object, &patch).await?;
         } else if node.is_ready() || fenced_by(&node) != Some(DECLARED) {
-            return Ok(answers);
+            return Ok(refusal(was_refused(&node)));
         }
         // Kubernetes does this only from 1.26 on, and up to 20 seconds later.
         delete_pods(&mut api, host.as_str(), is_evicted).await?;
         Ok(format!(
             "{host} was declared off: its pods are deleted, and it is out of service until it is back"
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_second_order_overrides_an_answer_only_while_the_kubelet_stays_silent() {
+        let (now, earlier) = ("2026-01-02T00:00:00Z", "2026-01-01T00:00:00Z");
+        for (status, refused, answers, verdict) in [
+            ("Unknown", None, false, Verdict::TakeOver),
+            ("Unknown", None, true, Verdict::Refuse),
+            ("Unknown", Some(now), true, Verdict::TakeOver),
+            ("Unknown", Some(earlier), true, Verdict::Refuse),
+            ("False", Some(now), true, Verdict::Refuse),
+            ("True", Some(now), true, Verdict::Refuse),
+            ("True", Some(now), false, Verdict::Wait),
+        ] {
+            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": now});
+            let mut node: Node = serde_json::from_value(json!({"status": {"conditions": [ready]}})).unwrap();
+            if let Some(since) = refused {
+                node.metadata.annotations.insert(REFUSED.to_owned(), since.to_owned());
+            }
+            assert_eq!(judge(&node, answers), verdict, "{status} {refused:?} {answers}");
+        }
     }
 }
