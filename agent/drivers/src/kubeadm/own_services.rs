@@ -54,6 +54,7 @@ const FENCE_SETTINGS: &str = "\
 RuntimeDirectory=qb/fence
 RuntimeDirectoryPreserve=yes
 Nice=-10
+CPUWeight=10000
 OOMScoreAdjust=-999
 CapabilityBoundingSet=CAP_KILL CAP_DAC_OVERRIDE CAP_SYS_BOOT
 SystemCallFilter=reboot
