@@ -20,10 +20,9 @@ const OUTPUT_BYTES: usize = 32 << 20;
 fn command(check: Check, has_dpkg: bool) -> (SystemProgram, &'static [&'static str]) {
     match check {
         // Only local ones: a dead file server would hang the question.
-        Check::Disks => (
-            Df,
-            &["-hl", "-x", "overlay", "-x", "tmpfs", "--output=source,fstype,size,avail,pcent,ipcent,target"],
-        ),
+        Check::Disks => {
+            (Df, &["-hl", "-x", "overlay", "--output=source,fstype,size,avail,pcent,ipcent,target"])
+        }
         Check::Links => (Ip, &["-s", "address", "show"]),
         Check::Routes => (Ip, &["route", "show", "table", "all"]),
         Check::Processes => (Ps, &["-e", "-o", "pid,ppid,user,stat,pcpu,rss,etime,comm", "--sort=-rss"]),
@@ -35,7 +34,20 @@ fn command(check: Check, has_dpkg: bool) -> (SystemProgram, &'static [&'static s
             Journalctl,
             &["--dmesg", "--quiet", "--no-pager", "--no-hostname", "--output=short-iso", "--lines=500"],
         ),
-        Check::Services => (Systemctl, &["list-units", "--type=service", "--no-pager", "--plain", "--full"]),
+        Check::Services => {
+            (Systemctl, &["list-units", "--type=service,mount", "--no-pager", "--plain", "--full"])
+        }
+    }
+}
+
+/// Whether a line of a check is shown. Every pod adds mounts, which would bury the few that an alert can be about.
+fn is_shown(check: Check, line: &str) -> bool {
+    match (check, Vec::from_iter(line.split_whitespace()).as_slice()) {
+        (Check::Disks, [_, "tmpfs", .., target]) => {
+            !["/run/", "/var/lib/kubelet/pods/"].iter().any(|folder| target.starts_with(folder))
+        }
+        (Check::Services, [unit, _, "active", ..]) => !unit.ends_with(".mount"),
+        _ => true,
     }
 }
 
@@ -55,7 +67,7 @@ pub(crate) async fn answer(host: &Host, question: &Question, after_us: u64) -> R
         Question::Check(check) => {
             let (program, args) = command(*check, host.root.path().join("var/lib/dpkg/status").is_file());
             let text = Redactor::new([]).clean(&run(Call::system(program, args.iter().copied())).await?);
-            let (lines, is_cut) = fit(text.lines());
+            let (lines, is_cut) = fit(text.lines().filter(|line| is_shown(*check, line)));
             Ok(Reply { lines, is_cut, ..Reply::default() })
         }
         Question::Logs(logs) => {
@@ -144,6 +156,21 @@ fn fit<'a>(all: impl Iterator<Item = &'a str>) -> (Vec<String>, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checks_show_what_alerts_name_without_the_mounts_of_pods() {
+        for (check, line, expected) in [
+            (Check::Disks, "log2ram tmpfs 128M 0 100% 1% /var/log", true),
+            (Check::Disks, "tmpfs tmpfs 1G 1G 1% 1% /var/lib/kubelet/pods/a/volumes/b", false),
+            (Check::Disks, "/dev/sdb ext4 1G 1G 1% 1% /var/lib/kubelet/pods/a/volumes/b", true),
+            (Check::Disks, "shm tmpfs 64M 64M 0% 1% /run/qb/containerd/a/shm", false),
+            (Check::Services, "srv.mount loaded failed failed /srv", true),
+            (Check::Services, "srv.mount loaded active mounted /srv", false),
+            (Check::Services, "cron.service loaded active running cron", true),
+        ] {
+            assert_eq!(is_shown(check, line), expected, "{line}");
+        }
+    }
 
     #[test]
     fn lines_come_once_in_order_and_without_secrets() {
