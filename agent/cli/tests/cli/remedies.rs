@@ -256,8 +256,9 @@ fn every_alert_has_a_way_out_that_exists() {
     for rule in qb_model::alerts::Rule::all() {
         let remedy = rule.remedy("x1");
         if remedy.starts_with("qb ") {
-            assert_eq!(commands(&remedy), [remedy.as_str()]);
-            assert_eq!(wrong(&remedy), None);
+            let command = remedy.split(" | ").next().unwrap();
+            assert_eq!(commands(&remedy), [command]);
+            assert_eq!(wrong(command), None);
         } else {
             assert!(remedy.starts_with("on x1: "), "{remedy}");
         }

@@ -64,7 +64,7 @@ table! {
     VolumeUsed "volume-nearly-full", Host, Node, from 90, critical Some(95), hold 0,
         "percent of a file system in use",
         "has a disk that is VALUE % full: DETAIL",
-        "A file system that Kubernetes uses, other than the agent's, is nearly full. Kubernetes deletes images and then evicts pods.",
+        "A file system that Kubernetes uses, other than the agent's, is nearly full. Kubernetes deletes images and then evicts pods. Free space on it, or enlarge it.",
         "qb node run-check NAME disks";
     DiskSoon "disk-fills-up", Host, Node, from 100, critical None, hold 600,
         "percent of the disk that will be in use in four hours",
@@ -109,12 +109,12 @@ table! {
     ClockOffset "clock-off", Host, Node, from 2, critical Some(300), hold 30,
         "seconds between the machine's clock and those of the voters",
         "has a clock that is DETAIL",
-        "Certificates and tokens may be rejected as expired or not yet valid.",
+        "Certificates and tokens may be rejected as expired or not yet valid. If the command fails, install chrony. If it changes nothing, name a time server that the machine reaches with `qb node set-ntp`.",
         "on NAME: timedatectl set-ntp true";
     FailedUnits "unit-failed", Host, Node, from 1, critical None, hold 60,
         "failed systemd services and mounts",
         "has failed units: DETAIL",
-        "A systemd unit that is not part of Kubernetes or qb has failed.",
+        "A systemd unit that is not part of Kubernetes or qb has failed. `qb node logs NODE UNIT` shows why. Correct that and restart the unit, or dismiss it with `systemctl reset-failed UNIT`.",
         "qb node run-check NAME services";
     NetworkErrors "network-errors", Host, Node, from 1, critical None, hold 120,
         "percent of a network card's packets with errors",
@@ -124,8 +124,8 @@ table! {
     StoreUsed "store-nearly-full", Kubernetes, Cluster, from 80, critical Some(95), hold 0,
         "percent of etcd's quota in use",
         "uses VALUE % of etcd's quota: DETAIL",
-        "At its quota etcd refuses writes. Delete objects that pile up: the metrics whose names end in `_objects` count them. qb then reclaims the unused space and clears etcd's alarm.",
-        "qb kubectl NAME -- get --raw /metrics";
+        "At its quota etcd refuses writes. The command lists the most numerous kinds of objects: delete those that pile up. qb then reclaims the space within six days if most of the file is unused, and at once when etcd is full.",
+        "qb kubectl NAME -- get --raw /metrics | grep -E '_object(s|_counts)[{]' | sort -gk2 | tail";
     StoreSyncTime "store-slow", Kubernetes, Node, from 100, critical Some(500), hold 120,
         "milliseconds that a sync of etcd's log takes on average",
         "has a slow disk: fsync of etcd's log takes VALUE ms",
@@ -139,7 +139,7 @@ table! {
     KubeletCertificate "kubelet-certificate-ends", Kubernetes, Node, from 95, critical Some(99), hold 0,
         "percent of the certificate's lifetime elapsed",
         "has a kubelet certificate that expires in DETAIL",
-        "A kubelet renews its certificate before 90 % of its lifetime has elapsed, and this one could not.",
+        "A kubelet renews its certificate before 90 % of its lifetime has elapsed, and this one could not. Its log shows why. Correct that, and the kubelet tries again by itself.",
         "qb node logs NAME kubelet --since 1h";
     VotersMissing "voters-too-few", Qb, Site, from 1, critical None, hold 900,
         "missing voters, where three are needed",

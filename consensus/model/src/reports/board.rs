@@ -25,7 +25,7 @@ pub use authority::CertificateAuthority;
 pub(crate) use condition::NodeCondition;
 pub use condition::{AddressFault, LinkAddress};
 pub use groups::{GroupCheck, GroupProgress, GroupReport, GroupStep, PendingNode};
-pub(crate) use kubernetes::CUT;
+pub(crate) use kubernetes::{BLOCKING_RULES, CUT};
 pub use kubernetes::{
     Capacity, DNS, KUBERNETES_FRESH_MS, KubernetesHealth, MAX_TROUBLES, NOT_A_MEMBER, NOT_REGISTERED, Trouble,
 };

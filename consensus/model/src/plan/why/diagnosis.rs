@@ -8,8 +8,8 @@ use crate::orders::action::{self, Action, EtcdMember};
 use crate::plan::waiting::WaitingOn;
 use crate::plan::{etcd, removal, text};
 use crate::reports::board::{
-    ADDRESS_CHANGE, API_SERVER, AddressFault, Board, HOST_ADDRESS, HOST_SETTINGS, KUBELET_CERTIFICATE,
-    POD_NETWORK, ReplacementState, STORE, STORE_DAMAGED, STORE_SILENT, Unit,
+    ADDRESS_CHANGE, API_SERVER, AddressFault, BLOCKING_RULES, Board, HOST_ADDRESS, HOST_SETTINGS,
+    KUBELET_CERTIFICATE, POD_NETWORK, ReplacementState, STORE, STORE_DAMAGED, STORE_SILENT, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
 
@@ -92,7 +92,7 @@ impl Diagnosis<'_> {
     pub(super) fn of(self, node: &NodeRecord, units: &[&Unit]) -> Option<WaitingOn> {
         let Self { state, board, cluster, now } = self;
         let unit = *units.iter().min_by_key(|unit| Fault::of(unit))?;
-        let (host, name) = (node.host.as_str(), &cluster.name);
+        let host = node.host.as_str();
         let since = unit.since.or_else(|| board.get(&node.node).map(|heard| heard.at)).unwrap_or_default();
         let waits = WaitingOn::itself(UNHEALTHY, host, text::unhealthy(&unit.name, &unit.state), since);
         if Fault::of(unit) >= Fault::EtcdDown
@@ -133,10 +133,10 @@ impl Diagnosis<'_> {
             | Fault::ServiceFailing
             | Fault::KubeletCertificate
             | Fault::HostSettings => logs("qb-exec"),
-            Fault::PodNetwork => run(format!("qb preflight {name}")),
+            Fault::PodNetwork => run(BLOCKING_RULES.to_owned()).on_machine(host),
             // Every member reports the alarm. A detach would not disarm it.
             Fault::EtcdAlarm => {
-                let mut damaged = state.members(name).filter(|member| self.is_damaged(member));
+                let mut damaged = state.members(&cluster.name).filter(|member| self.is_damaged(member));
                 match damaged.find(|member| self.can_replace() && self.can_replace_in_place(member)) {
                     Some(member) => WaitingOn {
                         text: text::member_damaged(&waits.text, &member.host),

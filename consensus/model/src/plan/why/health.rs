@@ -9,8 +9,8 @@ use crate::orders::action::NodeRole;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
-    ADDRESS_CHANGE, Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, POD_NETWORK, POD_NETWORK_WITHOUT_DNS,
-    SETTLE_MS, SILENT_MS, Subject, Trouble, Unit,
+    ADDRESS_CHANGE, BLOCKING_RULES, Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, NodeCondition,
+    POD_NETWORK, POD_NETWORK_WITHOUT_DNS, SETTLE_MS, SILENT_MS, Subject, Trouble, Unit,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState};
 
@@ -223,7 +223,13 @@ fn of_kubernetes(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     if let Some(fault) = core.clone().find(|trouble| !planned.explains(trouble, &health)) {
         let (since, remedy) =
             (fault.since.unwrap_or(health.read), ("operator", health.remedy(fault, &cluster.name)));
-        return Some(WaitingOn::person("kubernetes.unwell", name, text::degraded(fault), since, remedy));
+        let waits = WaitingOn::person("kubernetes.unwell", name, text::degraded(fault), since, remedy);
+        return Some(match (fault.subject(), fault.node_condition()) {
+            (Subject::Node(host), Some(NodeCondition::CutOff(_))) => {
+                WaitingOn { command: Some(BLOCKING_RULES.to_owned()), ..waits }.on_machine(host)
+            }
+            _ => waits,
+        });
     }
     let trouble = core.next().or(health.starting.as_ref())?;
     Some(WaitingOn {

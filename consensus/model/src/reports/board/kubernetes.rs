@@ -16,6 +16,8 @@ pub const MAX_TROUBLES: usize = 16;
 pub const DNS: &str = "deployment kube-system/coredns";
 /// Begins the reason of a node whose pods others do not reach.
 pub(crate) const CUT: &str = "its pods cannot communicate with pods on ";
+/// Lists a machine's firewall rules that discard packets, each with the number of packets that it has matched.
+pub(crate) const BLOCKING_RULES: &str = "iptables-save -c | grep -E 'DROP|REJECT'";
 /// The reason of a member that has no Node object.
 pub const NOT_REGISTERED: &str = "a member, but not registered in Kubernetes";
 /// The reason of a Node object that belongs to no member.
@@ -116,11 +118,12 @@ impl Trouble {
         match (kind, name.split_once('/')) {
             _ if self.subject() == Subject::ApiServer => format!("qb cluster health {cluster}"),
             _ if matches!(self.node_condition(), Some(NodeCondition::CutOff(_))) => {
-                format!("qb preflight {cluster}")
+                format!("on {name}: {BLOCKING_RULES}")
             }
             _ if self.is_unregistered() => "qb events".to_owned(),
+            // `--previous` would fail for a pod with another container that never restarted.
             ("pod", Some((namespace, name))) if self.restarts > 0 => {
-                format!("qb kubectl {cluster} -- logs -n {namespace} {name} --all-containers --previous")
+                format!("qb kubectl {cluster} -- logs -n {namespace} {name} --all-containers")
             }
             (_, Some((namespace, name))) => {
                 format!("qb kubectl {cluster} -- describe {kind} -n {namespace} {name}")
@@ -201,13 +204,18 @@ mod tests {
     fn each_trouble_has_a_command_that_shows_more() {
         for (about, reason, restarts, remedy) in [
             ("node web-1", "NotReady", 0, "qb kubectl prod -- describe node web-1"),
-            ("node web-1", "its pods cannot communicate with pods on web-2", 0, "qb preflight prod"),
+            (
+                "node web-1",
+                "its pods cannot communicate with pods on web-2",
+                0,
+                "on web-1: iptables-save -c | grep -E 'DROP|REJECT'",
+            ),
             ("pod shop/cart-x", "ImagePullBackOff", 0, "qb kubectl prod -- describe pod -n shop cart-x"),
             (
                 "pod shop/cart-x",
                 "CrashLoopBackOff",
                 3,
-                "qb kubectl prod -- logs -n shop cart-x --all-containers --previous",
+                "qb kubectl prod -- logs -n shop cart-x --all-containers",
             ),
             ("pvc shop/data", "its volume is lost", 0, "qb kubectl prod -- describe pvc -n shop data"),
             ("API server", "does not answer", 0, "qb cluster health prod"),
