@@ -55,7 +55,7 @@ const EVENTS: [[&str; 3]; 7] = [
 ];
 
 /// A kubelet's certificate and key, as they are a year after they were made. It ends in so many days.
-pub(super) fn certificate(host: &Host, days: u32) -> Result<String> {
+fn certificate(host: &Host, days: u32) -> Result<String> {
     const DAY: Duration = Duration::from_secs(86_400);
     let (key, mut params) = (rcgen::KeyPair::generate()?, rcgen::CertificateParams::default());
     params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{}", host.name()));

@@ -1,77 +1,56 @@
 //! Faults of a cluster of two machines: each is told by an alert while it lasts, and the advice of qb is followed.
 
 mod remedies;
+mod table;
+mod webhook;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::fleet::ENTER;
 use qb_tests::lab::Host;
 use serde_json::Value;
 
-use super::events::{certificate, wait_healthy};
+use super::events::wait_healthy;
+use super::shell::TOOLS;
 use super::up::{MAIN, qb};
+use table::{Advice, FAULTS, Fault, OLD_CERTIFICATE, Script};
 
-/// How long a fault may take to be told.
+/// How long a fault may take to be told, and then its cause to be shown.
 const ALERT_WITHIN: Duration = Duration::from_secs(240);
-/// What scripts can use: `k` is kubectl, and `image` prints one that every node has.
-const TOOLS: &str = "k() { qb kubectl main -- \"$@\"; }
-    image() { k -n kube-system get deployment coredns -o jsonpath='{.spec.template.spec.containers[0].image}'; }\n";
 
-/// A fault: its name, the number of its host, the scripts that begin and end it, and words of its alert.
-type Fault = (&'static str, usize, &'static str, &'static str, &'static str);
+/// Runs scripts with [`TOOLS`] and [`webhook::REGISTER`], up to the first that fails.
+fn run_all(hosts: &[Host], scripts: &[Script]) -> Result<()> {
+    scripts.iter().try_for_each(|(host, script)| {
+        let script = format!("{TOOLS}{}{script}", webhook::REGISTER);
+        hosts[host - 1].exec_within(ENTER, &["sh", "-euc", &script])?.ended(0).map(drop)
+    })
+}
 
-#[rustfmt::skip]
-const FAULTS: &[Fault] = &[
-    ("kubelet stopped", 2, "systemctl stop kubelet", "systemctl start kubelet", "h2 is unhealthy (kubelet stopped"),
-    ("kubelet frozen", 2, "pkill -STOP -x kubelet", "pkill -CONT -x kubelet", "h2 is unhealthy (kubelet silent"),
-    ("runtime stopped", 2, "systemctl stop qb-containerd", "systemctl start qb-containerd kubelet", "h2 is unhealthy (qb-containerd stopped"),
-    ("runtime frozen", 2, "pkill -STOP -x containerd", "pkill -CONT -x containerd", "h2 is unhealthy (qb-containerd silent"),
-    ("agent paused", 2, "pkill -STOP -x qb-agent", "pkill -CONT -x qb-agent || true", "is silent"),
-    ("host silent", 2, "iptables -I INPUT -i eth0 -j DROP; iptables -I OUTPUT -o eth0 -j DROP",
-        "iptables -D INPUT -i eth0 -j DROP; iptables -D OUTPUT -o eth0 -j DROP", "is silent"),
-    ("pod crashes", 1, "k run crash --image=$(image) --command -- busybox false", "k delete pod crash --now", "pod default/crash"),
-    ("image missing", 1, "k run absent --image=absent --image-pull-policy=Never", "k delete pod absent --now", "pod default/absent"),
-    ("pod network cut", 2, "iptables -I FORWARD -p icmp -j DROP", "iptables -D FORWARD -p icmp -j DROP", "cannot communicate with pods on h1"),
-    ("DNS unreachable", 2, "iptables -I FORWARD -p udp --dport 53 -j DROP", "iptables -D FORWARD -p udp --dport 53 -j DROP", "pod network without DNS"),
-    ("DNS at zero", 1, "k -n kube-system scale deployment coredns --replicas=0",
-        "k -n kube-system scale deployment coredns --replicas=2", "the cluster's DNS has no pod"),
-    // One percent of the quota is 21 MB.
-    ("etcd near its quota", 1, "qb alert threshold store-nearly-full --warning 1 -y; head -c 900000 /dev/urandom >/tmp/big
-        for i in $(seq 25); do k create configmap big-$i --from-file=/tmp/big; done",
-        "qb alert threshold store-nearly-full --reset -y", "% of etcd's quota"),
-    ("certificate near its end", 2, "cd /var/lib/kubelet/pki; cp -P kubelet-client-current.pem kept
-        cp /root/nearly.pem .; ln -sf nearly.pem kubelet-client-current.pem",
-        "cd /var/lib/kubelet/pki; mv kept kubelet-client-current.pem", "a kubelet certificate that expires"),
-    ("disk full", 2, "mount -t tmpfs -o size=1m full /var/lib/etcd; head -c 1M /dev/zero >/var/lib/etcd/all",
-        "umount /var/lib/etcd", "has a disk that is 100 % full"),
-    ("clock off", 2, "mkdir -p /run/systemd/system/qb-agent.service.d; cd /run/systemd/system/qb-agent.service.d
-        printf '[Service]\\nEnvironment=LD_PRELOAD=%s FAKETIME=+20s FAKETIME_DONT_FAKE_MONOTONIC=1\\n' /usr/lib/*/faketime/libfaketime.so.1 >clock.conf
-        systemctl daemon-reload; systemctl restart qb-agent",
-        "rm -r /run/systemd/system/qb-agent.service.d; systemctl daemon-reload; systemctl restart qb-agent", "has a clock that is"),
-    ("unit failed", 2, "systemd-run --unit=theirs false", "systemctl reset-failed theirs", "theirs.service"),
-    ("API server frozen", 1, "pkill -STOP -x kube-apiserver", "pkill -CONT -x kube-apiserver || true", "API server silent"),
-    ("etcd frozen", 1, "pkill -STOP -x etcd", "pkill -CONT -x etcd || true", "etcd silent"),
-    // The label marks a virtual address, to which the cluster does not change.
-    ("address lost", 1, "ip address delete 10.77.0.1/24 dev eth0; ip address add 10.77.0.201/24 dev eth0 label eth0:v",
-        "ip address delete 10.77.0.201/24 dev eth0; ip address replace 10.77.0.1/24 dev eth0", "lost its address 10.77.0.1"),
-];
-
-/// The faults that the advice alone must end. For the others it shows the cause, which only their author can remove.
-const REPAIRED: [&str; 9] = [
-    "DNS at zero",
-    "agent paused",
-    "address lost",
-    "kubelet stopped",
-    "kubelet frozen",
-    "runtime stopped",
-    "runtime frozen",
-    "API server frozen",
-    "etcd frozen",
-];
+/// Waits until `qb cluster health` prints a command with `words`, and that command, run as printed, has a line with all
+/// words of `cause`.
+fn diagnose(hosts: &[Host], words: &str, cause: &[&str]) -> Result<()> {
+    hosts[0].eventually(ALERT_WITHIN, "the printed command shows the cause", |first| {
+        let health = qb(first, &["cluster", "health", MAIN, "-o", "json"])?.json()?;
+        let problems = health["problems"].as_array().context("no problems")?;
+        let mut printed = problems.iter().filter_map(|problem| problem["remedy"].as_str());
+        let remedy =
+            printed.find(|remedy| remedy.contains(words)).with_context(|| format!("{problems:?}"))?;
+        let (name, command) =
+            remedy.strip_prefix("on ").and_then(|rest| rest.split_once(": ")).unwrap_or(("h1", remedy));
+        let host = hosts.iter().find(|host| host.name() == name).context("it names an unknown host")?;
+        let shown = host.shell(command)?.stdout;
+        let line = shown.lines().find(|line| cause.iter().all(|word| line.contains(word)));
+        let line = line.with_context(|| format!("`{remedy}` prints {shown}"))?;
+        eprintln!("`{remedy}` shows: {line}");
+        Ok(())
+    })
+}
 
 /// Does one fault, and prints how long it took to be told, beside how many alerts, and to be over.
-fn inject(hosts: &[Host], &(name, host, begin, end, words): &Fault) -> Result<()> {
-    hosts[host - 1].shell(&format!("{TOOLS}{begin}"))?;
+fn inject(hosts: &[Host], fault: &Fault) -> Result<()> {
+    let (name, words) = (fault.name, fault.alert);
+    run_all(hosts, fault.begin)?;
     let begun = Instant::now();
     let told = hosts[0].eventually(ALERT_WITHIN, "an alert tells it", |host| {
         let listed = qb(host, &["alert", "list", "-o", "json"])?.json()?;
@@ -85,44 +64,44 @@ fn inject(hosts: &[Host], &(name, host, begin, end, words): &Fault) -> Result<()
         }
         Ok((took, firing.len()))
     });
-    let told = told.and_then(|told| {
-        remedies::follow(hosts)?;
-        if REPAIRED.contains(&name) {
-            wait_healthy(&hosts[0])?;
-        }
-        Ok(told)
+    let told = told.and_then(|told| match fault.advice {
+        Advice::Repairs => remedies::follow(hosts).map(|_| told),
+        Advice::Shows { command, cause, .. } => diagnose(hosts, command, cause).map(|()| told),
     });
-    hosts[host - 1].shell(&format!("{TOOLS}{end}"))?;
+    // Also after a failure, so that the next fault begins with a healthy cluster.
+    let acted = match fault.advice {
+        Advice::Repairs => Ok(()),
+        Advice::Shows { then, .. } => run_all(hosts, then),
+    };
     let ended = Instant::now();
+    let told = told.and_then(|told| acted.and_then(|()| wait_healthy(&hosts[0])).map(|()| told));
+    let over = ended.elapsed().as_secs_f32();
+    run_all(hosts, fault.clean_up)?;
     wait_healthy(&hosts[0])?;
     let (took, alerts) = told?;
-    eprintln!(
-        "{name:>26}: told after {took:5.1} s by {alerts}, over after {:5.1} s",
-        ended.elapsed().as_secs_f32()
-    );
+    eprintln!("{name:>26}: told after {took:5.1} s by {alerts}, over after {over:5.1} s");
     Ok(())
 }
 
 fn story(hosts: &[Host]) -> Result<()> {
     let far = r#"k run far --image=$(image) --overrides='{"spec":{"nodeName":"h2"}}' --command -- busybox sleep 86400"#;
     hosts[0].shell(&format!("{TOOLS}{far}; k wait --for=condition=Ready --timeout=60s pod/far"))?;
-    hosts[1].write_file("/root/nearly.pem", certificate(&hosts[1], 10)?.as_bytes(), 0o600)?;
+    hosts[1].write_file("/root/nearly.pem", hosts[0].shell(OLD_CERTIFICATE)?.stdout.as_bytes(), 0o600)?;
     wait_healthy(&hosts[0])?;
     let chosen = std::env::var("QB_FAULTS").unwrap_or_default();
-    let unknown = chosen.split(',').find(|word| !FAULTS.iter().any(|fault| fault.0.contains(word)));
+    let unknown = chosen.split(',').find(|word| !FAULTS.iter().any(|fault| fault.name.contains(word)));
     ensure!(unknown.is_none(), "QB_FAULTS has {unknown:?}, which is in the name of no fault");
     let faults: Vec<_> =
-        FAULTS.iter().filter(|fault| chosen.split(',').any(|word| fault.0.contains(word))).collect();
+        FAULTS.iter().filter(|fault| chosen.split(',').any(|word| fault.name.contains(word))).collect();
     if faults.len() < FAULTS.len() {
         qb_tests::skipped(&format!("QB_FAULTS leaves out all faults but {chosen}"));
     }
-    let missed = faults
-        .iter()
-        .filter(|fault| inject(hosts, fault).inspect_err(|e| eprintln!("{:>26}: {e:#}", fault.0)).is_err());
-    let missed: Vec<_> = missed.map(|fault| fault.0).collect();
+    let missed = faults.iter().filter(|fault| {
+        inject(hosts, fault).inspect_err(|e| eprintln!("{:>26}: {e:#}", fault.name)).is_err()
+    });
+    let missed: Vec<_> = missed.map(|fault| fault.name).collect();
     // On a kept cluster, this pod would block the drains of later tests.
-    hosts[0]
-        .shell(&format!("{TOOLS}k delete --ignore-not-found --now pod/far $(seq -f configmap/big-%g 25)"))?;
+    hosts[0].shell(&format!("{TOOLS}k delete --ignore-not-found --now pod/far"))?;
     ensure!(missed.is_empty(), "not told rightly: {missed:?}");
     Ok(())
 }

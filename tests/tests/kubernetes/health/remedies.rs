@@ -24,12 +24,6 @@ const CORRUPT: &str = r#"db=/var/lib/etcd/member/snap/db; p=/etc/kubernetes/pki/
 /// What explains a failed stage.
 const EVIDENCE: &str = "exec 2>&1; hostname; qb cluster show main; qb site queue; ls /var/lib/etcd /var/log/pods
     journalctl -n 20 -u qb-host-order -u qb-host-member; tail -n 8 /var/log/pods/*_etcd-*/etcd/*.log | cut -c-400";
-/// Registers a webhook for pods that nothing serves, and takes kube-proxy away.
-const WEBHOOK: &str = r#"echo '{"apiVersion":"admissionregistration.k8s.io/v1","kind":"ValidatingWebhookConfiguration",
-    "metadata":{"name":"dead"},"webhooks":[{"name":"dead.example.com","admissionReviewVersions":["v1"],"sideEffects":"None",
-    "clientConfig":{"service":{"namespace":"default","name":"absent"}},
-    "rules":[{"apiGroups":[""],"apiVersions":["v1"],"operations":["CREATE"],"resources":["pods"]}]}]}' | k create -f -
-    k -n kube-system delete pod -l k8s-app=kube-proxy"#;
 
 /// Waits for as long as qb says so, and then runs the command that it names. Returns that; none if the fault has ended.
 pub(super) fn follow(hosts: &[Host]) -> Result<Option<String>> {
@@ -66,16 +60,6 @@ fn repair(hosts: &[Host], words: &str) -> Result<()> {
     ensure!(remedy.as_ref().is_some_and(|remedy| remedy.contains(words)), "the remedy is {remedy:?}");
     wait_healthy(first)?;
     until(first, "the data is there", "k get configmap ledger")
-}
-
-fn dead_webhook(hosts: &[Host]) -> Result<()> {
-    let first = &hosts[0];
-    run(first, "a dead webhook", WEBHOOK)?;
-    until(first, "the webhook is named", "qb cluster health main | grep -q dead.example.com")?;
-    // The advice shows the refusal. Only the webhook's owner can decide whether to repair or delete it.
-    ensure!(follow(hosts)?.is_some(), "qb names no command");
-    run(first, "it is deleted", "k delete validatingwebhookconfiguration dead")?;
-    wait_healthy(first)
 }
 
 fn lost_address(hosts: &[Host]) -> Result<()> {
@@ -235,7 +219,7 @@ fn lost_machines(hosts: &[Host]) -> Result<()> {
 type Stage = fn(&[Host]) -> Result<()>;
 
 const STAGES: &[(&str, Stage)] = &[
-    ("webhook", dead_webhook),
+    ("webhook", super::webhook::attach_with_dead_webhook),
     ("address", lost_address),
     ("etcd", only_member),
     ("member", one_of_three),
