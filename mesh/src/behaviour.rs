@@ -1,11 +1,18 @@
 //! The behaviour of the mesh port, and how its swarm is built. The order of the fields matters:
 //! a connection that an earlier one denies is never shown to a later one.
 
+use std::convert::identity;
+use std::error::Error as _;
+use std::io;
+
 use libp2p::allow_block_list::{self, AllowedPeers};
 use libp2p::connection_limits::{self, ConnectionLimits};
+use libp2p::core::muxing::StreamMuxerBox;
+use libp2p::core::transport::timeout::TransportTimeout;
+use libp2p::core::upgrade::Version;
 use libp2p::identity::Keypair;
-use libp2p::swarm::NetworkBehaviour;
-use libp2p::{Swarm, SwarmBuilder, noise, ping, tcp, yamux};
+use libp2p::swarm::{Config, DialError, NetworkBehaviour};
+use libp2p::{Swarm, Transport as _, TransportError, noise, ping, tcp, yamux};
 
 use crate::error::MeshError;
 use crate::gossip::{self, Gossip};
@@ -59,22 +66,31 @@ pub(crate) fn swarm<B: NetworkBehaviour>(
     streams: usize,
     idle: std::time::Duration,
 ) -> Result<Swarm<B>, MeshError> {
-    let multiplexer = || {
-        let mut config = yamux::Config::default();
-        config.set_max_num_streams(streams);
-        config
-    };
-    let setup = |part, reason: String| MeshError::Setup { part, reason };
-    let swarm = SwarmBuilder::with_existing_identity(key.clone())
-        .with_tokio()
-        .with_tcp(tcp::Config::default().nodelay(true), noise::Config::new, multiplexer)
-        .map_err(|error| setup("noise", error.to_string()))?
-        .with_behaviour(|_| behaviour)
-        .map_err(|error| setup("behaviour", error.to_string()))?
-        .with_swarm_config(|config| {
-            config.with_idle_connection_timeout(idle).with_max_negotiating_inbound_streams(streams)
-        })
-        .with_connection_timeout(limits::HANDSHAKE)
-        .build();
-    Ok(swarm)
+    let mut multiplexer = yamux::Config::default();
+    multiplexer.set_max_num_streams(streams);
+    let security = noise::Config::new(key)
+        .map_err(|error| MeshError::Setup { part: "noise", reason: error.to_string() })?;
+    let transport = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
+        .upgrade(Version::V1Lazy)
+        .authenticate(security)
+        .multiplex(multiplexer)
+        // Each upgrade wraps TCP's error in an `Either`, whose `source` skips it. `is_refused` needs it in the chain, which
+        // is why `SwarmBuilder` is not used.
+        .map_err(|error| error.either(|inner| inner.either(identity, io::Error::other), io::Error::other))
+        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
+    let transport = TransportTimeout::new(transport, limits::HANDSHAKE).boxed();
+    let config = Config::with_tokio_executor()
+        .with_idle_connection_timeout(idle)
+        .with_max_negotiating_inbound_streams(streams);
+    Ok(Swarm::new(transport, behaviour, key.public().to_peer_id(), config))
+}
+
+/// Whether one of the addresses that a [`swarm`] dialled refused the TCP connection.
+pub(crate) fn is_refused(error: &DialError) -> bool {
+    let DialError::Transport(attempts) = error else { return false };
+    attempts.iter().any(|(_, error)| {
+        let TransportError::Other(error) = error else { return false };
+        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        cause.is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
+    })
 }

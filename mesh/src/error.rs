@@ -42,6 +42,17 @@ pub enum MeshError {
     Stopped,
 }
 
+/// Why there is no connection to a peer, or no stream on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectFailure {
+    /// One of its addresses refused the TCP connection: a machine runs there, and nothing listens on the port.
+    Refused,
+    /// It answered that it knows none of the protocols.
+    Incompatible,
+    /// Anything else, such as a timeout or an unknown address.
+    Other,
+}
+
 /// Why a request has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -51,7 +62,9 @@ pub enum RequestError {
     NotConnected {
         /// The peer.
         node: NodeId,
-        /// What the last dial said.
+        /// The kind of failure.
+        cause: ConnectFailure,
+        /// What the last dial said, for people.
         reason: String,
     },
     /// No answer came in time. The peer may still have acted.

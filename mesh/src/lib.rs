@@ -85,7 +85,7 @@ mod swarm;
 mod tasks;
 
 pub use config::{MeshConfig, SecretKey};
-pub use error::{KnockError, MeshError, RequestError};
+pub use error::{ConnectFailure, KnockError, MeshError, RequestError};
 #[cfg(any(test, fuzzing))]
 pub use frame::reads;
 pub use handler::{Handler, Lane, PeerEvent, PeerInfo, Question};

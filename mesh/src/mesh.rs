@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::behaviour::mesh_swarm;
 use crate::config::MeshConfig;
-use crate::error::{MeshError, RequestError};
+use crate::error::{ConnectFailure, MeshError, RequestError};
 use crate::events::{self, Peers};
 use crate::frame::{self, Frame, Head};
 use crate::handler::{Handler, Lane, PeerInfo, Question};
@@ -263,7 +263,11 @@ impl Mesh {
 
     /// The lane's stream to a peer, opened if there is none.
     async fn lane(&self, node: NodeId, lane: Lane) -> Result<LaneClient, RequestError> {
-        let absent = |reason: &str| RequestError::NotConnected { node, reason: reason.to_owned() };
+        let absent = |reason: &str| RequestError::NotConnected {
+            node,
+            cause: ConnectFailure::Other,
+            reason: reason.to_owned(),
+        };
         if self.inner.tasks.stopped() {
             return Err(RequestError::Stopped);
         }
@@ -283,10 +287,10 @@ impl Mesh {
         let (reply, answer) = oneshot::channel();
         let command = Command::Open { node, lane, reply };
         self.inner.commands.send(command).await.map_err(|_| RequestError::Stopped)?;
-        let opened = answer
-            .await
-            .map_err(|_| absent("the connection closed while the stream was opened"))?
-            .map_err(|none| absent(&none.reason))?;
+        let opened =
+            answer.await.map_err(|_| absent("the connection closed while the stream was opened"))?.map_err(
+                |none| RequestError::NotConnected { node, cause: none.cause, reason: none.reason },
+            )?;
         let client = LaneClient::start(opened, self.inner.hello.clone(), lane, &self.inner.tasks);
         *slot = Some(client.clone());
         Ok(client)

@@ -16,6 +16,8 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::oneshot;
 
+use crate::error::ConnectFailure;
+
 pub(crate) use handler::StreamHandler;
 
 /// Where an opened stream goes.
@@ -48,13 +50,12 @@ pub(crate) struct Opened {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NotOpened {
     pub(crate) reason: String,
-    /// Whether the peer answered that it knows none of the protocols.
-    pub(crate) answered: bool,
+    pub(crate) cause: ConnectFailure,
 }
 
 impl From<String> for NotOpened {
     fn from(reason: String) -> Self {
-        Self { reason, answered: false }
+        Self { reason, cause: ConnectFailure::Other }
     }
 }
 

@@ -210,7 +210,7 @@ impl SwarmTask {
             self.swarm.behaviour_mut().allowed.disallow_peer(peer_of(node));
             self.bounds.remove(&node);
             self.shared.instances.lock().forget(&node);
-            self.fail_waiters(node, "it is not in the roster");
+            self.fail_waiters(node, &"it is not in the roster".to_owned().into());
         }
     }
 
@@ -273,7 +273,7 @@ impl SwarmTask {
                     {
                         self.shared.book.lock().reassign(node, address, other);
                     }
-                    self.on_dial_failed(node, connection_id, &error.to_string());
+                    self.on_dial_failed(node, connection_id, &error);
                 }
             }
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {

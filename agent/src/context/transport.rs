@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use qb_consensus::{PeerTransport, Question, RpcKind, TransportError};
-use qb_mesh::{Lane, Mesh, RequestError};
+use qb_mesh::{ConnectFailure, Lane, Mesh, RequestError};
 use qb_model::NodeId;
 
 /// The mesh; empty until it is started.
@@ -42,7 +42,7 @@ impl PeerTransport for MeshTransport {
         mesh.request(to, lane_of(kind), u8::from(kind), question, deadline).await.map_err(|e| match e {
             RequestError::Deadline(_) => TransportError::Timeout,
             RequestError::Refused(text) => TransportError::Refused(text),
-            RequestError::NotConnected { reason, .. } if reason.contains("refused") => {
+            RequestError::NotConnected { cause: ConnectFailure::Refused, .. } => {
                 TransportError::ConnectionRefused
             }
             other => TransportError::Unreachable(other.to_string()),

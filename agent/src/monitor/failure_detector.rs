@@ -276,11 +276,10 @@ async fn probe(node: &Node, detector: &FailureDetector, peer: NodeId) {
         Ok(()) | Err(RequestError::Mesh(qb_mesh::RequestError::Refused(_)) | RequestError::Answer(_)) => {
             Echo::Answered
         }
-        Err(RequestError::Mesh(qb_mesh::RequestError::NotConnected { reason, .. }))
-            if reason.contains("refused") =>
-        {
-            Echo::Refused
-        }
+        Err(RequestError::Mesh(qb_mesh::RequestError::NotConnected {
+            cause: qb_mesh::ConnectFailure::Refused,
+            ..
+        })) => Echo::Refused,
         Err(_) => Echo::Missed,
     };
     let now = detector.now();

@@ -15,6 +15,7 @@ use libp2p::swarm::{
 };
 
 use super::{InUse, NotOpened, Open, Opened, StreamReply};
+use crate::error::ConnectFailure;
 use crate::limits::STREAM_NEGOTIATION;
 
 /// Offers or accepts protocols and yields the bare stream.
@@ -129,7 +130,7 @@ impl ConnectionHandler for StreamHandler {
                             "it has no protocol in common with agent {}: upgrade the older of the two",
                             env!("CARGO_PKG_VERSION")
                         ),
-                        answered: true,
+                        cause: ConnectFailure::Incompatible,
                     },
                     error => error.to_string().into(),
                 }));

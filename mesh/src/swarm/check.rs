@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{Command, SwarmTask};
+use crate::error::ConnectFailure;
 use crate::identity::peer_of;
 use crate::limits::CHECK_TIMEOUT;
 use crate::streams::{NotOpened, Open};
@@ -27,7 +28,7 @@ impl SwarmTask {
         let orders = self.out.orders.clone();
         self.out.tasks.spawn(async move {
             let answered = match timeout(CHECK_TIMEOUT, answer).await {
-                Ok(Ok(Ok(_) | Err(NotOpened { answered: true, .. }))) => true,
+                Ok(Ok(Ok(_) | Err(NotOpened { cause: ConnectFailure::Incompatible, .. }))) => true,
                 Ok(_) | Err(_) => false,
             };
             if let Some(orders) = orders.upgrade() {

@@ -5,9 +5,11 @@ use libp2p::swarm::{ConnectionId, DialError};
 use qb_model::NodeId;
 
 use super::SwarmTask;
+use crate::behaviour::is_refused;
+use crate::error::ConnectFailure;
 use crate::handler::Lane;
 use crate::identity::{peer_of, to_multiaddr};
-use crate::streams::{Open, StreamReply};
+use crate::streams::{NotOpened, Open, StreamReply};
 
 /// A caller that waits for a connection. Each lane of a peer has one at most.
 pub(super) struct Waiter {
@@ -41,9 +43,9 @@ impl SwarmTask {
             self.serve_waiters(node);
         } else if let Some(rest) = self.dialer.resting(&node, self.now()) {
             let reason = format!("the last dials failed; the next is in {} ms", rest.as_millis());
-            self.fail_waiters(node, &reason);
+            self.fail_waiters(node, &reason.into());
         } else if let Err(reason) = self.dial(node, PeerCondition::DisconnectedAndNotDialing) {
-            self.fail_waiters(node, &reason);
+            self.fail_waiters(node, &reason.into());
         }
     }
 
@@ -92,9 +94,9 @@ impl SwarmTask {
         self.swarm.behaviour_mut().streams.open(peer_of(node), open);
     }
 
-    pub(super) fn fail_waiters(&mut self, node: NodeId, reason: &str) {
+    pub(super) fn fail_waiters(&mut self, node: NodeId, why: &NotOpened) {
         for waiter in self.waiters.remove(&node).unwrap_or_default() {
-            let _ = waiter.reply.send(Err(reason.to_owned().into()));
+            let _ = waiter.reply.send(Err(why.clone()));
         }
     }
 
@@ -117,7 +119,8 @@ impl SwarmTask {
         }
     }
 
-    pub(super) fn on_dial_failed(&mut self, node: NodeId, id: ConnectionId, reason: &str) {
+    pub(super) fn on_dial_failed(&mut self, node: NodeId, id: ConnectionId, error: &DialError) {
+        let reason = error.to_string();
         tracing::debug!(%node, reason, "dial failed");
         // A second dial too: if the peer came due meanwhile, no other one was begun, and the dialer waits for
         // the end of this one. It passes over peers that are connected.
@@ -128,14 +131,15 @@ impl SwarmTask {
             return;
         }
         if self.links.primary(node).is_none() {
-            self.fail_waiters(node, reason);
+            let cause = if is_refused(error) { ConnectFailure::Refused } else { ConnectFailure::Other };
+            self.fail_waiters(node, &NotOpened { reason, cause });
         }
     }
 
     /// Opens waiting lanes on the connection of the other kind, because their own could not be dialled.
     fn open_on_any(&mut self, node: NodeId, bulk: bool) {
         let Some(primary) = self.links.primary(node) else {
-            self.fail_waiters(node, "the connection closed");
+            self.fail_waiters(node, &"the connection closed".to_owned().into());
             return;
         };
         let waiting = self.waiters.remove(&node).unwrap_or_default();
@@ -191,7 +195,7 @@ mod tests {
         task.second_dials.insert(second, (node, true));
         assert_eq!(task.dialer.take_due(now), [node]);
         assert_eq!(task.dialer.next_due(), None);
-        task.on_dial_failed(node, second, "refused");
+        task.on_dial_failed(node, second, &DialError::Aborted);
         assert!(task.dialer.next_due().is_some());
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use qb_mesh::{Lane, RequestError};
+use qb_mesh::{ConnectFailure, Lane, RequestError};
 use qb_model::NodeId;
 
 use crate::support::{Node, PATIENCE, introduce, kind, request, soon, three, until};
@@ -120,7 +120,19 @@ async fn refusals_carry_their_text_and_the_unreachable_are_named() {
     // A member without an address.
     a.mesh.set_roster([a.id(), b.id(), ghost].into());
     let got = ask(ghost, kind::ECHO, "").await;
-    assert!(matches!(got, Err(RequestError::NotConnected { .. })), "{got:?}");
+    assert!(matches!(got, Err(RequestError::NotConnected { cause: ConnectFailure::Other, .. })), "{got:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_port_on_which_nothing_listens_is_reported_as_refused() {
+    let (a, b) = (Node::start(62).await, Node::start(63).await);
+    // Bound, so that nobody else gets the port.
+    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+    closed.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    a.mesh.set_roster([a.id(), b.id()].into());
+    a.mesh.learn_addresses(b.id(), vec![closed.local_addr().expect("an address")]);
+    let got = request(&a.mesh, b.id(), Lane::Control, kind::ECHO, Bytes::new(), PATIENCE).await;
+    assert!(matches!(got, Err(RequestError::NotConnected { cause: ConnectFailure::Refused, .. })), "{got:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
