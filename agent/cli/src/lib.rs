@@ -26,7 +26,8 @@
 //! | `out` | prints tables, plans, progress and documents |
 //!
 //! In the main folder: `door` (addresses), `error` (errors and exit codes), `interrupt` (Ctrl-C), `random`
-//! (random bytes), `openssh` (its key formats), `sentence` (describes what is signed), `text` (numbers, times, escaping).
+//! (random bytes), `openssh` (its key formats), `released` (errors of released agents),
+//! `sentence` (describes what is signed), `text` (numbers, times, escaping).
 //!
 //! Rules:
 //! - A change of a site is a signed intent and nothing else. `qb` builds and describes it itself, and never signs
@@ -54,6 +55,7 @@ pub mod portal;
 pub mod prompt;
 pub mod proof;
 pub mod random;
+mod released;
 pub mod sentence;
 pub mod signer;
 pub mod sso;

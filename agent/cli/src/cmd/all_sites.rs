@@ -31,6 +31,7 @@ use crate::context::Ctx;
 use crate::error::{CliError, Exit};
 use crate::fleet::FleetSession;
 use crate::out::Out;
+use crate::out::filter::{CLUSTERS, NODES, RowFilter};
 use crate::out::table::Table;
 use crate::text::{clean, names, plural};
 
@@ -113,6 +114,7 @@ pub(super) async fn run(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
     if ctx.globals.watch {
         return Err(CliError::usage("--watch works with one site only.").remedy("choose one: --site NAME"));
     }
+    check_filter(&command)?;
     let uses_fleet = ctx.has_fleet() || ctx.globals.sites.is_some();
     if matches!(command, Command::Site(SiteCommand::List)) {
         return match uses_fleet {
@@ -145,7 +147,6 @@ pub(super) async fn run(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
     for (site, result) in sites.iter().zip(results) {
         match result {
             Ok(out) => joined.add(site, &out),
-            Err(error) if error.exit == Exit::Usage && error.text.starts_with("--") => return Err(error),
             Err(error) => failures.push((site, error)),
         }
     }
@@ -155,6 +156,15 @@ pub(super) async fn run(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
     }
     ctx.out.hint(&format!("Listed {} of {}.", sites.len() - failures.len(), plural(sites.len(), "site")));
     Ok(failures.first().map_or(Exit::Done, |(_, error)| error.exit))
+}
+
+/// Checks `--where` and `--sort`, so that a mistake is reported once and not for each site.
+fn check_filter(command: &Command) -> Result<(), CliError> {
+    match command {
+        Command::Cluster(ClusterCommand::List(rows)) => RowFilter::read(rows, CLUSTERS).map(drop),
+        Command::Node(NodeCommand::List(rows)) => RowFilter::read(rows, NODES).map(drop),
+        _ => Ok(()),
+    }
 }
 
 /// Runs the list for one site, and returns what it printed.

@@ -11,6 +11,7 @@ use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::redraw::Redraw;
+use crate::out::waiting;
 
 use super::reconnect::{MAX_OUTAGE, reconnect};
 
@@ -101,7 +102,8 @@ where
             ctx.out.print_err(&note);
         }
         // Rows give the age of their own view, which may differ from that of the site's.
-        let is_in_rows = ctx.out.format != Format::Name && listing.text.contains("is shown as it was");
+        let is_in_rows = ctx.out.format != Format::Name
+            && ctx.out.stale().is_some_and(|stale| waiting::is_shown(&stale, &listing.text));
         listing.footer = (!is_in_rows).then_some(note);
     }
     Ok(listing)

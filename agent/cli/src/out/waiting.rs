@@ -57,3 +57,24 @@ pub fn lines(waiting: &WaitingOn, clock: &Clock) -> Vec<String> {
 pub fn short(waiting: &WaitingOn) -> String {
     clean(&waiting.text)
 }
+
+/// Whether rendered output repeats a wait's text up to its first number, such as an age. A narrow table may have cut it off.
+pub fn is_shown(waiting: &WaitingOn, output: &str) -> bool {
+    let text = short(waiting);
+    let start = text.split(|c: char| c.is_ascii_digit()).next().unwrap_or_default().trim_end();
+    !start.is_empty() && output.contains(start)
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_model::ids::Millis;
+
+    use super::{STALE, WaitingOn, is_shown};
+
+    #[test]
+    fn a_wait_is_shown_with_any_age_but_not_if_it_is_cut_off() {
+        let stale = WaitingOn::itself(STALE, "lyon", "was last seen 3 h ago", Millis(0));
+        assert!(is_shown(&stale, "h1  was last seen 4 h ago"));
+        assert!(!is_shown(&stale, "h1  was la…"));
+    }
+}

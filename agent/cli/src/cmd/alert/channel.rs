@@ -236,8 +236,7 @@ async fn await_test(session: &mut Session<'_>, name: &Name) -> Result<(), CliErr
             continue;
         };
         if let Some(error) = &tried.view.error {
-            // Release 0.2 says this about credentials for OAuth.
-            let fix = match error.contains("must have two lines") {
+            let fix = match crate::released::lacks_oauth(error) {
                 true => "OAuth needs release 0.3 on all that send, so upgrade them",
                 false => "add it again with corrected settings",
             };

@@ -175,8 +175,12 @@ pub(in crate::cmd) async fn accept(
     match session.change(&change).await {
         Ok(Some(view)) => session.print_accepted(&view, &format!("publisher {name}")),
         Ok(None) => {}
-        // The publisher was accepted in the meantime, or by an earlier run that was interrupted.
-        Err(error) if error.reason.as_deref() == Some("key_in_use") && error.text.contains("publisher") => {}
+        Err(error) if error.reason.as_deref() == Some("key_in_use") => {
+            // The publisher may have been accepted in the meantime, or by an earlier run that was interrupted.
+            if !session.refresh_verified().await?.trust.publishers().contains_key(&key) {
+                return Err(error);
+            }
+        }
         Err(error) => return Err(error),
     }
     Ok(())

@@ -182,9 +182,9 @@ async fn join(
     Ok(listed)
 }
 
-/// Rewords the refusal by agents from before 0.3, which report the unknown order as malformed JSON.
+/// Rewords the refusal by agents from before 0.3.
 fn explain_old_agents(error: CliError) -> CliError {
-    if !error.text.contains("unknown variant `fleet.join`") {
+    if !crate::released::lacks_fleets(&error) {
         return error;
     }
     CliError::refused("The site's agents are too old for fleets.")
