@@ -3,6 +3,7 @@
 
 mod authority;
 mod condition;
+mod fault;
 mod groups;
 mod kubernetes;
 mod losses;
@@ -24,6 +25,8 @@ use serde::{Deserialize, Serialize};
 pub use authority::CertificateAuthority;
 pub(crate) use condition::NodeCondition;
 pub use condition::{AddressFault, LinkAddress};
+pub(crate) use fault::{Fault, is_service};
+pub use fault::{SERVICE_SILENT, SERVICE_STOPPED};
 pub use groups::{GroupCheck, GroupProgress, GroupReport, GroupStep, PendingNode};
 pub(crate) use kubernetes::{BLOCKING_RULES, CUT};
 pub use kubernetes::{

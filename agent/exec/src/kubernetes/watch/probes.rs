@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use qb_model::alerts::Metric;
-use qb_model::board::{Measure, PLANNED_RESTART, REBOOT_MS, SETTLE_MS, STORE, STORE_DAMAGED};
+use qb_model::board::{Measure, PLANNED_RESTART, REBOOT_MS, SERVICE_SILENT, SETTLE_MS, STORE, STORE_DAMAGED};
 use qb_model::ids::Name;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -33,8 +33,6 @@ const METRICS_EVERY: u32 = 3;
 const CONNECT_EVERY: u32 = 30;
 /// Time limit of each half of a request.
 const LIMIT: Duration = Duration::from_secs(5);
-/// The state of a service that does not answer.
-const SILENT: &str = "silent";
 
 async fn page(port: u16, path: &str) -> Result<(StatusCode, Bytes), ClientError> {
     Connection::open_plain(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), LIMIT)
@@ -45,7 +43,7 @@ async fn page(port: u16, path: &str) -> Result<(StatusCode, Bytes), ClientError>
 
 /// Judges a health page of Kubernetes, which has a line `[-]NAME failed: …` for each check that fails.
 fn checks(page: Option<(StatusCode, Bytes)>) -> Result<(), String> {
-    let (status, text) = page.ok_or(SILENT)?;
+    let (status, text) = page.ok_or(SERVICE_SILENT)?;
     if status.is_success() {
         return Ok(());
     }
@@ -94,7 +92,7 @@ async fn runtime(socket: &str) -> Result<(), String> {
         socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
         socket.read_u8().await
     };
-    timeout(LIMIT, greet).await.ok().and_then(Result::ok).map(drop).ok_or_else(|| SILENT.to_owned())
+    timeout(LIMIT, greet).await.ok().and_then(Result::ok).map(drop).ok_or_else(|| SERVICE_SILENT.to_owned())
 }
 
 impl Exec {

@@ -11,6 +11,7 @@ use qb_drivers::config::NodeServiceConfig;
 use qb_drivers::host_step::HostUnit;
 use qb_drivers::{PathError, RelPath, StandIn};
 use qb_model::action::NodeRole;
+use qb_model::board::SERVICE_STOPPED;
 use qb_model::ids::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +80,8 @@ impl Exec {
             if Path::new(JOINED).exists() {
                 let labels = units.iter().map(|name| name.trim_end_matches(".service"));
                 let stopped = labels.filter(|label| all.iter().all(|unit| unit.name != *label));
-                let stopped: Vec<_> = stopped.map(|label| UnitHealth::unhealthy(label, "stopped")).collect();
+                let stopped: Vec<_> =
+                    stopped.map(|label| UnitHealth::unhealthy(label, SERVICE_STOPPED)).collect();
                 all.extend(stopped);
             }
             // Before what is silent: on a host that has lost its address, the API server is.

@@ -8,8 +8,7 @@ use crate::orders::action::{self, Action, EtcdMember};
 use crate::plan::waiting::WaitingOn;
 use crate::plan::{etcd, removal, text};
 use crate::reports::board::{
-    ADDRESS_CHANGE, API_SERVER, AddressFault, BLOCKING_RULES, Board, HOST_ADDRESS, HOST_SETTINGS,
-    KUBELET_CERTIFICATE, POD_NETWORK, ReplacementState, STORE, STORE_DAMAGED, STORE_SILENT, Unit,
+    AddressFault, BLOCKING_RULES, Board, Fault, ReplacementState, STORE, STORE_DAMAGED, Unit, is_service,
 };
 use crate::site::state::{Cluster, NodeRecord, SiteState, UpgradePhase, is_control_plane};
 
@@ -19,47 +18,7 @@ const ADDRESS_CHANGE_LEVEL: u32 = 4;
 /// depends on the other members and on the API servers, whose probes take this long to fail.
 const DAMAGED_MS: u64 = 30_000;
 
-/// What is wrong with a member. An earlier fault can cause the later ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fault {
-    /// The machine does not have the address by which the cluster knows it.
-    AddressLost,
-    /// The member changes to a new address.
-    AddressChange,
-    /// The kubelet waits for a new certificate.
-    KubeletCertificate,
-    /// A service is stopped or does not answer. systemd restarts neither.
-    ServiceDown,
-    /// A service restarts, or fails its health check.
-    ServiceFailing,
-    /// Host settings cannot be applied, or another program keeps changing them.
-    HostSettings,
-    /// Its etcd member does not answer.
-    EtcdDown,
-    /// etcd has raised an alarm.
-    EtcdAlarm,
-    /// Its API server is not ready.
-    ApiServerDown,
-    /// Its pods reach no DNS or no API server.
-    PodNetwork,
-}
-
 impl Fault {
-    fn of(unit: &Unit) -> Self {
-        match (unit.name.as_str(), unit.state.as_str()) {
-            (HOST_ADDRESS, _) => Self::AddressLost,
-            (ADDRESS_CHANGE, _) => Self::AddressChange,
-            (HOST_SETTINGS, _) => Self::HostSettings,
-            (KUBELET_CERTIFICATE, _) => Self::KubeletCertificate,
-            (STORE, STORE_SILENT) => Self::EtcdDown,
-            (STORE, _) => Self::EtcdAlarm,
-            (API_SERVER, _) => Self::ApiServerDown,
-            (POD_NETWORK, _) => Self::PodNetwork,
-            (name, "stopped" | "silent") if is_service(name) => Self::ServiceDown,
-            _ => Self::ServiceFailing,
-        }
-    }
-
     /// Milliseconds within which qb, systemd or Kubernetes repair it, if they can.
     fn repair_ms(self) -> u64 {
         match self {
@@ -70,12 +29,6 @@ impl Fault {
             Self::EtcdDown | Self::ApiServerDown | Self::KubeletCertificate => 240_000,
         }
     }
-}
-
-/// Whether a name that a node reported is safe in a command that people paste.
-fn is_service(name: &str) -> bool {
-    name.starts_with(|c: char| c.is_ascii_lowercase())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 /// A cluster at one moment.
