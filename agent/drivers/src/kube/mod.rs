@@ -75,6 +75,11 @@ objects! {
     ObjectReference { namespace: String, name: String, }
     PartialObjectMetadata { metadata: ObjectMeta, }
     ListMeta { r#continue: String, resource_version: String, }
+    Status { message: Option<String>, details: StatusDetails, }
+    StatusDetails { causes: Vec<StatusCause>, }
+    StatusCause { message: Option<String>, }
+    ApiGroup { preferred_version: GroupVersion, }
+    GroupVersion { version: Option<String>, }
 
     Node { metadata: ObjectMeta, spec: NodeSpec, status: NodeStatus, }
     NodeSpec { unschedulable: bool, taints: Vec<Taint>, #[serde(rename = "podCIDR")] pod_cidr: Option<String>, }
@@ -139,6 +144,9 @@ objects! {
     WorkloadStatus { ready_replicas: u32, }
 
     ConfigMap { metadata: ObjectMeta, data: Texts, }
+    Secret { metadata: ObjectMeta, data: SecretData, immutable: bool, }
+    SecretData { token: Option<String>, }
+    Role { rules: Option<Vec<Value>>, }
     Lease { metadata: ObjectMeta, spec: LeaseSpec, }
     LeaseSpec { renew_time: Option<String>, }
 

@@ -3,7 +3,7 @@
 use serde_json::{from_value, json};
 
 use super::scheduling::quantity;
-use super::{List, Node, Pod};
+use super::{List, Node, Pod, Secret, Status};
 
 #[test]
 fn quantities_in_all_their_forms() {
@@ -38,4 +38,14 @@ fn acronyms_are_read_and_unknown_fields_are_written_back() {
     let node: Node = from_value(node).unwrap();
     assert_eq!((node.boot_id(), node.spec.pod_cidr.as_deref()), ("b", Some("c")));
     assert_eq!((json!(node.spec.taints), json!(node.status.conditions)), (taints, conditions));
+}
+
+#[test]
+fn a_refusal_and_a_secret_are_read_whatever_else_they_hold() {
+    let details = json!({"causes": [{"reason": "DisruptionBudget", "message": "b"}]});
+    let status: Status = from_value(json!({"code": 429, "message": "a", "details": details})).unwrap();
+    assert_eq!(status.message.as_deref(), Some("a"));
+    assert_eq!(status.details.causes[0].message.as_deref(), Some("b"));
+    let secret: Secret = from_value(json!({"data": {"token": "dA==", "other": null}})).unwrap();
+    assert_eq!((secret.data.token.as_deref(), secret.immutable), (Some("dA=="), false));
 }

@@ -20,7 +20,7 @@ struct Join {
 /// What that has in common with `InitConfiguration`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Node {
+struct InitOrJoin {
     node_registration: Registration,
 }
 
@@ -126,7 +126,7 @@ pub fn rejoining(
 /// The name of the node in `config`, the configuration of `kubeadm init` or `join`; none if its first document names none.
 pub fn node_name(config: &str) -> Option<String> {
     let first = serde_yaml_ng::Deserializer::from_str(config).next()?;
-    Node::deserialize(first).ok().map(|node| node.node_registration.name)
+    InitOrJoin::deserialize(first).ok().map(|config| config.node_registration.name)
 }
 
 #[cfg(test)]

@@ -37,13 +37,13 @@ use tokio::sync::Mutex;
 
 use crate::host::dir::Dir;
 use crate::host::files::rel_path;
-use crate::kubernetes::client::{Api, ApiError, Event, Refusal, Resource};
+use crate::kubernetes::client::{Api, ApiError, Event, Resource};
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::kubernetes::watch::connect_balanced;
 use crate::service::exec::Exec;
 use crate::service::progress::StepError;
 use membership::Membership;
-use saved::{Node, Saved};
+use saved::{Saved, SavedNode};
 
 /// The saved Nodes, in the cluster's directory.
 const FILE: &str = "nodes.json";
@@ -87,17 +87,17 @@ fn write(dir: &Dir, saved: &Saved) -> Result<(), StepError> {
 }
 
 /// All Nodes by name, and the resource version of the list.
-async fn list(api: &mut Api) -> Result<(BTreeMap<String, Node>, String), ApiError> {
+async fn list(api: &mut Api) -> Result<(BTreeMap<String, SavedNode>, String), ApiError> {
     let mut all = BTreeMap::new();
-    let add = |node: Node| drop(all.insert(node.metadata.name.clone(), node));
+    let add = |node: SavedNode| drop(all.insert(node.metadata.name.clone(), node));
     let version = api.for_each(Resource::Nodes.all(), 50, add).await?;
     Ok((all, version))
 }
 
 /// The last state of the Nodes that were deleted after this resource version, as far as the API server remembers.
-async fn deleted_since(api: &mut Api, version: String) -> Result<Vec<Node>, ApiError> {
+async fn deleted_since(api: &mut Api, version: String) -> Result<Vec<SavedNode>, ApiError> {
     let mut deleted = Vec::new();
-    let take = |event: Event<Node>| {
+    let take = |event: Event<SavedNode>| {
         deleted.extend((event.kind == "DELETED").then_some(event.object));
         Ok(())
     };
@@ -143,7 +143,7 @@ impl Exec {
         }
         let api = &mut connect_balanced(&self.0, &cluster).await?.with_timeout(LIMIT);
         let (mut found, listed) = list(api).await?;
-        let is_gone = |node: &Node| {
+        let is_gone = |node: &SavedNode| {
             found.get(&node.metadata.name).is_none_or(|now| now.metadata.uid != node.metadata.uid)
         };
         // Taken first, so that a version which the API server refuses fails one round only.
@@ -164,7 +164,7 @@ impl Exec {
             let Some(node) = found.remove(name) else {
                 let node = copy
                     .cloned()
-                    .unwrap_or_else(|| Node::initial(name, member.role, has_workers).marked(member));
+                    .unwrap_or_else(|| SavedNode::initial(name, member.role, has_workers).marked(member));
                 if !register.contains(name) {
                     missing.insert(name.clone(), String::new());
                 } else if let Err(error) = self.create_node(api, &cluster, &node).await {
@@ -199,15 +199,16 @@ impl Exec {
         Ok(missing)
     }
 
-    async fn create_node(&self, api: &mut Api, cluster: &Name, node: &Node) -> Result<(), StepError> {
+    async fn create_node(&self, api: &mut Api, cluster: &Name, node: &SavedNode) -> Result<(), StepError> {
         self.0.check_not_held()?;
         let refusal = api.try_create(&Resource::Nodes.all(), &node.manifest()).await?;
         // If it exists, its kubelet was faster, and the next round completes that Node.
-        let Some(Refusal { status, body }) = refusal else {
+        let Some(refusal) = refusal else {
             self.read_until_healthy(cluster);
             return Ok(());
         };
-        let cause = body["message"].as_str().unwrap_or("it gives no reason");
+        let (status, message) = (refusal.status, refusal.explanation().message);
+        let cause = message.as_deref().unwrap_or("it gives no reason");
         Err(StepError::new(format!("the API server answers {status}: {cause}"), ""))
     }
 }

@@ -6,7 +6,7 @@ use qb_model::action::NodeRole;
 use qb_model::ids::HostName;
 use tokio::time::timeout;
 
-use super::saved::{Node, RECREATED};
+use super::saved::{RECREATED, SavedNode};
 use super::{LIMIT, LIST_BYTES, read};
 use crate::host::Host;
 use crate::host::files::rel_path;
@@ -24,10 +24,10 @@ async fn differences(
     host: &Host,
     own: &HostName,
     members: &[HostName],
-) -> Result<(Vec<String>, Option<Node>), StepError> {
+) -> Result<(Vec<String>, Option<SavedNode>), StepError> {
     let call = kubectl(host, ["get", "nodes", "-o", "json"])?.max_output(LIST_BYTES);
     let list = host.programs.run(call).await?.success("kubectl get nodes", REMEDY)?;
-    let list: List<Node> = serde_json::from_slice(&list)
+    let list: List<SavedNode> = serde_json::from_slice(&list)
         .map_err(|_| StepError::new("kubectl get nodes printed invalid output", REMEDY))?;
     let (mut saved, own) = (read(&host.dir)?, own.as_str());
     let (found, mut others): (Vec<_>, Vec<_>) =
@@ -38,7 +38,7 @@ async fn differences(
     let copy = saved
         .nodes
         .remove(own)
-        .unwrap_or_else(|| Node::initial(own, NodeRole::ControlPlane, members.len() > 1));
+        .unwrap_or_else(|| SavedNode::initial(own, NodeRole::ControlPlane, members.len() > 1));
     Ok((others.into_iter().map(|node| node.metadata.name).collect(), found.is_empty().then_some(copy)))
 }
 

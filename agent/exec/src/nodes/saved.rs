@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use qb_drivers::kube::Taint;
 use qb_model::action::NodeRole;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -17,10 +18,11 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// Taints with this prefix describe a node's condition at one time. Putting them back could evict its pods.
 const CONDITION_TAINTS: &str = "node.kubernetes.io/";
 
-/// A Node object without its status, in the form of the API.
+/// A Node object without its status, in the form of the API. Unlike [`qb_drivers::kube::Node`], it keeps every field of
+/// its spec, and is written to disk.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Node {
+pub(super) struct SavedNode {
     pub(super) metadata: Metadata,
     spec: Spec,
 }
@@ -41,13 +43,13 @@ pub(super) struct Metadata {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Spec {
     #[serde(default)]
-    taints: Vec<Value>,
+    taints: Vec<Taint>,
     /// `podCIDR`, `unschedulable` and all other fields.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
 
-impl Node {
+impl SavedNode {
     /// What joining gives a Node, for a member of which nothing was saved. Its kubelet adds its own labels.
     pub(super) fn initial(name: &str, role: NodeRole, has_workers: bool) -> Self {
         let mut node = Self::default();
@@ -56,9 +58,7 @@ impl Node {
         node.metadata.labels.extend(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         if role == NodeRole::ControlPlane {
             node.metadata.labels.insert(CONTROL_PLANE.to_owned(), String::new());
-            node.spec
-                .taints
-                .extend(has_workers.then(|| json!({"key": CONTROL_PLANE, "effect": "NoSchedule"})));
+            node.spec.taints.extend(has_workers.then(|| Taint::new(CONTROL_PLANE, "", "NoSchedule")));
         }
         node
     }
@@ -75,7 +75,7 @@ impl Node {
     }
 
     pub(super) fn has_taint(&self, key: &str) -> bool {
-        self.spec.taints.iter().any(|taint| taint["key"] == key)
+        self.spec.taints.iter().any(|taint| taint.key == key)
     }
 
     /// What is saved of it. That does not change with the node's status.
@@ -83,10 +83,7 @@ impl Node {
         let mut saved = self.clone().marked(member);
         (saved.metadata.resource_version, saved.metadata.deletion_timestamp) = (String::new(), None);
         saved.metadata.annotations.remove(RECREATED);
-        saved
-            .spec
-            .taints
-            .retain(|taint| !taint["key"].as_str().is_some_and(|key| key.starts_with(CONDITION_TAINTS)));
+        saved.spec.taints.retain(|taint| !taint.key.starts_with(CONDITION_TAINTS));
         saved
     }
 
@@ -113,12 +110,7 @@ impl Node {
             lost.metadata.annotations.into_iter().chain(self.metadata.annotations).collect();
         self.spec.rest = lost.spec.rest.into_iter().chain(self.spec.rest).collect();
         for taint in lost.spec.taints {
-            if !self
-                .spec
-                .taints
-                .iter()
-                .any(|own| own["key"] == taint["key"] && own["effect"] == taint["effect"])
-            {
+            if !self.spec.taints.iter().any(|own| own.key == taint.key && own.effect == taint.effect) {
                 self.spec.taints.push(taint);
             }
         }
@@ -148,14 +140,14 @@ impl Node {
 #[serde(default)]
 pub(super) struct Saved {
     /// The Nodes of the members that have joined and stay, by name.
-    pub(super) nodes: BTreeMap<String, Node>,
+    pub(super) nodes: BTreeMap<String, SavedNode>,
     /// See [`super::Membership::removed`].
     pub(super) removed: Vec<String>,
 }
 
 impl Saved {
     /// Whether a restore has to delete this Node of the backup: its machine has left since, even if it has joined again.
-    pub(super) fn is_obsolete(&self, node: &Node, is_member: bool) -> bool {
+    pub(super) fn is_obsolete(&self, node: &SavedNode, is_member: bool) -> bool {
         fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
             one.zip(other).is_some_and(|(one, other)| one != other)
         }

@@ -8,7 +8,7 @@ fn worker(attach: u8) -> JoinedMember {
     JoinedMember { role: NodeRole::Worker, attached_by: Digest([attach; 32]) }
 }
 
-fn node(uid: &str, labels: Value, spec: Value) -> Node {
+fn node(uid: &str, labels: Value, spec: Value) -> SavedNode {
     let metadata = json!({"name": "web", "uid": uid, "resourceVersion": "7", "labels": labels});
     serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": {}})).unwrap()
 }
@@ -17,7 +17,7 @@ fn taint(key: &str) -> Value {
     json!({"key": key, "effect": "NoExecute"})
 }
 
-fn saved() -> Node {
+fn saved() -> SavedNode {
     let taints = ["gpu", "node.kubernetes.io/unreachable", "node.kubernetes.io/out-of-service"].map(taint);
     let spec = json!({"podCIDR": "10.244.1.0/24", "unschedulable": true, "taints": taints});
     node("old", json!({"disk": "ssd", "rack": "1"}), spec).to_saved(&worker(1))
@@ -25,7 +25,7 @@ fn saved() -> Node {
 
 #[test]
 fn a_node_is_created_with_all_but_its_identity_and_conditions() {
-    let stored: Node = serde_json::from_value(json!(saved())).unwrap();
+    let stored: SavedNode = serde_json::from_value(json!(saved())).unwrap();
     assert_eq!(stored, saved(), "else the file would be written in every round");
     let created = stored.manifest();
     assert_eq!(

@@ -85,12 +85,12 @@ pub struct Cluster {
     /// The components with `extraArgs`, and the names of these.
     pub flags: Vec<(String, Vec<String>)>,
     /// The Nodes.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeSummary>,
 }
 
 /// The summary of a Node object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Node {
+pub struct NodeSummary {
     /// Its name.
     pub name: String,
     /// Whether it has the label of control plane nodes.
@@ -215,8 +215,8 @@ impl Cluster {
     ///
     /// # Errors
     /// It holds no `ClusterConfiguration`.
-    pub fn parse(map: &Value, nodes: Vec<Node>) -> Result<Self, String> {
-        let config = yaml(map["data"]["ClusterConfiguration"].as_str().unwrap_or_default());
+    pub fn parse(map: &kube::ConfigMap, nodes: Vec<NodeSummary>) -> Result<Self, String> {
+        let config = yaml(map.text("ClusterConfiguration"));
         if config["kind"] != "ClusterConfiguration" {
             return Err("the ConfigMap kube-system/kubeadm-config is missing or damaged".to_owned());
         }
@@ -251,7 +251,7 @@ impl Cluster {
     }
 }
 
-impl Node {
+impl NodeSummary {
     /// Reads a Node object.
     pub fn parse(node: &kube::Node) -> Self {
         Self {

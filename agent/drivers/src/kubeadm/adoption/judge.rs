@@ -215,7 +215,7 @@ fn check_nodes(cluster: &Cluster, expected: &Expected) -> Result<(), Obstacle> {
 /// # Errors
 /// One is not.
 pub fn check_control_planes(
-    nodes: &[super::found::Node],
+    nodes: &[super::found::NodeSummary],
     cluster: &Name,
     members: &[(HostName, NodeRole)],
 ) -> Result<(), Obstacle> {

@@ -4,7 +4,7 @@ use qb_model::action::NodeRole;
 use qb_model::ids::Digest;
 use serde_json::json;
 
-use super::found::{Cluster, ControlPlane, Kubelet, Machine, Node};
+use super::found::{Cluster, ControlPlane, Kubelet, Machine, NodeSummary};
 use super::judge::{Expected, Surveyed, check, judge};
 use super::plan::differences;
 
@@ -21,10 +21,10 @@ fn kubelet(more: &str, config: &str) -> Kubelet {
     Kubelet::parse(&arguments, &format!("kind: KubeletConfiguration\n{config}"))
 }
 
-fn node(name: &str, labels: &serde_json::Value) -> Node {
+fn node(name: &str, labels: &serde_json::Value) -> NodeSummary {
     let info = json!({"kubeletVersion": "v1.33.1", "containerRuntimeVersion": "containerd://1.7.24"});
     let node = json!({"metadata": {"name": name, "labels": labels}, "status": {"nodeInfo": info}});
-    Node::parse(&serde_json::from_value(node).unwrap())
+    NodeSummary::parse(&serde_json::from_value(node).unwrap())
 }
 
 /// The control plane node h1 and the worker h2, which Kubernetes calls a.example and b.example.
@@ -32,7 +32,8 @@ fn two() -> Vec<Surveyed> {
     let control = json!({"node-role.kubernetes.io/control-plane": ""});
     let nodes =
         vec![node("a.example", &control), node("b.example", &json!({})), node("c.example", &json!({}))];
-    let cluster = Cluster::parse(&json!({"data": {"ClusterConfiguration": CONFIGURATION}}), nodes);
+    let map = serde_json::from_value(json!({"data": {"ClusterConfiguration": CONFIGURATION}})).unwrap();
+    let cluster = Cluster::parse(&map, nodes);
     let first = ControlPlane { cluster, ..ControlPlane::parse(API_SERVER, ETCD) };
     let machines =
         [(1, "a.example", Some(first)), (2, "b.example", None)].map(|(n, name, control_plane)| Surveyed {
@@ -136,7 +137,10 @@ fn what_cannot_be_adopted_is_named() {
             |all| control(all).etcd_data = ControlPlane::parse("", &ETCD.replace("2381", "9")).etcd_data,
             "2381",
         ),
-        (|all| control(all).cluster = Cluster::parse(&json!(null), Vec::new()), "kubeadm-config is missing"),
+        (
+            |all| control(all).cluster = Cluster::parse(&Default::default(), Vec::new()),
+            "kubeadm-config is missing",
+        ),
         (|all| cluster(all).certificates = "/pki".into(), "certificates in /pki"),
         (|all| cluster(all).nodes[1].runtime = "docker://20.10".into(), "docker://"),
         (|all| cluster(all).nodes[1].kubelet = "1.32.9".into(), "kubelet of b.example is 1.32.9"),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
+use qb_drivers::kube::{ApiGroup, Status};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -100,6 +101,13 @@ pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
     /// Its `Status` object; null if it sent none.
     pub(crate) body: Value,
+}
+
+impl Refusal {
+    /// Its `Status` object; an empty one if it sent none.
+    pub(crate) fn explanation(&self) -> Status {
+        Status::deserialize(&self.body).unwrap_or_default()
+    }
 }
 
 /// An event of a watch.
@@ -271,8 +279,8 @@ impl Api {
 
     /// All objects of a resource outside the core group, in the API version that the server prefers.
     pub(crate) async fn discover(&mut self, resource: Resource) -> Result<Collection, ApiError> {
-        let group: Value = parse(&self.read(&resource.group_path(), JSON).await?)?;
-        let version = group["preferredVersion"]["version"].as_str().ok_or(ApiError::InvalidResponse)?;
+        let group: ApiGroup = parse(&self.read(&resource.group_path(), JSON).await?)?;
+        let version = group.preferred_version.version.as_deref().ok_or(ApiError::InvalidResponse)?;
         Ok(resource.all_in_version(version))
     }
 

@@ -10,6 +10,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use qb_drivers::kube::Role;
 use qb_drivers::kubeadm::{API_SERVER_PORT, BALANCER};
 use qb_model::ids::Name;
 use qb_model::limits::DAY_MS;
@@ -85,8 +86,7 @@ const RULES: &[(&str, &str, &str, &str)] = &[
 
 /// The rules that the role must have: those that it has, and after them ours that it lacks. None if it lacks nothing.
 /// Executors of two releases thus do not undo each other's changes.
-fn completed_rules(role: &Value) -> Option<Vec<Value>> {
-    let found = role["rules"].as_array().map(Vec::as_slice).unwrap_or_default();
+fn completed_rules(found: &[Value]) -> Option<Vec<Value>> {
     let rule = |(group, resources, verbs, names): &(&str, &str, &str, &str)| {
         let words = |text: &str| json!(Vec::from_iter(text.split(' ')));
         let mut rule = json!({"apiGroups": [group], "resources": words(resources), "verbs": words(verbs)});
@@ -97,6 +97,12 @@ fn completed_rules(role: &Value) -> Option<Vec<Value>> {
     };
     let missing: Vec<Value> = RULES.iter().map(rule).filter(|rule| !found.contains(rule)).collect();
     (!missing.is_empty()).then(|| [found, &missing].concat())
+}
+
+/// The rules that the role has; none if it does not exist.
+async fn current_rules(api: &mut Api) -> Result<Vec<Value>, ApiError> {
+    let role: Option<Role> = api.find(&Resource::ClusterRoles.named(ROLE)).await?;
+    Ok(role.and_then(|role| role.rules).unwrap_or_default())
 }
 
 /// What is needed to connect to one API server.
@@ -125,7 +131,7 @@ impl Identity {
     /// Creates the role and its binding, or adds to them what they lack.
     async fn grant_rights(&self) -> Result<(), ApiError> {
         let mut api = self.open(SUPERUSERS, SUPERUSER_VALID_MS).await?;
-        let rules = completed_rules(&api.get(&Resource::ClusterRoles.named(ROLE)).await?);
+        let rules = completed_rules(&current_rules(&mut api).await?);
         let [role, binding] = role_and_binding(None, ROLE, &json!(rules), GROUP);
         for (list, object) in rules.and(Some(role)).into_iter().chain([binding]) {
             api.create(&list, &object).await?;
@@ -157,9 +163,9 @@ impl Identity {
 
 /// Whether the role is complete and bound: only its binding lets an executor read it.
 async fn has_rights(api: &mut Api) -> Result<bool, ApiError> {
-    match api.get(&Resource::ClusterRoles.named(ROLE)).await {
+    match current_rules(api).await {
         Err(error) if error.is_forbidden() => Ok(false),
-        role => Ok(completed_rules(&role?).is_none()),
+        rules => Ok(completed_rules(&rules?).is_none()),
     }
 }
 
@@ -197,14 +203,14 @@ mod tests {
 
     #[test]
     fn a_role_gets_the_rules_that_it_lacks_and_keeps_those_of_other_releases() {
-        let all = completed_rules(&Value::Null).unwrap();
+        let all = completed_rules(&[]).unwrap();
         assert_eq!(all.len(), RULES.len());
-        assert_eq!(completed_rules(&json!({"rules": all})), None);
+        assert_eq!(completed_rules(&all), None);
 
         let theirs = json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["list"]});
         let found = [&all[1..], std::slice::from_ref(&theirs)].concat();
-        let completed = completed_rules(&json!({"rules": found})).unwrap();
+        let completed = completed_rules(&found).unwrap();
         assert_eq!(completed, [&found[..], &all[..1]].concat());
-        assert_eq!(completed_rules(&json!({"rules": completed})), None);
+        assert_eq!(completed_rules(&completed), None);
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use qb_drivers::host_step::HostUnit;
 use qb_drivers::kube;
 use qb_drivers::kubeadm::CLUSTERS;
-use qb_drivers::kubeadm::adoption::found::{self, Cluster, ControlPlane, Kubelet, Machine, Node};
+use qb_drivers::kubeadm::adoption::found::{self, Cluster, ControlPlane, Kubelet, Machine, NodeSummary};
 
 use crate::config::options::processes;
 use crate::config::options::stored::read;
@@ -156,14 +156,14 @@ async fn connect(host: &Host, server: &str) -> Result<Api, ApiError> {
     Ok(Api::new(Connection::open(address, trusted, pem, pem, LIMIT).await?).with_timeout(LIMIT))
 }
 
-async fn list_nodes(api: &mut Api) -> Result<Vec<Node>, ApiError> {
+async fn list_nodes(api: &mut Api) -> Result<Vec<NodeSummary>, ApiError> {
     let mut all = Vec::new();
-    api.for_each(Resource::Nodes.all(), 50, |node: kube::Node| all.push(Node::parse(&node))).await?;
+    api.for_each(Resource::Nodes.all(), 50, |node: kube::Node| all.push(NodeSummary::parse(&node))).await?;
     Ok(all)
 }
 
 /// The Nodes, as the API server at `server` lists them.
-pub(super) async fn nodes(host: &Host, server: &str) -> Result<Vec<Node>, ApiError> {
+pub(super) async fn nodes(host: &Host, server: &str) -> Result<Vec<NodeSummary>, ApiError> {
     list_nodes(&mut connect(host, server).await?).await
 }
 
@@ -173,6 +173,7 @@ async fn cluster(host: &Host, server: &str) -> Result<Cluster, ApiError> {
     if !api::is_ready(host, server, None).await? {
         return Err(ApiError::Other("its API server does not report that it is ready".to_owned()));
     }
-    let map = api.get(&Resource::ConfigMaps.within("kube-system").named("kubeadm-config")).await?;
+    let config = Resource::ConfigMaps.within("kube-system").named("kubeadm-config");
+    let map: kube::ConfigMap = api.find(&config).await?.unwrap_or_default();
     Cluster::parse(&map, list_nodes(api).await?).map_err(ApiError::Other)
 }

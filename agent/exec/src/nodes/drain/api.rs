@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::blockers::Options;
 use super::controllers::{LEASE, taint_matches_cordon};
 use super::state::{Action, Drain, Replacements, Snapshot, Status};
-use crate::kubernetes::client::{Api, ApiError, ObjectRef, Refusal, Resource};
+use crate::kubernetes::client::{Api, ApiError, ObjectRef, Resource};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
 use crate::service::progress::StepError;
 
@@ -290,10 +290,11 @@ impl NodeApi {
         } else {
             self.api.try_evict(&object, &eviction).await?
         };
-        let Some(Refusal { status, body }) = refusal else { return Ok(None) };
+        let Some(refusal) = refusal else { return Ok(None) };
+        let body = refusal.explanation();
         // The cause names the budget.
-        let why = body["details"]["causes"][0]["message"].as_str().or(body["message"].as_str());
-        let why = why.unwrap_or(status.as_str());
+        let why = body.details.causes.first().and_then(|cause| cause.message.as_deref());
+        let why = why.or(body.message.as_deref()).unwrap_or(refusal.status.as_str());
         if why.len() > REASON_BYTES {
             tracing::warn!(node = %self.name, "the pod {namespace}/{name} cannot be evicted: {why:?}");
         }

@@ -1,5 +1,6 @@
 //! Lets kubelets read what a drain of their own node needs, beyond the rights that Kubernetes gives them.
 
+use qb_drivers::kube::Role;
 use serde_json::json;
 
 use super::controllers::LEASE;
@@ -19,10 +20,12 @@ pub(crate) async fn grant(api: &mut Api) -> Result<(), ApiError> {
         lease,
     ]);
     for (list, object) in role_and_binding(None, ROLE, &rules, KUBELETS) {
-        let found = api.get(&list.named(ROLE)).await?;
-        if found.is_null() {
+        // The binding is read as a role without rules.
+        let Some(found) = api.find::<Role>(&list.named(ROLE)).await? else {
             api.create(&list, &object).await?;
-        } else if let Some(old) = found["rules"].as_array().filter(|rules| !rules.contains(&lease)) {
+            continue;
+        };
+        if let Some(old) = found.rules.filter(|rules| !rules.contains(&lease)) {
             // Release 0.3.0 created the role without this rule.
             let rules = Vec::from_iter(old.iter().chain([&lease]));
             api.patch(&list.named(ROLE), &json!({"rules": rules})).await?;

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use qb_drivers::kube::{ConfigMap, ObjectMeta, PartialObjectMetadata, Secret};
 use qb_drivers::kubeadm::rotation::{blocks, with_field};
 use qb_drivers::options::keyring::Keyring;
 use qb_model::ids::Digest;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
@@ -44,11 +46,15 @@ async fn run(host: &Host, namespace: &str, args: &[&str]) -> Result<Vec<u8>, Ste
     host.programs.run(call).await?.success(&format!("kubectl {}", args.first().unwrap_or(&"")), AGAIN)
 }
 
-/// An object such as `configmap/NAME`; null if it does not exist.
-async fn get(host: &Host, namespace: &str, object: &str) -> Result<Value, StepError> {
+/// An object such as `configmap/NAME`; none if it does not exist.
+async fn get<T: DeserializeOwned>(
+    host: &Host,
+    namespace: &str,
+    object: &str,
+) -> Result<Option<T>, StepError> {
     let found = run(host, namespace, &["get", object, "--ignore-not-found", "-o", "json"]).await?;
     if found.trim_ascii().is_empty() {
-        return Ok(Value::Null);
+        return Ok(None);
     }
     serde_json::from_slice(&found).map_err(|_| StepError::new("kubectl get printed invalid output", AGAIN))
 }
@@ -58,7 +64,8 @@ async fn patch(host: &Host, namespace: &str, object: &str, patch: &Value) -> Res
 }
 
 async fn data(host: &Host, (namespace, name): (&str, &str), key: &str) -> Result<Option<String>, StepError> {
-    Ok(get(host, namespace, &format!("configmap/{name}")).await?["data"][key].as_str().map(str::to_owned))
+    let map = get::<ConfigMap>(host, namespace, &format!("configmap/{name}")).await?;
+    Ok(map.and_then(|mut map| map.data.remove(key)))
 }
 
 async fn set_data(host: &Host, (namespace, name): (&str, &str), data: Value) -> Result<(), StepError> {
@@ -130,18 +137,13 @@ fn is_signed(token: &str, key: &[u8]) -> Option<bool> {
 pub(super) async fn replace_tokens(host: &Host) -> Result<(), StepError> {
     let key = certificates::public_half(&required(&host.root, &format!("{PKI}/sa.key"))?)?;
     let (mut api, mut old) = (own_api(host).await?, Vec::new());
-    let take = |secret: Value| {
-        let is_old =
-            secret["data"]["token"].as_str().is_some_and(|token| is_signed(token, &key) != Some(true));
-        let text = |field: &str| secret["metadata"][field].as_str().unwrap_or_default().to_owned();
-        if is_old && secret["immutable"] == true {
-            eprintln!(
-                "the Secret {}/{} is immutable, and keeps its old token",
-                text("namespace"),
-                text("name")
-            );
+    let take = |secret: Secret| {
+        let is_old = secret.data.token.as_deref().is_some_and(|token| is_signed(token, &key) != Some(true));
+        let ObjectMeta { namespace, name, .. } = &secret.metadata;
+        if is_old && secret.immutable {
+            eprintln!("the Secret {namespace}/{name} is immutable, and keeps its old token");
         } else if is_old {
-            old.push(Secrets.within(&text("namespace")).named(&text("name")));
+            old.push(Secrets.within(namespace).named(name));
         }
     };
     api.for_each(Secrets.all().fields("type=kubernetes.io/service-account-token"), 50, take).await?;
@@ -180,7 +182,7 @@ async fn restart_own_pods(host: &Host) -> Result<Vec<&'static str>, StepError> {
     let mark = json!({"spec": {"template": {"metadata": {"annotations": {"qb.io/rotation": digest}}}}});
     let mut restarted = Vec::new();
     for object in OWN {
-        if !get(host, ROOT.0, object).await?.is_null() {
+        if get::<PartialObjectMetadata>(host, ROOT.0, object).await?.is_some() {
             patch(host, ROOT.0, object, &mark).await?;
             restarted.push(object);
         }
