@@ -55,6 +55,8 @@ pub use cordons::CordonRequest;
 const STUCK_MS: u64 = 1_800_000;
 /// Milliseconds for which a drained machine still waits for its next permit once its order has ended.
 const HALT_WAIT_MS: u64 = 10_000;
+/// The file with the kernel's id of the present boot.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// What the agent knows of maintenance. The order in `begin` is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,12 +76,13 @@ pub struct MaintenanceRequest {
     pub uses_permits: bool,
 }
 
-/// Whether the executor with the directory `root` has begun an order to switch this machine off.
+/// Whether the executor with the directory `root` has begun an order to switch this machine off since its last boot.
 ///
 /// # Errors
-/// Its record cannot be read.
+/// Its record or the boot id cannot be read.
 pub(crate) fn is_switching_off(root: &Dir) -> Result<bool, StepError> {
-    Ok(record::read(root)?.iter().any(|run| run.is_switching_off(clock::now())))
+    let boot_id = std::fs::read_to_string(BOOT_ID).map_err(|e| StepError::disk(BOOT_ID, &e))?;
+    Ok(record::read(root)?.iter().any(|run| run.is_switching_off(boot_id.trim(), clock::now())))
 }
 
 impl Exec {

@@ -101,9 +101,10 @@ impl Run {
         self.awaits_permit && self.progress.step == Step::Draining && !self.is_downloading()
     }
 
-    /// Whether the machine is about to be switched off. An order that has expired does not count.
-    pub(super) fn is_switching_off(&self, now: Millis) -> bool {
-        self.progress.step == Step::Off && now < self.until
+    /// Whether the machine is about to be switched off in the boot with this id. The step of an earlier boot stays on record
+    /// until the executor runs again, and does not count; nor does an order that has expired.
+    pub(super) fn is_switching_off(&self, boot_id: &str, now: Millis) -> bool {
+        self.progress.step == Step::Off && self.kubelet_boot == boot_id && now < self.until
     }
 
     /// The progress as the site sees it.
@@ -231,15 +232,16 @@ mod tests {
 
     #[test]
     fn only_a_power_off_that_is_under_way_switches_off() {
-        for (step, now, is_off) in [
-            (Step::Off, 8, true),
-            (Step::Off, 9, false),
-            (Step::Rebooting, 8, false),
-            (Step::Returning, 8, false),
+        for (step, boot_id, now, is_off) in [
+            (Step::Off, "a", 8, true),
+            (Step::Off, "b", 8, false),
+            (Step::Off, "a", 9, false),
+            (Step::Rebooting, "a", 8, false),
+            (Step::Returning, "a", 8, false),
         ] {
             let mut run = rebooted();
             run.go_to(step, Millis(1));
-            assert_eq!(run.is_switching_off(Millis(now)), is_off, "{run:?}");
+            assert_eq!(run.is_switching_off(boot_id, Millis(now)), is_off, "{run:?}");
         }
     }
 

@@ -188,7 +188,7 @@ impl Reconciler for Attempt<'_> {
             Plan::SkipDrain => run.after_drain(),
             Plan::PrepareToPowerOff => {
                 // Without the boot id, a stale status of the kubelet only shows the node's return too early.
-                let boot = tokio::fs::read_to_string("/proc/sys/kernel/random/boot_id").await;
+                let boot = tokio::fs::read_to_string(super::BOOT_ID).await;
                 boot.unwrap_or_default().trim().clone_into(&mut run.kubelet_boot);
                 run.after_drain()
             }
