@@ -231,7 +231,7 @@ fn controllers_run_twice_or_can_leave_a_lost_node() {
             let mut spec = json!({"replicas": 1, "template": {"spec": {}}});
             match name {
                 "cilium-operator" => {
-                    spec["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}])
+                    spec["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
                 }
                 "calico-kube-controllers" | "source-controller" | "source-watcher" => {
                     spec["strategy"] = json!({"type": "Recreate"});
