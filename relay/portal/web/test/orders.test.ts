@@ -104,7 +104,7 @@ const SIGNED: { [N in ActionName]?: [Presets, Actions[N], string?] } = {
   'alert.acknowledge': [{ rule: 'disk-slow', subject: 'node-1' }, { rule: 'disk-slow', subject: 'node-1', since_ms: 5 }],
   'alert.channel.remove': [{ name: 'team' }, { name: 'team' }],
   'backup.target.remove': [{ name: 'far' }, { name: 'far' }],
-  'node.declare.off': [{ node: 'node-3' }, { node: id(3), host: 'node-3' }, 'lyon/node-3'],
+  'node.declare.off': [{ node: 'node-3' }, { node: id(3), host: 'node-3', force: false }, 'lyon/node-3'],
   'node.maintain.stop': [{ name: 'm1' }, { name: 'm1' }],
   'intent.cancel': [{ intent: id(32) }, { intent: id(32) }],
   'intent.release': [{ intent: id(32) }, { intent: id(32) }],

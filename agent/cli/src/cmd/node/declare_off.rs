@@ -18,6 +18,9 @@ use crate::error::CliError;
 pub struct DeclareOffArgs {
     /// The node, which you know to be without power
     pub node: String,
+    /// Move its pods even if its address answers, as when another device has that address now
+    #[arg(long)]
+    pub force: bool,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, args: &DeclareOffArgs) -> Result<(), CliError> {
@@ -27,11 +30,13 @@ pub(super) async fn run(session: &mut Session<'_>, args: &DeclareOffArgs) -> Res
     session.ctx.out.hint(&format!(
         "If {host} is only cut off and still runs, its pods will run twice and can damage their data."
     ));
-    let action = Action::NodeDeclareOff(DeclaredOff { node: node.id, host: host.clone() });
-    let mut change = Change::new(action, format!("qb node declare-off {}", name_of(node, &nodes)));
+    let action = Action::NodeDeclareOff(DeclaredOff { node: node.id, host: host.clone(), force: args.force });
+    let (flag, when) =
+        if args.force { (" --force", "unless its kubelet reports") } else { ("", "unless it answers") };
+    let mut change = Change::new(action, format!("qb node declare-off {}{flag}", name_of(node, &nodes)));
     change.confirm = Confirm::Type(host.to_string());
     let done = format!(
-        "The site stored the order; the pods of {host} move unless it answers, and `qb events` shows the result"
+        "The site stored the order; the pods of {host} move {when}, and `qb events` shows the result"
     );
     session.set(&change, &done).await.map(drop)
 }

@@ -1,7 +1,5 @@
 //! Takes over all pods of a machine that a person has declared to be off. It needs neither the option nor a watchdog.
 
-use std::net::Ipv4Addr;
-
 use qb_drivers::kube::Node;
 use qb_model::action::{Action, DECLARED_OFF_MS};
 use qb_model::assignment::signed_intent;
@@ -21,8 +19,6 @@ use crate::service::progress::StepError;
 
 /// The annotation with the signing time of the newest order that was used. No such order applies to a later silence.
 const USED: &str = "qb.io/declared-off";
-/// The annotation that says in which [`silence`] an order was refused because the Node's address answered.
-const REFUSED: &str = "qb.io/declared-off-refused";
 /// The value of the taint.
 const DECLARED: &str = "declared-off";
 
@@ -30,6 +26,8 @@ const DECLARED: &str = "declared-off";
 pub(crate) struct Declared {
     host: HostName,
     signed_ms: u64,
+    /// Whether an answer at its address is ignored.
+    force: bool,
 }
 
 /// What becomes of an order that was not used before.
@@ -42,34 +40,17 @@ enum Verdict {
     TakeOver,
 }
 
-/// Since when Kubernetes has not heard from a Node's kubelet; none while it does.
-fn silence(node: &Node) -> Option<&str> {
-    let ready = node.ready_condition().filter(|ready| ready.status == "Unknown")?;
-    Some(ready.last_transition_time.as_str())
-}
-
-/// Whether an order was refused in the present silence of this Node.
-fn was_refused(node: &Node) -> bool {
-    silence(node).is_some_and(|since| node.metadata.annotations.get(REFUSED).is_some_and(|at| at == since))
-}
-
 /// An answer at the address may come from the machine with a stopped kubelet, or from a device that has the address now. Only a
-/// person can tell, so it refuses one order in each silence, and the next one overrides it.
-fn judge(node: &Node, address_answers: bool) -> Verdict {
-    if address_answers && !was_refused(node) {
+/// person can tell, by `force`. That never counts against a kubelet that still reports.
+fn judge(node: &Node, address_answers: bool, force: bool) -> Verdict {
+    let is_silent = node.ready_condition().is_some_and(|ready| ready.status == "Unknown");
+    if address_answers && !(force && is_silent) {
         Verdict::Refuse
     } else if node.is_ready() {
         Verdict::Wait
     } else {
         Verdict::TakeOver
     }
-}
-
-/// The result of an order that was refused although the kubelet is silent.
-fn doubt(host: &HostName, address: Ipv4Addr) -> String {
-    format!(
-        "{host} keeps its pods, since its address {address} answers; if {host} is off and another device has that address, run `qb node declare-off {host}` again to move them anyway"
-    )
 }
 
 impl Exec {
@@ -79,13 +60,14 @@ impl Exec {
         grounds: &TrustGrounds,
     ) -> Result<Declared, AccessError> {
         let trust = self.admins(grounds)?;
-        let host = cited.verify(self, &trust, "declare that a machine is off", |action| match action {
-            Action::NodeDeclareOff(order) => Some(order.host),
+        let order = cited.verify(self, &trust, "declare that a machine is off", |action| match action {
+            Action::NodeDeclareOff(order) => Some(order),
             _ => None,
         });
         let intent =
             signed_intent(&cited.envelope, &trust, &cited.cites, cited.at).map_err(AccessError::Intent)?;
-        Ok(Declared { host: host.map_err(AccessError::Intent)?, signed_ms: intent.issued_ms.0 })
+        let order = order.map_err(AccessError::Intent)?;
+        Ok(Declared { host: order.host, signed_ms: intent.issued_ms.0, force: order.force })
     }
 
     /// Taints the Node and deletes its pods, unless the machine may still run. Returns a sentence about the final result.
@@ -97,7 +79,7 @@ impl Exec {
         cluster: &Name,
         order: Declared,
     ) -> Result<String, StepError> {
-        let Declared { host, signed_ms } = order;
+        let Declared { host, signed_ms, force } = order;
         let again = format!("once it is off, run `qb node declare-off {host}` again");
         if clock::now().0.abs_diff(signed_ms) > DECLARED_OFF_MS {
             return Ok(format!(
@@ -111,20 +93,19 @@ impl Exec {
             return Ok(format!("{host} has no Node, so Kubernetes deletes its pods by itself"));
         };
         let used = node.metadata.annotations.get(USED).and_then(|time| time.parse::<u64>().ok());
-        let refusal = |is_in_doubt: bool| match node.address().filter(|_| is_in_doubt) {
-            Some(address) => doubt(&host, address),
-            None => format!("{host} has answered since it was declared off, so it keeps its pods; {again}"),
-        };
+        let answers = format!(
+            "{host} has answered since it was declared off, so it keeps its pods; {again}. If another device has its address, add --force once its Node is not ready"
+        );
         if used < Some(signed_ms) {
             let addresses = Vec::from_iter(node.address());
             let silent = silent_among(&addresses).await;
             let silent = silent
                 .map_err(|e| StepError::new(format!("cannot connect to {host}: {e}"), "it is tried again"))?;
-            match judge(&node, silent != addresses) {
+            match judge(&node, silent != addresses, force) {
                 Verdict::Refuse => {
-                    let marks = json!({USED: signed_ms.to_string(), REFUSED: silence(&node)});
+                    let marks = json!({USED: signed_ms.to_string()});
                     api.patch(&object, &json!({"metadata": {"annotations": marks}})).await?;
-                    return Ok(refusal(silence(&node).is_some()));
+                    return Ok(answers);
                 }
                 Verdict::Wait => {
                     return Err(StepError::new(
@@ -134,12 +115,12 @@ impl Exec {
                 }
                 Verdict::TakeOver => {
                     let mut patch = taint_patch(&node, Some(DECLARED), true);
-                    patch["metadata"]["annotations"] = json!({USED: signed_ms.to_string(), REFUSED: null});
+                    patch["metadata"]["annotations"] = json!({USED: signed_ms.to_string()});
                     api.patch(&object, &patch).await?;
                 }
             }
         } else if node.is_ready() || fenced_by(&node) != Some(DECLARED) {
-            return Ok(refusal(was_refused(&node)));
+            return Ok(answers);
         }
         // Kubernetes does this only from 1.26 on, and up to 20 seconds later.
         delete_pods(&mut api, host.as_str(), is_evicted).await?;
@@ -155,23 +136,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_order_overrides_an_answer_only_while_the_kubelet_stays_silent() {
-        let (now, earlier) = ("2026-01-02T00:00:00Z", "2026-01-01T00:00:00Z");
-        for (status, refused, answers, verdict) in [
-            ("Unknown", None, false, Verdict::TakeOver),
-            ("Unknown", None, true, Verdict::Refuse),
-            ("Unknown", Some(now), true, Verdict::TakeOver),
-            ("Unknown", Some(earlier), true, Verdict::Refuse),
-            ("False", Some(now), true, Verdict::Refuse),
-            ("True", Some(now), true, Verdict::Refuse),
-            ("True", Some(now), false, Verdict::Wait),
+    fn force_overrides_an_answer_only_while_the_kubelet_is_silent() {
+        for (status, force, answers, verdict) in [
+            ("Unknown", false, false, Verdict::TakeOver),
+            ("Unknown", false, true, Verdict::Refuse),
+            ("Unknown", true, true, Verdict::TakeOver),
+            ("False", true, true, Verdict::Refuse),
+            ("True", true, true, Verdict::Refuse),
+            ("True", true, false, Verdict::Wait),
         ] {
-            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": now});
-            let mut node: Node = serde_json::from_value(json!({"status": {"conditions": [ready]}})).unwrap();
-            if let Some(since) = refused {
-                node.metadata.annotations.insert(REFUSED.to_owned(), since.to_owned());
-            }
-            assert_eq!(judge(&node, answers), verdict, "{status} {refused:?} {answers}");
+            let ready = json!({"type": "Ready", "status": status});
+            let node: Node = serde_json::from_value(json!({"status": {"conditions": [ready]}})).unwrap();
+            assert_eq!(judge(&node, answers, force), verdict, "{status} {force} {answers}");
         }
     }
 }

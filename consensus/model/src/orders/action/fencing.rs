@@ -9,8 +9,9 @@ orders! {
     /// Declares that a machine is off, so that its pods and volumes move to other nodes. If it still runs, they run twice.
     "node.declare.off" => NodeDeclareOff(new: DeclaredOff)
     rights: OPERATOR.since(4),
-    example: {"host": "lyon-r1-01", "node": example_key(101)},
-    sentence: "declare that {host} is off, and start its pods elsewhere",
+    example: {"force": false, "host": "lyon-r1-01", "node": example_key(101)},
+    sentence: "declare that {host} is off, and start its pods elsewhere even if its address answers",
+    if_empty(force): "declare that {host} is off, and start its pods elsewhere",
     requires: |site| check_member(new, site),
     stores: Change::set(format!("declaration that {} is off", new.node), Standing::DeclaredOff(new.clone())),
 }
@@ -22,6 +23,8 @@ payload! {
         node: NodeId,
         /// Its name, which is also that of its Node in Kubernetes.
         host: HostName,
+        /// Whether its pods move even if its address answers, as when another device has that address now.
+        force: bool,
     }
 }
 

@@ -113,7 +113,7 @@ export interface Actions {
   'node.maintain.stop': { name: string };
   'maintenance.set': { window: string; consent: boolean; drain_upgrades: boolean };
   'drain.set': { delete_emptydir_data: boolean | null; force: boolean | null; timeout_s: number | null; on_timeout: OnTimeout | null };
-  'node.declare.off': { node: string; host: string };
+  'node.declare.off': { node: string; host: string; force: boolean };
   'heal.set': { budget: number; cordon_after_s: number; replace_after_s: number | null };
   'heal.pause': { paused: boolean };
   'cluster.etcd.replace': { cluster: string; node: string };
@@ -204,7 +204,7 @@ const FORMS: Record<ActionName, Form> = {
   'node.maintain.stop': obj({ 'name': NAMED.Name }),
   'maintenance.set': obj({ 'window': text(0, 512), 'consent': flag, 'drain_upgrades': flag }),
   'drain.set': obj({ 'delete_emptydir_data': nullable(flag), 'force': nullable(flag), 'timeout_s': nullable(int(1, 604800)), 'on_timeout': nullable(OnTimeoutForm) }),
-  'node.declare.off': obj({ 'node': NAMED.NodeId, 'host': NAMED.HostName }),
+  'node.declare.off': obj({ 'node': NAMED.NodeId, 'host': NAMED.HostName, 'force': flag }),
   'heal.set': obj({ 'budget': int(0, 65535), 'cordon_after_s': int(5, 4294967295), 'replace_after_s': nullable(int(0, 4294967295)) }),
   'heal.pause': obj({ 'paused': flag }),
   'cluster.etcd.replace': obj({ 'cluster': NAMED.Name, 'node': NAMED.NodeId }),
@@ -319,7 +319,7 @@ export const templates = (words: Words) => ({
   'cluster.addon.remove': (a: Actions['cluster.addon.remove']) => `remove add-on ${a.addon} of cluster ${a.cluster} and everything that it created`,
   'cluster.group.remove': (a: Actions['cluster.group.remove']) => `remove group ${a.name} of cluster ${a.cluster}`,
   'node.maintain.stop': (a: Actions['node.maintain.stop']) => `stop the maintenance ${a.name}`,
-  'node.declare.off': (a: Actions['node.declare.off']) => `declare that ${a.host} is off, and start its pods elsewhere`,
+  'node.declare.off': (a: Actions['node.declare.off']) => (a.force ? 'true' : '') === '' ? `declare that ${a.host} is off, and start its pods elsewhere` : `declare that ${a.host} is off, and start its pods elsewhere even if its address answers`,
   'heal.pause': (a: Actions['heal.pause']) => (a.paused ? 'true' : '') === '' ? `resume healing` : `pause healing`,
   'cluster.etcd.replace': (a: Actions['cluster.etcd.replace']) => `back up cluster ${a.cluster}, then replace the etcd member of ${words.NodeId(a.node)} and keep its old files`,
   'heal.etcd': (a: Actions['heal.etcd']) => (a.allowed ? 'true' : '') === '' ? `forbid healing to replace etcd members` : `let healing replace a damaged etcd member, once on each machine`,

@@ -180,10 +180,11 @@ export const MACHINE_ORDERS: OrderSpecs = {
   },
   'node.declare.off': {
     derived: { host: ({ site }, a) => site.nodes.find(({ id }) => id === a.node)?.name ?? '' },
+    fields: { force: { label: 'Move its pods even if its address answers', initial: 'false' } },
     confirm: (a) => a.host,
     warning: (a) => `If ${a.host} is only cut off and still runs, its pods will run twice and can damage their data.`,
     command: 'qb node declare-off',
-    args: (a, { site }) => [nodeArg(site, a.node)],
+    args: (a, { site }) => [nodeArg(site, a.node), ...(a.force ? ['--force'] : [])],
   },
   'node.ntp': {
     fields: {
