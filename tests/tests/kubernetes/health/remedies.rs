@@ -14,11 +14,13 @@ const CONFIRM: &str = r#"qb() { case "$1 ${2-}" in
 /// Replaces etcd's database with noise.
 const DAMAGE: &str =
     "cd /var/lib/etcd/member/snap; head -c 1M /dev/urandom >noise; mv noise db; pkill -KILL -x etcd";
-/// Changes one value in the database of a running etcd, and raises the alarm as the leader's periodic comparison would.
-const CORRUPT: &str = r#"db=/var/lib/etcd/member/snap/db; p=/etc/kubernetes/pki/etcd
+/// Changes one value in the database of a running etcd.
+const CORRUPT: &str = r"db=/var/lib/etcd/member/snap/db
     pkill -STOP -x etcd
     for at in $(grep -abo intact-value $db | cut -d: -f1); do printf X | dd of=$db bs=1 seek=$at conv=notrunc; done
-    pkill -CONT -x etcd
+    pkill -CONT -x etcd";
+/// Raises the alarm as the leader's periodic comparison would.
+const ALARM: &str = r#"p=/etc/kubernetes/pki/etcd
     curl -fsS -m 60 --cacert $p/ca.crt --cert $p/peer.crt --key $p/peer.key \
         -d '{"action":"ACTIVATE","alarm":"CORRUPT"}' https://127.0.0.1:2379/v3/maintenance/alarm"#;
 /// What explains a failed stage.
@@ -86,6 +88,14 @@ fn only_member(hosts: &[Host]) -> Result<()> {
     first.shell(DAMAGE)?;
     until(first, "the log of etcd shows why", "qb node logs h1 etcd | grep -qiE 'panic|fatal'")?;
     repair(hosts, "qb cluster restore")
+}
+
+fn backup_with_alarm(hosts: &[Host]) -> Result<()> {
+    let first = &hosts[0];
+    run(first, "a backup during an alarm", &format!("{ALARM}\nqb cluster backup main -y"))?;
+    run(first, "it is restored", "qb cluster restore main latest --confirm main")?;
+    wait_healthy(first)?;
+    run(first, "etcd takes writes", "k create configmap after-alarm; k get configmap ledger")
 }
 
 /// Grows the control plane to three nodes, unless an earlier stage has.
@@ -177,7 +187,7 @@ fn corrupt_member(hosts: &[Host]) -> Result<()> {
     let before = traces(second)?;
     run(first, "a value to change", "k create configmap marked --from-literal=key=intact-value")?;
     until(second, "it is in the database", "grep -aq intact-value /var/lib/etcd/member/snap/db")?;
-    run(second, "it is changed", CORRUPT)?;
+    run(second, "it is changed", &format!("{CORRUPT}\n{ALARM}"))?;
     repair(hosts, "qb cluster replace-etcd main h2")?;
     let is_whole =
         "etcd get /registry/configmaps/default/marked | grep -aq intact-value; k delete configmap marked";
@@ -222,6 +232,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("webhook", super::webhook::attach_with_dead_webhook),
     ("address", lost_address),
     ("etcd", only_member),
+    ("alarm", backup_with_alarm),
     ("member", one_of_three),
     ("healing", healing),
     ("majority", two_of_three),

@@ -10,6 +10,7 @@
 //! repetition never mistakes half a restore for it.
 
 pub(crate) mod adopt;
+pub(crate) mod alarms;
 pub(crate) mod catch_up;
 
 use std::fs::TryLockError;
@@ -253,6 +254,7 @@ async fn install(
     if !host.root.has_dir(&made) {
         return Err(StepError::new("etcdctl snapshot restore created no data directory", REMEDY));
     }
+    host.root.write(&made.join(alarms::MARKER).map_err(StepError::damaged)?, b"", 0o600).map_err(error)?;
     let store = host.root.sub(&rel_path(STORE)?).map_err(error)?;
     store.sync_all().map_err(error)?;
     // As late as possible: the kubelet can start a pod of another manifest while the snapshot is unpacked.

@@ -31,6 +31,8 @@ struct Played {
     killed: Arc<Mutex<bool>>,
     /// What etcdctl says that it can do.
     help: Arc<Mutex<&'static str>>,
+    /// Whether etcd has an alarm, and how many more calls it leaves unanswered.
+    alarm: Arc<Mutex<(bool, u8)>>,
 }
 
 impl Played {
@@ -63,6 +65,22 @@ impl Played {
                     return Output::default();
                 }
                 fs::write(data.join("db"), "restored").unwrap();
+                ok("")
+            }
+            ("etcdctl", [.., "member", "list", _]) => {
+                let mut alarm = self.alarm.lock().unwrap();
+                let Some(left) = alarm.1.checked_sub(1) else {
+                    let members = vec![r#"{"ID":1}"#; self.nodes.lock().unwrap().len().max(1)];
+                    return ok(&format!(r#"{{"members":[{}]}}"#, members.join(",")));
+                };
+                alarm.1 = left;
+                Output { status: Some(1), ..Output::default() }
+            }
+            ("etcdctl", [.., "endpoint", "status", _, _]) => {
+                ok(r#"[{"Status":{"dbSize":9,"dbSizeInUse":9}}]"#)
+            }
+            ("etcdctl", [.., "alarm", "disarm"]) => {
+                self.alarm.lock().unwrap().0 = false;
                 ok("")
             }
             ("kubectl", [_, "get", "nodes", ..]) => ok(&self.nodes.lock().unwrap().join(" ")),
@@ -318,4 +336,40 @@ async fn a_database_that_cannot_be_opened_is_replaced() {
     write(&machine.base.join("root/var/lib/etcd/member/snap"), "not a directory");
     machine.run(9).await.unwrap();
     assert_eq!(machine.read("var/lib/etcd/member/db"), "restored");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_alarms_of_a_backup_are_disarmed() {
+    let machine = machine();
+    let has_alarm = || machine.played.alarm.lock().unwrap().0;
+    let api_is_ready = || async {
+        sleep(Duration::from_secs(10)).await;
+        if has_alarm() { Err(StepError::new("not ready", "wait")) } else { Ok(()) }
+    };
+    for (restore, unanswered, is_ready) in
+        [(None, 0, false), (Some(9), 3, true), (None, 0, false), (Some(10), 99, false), (None, 0, true)]
+    {
+        if let Some(order) = restore {
+            machine.run(order).await.unwrap();
+        }
+        *machine.played.alarm.lock().unwrap() = (true, unanswered);
+        let ended = alarms::disarm_during(&machine.host, api_is_ready()).await;
+        assert_eq!((ended.is_ok(), !has_alarm()), (is_ready, is_ready), "{restore:?}, {unanswered}");
+    }
+    // An API server can be ready beside `NOSPACE`.
+    machine.run(11).await.unwrap();
+    *machine.played.alarm.lock().unwrap() = (true, 1);
+    alarms::disarm_during(&machine.host, async {
+        sleep(Duration::from_millis(1)).await;
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert!(!has_alarm() && !alarms::are_pending(&machine.host));
+    // Other members have joined.
+    machine.run(12).await.unwrap();
+    machine.played.nodes.lock().unwrap().extend(["h1", "h2"].map(str::to_owned));
+    *machine.played.alarm.lock().unwrap() = (true, 0);
+    assert!(alarms::disarm_during(&machine.host, api_is_ready()).await.is_err());
+    assert!(has_alarm() && !alarms::are_pending(&machine.host));
 }

@@ -50,7 +50,9 @@ pub(crate) async fn check(host: &Host, action: &HostAction) -> Result<bool, Step
             certificates::on_host::is_renewed(host)
         }
         HostAction::Kubeadm(run) => kubeadm::is_done(host, run),
-        HostAction::AwaitApi { server, version, .. } => api::is_ready(host, server, version.as_ref()).await,
+        HostAction::AwaitApi { server, version, .. } => {
+            Ok(!restore::alarms::are_pending(host) && api::is_ready(host, server, version.as_ref()).await?)
+        }
         HostAction::AwaitNode { name, version, external_network, .. } => {
             Ok(api::is_node_ready(host, name, version, *external_network).await)
         }
@@ -145,11 +147,12 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
             if run.verb == KubeadmVerb::RenewCertificates {
                 certificates::on_host::prepare_renewal(host)?;
             }
-            kubeadm_run::run(host, run).await
+            restore::alarms::disarm_during(host, kubeadm_run::run(host, run)).await
         }
         HostAction::AwaitApi { server, version, limit_s } => {
             upgrade_kubelet::resume(host).await?;
-            api::await_ready(host, server, version.as_ref(), *limit_s).await
+            let ready = api::await_ready(host, server, version.as_ref(), *limit_s);
+            restore::alarms::disarm_during(host, ready).await
         }
         HostAction::AwaitNode { name, version, limit_s, external_network } => {
             api::await_node(host, name, version, *external_network, *limit_s).await
