@@ -42,7 +42,9 @@ pub(crate) async fn run(ticker: Ticker) {
             let job = HostJob::new(cluster.clone(), Work::CheckEtcdData);
             let task = Task { lane: Lane::Member, title: "check etcd's data", job, limit: TIME_LIMIT };
             match exec.0.run_job(task).await {
-                Ok(outcome) => exec.set_store_damaged(&cluster, outcome == Outcome::Done),
+                Ok(outcome) => {
+                    exec.set_store_damaged(&cluster, outcome == Outcome::EtcdData { is_damaged: true });
+                }
                 Err(error) => tracing::info!(%cluster, "cannot check etcd's data: {}", error.text),
             }
         }
@@ -57,7 +59,7 @@ impl Exec {
         unwell.map(|(name, observed)| (name.clone(), observed.store_is_silent())).collect()
     }
 
-    fn set_store_damaged(&self, cluster: &Name, is_damaged: bool) {
+    pub(super) fn set_store_damaged(&self, cluster: &Name, is_damaged: bool) {
         if let Some(observed) = self.0.watched.lock().get_mut(cluster) {
             observed.is_store_damaged = is_damaged;
         }

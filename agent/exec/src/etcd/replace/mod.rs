@@ -186,6 +186,10 @@ impl Exec {
             }
         };
         let result = self.run_replacement(&cluster, cause, others, stop, on_step).await;
+        if result.is_ok() {
+            // Before the next probe, so that no report advises replacing the new member.
+            self.set_store_damaged(&cluster, false);
+        }
         match &result {
             Ok(Outcome::Already) => show(cause.intent(), ReplacementState::Unneeded, ""),
             Ok(_) => show(cause.intent(), ReplacementState::Replaced, ""),

@@ -140,17 +140,17 @@ async fn is_damaged(host: &Host) -> Result<bool, StepError> {
     Ok(host.programs.run(call).await?.status.is_some_and(|status| status != 0))
 }
 
-/// Checks the data of this node's member. [`Outcome::Done`] if it is proved to be damaged.
+/// Checks the data of this node's member.
 ///
 /// # Errors
 /// The check itself fails, or a running member does not answer.
 pub(crate) async fn check_data(host: &Host) -> Result<Outcome, StepError> {
-    let is_proved = if is_database_locked(host)? {
+    let is_damaged = if is_database_locked(host)? {
         corruption::is_own_corrupt(host).await?
     } else {
         is_damaged(host).await?
     };
-    Ok(if is_proved { Outcome::Done } else { Outcome::Already })
+    Ok(Outcome::EtcdData { is_damaged })
 }
 
 /// Records the end of a job whose member is healthy.

@@ -195,6 +195,11 @@ pub(crate) enum Outcome {
     },
     /// A change of address needs another round.
     AddressChange(crate::lifecycle::address_change::waiting::Waiting),
+    /// The result of a check of this node's etcd member.
+    EtcdData {
+        /// Whether damage is proved. False does not prove that the data is intact.
+        is_damaged: bool,
+    },
     /// The last lines of services.
     Logs(Vec<ServiceLog>),
     /// What Kubernetes runs on the machine.
