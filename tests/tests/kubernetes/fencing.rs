@@ -17,6 +17,7 @@ const STAGES: &[Stage] = &[
     ("volume", volume),
     ("power-off", power_off),
     ("declared", declared),
+    ("forced", forced),
     ("outages", outages),
     ("agents", agents),
     ("switch", dead_switch),
@@ -200,6 +201,26 @@ fn declared(site: &Site<'_>) -> Result<()> {
     site.await_takeover("till-0")?;
     site.lab.boot_again([3])?;
     site.third.shell(&format!("mv {DEVICE}.gone {DEVICE}")).map(drop)
+}
+
+/// The address of h3 answers while its till is dead, as when another device has got that address.
+fn forced(site: &Site<'_>) -> Result<()> {
+    let dies = r#"systemctl stop qb-fence qb-agent qb-exec kubelet
+        for logs in /var/log/pods/checkout_till-*; do
+            grep -sl "pod$(echo "${logs##*_}" | tr - .)" /proc/[0-9]*/cgroup | cut -d/ -f3 | xargs -r kill -9 || true
+        done"#;
+    site.third.shell(dies)?;
+    until(site.first, "Kubernetes misses the node", "k get node h3 | grep NotReady")?;
+    let declare = "qb node declare-off h3 --confirm h3";
+    run(site.first, "it is declared off", &format!("date +%s >/tmp/declared; {declare}"))?;
+    let advice =
+        "journalctl -u qb-agent --since @$(cat /tmp/declared) | grep 'h3 has answered since.* add --force'";
+    until(site.first, "qb names the flag", advice)?;
+    let stays = "k -n checkout get pod till-0 -o wide | grep ' h3 '";
+    run(site.first, "the till stays until then", &format!("{stays}; {declare} --force"))?;
+    site.await_takeover("till-0")?;
+    site.third.kill()?;
+    site.lab.boot_again([3]).map(drop)
 }
 
 /// Neither qb, nor the API alone, nor the witnesses alone are needed, and the service may crash.
