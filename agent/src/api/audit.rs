@@ -79,6 +79,7 @@ pub fn view(state: &SiteState, record: &AuditRecord) -> AuditView {
     let outcome = match &record.outcome {
         None => String::new(),
         Some(Outcome::Accepted { .. }) => "accepted".to_owned(),
+        Some(outcome) if outcome.is_queued() => "pending: queued".to_owned(),
         Some(Outcome::Pending { have, need }) => format!("pending: {have} of {need}"),
         Some(Outcome::Rejected(reason)) => format!("rejected: {}", reason.code()),
         Some(Outcome::Duplicate { .. }) => "duplicate".to_owned(),

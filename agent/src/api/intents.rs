@@ -207,7 +207,7 @@ fn approvals(state: &SiteState, open: &Pending) -> ApprovalsView {
         have: open.have,
         need: open.need,
         by: state.approvals(open),
-        missing: why::signing::missing(state, open),
+        missing: if open.is_queued() { Vec::new() } else { why::signing::missing(state, open) },
         ends: open.ends,
         envelope: None,
     }
@@ -227,7 +227,9 @@ pub fn of_record(state: &SiteState, board: &Board, record: &AuditRecord, now: Mi
         _ if live.is_some_and(|l| l.finished.is_none()) => (IntentState::Doing, None),
         _ => (IntentState::Done, None),
     };
-    let signed = open.map(|open| format!("{} of {} admins signed", open.have, open.need));
+    let unsigned = open.filter(|open| !open.is_queued());
+    let signed = unsigned.map(|open| format!("{} of {} admins signed", open.have, open.need));
+    let queued = open.and_then(|_| state.queued().into_iter().find(|it| it.digest == record.digest));
     let mut view = IntentView {
         index: Some(record.index),
         generation: match outcome {
@@ -238,7 +240,11 @@ pub fn of_record(state: &SiteState, board: &Board, record: &AuditRecord, now: Mi
         detail: reason.map(ToString::to_string).or(signed),
         remedy: reason.and_then(qb_model::outcome::Reason::remedy),
         at: Some(record.log_time),
-        waiting_on: why::of_intent(state, board, &record.digest, now),
+        waiting_on: match &queued {
+            Some(queued) => Some(crate::site::queue::waiting_on(state, board, queued, now)),
+            None => why::of_intent(state, board, &record.digest, now),
+        },
+        queued: place == IntentState::Pending && queued.is_some(),
         approvals: open.map(|open| approvals(state, open)),
         ..IntentView::new(record.digest, place)
     };

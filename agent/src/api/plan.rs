@@ -12,10 +12,11 @@ use qb_model::assignment::{Assignment, Citation, Member, Stage};
 use qb_model::board::Board;
 use qb_model::fields;
 use qb_model::intent::Intent;
+use qb_model::orders::queue;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::turns;
-use qb_model::plan::{place, removal};
-use qb_model::state::{Cluster, NodePhase, SiteState};
+use qb_model::plan::{permits, place, removal};
+use qb_model::state::{Cluster, NodePhase, Obstacle, SiteState};
 use qb_model::{Digest, Generation, Millis, Name, NodeId, Version, sentence};
 use qb_portal::view::{Head, PlanView, PlannedNode, PlannedStage, Problem};
 use sha2::{Digest as _, Sha256};
@@ -53,9 +54,15 @@ impl Planner<'_> {
             head: self.head.clone(),
         };
         let after = self.fill(intent, &mut view);
-        view.rejected = after.as_ref().err().map(problem);
+        let state = self.state;
+        let can_queue = |_: &Obstacle| state.uses_permits() || permits::can_enable(state, self.board);
+        let obstacle = state.obstacle(intent).filter(can_queue);
+        let refusal = after.as_ref().err().filter(|reason| obstacle.is_none() || !state.is_temporary(reason));
+        view.rejected = refusal.map(problem);
         view.digest = digest(&view);
-        if let Ok(after) = after {
+        if let Some(obstacle) = obstacle.filter(|_| refusal.is_none()) {
+            view.changes.extend(self.queue_warnings(&intent.action, &obstacle, &view.nodes));
+        } else if let Ok(after) = after {
             view.changes.extend(self.disruption(&intent.action, &after, &view.nodes));
         }
         view
@@ -82,6 +89,9 @@ impl Planner<'_> {
         crate::site::settings::check_agents(self.state, self.board, &intent.action)?;
         let action = self.state.merged(&intent.action)?;
         self.state.check_adopted(&action)?;
+        // The nodes' health is checked at its turn.
+        let is_early =
+            queue::of(intent).is_some() && after.as_ref().is_err_and(|no| self.state.is_temporary(no));
         match &*action {
             Action::ClusterAttach { cluster, placement, .. } => {
                 self.attach(cluster, placement, view)?;
@@ -101,15 +111,19 @@ impl Planner<'_> {
                 self.leave(cluster, &all, (Stage::Leave, "pool"), view)?;
                 view.changes.push(format!("- cluster {cluster}"));
             }
-            Action::ClusterRelease { cluster } if after.is_ok() => {
-                qb_model::plan::hand_back::check(self.state, self.board, cluster, self.now)?;
+            Action::ClusterRelease { cluster } if after.is_ok() || is_early => {
+                if !is_early {
+                    qb_model::plan::hand_back::check(self.state, self.board, cluster, self.now)?;
+                }
                 let all: Vec<NodeId> = self.state.members(cluster).map(|n| n.node).collect();
                 self.leave(cluster, &all, (Stage::HandBack, "pool"), view)?;
                 view.changes
                     .extend(self.state.cluster(cluster).into_iter().flat_map(super::hand_back::lines));
             }
-            Action::ClusterRotateCa { cluster, pause_minutes } if after.is_ok() => {
-                qb_model::plan::rotation::check(self.state, self.board, cluster, self.now)?;
+            Action::ClusterRotateCa { cluster, pause_minutes } if after.is_ok() || is_early => {
+                if !is_early {
+                    qb_model::plan::rotation::check(self.state, self.board, cluster, self.now)?;
+                }
                 view.changes = qb_drivers::kubeadm::rotation::plan(self.state, cluster, *pause_minutes);
             }
             Action::ClusterEtcdReplace(member) if after.is_ok() => {

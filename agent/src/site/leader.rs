@@ -143,6 +143,7 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
             }
         }
     }
+    changed |= leader.proposer.start_queued().await;
     changed | tick(leader, &state).await
 }
 

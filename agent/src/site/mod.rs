@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `proposals` | submits intents and commands to the leader until there is an outcome |
 //! | `screening` `rejections` | the leader's check before anything enters the log, and its limit on refused intents |
+//! | `queue` | orders that wait for other orders |
 //! | `level` | whether the feature level may rise |
 //! | `addons` | the versions of add-ons of the catalogue, and whether they fit their cluster |
 //! | `settings` | the leader's checks of concurrent changes to a setting |
@@ -27,6 +28,7 @@ pub mod leader;
 pub(crate) mod level;
 pub mod node_commands;
 pub mod proposals;
+pub(crate) mod queue;
 pub mod read_index;
 pub mod records;
 pub mod rejections;

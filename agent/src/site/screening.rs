@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use qb_model::action::{Action, KeyClass};
+use qb_model::board::Board;
 use qb_model::command::{Command, FleetCommand};
 use qb_model::envelope::Envelope;
 use qb_model::intent::{Intent, ObjectRef};
@@ -12,7 +13,7 @@ use qb_model::judge::{Record, Refusal, Verdict};
 use qb_model::judgement::proposals;
 use qb_model::outcome::{Outcome, Reason};
 use qb_model::plan::first_reports::LeaderView;
-use qb_model::plan::removal;
+use qb_model::plan::{self, removal};
 use qb_model::site::permit::PermitCommand;
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::revocation;
@@ -149,6 +150,11 @@ impl Proposer {
             return refusal;
         }
         if let Verdict::Pass(verified) = &verdict
+            && let Some(answer) = self.screen_queued(verified, deadline).await
+        {
+            return answer;
+        }
+        if let Verdict::Pass(verified) = &verdict
             && let Some(why) = missing_reports(node, &verified.intent().action)
         {
             return ProposeAnswer::Held(why);
@@ -260,7 +266,7 @@ impl Proposer {
 
     /// Writes an intent into the log. If it entered the log before the tick that makes it valid, the state
     /// ignored it; the answer is then that the intent has to wait.
-    async fn log_intent(&self, envelope: Vec<u8>, deadline: Duration) -> ProposeAnswer {
+    pub(super) async fn log_intent(&self, envelope: Vec<u8>, deadline: Duration) -> ProposeAnswer {
         let answer = self.submit_local(Command::Intent(envelope), deadline).await;
         let ProposeAnswer::Applied(bytes) = &answer else { return answer };
         match postcard::from_bytes(bytes) {
@@ -354,7 +360,7 @@ fn was_rejected(answer: &ProposeAnswer) -> bool {
     matches!(postcard::from_bytes(bytes), Ok(Applied::Intent { outcome: Outcome::Rejected(_), .. }))
 }
 
-fn answered(digest: Digest, outcome: Outcome, index: u64) -> ProposeAnswer {
+pub(super) fn answered(digest: Digest, outcome: Outcome, index: u64) -> ProposeAnswer {
     let applied = Applied::Intent { digest, outcome, index };
     ProposeAnswer::Applied(postcard::to_stdvec(&applied).unwrap_or_default())
 }
@@ -380,27 +386,22 @@ pub(crate) fn missing_reports(node: &Node, action: &Action) -> Option<String> {
 /// Refuses an intent that would do harm at the moment, because of which nodes answer or which add-ons a
 /// cluster has. Only the leader judges that, not the state. The refused intent is not logged, so the same bytes can be sent again later.
 pub(crate) fn harm(node: &Node, action: &Action) -> Option<Reason> {
-    if let Action::ClusterRotateCa { cluster, .. } = action.base() {
-        let board = node.board().clone();
-        return qb_model::plan::rotation::check(&node.site(), &board, cluster, node.site_now()).err();
+    let (state, now) = (node.site(), node.site_now());
+    harm_in(&state, &node.board(), action, now)
+}
+
+/// The same for this state and these reports.
+pub(super) fn harm_in(state: &SiteState, board: &Board, action: &Action, now: Millis) -> Option<Reason> {
+    match action.inner() {
+        Action::ClusterRotateCa { cluster, .. } => plan::rotation::check(state, board, cluster, now).err(),
+        Action::ClusterEtcdReplace(member) => plan::etcd::check(state, board, member, now).err(),
+        Action::ClusterConfigure(_) => super::settings::check_agents(state, board, action).err(),
+        Action::ClusterRelease { cluster } => plan::hand_back::check(state, board, cluster, now).err(),
+        Action::ClusterDetach { cluster, nodes } => {
+            removal::detaches(state, board, cluster, nodes, now).err()
+        }
+        _ => super::addons::check(state, action).err(),
     }
-    if let Action::ClusterEtcdReplace(member) = action.base() {
-        let board = node.board().clone();
-        return qb_model::plan::etcd::check(&node.site(), &board, member, node.site_now()).err();
-    }
-    if let Action::ClusterConfigure(_) = action.inner() {
-        let board = node.board().clone();
-        return super::settings::check_agents(&node.site(), &board, action).err();
-    }
-    if let Action::ClusterRelease { cluster } = action.base() {
-        let board = node.board().clone();
-        return qb_model::plan::hand_back::check(&node.site(), &board, cluster, node.site_now()).err();
-    }
-    let Action::ClusterDetach { cluster, nodes } = action.base() else {
-        return super::addons::check(&node.site(), action).err();
-    };
-    let board = node.board().clone();
-    removal::detaches(&node.site(), &board, cluster, nodes, node.site_now()).err()
 }
 
 fn remedy_of_refusal(code: &str) -> Option<String> {

@@ -205,10 +205,10 @@ async fn wait_for_receipt(
     }
     let Some(intent) = known.or_else(|| view::parse(&item.envelope)) else { return Ok(None) };
     let view = view::from_outbox(site, &item, &intent, now());
-    if view.state != IntentState::Doing {
+    if view.state != IntentState::Doing && !view.queued {
         return Ok(Some(view));
     }
-    // The receipt proves that it was accepted. Only the gateway knows whether it is finished.
+    // The receipt proves that it was accepted or queued. Only the gateway knows what it waits for, or that it is finished.
     let reported = view_of_gateway(site, &view.digest.to_string(), Duration::ZERO).await;
     Ok(Some(
         reported

@@ -42,7 +42,8 @@ pub(crate) fn from_gateway(site: &LiveSite, mut view: IntentView, receipt: Optio
     }
     // These two fields are the relay's to set, not the gateway's.
     (view.says, view.receipt) = (Some(Says::Relay), None);
-    view.detail = Some(unverified(view.state).to_owned());
+    let said = if view.queued { "queued (not verified here)" } else { unverified(view.state) };
+    view.detail = Some(said.to_owned());
     view.remedy = Some(format!("check at a node of the site: qb intent show {}", view.digest));
     (view.state, view.index, view.generation, view.reason) = (IntentState::Unknown, None, None, None);
     view

@@ -127,6 +127,7 @@ pub(crate) fn intent(site: &FakeSite, digest: &Digest) -> Option<IntentView> {
         says: None,
         receipt: None,
         approvals: None,
+        queued: false,
     })
 }
 

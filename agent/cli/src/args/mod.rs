@@ -103,6 +103,9 @@ pub struct Globals {
     /// Ask for the change instead of making it; an administrator who may sign it approves it
     #[arg(long, hide_short_help = true, global = true)]
     pub propose: bool,
+    /// Let an attach, upgrade, rotation, release or change of options wait at the site while another order runs
+    #[arg(long, hide_short_help = true, global = true, conflicts_with = "propose")]
+    pub queue: bool,
     /// Wait at most this long until the change is finished
     #[arg(long, hide_short_help = true, global = true, env = "QB_WAIT", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = values::duration, value_name = "TIME")]
     pub wait: Option<Duration>,

@@ -92,7 +92,7 @@ impl Session<'_> {
         author: &Author,
         site: &Snapshot,
     ) -> Result<Intent, CliError> {
-        let intent = self.anchored(&change.action, &change.expect, author, site)?;
+        let intent = self.queueable(self.anchored(&change.action, &change.expect, author, site)?);
         if change.action.named_fields().is_empty() || site.level >= fields::LEVEL {
             return Ok(intent);
         }
@@ -122,7 +122,7 @@ impl Session<'_> {
         let action = fields::whole(site.current(&change.action), &change.action)
             .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         site.check_complete_for(&action)?;
-        self.anchored(&action, label_guard(&action).as_slice(), author, site)
+        self.anchored(&action, label_guard(&action).as_slice(), author, site).map(|it| self.queueable(it))
     }
 
     /// The intent with the anchor, the generations and the lifetime that follow from the verified site.

@@ -13,6 +13,7 @@ pub mod owners;
 pub mod plan;
 mod proposal;
 pub mod proposer;
+mod queue;
 pub mod relay;
 pub mod review;
 pub mod submit;
@@ -21,11 +22,13 @@ use qb_model::action::Action;
 use qb_model::intent::ObjectRef;
 use qb_model::site::permit::Operation;
 use qb_model::trust::{required, revocation};
-use qb_portal::view::IntentView;
+use qb_model::words::span;
+use qb_portal::view::{IntentView, PlanView};
 
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::proof::attestation;
+use crate::proof::verified::Snapshot;
 use crate::sentence::{self, Hosts};
 use crate::signer::backups;
 
@@ -105,10 +108,12 @@ impl Session<'_> {
         if self.ctx.globals.propose && self.ctx.globals.plan.is_none() {
             return Err(Box::pin(self.propose(change)).await?);
         }
+        let change = &self.with_queue_flag(change);
         let author = self.author().await?;
         let site = self.verified().await?;
         site.check_complete_for(&change.action)?;
         let intent = self.intent_for(change, &author, &site).await?;
+        let may_wait = qb_model::orders::queue::of(&intent).is_some();
         if let Some(mode) = self.ctx.globals.plan {
             let plan = self.plan(&intent).await?;
             self.print_difference(&change.action).await?;
@@ -124,7 +129,7 @@ impl Session<'_> {
                 Err(error) if is_optional && error.exit == Exit::Unreachable => {
                     self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text));
                 }
-                plan => self.check_plan(&plan?, change)?,
+                plan => self.check_plan(&plan?, change).map_err(|e| queue::advise(e, &intent, &site))?,
             }
         } else if matches!(change.action.base(), Action::ClusterAddonRemove { .. }) {
             // The plan says what stays. A site that is out of reach has none, and still takes the order through its relay.
@@ -134,7 +139,7 @@ impl Session<'_> {
                 }
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
             }
-        } else if change.disrupts() {
+        } else if change.disrupts() || may_wait {
             match self.plan(&intent).await {
                 Ok(plan) => self.show_warnings(&plan),
                 Err(error) => self.ctx.out.hint(&format!("The plan cannot be shown: {}", error.text)),
@@ -149,12 +154,31 @@ impl Session<'_> {
         if change.confirm != Confirm::Done {
             self.print_difference(&change.action).await?;
         }
-        self.confirm(&author, &sentence::of(&change.action, &hosts), &change.confirm)?;
+        let when = if may_wait {
+            format!(", now or at its turn within {}", span(intent.lifetime()))
+        } else {
+            String::new()
+        };
+        self.confirm(&author, &format!("{}{when}", sentence::of(&change.action, &hosts)), &change.confirm)?;
         match self.send_change(intent.clone(), change, &author, &site).await {
             Err(error) if is_conflict(&error) => {
                 Err(self.explain_conflict(error, &intent, &change.command).await)
             }
-            sent => sent.map(Some),
+            sent => sent.map(Some).map_err(|error| queue::advise(error, &intent, &site)),
+        }
+    }
+
+    /// The plan of a change that is not complete yet, such as an attach whose nodes the site is to propose.
+    ///
+    /// # Errors
+    /// The site would refuse it, or cannot be reached.
+    pub async fn plan_draft(&mut self, draft: &Change, site: &Snapshot) -> Result<PlanView, CliError> {
+        let author = self.author().await?;
+        let intent = self.queueable(self.draft(draft, &author, &site.anchor())?);
+        let plan = self.plan(&intent).await?;
+        match &plan.rejected {
+            Some(problem) => Err(queue::advise(CliError::from_problem(problem.clone()), &intent, site)),
+            None => Ok(plan),
         }
     }
 

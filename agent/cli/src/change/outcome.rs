@@ -25,6 +25,7 @@ pub fn verdict(view: &IntentView) -> Result<(), CliError> {
                 None => error,
             })
         }
+        IntentState::Pending if view.queued => Err(super::queue::still_queued(view)),
         IntentState::Pending => {
             let waits = view.waiting_on.as_ref().map(|w| w.text.clone());
             let text = waits.unwrap_or_else(|| "needs more signatures".to_owned());

@@ -15,6 +15,7 @@ use crate::proof::verified::Need;
 use crate::text::clean;
 
 use super::outcome::verdict;
+use super::queue::is_queued;
 
 /// How long one request waits for the outcome.
 const REQUEST_WAIT: Duration = Duration::from_secs(20);
@@ -36,7 +37,12 @@ impl Session<'_> {
     pub async fn sign_and_send(&mut self, intent: &Intent) -> Result<IntentView, CliError> {
         let unsigned = intent.sign(&[]).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         let envelope = self.key()?.sign(unsigned)?;
-        self.store_and_send(intent, &envelope, true).await
+        match self.store_and_send(intent, &envelope, true).await {
+            Err(error) if is_queued(&error) && !self.ctx.globals.no_wait => {
+                Box::pin(self.await_turn(&envelope.digest())).await
+            }
+            sent => sent,
+        }
     }
 
     /// Stores a signed intent on this computer until it has an outcome, and sends it. With `fresh`, the intent must
@@ -59,19 +65,19 @@ impl Session<'_> {
                 .clone()
                 .remedy(format!("the signed intent is stored here; to send it again: {what} {}", intent.id)))
         };
-        match &sent {
+        match sent.as_ref().err().filter(|error| !is_queued(error)) {
             // The relay has the intent, and the error says how to follow it. The stored copy is for another door.
-            Err(error) if error.exit == Exit::StillGoing && self.at_relay() => Err(error.clone()),
-            Err(error) if matches!(error.exit, Exit::Unreachable | Exit::StillGoing) => {
+            Some(error) if error.exit == Exit::StillGoing && self.at_relay() => Err(error.clone()),
+            Some(error) if matches!(error.exit, Exit::Unreachable | Exit::StillGoing) => {
                 stored(error, "qb intent send")
             }
-            Err(error) if error.exit == Exit::Interrupted && error.remedy.is_none() => {
+            Some(error) if error.exit == Exit::Interrupted && error.remedy.is_none() => {
                 stored(error, "qb intent send")
             }
             // The relay has the intent as well. The stored copy is for another door.
-            Err(error) if error.exit == Exit::Interrupted => Err(error.clone()),
+            Some(error) if error.exit == Exit::Interrupted => Err(error.clone()),
             // A site that is recovered or restored has no log in which an intent could wait for signatures.
-            Err(error) if error.problem.as_ref().is_some_and(|problem| problem.code == "pending") => {
+            Some(error) if error.problem.as_ref().is_some_and(|problem| problem.code == "pending") => {
                 let until = self.ctx.out.clock().moment(intent.expires_ms);
                 let remedy = format!(
                     "give this file to another owner, who signs it at the same door before {until}: qb intent approve {}",
@@ -132,6 +138,11 @@ impl Session<'_> {
             view = self.wait_for_signatures(view, limit).await?;
         }
         verdict(&view)?;
+        self.read_back(&view).await.map(|()| view)
+    }
+
+    /// Reads the record of an accepted intent, so that the next command builds on it.
+    pub(super) async fn read_back(&self, view: &IntentView) -> Result<(), CliError> {
         // The intent is accepted even if the door goes away now, as after an order to switch off.
         let source = self.source();
         if let Some(index) = view.index
@@ -145,7 +156,7 @@ impl Session<'_> {
                 }
             })?;
         }
-        Ok(view)
+        Ok(())
     }
 
     /// Waits until other administrators have signed too.
@@ -156,7 +167,7 @@ impl Session<'_> {
     ) -> Result<IntentView, CliError> {
         let started = tokio::time::Instant::now();
         let mut printed = None;
-        while view.state == IntentState::Pending && started.elapsed() < limit {
+        while view.state == IntentState::Pending && !view.queued && started.elapsed() < limit {
             let waits = view.waiting_on.as_ref().map(|w| w.text.clone());
             if printed != waits {
                 self.ctx.out.hint(&format!(

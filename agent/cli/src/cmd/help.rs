@@ -13,7 +13,7 @@ use super::Cli;
 const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-args}";
 const GLOBALS: &str = "Flags of every command (qb --help explains them):
   --site NAME  --door DOOR  --key NAME  --config FILE  -o table|wide|json|yaml|name
-  --plan[=full]  --expect DIGEST  --wait[=TIME]  --no-wait  -w, --watch  -y, --yes
+  --plan[=full]  --expect DIGEST  --queue  --wait[=TIME]  --no-wait  -w, --watch  -y, --yes
   --confirm NAME  --no-input  --no-headers  -q, --quiet  -v, --verbose  --utc
   --fleet NAME  --sites SELECTOR  --all-sites  --waves SIZES  --soak TIME  --max-failures N";
 /// The exit codes of `qb`. Scripts rely on them, and the record of each release compares their texts.

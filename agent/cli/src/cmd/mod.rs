@@ -353,6 +353,22 @@ fn is_proposable(command: &Command) -> bool {
     }
 }
 
+/// Whether a command gives an order that can wait for another one.
+fn is_queueable(command: &Command) -> bool {
+    use ClusterCommand as Cluster;
+    matches!(
+        command,
+        Command::Agent(agent::AgentCommand::Upgrade(_))
+            | Command::Cluster(
+                Cluster::Attach(_)
+                    | Cluster::Upgrade(_)
+                    | Cluster::RotateCa(_)
+                    | Cluster::Set(_)
+                    | Cluster::Release { .. }
+            )
+    )
+}
+
 /// Refuses flags that the command does not take.
 fn check_flags(cli: &Cli) -> Result<(), CliError> {
     let globals = &cli.globals;
@@ -367,6 +383,12 @@ fn check_flags(cli: &Cli) -> Result<(), CliError> {
             "This command cannot be proposed: --propose is for single changes of one site.",
         )
         .remedy("propose it in the portal, or ask an administrator who may sign it"));
+    }
+    if globals.queue && !cli.command.as_ref().is_some_and(is_queueable) {
+        return Err(CliError::usage(
+            "This command cannot be queued: --queue is for attach, upgrade, rotate-ca, set and release of a cluster, and for an upgrade of the agents.",
+        )
+        .remedy("repeat it without --queue"));
     }
     let watches = cli.command.as_ref().is_some_and(Command::watches);
     if globals.watch && !watches {

@@ -88,7 +88,7 @@ pub fn only_proven(mut view: IntentView, proof: Result<&Receipt, &ReceiptError>)
                 view.detail =
                     Some(detail.trim_start_matches(OLD_MARK).trim_end_matches(MARK).to_owned() + MARK);
             }
-            (view.index, view.generation, view.at) = (None, None, None);
+            (view.index, view.generation, view.at, view.queued) = (None, None, None, false);
             view.says = Some(Says::Relay);
         }
     }

@@ -197,6 +197,7 @@ pub(crate) fn intent(digest: Digest, intent: &Intent, refused: Option<(String, S
         says: None,
         receipt: None,
         approvals: None,
+        queued: false,
     }
 }
 

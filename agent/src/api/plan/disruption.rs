@@ -9,13 +9,14 @@ use qb_model::action::{Action, NodeRole};
 use qb_model::basics::driver::capabilities;
 use qb_model::plan::permits::{self, Blocker, Schedule, Status};
 use qb_model::site::permit::{Component, Operation};
-use qb_model::state::{NodeRecord, SiteState};
+use qb_model::state::{NodeRecord, Obstacle, SiteState};
 use qb_portal::view::PlannedNode;
 
 use super::Planner;
 
 /// Most causes of a wait that a plan names.
 const MAX_CAUSES: usize = 5;
+const ENABLES_PERMITS: &str = "! site  begins to use permits: afterwards agents of 0.3 or earlier cannot join, and no node can return to them";
 
 fn is_control_plane(node: &NodeRecord) -> bool {
     node.phase.role() == Some(NodeRole::ControlPlane)
@@ -58,8 +59,27 @@ impl Planner<'_> {
         let mut lines = self.waits((action, operation), after, &nodes, enables || state.uses_permits());
         lines.extend(self.downtime(operation, &nodes));
         if enables {
-            let line = "! site  begins to use permits: afterwards agents of 0.3 or earlier cannot join, and no node can return to them";
-            lines.push(line.to_owned());
+            lines.push(ENABLES_PERMITS.to_owned());
+        }
+        lines
+    }
+
+    /// The warnings for an order that would be queued. Its downtime is judged by the present state.
+    pub(super) fn queue_warnings(
+        &self,
+        action: &Action,
+        obstacle: &Obstacle,
+        planned: &[PlannedNode],
+    ) -> Vec<String> {
+        let state = self.state;
+        let mut lines =
+            vec![format!("! order  is queued, because {obstacle}; it is checked again at its turn")];
+        let nodes = state.nodes().values().filter(|node| self.disrupts(action.inner(), state, planned, node));
+        if let Some(operation) = action.operations().first() {
+            lines.extend(self.downtime(*operation, &Vec::from_iter(nodes)));
+        }
+        if !state.uses_permits() {
+            lines.push(ENABLES_PERMITS.to_owned());
         }
         lines
     }

@@ -3,11 +3,12 @@
 use std::cell::OnceCell;
 
 use qb_model::NodeId;
+use qb_model::orders::queue::{self, Subject};
 use qb_model::plan::cancellation::RunningOrders;
 use qb_model::plan::permits::{Blocker, Claim, Schedule, Status};
 use qb_model::plan::why;
 use qb_model::site::permit::Operation;
-use qb_model::state::Cluster;
+use qb_model::state::{Cluster, Queued};
 use qb_model::waiting::WaitingOn;
 use qb_portal::view::{QueueEntryView, QueueView};
 
@@ -63,7 +64,7 @@ impl SiteData<'_> {
             let (operation, (cancel_command, note)) = (claim.request.operation, self.cancellation(claim));
             let takes = operation.takes().iter().filter(|component| claim.takes(**component));
             QueueEntryView {
-                node: claim.host.to_string(),
+                node: Some(claim.host.to_string()),
                 cluster: claim.cluster.map(ToString::to_string),
                 operation: operation.word().to_owned(),
                 takes: takes.map(|component| component.word().to_owned()).collect(),
@@ -74,7 +75,28 @@ impl SiteData<'_> {
                 cancel_note: note.to_owned(),
             }
         });
-        QueueView { v: 1, complete: self.state.uses_permits(), entries: entries.collect() }
+        let orders = self.state.queued();
+        let entries = entries.chain(orders.iter().map(|order| self.queued_order(order))).collect();
+        QueueView { v: 1, complete: self.state.uses_permits(), entries }
+    }
+
+    fn queued_order(&self, order: &Queued<'_>) -> QueueEntryView {
+        // Of the orders that can wait, only a release disrupts nothing.
+        let operation = order.intent.action.operations().first().copied();
+        QueueEntryView {
+            node: None,
+            cluster: match queue::of(&order.intent) {
+                Some(Subject::Cluster(name)) => Some(name.to_string()),
+                _ => None,
+            },
+            operation: operation.map_or("release", Operation::word).to_owned(),
+            takes: Vec::new(),
+            state: "queued".to_owned(),
+            since: order.entry.since,
+            waiting_on: Some(crate::site::queue::waiting_on(self.state, self.board, order, self.now)),
+            cancel_command: Some(format!("qb intent withdraw {}", order.entry.id)),
+            cancel_note: "Its author or an owner can do that. It has changed nothing yet.".to_owned(),
+        }
     }
 
     fn stalled_on(&self, node: &NodeId) -> Option<WaitingOn> {

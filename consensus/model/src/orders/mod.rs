@@ -16,6 +16,7 @@
 //! | `shell` | what is signed, sent and audited in a shell session |
 //! | `sso` | ID tokens of an OpenID provider, and the keys that they name |
 //! | `outcome` | whether an intent was accepted, and the reasons why not |
+//! | `queue` | intents that may wait while another order runs |
 //! | `sentence` | what an action does, in words |
 //! | `validate` | bounds that need no state |
 
@@ -32,6 +33,7 @@ pub mod invitation;
 pub mod operation;
 pub mod outcome;
 pub mod question;
+pub mod queue;
 pub mod sentence;
 pub mod settings;
 pub mod shell;

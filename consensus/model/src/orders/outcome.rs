@@ -19,7 +19,7 @@ pub enum Outcome {
         /// The object's generation afterwards.
         generation: Generation,
     },
-    /// Waits for more admins to sign.
+    /// Waits for more admins to sign, or, with all signatures, [for its turn](Self::is_queued).
     Pending {
         /// Admins who signed.
         have: u8,
@@ -54,6 +54,11 @@ impl Outcome {
             Self::Accepted { generation } => *generation,
             _ => Generation(0),
         }
+    }
+
+    /// Whether it has all its signatures, and waits in [a queue](crate::orders::queue).
+    pub fn is_queued(&self) -> bool {
+        matches!(self, Self::Pending { have, need } if have >= need)
     }
 
     /// Whether nothing can change it any more.

@@ -74,7 +74,7 @@ impl WaitingOn {
 
     /// Takes over the remedy of the wait that causes this one, if that needs a person.
     #[must_use]
-    pub(crate) fn with_remedy_of(self, cause: Option<Self>) -> Self {
+    pub fn with_remedy_of(self, cause: Option<Self>) -> Self {
         match cause.filter(|cause| cause.clears == Clears::Person) {
             Some(Self { clears, role, command, host, .. }) => Self { clears, role, command, host, ..self },
             None => self,

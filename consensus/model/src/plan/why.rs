@@ -296,10 +296,10 @@ fn on_node(subject: &str, board: &Board, node: &NodeId, cause: WaitingOn) -> Wai
 }
 
 /// What an intent waits for: signatures; one that was accepted and is not finished, for what its cluster waits
-/// for.
+/// for. None for a queued one, whose start depends on checks of the agent.
 pub fn of_intent(state: &SiteState, board: &Board, digest: &Digest, now: Millis) -> Option<WaitingOn> {
     if let Some(open) = state.pending().get(digest) {
-        return Some(signing::of(state, digest, open));
+        return (!open.is_queued()).then(|| signing::of(state, digest, open));
     }
     let live = state.intents().get(digest)?;
     if live.finished.is_some() {

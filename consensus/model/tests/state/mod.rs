@@ -25,6 +25,7 @@ mod pending;
 mod permits;
 mod place;
 mod proposals;
+mod queue;
 mod recovery;
 mod removals;
 mod restores;

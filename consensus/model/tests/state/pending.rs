@@ -20,7 +20,7 @@ use crate::support::{
 const OSKAR: u8 = 70;
 
 /// Three owners, two of whom must sign.
-fn two_of_three() -> Site {
+pub(super) fn two_of_three() -> Site {
     let mut site = Site::with_pool(2);
     let keys = vec![new_key(OSKAR, KeyClass::Cli), new_key(OSKAR + 1, KeyClass::Cli)];
     site.must("olga", add("oskar", Role::Owner, keys), &[OLGA]);
@@ -41,14 +41,14 @@ fn opened(site: &mut Site, by: &str, action: Action, seeds: &[u8]) -> Intent {
 }
 
 /// What became of an intent, as whoever sends it again is told.
-fn became(site: &mut Site, intent: &Intent, seeds: &[u8]) -> Outcome {
+pub(super) fn became(site: &mut Site, intent: &Intent, seeds: &[u8]) -> Outcome {
     match site.send(intent, seeds) {
         Outcome::Duplicate { first, .. } => *first,
         other => other,
     }
 }
 
-fn audit_holds(site: &Site) {
+pub(super) fn audit_holds(site: &Site) {
     let records: Vec<AuditRecord> = site.state.audit().iter().map(|r| (**r).clone()).collect();
     let proof = verify_chain(site.id(), &charter(), &records).unwrap();
     assert_eq!((proof.head.index, proof.head.hash), site.state.chain_head());

@@ -18,7 +18,7 @@ use crate::view::schemas;
 pub enum IntentState {
     /// Not submitted yet: it waits for its time or for an earlier intent.
     Held,
-    /// Other administrators have to sign it, too.
+    /// Other administrators have to sign it, too, or it is `queued`.
     Pending,
     /// Accepted; what it orders is not finished yet.
     Doing,
@@ -113,6 +113,10 @@ pub struct IntentView {
     /// The signatures, if the state is `pending`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approvals: Option<ApprovalsView>,
+    /// True if it is `pending` with all its signatures, and waits for another order. Only an intent with the note
+    /// `may be queued` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub queued: bool,
 }
 
 /// Asks what an intent would do.
@@ -230,12 +234,14 @@ impl IntentView {
             says: Some(Says::Site),
             receipt: None,
             approvals: None,
+            queued: false,
         }
     }
 
     /// Sets the fields from an outcome that the site signed. `finished` says whether what the intent orders is done. That is
     /// progress, which is reported and not signed.
     pub fn settle(&mut self, outcome: &Outcome, finished: bool) {
+        self.queued = outcome.is_queued();
         match outcome {
             Outcome::Accepted { generation } => {
                 self.generation = Some(*generation);
@@ -243,7 +249,11 @@ impl IntentView {
             }
             Outcome::Pending { have, need } => {
                 self.state = IntentState::Pending;
-                self.detail = Some(format!("{have} of {need} admins signed"));
+                self.detail = Some(if self.queued {
+                    "queued".to_owned()
+                } else {
+                    format!("{have} of {need} admins signed")
+                });
             }
             Outcome::Rejected(reason) => {
                 self.state = IntentState::Rejected;

@@ -14,24 +14,26 @@ pub struct QueueView {
     pub v: u8,
     /// False without permits, where waiting maintenance, changes of settings and certificates are not listed.
     pub complete: bool,
-    /// What is under way, then the rest by age. A machine is listed once its turn in its own order has come.
+    /// What is under way, then the rest by age, then queued orders. A machine is listed once its turn in its own order has come.
     pub entries: Vec<QueueEntryView>,
 }
 
-/// One operation on one machine.
+/// One operation on one machine, or a queued order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QueueEntryView {
-    /// The machine's name.
-    pub node: String,
+    /// The machine's name; none for a queued order.
+    #[schema(required)]
+    pub node: Option<String>,
     /// Its cluster; none in the pool.
     #[schema(required)]
     pub cluster: Option<String>,
     /// `drain`, `reboot`, `update`, `upgrade`, `agent-upgrade`, `join`, `detach`, `options`, `groups`, `registries`,
-    /// `rotation`, `renewal`, `restore` or `power-off`.
+    /// `rotation`, `renewal`, `restore`, `etcd-replacement`, `release` or `power-off`.
     pub operation: String,
     /// What it may make unavailable: `agent`, `runtime`, `kubelet`, `api-server`, `etcd`, `pods`, `machine`.
     pub takes: Vec<String>,
-    /// `running`, `waiting`, or `stalled` if it keeps failing or the machine has not come back.
+    /// `running`, `waiting`, `stalled` if it keeps failing or the machine has not come back, or `queued` for an order that
+    /// waits for another one.
     pub state: String,
     /// Since when it waits or runs.
     #[schema(value_type = u64)]

@@ -400,6 +400,7 @@ fn intent_view(state: IntentState) -> IntentView {
         says: None,
         receipt: None,
         approvals: None,
+        queued: false,
     }
 }
 

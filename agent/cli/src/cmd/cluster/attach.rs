@@ -285,9 +285,7 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
     let open = matches!(requested, Placement::Auto { .. } | Placement::Named { .. });
     let change = if open && !args.auto {
         check_pool_size(&requested, &nodes)?;
-        let draft = change_of(requested.clone());
-        let author = session.author().await?;
-        let plan = session.plan(&session.draft(&draft, &author, &site.anchor())?).await?;
+        let plan = session.plan_draft(&change_of(requested.clone()), &site).await?;
         let proposed = resolved(&plan, &nodes, &requested)?;
         check_candidates(&site, &proposed)?;
         check_roles(&site, &nodes, &args, &proposed)?;

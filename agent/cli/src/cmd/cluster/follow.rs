@@ -88,6 +88,10 @@ pub fn reached(goal: &Goal, cluster: Option<&ClusterView>, intent: IntentState) 
             let mut nodes = c.members.iter().filter_map(|m| m.upkeep.as_ref()).peekable();
             nodes.peek().is_some() && nodes.all(|u| u.backups.iter().any(|b| b.asked == Some(*asked)))
         }
+        // A queued upgrade begins as soon as the order before it is done.
+        (Goal::Serves | Goal::Restored, Some(c)) if c.state == ClusterState::Upgrading => {
+            intent == IntentState::Done
+        }
         (Goal::Restored, Some(c)) => intent == IntentState::Done && c.state == ClusterState::Ready,
         (Goal::EtcdReplaced(order), Some(c)) => replacement(c, order)
             .is_some_and(|it| matches!(it.state, ReplacementState::Replaced | ReplacementState::Unneeded)),

@@ -43,8 +43,8 @@ impl RotateArgs {
 pub(super) async fn run(session: &mut Session<'_>, args: &RotateArgs) -> Result<(), CliError> {
     let name = &args.cluster;
     let running = session.api.cluster(name).await?.rotation.filter(|rotation| rotation.step != "done");
-    if let Some(running) = running.filter(|_| args.set_pause.is_none() && session.ctx.globals.plan.is_none())
-    {
+    let is_new = args.set_pause.is_some() || session.ctx.globals.plan.is_some() || session.ctx.globals.queue;
+    if let Some(running) = running.filter(|_| !is_new) {
         session.ctx.out.hint(&format!(
             "{name} is rotating already, with a pause of {} min. To change that: qb cluster rotate-ca {name} --set-pause 30m",
             running.pause_minutes

@@ -85,10 +85,10 @@ pub async fn run(session: &mut Session<'_>, text: &str) -> Result<(), CliError> 
 /// # Errors
 /// It does not.
 pub fn check_pending(view: &IntentView) -> Result<(), CliError> {
-    if view.state == IntentState::Pending {
+    if view.state == IntentState::Pending && !view.queued {
         return Ok(());
     }
-    let word = marks::intent(view.state).1;
+    let word = if view.queued { "queued" } else { marks::intent(view.state).1 };
     let id = view.id.short();
     Err(CliError::refused(format!("Intent {id} needs no signature: it is {word}."))
         .remedy(format!("qb intent show {id}")))

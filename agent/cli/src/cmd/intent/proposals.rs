@@ -147,6 +147,7 @@ pub(super) fn mark(view: &IntentView) -> (Tone, &'static str) {
     match (view.action.as_str(), view.state, &view.remedy) {
         (OPEN, IntentState::Done, Some(_)) => (Tone::You, "proposed"),
         (OPEN, IntentState::Done, None) => (Tone::Good, "closed"),
+        (_, IntentState::Pending, _) if view.queued => (Tone::Busy, "queued"),
         _ => marks::intent(view.state),
     }
 }

@@ -1,6 +1,6 @@
 //! `qb intent withdraw` and `qb intent release`.
 
-use qb_model::action::Action;
+use qb_model::action::{Action, Role};
 
 use crate::change::Change;
 use crate::change::proposer::refusal;
@@ -21,7 +21,17 @@ pub(super) async fn release(session: &mut Session<'_>, text: &str) -> Result<(),
 }
 
 pub(super) async fn withdraw(session: &mut Session<'_>, text: &str) -> Result<(), CliError> {
-    if find_pending(session, text).await?.is_none()
+    let pending = find_pending(session, text).await?;
+    if let Some((_, intent)) = &pending {
+        // The site accepts anybody's withdrawal, but obeys only these.
+        let admin = session.author().await?.admin;
+        if admin.admin != intent.by && admin.role != Role::Owner {
+            let text =
+                format!("Only its author {} or an owner can withdraw intent {}.", intent.by, intent.id);
+            return Err(CliError::refused(text).remedy("ask one of them: qb admin list"));
+        }
+    }
+    if pending.is_none()
         && let Some((proposal, found)) = proposals::find(session, text).await?
     {
         let site = session.verified().await?;

@@ -61,15 +61,16 @@ pub(super) async fn show(session: &mut Session<'_>) -> Result<(), CliError> {
         ]);
         let mut summary = Vec::new();
         for entry in &queue.entries {
+            let node = entry.node.as_deref().unwrap_or("-");
             let tone = if entry.state == "stalled" { Tone::Broken } else { Tone::Busy };
             table.row([
-                clean(&entry.node).into(),
+                clean(node).into(),
                 clean(entry.cluster.as_deref().unwrap_or("-")).into(),
                 clean(&entry.operation).into(),
                 Cell::state(tone, &clean(&entry.state), &out.paint),
                 why(entry).into(),
             ]);
-            let line = format!("{}: {} {} {}", entry.node, entry.operation, entry.state, why(entry));
+            let line = format!("{node}: {} {} {}", entry.operation, entry.state, why(entry));
             summary.push(clean(line.trim_end()));
         }
         // `--watch` redraws the footer as one line.

@@ -43,9 +43,10 @@ pub fn of(state: &SiteState, digest: &Digest, open: &Pending) -> WaitingOn {
     WaitingOn::person("intent.signatures", &id, text, open.since, (role, command))
 }
 
-/// What all open intents wait for, the oldest first.
+/// What all intents that lack signatures wait for, the oldest first.
 pub fn all(state: &SiteState) -> Vec<WaitingOn> {
-    let mut all = Vec::from_iter(state.pending().iter().map(|(digest, open)| of(state, digest, open)));
+    let unsigned = state.pending().iter().filter(|(_, open)| !open.is_queued());
+    let mut all = Vec::from_iter(unsigned.map(|(digest, open)| of(state, digest, open)));
     all.sort_by_key(|cause| cause.since);
     all
 }

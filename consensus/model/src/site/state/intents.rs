@@ -125,6 +125,9 @@ impl SiteState {
             Verdict::Pending { have, need, record, action } => {
                 self.keep_open(record, (have, need), &action, events)
             }
+            Verdict::Pass(verified) if self.uses_permits() && self.obstacle(verified.intent()).is_some() => {
+                self.enqueue(&verified, events)
+            }
             Verdict::Pass(verified) => match self.carry_out(&verified) {
                 Ok(generation) => self.record(&verified, Outcome::Accepted { generation }, events),
                 Err(reason) => self.reject(verified.record(), reason, events),
@@ -156,6 +159,7 @@ impl SiteState {
         self.check_proposals(intent, role, None)?;
         self.check_sso_machines(intent)?;
         self.check_conflict(intent)?;
+        self.check_same_cluster(intent)?;
         let cites = Citation { digest: intent.digest(), index: copy.chained + 1 };
         let live = LiveIntent {
             cites,
@@ -198,6 +202,9 @@ impl SiteState {
         self.check_proposals(verified.intent(), verified.role(), Some(verified.envelope()))?;
         self.check_sso_machines(verified.intent())?;
         self.check_sso_mint(verified)?;
+        if self.uses_permits() {
+            self.check_same_cluster(verified.intent())?;
+        }
         // A fleet order has no anchor at this site, so it overwrites what it names.
         if self.feature_level >= fields::LEVEL && verified.intent().fleet_order().is_none() {
             self.check_conflict(verified.intent())?;

@@ -18,7 +18,7 @@ use crate::orders::intent::Intent;
 use crate::orders::outcome::{Outcome, Reason};
 use crate::signing::envelope::Envelope;
 
-/// An intent that more admins must sign.
+/// An intent that more admins must sign, or that [is queued](Self::is_queued).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
     /// Its label.
@@ -94,10 +94,10 @@ impl SiteState {
         let busy = |what: String| Err(Reason::Busy { what });
         // In bytes an author has the same share as in places.
         if own >= PENDING_ADMIN || own_bytes >= PENDING_BYTES / (PENDING / PENDING_ADMIN) {
-            return busy(format!("the table of intents by {author} that wait for signatures"));
+            return busy(format!("the table of intents by {author} that wait for signatures or their turn"));
         }
         if self.pending.len() >= PENDING || bytes >= PENDING_BYTES {
-            return busy("the site's table of intents that wait for signatures".into());
+            return busy("the site's table of intents that wait for signatures or their turn".into());
         }
         Ok(())
     }
@@ -137,7 +137,7 @@ impl SiteState {
         events: &mut Vec<StateEvent>,
     ) -> Applied {
         let (digest, outcome) = (record.digest, Outcome::Pending { have, need });
-        if let Some(open) = self.waits_as_before(&record) {
+        if let Some(open) = self.waits_as_before(&record).filter(|_| !outcome.is_queued()) {
             return Applied::Intent { digest, outcome, index: open.index };
         }
         let since = self.pending.get(&digest).map(|open| open.since);
@@ -151,11 +151,9 @@ impl SiteState {
         // An action that corrects the site's time gets a full life, whatever the wrong clock says.
         let ends =
             if action.sets_time().is_some() { self.log_time.plus(LIFETIME_MAX_MS) } else { record.expires };
-        let text = format!(
-            "by {}: {}: {have} of {need} admins signed",
-            record.author,
-            crate::orders::sentence::of(action, self)
-        );
+        let state =
+            if outcome.is_queued() { "queued".to_owned() } else { format!("{have} of {need} admins signed") };
+        let text = format!("by {}: {}: {state}", record.author, crate::orders::sentence::of(action, self));
         events.push(self.event("intent", record.id.as_str(), text));
         let Record { id, author: by, key, envelope, .. } = record;
         let since = since.unwrap_or(self.log_time);
@@ -168,7 +166,7 @@ impl SiteState {
         if self.pending.remove(digest).is_some() { AuditKind::Approval } else { AuditKind::Intent }
     }
 
-    /// Judges open intents again, the oldest first: expired and cancelled ones, and all of them if the trust log
+    /// Judges open intents again, the oldest first: queued, expired and cancelled ones, and all of them if the trust log
     /// changed. Repeats this until the trust log stays the same.
     pub(super) fn review(&mut self, mut trust: Digest, events: &mut Vec<StateEvent>) {
         #[cfg(mutant)]
@@ -179,7 +177,10 @@ impl SiteState {
             let changed = self.trust.head() != trust;
             trust = self.trust.head();
             let due = |(digest, open): &(&Digest, &Pending)| {
-                changed || open.ends < self.log_time || self.replay.cancelled(digest, &open.by).is_some()
+                changed
+                    || open.is_queued()
+                    || open.ends < self.log_time
+                    || self.replay.cancelled(digest, &open.by).is_some()
             };
             let mut due: Vec<(u64, Digest)> =
                 self.pending.iter().filter(due).map(|(digest, open)| (open.index, *digest)).collect();
@@ -209,6 +210,12 @@ impl SiteState {
             }
             // A full table says nothing about the intent. It stays open and is judged again later.
             Verdict::Refused(Refusal::Busy(_)) => {}
+            // Only the leader starts a queued order.
+            Verdict::Pass(_) if open.is_queued() => {}
+            Verdict::Refused(Refusal::Login(_)) if open.is_queued() => {
+                let text = format!("the login of {} ended while the order was queued", open.by);
+                self.reject(&open.record(digest), closed("author_gone", text), events);
+            }
             Verdict::Refused(_) => {
                 let text = format!("{} signed it with a key that is nobody's any more", open.by);
                 self.reject(&open.record(digest), closed("author_gone", text), events);

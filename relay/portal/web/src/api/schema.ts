@@ -1069,6 +1069,11 @@ export interface components {
              * @description Index of the outcome in the Raft log.
              */
             index: number | null;
+            /**
+             * @description True if it is `pending` with all its signatures, and waits for another order. Only an intent with the note
+             *     `may be queued` does.
+             */
+            queued?: boolean;
             /** @description Code of the reason if it was rejected. Codes never change. */
             reason: string | null;
             /** @description At a relay: the receipt that a node of the site signed, as base64. Verify it before you rely on `state`. */
@@ -1935,7 +1940,7 @@ export interface components {
          * @enum {string}
          */
         Proto: "tcp" | "udp";
-        /** @description One operation on one machine. */
+        /** @description One operation on one machine, or a queued order. */
         QueueEntryView: {
             /** @description The command that cancels its order; none if there is no such command. */
             cancel_command: string | null;
@@ -1943,11 +1948,11 @@ export interface components {
             cancel_note: string;
             /** @description Its cluster; none in the pool. */
             cluster: string | null;
-            /** @description The machine's name. */
-            node: string;
+            /** @description The machine's name; none for a queued order. */
+            node: string | null;
             /**
              * @description `drain`, `reboot`, `update`, `upgrade`, `agent-upgrade`, `join`, `detach`, `options`, `groups`, `registries`,
-             *     `rotation`, `renewal`, `restore` or `power-off`.
+             *     `rotation`, `renewal`, `restore`, `etcd-replacement`, `release` or `power-off`.
              */
             operation: string;
             /**
@@ -1955,7 +1960,10 @@ export interface components {
              * @description Since when it waits or runs.
              */
             since: number;
-            /** @description `running`, `waiting`, or `stalled` if it keeps failing or the machine has not come back. */
+            /**
+             * @description `running`, `waiting`, `stalled` if it keeps failing or the machine has not come back, or `queued` for an order that
+             *     waits for another one.
+             */
             state: string;
             /** @description What it may make unavailable: `agent`, `runtime`, `kubelet`, `api-server`, `etcd`, `pods`, `machine`. */
             takes: string[];
@@ -1965,7 +1973,7 @@ export interface components {
         QueueView: {
             /** @description False without permits, where waiting maintenance, changes of settings and certificates are not listed. */
             complete: boolean;
-            /** @description What is under way, then the rest by age. A machine is listed once its turn in its own order has come. */
+            /** @description What is under way, then the rest by age, then queued orders. A machine is listed once its turn in its own order has come. */
             entries: components["schemas"]["QueueEntryView"][];
             /**
              * Format: int32

@@ -66,9 +66,11 @@ function Approve({ i }: { i: IntentView }) {
   );
 }
 
+const isQueued = (i: IntentView): boolean => i.state === 'pending' && i.queued === true;
+
 function IntentRow({ i }: { i: Order }) {
   const relay = through.value === 'relay';
-  const [tone, said] = INTENT[i.state];
+  const [tone, said] = INTENT[isQueued(i) ? 'held' : i.state];
   // What no node of the site signed is the relay's word.
   const word = i.audited === 'accepted' ? 'accepted' : relay && i.state === 'held' ? 'queued at the relay' : relay && i.state === 'unknown' ? 'not verified' : said;
   const cluster = clusterOf(i);
@@ -89,7 +91,7 @@ function IntentRow({ i }: { i: Order }) {
       {i.detail ? <p>{visible(i.detail)}</p> : null}
       {(i.state === 'rejected' || i.state === 'held') && i.remedy ? <div class="ind"><Remedy>{i.remedy}</Remedy></div> : null}
       {i.waiting_on ? <p>{i.waiting_on.subject} {visible(i.waiting_on.text)}. Waiting for {age(now.value - i.waiting_on.since)}.</p> : null}
-      {i.state === 'pending' ? <Approve i={i} /> : null}
+      {i.state !== 'pending' ? null : i.queued ? <div class="ind"><Cmd>{`qb intent withdraw ${i.id}`}</Cmd></div> : <Approve i={i} />}
     </li>
   );
 }
@@ -115,8 +117,8 @@ export function IntentsPage() {
   if (!d) return null;
   if (!list) return <Loading resource={d.intents} what="intents" />;
   const groups: [string, Order[]][] = [
-    ['Needs a signature', list.filter((i) => i.state === 'pending')],
-    ['Queued', list.filter((i) => i.state === 'held')],
+    ['Needs a signature', list.filter((i) => i.state === 'pending' && !i.queued)],
+    ['Queued', list.filter((i) => i.state === 'held' || isQueued(i))],
     ['Running', list.filter((i) => i.state === 'doing')],
     [UNVERIFIED, list.filter((i) => i.state === 'unknown')],
     ['Done', list.filter((i) => i.state === 'done')],

@@ -34,7 +34,7 @@ function ofMachines(waits: readonly WaitingOn[], isFounded: boolean): Need[] {
 /** Failures first. Waits that end by themselves, and alerts that are silenced or acknowledged, need nobody. */
 export function needsOf(site: Pick<SiteView, 'waiting_on' | 'founded'>, alerts: readonly AlertView[], intents: readonly IntentView[], proposals: Proposals['all'] = []): Need[] {
   // A relay without a receipt hides the state of an order, but not its approvals.
-  const unsigned = intents.filter((i) => i.state === 'pending' || (i.state === 'unknown' && i.approvals));
+  const unsigned = intents.filter((i) => !i.queued && (i.state === 'pending' || (i.state === 'unknown' && i.approvals)));
   // The site's wait for a signature names only the order's id. The order itself says what is to be signed.
   const isListed = (w: WaitingOn): boolean => unsigned.some((i) => i.waiting_on?.code === w.code && i.waiting_on.subject === w.subject);
   // A cluster repeats the wait of its node.

@@ -134,7 +134,7 @@ export const OPERATION_ORDERS: OrderSpecs = {
     command: 'qb node halt',
     args: (a) => [a.name],
   },
-  'intent.cancel': { ...ofIntent('qb intent withdraw', loadPending, 'No intent waits for signatures.'), withoutHistory: true },
+  'intent.cancel': { ...ofIntent('qb intent withdraw', loadPending, 'No intent waits for signatures or for its turn.'), withoutHistory: true },
   'intent.release': {
     ...ofIntent('qb intent release', loadHeld, 'No intent of a compromised key is on hold.'),
     warning: () => 'A key that is now compromised signed this. Release it only if you know that its owner ordered it.',

@@ -9,7 +9,7 @@ const MAX_ROWS = 50;
 
 const row = (entry: QueueEntryView) => [
   <>
-    <Link to={sitePath('nodes', entry.node)} class="a">{entry.node}</Link>
+    {entry.node === null ? 'not started' : <Link to={sitePath('nodes', entry.node)} class="a">{entry.node}</Link>}
     <div class="sub2">{entry.cluster}</div>
   </>,
   <>
