@@ -17,7 +17,7 @@ use crate::error::CliError;
   qb cluster rotate-ca prod --pause 2d --no-wait
   qb cluster rotate-ca prod --set-pause 0m --confirm prod
 
-While a rotation runs, the command begins no other one, and follows it.")]
+While a rotation runs, the command follows it, and orders another one only with --queue.")]
 pub struct RotateArgs {
     /// The cluster
     pub cluster: Name,
