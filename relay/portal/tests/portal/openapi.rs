@@ -185,6 +185,7 @@ const MAY_BE_MISSING: &[&str] = &[
     "GrantView.group",
     "HealingView.replaces_etcd",
     "IntentView.approvals",
+    "IntentView.queued",
     "IntentView.receipt",
     "IntentView.says",
     "KubernetesView.losses",
