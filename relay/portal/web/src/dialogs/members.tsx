@@ -16,6 +16,12 @@ import { attempt } from './operations/typed.ts';
 import type { Change } from '../state/sign.ts';
 import { Field, Segmented } from '../ui/controls.tsx';
 
+/** How many of `fit` new nodes join a control plane of `planes`: the site accepts only 1, 3 or 5. */
+function newPlanes(planes: number, fit: number): number {
+  if (planes > 0) return planes % 2 === 0 ? 1 : 0;
+  return fit >= 5 ? 5 : fit >= 3 ? 3 : 1;
+}
+
 export const attach: Form<'attach'> = (input, { site, observed, planned, edit }) => {
   const clusters = site.fold.clusters.map((c) => c.name).sort();
   const { cluster: name = clusters[0] ?? '', roles = {} } = input;
@@ -26,15 +32,16 @@ export const attach: Form<'attach'> = (input, { site, observed, planned, edit })
   const chosen = hand ? input.nodes : site.nodes.filter((n) => planned.includes(n.id));
   const pool = site.nodes.filter((n) => views.get(n.id)?.state === 'pool' || hasNode(chosen, n.id)).sort(byName);
   const members = site.nodes.filter((n) => n.cluster === name);
-  const free = site.nodes.filter((n) => n.cluster === null).length;
-  const wanted = input.count ?? Math.min(3, free === 2 && members.length === 0 ? 1 : free);
+  // A node that is still leaving its cluster is free by the signed history, but not in the pool yet.
+  const wanted = input.count ?? (pool.length === 2 && members.length === 0 ? 1 : Math.min(3, pool.length));
   const picked = pool.filter((n) => hasNode(input.nodes, n.id));
   const planes = members.filter((m) => m.role === 'control-plane').length;
   const fit = picked.filter((n) => !n.probation);
-  const usual = planes > 0 || !isExact ? [] : fit.slice(0, fit.length >= 5 ? 5 : fit.length >= 3 ? 3 : 1);
+  const usual = isExact ? fit.slice(0, newPlanes(planes, fit.length)) : [];
   const roleOf = (n: VerifiedNode): NodeRole => roles[n.id] ?? (usual.includes(n) ? 'control-plane' : 'worker');
   const fault = site.mismatch(chosen) ?? (name === '' ? 'Create a cluster first.' : null);
-  const limited = pool.filter((n) => n.probation && hasNode(chosen, n.id)).map((n) => n.name);
+  const cannotStart = isExact && planes === 0 && pool.every((n) => n.probation);
+  const limited = pool.filter((n) => n.probation && (cannotStart || hasNode(chosen, n.id))).map((n) => n.name);
   let placement: Placement | null = null;
   if (hand) {
     if (picked.length > 0) placement = { explicit: { nodes: sorted(picked.map((n) => ({ node: n.id, role: roleOf(n) })) as never[], byKey('node')) as PlacedNode[] } };
@@ -43,7 +50,7 @@ export const attach: Form<'attach'> = (input, { site, observed, planned, edit })
   const control = hand && isExact ? planes + picked.filter((n) => roleOf(n) === 'control-plane').length : 0;
   const cps = picked.filter((n) => roleOf(n) === 'control-plane').map((n) => n.name);
   const workers = picked.filter((n) => roleOf(n) === 'worker').map((n) => n.name);
-  const command = hand ? `qb cluster attach ${name}${workers.map((w) => ` ${w}`).join('')}${cps.length > 0 ? ` --control-plane ${cps.join(',')}` : ''}` : `qb cluster attach ${name} -n ${wanted}`;
+  const command = hand ? `qb cluster attach ${name}${workers.map((w) => ` ${w}`).join('')}${cps.length > 0 ? ` --control-plane ${cps.join(',')}` : ''}` : `qb cluster attach ${name} -n ${wanted || 1}`;
   return {
     title: `Attach nodes to ${name}`,
     icon: 'plug',

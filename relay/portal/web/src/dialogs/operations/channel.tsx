@@ -96,7 +96,7 @@ export const channel = defineForm<'channel'>(
     const before = edited(site, channels, input);
     const fields = { ...channelFields(before), ...input, name: input.existing ?? input.name ?? '' };
     const canKeep = before?.kind === fields.type && hasSecret(before);
-    const [keep, holders, props] = [canKeep && keepsSecret(input, before), chosenHolders(site, input, before), { fields, edit }];
+    const [keep, holders, props] = [canKeep && keepsSecret(site, input, before), chosenHolders(site, input, before), { fields, edit }];
     const [made, blocked] = attempt(() => {
       const described = readChannel(fields, keep);
       checkName(site, channels, described.order.name, input);

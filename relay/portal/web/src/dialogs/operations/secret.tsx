@@ -25,7 +25,7 @@ export interface SecretInput {
   existing?: string;
   /** The ids of the machines and relays that can decrypt the secret. */
   holders?: readonly string[];
-  /** Whether the stored secret stays; by default it does. */
+  /** Whether the stored secret stays. */
   keep?: boolean;
   /** The `consent` of the sealing that the person asked for. It holds the secret, and stays in memory like all input. */
   consent?: string;
@@ -60,13 +60,21 @@ function candidates(site: VerifiedSite, withRelays: boolean): { id: string; name
   return [...trusted, ...machines.sort((a, b) => b.note.length - a.note.length || byName(a, b))];
 }
 
-/** The chosen recipients. By default those of the edited order, or else the voters, as far as they still belong to the site. */
-export function chosenHolders(site: VerifiedSite, input: SecretInput, before: Destination | undefined): string[] {
-  const usual = before ? holdersOf(before).map(({ node }) => node) : site.covered.voters;
-  return sorted(input.holders ?? usual.filter((id) => site.node(id) || site.trust.relays.has(id)), byKey());
+/** The recipients of an order that still belong to the site; none if no machine is among them. */
+function remainingHolders(site: VerifiedSite, before: Destination | undefined): string[] {
+  const ids = before ? holdersOf(before).map(({ node }) => node) : [];
+  return ids.some((id) => site.node(id)) ? ids.filter((id) => site.node(id) || site.trust.relays.has(id)) : [];
 }
 
-export const keepsSecret = (input: SecretInput, before: Destination | undefined): boolean => before !== undefined && hasSecret(before) && input.keep !== false;
+/** The chosen recipients. By default those of the edited order, or else the voters, as far as they still belong to the site. */
+export function chosenHolders(site: VerifiedSite, input: SecretInput, before: Destination | undefined): string[] {
+  const remaining = remainingHolders(site, before);
+  return sorted(input.holders ?? (remaining.length > 0 ? remaining : site.covered.voters.filter((id) => site.node(id))), byKey());
+}
+
+/** Whether the stored secret stays. By default it does, unless no machine is left that can decrypt it. */
+export const keepsSecret = (site: VerifiedSite, input: SecretInput, before: Destination | undefined): boolean =>
+  before !== undefined && hasSecret(before) && (input.keep ?? remainingHolders(site, before).length > 0);
 
 /** A checked channel or target without holders, and its secret; null keeps the stored one. */
 export interface Described<T extends Destination> {

@@ -60,7 +60,7 @@ export const target = defineForm<'backup-target'>(
     const fields = { ...stored, ...input, name: input.existing ?? input.name ?? '' };
     const { type } = fields;
     const canKeep = before !== undefined && stored.type === type && hasSecret(before);
-    const [keep, holders] = [canKeep && keepsSecret(input, before), chosenHolders(site, input, before)];
+    const [keep, holders] = [canKeep && keepsSecret(site, input, before), chosenHolders(site, input, before)];
     const [made, blocked] = attempt(() => {
       const described = readTarget(fields, keep);
       checkName(site, targets, described.order.name, input);
