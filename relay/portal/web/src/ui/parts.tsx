@@ -11,7 +11,7 @@ import { groups, sha256, unbase64url } from '../signed/bytes.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from './icons.tsx';
 import { CommandButton } from './order.tsx';
-import { withSite } from '../state/commands.ts';
+import { remedyParts, withSite } from '../state/commands.ts';
 import { CURRENT_MS, isOutdated, lastReached } from '../state/freshness.ts';
 
 export type Tone = 'ok' | 'busy' | 'act' | 'bad' | 'idle' | 'reh';
@@ -91,11 +91,18 @@ export const Cmd = ({ children, on }: { children: string; on?: string | null | u
   </div>
 );
 
-/** A remedy: a command where it is one, else a sentence. */
+/** A remedy. If it begins with a command or a machine, each of its commands can be copied without the prose around it. */
 export function Remedy({ children, on }: { children: string; on?: string | null | undefined }) {
-  const at = /^on ([a-z0-9.-]+): (.*)$/s.exec(children);
-  if (at) return <Cmd on={at[1]}>{at[2] as string}</Cmd>;
-  return /^(sudo |qb[ -]|systemctl|journalctl|kubectl|firewall-cmd|chmod)/.test(children) ? <Cmd on={on}>{children}</Cmd> : <p class="muted">{withSite(children)} <CommandButton text={children} /></p>;
+  const [, host, rest = children] = /^on ([a-z0-9.-]+): (.*)$/s.exec(children) ?? [];
+  const parts = remedyParts(rest);
+  const shown = host || parts[0]?.isCommand ? parts : [{ text: children, isCommand: false }];
+  return (
+    <>
+      {shown.map(({ text, isCommand }, at) => (isCommand
+        ? <Cmd key={at} on={at === 0 ? (host ?? on) : null}>{text}</Cmd>
+        : <p key={at} class="muted">{host && at === 0 ? `On ${host}: ` : null}{withSite(visible(text))} <CommandButton text={text} /></p>))}
+    </>
+  );
 }
 
 export const Time = ({ at }: { at: number }) => (

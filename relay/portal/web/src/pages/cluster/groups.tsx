@@ -3,7 +3,7 @@
 import type { ClusterView } from '../../api/schema.ts';
 import { visible } from '../../signed/strict.ts';
 import { OrderButton } from '../../ui/order.tsx';
-import { Observed, type Tone } from '../../ui/parts.tsx';
+import { InlineCmd, Observed, type Tone } from '../../ui/parts.tsx';
 
 const TONES: Record<string, Tone> = { applied: 'ok', failed: 'bad' };
 /** Most nodes that are listed. */
@@ -43,7 +43,7 @@ export function Groups({ c }: { c: ClusterView }) {
             <Observed tone={TONES[node.state] ?? 'busy'}>{visible(node.state)}</Observed>
           </li>
         ))}
-        {nodes.length > LISTED ? <li class="muted"><div>And {nodes.length - LISTED} more: <code>qb cluster group list {c.name}</code></div></li> : null}
+        {nodes.length > LISTED ? <li class="muted"><div>And {nodes.length - LISTED} more: <InlineCmd>{`qb cluster group list ${c.name}`}</InlineCmd></div></li> : null}
       </ul>
     </section>
   );
