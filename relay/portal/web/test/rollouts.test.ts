@@ -6,8 +6,12 @@ import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
 import { Rollouts } from '../src/pages/rollouts/page.tsx';
+import { base64url, compare, utf8 } from '../src/signed/bytes.ts';
+import { partHash } from '../src/signed/fleet/derived.ts';
 import type { Body } from '../src/signed/fleet/entry.ts';
-import { verifyWaves } from '../src/signed/fleet/waves.ts';
+import { orderSentence } from '../src/signed/fleet/ordername.ts';
+import { verifyParts } from '../src/signed/fleet/waves.ts';
+import { siteBytes } from '../src/signed/names.ts';
 import { route } from '../src/state/app.ts';
 import { BLANK, readDraft } from '../src/state/fleet/draft.ts';
 import { FleetData } from '../src/state/fleet/load.ts';
@@ -86,9 +90,9 @@ test('the pages say why a rollout stands, and offer its controls only where it c
 
 test('a relay cannot move a site to another wave, or leave it out', async () => {
   const { root, parts } = recorded;
-  assert.deepEqual([...(await verifyWaves(JSON.stringify(parts), root)).values()].sort(), [1, 2]);
+  assert.deepEqual([...(await verifyParts(JSON.stringify(parts), root)).waves.values()].sort(), [1, 2]);
   for (const lie of [{ pieces: [...parts.pieces].reverse() }, { leaves: parts.leaves.slice(0, -1) }, { leaves: [] }, { pieces: [] }])
-    await assert.rejects(verifyWaves(JSON.stringify({ ...parts, ...lie }), root), /other sites|malformed/);
+    await assert.rejects(verifyParts(JSON.stringify({ ...parts, ...lie }), root), /other sites|malformed/);
 });
 
 test('an incomplete form never becomes a wider change', () => {
@@ -109,4 +113,20 @@ test('a failed order is critical until the site has applied the same steps', asy
   await data.load();
   const { log, sites } = data.snapshot.value ?? assert.fail(data.problem.value?.detail);
   assert.deepEqual(summarize(log, sites, NOW).map(({ name, health }) => `${name} ${health}`), ['failing critical', 'other critical', 'again ok']);
+});
+
+test('an order without common steps is named by the verified steps of its sites', async () => {
+  const steps = [{ authorize: { token: ZERO, hosts: ['h1'] } }, { do: { 'heal.pause': { paused: true } } }, { 'rotate-key': { cluster: 'shop' } }, { newer: {} }];
+  const pieces = [{ steps: [] }, ...steps].map((piece) => JSON.stringify(piece));
+  const leaves = [[], [0, 1, 2], [0, 2, 3, 4]].map((own, at): [string, number[]] => [String(recorded.parts.leaves[at]?.[0]), own]);
+  const ids = leaves.map(([site]) => siteBytes(site) ?? assert.fail());
+  const digests = await Promise.all(pieces.map((piece) => partHash('piece', utf8(piece))));
+  const hashes = leaves.map(([, own], at) => partHash('leaf', Uint8Array.of(at < 2 ? 1 : 0), ids[at] ?? assert.fail(), ids[at + 1] ?? new Uint8Array(32), ...own.map((index) => digests[index] ?? assert.fail())));
+  const root = base64url(await hashes.reduce(async (left, right) => partHash('node', ...[await left, await right].sort(compare))));
+  const order = { selector: '', expires_ms: NOW, steps: [], parts: root };
+  const { own } = await verifyParts(JSON.stringify({ pieces, leaves }), root);
+  assert.equal(orderSentence(order, own), 'pause healing; authorize h1; encrypt the Secrets of shop with a new key; and 1 more, at the listed sites');
+  assert.match(orderSentence(order, new Map([['{"newer":{}}', 1]])), /cannot read/);
+  assert.equal(orderSentence({ ...order, series: 'template' }), 'apply a template, at the listed sites');
+  await assert.rejects(verifyParts(JSON.stringify({ pieces: pieces.map((piece) => piece.replace('true', 'false')), leaves }), root), /other sites/);
 });

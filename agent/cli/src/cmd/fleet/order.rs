@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use qb_model::action::Action;
 use qb_model::fleet::entry::{Body, SignedEntry};
 use qb_model::fleet::log::{FleetLog, OrderState};
+use qb_model::fleet::parts::Parts;
 use qb_model::fleet::step::Step;
 use serde_json::{Value, json};
 
@@ -15,6 +16,9 @@ use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::out::table::{Column, Table};
 use crate::text::{clean, now, plural, quoted};
+
+/// For how many of the newest orders the list fetches parts only to name them.
+const NAMED_ORDERS: usize = 20;
 
 /// The verbs of `qb fleet order`.
 #[derive(Debug, clap::Subcommand)]
@@ -162,11 +166,21 @@ fn state(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> &'static
     }
 }
 
-fn document(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> Value {
+/// What an order changes, and where. `parts` name one that has no common steps.
+fn sentence(signed: &SignedEntry, parts: Option<&Parts>) -> String {
+    match (signed.order(), parts) {
+        (Some(order), Some(parts)) if order.steps.is_empty() => {
+            order.sentence_with(&Vec::from_iter(parts.sites().filter_map(|site| parts.get(&site))))
+        }
+        _ => signed.entry().body.sentence(),
+    }
+}
+
+fn document(log: &FleetLog, signed: &SignedEntry, what: &str, all: &[SiteProgress]) -> Value {
     let entry = signed.entry();
     json!({
         "v": 1, "order": entry.seq, "digest": signed.digest(), "by": entry.by, "issued": entry.issued_ms,
-        "sentence": entry.body.sentence(), "state": state(log, signed, all), "counts": counts(all),
+        "sentence": what, "state": state(log, signed, all), "counts": counts(all),
     })
 }
 
@@ -176,20 +190,22 @@ async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
     let mut columns = Vec::from(["ORDER", "AGE", "BY", "STATE", "SITES"].map(Column::new));
     columns.push(Column::cut("CHANGE", 4));
     let mut table = Table::new(columns);
-    for signed in log.orders().keys().filter_map(|seq| log.get(*seq)) {
+    for (at, signed) in log.orders().keys().filter_map(|seq| log.get(*seq)).enumerate() {
         let mut all = progress(log, signed, None, &sites);
-        // Parts are large, so they are fetched only where the reports do not say enough.
-        if all.iter().any(|one| one.state <= State::Unconfirmed) {
-            all = progress(log, signed, fleet.visible_parts(signed).await?.as_ref(), &sites);
+        // Parts are large, so they are fetched only where the order or the reports do not say enough.
+        let is_unclear = all.iter().any(|one| one.state <= State::Unconfirmed);
+        let is_recent = at + NAMED_ORDERS >= log.orders().len();
+        let needs_name = is_recent && signed.order().is_some_and(|order| order.steps.is_empty());
+        let parts = if is_unclear || needs_name { fleet.visible_parts(signed).await? } else { None };
+        if is_unclear {
+            all = progress(log, signed, parts.as_ref(), &sites);
         }
         all.retain(|one| one.state != State::Unlisted);
         let (entry, state) = (signed.entry(), state(log, signed, &all).to_owned());
         let (seq, age) = (entry.seq.to_string(), clock.ago(entry.issued_ms));
-        table.row(
-            [seq.clone(), age, entry.by.to_string(), state, summary(&all), entry.body.sentence()]
-                .map(Into::into),
-        );
-        items.push((seq, document(log, signed, &all)));
+        let what = sentence(signed, parts.as_ref());
+        items.push((seq.clone(), document(log, signed, &what, &all)));
+        table.row([seq, age, entry.by.to_string(), state, summary(&all), what].map(Into::into));
     }
     super::print_list(
         fleet.ctx,
@@ -206,18 +222,20 @@ async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {
     let signed = fleet.log.get(seq).filter(|signed| signed.order().is_some()).cloned().ok_or_else(missing)?;
     let (ctx, entry) = (fleet.ctx, signed.entry());
     let waits = ctx.globals.wait.is_some() && !ctx.globals.no_wait;
+    let parts = fleet.visible_parts(&signed).await?;
+    let what = sentence(&signed, parts.as_ref());
     let all = if waits {
         fleet.await_sites(&signed, &BTreeSet::new()).await?
     } else {
-        let (sites, parts) = (fleet.reports_and_log().await?, fleet.visible_parts(&signed).await?);
+        let sites = fleet.reports_and_log().await?;
         progress(&fleet.log, &signed, parts.as_ref(), &sites)
     };
     if ctx.out.documents() {
-        let mut document = document(&fleet.log, &signed, &all);
+        let mut document = document(&fleet.log, &signed, &what, &all);
         document["sites"] = json!(all);
         ctx.out.document(&document)?;
     } else {
-        ctx.out.hint(&clean(&format!("Order {seq} by {}: {}", entry.by, entry.body.sentence())));
+        ctx.out.hint(&clean(&format!("Order {seq} by {}: {what}", entry.by)));
         details(&fleet.log, &entry.body, None, false).iter().for_each(|line| ctx.out.hint(line));
         ctx.out.hint(&format!("  {}: {}", state(&fleet.log, &signed, &all), summary(&all)));
         let (mut table, clock) =

@@ -1,5 +1,8 @@
 //! An order to many sites, and the part of it that differs by site.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::Step;
@@ -11,6 +14,8 @@ use crate::orders::validate::{self, ValueError, ensure};
 
 /// The most steps of an order, and of a part.
 pub const MAX_STEPS: usize = 128;
+/// The most steps of single sites that the sentence of an order has.
+const NAMED_STEPS: usize = 3;
 
 /// An order in the fleet log. A site runs the steps of its part first, then the common ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +61,13 @@ impl Order {
 
     /// What it orders and where, without a capital and a full stop. The steps in parts are not known to it.
     pub fn sentence(&self) -> String {
-        let steps = Vec::from_iter(self.steps.iter().map(Step::sentence)).join("; ");
+        self.sentence_with(&[])
+    }
+
+    /// The same, but an order without common steps is named by the steps of its verified `parts`.
+    pub fn sentence_with(&self, parts: &[Part]) -> String {
+        let common = Vec::from_iter(self.steps.iter().map(Step::sentence));
+        let steps = if common.is_empty() { own_steps(parts).join("; ") } else { common.join("; ") };
         let what = if steps.is_empty() { "apply each site's own steps" } else { steps.as_str() };
         let sites = match (self.selector.is_all(), self.parts) {
             (true, None) => "all sites".to_owned(),
@@ -72,6 +83,19 @@ impl Order {
     pub fn steps_with<'a>(&'a self, part: Option<&'a Part>) -> impl Iterator<Item = &'a Step> {
         part.into_iter().flat_map(|part| &part.steps).chain(&self.steps)
     }
+}
+
+/// The sentences of the steps that most parts have, and then the number of the others.
+fn own_steps(parts: &[Part]) -> Vec<String> {
+    let mut uses: BTreeMap<String, (usize, usize)> = BTreeMap::new();
+    for (at, step) in parts.iter().flat_map(|part| &part.steps).enumerate() {
+        uses.entry(step.sentence()).or_insert((0, at)).0 += 1;
+    }
+    let mut all = Vec::from_iter(uses);
+    all.sort_by_key(|(_, (sites, first))| (Reverse(*sites), *first));
+    let more = all.len().saturating_sub(NAMED_STEPS);
+    let named = all.into_iter().take(NAMED_STEPS).map(|(sentence, _)| sentence);
+    named.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
 /// What an order holds for one site only.
@@ -93,5 +117,24 @@ impl Part {
     pub fn check(&self) -> Result<(), ValueError> {
         validate::count("steps", self.steps.len(), 0, MAX_STEPS)?;
         self.steps.iter().try_for_each(Step::check)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(clusters: &[&str]) -> Part {
+        let steps = clusters.iter().map(|name| Step::RotateKey { cluster: name.parse().unwrap() });
+        Part { steps: steps.collect(), wave: None }
+    }
+
+    #[test]
+    fn an_order_without_common_steps_is_named_by_those_that_most_sites_have() {
+        let order = Order::new(Selector::all(), Millis(0), Vec::new());
+        let named = part(&["b", "d", "c"]).steps.iter().map(Step::sentence).collect::<Vec<_>>().join("; ");
+        let sentence = order.sentence_with(&[part(&["d", "b"]), part(&["b", "c", "a"])]);
+        assert_eq!(sentence, format!("{named}; and 1 more, at all sites"));
+        assert_eq!(order.sentence(), "apply each site's own steps, at all sites");
     }
 }

@@ -4,7 +4,6 @@ import { useState } from 'preact/hooks';
 import { durationText } from '../../dialogs/times.ts';
 import type { Rollout } from '../../signed/fleet/entry.ts';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
-import { orderSentence } from '../../signed/fleet/sentence.ts';
 import { pairs } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
 import { countsOf, isOpen, type Progress, type SiteProgress } from '../../state/fleet/progress.ts';
@@ -124,7 +123,7 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
       <Card title={`Order ${logged.seq}`} note={<State of={state} isOld={fleet.isOld} />}>
         <div class="cb any">
           {why ? <p class={state === 'halted' ? 'why bad' : 'why'}>{why}</p> : null}
-          <p class="strong">{orderSentence(logged.order)}</p>
+          <p class="strong">{progress.name}</p>
           <p class="muted">Signed by {logged.by}, <Time at={logged.issued} />. {rollout ? rulesText(rollout, logged.maxFailures) : 'All sites start at once.'}</p>
           {hidden > 0 ? <p class="t-act">Its state at {plural(hidden, 'further site')} is unknown: you have no role there, or no report of the fleet lists it.</p> : null}
           {isControllable && canSign(log) ? <Controls fleet={fleet} logged={logged} progress={progress} /> : null}

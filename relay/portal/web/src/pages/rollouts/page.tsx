@@ -2,7 +2,6 @@
 
 import { useState } from 'preact/hooks';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
-import { orderSentence } from '../../signed/fleet/sentence.ts';
 import { route } from '../../state/app.ts';
 import { openOrders } from '../../state/fleet/summary.ts';
 import { thousands } from '../../state/format.ts';
@@ -15,11 +14,11 @@ import { StartRollout } from './start.tsx';
 const PAGE = 10;
 
 function OrderRow({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder }) {
-  const { state, rows } = useProgress(fleet, logged, false);
+  const { name, state, rows } = useProgress(fleet, logged, false);
   return (
     <li class="fd any">
       <h3>
-        <Link to={ordersPath(fleet.snapshot.log, logged.seq)} class="grow">Order {logged.seq}: {orderSentence(logged.order)}</Link>
+        <Link to={ordersPath(fleet.snapshot.log, logged.seq)} class="grow">Order {logged.seq}: {name}</Link>
         <State of={state} isOld={fleet.isOld} />
       </h3>
       <p class="row wrap"><Counts rows={rows} isOld={fleet.isOld} /><span class="faint">{logged.by}, <Time at={logged.issued} /></span></p>

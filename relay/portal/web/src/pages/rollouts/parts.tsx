@@ -5,7 +5,8 @@ import { useEffect, useMemo } from 'preact/hooks';
 import { asProblem, request } from '../../api/client.ts';
 import type { FleetPartsView, Problem } from '../../api/schema.ts';
 import type { FleetLog, LoggedOrder } from '../../signed/fleet/log.ts';
-import { verifyWaves, type Waves } from '../../signed/fleet/waves.ts';
+import { orderSentence } from '../../signed/fleet/ordername.ts';
+import { type OwnSteps, verifyParts, type Waves } from '../../signed/fleet/waves.ts';
 import { list } from '../../signed/sentence.ts';
 import type { FleetSnapshot } from '../../state/fleet/load.ts';
 import { countsOf, type OrderState, type Progress, progressOf, reasonsOf, type SiteProgress, type SiteState } from '../../state/fleet/progress.ts';
@@ -36,7 +37,7 @@ export const ordersPath = (log: FleetLog, order?: number | 'new'): string => `/?
 /** Whether a terminal with a key of this fleet serves the page. */
 export const canSign = (log: FleetLog): boolean => directory.value?.fleets.some(({ id }) => id === log.id) === true;
 
-type Fetched = { waves?: Waves; problem?: Problem } | null;
+type Fetched = { waves?: Waves; own?: OwnSteps; problem?: Problem } | null;
 
 /** By Merkle root; null until it is asked for. Parts never change, so each is verified once. */
 const fetched = new Map<string, Signal<Fetched>>();
@@ -47,28 +48,29 @@ function slotOf(root: string): Signal<Fetched> {
   return slot;
 }
 
-async function fetchWaves(log: FleetLog, root: string): Promise<void> {
+async function fetchParts(log: FleetLog, root: string): Promise<void> {
   const slot = slotOf(root);
   slot.value = {};
   try {
     const { parts } = await request<FleetPartsView>('GET', `/v1/fleets/${log.id}/parts/${root}`, undefined, PARTS_MS);
-    slot.value = { waves: await verifyWaves(parts, root) };
+    slot.value = await verifyParts(parts, root);
   } catch (e) {
     slot.value = { problem: asProblem(e) };
   }
 }
 
-/** An order's progress. Unless `wantsWaves`, its parts are fetched only where the reports do not say enough. */
-export function useProgress({ snapshot, sites }: Fleet, logged: LoggedOrder, wantsWaves: boolean): Progress & NonNullable<Fetched> & { retry(): void } {
+/** An order's name and progress. Unless `wantsWaves`, its parts are fetched only where the order and the reports do not say enough. */
+export function useProgress({ snapshot, sites }: Fleet, logged: LoggedOrder, wantsWaves: boolean): Progress & NonNullable<Fetched> & { name: string; retry(): void } {
   const root = logged.order.parts;
   const known = root ? slotOf(root).value : null;
   const progress = useMemo(() => progressOf(snapshot.log, logged, sites, known?.waves, snapshot.at), [snapshot, logged, known]);
-  const isNeeded = wantsWaves || progress.rows.some(({ state }) => state === 'failed' || state === 'unconfirmed');
-  const retry = (): void => void (root && fetchWaves(snapshot.log, root));
+  const name = useMemo(() => orderSentence(logged.order, known?.own), [logged, known]);
+  const isNeeded = wantsWaves || logged.order.steps.length === 0 || progress.rows.some(({ state }) => state === 'failed' || state === 'unconfirmed');
+  const retry = (): void => void (root && fetchParts(snapshot.log, root));
   useEffect(() => {
     if (isNeeded && root && slotOf(root).peek() === null) retry();
   }, [isNeeded, root]);
-  return { ...progress, ...known, retry };
+  return { ...progress, ...known, name, retry };
 }
 
 export const State = ({ of, isOld }: { of: OrderState | SiteState; isOld: boolean }) => (

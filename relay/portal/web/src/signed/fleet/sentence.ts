@@ -1,12 +1,11 @@
-// What a people entry or an order of a fleet does, made from the signed bytes. The pages only show these, and never sign one.
+// What a people entry of a fleet does, made from the signed bytes. The pages only show these, and never sign one.
 
 import type { RevokeReason } from '../actions.ts';
 import { keyText } from '../keytext.ts';
-import { list, pairs, sentence } from '../sentence.ts';
-import type { Binding, Body, Order } from './entry.ts';
-import { type Step, stepName } from './step.ts';
+import { list } from '../sentence.ts';
+import type { Binding, Body } from './entry.ts';
 
-const sitesText = (selector: string): string => (selector ? `sites with ${selector}` : 'all sites');
+export const sitesText = (selector: string): string => (selector ? `sites with ${selector}` : 'all sites');
 const rolesText = (roles: readonly Binding[]): string => roles.map(({ role, sites }) => `${role} of ${sitesText(sites)}`).join(' and ');
 const reasonText = (reason: RevokeReason): string => (reason === 'compromised' ? ' as compromised' : '');
 
@@ -21,22 +20,4 @@ export function peopleSentence({ found, recover, people = {} }: Body): string {
   if (key_revoke) return `revoke key ${keyText(key_revoke.key)} of ${key_revoke.admin} in the fleet${reasonText(key_revoke.reason)}`;
   if (policy) return `require ${policy.owners_needed} of the fleet's owners to sign`;
   return `${recovery?.recovery ? 'set' : 'remove'} the fleet's recovery keys`;
-}
-
-function stepSentence(step: Step): string {
-  const { 'upgrade-agents': agents, 'update-addon': addon, 'stop-upgrade': stop, maintain } = step;
-  const action = step.do ?? step['upgrade-cluster'] ?? step.reseal;
-  if (action) return sentence(action, { host: () => null });
-  if (agents) return `upgrade the agents to ${agents.version}`;
-  if (addon) return `set add-on ${addon.addon} of cluster ${addon.cluster}`;
-  if (maintain) return `run ${maintain.task} on all nodes${maintain.cluster ? ` of ${maintain.cluster}` : ''}${maintain.labels.length > 0 ? ` with ${pairs(maintain.labels)}` : ''}`;
-  if (stop) return `stop running and waiting upgrades of ${stop.cluster ? `cluster ${stop.cluster}` : 'the agents'}`;
-  if (step['rotate-key']) return `encrypt the Secrets of ${step['rotate-key'].cluster} with a new key`;
-  if (step['set-policy']) return `change the security policy: ${Object.keys(step['set-policy']).join(', ')}`;
-  return stepName(step);
-}
-
-export function orderSentence({ steps, selector, parts, rollout }: Order): string {
-  const waves = rollout ? `, in waves of ${rollout.waves.map(({ sites }) => sites).join(', ')}` : '';
-  return `${steps.map(stepSentence).join('; ') || "apply each site's own steps"}, at ${parts && !selector ? 'the listed sites' : sitesText(selector)}${waves}`;
 }

@@ -1,4 +1,4 @@
-// Which sites an order is for, and in which wave, from its parts: see consensus/model/src/fleet/parts.rs.
+// Which sites an order is for, in which wave and with which steps, from its parts: see consensus/model/src/fleet/parts.rs.
 
 import { base64url, type Bytes, compare, utf8 } from '../bytes.ts';
 import { ensure } from '../intent.ts';
@@ -7,6 +7,9 @@ import { partHash } from './derived.ts';
 
 /** By the id of each site that has a part: its wave from 1, or null if the order has no waves. */
 export type Waves = ReadonlyMap<string, number | null>;
+
+/** The steps that differ by site, as JSON texts in the order of their first use, each with its number of sites. */
+export type OwnSteps = ReadonlyMap<string, number>;
 
 interface Table {
   /** JSON texts. A site's first piece has its wave. */
@@ -21,7 +24,7 @@ function present<T>(value: T | null | undefined): T {
 }
 
 /** Reads the parts that a relay has sent. Throws unless they have the Merkle `root` that the order names. */
-export async function verifyWaves(parts: string, root: string): Promise<Waves> {
+export async function verifyParts(parts: string, root: string): Promise<{ waves: Waves; own: OwnSteps }> {
   const { pieces, leaves } = JSON.parse(parts) as Table;
   const digests = await Promise.all(pieces.map((piece) => partHash('piece', utf8(piece))));
   const ids = leaves.map(([site]) => present(siteBytes(site)));
@@ -35,8 +38,12 @@ export async function verifyWaves(parts: string, root: string): Promise<Waves> {
     level = await Promise.all(pairs.map((pair) => (pair.length === 2 ? partHash('node', ...pair.sort(compare)) : present(pair[0]))));
   }
   ensure(base64url(present(level[0])) === root, 'the relay lists other sites or waves than the order names');
-  return new Map(leaves.slice(1).map(([site, [first]]) => {
-    const wave: unknown = JSON.parse(present(pieces[present(first)])).wave?.wave;
-    return [site, typeof wave === 'number' ? wave + 1 : null];
-  }));
+  const [waves, own] = [new Map<string, number | null>(), new Map<string, number>()];
+  for (const [site, indexes] of leaves.slice(1)) {
+    const [first, ...steps] = indexes.map((index) => present(pieces[index]));
+    const wave: unknown = JSON.parse(present(first)).wave?.wave;
+    waves.set(site, typeof wave === 'number' ? wave + 1 : null);
+    for (const step of steps) own.set(step, (own.get(step) ?? 0) + 1);
+  }
+  return { waves, own };
 }
