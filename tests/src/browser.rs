@@ -257,10 +257,21 @@ impl Browser {
         std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
     }
 
+    /// Clicks a button of the login, and first unfolds the other ways to log in if it is among them.
+    pub fn choose_login(&self, limit: Duration, text: &str) -> Result<()> {
+        let briefly = Duration::from_millis(300);
+        eventually(limit, &format!("the login offers {text:?}"), || {
+            if self.find(briefly, "button", text).is_err() {
+                self.click(briefly, "details:not([open]) > summary", "Other ways to log in")?;
+            }
+            self.click(briefly, "button", text)
+        })
+    }
+
     /// Makes a key in this browser for the origin of `url`, has it added as the page says, and logs in there.
     pub fn sign_in(&mut self, qb: &Qb, url: &str) -> Result<()> {
         self.go(url)?;
-        self.click(SOON, "button", "Make a key for this browser")?;
+        self.choose_login(SOON, "Make a key for this browser")?;
         self.shows(SOON, "not added yet")?;
         let shown = self.find(SOON, "code", " admin add-key ")?;
         let command = self.text_of(&shown)?;

@@ -125,7 +125,7 @@ fn first_page(company: &Company, rounds: u8) -> Result<()> {
     let mut browser = Browser::open(company.dir.path(), "https://127.133.0.11:8443")?;
     browser.on_every_page(SHOWN)?;
     browser.go(&url)?;
-    browser.click(LIMIT, "button", "Make a key for this browser")?;
+    browser.choose_login(LIMIT, "Make a key for this browser")?;
     let command = browser.text_of(&browser.find(LIMIT, "code", "qb fleet admin add-key")?)?;
     // The flags come first: before a key that begins with a dash, the command has `--`.
     company.run(&format!("-y --wait=80s {}", command.trim_start_matches("qb ").replace("ADMIN", ADMIN)))?;

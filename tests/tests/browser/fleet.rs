@@ -66,7 +66,7 @@ fn log_in(f: &mut Fixture, relay: &Relay) -> Result<()> {
         ),
     )?;
     open(f, "/", &[])?;
-    f.browser.click(SOON, "button", "Make a key for this browser")?;
+    f.browser.choose_login(SOON, "Make a key for this browser")?;
     let shown = f.browser.text_of(&f.browser.find(SOON, "code", "qb fleet admin add-key")?)?;
     run(f, &shown.replace("ADMIN", "mira"))?;
     f.browser.click(SOON, "button", "Log in")?;

@@ -116,7 +116,7 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
 fn enrol(f: &Fixture, url: &str, algorithm: i32) -> Result<()> {
     let b = &f.browser;
     b.js(ONLY_ALGORITHM, &[json!(algorithm)])?;
-    b.click(SOON, "button", "Create a passkey")?;
+    b.choose_login(SOON, "Create a passkey")?;
     let command = b.text_of(&b.find(SOON, "code", "--class passkey")?)?.replace("ADMIN", ADMIN);
     b.click(SOON, "button", "Log in")?;
     b.shows(SOON, "no signature belongs to an administrator")?;

@@ -95,6 +95,7 @@ fn story(s: &mut Second) -> Result<()> {
 fn one_key_for_both(s: &mut Second, url: &str) -> Result<()> {
     s.f.browser.go(&format!("{}/", s.f.door))?;
     let b = &s.f.browser;
+    b.click(SOON, "summary", "Other ways to log in")?;
     b.type_into(&b.find(SOON, "#holder", "")?, url)?;
     b.picture(&pictures().join("other-door.png"))?;
     b.click(SOON, "button", "Continue there")?;

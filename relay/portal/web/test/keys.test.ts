@@ -67,7 +67,7 @@ test('what cannot be read is not told as missing, and nothing is made over it', 
   await loadKey();
   assert.equal(browserKey.value, undefined);
   assert.equal(unread.value?.detail, 'the disk is full');
-  const html = render(createElement(KeyCard, {}));
+  const html = render(createElement(KeyCard, { shown: 'all' as const }));
   assert.match(html, /cannot be read/);
   assert.doesNotMatch(html, /Make a key/);
   await assert.rejects(makeKey());

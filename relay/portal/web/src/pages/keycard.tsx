@@ -1,5 +1,6 @@
 // The key that signs on this page: creating one, having it added, logging in with it, and forgetting it.
 
+import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { asProblem } from '../api/client.ts';
 import type { Problem } from '../api/schema.ts';
@@ -10,7 +11,6 @@ import { keyRights } from '../state/policy.ts';
 import { author, door, isLoginKey, logIn, logInWithPasskey, loginProblem, maybeAdded } from '../state/session.ts';
 import { ssoLogin } from '../state/sso/login.ts';
 import { type Signer, terminal } from '../state/terminal.ts';
-import { Icon } from '../ui/icons.tsx';
 import { Lazy } from '../ui/lazy.tsx';
 import { Cmd, Ident, ProblemCard, Status, Time } from '../ui/parts.tsx';
 
@@ -26,23 +26,28 @@ function addKeyCommand(admin: string, key: BrowserKey): string {
 /** Tells passkeys apart in a password manager. */
 const passkeyLabel = (): string => `${author.value?.admin.admin ?? 'qb'} ${new Date().toLocaleString()}`;
 
-function NoKey({ runs }: { runs: Runs }) {
+/** Which of a card's ways to log in are drawn: the main one, the others, or all. */
+type Shown = 'main' | 'others' | 'all';
+
+/** The ways to get a key. The first that works here is the main one; it is stressed only if `isStressed`. */
+function NoKey({ runs, shown, isStressed }: { runs: Runs; shown: Shown; isStressed: boolean }) {
   const obstacle = whyNoPasskey();
-  const canLogIn = door.value !== 'local';
+  const ways: [text: string, task: () => Promise<unknown>, note: string][] = [
+    ['Log in with a passkey', logInWithPasskey, 'Security keys work, too. The first login in a new browser asks for your passkey twice.'],
+    ['Create a passkey', () => createPasskey(passkeyLabel()), 'A new passkey must be added to an administrator before it can log in.'],
+    ['Make a key for this browser', makeKey, "A browser key stays in this browser's storage, and signs without a PIN or fingerprint."],
+  ];
+  const usable = ways.slice(obstacle ? 2 : door.value === 'local' ? 1 : 0);
   return (
     <>
-      <p>Your key logs you in and signs each change that you make here.</p>
-      {obstacle ? <p class="muted">{obstacle}</p> : (
-        <>
-          <p class="row wrap gap">
-            {canLogIn ? <button type="button" class="btn p" {...runs(logInWithPasskey)}><Icon name="key-round" />Log in with a passkey</button> : null}
-            <button type="button" class="btn" {...runs(() => createPasskey(passkeyLabel()))}>Create a passkey</button>
-          </p>
-          <p class="muted gap">Security keys work, too. The first login in a new browser asks for your passkey twice.</p>
-        </>
-      )}
-      <p class="muted gap">A browser key stays in this browser's storage, and signs without a PIN or fingerprint.</p>
-      <p class="gap"><button type="button" class={obstacle ? 'btn p' : 'btn'} {...runs(makeKey)}>Make a key for this browser</button></p>
+      {shown === 'others' ? null : <p>Your key logs you in and signs each change that you make here.</p>}
+      {obstacle && shown !== 'others' ? <p class="muted">{obstacle}</p> : null}
+      {usable.map(([text, task, note], at) => (shown === (at === 0 ? 'others' : 'main') ? null : (
+        <p key={text} class="row wrap gap">
+          <button type="button" class={at === 0 && isStressed ? 'btn p' : 'btn'} {...runs(task)}>{text}</button>
+          <span class="muted">{note}</span>
+        </p>
+      )))}
     </>
   );
 }
@@ -75,8 +80,10 @@ function HowToAdd({ held }: { held: BrowserKey }) {
   );
 }
 
-function Actions({ held, runs }: { held: BrowserKey; runs: Runs }) {
+function Actions({ held, runs, shown }: { held: BrowserKey; runs: Runs; shown: Shown }) {
   const [isForgetting, setForgetting] = useState(false);
+  const main = door.value === 'out' && shown !== 'others' ? <button type="button" class="btn p" {...runs(logIn)}>Log in</button> : null;
+  if (shown === 'main') return <p class="gap">{main}</p>;
   if (isForgetting)
     return (
       <p class="row wrap gap">
@@ -88,7 +95,7 @@ function Actions({ held, runs }: { held: BrowserKey; runs: Runs }) {
   const canSwitch = whyNoPasskey() === null && (held.class === 'browser' || isRecoverable(held));
   return (
     <p class="row wrap gap">
-      {door.value === 'out' ? <button type="button" class="btn p" {...runs(logIn)}>Log in</button> : null}
+      {main}
       {canSwitch && held.class === 'browser' ? <button type="button" class="btn sm" {...runs(() => createPasskey(passkeyLabel()))}>Create a passkey</button> : null}
       {canSwitch && door.value === 'out' ? <button type="button" class="btn sm" {...runs(logInWithPasskey)}>Choose a passkey</button> : null}
       <button type="button" class="btn sm q" onClick={() => setForgetting(true)}>Forget this key</button>
@@ -137,18 +144,42 @@ function TerminalKey({ signer }: { signer: Signer }) {
   );
 }
 
-/** Shows the terminal's key under `qb portal`, and otherwise this browser's passkey or browser key. */
-export function KeyCard() {
+/** Shared by all cards of a page. */
+const isBusy = signal(false);
+
+/** Runs the tasks of a card, and keeps the last failure. */
+function useRuns(): [Runs, Problem | null] {
   const [problem, setProblem] = useState<Problem | null>(null);
-  const [isBusy, setBusy] = useState(false);
   const runs: Runs = (task) => ({
-    disabled: isBusy,
+    disabled: isBusy.value,
     onClick: () => {
       setProblem(null);
-      setBusy(true);
-      task().catch((error: unknown) => setProblem(asProblem(error))).finally(() => setBusy(false));
+      isBusy.value = true;
+      task().catch((error: unknown) => setProblem(asProblem(error))).finally(() => (isBusy.value = false));
     },
   });
+  return [runs, problem];
+}
+
+/** What the login's card leaves out; `withMain` if that card is not shown at all. Nothing is stressed. */
+export function OtherKeys({ withMain }: { withMain: boolean }) {
+  const [runs, problem] = useRuns();
+  const held = browserKey.value;
+  if (held === undefined || (!held && !withMain && whyNoPasskey())) return null;
+  return (
+    <section class="card gap">
+      <div class="ch"><h2>{held ? 'Another key' : withMain ? 'A key of your own' : 'A new key'}</h2></div>
+      <div class="cb">
+        {problem ? <ProblemCard problem={problem} /> : null}
+        {held ? <Actions held={held} runs={runs} shown="others" /> : <NoKey runs={runs} shown={withMain ? 'all' : 'others'} isStressed={false} />}
+      </div>
+    </section>
+  );
+}
+
+/** Shows the terminal's key under `qb portal`, and otherwise this browser's passkey or browser key. */
+export function KeyCard({ shown = 'all' }: { shown?: 'main' | 'all' }) {
+  const [runs, problem] = useRuns();
   if (terminal.value) return terminal.value.signer && <TerminalKey signer={terminal.value.signer} />;
   const login = ssoLogin.value;
   if (login && door.value !== 'out') return <Lazy>{({ AccountCard }) => <AccountCard login={login} />}</Lazy>;
@@ -162,13 +193,13 @@ export function KeyCard() {
   return (
     <section class="card">
       <div class="ch">
-        <h2>{!held ? 'Choose a key' : held.class === 'passkey' ? 'Your passkey' : 'Key of this browser'}</h2>
+        <h2>{!held ? 'Your key' : held.class === 'passkey' ? 'Your passkey' : 'Key of this browser'}</h2>
         {held ? <Status tone={isInUse ? 'ok' : 'act'}>{status}</Status> : null}
       </div>
       <div class="cb">
         {problem ? <ProblemCard problem={problem} /> : null}
-        {held ? <HeldKey held={held} isInUse={isInUse} /> : <NoKey runs={runs} />}
-        {held ? <Actions key={held.public} held={held} runs={runs} /> : null}
+        {held ? <HeldKey held={held} isInUse={isInUse} /> : <NoKey runs={runs} shown={shown} isStressed />}
+        {held ? <Actions key={held.public} held={held} runs={runs} shown={shown} /> : null}
       </div>
     </section>
   );

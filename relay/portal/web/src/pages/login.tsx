@@ -1,14 +1,38 @@
 // Logging in: a signed challenge, by a passkey or the key of this browser. No password exists.
 
 import { loginReason } from '../api/client.ts';
-import { browserKey } from '../state/keys.ts';
+import { able, browserKey } from '../state/keys.ts';
 import { door, logIn, loginProblem } from '../state/session.ts';
 import { ssoLogin, ssoProblem } from '../state/sso/login.ts';
 import { Lazy } from '../ui/lazy.tsx';
 import { PageHead, ProblemCard } from '../ui/parts.tsx';
-import { KeyCard } from './keycard.tsx';
+import { KeyCard, OtherKeys } from './keycard.tsx';
 import { OtherDoorCard } from './otherdoor.tsx';
-import { SignInCard } from './sso/signin.tsx';
+import { type SignIn, SignInCard, useSignIn } from './sso/signin.tsx';
+
+/** One main way to log in: the key that this browser has, else single sign-on, else a passkey, else a browser key. The others are folded. */
+export function LoginWays({ signIn }: { signIn: SignIn }) {
+  const held = browserKey.value;
+  const canSign = able.value === 'yes';
+  const isKeyless = canSign && held === null;
+  // A button that is replaced a moment later could get a click that was meant for the other.
+  if (isKeyless && signIn.choice === undefined) return <p class="muted gap" role="status">Loading the login.</p>;
+  const isBySso = isKeyless && signIn.isExpected;
+  return (
+    <>
+      {ssoProblem.value ? <div class="gap"><ProblemCard problem={ssoProblem.value} /></div> : null}
+      {isBySso ? <SignInCard signIn={signIn} isMain /> : <div class="gap"><KeyCard shown="main" /></div>}
+      <details key={held?.public} class="gap">
+        <summary>Other ways to log in</summary>
+        {canSign ? <OtherKeys withMain={isBySso} /> : null}
+        {canSign && !isBySso ? <SignInCard signIn={signIn} isMain={false} /> : null}
+        {held === null ? <OtherDoorCard /> : null}
+      </details>
+    </>
+  );
+}
+
+const Ways = () => <LoginWays signIn={useSignIn()} />;
 
 export function LoginPage() {
   const problem = loginProblem.value;
@@ -25,12 +49,8 @@ export function LoginPage() {
       <PageHead title="Log in" sub="qb has no passwords of its own." />
       {loginReason.value && door.value === 'out' && browserKey.value && !problem && !ssoProblem.value ? <p class="muted">{loginReason.value}</p> : null}
       {problem ? <ProblemCard problem={problem} retry={() => void logIn()} /> : null}
-      <div class="gap" />
-      <SignInCard />
-      <KeyCard />
-      {browserKey.value === null ? <OtherDoorCard /> : null}
-      <p class="muted gap">No site yet? <code>qb portal</code> on your computer creates one, and registers it at a relay.</p>
-      <p class="faint gap">Each site's policy limits what passkeys and browser keys may sign. By default, they cannot grant root or administrator rights.</p>
+      <Ways />
+      <p class="muted gap">No site yet? Open the invitation link that the relay's operator sent you, or run <code>qb portal</code> on your computer.</p>
     </main>
   );
 }

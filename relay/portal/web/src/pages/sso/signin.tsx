@@ -1,12 +1,10 @@
 // "Sign in with your company", on the login page.
 
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { asProblem, get } from '../../api/client.ts';
 import type { Problem, SsoLogin, SsoLogins } from '../../api/schema.ts';
 import { route } from '../../state/app.ts';
-import { able } from '../../state/keys.ts';
 import { FAILURE, ORG, ssoProblem, startSso } from '../../state/sso/login.ts';
-import { ProblemCard } from '../../ui/parts.tsx';
 
 const providersOf = async (org: string | null): Promise<SsoLogin[]> =>
   (await get<SsoLogins>(org === null ? '/v1/sso' : `/v1/sso?site=${encodeURIComponent(org)}`)).providers.filter((one) => one.portal_client);
@@ -28,16 +26,35 @@ function start(provider: SsoLogin, org: string | null): void {
   startSso(provider, org);
 }
 
-export function SignInCard() {
+export interface SignIn {
+  /** Undefined until the door has answered; null if it has no single sign-on. */
+  choice: Choice | null | undefined;
+  /** Whether the door has a provider, or the person has asked for that of an org. */
+  isExpected: boolean;
+  /** The name of the org. */
+  typed: string;
+  setTyped(text: string): void;
+  /** Finds the providers of the typed org, and leaves for it if there is just one. */
+  lookUp(): void;
+  /** Asks for the org again. */
+  reset(): void;
+}
+
+/** Asks the door for its providers. */
+export function useSignIn(): SignIn {
   const [typed, setTyped] = useState(route.value.query.get('org') ?? localStorage.getItem(ORG) ?? '');
-  const [choice, setChoice] = useState<Choice | null>(null);
+  const [choice, setChoice] = useState<Choice | null | undefined>(undefined);
+  const [isExpected, setExpected] = useState(false);
   const fail = (error: unknown): void => {
     ssoProblem.value = { ...asProblem(error), remedy: null };
   };
-  useEffect(() => {
+  useLayoutEffect(() => {
     ssoProblem.value ??= JSON.parse(sessionStorage.getItem(FAILURE) ?? 'null') as Problem | null;
     sessionStorage.removeItem(FAILURE);
-    firstChoice(typed).then(setChoice, fail);
+    void firstChoice(typed).catch(fail).then((first) => {
+      setChoice(first ?? null);
+      setExpected(first ? first.providers.length > 0 || ssoProblem.value !== null : false);
+    });
   }, []);
   const lookUp = async (): Promise<void> => {
     const org = typed.trim().toLowerCase();
@@ -47,17 +64,21 @@ export function SignInCard() {
     if (providers[0] && !providers[1]) start(providers[0], org);
     else setChoice({ org, providers });
   };
-  const problem = ssoProblem.value && <div class="bottom"><ProblemCard problem={ssoProblem.value} /></div>;
-  if (!choice || able.value !== 'yes') return problem;
+  return { choice, isExpected, typed, setTyped, lookUp: () => void lookUp().catch(fail), reset: () => setChoice({ org: typed, providers: [] }) };
+}
+
+/** If it `isMain`, its first button is the page's main one. */
+export function SignInCard({ signIn: { choice, typed, setTyped, lookUp, reset }, isMain }: { signIn: SignIn; isMain: boolean }) {
+  if (!choice) return null;
   const { org, providers } = choice;
+  const look = isMain ? 'btn p' : 'btn';
   return (
-    <section class="card bottom">
+    <section class="card gap">
       <div class="ch"><h2>Company account</h2></div>
-      <form class="cb" onSubmit={(e) => { e.preventDefault(); lookUp().catch(fail); }}>
-        {problem}
-        {providers.map((provider) => (
+      <form class="cb" onSubmit={(e) => { e.preventDefault(); lookUp(); }}>
+        {providers.map((provider, at) => (
           <p class="row wrap bottom" key={`${provider.issuer} ${provider.portal_client}`}>
-            <button type="button" class="btn p" onClick={() => start(provider, org)}>Sign in with your company</button>
+            <button type="button" class={at === 0 ? look : 'btn'} onClick={() => start(provider, org)}>Sign in with your company</button>
             <span class="muted person-name">at {provider.issuer.replace(/^.*?\/\//, '')}</span>
           </p>
         ))}
@@ -67,10 +88,10 @@ export function SignInCard() {
               <span class="lbl">Name of your org</span>
               <span class="inp"><input id="org" required autocapitalize="off" value={typed} onInput={(e) => setTyped(e.currentTarget.value)} /></span>
             </label>
-            <button type="submit" class="btn">Sign in with your company</button>
+            <button type="submit" class={look}>Sign in with your company</button>
           </>
         ) : (
-          <p class="muted">{org === null ? 'Your groups decide what you may do.' : <>Org <b>{org}</b>. <button type="button" class="a" onClick={() => setChoice({ org, providers: [] })}>Choose another</button></>}</p>
+          <p class="muted">{org === null ? 'Your groups decide what you may do.' : <>Org <b>{org}</b>. <button type="button" class="a" onClick={reset}>Choose another</button></>}</p>
         )}
       </form>
     </section>
