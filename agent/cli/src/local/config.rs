@@ -131,6 +131,11 @@ impl Paths {
         self.folder().join("cache")
     }
 
+    /// What is remembered of the chart whose inputs have this fingerprint.
+    pub fn chart(&self, fingerprint: &str) -> PathBuf {
+        self.cache().join(format!("charts/{fingerprint}.json"))
+    }
+
     /// A site's charter.
     pub fn charter(&self, site: &Name) -> PathBuf {
         self.sites().join(format!("charters/{site}.charter.json"))

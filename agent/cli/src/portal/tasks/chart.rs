@@ -1,12 +1,14 @@
-//! The task that sets a Helm chart as an add-on.
+//! The task that sets a Helm chart as an add-on, and what its form starts with.
 
 use std::path::Path;
 
 use qb_model::Name;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::request::Line;
 use crate::change::confirm::Confirm;
+use crate::context::Ctx;
 use crate::error::CliError;
 use crate::portal::Portal;
 use crate::text::clean_whole;
@@ -54,4 +56,14 @@ impl ChartRequest {
             .flag("values", self.values.map(|_| file.display()))
             .switch("allow-unverified-images", self.allow_unverified_images))
     }
+}
+
+/// The source and the values, without secrets, of the chart whose order has this fingerprint. Null if this computer has
+/// not rendered it, or its cache is lost.
+pub(super) fn remembered(ctx: &Ctx, fingerprint: &str) -> Value {
+    if !fingerprint.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Value::Null;
+    }
+    let bytes = std::fs::read(ctx.paths.chart(fingerprint)).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
 }

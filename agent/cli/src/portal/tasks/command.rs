@@ -4,7 +4,7 @@ use qb_model::{Digest, SiteId};
 use serde_json::{Value, json};
 
 use super::request::{Line, Query, Task};
-use super::{fleet, operate, site};
+use super::{chart, fleet, operate, site};
 use crate::args::{Format, Globals};
 use crate::cmd::{self, Cli};
 use crate::context::Ctx;
@@ -151,6 +151,7 @@ pub(super) async fn answer(portal: &Portal, query: Query) -> Result<Value, CliEr
         Query::Founder {} => return site::founder(&ctx),
         Query::Setup { site } => return site::setup(&operate::for_reading(portal, ctx, site).await?),
         Query::Choices { site } => return operate::choices(&operate::for_reading(portal, ctx, site).await?),
+        Query::Chart { inputs } => return Ok(chart::remembered(&ctx, &inputs)),
         Query::Releases {} => {
             return Ok(json!(cmd::release::releases(true, &ctx.out.clock().day())?.0));
         }

@@ -86,6 +86,10 @@ pub(super) enum Query {
     Choices {
         site: SiteId,
     },
+    /// What this computer remembers of a chart. `inputs` is the fingerprint in the add-on's order.
+    Chart {
+        inputs: String,
+    },
     /// The releases of Kubernetes in this program's catalogue.
     Releases {},
     /// The changes of a fleet that need more signatures.

@@ -219,3 +219,18 @@ fn a_chart_is_no_path_and_is_not_rendered_without_consent() {
     assert!(plan("oci://127.0.0.1:1/shop").contains("You declined"));
     assert!(web.asked.lock().unwrap().concat().contains("oci://127.0.0.1:1/shop"));
 }
+
+#[test]
+fn a_remembered_chart_is_found_only_by_its_fingerprint() {
+    let web = Web::new(true);
+    let folder = web.lab.folder.path().join("config/cache/charts");
+    std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join("ab12.json"), r#"{"values":{"replicas":3}}"#).unwrap();
+    let ask = |inputs: &str| {
+        let query = json!({"chart": {"inputs": inputs}}).to_string();
+        serde_json::from_str::<Value>(&web.ask(Method::POST, "/v1/portal/query", query).1).unwrap()
+    };
+    assert_eq!(ask("ab12")["values"]["replicas"], 3);
+    assert_eq!(ask("cd34"), Value::Null);
+    assert_eq!(ask("../charts/ab12"), Value::Null);
+}

@@ -21,7 +21,7 @@ function Installed({ c, addon }: { c: ClusterView; addon: AddonView }) {
   const [[tone, word], spec, target] = [STATES[state], addonSpec(name), { cluster: c.name, addon: name }];
   // A chart or a large manifest is rendered by `qb`. It may have the name of an add-on of the catalogue.
   const isApplication = ['inputs=', 'namespace='].every((key) => addon.values?.some((word) => word.startsWith(key)));
-  const chart = addon.values?.find((word) => word.startsWith('chart='))?.slice('chart='.length) ?? '';
+  const isChart = addon.values?.some((word) => word.startsWith('chart='));
   const next = !isApplication && spec && version && nextRelease(spec, version, c.version)?.version;
   return (
     <li>
@@ -39,7 +39,7 @@ function Installed({ c, addon }: { c: ClusterView; addon: AddonView }) {
         <p class="row wrap">
           {next ? <FormButton look="sm p" about={`of ${name}`} input={{ kind: 'addon', ...target, version: next }}>Update to {next}</FormButton> : null}
           {isApplication ? (
-            <Link to={chartForm({ ...target, chart })} class="btn sm">{chart ? 'Change' : 'Replace with a chart'}<span class="vh"> {name}</span></Link>
+            <Link to={chartForm(target)} class="btn sm">{isChart ? 'Change' : 'Replace with a chart'}<span class="vh"> {name}</span></Link>
           ) : (
             <FormButton look="sm" about={name} input={{ kind: version ? 'addon' : 'addon-manifest', ...target }}>{version ? 'Configure' : 'Replace'}</FormButton>
           )}

@@ -38,7 +38,7 @@ pub(super) struct Chart {
     pub uses_lookup: bool,
     /// The SHA-256 of each of its files by path. That of the archive would depend on their times.
     files: BTreeMap<String, [u8; 32]>,
-    values: Values,
+    pub values: Values,
     /// `--set` and `--set-string` as they were typed.
     flags: Vec<String>,
     helm_major: u32,

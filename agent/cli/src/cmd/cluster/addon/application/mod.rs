@@ -11,6 +11,7 @@
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
 //! | `images.rs` | the images that objects name |
+//! | `memory.rs` | the values that the portal's form starts with |
 //! | `difference.rs`, `plan.rs` | what changes |
 //! | `site.rs`, `fleet.rs` | the order for one site, and for many |
 //! | `unfinished.rs` | orders of the fleet that the reports of its sites do not show yet |
@@ -25,6 +26,7 @@ mod input;
 mod kinds;
 mod live;
 pub(in crate::cmd) mod manifests;
+mod memory;
 mod plan;
 mod programs;
 mod render;

@@ -13,7 +13,7 @@ use super::images::{self, Images};
 use super::input::{Input, Source};
 use super::kinds::{self, Served};
 use super::live::Api;
-use super::manifests;
+use super::{manifests, memory};
 use crate::cmd::bundle::application::Payload;
 use crate::context::Ctx;
 use crate::error::CliError;
@@ -143,7 +143,12 @@ impl Input {
         let all = contents.objects.iter_mut().chain(&mut contents.secrets);
         let images = images::collect(all, &self.args.images, &self.args.skip_images)?;
         let fingerprint = self.fingerprint(ctx, place.kubernetes, !contents.secrets.is_empty())?;
-        Ok(Rendered { contents, images, generated, version: self.version(&fingerprint)?, fingerprint })
+        let version = self.version(&fingerprint)?;
+        let rendered = Rendered { contents, images, generated, fingerprint, version };
+        if ctx.globals.plan.is_none() {
+            memory::remember(ctx, self, &rendered);
+        }
+        Ok(rendered)
     }
 }
 

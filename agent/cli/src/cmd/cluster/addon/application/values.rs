@@ -1,4 +1,4 @@
-//! The values of a chart. They are merged here and given to Helm on stdin, so they reach no file and no argument.
+//! The values of a chart. They are merged here and given to Helm on stdin, so secrets reach no file and no argument.
 
 use serde_json::{Map, Value};
 use serde_saphyr::UserMessageFormatter;
@@ -10,10 +10,10 @@ use crate::text::clean;
 
 /// Most bytes of one file: thirty times the values of kube-prometheus-stack.
 const FILE_BYTES: u64 = 8 << 20;
-/// Parts of the names of values that are hidden in Helm's messages.
+/// Parts of the names of values that are hidden in Helm's messages, and not remembered.
 const SECRET_WORDS: [&str; 5] = ["pass", "secret", "token", "key", "credential"];
 /// Fewest characters of a hidden value. Shorter ones occur in any text.
-const SECRET_CHARS: usize = 4;
+pub(super) const SECRET_CHARS: usize = 4;
 
 /// Values by their names. `Debug` shows none of them.
 #[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -43,10 +43,52 @@ fn hide(is_secret: bool, value: &Value, text: &mut String) {
         }
         Value::Array(all) => all.iter().for_each(|one| hide(is_secret, one, text)),
         Value::Object(all) => all.iter().for_each(|(key, one)| {
-            hide(is_secret || SECRET_WORDS.iter().any(|word| key.to_lowercase().contains(word)), one, text);
+            hide(is_secret || suggests_secret(key), one, text);
         }),
         _ => {}
     }
+}
+
+fn suggests_secret(text: &str) -> bool {
+    let text = text.to_lowercase();
+    SECRET_WORDS.iter().any(|word| text.contains(word))
+}
+
+/// Whether no part of a value suggests a secret, and all its strings and numbers are public.
+fn is_harmless(value: &Value, is_public: &dyn Fn(&str) -> bool) -> bool {
+    match value {
+        Value::Null | Value::Bool(_) => true,
+        Value::Number(number) => is_public(&number.to_string()),
+        Value::String(text) => {
+            let may_have_login = text.contains("://") && text.contains(['@', '?']);
+            text.is_empty() || (!may_have_login && !suggests_secret(text) && is_public(text))
+        }
+        Value::Array(all) => all.iter().all(|one| is_harmless(one, is_public)),
+        Value::Object(all) => {
+            all.iter().all(|(key, one)| !suggests_secret(key) && is_harmless(one, is_public))
+        }
+    }
+}
+
+/// Removes what may be secret, and returns its names. A list stays or goes as a whole, since Helm merges none.
+fn withhold(all: &mut Map<String, Value>, is_public: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let mut names = Vec::new();
+    all.retain(|key, value| {
+        let is_kept = match value {
+            Value::Null | Value::Bool(_) => true,
+            _ if suggests_secret(key) => false,
+            Value::Object(inner) => {
+                names.extend(withhold(inner, is_public).iter().map(|name| format!("{key}.{name}")));
+                true
+            }
+            other => is_harmless(other, is_public),
+        };
+        if !is_kept {
+            names.push(key.clone());
+        }
+        is_kept
+    });
+    names
 }
 
 impl Values {
@@ -93,6 +135,13 @@ impl Values {
 
     pub(super) fn to_json(&self) -> String {
         Value::Object(self.0.clone()).to_string()
+    }
+
+    /// A copy without the values that may be secret, and their names. `is_public` judges each string and number.
+    pub(super) fn without_secrets(&self, is_public: &dyn Fn(&str) -> bool) -> (Self, Vec<String>) {
+        let mut kept = self.clone();
+        let names = withhold(&mut kept.0, is_public);
+        (kept, names)
     }
 
     /// A message of Helm without the values whose names suggest a secret. Schemas quote what they refuse.
