@@ -104,7 +104,7 @@ class Run:
         self.record(suite, result, result.verdict)
 
     def interrupt(self, *_: object) -> None:
-        """Ends the suites. They get to remove their laboratories; a second signal does not wait for that."""
+        """Ends the suites. A second signal kills them."""
         for child in self.running.values():
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL if self.is_interrupted else signal.SIGINT)
@@ -131,6 +131,24 @@ class Run:
                         self.finish(suite)
             else:
                 return
+
+
+def remove_laboratories(since: float) -> None:
+    """Destroys the laboratories that tests have made since a time, in seconds since 1970, and that no test holds.
+
+    A signal ends a test at once, and its hosts would go on running.
+    """
+    for folder in pathlib.Path(os.environ.get("QB_LAB_DIR", ROOT / "target/lab")).glob("t-*"):
+        lock = folder.with_suffix(".lock")
+        if not folder.is_dir() or not lock.exists() or folder.stat().st_mtime < since:
+            continue
+        with lock.open("rb") as held:
+            try:
+                fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                print(f"the laboratory {folder.name} is in use, and stays", flush=True)
+                continue
+        subprocess.run([ROOT / "target/debug/qb-lab", "--lab", folder.name, "destroy"], check=False)
 
 
 @contextlib.contextmanager
@@ -177,7 +195,10 @@ def main() -> int:
             # Another build may have replaced what the prerequisites made. They are quick if it has not.
             again = [s for s in plan.with_prerequisites(suites, [suite.name for suite in due]) if s not in due]
             run.first_runs = {suite.name: run.results[suite.name] for suite in again}
+            begun = time.time()
             run.run(again + due, arguments.cores)
+            if run.is_interrupted:
+                remove_laboratories(begun)
     tree = verdicts.current_tree()
     print(verdicts.table([s for s in suites if s in chosen or s.name in of_level], run.results, tree))
     current = [result for s in chosen if (result := run.results.get(s.name)) and result.is_current(s, tree)]

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import configparser
+import fcntl
 import json
 import os
 import pathlib
@@ -166,6 +167,20 @@ class Runs(Project):
         process.send_signal(signal.SIGTERM)
         self.assertIn(f"second interrupted {self.commit}\nthird not run", self.ends(process, 130, ""))
         self.ends(self.start(), 0, "second third")
+
+    def test_an_interruption_removes_the_laboratories_that_it_made_and_nobody_holds(self) -> None:
+        self.write("target/debug/qb-lab", '#!/bin/sh\necho "$@" >>"$(dirname "$0")/calls"\n')
+        (self.dir / "target/debug/qb-lab").chmod(0o755)
+        process = self.start_waiting()
+        for name in ("t-left", "t-held", "t-older", "mine"):
+            self.write(f"target/lab/{name}/init.sh")
+            self.write(f"target/lab/{name}.lock")
+            os.utime(self.dir / "target/lab" / name, (0, 0 if name == "t-older" else 2**32))
+        with (self.dir / "target/lab/t-held.lock").open("rb") as held:
+            fcntl.flock(held, fcntl.LOCK_EX)
+            process.send_signal(signal.SIGINT)
+            self.ends(process, 130, "first second")
+        self.assertEqual((self.dir / "target/debug/calls").read_text(), "--lab t-left destroy\n")
 
     def test_suites_that_fit_run_at_the_same_time(self) -> None:
         os.mkfifo(self.dir / "target/pipe")
