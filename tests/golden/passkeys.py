@@ -5,6 +5,7 @@ Usage: passkeys.py [--write]. Without the option, it fails if the committed vect
 """
 
 import base64
+import functools
 import hashlib
 import itertools
 import json
@@ -12,8 +13,9 @@ import sys
 from dataclasses import dataclass, replace
 
 import verify
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256, SHA512
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 FILE = verify.DEFAULT.with_name("passkeys.json")
@@ -93,6 +95,30 @@ def eddsa(case: Case, message: bytes) -> bytes:
     return b"\xed" + public + signature[:32] + s.to_bytes(32, "little")
 
 
+@functools.cache
+def rsa_primes(secret: int) -> tuple[int, int]:
+    """Two numbers of 1,024 bits that follow from the secret and pass Fermat's test."""
+    starts = (int.from_bytes(sha256(f"{secret} {n}".encode()) * 4, "big") | 3 << 1022 | 1 for n in (1, 2))
+    p, q = (next(n for n in itertools.count(start, 2) if pow(2, n - 1, n) == 1) for start in starts)
+    return p, q
+
+
+def rs256(case: Case, message: bytes) -> bytes:
+    """Credential, modulus and signature. The other `s` is one with SHA-512."""
+    p, q = rsa_primes(case.secret)
+    d = pow(65537, -1, (p - 1) * (q - 1))
+    public = rsa.RSAPublicNumbers(65537, p * q)
+    key = rsa.RSAPrivateNumbers(p, q, d, d % (p - 1), d % (q - 1), pow(q, -1, p), public).private_key()
+    modulus = (p * q).to_bytes(256, "big")
+    signature = key.sign(message, padding.PKCS1v15(), SHA512() if case.has_other_s else SHA256())
+    return b"\x52" + sha256(modulus) + modulus + signature
+
+
+def foreign_modulus(case: Case, message: bytes) -> bytes:
+    """The credential of one key, with the modulus and the signature of another."""
+    return rs256(case, message)[:33] + rs256(replace(case, secret=1002), message)[33:]
+
+
 def weak(_case: Case, _message: bytes) -> bytes:
     """The identity as key, under which R = G and s = 1 satisfy the equation for every message."""
     one = (1).to_bytes(32, "little")
@@ -109,7 +135,7 @@ def key_of(credential: bytes, origin: str) -> str:
 
 def vector(algorithm: str, name: str, case: Case) -> str:
     """One line of the file."""
-    sign = {"ES256": es256, "EdDSA": eddsa, "weak": weak}[algorithm]
+    sign = {"ES256": es256, "EdDSA": eddsa, "weak": weak, "RS256": rs256, "RSA": foreign_modulus}[algorithm]
     origin = case.origin.replace("/", "\\/") if case.escapes_slashes else case.origin
     challenge = verify.base64url(case.challenge)
     client = f'{{"type":"{case.kind}","challenge":"{challenge}","origin":"{origin}"{case.members}}}'.encode()
@@ -124,6 +150,9 @@ def main() -> None:
     """Writes or compares the file."""
     lines = [vector(algorithm, *named) for algorithm in ("ES256", "EdDSA") for named in (VALID | FORGED).items()]
     lines.append(vector("weak", "small order", Case()))
+    lines.append(vector("RSA", "another modulus", Case()))
+    names = ("plain", "another body", "another credential", "the other s")
+    lines += [vector("RS256", name, (VALID | FORGED)[name]) for name in names]
     text = "[\n" + ",\n".join(lines) + "\n]\n"
     if sys.argv[1:] == ["--write"]:
         FILE.write_text(text)

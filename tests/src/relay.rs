@@ -90,6 +90,18 @@ impl Relay {
         format!("{scheme}://localhost:{}", self.public.port())
     }
 
+    /// Has the operator invite somebody to an org. Returns the link.
+    ///
+    /// # Errors
+    /// The relay refuses.
+    pub fn invite(&self, org: &str) -> Result<String> {
+        let mut command = std::process::Command::new(&self.program);
+        let ran = command.args(["invitation", "create", org, "--state"]).arg(&self.state).output()?;
+        let printed = String::from_utf8_lossy(&ran.stdout);
+        let link = printed.split_whitespace().find(|word| word.contains("/join#"));
+        link.map(str::to_owned).with_context(|| String::from_utf8_lossy(&ran.stderr).into_owned())
+    }
+
     /// Where it looks for packages of agents: nothing is there unless a test puts it there.
     pub fn packages(&self) -> PathBuf {
         self.state.with_extension("packages")

@@ -34,7 +34,7 @@ pub fn class_word(class: KeyClass) -> &'static str {
         KeyClass::Cli => "cli",
         KeyClass::Hardware => "hardware",
         KeyClass::Automation => "automation",
-        KeyClass::Passkey => "passkey",
+        KeyClass::Passkey | KeyClass::TrustedPasskey => "passkey",
     }
 }
 

@@ -338,6 +338,10 @@ impl Site for AgentSite {
         Ok(BundleProgress { begun: true, stored: 0, missing: Vec::new(), bundle: Some(bundle) })
     }
 
+    async fn downloadable(&self) -> Answer<Vec<qb_portal::view::DownloadableView>> {
+        bundles::catalogue::downloadable(&self.with.node.config)
+    }
+
     async fn download(&self, request: DownloadRequest) -> Answer<DownloadView> {
         bundles::releases::request(&self.with.bundles, &request)
     }

@@ -17,11 +17,13 @@
 //! | `bundles/push.rs` | receives and sends whole files over the API |
 //! | `bundles/pieces.rs` | receives over the API only the chunks that the site lacks |
 //! | `bundles/copier.rs` | copies the other chunks from bundles that the site has |
+//! | `bundles/catalogue.rs` | the releases of Kubernetes that this node can download |
 //! | `bundles/releases.rs` | downloads a release of Kubernetes for a publisher, and builds its bundle |
 //! | `bundles/origin.rs` | reads bundles from a mirror, or from a folder into which somebody copied them |
 
 pub mod ahead;
 pub(crate) mod backups;
+pub(crate) mod catalogue;
 pub(crate) mod components;
 mod copier;
 mod fetch;

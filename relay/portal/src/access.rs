@@ -113,7 +113,10 @@ impl KeyRights {
         let keys = if qb_model::mutant::planted("routes-any-key") { Keys::Any } else { keys };
         let refused = match (self.class, keys) {
             (_, Keys::Any)
-            | (Some(KeyClass::Cli | KeyClass::Hardware | KeyClass::AgentOrigin), _)
+            | (
+                Some(KeyClass::Cli | KeyClass::Hardware | KeyClass::AgentOrigin | KeyClass::TrustedPasskey),
+                _,
+            )
             | (Some(KeyClass::Browser | KeyClass::Passkey), Keys::NotAutomation)
             | (Some(KeyClass::Automation), Keys::NotBrowser) => return Ok(()),
             (Some(KeyClass::Browser), _) => "A key of class browser",

@@ -96,6 +96,7 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
         writes::preflight,
         writes::push_bundle,
         bundle_pieces::push,
+        reads::downloadable,
         writes::download,
         writes::take_backup,
     ),

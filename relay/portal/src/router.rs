@@ -58,6 +58,7 @@ table! {
     get "/v1/sites/{site}/tokens" => reads::tokens, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/bundles" => reads::bundles, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/bundles/{digest}" => reads::bundle_file, Admin(Viewer, Any), Door;
+    get "/v1/sites/{site}/downloads" => reads::downloadable, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/intents" => reads::intents, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/intents/{id}" => reads::intent, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/events" => events::events, Admin(Viewer, Any), Link;

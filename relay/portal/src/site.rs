@@ -272,6 +272,11 @@ pub trait Site: Send + Sync + 'static {
         let _ = (digest, piece, is_local);
         Err(unsupported("Cannot store a piece of a bundle"))
     }
+    /// The releases of Kubernetes that a node can download: the newest of each minor version that qb was tested with.
+    async fn downloadable(&self) -> Answer<Vec<crate::view::DownloadableView>> {
+        Err(unsupported("Cannot list releases of Kubernetes"))
+    }
+
     /// Has a node download a release of Kubernetes, tells how far it is, or takes the publisher's signature of the bundle. The
     /// request is signed by a publisher whom the site accepts.
     async fn download(&self, request: DownloadRequest) -> Answer<DownloadView> {

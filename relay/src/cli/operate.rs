@@ -111,7 +111,7 @@ pub(super) fn invitation(target: &Target, verb: InvitationVerb) -> Result<()> {
                 let [link, url] = ["link", "relay"].map(|field| cell(&made[field]));
                 format!(
                     "This link lets one key join the {kind} org {org} within {days} days:\n\n  {link}\n\n\
-                     Send it to an owner of a site, who pastes it into the first of these commands:\n\n  \
+                     Whoever gets it opens it in a browser to create a site, or pastes it into the first of these commands:\n\n  \
                      qb relay org join\n  qb relay add {url} --org {org}"
                 )
             },

@@ -210,6 +210,10 @@ impl Site for RelayDoor {
         request::fetch(site, LinkRequest::post(path, "application/octet-stream", piece), PUSH).await
     }
 
+    async fn downloadable(&self) -> Answer<Vec<qb_portal::view::DownloadableView>> {
+        ask(self.site()?, paths::downloads).await
+    }
+
     async fn download(&self, request: DownloadRequest) -> Answer<DownloadView> {
         let site = self.site()?;
         let question = LinkRequest::json(paths::downloads(&site.id().to_string()), &request);

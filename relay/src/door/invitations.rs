@@ -5,6 +5,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::Request;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse as _, Redirect};
 use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -22,11 +24,19 @@ use crate::relay::Relay;
 /// Where invitations are accepted. The token is in the body, because proxies log paths.
 pub(crate) const PATH: &str = "/v1/invitations";
 
-/// The page that the link of an invitation leads to. It never gets the token, which stands after the link's `#`.
+/// Where the link of an invitation leads: to the portal in a browser, and otherwise to a text. It never gets the token, which
+/// stands after the link's `#`; browsers keep that part in a redirect.
 pub(crate) fn routes() -> Router<Arc<Relay>> {
     let text = "This link invites you to an org at this relay of qb.\n\nOn a computer with the key of a site's owner, run\n\n    \
         qb relay org join\n\nand paste the whole link. It works once.\n";
-    Router::new().route("/join", get(async move || text))
+    let answer = async move |headers: HeaderMap| {
+        let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
+        if qb_portal::has_pages() && accepted.is_some_and(|types| types.contains("text/html")) {
+            return Redirect::to("/").into_response();
+        }
+        text.into_response()
+    };
+    Router::new().route("/join", get(answer))
 }
 
 /// The link of an invitation.

@@ -78,6 +78,7 @@ fn checked(site: &LiveSite, mut view: SiteView, stale: Option<u64>) -> SiteView 
     view.words = words(&site.id().0.0).join(" ");
     let provisional = verified.trust.is_provisional();
     view.trust = if provisional { "provisional" } else { "settled" }.to_owned();
+    view.trusts_portal = verified.trust.trusts_portal();
     view.relays = relays(site, &verified, view.relays);
     if let Some(at) = stale {
         view.waiting_on.insert(0, alerts::stale(site, at, now()));
@@ -120,6 +121,7 @@ fn blank(site: &LiveSite) -> SiteView {
         name: site.name.clone(),
         founded: verified.roster.last() > 0,
         trust: String::new(),
+        trusts_portal: false,
         door: DoorView { node: NodeId(id.0.0), host, agent: "none".to_owned() },
         head: beginning(site),
         voters: Vec::new(),

@@ -41,6 +41,7 @@ pub(crate) fn site(site: &FakeSite, number: u8) -> SiteView {
         name: site.name.clone(),
         founded: true,
         trust: "settled".into(),
+        trusts_portal: false,
         door: DoorView { node: site.node(number), host: FakeSite::host(number), agent: "0.1.0".into() },
         head: head(site),
         voters: vec![],

@@ -53,6 +53,22 @@ impl Browser {
         Ok(self.text_of(&self.find(SOON, ".words6", "")?)?.replace(' ', "-"))
     }
 
+    /// Fills in the form for a new site that trusts the portal, up to its button. Returns the recovery words.
+    pub fn describe_trusted_site(&self, site: &str, admin: &str) -> Result<String> {
+        self.click(SOON, "label", "Trust this portal")?;
+        self.fill("Name of the site", site)?;
+        self.fill("Your user name", admin)?;
+        let words = self.js_of(&self.find(SOON, ".paper", "")?, "return arguments[0].innerText")?;
+        self.click(SOON, "label", "I have written the words down")?;
+        words.as_str().map(str::to_owned).context("the page shows no words")
+    }
+
+    /// Types the last two of a waiting machine's six words into the checklist.
+    pub fn type_last_words(&self, machine: &str, words: &str) -> Result<()> {
+        let last = words.splitn(5, ' ').last().context("the machine has no words")?;
+        self.fill(&format!("Last two words of {machine}"), last)
+    }
+
     /// Fills in the form that confirms an invited person as an operator. It signs nothing.
     pub fn confirm_operator(&self, admin: &str, words: &str) -> Result<()> {
         self.click(SOON, "button", "Confirm")?;

@@ -95,7 +95,8 @@ fn payload(founder: &Signatory, intent: &Intent) -> Result<String> {
 fn outside(founder: &Signatory, member: NodeId) -> Result<Vec<Action>> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_millis() as u64;
     let mut all = Vec::new();
-    for order in descriptions().into_iter().filter(|o| o.class.keys == KeyRule::Lasting && !o.class.wrapper) {
+    let is_outside = |keys| matches!(keys, KeyRule::Lasting | KeyRule::NoPage);
+    for order in descriptions().into_iter().filter(|o| is_outside(o.class.keys) && !o.class.wrapper) {
         let mut action = serde_json::from_value(order.example)?;
         match &mut action {
             // Admins may change their own keys, but not with a browser key.

@@ -23,6 +23,7 @@ mod relay;
 mod sso;
 mod tasks;
 mod terminal;
+mod trusted;
 
 use std::path::PathBuf;
 use std::time::Duration;

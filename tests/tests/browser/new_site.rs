@@ -14,7 +14,8 @@ use super::{Fixture, SOON, access, terminal};
 const NET: u8 = 179;
 const RELAY_PORT: u16 = 18_679;
 /// Keeps what the page offers as a download, instead of saving it.
-const CATCH_DOWNLOAD: &str = "URL.createObjectURL = (blob) => { window.saved = blob.text(); return ''; };
+pub(super) const CATCH_DOWNLOAD: &str =
+    "URL.createObjectURL = (blob) => { window.saved = blob.text(); return ''; };
     HTMLAnchorElement.prototype.click = () => {};";
 
 #[test]

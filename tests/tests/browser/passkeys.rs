@@ -1,4 +1,4 @@
-//! Passkeys of both algorithms log in at a relay and sign there. Relay, replicas, executors, `qb` and the page verify them.
+//! Passkeys of all three algorithms log in at a relay and sign there. Relay, replicas, executors, `qb` and the page verify them.
 
 use anyhow::{Context as _, Result, ensure};
 use qb_model::charter::Charter;
@@ -20,6 +20,7 @@ const RELAY_PORT: u16 = 18_161;
 /// COSE numbers of the algorithms.
 const ES256: i32 = -7;
 const EDDSA: i32 = -8;
+const RS256: i32 = -257;
 /// Acts like an authenticator that supports only one of the algorithms that the page offers.
 const ONLY_ALGORITHM: &str = "const [wanted] = arguments, create = navigator.credentials.create.bind(navigator.credentials);
     navigator.credentials.create = ({ publicKey }) =>
@@ -109,6 +110,14 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
         f.browser.click(SOON, "button", "Log in with a passkey")?;
         f.browser.shows(SOON, elsewhere)?;
     }
+    f.browser.js(CLEAR_STORAGE, &[])?;
+    authenticator.reset(&f.browser)?;
+    f.browser.go(url)?;
+    enrol(f, url, RS256)?;
+    f.browser.click(SOON, "button", "Create a cluster")?;
+    f.browser.shows(SOON, "uses RS256, so the site rises to feature level 4")?;
+    f.browser.click(SOON, ".df button", "Sign and create")?;
+    f.browser.shows(SOON, "Accepted by lyon")?;
     f.site.qb.ok(&["audit", "verify"]).map(drop)
 }
 

@@ -5,6 +5,7 @@
 //! Passkeys do not work at an IP address. So the relay and the OpenID provider run beside the browsers on loopback, and
 //! the same ports of the only host are forwarded to them.
 
+mod alone;
 mod people;
 mod setup;
 mod terminal;

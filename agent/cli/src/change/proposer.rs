@@ -54,7 +54,7 @@ pub(crate) fn of_proposal(site: &Snapshot, proposal: &Proposal, action: &Action)
     {
         let (name, class, key) = (clean(&admin.name), class_label(who.class), short_key(&who.key));
         lines.push(format!("Proposed by {by} ({name}, {}) with key {key} of class {class}.", role(who.role)));
-        if who.class.is_browser() {
+        if who.class.listed().is_browser() {
             lines.push(by_page);
         }
     } else if let Some(person) = person(site, proposal) {

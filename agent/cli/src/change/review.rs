@@ -62,6 +62,7 @@ fn endangers_site(action: &Action, site: &VerifiedSite) -> bool {
         | Action::SiteRestore { .. }
         | Action::TimeReset { .. }
         | Action::RecoverySet { .. }
+        | Action::PortalSet { trusted: true }
         | Action::FleetLeave { .. }
         | Action::RelayRemove { .. } => true,
         Action::NodeMaintain(order) => order.task == Task::PowerOff,

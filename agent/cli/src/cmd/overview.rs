@@ -30,7 +30,8 @@ pub fn lines(site: &SiteView, clusters: &[ClusterView], clock: &Clock, paint: &P
     let more = if clusters.len() > 3 { format!(" and {} more", clusters.len() - 3) } else { String::new() };
     let clusters = if shown.is_empty() { "none".to_owned() } else { format!("{}{more}", shown.join(", ")) };
     lines.push(format!("  clusters  {clusters}"));
-    lines.push(format!("  trust     {}", clean(&site.trust)));
+    let portal = if site.trusts_portal { "trusted" } else { "locked" };
+    lines.push(format!("  trust     {}, portal {portal}", clean(&site.trust)));
     lines.push(format!("  door      {}, agent {}", site.door.host, clean(&site.door.agent)));
     lines.push(match site.waiting_on.first() {
         Some(wait) => format!("  pending   {}", waiting::sentence(wait, clock)),

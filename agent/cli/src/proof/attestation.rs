@@ -142,15 +142,19 @@ fn check_door(source: &Source<'_>, answer: &Result<Attestation, CliError>) -> Re
     rows.into_iter().next().ok_or_else(|| CliError::failed("No door was checked."))
 }
 
-/// The line `proof` of `qb site status`.
+/// The line `proof` of `qb site status`. It also corrects `site.trusts_portal` by the signed trust log.
 ///
 /// # Errors
 /// The file with remembered states cannot be read or written.
-pub async fn status_line(session: &Session<'_>, site: &SiteView) -> Result<(Tone, String), CliError> {
+pub async fn status_line(session: &Session<'_>, site: &mut SiteView) -> Result<(Tone, String), CliError> {
     if !site.founded {
         return Ok((Tone::Unknown, "the site is not founded yet".to_owned()));
     }
     let row = check_door(&session.source(), &session.api.attestation().await)?;
+    // A relay must not be able to hide that it is trusted.
+    if let DoorState::Signed(state) = &row.shown {
+        site.trusts_portal |= state.trusts_portal;
+    }
     Ok(match &row.verdict {
         Some(verdict) => (tone(verdict), words(verdict, &session.ctx.out.clock())),
         None => (Tone::Unknown, "unverified: this machine returns no signed state".to_owned()),

@@ -76,6 +76,7 @@ pub(crate) fn site(charter: &Charter, head: Head, first: &NodeView) -> SiteView 
         name: charter.body().name.clone(),
         founded: head.index > 0,
         trust: "provisional".into(),
+        trusts_portal: false,
         door: DoorView { node: first.id, host: first.name.clone(), agent: "0.1.0".into() },
         head,
         voters: Vec::new(),

@@ -49,6 +49,7 @@ impl SiteData<'_> {
             name: state.name().clone(),
             founded: state.founded(),
             trust: if state.trust().is_provisional() { "provisional" } else { "settled" }.to_owned(),
+            trusts_portal: state.trust().trusts_portal(),
             door,
             head: self.head(),
             may_fail: may_fail as u32,

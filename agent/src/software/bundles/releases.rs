@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use qb_drivers::bundle::{Unsigned, parse_manifest};
-use qb_drivers::catalogue::{Catalogue, Entry, FILES};
 use qb_drivers::kubeadm::images::Required;
 use qb_fetch::{FetchError, Fetched, Fetcher, Mirrors, Options, Totals};
 use qb_model::document::Download;
@@ -45,8 +44,6 @@ const NO_LINE: &str = "give this node a proxy or a mirror (proxy or release_mirr
 /// What to do about a release that this node's catalogue lacks.
 const OLD_CATALOGUE: &str = "run qb release update or qb release add VERSION; if agents are older than 0.4.0, upgrade them; if this node has \
     release_catalogue in agent.toml, renew that folder";
-/// Largest file of a catalogue, in bytes.
-const CATALOGUE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The release that this node downloads. One at a time.
 #[derive(Debug)]
@@ -254,7 +251,7 @@ impl Job {
 /// Downloads the release, and describes its bundle.
 async fn build(job: &Job, config: &Config, relays: &[String]) -> Result<Unsigned, BuildError> {
     let folder = config.state.join(FOLDER);
-    let catalogue = catalogue(config, job.entry.as_deref())?;
+    let catalogue = super::catalogue::for_request(config, job.entry.as_deref())?;
     let release = qb_release::find(&catalogue, &job.version).map_err(|error| error.remedy(OLD_CATALOGUE))?;
     let parts = Parts::new(&catalogue, release, qb_release::architecture(job.arch.as_str())?, &[])?;
     files::make_dir(&folder).map_err(BuildError::local)?;
@@ -333,26 +330,6 @@ fn relays(site: &SiteState) -> Vec<String> {
     urls.filter_map(|url| url.split_once("://"))
         .map(|(scheme, host)| format!("{scheme}://{}:qb@{host}", site.site()))
         .collect()
-}
-
-/// The configured catalogue, to which nothing is added; else that of this program, with the publisher's entry.
-fn catalogue(config: &Config, entry: Option<&str>) -> Result<Catalogue, BuildError> {
-    let Some(folder) = &config.release_catalogue else {
-        let mut catalogue = Catalogue::read()?;
-        let Some(entry) = entry else { return Ok(catalogue.for_qb_0_3()) };
-        let entry = serde_json::from_str::<Entry>(entry).ok();
-        entry.and_then(|entry| catalogue.insert(&entry)).ok_or_else(|| {
-            BuildError::local("This node cannot read the release in the request").remedy("upgrade its agent")
-        })?;
-        return Ok(catalogue);
-    };
-    let read = |name: &str| {
-        let path = folder.join(name);
-        let text = files::read_text(&path, CATALOGUE_BYTES).map_err(BuildError::local)?;
-        text.ok_or_else(|| BuildError::local(format!("{} is missing.", path.display())))
-    };
-    let [releases, places, digests] = FILES;
-    Ok(Catalogue::parse(&read(releases)?, &read(places)?, &read(digests)?)?)
 }
 
 /// Takes the publisher's signature, and begins to store the bundle.

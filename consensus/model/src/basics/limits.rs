@@ -18,6 +18,8 @@ pub const SIGNATURES: usize = 16;
 pub const KEYID_BYTES: usize = 128;
 /// Bytes of a decoded signature: 64 or 69 are valid, longer ones are of no known kind.
 pub const SIGNATURE_BYTES: usize = 512;
+/// Bytes of a passkey's signature of a charter, an intent or a login: with RS256 it holds a modulus and a longer signature.
+pub const PASSKEY_SIGNATURE_BYTES: usize = 1024;
 /// Nesting of a signed JSON text, the outermost object being 1 (security rules 2.3).
 pub const JSON_DEPTH: usize = 8;
 /// Codes of findings that one intent ignores.

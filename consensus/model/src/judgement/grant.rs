@@ -233,7 +233,8 @@ pub fn judge_grant(ctx: &GrantContext<'_>, envelope: &[u8]) -> Result<Granted, G
     if !ctx.exists {
         return Err(GrantError::NoCluster(ctx.cluster.clone()));
     }
-    if !who.class.is_full() {
+    // Even a trusted portal opens no shell.
+    if !(if is_for_node { who.class.listed() } else { who.class }).is_full() {
         return Err(GrantError::KeyClass);
     }
     let ahead_ms = grant.issued_ms.since(ctx.now);

@@ -23,12 +23,12 @@ use crate::judgement::chain::AnchorRing;
 use crate::judgement::replay::ReplayTable;
 use crate::judgement::trust::{Signatory, TrustState, counts, required, revocation};
 use crate::orders::action::level;
-use crate::orders::action::{Action, KeyClass, Role};
+use crate::orders::action::{Action, KeyClass, PORTAL_LEVEL, Role};
 use crate::orders::intent::{Intent, IntentError, ObjectRef};
 use crate::orders::outcome::{Outcome, Reason};
 use crate::orders::sso::{Credential, LoginError};
 use crate::signing::dsse::Purpose;
-use crate::signing::envelope::{Envelope, EnvelopeError};
+use crate::signing::envelope::{Envelope, EnvelopeError, EnvelopeSignature};
 use crate::signing::key::{KeyId, KeyKind, verify_kind};
 
 pub use logged::{LoggedError, verify_author, verify_authority, verify_logged};
@@ -84,6 +84,11 @@ pub enum Refusal {
         /// The site's.
         has: u32,
     },
+    /// A viewer signed it with RS256, at a site whose feature level is too low for that.
+    #[error(
+        "a passkey with RS256 needs feature level 4, and a viewer cannot raise it: use another passkey or a browser key"
+    )]
+    ViewersPasskey,
     /// Other admins signed it, but not the one that it names as its author.
     #[error("no signature is by a key of its author {0}")]
     NotByAuthor(Name),
@@ -101,7 +106,7 @@ impl Refusal {
             Self::Unsigned => "unsigned",
             Self::Login(why) => why.code(),
             Self::Intent(_) => "malformed",
-            Self::Level { .. } => "feature_level",
+            Self::Level { .. } | Self::ViewersPasskey => "feature_level",
             Self::NotByAuthor(_) => "not_by_author",
             Self::Busy(reason) => reason.code(),
         }
@@ -352,7 +357,29 @@ pub fn judge_derived(ctx: &Context<'_>, envelope: &[u8]) -> Verdict {
     }
 }
 
+/// Refuses the long signatures of RS256 below the feature level at which all replicas read them. Only a valid one of an
+/// operator or owner asks for that level, since a rise cannot be undone.
+fn check_long_passkeys(ctx: &Context<'_>, envelope: &Envelope) -> Result<(), Refusal> {
+    if ctx.feature_level >= PORTAL_LEVEL
+        || !envelope.signatures().iter().any(EnvelopeSignature::is_long_passkey)
+    {
+        return Ok(());
+    }
+    let (signers, valid) = signers_of(envelope, ctx.trust, ctx.log_time);
+    let mut long = signers.iter().zip(valid.signatures()).filter(|(_, line)| line.is_long_passkey());
+    Err(match long.clone().next() {
+        None => Refusal::Unsigned,
+        Some(_) if long.any(|(who, _)| who.role >= Role::Operator) => {
+            Refusal::Level { action: "a passkey with RS256", needs: PORTAL_LEVEL, has: ctx.feature_level }
+        }
+        Some(_) => Refusal::ViewersPasskey,
+    })
+}
+
 fn judge_envelope(ctx: &Context<'_>, audit: Option<&late::Audit>, envelope: &Envelope) -> Verdict {
+    if let Err(refusal) = check_long_passkeys(ctx, envelope) {
+        return Verdict::Refused(refusal);
+    }
     let digest = envelope.digest();
     if let Some(entry) = ctx.replay.get(&digest) {
         return Verdict::Duplicate { digest, outcome: entry.outcome.clone(), index: entry.index };

@@ -26,6 +26,7 @@ mod nodes;
 mod ntp;
 mod options;
 mod policy;
+mod portal;
 mod proposals;
 mod publishers;
 mod recovery;
@@ -49,7 +50,7 @@ pub use upgrades::{SAME_VERSION, SAME_VERSION_LEVEL};
 // The documentation lists the orders in this sequence.
 register! {
     nodes, labels, ntp, shell, tokens, clusters, adoption, upgrades, rotation, addons, options, groups, registries, grants, maintenance, drain, fencing, healing, etcd, alerts,
-    channels, backups, admins, sso, review, policy, publishers, relays, fleet, intents, proposals, time, recovery,
+    channels, backups, admins, sso, review, policy, portal, publishers, relays, fleet, intents, proposals, time, recovery,
     wrappers,
 }
 

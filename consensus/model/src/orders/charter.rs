@@ -127,13 +127,22 @@ impl CharterBody {
                 "have a key of class automation: add it to the site later",
             ));
         }
-        refuse_passkeys("founders", &self.founders)?;
-        let lasting = |k: &NewKey| k.expires_ms.is_none() && !k.class.is_browser();
+        if self.trusts_portal() && self.recovery.is_none() {
+            let what = "have a key of class passkey, which works only at one relay: the charter needs a recovery key";
+            return Err(ValueError::new("founders", what));
+        }
+        let lasting = |k: &NewKey| k.expires_ms.is_none() && k.class != KeyClass::Browser;
         if !self.founders.iter().flat_map(|f| &f.keys).any(lasting) {
             let what = "need at least one key that does not expire and is not a browser key";
             return Err(ValueError::new("founders", what));
         }
         Ok(())
+    }
+
+    /// Whether the site begins with a trusted portal, and so at feature level 4. A founder says so by having a passkey,
+    /// which could otherwise not found the site. Releases before 0.4.0 refuse such a charter.
+    pub fn trusts_portal(&self) -> bool {
+        has_passkey(&self.founders)
     }
 
     /// The payload: compact JSON.
@@ -147,9 +156,13 @@ impl CharterBody {
     }
 }
 
-/// Charters and recoveries must be readable at every feature level, and passkeys need level 3.
+fn has_passkey(owners: &[Founder]) -> bool {
+    owners.iter().flat_map(|owner| &owner.keys).any(|key| key.class == KeyClass::Passkey)
+}
+
+/// Recoveries must be readable at every feature level, and passkeys need level 3.
 pub(crate) fn refuse_passkeys(field: &'static str, owners: &[Founder]) -> Result<(), ValueError> {
-    if owners.iter().flat_map(|owner| &owner.keys).any(|key| key.class == KeyClass::Passkey) {
+    if has_passkey(owners) {
         return Err(ValueError::new(field, "have a key of class passkey: add it to the site later"));
     }
     Ok(())

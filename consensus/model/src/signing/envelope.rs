@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::Digest;
 use crate::basics::limits::{
-    DERIVED_BYTES, ENVELOPE_BYTES, KEYID_BYTES, PAYLOAD_BYTES, SIGNATURE_BYTES, SIGNATURES,
-    SSO_SIGNATURE_BYTES,
+    DERIVED_BYTES, ENVELOPE_BYTES, KEYID_BYTES, PASSKEY_SIGNATURE_BYTES, PAYLOAD_BYTES, SIGNATURE_BYTES,
+    SIGNATURES, SSO_SIGNATURE_BYTES,
 };
 use crate::signing::dsse::{Purpose, Signer, digest_of};
 use crate::signing::key::{KeyId, KeyKind};
@@ -117,8 +117,25 @@ fn bound(field: &'static str, have: usize, min: usize, max: usize) -> Result<(),
     if (min..=max).contains(&have) { Ok(()) } else { Err(EnvelopeError::Bound { field, have, min, max }) }
 }
 
+fn kind_of(keyid: &str) -> Option<KeyKind> {
+    keyid.parse::<KeyId>().ok().map(|id| id.kind)
+}
+
 fn is_sso(keyid: &str) -> bool {
-    keyid.parse::<KeyId>().is_ok_and(|id| id.kind == KeyKind::Sso)
+    kind_of(keyid) == Some(KeyKind::Sso)
+}
+
+/// Whether these bytes are an envelope that only a replica of feature level 4 can read. Below that level, nothing in it may
+/// change the state.
+pub(crate) fn needs_level_4(bytes: &[u8]) -> bool {
+    Envelope::parse(bytes).is_ok_and(|read| read.signatures.iter().any(EnvelopeSignature::is_long_passkey))
+}
+
+impl EnvelopeSignature {
+    /// Whether it is a passkey's, and longer than releases before 0.4.0 allow.
+    pub(crate) fn is_long_passkey(&self) -> bool {
+        self.sig.len() > SIGNATURE_BYTES && kind_of(&self.keyid) == Some(KeyKind::Passkey)
+    }
 }
 
 impl Envelope {
@@ -137,10 +154,15 @@ impl Envelope {
         bound("payload", payload.len(), 1, PAYLOAD_BYTES)?;
         let mut signatures = Vec::with_capacity(wire.signatures.len());
         let takes_sso = !is_derived && matches!(purpose, Purpose::Intent | Purpose::Login | Purpose::Grant);
+        let takes_rsa = !is_derived && matches!(purpose, Purpose::Intent | Purpose::Login | Purpose::Charter);
         for line in wire.signatures {
             bound("keyid", line.keyid.len(), 0, KEYID_BYTES)?;
             let sig = STANDARD.decode(&line.sig).map_err(|_| EnvelopeError::Base64("sig"))?;
-            let most = if takes_sso && is_sso(&line.keyid) { SSO_SIGNATURE_BYTES } else { SIGNATURE_BYTES };
+            let most = match kind_of(&line.keyid) {
+                Some(KeyKind::Sso) if takes_sso => SSO_SIGNATURE_BYTES,
+                Some(KeyKind::Passkey) if takes_rsa => PASSKEY_SIGNATURE_BYTES,
+                _ => SIGNATURE_BYTES,
+            };
             bound("sig", sig.len(), 0, most)?;
             signatures.push(EnvelopeSignature { keyid: line.keyid, sig });
         }
@@ -208,7 +230,8 @@ impl Envelope {
 
     /// Refuses signatures that only single sign-on makes so long, as releases without it do when they parse.
     pub(crate) fn check_short_signatures(&self) -> Result<(), EnvelopeError> {
-        self.signatures.iter().try_for_each(|line| bound("sig", line.sig.len(), 0, SIGNATURE_BYTES))
+        let mut others = self.signatures.iter().filter(|line| !line.is_long_passkey());
+        others.try_for_each(|line| bound("sig", line.sig.len(), 0, SIGNATURE_BYTES))
     }
 
     /// Its size in bytes without the ID tokens in its signatures, whose size a signer cannot choose.

@@ -12,7 +12,8 @@ Everything that an admin can sign. `just generate` writes this page and the [JSO
 `consensus/model/src/orders/action`. To add an order, see [Development](development.md#add-an-order).
 
 - **Role** is the lowest role of the author. With *quorum*, as many owners must sign as the site's policy requires.
-- Keys of the classes `cli`, `hardware` and `agent-origin` sign every order that the role allows. **Other keys** names the
+- Keys of the classes `cli`, `hardware` and `agent-origin` sign every order that the role allows, and so do owners' passkeys where the
+  site [trusts its portal](trusted-portal.md). Only `portal.set` needs `cli` or `hardware`. **Other keys** names the
   further classes that may sign it under the default policy.
 - **Level** is the feature level that the site needs. Some values need a higher one, such as a key of class `automation`.
 
@@ -32,7 +33,10 @@ fn rights(class: &ActionClass) -> String {
     }
     let quorum = if class.many { ", quorum" } else { "" };
     let own = if class.own { "; any admin for their own keys" } else { "" };
-    let keys = [(class.keys != KeyRule::Lasting, "`browser`"), (class.automated, "`automation`")];
+    let keys = [
+        (!matches!(class.keys, KeyRule::Lasting | KeyRule::NoPage), "`browser`"),
+        (class.automated, "`automation`"),
+    ];
     let keys = joined(keys.iter().filter(|key| key.0), ", ", |key| key.1.into());
     format!("{}{quorum}{own} | {keys}", role_word(class.role))
 }

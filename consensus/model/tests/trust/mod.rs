@@ -11,6 +11,7 @@ mod grants;
 mod judging;
 mod owners;
 mod passkeys;
+mod portal;
 mod roles;
 mod shell;
 mod signatures;

@@ -23,8 +23,8 @@ use crate::support::{
 };
 
 const ORIGIN: &str = "https://relay.example";
-const PASSKEY: u8 = 71;
-const BROWSER: u8 = 72;
+pub(super) const PASSKEY: u8 = 71;
+pub(super) const BROWSER: u8 = 72;
 
 /// A line that `tests/golden/passkeys.py` wrote.
 #[derive(Deserialize)]
@@ -56,11 +56,11 @@ fn credential() -> [u8; 33] {
     bytes
 }
 
-fn passkey() -> NewKey {
+pub(super) fn passkey() -> NewKey {
     NewKey { key: key_of(&credential(), ORIGIN).unwrap(), class: KeyClass::Passkey, expires_ms: None }
 }
 
-fn assertion(digest: Digest) -> Vec<u8> {
+pub(super) fn assertion(digest: Digest) -> Vec<u8> {
     let challenge = URL_SAFE_NO_PAD.encode(digest.0);
     let client = json!({"type": "webauthn.get", "challenge": challenge, "origin": ORIGIN}).to_string();
     let authenticator = [&Sha256::digest("relay.example")[..], &[5, 0, 0, 0, 0]].concat();
@@ -70,7 +70,7 @@ fn assertion(digest: Digest) -> Vec<u8> {
 }
 
 /// Submits an action signed with the keys of these seeds, and returns `accepted`, `unsigned` or the rejection's code.
-fn submit(site: &mut Site, by: &str, action: Action, seeds: &[u8]) -> String {
+pub(super) fn submit(site: &mut Site, by: &str, action: Action, seeds: &[u8]) -> String {
     let plain = Vec::from_iter(seeds.iter().copied().filter(|seed| *seed != PASSKEY));
     let mut envelope = sign(&site.intent(by, action), &plain);
     if seeds.contains(&PASSKEY) {
@@ -87,7 +87,7 @@ fn submit(site: &mut Site, by: &str, action: Action, seeds: &[u8]) -> String {
 }
 
 /// A site at which `admin` has a browser key and `key`.
-fn site_with(admin: &str, key: NewKey) -> Site {
+pub(super) fn site_with(admin: &str, key: NewKey) -> Site {
     let mut site = Site::staffed();
     site.propose(Command::Level(qb_model::limits::FEATURE_LEVEL));
     for key in [key, new_key(BROWSER, KeyClass::Browser)] {
@@ -145,7 +145,7 @@ fn nothing_that_older_agents_must_read_names_a_passkey() {
     assert!(why.contains("class passkey needs feature level 3"), "{why}");
 
     let mut body = charter_body();
-    body.founders[0].keys = vec![passkey()];
+    (body.founders[0].keys, body.recovery) = (vec![passkey()], None);
     assert!(CharterBody::parse(&body.to_payload()).unwrap_err().to_string().contains("class passkey"));
     let (site, trust, owners) = (charter().site_id(), Digest([0; 32]), body.founders);
     let recovery = TrustRecover { v: 1, site, trust, owners, recovery: None, issued_ms: Millis(NOW) };

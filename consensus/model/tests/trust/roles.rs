@@ -54,6 +54,7 @@ fn s17_every_role_class_and_action() {
                         "heal.pause",
                     ]
                     .contains(&class.name)
+                    || (class.name == "portal.set" && seed != CLI)
                 {
                     "key_class"
                 } else {

@@ -17,7 +17,8 @@ use crate::view::{
     PackagesView, PreflightRun, PreflightView, Problem, RecoveryView, SiteView, StoredBackupView, TokenView,
 };
 use crate::view::{
-    AlertRulesView, BackupTargetsView, CareView, ChannelView, ManifestView, ServiceLogView, WorkloadsView,
+    AlertRulesView, BackupTargetsView, CareView, ChannelView, DownloadableView, ManifestView, ServiceLogView,
+    WorkloadsView,
 };
 
 /// List the sites that this door serves.
@@ -105,6 +106,13 @@ pub(crate) async fn workloads(context: RequestContext) -> JsonAnswer<WorkloadsVi
     responses((status = 200, body = CareView)))]
 pub(crate) async fn care(context: RequestContext) -> JsonAnswer<CareView> {
     context.site.care().await.map(Json)
+}
+
+/// List the releases of Kubernetes that a node can download, newest first.
+#[utoipa::path(get, path = "/v1/sites/{site}/downloads", tag = "bundle",
+    responses((status = 200, body = Vec<DownloadableView>)))]
+pub(crate) async fn downloadable(context: RequestContext) -> JsonAnswer<Vec<DownloadableView>> {
+    context.site.downloadable().await.map(Json)
 }
 
 /// List the rules of alerts with this site's thresholds, and its silences.

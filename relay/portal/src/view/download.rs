@@ -4,6 +4,22 @@ use qb_model::{Digest, HostName, Name, Version};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// A release of Kubernetes that a node can download.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DownloadableView {
+    /// The release.
+    #[schema(value_type = String)]
+    pub version: Version,
+    /// Its last day with support, as `2027-06-28`; empty if that is not known.
+    pub end_of_support: String,
+    /// Whether new clusters get it unless another is chosen.
+    pub default: bool,
+    /// For which machines: `amd64`, `arm64`.
+    pub architectures: Vec<String>,
+    /// Its versions and digests, for `entry` in the request.
+    pub entry: String,
+}
+
 /// A publisher's request that a node download a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -41,7 +41,7 @@ pub use cluster::{
     ClusterView, GrantView, KubernetesView, MemberView, StageView, TroubleView, UpkeepView,
 };
 pub use cluster::{AuthorityView, EtcdView, ReplacementView, RotationView};
-pub use download::{DownloadRequest, DownloadState, DownloadView, ManifestView};
+pub use download::{DownloadRequest, DownloadState, DownloadView, DownloadableView, ManifestView};
 pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
 pub use fleet::{

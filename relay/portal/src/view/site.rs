@@ -85,6 +85,9 @@ pub struct SiteView {
     /// `provisional` until there are two owner keys of different classes or a recovery key; then `settled`.
     /// Keys of browsers and pipelines do not count. Empty for a person who has no role at the site.
     pub trust: String,
+    /// Whether the owners' passkeys may sign every order. Left out before release 0.4.0, whose sites are all locked.
+    #[serde(default)]
+    pub trusts_portal: bool,
     /// The node that answers.
     pub door: DoorView,
     /// Head of the site's history at the node that answers.
@@ -123,6 +126,7 @@ impl SiteView {
             name,
             founded: true,
             trust: String::new(),
+            trusts_portal: false,
             door: DoorView { node: NodeId(id.0.0), host, agent: String::new() },
             head: Head { index: 0, hash: id.0, trust: id.0, log_time: Millis(0) },
             voters: Vec::new(),

@@ -55,6 +55,7 @@ async fn a_session_opens_the_network_door() {
             "alerts",
             "backup",
             "care",
+            "downloads",
             "recovery",
             "manifests",
             "channels",

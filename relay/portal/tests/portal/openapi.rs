@@ -215,6 +215,7 @@ const MAY_BE_MISSING: &[&str] = &[
     "PlanView.adoptable",
     "PlanView.level_line",
     "SiteView.agent_upgrade",
+    "SiteView.trusts_portal",
     "TargetView.note",
     "UpkeepView.api_names",
     "UpkeepView.authorities",

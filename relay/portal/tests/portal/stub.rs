@@ -217,6 +217,7 @@ pub fn site_view() -> SiteView {
         name: "lyon".parse().unwrap(),
         founded: true,
         trust: "settled".into(),
+        trusts_portal: false,
         door: DoorView { node: NodeId([9; 32]), host: "n1".parse().unwrap(), agent: "0.1.0".into() },
         head: head(),
         voters: vec![],

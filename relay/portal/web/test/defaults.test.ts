@@ -34,6 +34,7 @@ test('an attach asks for no more nodes than the pool has', () => {
 });
 
 test('suggested roles make an even control plane odd', () => {
+  // biome-ignore lint/suspicious/noThenProperty: node.revoke has a field of that name.
   const site = siteAfter(...CREATED, planes(1, 2, 3), { 'node.revoke': { node: id(3), then: 'wipe' } } as Action);
   const nodes = [4, 5].map((n) => ({ id: id(n), name: `node-${n}` }));
   assert.equal(attach(site, [4, 5], { nodes }).command, 'qb cluster attach shop node-5 --control-plane node-4');

@@ -5,9 +5,11 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
-import { SetupPage } from '../src/pages/newsite/page.tsx';
+import { NewTrustedSite } from '../src/pages/trusted/newsite.tsx';
 import { route } from '../src/state/app.ts';
-import { openSteps, readSite } from '../src/state/newsite.ts';
+import { openSteps, readNames, readSite } from '../src/state/newsite.ts';
+import { manifestFault, sparePublisher } from '../src/state/trusted/download.ts';
+import { wordsOfSeed } from '../src/state/trusted/recovery.ts';
 
 const TYPED = { name: 'lyon', admin: 'mira', person: '', key: '', seeds: '10.0.0.1, fd00::1 10.0.0.1', url: 'https://relay.example', relayKey: 'A'.repeat(43) };
 
@@ -26,9 +28,36 @@ test('the checklist ends only with a ready cluster', () => {
   assert.deepEqual(openSteps({ ...seen, clusters: [{ state: 'ready' }] }), []);
 });
 
-test('the page of a relay or a machine says where a site is created', () => {
+test('a relay asks whether to trust it, says what that means, and preselects no answer', () => {
   route.value = { ...route.value, site: null };
-  const html = render(createElement(SetupPage, { id: 'new' }));
-  assert.match(html, /cannot create or found a site.*qb portal/);
-  assert.doesNotMatch(html, /<input/);
+  const html = render(createElement(NewTrustedSite, { invitation: 'qbi_token' }));
+  assert.match(html, /could\s+then become root on your machines.*Trust this portal.*Do not trust it/s);
+  assert.doesNotMatch(html, /checked|Create the site/);
+});
+
+test('names are trimmed, and those that a relay or a charter would refuse have an error', () => {
+  assert.deepEqual(readNames({ name: ' lyon ', admin: 'mira', person: '' }).names, { name: 'lyon', admin: 'mira', person: 'mira' });
+  const { errors } = readNames({ name: 'join', admin: 'Mira', person: 'é'.repeat(65) });
+  assert.deepEqual(Object.keys(errors), ['name', 'admin', 'person']);
+});
+
+test('recovery words are those of BIP-39', async () => {
+  // The reference vectors for 32 bytes of 0x00 and of 0xff.
+  assert.equal((await wordsOfSeed(new Uint8Array(32))).join(' '), `${'abandon '.repeat(23)}art`);
+  assert.equal((await wordsOfSeed(new Uint8Array(32).fill(255))).join(' '), `${'zoo '.repeat(23)}vote`);
+});
+
+test('a browser signs only the manifest of the release that was chosen, with verified images', () => {
+  const wanted = { release: { version: '1.36.4', end_of_support: '', default: true, architectures: [], entry: '' }, arch: 'amd64' };
+  const fault = (other: object) => manifestFault(JSON.stringify({ driver: 'kubeadm', version: '1.36.4', arch: 'x86_64', artifacts: [{ kind: 'tar' }], ...other }), wanted);
+  assert.equal(fault({}), null);
+  for (const other of [{ driver: 'qb-agent' }, { version: '1.36.3' }, { arch: 'aarch64' }]) assert.match(fault(other) ?? '', /something other/);
+  assert.match(fault({ artifacts: [{ kind: { file: { path: 'unverified-images' } } }] }) ?? '', /could not verify/);
+});
+
+test('only the publisher of a download that no cluster needs makes room for another', () => {
+  const publishers = new Map([['a', 'builder'], ['b', 'download-1-34-1'], ['c', 'download-1-35-2'], ['d', 'download-1-36-4']]);
+  assert.equal(sparePublisher(publishers, [{ versions: ['1.34.1', '1.35.2', '1.36.4'] }]), 'b');
+  assert.equal(sparePublisher(publishers, [{ versions: ['1.34.1'] }, { versions: ['1.36.4'] }]), 'c');
+  assert.equal(sparePublisher(publishers, [{ versions: ['1.34.1'] }, { versions: ['1.35.2', '1.36.4'] }]), undefined);
 });

@@ -115,6 +115,7 @@ const SIGNED: { [N in ActionName]?: [Presets, Actions[N], string?] } = {
   'relay.add': [{ url: 'https://Relay.example:443/', key: id(22) }, { url: 'https://relay.example', key: id(22) }],
   'relay.remove': [{ key: id(21) }, { key: id(21) }, 'lyon'],
   'recovery.set': [{ keys: `${id(255)}\n${id(128)}` }, { recovery: { threshold: 1, keys: [id(128), id(255)] } }, 'lyon'],
+  'portal.set': [{}, { trusted: true }, 'lyon'],
   'fleet.label': [{ set: 'a=1', remove: 'region' }, { set: [{ key: 'a', value: '1' }], remove: ['region'] }],
   'fleet.limit': [{ refused: 'node.revoke\ncluster.delete' }, { limits: { role: 'owner', refused: ['cluster.delete', 'node.revoke'] } }],
   'fleet.leave': [{}, { fleet: EXAMPLES['fleet.join'].fleet }, 'lyon'],

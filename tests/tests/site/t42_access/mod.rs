@@ -111,7 +111,10 @@ fn expected_for(row: &[String], role: Role, class: Option<KeyClass>) -> Result<&
         ROLES.into_iter().find(|(_, word)| row[0].starts_with(word)).context("a row has no role")?;
     let lists = |word: &str| row[1] == "all" || row[1].contains(word);
     let is_listed = match class {
-        Some(KeyClass::Cli | KeyClass::Hardware | KeyClass::AgentOrigin) => true,
+        Some(KeyClass::Cli | KeyClass::Hardware) => true,
+        Some(KeyClass::AgentOrigin | KeyClass::TrustedPasskey) => {
+            !row[1].contains("only `cli` and `hardware`")
+        }
         Some(KeyClass::Browser | KeyClass::Passkey) => lists("browser"),
         Some(KeyClass::Automation) => lists("automation"),
         None => lists("recovery"),

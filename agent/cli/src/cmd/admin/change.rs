@@ -54,7 +54,7 @@ pub fn key_to_compare(verb: &AdminCommand) -> Option<String> {
 
 pub(in crate::cmd) fn comparison(key: &PersonKey, class: KeyClass) -> String {
     let with = match class {
-        KeyClass::Browser | KeyClass::AgentOrigin | KeyClass::Passkey => {
+        KeyClass::Browser | KeyClass::AgentOrigin | KeyClass::Passkey | KeyClass::TrustedPasskey => {
             "what the page showed where the key was created"
         }
         KeyClass::Cli | KeyClass::Hardware | KeyClass::Automation => {

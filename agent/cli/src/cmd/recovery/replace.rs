@@ -15,6 +15,7 @@ use qb_model::{Millis, Name, PublicKey};
 use crate::args::values;
 use crate::change::outcome::verdict;
 use crate::cmd::admin::public_key::PersonKey;
+use crate::cmd::admin::review::portal::TrustedTimes;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
 use crate::local::files;
@@ -116,6 +117,11 @@ pub(super) async fn replace(session: &Session<'_>, args: &UseArgs) -> Result<(),
         keys.dedup();
         Some(Recovery { threshold: args.threshold.unwrap_or(1), keys })
     };
+    if TrustedTimes::of(&*session.verified().await?)?.may_know(recovery.as_ref()) {
+        session.ctx.out.print_err(
+            "Warning: the portal was trusted while these recovery keys were in use, and may know them. To replace them too, add --recovery-keys.",
+        );
+    }
     let document = document(&trust, &args.owners, recovery, now())?;
     let (ctx, site) = (session.ctx, session.site.name.clone());
     confirm(session, &describe(&document))?;

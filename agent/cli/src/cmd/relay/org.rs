@@ -117,7 +117,7 @@ pub(super) async fn run(ctx: &Ctx, verb: OrgCommand) -> Result<(), CliError> {
             let made: InvitationView = connect(ctx).await?.post(&path, &RoleRequest { role }).await?;
             if ctx.out.documents() { ctx.out.document(&made) } else { ctx.out.print(&clean(&made.link)) }?;
             format!(
-                "This link lets one key join {org} as {}, and expires in seven days. The recipient runs: qb relay org join",
+                "This link lets one key join {org} as {}, and expires in seven days. The recipient opens it in a browser, or runs: qb relay org join",
                 role.word()
             )
         }

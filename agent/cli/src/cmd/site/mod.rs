@@ -5,6 +5,7 @@ pub mod create;
 pub mod enroll;
 pub(super) mod forget;
 pub mod list;
+mod lock;
 mod power;
 mod queue;
 pub mod recover;
@@ -92,6 +93,14 @@ pub enum SiteCommand {
   qb --door https://10.20.1.11:8443 site verify
   qb site verify -o json")]
     Verify,
+    /// Stop trusting the portal: list what passkeys changed, limit them, and replace the recovery keys
+    Lock(lock::LockArgs),
+    /// Trust the portal: owners' passkeys may then sign every order, and the relay's pages could become root
+    #[command(after_help = "Examples:
+  qb site unlock --plan
+  qb site unlock
+  qb site unlock --confirm lyon")]
+    Unlock,
     /// Back up the site's state to a file
     Backup(BackupArgs),
     /// Restore the site from a backup, if no machine has its state any more
@@ -117,7 +126,16 @@ pub enum SiteCommand {
 impl SiteCommand {
     /// Whether the verb changes the site.
     pub fn changes(&self) -> bool {
-        matches!(self, Self::Restore(_) | Self::Recover(_) | Self::Resume | Self::PowerOff | Self::Time(_))
+        matches!(
+            self,
+            Self::Restore(_)
+                | Self::Recover(_)
+                | Self::Resume
+                | Self::PowerOff
+                | Self::Time(_)
+                | Self::Lock(_)
+                | Self::Unlock
+        )
     }
 }
 
@@ -137,6 +155,8 @@ pub async fn run(ctx: &Ctx, verb: SiteCommand) -> Result<(), CliError> {
         SiteCommand::Verify => verify::run(ctx).await.map(drop),
         SiteCommand::Status => status(&mut ctx.session().await?).await,
         SiteCommand::Queue => queue::show(&mut ctx.session().await?).await,
+        SiteCommand::Lock(args) => lock::lock(&mut ctx.session().await?, &args).await,
+        SiteCommand::Unlock => lock::unlock(&mut ctx.session().await?).await,
         SiteCommand::Time(verb) => time(ctx, verb).await,
         SiteCommand::Enroll(args) => enroll(ctx, &args),
         SiteCommand::Backup(args) => backup::run(ctx, &args).await,

@@ -13,8 +13,8 @@ use crate::text::{Clock, clean, count, names, plural, short_hash};
 pub(super) async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     let ctx = session.ctx;
     print_or_watch(session, false, async |session| {
-        let site = session.api.site().await?;
-        let (tone, proof) = attestation::status_line(session, &site).await?;
+        let mut site = session.api.site().await?;
+        let (tone, proof) = attestation::status_line(session, &mut site).await?;
         ctx.out.set_stale(waiting::stale(&site).cloned());
         let tone = if tone == Tone::Good && ctx.out.stale().is_some() { Tone::Unknown } else { tone };
         let text = page(&site, &ctx.out.clock(), &ctx.out.paint)
@@ -75,6 +75,9 @@ pub fn page(site: &SiteView, clock: &Clock, paint: &Paint) -> String {
     row("id", site.id.short());
     row("words", site.words.clone());
     row("trust", trust.to_owned());
+    let trusted =
+        "trusted: whoever controls the relay's pages could become root here; to end that: qb site lock";
+    row("portal", (if site.trusts_portal { trusted } else { "locked" }).to_owned());
     row("nodes", format!("{nodes}: {} waiting, {} pool, {} attached", c.waiting, c.pool, c.attached));
     row("clusters", site.clusters.to_string());
     row("state", state);

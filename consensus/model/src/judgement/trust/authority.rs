@@ -80,7 +80,7 @@ pub fn authority(trust: &TrustState, intent: &Intent, signers: &[Signatory]) -> 
     #[cfg(mutant)]
     let ceiling = if crate::mutant::planted("any-key-class") { Some(u8::MAX) } else { ceiling };
     if ceiling.is_none_or(|c| c < needed_ceiling(&intent.action)) {
-        let class = author.map_or(KeyClass::Browser, |s| s.class);
+        let class = author.map_or(KeyClass::Browser, |s| s.class.listed());
         let action = intent.action.name().to_owned();
         return Err(Shortfall::Refused(Reason::KeyClass { action, class }));
     }
@@ -123,6 +123,7 @@ pub(crate) fn counts(trust: &TrustState, intent: &Intent, signer: &Signatory) ->
         && trust.is_fleet_admin(&signer.admin) == trust.is_fleet_admin(&intent.by)
         && (signer.admin == intent.by || !trust.is_sso_name(&signer.admin))
         && (listed || !signer.class.is_browser())
+        && (class.keys != KeyRule::NoPage || matches!(signer.class, KeyClass::Cli | KeyClass::Hardware))
         && (class.is_automated() || signer.class != KeyClass::Automation)
 }
 
@@ -160,7 +161,7 @@ fn threshold(trust: &TrustState, intent: &Intent, class: &ActionClass, own: bool
     }
 }
 
-/// The rank of a class of keys: browser keys and passkeys are below all others, which are equal.
+/// The rank of a class of keys: browser keys and untrusted passkeys are below all others, which are equal.
 fn ceiling(class: KeyClass) -> u8 {
     u8::from(!class.is_browser())
 }

@@ -77,7 +77,7 @@ impl TrustState {
         Ok(self.generation(&object).unwrap_or_default())
     }
 
-    /// Whether the log has room for one more change. Removals and recoveries always have room. Changes of admins to
+    /// Whether the log has room for one more change. Removals, recoveries and locks always have room. Changes of admins to
     /// their own keys need one signer only, and machines renew a provider's keys alone, so these may use half of the log at most.
     fn has_room(&self, verified: &Verified) -> Result<(), Reason> {
         let (action, size) = (&verified.intent().action, verified.envelope().len());
@@ -95,7 +95,10 @@ impl TrustState {
         }
         let recovers = matches!(
             action,
-            Action::SiteRecover { .. } | Action::SiteRestore { .. } | Action::RecoverySet { .. }
+            Action::SiteRecover { .. }
+                | Action::SiteRestore { .. }
+                | Action::RecoverySet { .. }
+                | Action::PortalSet { trusted: false }
         );
         let reserved = required(action).removal || recovers;
         #[cfg(mutant)]
@@ -329,7 +332,7 @@ impl Members {
     /// The last-owner rule: after every change, enough owners with a lasting key remain to sign.
     pub(super) fn keeps_an_owner(&self) -> Result<(), Reason> {
         let need = u32::from(self.policy.owners_needed.max(1));
-        let left = self.admins.values().filter(|a| a.is_lasting_owner()).count();
+        let left = self.admins.values().filter(|admin| self.is_lasting_owner(admin)).count();
         let left = u32::try_from(left).unwrap_or(u32::MAX);
         #[cfg(mutant)]
         let need = if crate::mutant::planted("no-last-owner") { 0 } else { need };

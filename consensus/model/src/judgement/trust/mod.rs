@@ -8,6 +8,7 @@
 //! | `state.rs` | admins, keys, policy, publishers, relays, the log and its head |
 //! | `change.rs` | what each action does to them, and the rules after the change |
 //! | `recovery.rs` | recovery keys: owners replace them with a delay, they replace the owners at once |
+//! | `portal.rs` | whether owners' passkeys may sign every order |
 //! | `revocation.rs` | which orders take rights away, and how long they stay valid |
 //! | `people.rs` | a fleet's people, and who may append what to its log |
 //! | `membership.rs` | the site's fleet, and the admins that follow from it |
@@ -24,6 +25,7 @@ mod former_publishers;
 mod log;
 mod membership;
 mod people;
+mod portal;
 mod recovery;
 pub mod revocation;
 mod sso;

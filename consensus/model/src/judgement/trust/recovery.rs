@@ -211,13 +211,15 @@ impl Members {
         }
     }
 
-    /// Makes these the only owners. Keys of former owners that no new owner has count as compromised.
+    /// Makes these the only owners, and locks the site. Keys of former owners that no new owner has count as compromised.
     pub(super) fn replace_owners(
         &mut self,
         owners: &[Founder],
         recovery: Option<&Recovery>,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, Reason> {
+        // The keys may have been stolen through the portal.
+        self.trusts_portal = false;
         let kept: BTreeSet<PublicKey> = owners.iter().flat_map(|o| &o.keys).map(|k| k.key).collect();
         let replaced: Vec<Name> = self
             .admins

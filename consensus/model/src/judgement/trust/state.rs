@@ -108,6 +108,9 @@ pub(super) struct Members {
     /// When owners last ended a person's logins, by the person's id. It outlasts the provider, which can be set again.
     #[serde(default)]
     pub(super) sso_revoked: BTreeMap<String, Millis>,
+    /// From feature level 4 on.
+    #[serde(default)]
+    pub(super) trusts_portal: bool,
 }
 
 /// The intent that started the current epoch without a majority: a recovery or a restore. Epoch 0 starts with the
@@ -169,6 +172,7 @@ impl TrustState {
             former: BTreeMap::new(),
             sso: None,
             sso_revoked: BTreeMap::new(),
+            trusts_portal: body.trusts_portal(),
         };
         Self {
             site: charter.site_id(),
@@ -274,7 +278,7 @@ impl TrustState {
 
     /// The admin with this key, and the key, unless it has expired.
     pub fn signatory(&self, key: &PublicKey, log_time: Millis) -> Option<Signatory> {
-        self.members.signatory(key, log_time)
+        self.members.signatory(key, log_time).map(|who| self.with_present_class(who))
     }
 
     /// What this key is, or was, used for here.

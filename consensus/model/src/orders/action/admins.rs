@@ -92,23 +92,6 @@ payload! {
         Owner,
     }
 
-    /// Where a key lives, as declared by who added it. The class caps what the key may sign.
-    #[serde(rename_all = "kebab-case")]
-    pub enum KeyClass {
-        /// In a browser's storage: the portal set only.
-        Browser,
-        /// Made on the portal of an agent.
-        AgentOrigin,
-        /// A key file or an ssh-agent key used by `qb`.
-        Cli,
-        /// A FIDO2 key.
-        Hardware,
-        /// A key file of a pipeline. It signs what files about a site order, and nothing that takes away or lets anybody in.
-        Automation,
-        /// A passkey or security key that a browser uses through WebAuthn. It has the rights of class `browser`.
-        Passkey,
-    }
-
     /// Why a key or an admin is revoked.
     #[serde(rename_all = "kebab-case")]
     pub enum RevokeReason {
@@ -130,13 +113,49 @@ payload! {
     }
 }
 
+/// Where a key lives, as declared by who added it. The class caps what the key may sign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeyClass {
+    /// In a browser's storage: the portal set only.
+    Browser,
+    /// Made on the portal of an agent.
+    AgentOrigin,
+    /// A key file or an ssh-agent key used by `qb`.
+    Cli,
+    /// A FIDO2 key.
+    Hardware,
+    /// A key file of a pipeline. It signs what files about a site order, and nothing that takes away or lets anybody in.
+    Automation,
+    /// A passkey or security key that a browser uses through WebAuthn. It has the rights of class `browser`.
+    Passkey,
+    /// An owner's passkey while the site trusts its portal. Only a signer has this class: it is never stored, and no
+    /// document can name it.
+    #[serde(skip_deserializing)]
+    TrustedPasskey,
+}
+
+impl Field for KeyClass {
+    fn shape(_: Bounds) -> Shape {
+        let all =
+            [Self::Browser, Self::AgentOrigin, Self::Cli, Self::Hardware, Self::Automation, Self::Passkey];
+        Shape::Enum("KeyClass", all.map(|class| (json_text(&class), None)).into())
+    }
+}
+
 impl KeyClass {
+    /// The class under which the key was added.
+    #[must_use]
+    pub fn listed(self) -> Self {
+        if self == Self::TrustedPasskey { Self::Passkey } else { self }
+    }
+
     /// Whether it signs all that its admin's role allows.
     pub fn is_full(self) -> bool {
         !self.is_browser() && self != Self::Automation
     }
 
-    /// Whether a web page chooses what it signs. The policy's `browser_actions` limit such keys.
+    /// Whether a web page that nobody trusts chooses what it signs. The policy's `browser_actions` limit such keys.
     pub fn is_browser(self) -> bool {
         matches!(self, Self::Browser | Self::Passkey)
     }
@@ -147,7 +166,7 @@ impl KeyKind {
     pub fn of(class: KeyClass) -> Self {
         match class {
             KeyClass::Hardware => Self::SkEd25519,
-            KeyClass::Passkey => Self::Passkey,
+            KeyClass::Passkey | KeyClass::TrustedPasskey => Self::Passkey,
             KeyClass::Browser | KeyClass::AgentOrigin | KeyClass::Cli | KeyClass::Automation => Self::Ed25519,
         }
     }
@@ -177,7 +196,7 @@ pub enum KeyUse {
 /// The feature level that the newest class among the keys needs.
 fn class_level(keys: &[NewKey]) -> Option<(u32, &'static str)> {
     let level = |key: &NewKey| match key.class {
-        KeyClass::Passkey => Some((3, "a key of class passkey")),
+        KeyClass::Passkey | KeyClass::TrustedPasskey => Some((3, "a key of class passkey")),
         KeyClass::Automation => Some((2, "a key of class automation")),
         KeyClass::Browser | KeyClass::AgentOrigin | KeyClass::Cli | KeyClass::Hardware => None,
     };

@@ -102,9 +102,10 @@ impl FleetLimits {
     pub fn allows(&self, action: &Action) -> bool {
         let name = action.name();
         // Each of these could lift the limits, or give the fleet a local owner who can, or an operator without them.
-        let is_reserved =
-            ["admin.", "key.", "policy.", "recovery.", "sso."].iter().any(|noun| name.starts_with(*noun))
-                || ["fleet.join", "fleet.limit", "site.recover", "site.restore"].contains(&name);
+        let is_reserved = ["admin.", "key.", "policy.", "portal.", "recovery.", "sso."]
+            .iter()
+            .any(|noun| name.starts_with(*noun))
+            || ["fleet.join", "fleet.limit", "site.recover", "site.restore"].contains(&name);
         #[cfg(mutant)]
         let is_reserved = is_reserved && !crate::mutant::planted("fleet-lifts-limits");
         self.is_unlimited() || !(is_reserved || self.refused.iter().any(|refused| refused == name))

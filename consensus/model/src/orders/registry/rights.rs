@@ -13,6 +13,8 @@ pub enum KeyRule {
     AsLabels,
     /// Keys of every class, whatever the policy says.
     Any,
+    /// Only the classes `cli` and `hardware`, which no web page can use, whatever the policy says.
+    NoPage,
 }
 
 /// What an action needs, and what it is.
@@ -92,6 +94,9 @@ impl ActionClass {
     }
     pub(crate) const fn browser_like_labels(self) -> Self {
         Self { keys: KeyRule::AsLabels, ..self }
+    }
+    pub(crate) const fn no_page(self) -> Self {
+        Self { keys: KeyRule::NoPage, ..self }
     }
     pub(crate) const fn automation(self) -> Self {
         Self { automated: true, ..self }

@@ -37,6 +37,8 @@ pub struct Attested {
     pub voters: VoterSet,
     /// Who signed.
     pub signed: BTreeSet<NodeId>,
+    /// Whether the site trusts its portal, by the trust log that came with the proof.
+    pub trusts_portal: bool,
     /// The heads of the trust log up to the attested one.
     trust: BTreeSet<Digest>,
 }
@@ -148,6 +150,7 @@ pub fn verify(site: SiteId, proof: &Proof) -> Result<Attested, Unverified> {
         state_hash: checkpoint.state_hash,
         voters: set,
         signed: ballot.signed,
+        trusts_portal: trust.trusts_portal(),
         trust: heads,
     })
 }

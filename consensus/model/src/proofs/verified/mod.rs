@@ -81,7 +81,8 @@ pub struct VerifiedSite {
 impl VerifiedSite {
     /// A site before its first audit record.
     pub fn new(charter: &Charter) -> Self {
-        Self::empty(TrustState::from_charter(charter))
+        let trust = TrustState::from_charter(charter);
+        Self { level: trust.first_level(), ..Self::empty(trust) }
     }
 
     fn empty(trust: TrustState) -> Self {

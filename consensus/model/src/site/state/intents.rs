@@ -11,11 +11,12 @@ use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey};
 use crate::basics::limits::{ISSUED_AHEAD_MS, LEAVE_BYTES};
 use crate::judgement::judge::{Context, Record, Verdict, Verified, judge_with};
 use crate::judgement::trust::{KeyUse, required};
-use crate::orders::action::{Action, AuthorizedNode, KeyClass, RevokeReason, Role};
+use crate::orders::action::{Action, AuthorizedNode, KeyClass, PORTAL_LEVEL, RevokeReason, Role};
 use crate::orders::fields;
 use crate::orders::intent::{Intent, ObjectRef};
 use crate::orders::outcome::{Outcome, Reason, refuse};
 use crate::signing::envelope::Envelope;
+use crate::signing::envelope::needs_level_4;
 use crate::signing::key::KeyId;
 use crate::site::assignment::Citation;
 use crate::site::command::Found;
@@ -77,7 +78,9 @@ impl SiteState {
 
     /// The same as if the site were at this feature level: what a leader does before the site rises to it.
     pub fn judge_at_level(&self, envelope: &[u8], at: Millis, feature_level: u32) -> Verdict {
-        let whole = self.with_kept(envelope);
+        // Joining would drop the signatures that older replicas cannot read, and hide them from the judge.
+        let whole =
+            self.with_kept(envelope).filter(|_| feature_level >= PORTAL_LEVEL || !needs_level_4(envelope));
         let envelope = whole.as_deref().unwrap_or(envelope);
         self.with_context(at, feature_level, |context| judge_with(context, Some(self.audit()), envelope))
     }

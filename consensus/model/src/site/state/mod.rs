@@ -237,7 +237,7 @@ impl SiteState {
             name: parsed.body().name.clone(),
             charter: charter.to_vec(),
             founded: false,
-            feature_level: 1,
+            feature_level: trust.first_level(),
             log_time: Millis(0),
             issued_floor: Millis(0),
             observing: None,

@@ -174,6 +174,10 @@ impl SiteState {
             Action::RecoverySet { .. } => {
                 self.check_trust_conflict(intent, &["recovery.set"], "the recovery keys")
             }
+            // An order that a relay has held back must not undo a later lock.
+            Action::PortalSet { trusted: true } => {
+                self.check_trust_conflict(intent, &["portal.set"], "the trust in the portal")
+            }
             _ if required(action).removal || fields::removes(action) => Ok(()),
             _ => ObjectId::of(action).map_or(Ok(()), |object| self.check_field_conflict(intent, &object)),
         }

@@ -150,7 +150,9 @@ impl SiteState {
             return Err(refused("token_unknown", text, ANOTHER));
         };
         let live = self.intents.get(&token.cites.digest);
-        if entry.mint().ok() != Some(token.cites) || entry.said().minted_at != token.at {
+        let is_unreadable = self.feature_level < crate::orders::action::PORTAL_LEVEL
+            && crate::signing::envelope::needs_level_4(&entry.said().mint);
+        if is_unreadable || entry.mint().ok() != Some(token.cites) || entry.said().minted_at != token.at {
             return Err(Reason::Malformed {
                 what: "the entry does not cite the intent that minted its token".into(),
             });

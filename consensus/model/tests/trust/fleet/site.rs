@@ -58,7 +58,7 @@ fn a_fleet_cannot_lift_its_limits() {
     let mut world = Fleet::new("shops").site();
     world.must("olga", limit(Role::Owner, &["cluster.delete"]), &[OLGA]);
     let refused = "cluster.delete fleet.limit fleet.join admin.add admin.remove admin.role key.add key.revoke policy.set \
-                   recovery.set site.restore";
+                   portal.set recovery.set site.restore";
     for action in refused.split(' ') {
         world.must_not("fleet-ann", example(action), &[ANN], "fleet_limit");
     }

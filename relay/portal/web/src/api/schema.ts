@@ -626,6 +626,19 @@ export interface components {
             /** @description The node's key. */
             node: string;
         };
+        /** @description A release of Kubernetes that a node can download. */
+        DownloadableView: {
+            /** @description For which machines: `amd64`, `arm64`. */
+            architectures: string[];
+            /** @description Whether new clusters get it unless another is chosen. */
+            default: boolean;
+            /** @description Its last day with support, as `2027-06-28`; empty if that is not known. */
+            end_of_support: string;
+            /** @description Its versions and digests, for `entry` in the request. */
+            entry: string;
+            /** @description The release. */
+            version: string;
+        };
         /** @description A publisher's request that a node download a release. */
         DownloadRequest: {
             /** @description The envelope of the bundle's manifest, as text: the publisher signs it when the download is `built`. */
@@ -2390,6 +2403,8 @@ export interface components {
              *     Keys of browsers and pipelines do not count. Empty for a person who has no role at the site.
              */
             trust: string;
+            /** @description Whether the owners' passkeys may sign every order. Left out before release 0.4.0, whose sites are all locked. */
+            trusts_portal?: boolean;
             /**
              * Format: int32
              * @description Version of this document: 1.
@@ -2845,6 +2860,7 @@ export type ClusterView = components['schemas']['ClusterView'];
 export type CopyView = components['schemas']['CopyView'];
 export type Counts = components['schemas']['Counts'];
 export type DoorView = components['schemas']['DoorView'];
+export type DownloadableView = components['schemas']['DownloadableView'];
 export type DownloadRequest = components['schemas']['DownloadRequest'];
 export type DownloadState = components['schemas']['DownloadState'];
 export type DownloadView = components['schemas']['DownloadView'];

@@ -11,10 +11,9 @@ import { Icon } from '../ui/icons.tsx';
 import { Check, Cmd, Ident } from '../ui/parts.tsx';
 import { TextField } from './controls.tsx';
 import { type Form, hasNode, withNode } from './form.ts';
-import type { Change } from '../state/sign.ts';
-
-/** 32 zero bytes. The door's digest of a join request cannot be verified, and has no effect. */
-const NO_KNOCK = 'A'.repeat(43);
+import { isFull } from '../signed/members.ts';
+import { ownSigner } from '../state/session.ts';
+import { type Change, NO_KNOCK } from '../state/sign.ts';
 
 const areLastWords = (id: string, typed: string): boolean => typed.trim().toLowerCase().replace(/\s+/g, ' ') === keyWords(id).slice(4).join(' ');
 
@@ -73,7 +72,7 @@ export const authorize: Form<'authorize'> = ({ nodes: chosen, words: typed = '' 
     blocked,
     command: these.length === all.length && all.length > 1 ? 'qb node authorize --waiting' : `qb node authorize ${these.map((n) => n.name).join(' ')}`,
     follow: [sitePath('nodes'), 'See the pool'],
-    warn: (
+    warn: isFull(ownSigner(site.trust)?.class ?? 'browser') ? <p class="muted bottom">You cannot undo an authorization: a node that you revoke needs a new key to come back.</p> : (
       <div class="why busy note">
         <span class="t-busy"><Icon name="timer" /></span>
         <div class="grow"><b>On probation.</b> <span class="muted">A node that was authorized with a browser's key may neither vote nor run a control plane until you end its probation on its page, which needs approval with qb. You cannot undo an authorization: a node that you revoke needs a new key to come back.</span></div>

@@ -38,7 +38,7 @@ function Summary({ found: { by, key, keyClass, login, since, order }, site }: { 
       <p class="strong">{visible(sentence(order, site))}</p>
       <p class="muted gap">
         Proposed by {by} ({login ? `${login.username}, ${login.role} by single sign-on` : site.trust.admins.get(by)?.role}) on {utc(since)}, with key <code>{keyText(key).slice(0, 9)}</code> of class {keyClass}.
-        {keyClass && isBrowserClass(keyClass) ? ` A web page can sign with such a key. If you did not expect this, ask ${by}.` : null}
+        {keyClass && (isBrowserClass(keyClass) || keyClass === 'trusted-passkey') ? ` A web page can sign with such a key. If you did not expect this, ask ${by}.` : null}
       </p>
     </div>
   );

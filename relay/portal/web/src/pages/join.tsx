@@ -11,6 +11,7 @@ import { door, logIn, loginProblem, logout } from '../state/session.ts';
 import { Card } from '../ui/card.tsx';
 import { PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
 import { KeyCard } from './keycard.tsx';
+import { NewTrustedSite } from './trusted/newsite.tsx';
 
 /** The request is repeated, which also restores it at a door that has restarted. */
 const REPEAT_MS = 2_000;
@@ -152,7 +153,7 @@ export function JoinPage() {
   const cannotSign = able.value === 'insecure' || able.value === 'old' || unread.value !== null;
   return (
     <main class="main narrow" id="main" tabIndex={-1}>
-      {cannotSign ? <><PageHead title="Join a site" /><KeyCard /></> : browserKey.value === undefined ? null : <Steps key={token} token={token} />}
+      {cannotSign ? <><PageHead title="Join a site" /><KeyCard /></> : browserKey.value === undefined ? null : token.startsWith('qbi_') ? <NewTrustedSite key={token} invitation={token} /> : <Steps key={token} token={token} />}
       <p><button type="button" class="btn sm q" onClick={closeJoinLink}>Leave this invitation</button></p>
     </main>
   );

@@ -119,7 +119,7 @@ function HeldKey({ held, isInUse }: { held: BrowserKey; isInUse: boolean }) {
         </div>
       </div>
       <p class="muted gap">Its words: {held.words.join(' ')}</p>
-      {isInUse ? <p class="muted gap">{keyRights(who?.admin.role, data.value?.proof.policy.value)}{who?.expires ? <> It expires <Time at={who.expires} />.</> : null}</p> : null}
+      {isInUse ? <p class="muted gap">{held.class === 'passkey' && who?.admin.role === 'owner' && data.value?.proof.trust.value?.trustsPortal ? 'The site trusts this portal, so it signs every order.' : keyRights(who?.admin.role, data.value?.proof.policy.value)}{who?.expires ? <> It expires <Time at={who.expires} />.</> : null}</p> : null}
       {isInUse || (maybeAdded.value && !loginProblem.value) ? null : <HowToAdd held={held} />}
     </>
   );

@@ -6,7 +6,7 @@ import type { GrantView, Problem } from '../api/schema.ts';
 import type { NewKey } from '../signed/actions.ts';
 import { ADMIN_PREFIX } from '../signed/fleet/entry.ts';
 import { keyText, keyWords } from '../signed/keytext.ts';
-import { type Admin, isFull, LEVEL } from '../signed/members.ts';
+import { type Admin, classOf, isFull, LEVEL } from '../signed/members.ts';
 import { visible } from '../signed/strict.ts';
 import type { Trust } from '../signed/trust.ts';
 import { dialog, type FormInput, now } from '../state/app.ts';
@@ -158,8 +158,8 @@ function PeopleList({ d, trust, invite }: { d: SiteData; trust: Trust } & Pick<P
   const [query, setQuery] = useState('');
   const grants = clusters?.length ? clusters.flatMap(({ name, grants: all = [] }) => all.map((grant) => ({ ...grant, cluster: name }))) : null;
   const people = [...trust.admins].sort(([a, first], [b, second]) => LEVEL[second.role] - LEVEL[first.role] || a.localeCompare(b));
-  const keys = people.flatMap(([, { role, keys: own }]) => [...own.values()].map((key) => ({ ...key, role })));
-  const lasting = keys.filter((key) => key.role === 'owner' && isFull(key.class) && key.expires_ms === null);
+  const keys = people.flatMap(([, person]) => [...person.keys.values()].map((key) => ({ ...key, role: person.role, signsAs: classOf(person, key) })));
+  const lasting = keys.filter((key) => key.role === 'owner' && isFull(key.signsAs) && key.expires_ms === null);
   const found = people.filter(([admin, person]) =>
     [admin, person.name, person.role, ...[...person.keys.keys()].map(keyText)].join(' ').toLowerCase().includes(query.trim().toLowerCase()));
   return (

@@ -13,6 +13,7 @@ import { OrderButton } from '../ui/order.tsx';
 import { Chip, Empty, Link, PageHead } from '../ui/parts.tsx';
 import { ProofLine } from '../ui/proofline.tsx';
 import { Relays } from './sitecards.tsx';
+import { PortalTrust } from './trusted/lock.tsx';
 
 const Names = ({ names }: { names: readonly string[] }) => <span class="row wrap names">{names.map((name) => <Chip key={name} tone="o">{visible(name)}</Chip>)}</span>;
 
@@ -44,7 +45,7 @@ function Settings({ policy }: { policy: Policy }) {
       <Setting title="Further orders that need approval" flag="--cosigned" meaning="These need as many signatures, from admins whose role allows the order.">
         {policy.cosigned.length > 0 ? <Names names={policy.cosigned} /> : <b>None</b>}
       </Setting>
-      <Setting title="What browsers may sign" flag="--browser-actions" meaning="From a browser, other orders become proposals, which somebody approves with qb.">
+      <Setting title="What browsers may sign" flag="--browser-actions" meaning="From a browser, other orders become proposals, which somebody approves with qb. Owners' passkeys at a trusted portal have no such limit.">
         {inBrowsers.length > 0 ? <Names names={inBrowsers} /> : <b>Nothing</b>}
       </Setting>
       <Setting title="Nodes that may vote" flag="--voters" meaning="Voters store the site's state and agree on each change.">
@@ -61,7 +62,7 @@ export function PolicyPage() {
   const d = data.value;
   const site = useLive(d?.site);
   if (!d) return null;
-  const policy = d.proof.policy.value;
+  const [policy, trust] = [d.proof.policy.value, d.proof.trust.value];
   const missing = site?.founded === false ? 'The site has no policy until its first node is authorized' : 'The policy is shown once it is verified';
   return (
     <>
@@ -69,6 +70,7 @@ export function PolicyPage() {
         {policy ? <OrderButton order="policy.set" look="p">Edit the policy</OrderButton> : null}
       </PageHead>
       <ProofLine d={d} />
+      {trust ? <PortalTrust d={d} trust={trust} /> : null}
       {policy ? <Settings policy={policy} /> : <Empty title={missing} />}
       {policy ? <div class="gap"><Relays /></div> : null}
       <p class="muted gap">The policies for healing, drains and restarts are under <Link to={sitePath('maintenance')}>Maintenance</Link>.</p>

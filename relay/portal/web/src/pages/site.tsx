@@ -44,7 +44,7 @@ export function SitePage() {
       <PageHead
         title={site.name}
         status={<Status tone={tone}>{word}</Status>}
-        sub={<>Site id <span class="mono" title={site.id}>{shortId(site.id)}</span> · Time zone: {Intl.DateTimeFormat().resolvedOptions().timeZone}</>}
+        sub={<>Site id <span class="mono" title={site.id}>{shortId(site.id)}</span> · <Link to={sitePath('policy')} class="underlined">{(d.proof.trust.value?.trustsPortal ?? site.trusts_portal) ? 'Trusts its portal' : 'Locked'}</Link> · Time zone: {Intl.DateTimeFormat().resolvedOptions().timeZone}</>}
       >
         <SetupLinks site={site} />
         <Link to={sitePath('add')} class="btn">

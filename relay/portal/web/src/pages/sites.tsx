@@ -94,6 +94,7 @@ export function SitesPage() {
                     {isUnique ? s.name : `${s.name} (${shortId(s.id)})`}
                   </Link>
                   <Status tone={tone}>{word}</Status>
+                  <span class="muted hide-s">{s.trusts_portal ? 'trusts its portal' : 'locked'}</span>
                   <span class="muted hide-s">{plural(s.counts.pool + s.counts.attached + s.counts.detaching, 'node')}</span>
                   <span class="muted hide-s">{plural(s.clusters, 'cluster')}</span>
                 </li>

@@ -26,9 +26,12 @@ export interface Charter {
 
 export const founders = set(obj({ admin: name, name: text(1, 128), keys: set(newKey, 1, 4, byKey('key')) }), 1, 8, byText('admin'));
 
-/** Throws if a charter or a recovery names a passkey: sites of every feature level must be able to read these. */
+/** Whether one of these has a passkey. A site with such a founder begins with a trusted portal. */
+export const hasPasskey = (owners: Founder[]): boolean => owners.some(({ keys }) => keys.some((held) => held.class === 'passkey'));
+
+/** Throws if a recovery names a passkey: sites of every feature level must be able to read it. */
 export function refusePasskeys(owners: Founder[]): void {
-  if (owners.some(({ keys }) => keys.some((held) => held.class === 'passkey'))) throw new Error('it must not name a passkey');
+  if (hasPasskey(owners)) throw new Error('it must not name a passkey');
 }
 
 const FORM = obj({
@@ -48,7 +51,7 @@ export async function verifyCharter(bytes: Uint8Array, accepts?: KeyCheck): Prom
   const body = strict(envelope.payload, 8 * 1024, true);
   FORM.check(body, 'charter');
   const charter = body as unknown as Charter;
-  refusePasskeys(charter.founders);
+  if (!charter.recovery) refusePasskeys(charter.founders);
   for (const held of charter.founders.flatMap((f) => f.keys)) {
     const tries = envelope.signatures.map((s) => verify(kindOf(held.class), held.key, CHARTER, envelope.payload, s.sig, accepts));
     if (!(await Promise.all(tries)).includes(true)) throw new Error(`founder key ${held.key} did not sign the charter`);

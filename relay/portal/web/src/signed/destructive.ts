@@ -28,7 +28,7 @@ function affected(action: Action, site: VerifiedSite): string | undefined {
   const named = clusterAtRisk(order, site) ?? ofCluster?.cluster ?? order['cluster.addon.remove']?.addon ?? (order['admin.remove'] ?? order['key.revoke'])?.admin;
   if (named !== undefined) return named;
   if (order['node.revoke']) return site.node(order['node.revoke'].node)?.name ?? site.trust.name;
-  const endangersSite = OF_THE_SITE.includes(baseName(action)) || order['node.maintain']?.task === 'power-off' || keepsFewerBackups(action, site);
+  const endangersSite = OF_THE_SITE.includes(baseName(action)) || order['portal.set']?.trusted || order['node.maintain']?.task === 'power-off' || keepsFewerBackups(action, site);
   return endangersSite ? site.trust.name : undefined;
 }
 

@@ -9,6 +9,7 @@ export const CHARTER = of('charter.v1+json');
 export const LOGIN = of('login.v1+json');
 export const RECOVER = of('trust-recover.v1+json');
 export const BUNDLE = of('bundle.v2+json');
+export const DOWNLOAD = of('download.v1+json');
 export const COMMAND = of('command.v1');
 export const TICK = of('tick.v1');
 export const RECEIPT = of('receipt.v1');

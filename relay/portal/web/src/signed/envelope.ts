@@ -1,7 +1,7 @@
 // The DSSE envelope: exact payload bytes, their type, 1 to 16 signatures.
 
 import { base64, type Bytes, equal, unbase64, utf8 } from './bytes.ts';
-import { digestOf, INTENT, LOGIN, TYPES } from './dsse.ts';
+import { CHARTER, digestOf, INTENT, LOGIN, TYPES } from './dsse.ts';
 import { type Form, obj, set, str } from './schema.ts';
 import { text } from './names.ts';
 import { strict, type Json } from './strict.ts';
@@ -58,7 +58,8 @@ export function parseEnvelope(bytes: Uint8Array): Envelope {
   const signatures = (wire['signatures'] as { keyid: string; sig: string }[]).map((s) => ({ keyid: s.keyid, sig: unbase64(s.sig) }));
   const type = wire['payloadType'] as string;
   const takesSso = !isDerived && (type === INTENT || type === LOGIN);
-  if (signatures.some((s) => s.sig.length > (takesSso && s.keyid.startsWith('sso:') ? SSO_SIGNATURE_BYTES : 512))) throw new Error('envelope.sig is out of its bounds');
+  const most = (keyid: string): number => (takesSso && keyid.startsWith('sso:') ? SSO_SIGNATURE_BYTES : (takesSso || type === CHARTER) && keyid.startsWith('passkey:') ? 1024 : 512);
+  if (signatures.some((s) => s.sig.length > most(s.keyid))) throw new Error('envelope.sig is out of its bounds');
   const from = wire['derived'] as { order: string; part: string; token_uses: string[] } | undefined;
   if (!from) return { type, payload, signatures };
   if (!isDerived || type !== INTENT) throw new Error('envelope.derived must come first, and only with an intent');

@@ -1,8 +1,8 @@
 // Admins, their keys, the policy and the recovery keys. A site and a fleet change them by the same rules.
 
-import { type Actions, type KeyClass, type NewKey, type Policy, PORTAL_SET, type Recovery, type RevokeReason, type Role } from './actions.ts';
+import { type Actions, type NewKey, type Policy, PORTAL_SET, type Recovery, type RevokeReason, type Role } from './actions.ts';
 import type { Founder } from './charter.ts';
-import { isBrowserClass } from './verify.ts';
+import { isBrowserClass, type SignerClass } from './verify.ts';
 
 export const HOUR = 3_600_000;
 export const LEVEL: Record<Role, number> = { viewer: 0, operator: 1, owner: 2 };
@@ -16,25 +16,30 @@ export interface Admin {
   generation: number;
   role: Role;
   keys: Map<string, NewKey>;
+  /** Whether this is one of a site's own admins, and the site trusts its portal. */
+  trustsPortal?: boolean;
 }
 
 export interface Signer {
   key: string;
   admin: string;
   role: Role;
-  class: KeyClass;
+  class: SignerClass;
   /** Only for a person who logs in by single sign-on. */
   username?: string;
 }
 
 /** Whether keys of this class sign everything that the role allows. */
-export const isFull = (keyClass: KeyClass): boolean => !isBrowserClass(keyClass) && keyClass !== 'automation';
+export const isFull = (keyClass: SignerClass): boolean => !isBrowserClass(keyClass) && keyClass !== 'automation';
+
+/** The class that one of an admin's keys has now. */
+export const classOf = ({ role, trustsPortal }: Admin, held: NewKey): SignerClass => (trustsPortal && role === 'owner' && held.class === 'passkey' ? 'trusted-passkey' : held.class);
 
 /** The admin with this key, unless it has expired at the time `at`. */
 export function signatory(admins: ReadonlyMap<string, Admin>, key: string, at: number): Signer | null {
-  for (const [admin, { role, keys }] of admins) {
-    const held = keys.get(key);
-    if (held && at < (held.expires_ms ?? Infinity)) return { admin, role, key, class: held.class };
+  for (const [admin, person] of admins) {
+    const held = person.keys.get(key);
+    if (held && at < (held.expires_ms ?? Infinity)) return { admin, role: person.role, key, class: classOf(person, held) };
   }
   return null;
 }
@@ -51,7 +56,7 @@ export class Members {
   private readonly removed = new Map<string, number>();
   private next: { recovery: Recovery | null; from: number } | null = null;
 
-  constructor(founders: readonly Founder[], private recovery: Recovery | null) {
+  constructor(founders: readonly Founder[], private recovery: Recovery | null, public trustsPortal = false) {
     for (const { admin, name, keys } of founders) this.add(admin, name, 'owner', keys);
   }
 
@@ -68,7 +73,7 @@ export class Members {
     if (this.next && this.next.from <= time) [this.recovery, this.next] = [this.next.recovery, null];
   }
 
-  /** Applies an order about admins, keys, policy, recovery keys or time, and ignores any other. */
+  /** Applies an order about admins, keys, policy, the portal, recovery keys or time, and ignores any other. */
   apply(order: Partial<Actions>, time: number): void {
     const { 'admin.add': add, 'admin.remove': remove, 'admin.role': role, 'key.add': keyAdd, 'key.revoke': revoke, 'recovery.set': chosen } = order;
     if (add) this.add(add.admin, add.name, add.role, add.keys);
@@ -79,6 +84,7 @@ export class Members {
     const changed = role ?? keyAdd ?? revoke;
     if (changed) this.admin(changed.admin).generation++;
     if (order['policy.set']) this.policy = order['policy.set'].policy;
+    if (order['portal.set']) this.setPortal(order['portal.set'].trusted);
     if (chosen) {
       this.recovery ??= chosen.recovery;
       this.next = JSON.stringify(chosen.recovery) === JSON.stringify(this.recovery) ? null : { recovery: chosen.recovery, from: time + DELAY_MS };
@@ -86,8 +92,9 @@ export class Members {
     if ((order['time.assert'] || order['time.reset']) && this.next) this.next.from = time + DELAY_MS;
   }
 
-  /** Makes these the only owners. Keys of former owners that no new owner has count as compromised. */
+  /** Makes these the only owners, and locks the site. Keys of former owners that no new owner has count as compromised. */
   replaceOwners(owners: readonly Founder[], recovery: Recovery | null): void {
+    this.setPortal(false);
     const kept = new Set(owners.flatMap((o) => o.keys.map((k) => k.key)));
     for (const [name, { role, keys }] of this.admins) {
       if (role !== 'owner' && !owners.some((o) => o.admin === name)) continue;
@@ -116,6 +123,10 @@ export class Members {
     this.drop(admin);
   }
 
+  private setPortal(isTrusted: boolean): void {
+    for (const one of [this, ...this.admins.values()]) one.trustsPortal = isTrusted;
+  }
+
   private drop(admin: string): void {
     this.removed.set(admin, this.admin(admin).generation + 1);
     this.admins.delete(admin);
@@ -123,7 +134,7 @@ export class Members {
 
   private add(admin: string, name: string, role: Role, keys: readonly NewKey[]): void {
     if (this.admins.has(admin)) throw new Error(`${admin} is an admin already`);
-    this.admins.set(admin, { name, generation: (this.removed.get(admin) ?? 0) + 1, role, keys: new Map(keys.map((k) => [k.key, this.fresh(k)])) });
+    this.admins.set(admin, { name, generation: (this.removed.get(admin) ?? 0) + 1, role, keys: new Map(keys.map((k) => [k.key, this.fresh(k)])), trustsPortal: this.trustsPortal });
   }
 
   private revoke(admin: string, key: string, reason: RevokeReason): void {
@@ -133,7 +144,7 @@ export class Members {
   }
 
   private lasting(): number {
-    return [...this.admins.values()].filter((a) => a.role === 'owner' && [...a.keys.values()].some((k) => k.expires_ms === null && isFull(k.class))).length;
+    return [...this.admins.values()].filter((a) => a.role === 'owner' && [...a.keys.values()].some((k) => k.expires_ms === null && isFull(classOf(a, k)))).length;
   }
 
   private fresh(k: NewKey): NewKey {

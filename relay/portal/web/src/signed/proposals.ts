@@ -2,9 +2,10 @@
 
 import { base64url } from './bytes.ts';
 import type { Entry } from './chain.ts';
-import { type Action, type Actions, baseName, type KeyClass } from './intent.ts';
+import { type Action, type Actions, baseName } from './intent.ts';
 import { HOUR, type Signer, signatory } from './members.ts';
 import type { VerifiedSite } from './site.ts';
+import type { SignerClass } from './verify.ts';
 
 /** Milliseconds for which a proposal can be approved, and for which it is listed. */
 export const OPEN_MS = 7 * 24 * HOUR;
@@ -37,7 +38,7 @@ export interface StoredProposal {
 export interface Proposal extends StoredProposal {
   /** `void`: its key is no longer valid. */
   state: 'open' | 'approved' | 'declined' | 'withdrawn' | 'expired' | 'void';
-  keyClass: KeyClass | undefined;
+  keyClass: SignerClass | undefined;
 }
 
 /** The proposals after the next verified record. It may change the elements of `before`. */

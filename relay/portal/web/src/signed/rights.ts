@@ -5,7 +5,7 @@ import { AUTOMATED, BROWSER_SET, BY_OWNERS, BY_QUORUM, PORTAL_SET, type Role } f
 import { type Action, type Actions, baseName } from './intent.ts';
 import { HOUR, LEVEL, signatory } from './members.ts';
 import type { Trust } from './trust.ts';
-import { isBrowserClass } from './verify.ts';
+import { isBrowserClass, mayLock } from './verify.ts';
 
 type Rights = Pick<Trust, 'admins' | 'policy'>;
 
@@ -31,6 +31,7 @@ export function whyNotSign(trust: Rights, key: string, action: Action, who = sig
   const isOwn = (order['key.add'] ?? order['key.revoke'])?.admin === who.admin;
   if (!isOwn && LEVEL[who.role] < LEVEL[roleFor(action)]) return `This needs the role ${roleFor(action)}, and your role is ${who.role}.`;
   if (who.class === 'automation' && !AUTOMATED.includes(name)) return 'An automation key may not sign this.';
+  if (name === 'portal.set' && !mayLock(who.class)) return 'Only a key of qb may sign this.';
   if (who.username && trust.policy.owners_needed > 1 && takesMany(trust, action)) return 'This needs several signatures, and none of them can be by single sign-on.';
   if (!isBrowserClass(who.class) || browsersMaySign(trust, action)) return null;
   return `${who.username ? 'A login in a browser' : who.class === 'browser' ? 'A browser key' : 'A passkey'} may not sign this.`;

@@ -190,6 +190,7 @@ const VERBS: Partial<Record<ActionName, string>> = {
   'node.maintain': 'schedule',
   'node.maintain.stop': 'stop',
   'node.ntp': 'set the time servers',
+  'portal.set': 'change the trust',
   'recovery.set': 'set the recovery keys',
   'shell.set': 'set the policy',
   'sso.keys': 'replace the keys',

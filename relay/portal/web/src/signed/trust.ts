@@ -3,17 +3,17 @@
 
 import { AUTOMATED, BY_OWNERS, BY_QUORUM, ON_TRUST, type Policy } from './actions.ts';
 import { base64url, sha256, u64, utf8, type Bytes } from './bytes.ts';
-import { verifyCharter, type Charter } from './charter.ts';
+import { hasPasskey, verifyCharter, type Charter } from './charter.ts';
 import { digestOf, FLEET_ENTRY, INTENT, RECOVER } from './dsse.ts';
 import { parseEnvelope, type Envelope } from './envelope.ts';
 import { ADMIN_PREFIX, readFleetEntry } from './fleet/entry.ts';
 import { bootstrapOf, bootstrapPermits, Membership, type Bootstrap } from './fleet/membership.ts';
-import { actionName, baseName, ensure, parseIntent, type ActionName, type Actions, type Intent, type KeyClass, type NewKey } from './intent.ts';
+import { actionName, baseName, ensure, parseIntent, type ActionName, type Actions, type Intent, type NewKey } from './intent.ts';
 import { HOUR, LEVEL, Members, signatory, type Admin, type Signer } from './members.ts';
 import { siteBytes } from './names.ts';
 import { readRecover, type Recover } from './recover.ts';
 import type { Sso } from './sso/state.ts';
-import { isBrowserClass, kindOf, verify, type KeyCheck } from './verify.ts';
+import { isBrowserClass, kindOf, mayLock, verify, type KeyCheck, type SignerClass } from './verify.ts';
 
 const DOMAIN = utf8('qb/trust/1\0');
 const AHEAD_MS = 5 * 60_000;
@@ -33,7 +33,7 @@ const REVOCATIONS = ['admin.remove', 'cluster.ungrant', 'fleet.leave', 'intent.c
 /** A revocation with this note is valid for so long after it was signed: see consensus/model/src/judgement/trust/revocation.rs. */
 const UNTIL_DELIVERED = 'valid until delivered';
 const DELIVERY_MS = 365 * 24 * HOUR;
-const rank = (c: KeyClass): number => Number(!isBrowserClass(c));
+const rank = (c: SignerClass): number => Number(!isBrowserClass(c));
 
 /** Admins, their keys and the policy, and every head of the log until now. */
 export class Trust {
@@ -70,7 +70,7 @@ export class Trust {
     this.name = name;
     this.head = siteBytes(site) as Bytes;
     this.heads = [base64url(this.head)];
-    this.own = new Members(founders, recovery);
+    this.own = new Members(founders, recovery, hasPasskey(founders));
     this.admins = this.own.admins;
     this.bootstrap = bootstrapOf(founders);
     this.relays = new Map(relays.map(({ key, url }) => [key, url]));
@@ -84,6 +84,11 @@ export class Trust {
   /** The site's own policy. A fleet can ask more of its people. */
   get policy(): Policy {
     return this.own.policy;
+  }
+
+  /** Whether the passkeys of the site's own owners may sign every order. */
+  get trustsPortal(): boolean {
+    return this.own.trustsPortal;
   }
 
   /** The site's place in its fleet. */
@@ -187,7 +192,7 @@ export class Trust {
     ensure(!this.isOfFleet(intent.by) || this.fleet?.allows(name), `the site does not allow its fleet to sign ${name}`);
     // One person can be an admin of the site, a person of its fleet, and logged in by single sign-on.
     const peers = signers.filter((s) => this.isOfFleet(s.admin) === this.isOfFleet(intent.by) && (s.admin === intent.by || !this.sso?.isAuthor(s.admin)));
-    const able = peers.filter((s) => (LEVEL[s.role] >= need || (own && s.admin === intent.by)) && (!isBrowserClass(s.class) || this.own.policy.browser_actions.includes(name)) && (s.class !== 'automation' || AUTOMATED.includes(name)));
+    const able = peers.filter((s) => (LEVEL[s.role] >= need || (own && s.admin === intent.by)) && (!isBrowserClass(s.class) || this.own.policy.browser_actions.includes(name)) && (s.class !== 'automation' || AUTOMATED.includes(name)) && (name !== 'portal.set' || mayLock(s.class)));
     const adds = name === 'key.add' ? [body.key as NewKey] : name === 'admin.add' ? body.keys : [];
     if (Math.max(-1, ...able.map((s) => rank(s.class))) < Math.max(0, ...adds.map((k) => rank(k.class)))) throw new Error(`keys of that class do not sign ${name}`);
     let many = own || !this.many(name) ? 1 : this.ownersNeeded(intent.by);

@@ -27,7 +27,13 @@ export async function verify(kind: KeyKind, key: string, type: string, body: Uin
   return verifyBytes(raw, message, sig.slice(5));
 }
 
-/** Whether a web page chooses what keys of this class sign. The policy's `browser_actions` limit them. */
-export const isBrowserClass = (keyClass: KeyClass): boolean => keyClass === 'browser' || keyClass === 'passkey';
+/** The class of a signer. An owner's passkey is `trusted-passkey` while the site trusts its portal. */
+export type SignerClass = KeyClass | 'trusted-passkey';
 
-export const kindOf = (keyClass: KeyClass): KeyKind => (keyClass === 'hardware' ? 'sk-ed25519' : keyClass === 'passkey' ? 'passkey' : 'ed25519');
+/** Whether a web page that nobody trusts chooses what keys of this class sign. The policy's `browser_actions` limit them. */
+export const isBrowserClass = (keyClass: SignerClass): boolean => keyClass === 'browser' || keyClass === 'passkey';
+
+/** Whether keys of this class may sign `portal.set`: no page can use them. */
+export const mayLock = (keyClass: SignerClass): boolean => keyClass === 'cli' || keyClass === 'hardware';
+
+export const kindOf = (keyClass: SignerClass): KeyKind => (keyClass === 'hardware' ? 'sk-ed25519' : keyClass.endsWith('passkey') ? 'passkey' : 'ed25519');

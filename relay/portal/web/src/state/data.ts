@@ -164,8 +164,8 @@ export function useLive<T>(resource: Resource<T> | undefined, fast = false): T |
 }
 
 /** A document of this site that only one page needs, kept current while that is open. */
-export function usePart<T>(leaf: string, every: number): [T | undefined, Resource<unknown>] {
-  const path = `${data.value?.base ?? ''}/${leaf}`;
+export function usePart<T>(leaf: string, every: number, d = data.value): [T | undefined, Resource<unknown>] {
+  const path = `${d?.base ?? ''}/${leaf}`;
   const resource = useMemo(() => new Resource<T>(path, every), [path, every]);
   return [useLive(resource), resource as Resource<unknown>];
 }

@@ -4,12 +4,12 @@ import { signal } from '@preact/signals';
 
 /** In sessionStorage, so that the page can be reloaded. */
 const STORED = 'qb.join';
-const PREFIX = '#join=';
 
-/** Moves the token out of the address bar. */
+/** Moves the token out of the address bar: one for a site, or one for an org, which begins with `qbi_`. */
 function takeToken(): string | null {
-  if (location.hash.startsWith(PREFIX)) {
-    sessionStorage.setItem(STORED, location.hash.slice(PREFIX.length));
+  const [, token] = /^#(?:join=|(?=qbi_))(.*)/.exec(location.hash) ?? [];
+  if (token !== undefined) {
+    sessionStorage.setItem(STORED, token);
     history.replaceState(null, '', '/');
   }
   return location.pathname === '/' ? sessionStorage.getItem(STORED) : null;

@@ -5,13 +5,13 @@ import { signal } from '@preact/signals';
 import { asProblem } from '../api/client.ts';
 import type { Problem } from '../api/schema.ts';
 import { base64url, unbase64url, type Bytes } from '../signed/bytes.ts';
-import { digestOf, INTENT, LOGIN, pae } from '../signed/dsse.ts';
+import { type CHARTER, digestOf, INTENT, LOGIN, pae } from '../signed/dsse.ts';
 import { writeEnvelope } from '../signed/envelope.ts';
 import { parseIntent } from '../signed/intent.ts';
 import { generateKeyPair } from '../signed/keypair.ts';
 import { parseLogin } from '../signed/login.ts';
 import { fingerprint, words } from '../signed/names.ts';
-import { EDDSA, passkeyKey } from '../signed/passkey.ts';
+import { passkeyKey } from '../signed/passkey.ts';
 import { hasEd25519 } from '../signed/verify.ts';
 import { ssoLogin } from './sso/login.ts';
 import type { Passkey } from './webauthn.ts';
@@ -114,7 +114,7 @@ async function select(stored: Stored): Promise<BrowserKey> {
 }
 
 /** Whether the key can be used without this browser's storage, as an ES256 passkey can. */
-export const isRecoverable = (held: BrowserKey): boolean => held.id === 'passkey' && held.candidates[0]?.[0] !== EDDSA;
+export const isRecoverable = (held: BrowserKey): boolean => held.id === 'passkey' && (held.candidates[0]?.[0] ?? 0) <= 3;
 
 /** Why passkeys cannot work on this page, or null. An untrusted certificate shows only when a prompt fails. */
 export function whyNoPasskey(): string | null {
@@ -128,7 +128,7 @@ export function whyNoPasskey(): string | null {
 const webauthn = () => import('./webauthn.ts').catch(() => Promise.reject(new Error('The code for passkeys cannot be loaded. Reload the page.')));
 
 async function rememberPasskey(handle: Bytes, credential: Bytes): Promise<BrowserKey> {
-  const stored: Stored = { id: 'passkey', handle, candidates: [credential], public: await passkeyKey(credential, location.origin), made: Date.now() };
+  const stored: Stored = { id: 'passkey', handle, candidates: [credential], public: await passkeyKey(credential.slice(0, 33), location.origin), made: Date.now() };
   await run('readwrite', (s) => s.put(stored));
   return select(stored);
 }
@@ -149,12 +149,12 @@ export async function forgetKey(): Promise<void> {
 }
 
 /**
- * Signs a well-formed intent or login, and returns the envelope. The caller checks the site's policy.
+ * Signs a charter, or a well-formed intent or login, and returns the envelope. The caller checks the site's policy.
  * A passkey prompts, so call it only after a click; it rejects if the prompt is cancelled.
  */
-export async function signPayload(type: typeof INTENT | typeof LOGIN, payload: Bytes, chosen?: Passkey): Promise<Bytes> {
+export async function signPayload(type: typeof CHARTER | typeof INTENT | typeof LOGIN, payload: Bytes, chosen?: Passkey): Promise<Bytes> {
   if (type === INTENT) parseIntent(payload);
-  else parseLogin(payload);
+  if (type === LOGIN) parseLogin(payload);
   if (type === INTENT && ssoLogin.value) return ssoLogin.value.sign(type, payload);
   const held = chosen ?? browserKey.value;
   if (!held) throw new Error('this browser has no key');

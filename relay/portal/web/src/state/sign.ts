@@ -8,6 +8,7 @@ import { NAMES_TRUST } from '../signed/actions.ts';
 import { objectChange } from '../signed/objects.ts';
 import { isFull } from '../signed/members.ts';
 import { named } from '../signed/operations.ts';
+import { RS256 } from '../signed/passkey.ts';
 import { isProposable } from '../signed/proposals.ts';
 import { lifetime, revokesRights, whyNotSign } from '../signed/rights.ts';
 import type { VerifiedSite } from '../signed/site.ts';
@@ -16,7 +17,7 @@ import { visibleIn } from '../signed/strict.ts';
 import { newUlid } from '../signed/names.ts';
 import { byKey, byText, sorted } from '../signed/schema.ts';
 import type { SiteData } from './data.ts';
-import { signPayload } from './keys.ts';
+import { browserKey, signPayload } from './keys.ts';
 import { ownSigner, signingKey } from './session.ts';
 import { ssoLogin } from './sso/login.ts';
 import { loadVerified } from './verified.ts';
@@ -26,6 +27,11 @@ import { signAtTerminal, terminal } from './terminal.ts';
 const UNTIL_DELIVERED = 'valid until delivered';
 /** The codes with which sites and relays refuse an order of a later release. */
 export const UNKNOWN_ORDER = ['bad_field', 'feature_level', 'malformed'];
+
+/** 32 zero bytes. The door's digest of a join request cannot be verified, and has no effect. */
+export const NO_KNOCK = 'A'.repeat(43);
+/** The site may be below that level, and the door's plan does not know who will sign. */
+const RS256_LINE = '! passkey  uses RS256, so the site rises to feature level 4 if it is below: no node can return to 0.3 afterwards';
 
 export interface Change {
   action: Action;
@@ -62,7 +68,8 @@ export function wholeSet(site: VerifiedSite, { whole }: Change): Change | null {
   return site.isHeld(stored) || stored?.changedBy.some(([, origin]) => site.isHeld(origin)) ? null : { action: whole };
 }
 
-function payloadOf(site: VerifiedSite, change: Change): Bytes {
+/** The bytes of the intent for a change, by this page's key and as of now. */
+export function payloadOf(site: VerifiedSite, change: Change): Bytes {
   // Without a key here the plan is still shown; it is then never signed.
   const by = ownSigner(site.trust)?.admin ?? site.adminOf(signingKey()) ?? [...site.trust.admins.keys()][0] ?? 'nobody';
   const issued = Date.now();
@@ -150,6 +157,8 @@ export async function draft(d: SiteData, site: VerifiedSite, change: Change, nee
   const order = read.intent.action;
   const tooWeak = needsFullKey && who && !isFull(who.class) ? `This has no effect with a key of class ${who.class}.` : null;
   const obstacle = whyNoLogin(site) ?? whyNotSign(site.trust, signingKey(), order, who) ?? tooWeak;
+  const held = browserKey.value;
+  if (who?.class === 'passkey' && held?.id === 'passkey' && held.candidates[0]?.[0] === RS256) plan.changes.push(RS256_LINE);
   const direct = { ...read, order, obstacle, isProposal: false, site, plan, at: Date.now() };
   return who && obstacle && !change.note && isProposable(order) ? asProposal(d, direct, change.expect ?? []) : direct;
 }
@@ -183,16 +192,20 @@ export type Progress =
 
 const settled = (view: IntentView): boolean => view.state === 'doing' || view.state === 'done' || view.state === 'rejected';
 
-/** Signs and sends a draft, and tells what became of it. The same bytes sent twice are one intent. */
-export async function send(d: SiteData, made: Draft, report: (progress: Progress) => void): Promise<void> {
+/** Signs and sends a draft, and tells what became of it. */
+export const send = (d: SiteData, made: Draft, report: (progress: Progress) => void): Promise<void> => deliver(d, made.intent.site, made.payload, report, () => checkSignable(d, made));
+
+/** Signs and sends an intent for the site with this id, unless `check` rejects. The same bytes sent twice are one intent. */
+export async function deliver(d: SiteData, site: string, payload: Bytes, report: (progress: Progress) => void, check?: () => Promise<void>): Promise<void> {
   report({ step: 'signing' });
   try {
-    await checkSignable(d, made);
-    const envelope = terminal.value ? await signAtTerminal(made.intent.site, made.payload) : await signPayload(INTENT, made.payload);
+    await check?.();
+    const { digest } = await readBack(payload);
+    const envelope = terminal.value ? await signAtTerminal(site, payload) : await signPayload(INTENT, payload);
     const sent = Date.now();
     report({ step: 'sent', at: sent });
     let view = await request<IntentView>('POST', `${d.base}/intents?wait=10s`, envelope, 30_000);
-    if (view.digest !== made.digest) throw new Error('the door answered with another intent');
+    if (view.digest !== digest) throw new Error('the door answered with another intent');
     report({ step: 'answered', at: Date.now(), sent, view });
     for (let tries = 0; !settled(view) && tries < 6; tries++) {
       // A door keeps no intent that is held: the same bytes are sent again, and are one intent.
@@ -200,7 +213,7 @@ export async function send(d: SiteData, made: Draft, report: (progress: Progress
       if (held) await new Promise((resolve) => setTimeout(resolve, 3_000));
       view = held
         ? await request<IntentView>('POST', `${d.base}/intents?wait=10s`, envelope, 30_000)
-        : await request<IntentView>('GET', `${d.base}/intents/${made.digest}?wait=10s`, undefined, 30_000);
+        : await request<IntentView>('GET', `${d.base}/intents/${digest}?wait=10s`, undefined, 30_000);
       report({ step: 'answered', at: Date.now(), sent, view });
     }
   } catch (e) {

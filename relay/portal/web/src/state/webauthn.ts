@@ -4,10 +4,10 @@ import { ApiError } from '../api/client.ts';
 import { type Bytes, concat, sha256 } from '../signed/bytes.ts';
 import { compress, fromDer, recoverKeys } from '../signed/es256.ts';
 import { toNumber } from '../signed/field.ts';
-import { EDDSA, passkeySigner, SIGNATURE_BYTES } from '../signed/passkey.ts';
+import { EDDSA, passkeySigner, RS256, SIGNATURE_BYTES } from '../signed/passkey.ts';
 
 /** COSE numbers of the algorithms. */
-const [COSE_ES256, COSE_EDDSA] = [-7, -8];
+const [COSE_ES256, COSE_EDDSA, COSE_RS256] = [-7, -8, -257];
 /** Shorter than the life of a login challenge. */
 const PROMPT_MS = 100_000;
 
@@ -15,7 +15,7 @@ const PROMPT_MS = 100_000;
 export interface Passkey {
   /** The credential id. */
   handle: Bytes;
-  /** Its public key, 33 bytes; two candidates until a passkey from another browser has signed here. */
+  /** Its public key: 33 bytes, and for RS256 the modulus after them. There are two candidates until a passkey from another browser has signed here. */
   candidates: Bytes[];
 }
 
@@ -45,7 +45,7 @@ export async function create(name: string): Promise<{ handle: Bytes; credential:
     user: { id: random(), name, displayName: name },
     challenge: random(),
     // ES256 comes first, because only its public key can be recovered in another browser.
-    pubKeyCredParams: [COSE_ES256, COSE_EDDSA].map((alg) => ({ type: 'public-key', alg })),
+    pubKeyCredParams: [COSE_ES256, COSE_EDDSA, COSE_RS256].map((alg) => ({ type: 'public-key', alg })),
     authenticatorSelection: { residentKey: 'required', requireResidentKey: true, userVerification: 'required' },
   };
   const answer = await answerOf(navigator.credentials.create({ publicKey }));
@@ -55,7 +55,12 @@ export async function create(name: string): Promise<{ handle: Bytes; credential:
   const info = new Uint8Array(response.getPublicKey() ?? new ArrayBuffer(0));
   if (algorithm === COSE_EDDSA && info.length === 44) return { handle, credential: concat(Uint8Array.of(EDDSA), info.slice(-32)) };
   if (algorithm === COSE_ES256 && info.length === 91) return { handle, credential: compress(toNumber(info.slice(-64, -32)), toNumber(info.slice(-32))) };
-  throw failure('The browser returned no ES256 or EdDSA public key. Try another passkey provider or security key.');
+  // With RSA it ends with the exponent, which must be 65,537.
+  if (algorithm === COSE_RS256 && info.length === 294 && toNumber(info.slice(-3)) === 65_537n) {
+    const modulus = info.slice(33, 289);
+    return { handle, credential: concat(Uint8Array.of(RS256), await sha256(modulus), modulus) };
+  }
+  throw failure('The browser returned no public key for ES256, EdDSA, or RS256 with 2,048 bits. Try another passkey provider or security key.');
 }
 
 /** Asks for an assertion by one of `handles`, or by any passkey of this host if there are none. */
@@ -83,10 +88,11 @@ export async function discover(): Promise<Passkey> {
 export async function sign({ handle, candidates }: Passkey, digest: Bytes): Promise<{ credential: Bytes; key: string; sig: Bytes }> {
   const { signature, authenticator, client } = await assertion(digest, [handle]);
   for (const credential of candidates) {
-    const raw = credential[0] === EDDSA ? signature : fromDer(signature);
+    const raw = credential[0] === EDDSA || credential[0] === RS256 ? signature : fromDer(signature);
     if (!raw) break;
     const sig = concat(credential, raw, Uint8Array.of(authenticator.length), authenticator, client);
-    if (sig.length > SIGNATURE_BYTES) throw failure(`Its signature has ${sig.length} bytes, and sites accept ${SIGNATURE_BYTES}. Try another browser.`);
+    const most = credential[0] === RS256 ? 2 * SIGNATURE_BYTES : SIGNATURE_BYTES;
+    if (sig.length > most) throw failure(`Its signature has ${sig.length} bytes, and sites accept ${most}. Try another browser.`);
     const key = await passkeySigner(digest, sig);
     if (key) return { credential, key, sig };
   }

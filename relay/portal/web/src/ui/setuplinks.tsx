@@ -13,6 +13,6 @@ export const NewFleetLink = () => <Link to={setupPath('fleet')} class="btn">Crea
 
 /** For a site's own page. A fleet's template sets its sites up by itself. */
 export function SetupLinks({ site }: { site: SiteView }) {
-  const isUnfinished = terminal.value ? site.clusters === 0 && !siteAt(site.id)?.fleet : !site.founded;
+  const isUnfinished = terminal.value || site.trusts_portal ? site.clusters === 0 && !siteAt(site.id)?.fleet : !site.founded;
   return isUnfinished ? <Link to={setupPath(site.id)} class="btn">Continue the setup</Link> : <NewSiteLink />;
 }

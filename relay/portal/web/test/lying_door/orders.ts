@@ -37,6 +37,7 @@ export const ORDER_CASES: [Case, ...Case[]] = [
   typed('cluster.delete', { cluster: 'shop' }, /^delete cluster shop/, 'lyon/shop'),
   { ...typed('cluster.label', { cluster: 'shop', node: 'node-2', taints: 'gpu:NoSchedule' }, /^set gpu:NoSchedule= in/), needsKubernetes: true },
   typed('policy.set', { voters: 'node-1\nnode-2' }, /^set the policy: /),
+  typed('portal.set', {}, /^trust the portal/, 'lyon'),
   typed('recovery.set', { keys: KEY }, /recovery key/, 'lyon'),
   { ...typed('time.assert', {}, /^set the site's time forward/), isRefused: true },
   { ...typed('token.mint', { uses: '3', expires_ms: '7d' }, /join token/), except: (action) => ({ ...action['token.mint'], token: '' }) },

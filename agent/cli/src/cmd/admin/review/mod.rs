@@ -2,6 +2,7 @@
 
 mod findings;
 mod journal;
+pub(in crate::cmd) mod portal;
 pub mod revert;
 mod settings;
 mod sso;

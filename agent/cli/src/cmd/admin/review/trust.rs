@@ -110,6 +110,7 @@ pub(super) fn item_name(action: &Action) -> Option<String> {
         Action::RelayRegister { key, .. } => format!("org/{}", short_key(key)),
         Action::BundleFloor { driver, .. } => format!("bundle-floor/{driver}"),
         Action::PolicySet { .. } => "policy".to_owned(),
+        Action::PortalSet { .. } => "portal".to_owned(),
         Action::RecoverySet { .. } => "recovery".to_owned(),
         Action::SsoSet { .. } | Action::SsoKeys { .. } | Action::SsoRemove { .. } => sso::ITEM.to_owned(),
         _ => return None,
@@ -134,6 +135,7 @@ fn value(action: &Action, trust: &TrustState) -> Option<Action> {
             Action::BundleFloor { driver: driver.clone(), version: trust.floors().get(driver).cloned() }
         }
         Action::PolicySet { .. } => Action::PolicySet { policy: trust.policy().clone() },
+        Action::PortalSet { .. } => Action::PortalSet { trusted: trust.trusts_portal() },
         Action::RecoverySet { .. } => {
             Action::RecoverySet { recovery: trust.recovery(Millis(u64::MAX)).cloned() }
         }
@@ -212,6 +214,9 @@ fn decide(action: &Action, earlier: Option<Action>, now: &TrustState, scope: &Sc
                 } else {
                     Decision::revert(Action::PolicySet { policy })
                 }
+            }
+            (Action::PortalSet { trusted: true }, _) => {
+                Decision::Keep("reverting it would lower a protection")
             }
             (earlier, _) => Decision::revert(earlier),
         },

@@ -88,6 +88,7 @@ export const TOPICS: Record<string, Partial<Record<ActionName, string>>> = {
   },
   'Policy and intents': {
     'policy.set': 'Edit the policy',
+    'portal.set': 'Trust the portal',
     'recovery.set': 'Set recovery keys',
     'intent.cancel': 'Withdraw an intent',
     'intent.release': 'Release a held intent',

@@ -152,6 +152,15 @@ export const TRUST_ORDERS: OrderSpecs = {
     command: 'qb relay remove',
     args: (a) => [a.key],
   },
+  'portal.set': {
+    withoutHistory: true,
+    // A lock takes more than this order.
+    unavailable: ({ site }) => (site.trust.trustsPortal ? 'The site trusts its portal already. The page Policy says how to lock it.' : null),
+    derived: { trusted: () => true },
+    confirm: () => '',
+    warning: () => "Whoever controls the relay's pages could then become root on the machines. A later lock cannot undo that.",
+    command: 'qb site unlock',
+  },
   'recovery.set': {
     withoutHistory: true,
     // The old keys are not preset: a thief of an owner's key may have chosen them.

@@ -76,7 +76,7 @@ export function Upgrade({ c }: { c: ClusterView }) {
       <Card title="Newer versions" note={`${c.name} has ${c.version}`}>
         <p class="pad muted">
           {versions.length === 0
-            ? 'The site has no bundle of a newer version.'
+            ? 'The site has no newer version yet.'
             : 'An upgrade runs preflight, takes a backup, and upgrades the control plane before the workers. Its plan shows which pods would block a drain.'}
         </p>
         <ul class="entries">

@@ -1,5 +1,6 @@
 // The steps that bring the first machines into a site: registration, installation, authorization.
 
+import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NodeView } from '../../api/schema.ts';
 import { TextField } from '../../dialogs/controls.tsx';
@@ -103,8 +104,15 @@ function Machine({ node, typed, set }: { node: NodeView; typed: string; set(text
   );
 }
 
-/** `founder` is the id of the machine that must be among the first, because this computer is connected to it. */
-export function Authorize({ setup, task, waiting, founder }: { setup: Setup; task: Task; waiting: NodeView[]; founder: string | undefined }) {
+interface AuthorizeProps {
+  waiting: NodeView[];
+  /** The id of the machine that must be among the first, because this computer is connected to it. */
+  founder: string | undefined;
+  /** Draws the button for the ids of the machines whose words match; they are null while none can be authorized. */
+  button(ids: string[] | null, label: string): ComponentChildren;
+}
+
+export function Authorize({ waiting, founder, button }: AuthorizeProps) {
   const [typed, setTyped] = useState<Record<string, string>>({});
   const [search, setSearch] = useState('');
   if (waiting.length === 0) return <p class="muted">No machine is waiting.</p>;
@@ -113,14 +121,16 @@ export function Authorize({ setup, task, waiting, founder }: { setup: Setup; tas
   const drawn = waiting.filter(({ name }) => name.includes(search.trim())).slice(0, DRAWN);
   return (
     <>
-      <Cmd on="each machine">sudo qb-agent id</Cmd>
-      <p class="muted fld">It must print the site's words, and six words of the machine. Type the last two for each machine that you want to authorize.</p>
+      <p class="muted fld">
+        The installation prints the site's words and six words of the machine; <code>sudo qb-agent id</code> prints them again. Type the last two for each
+        machine that you want to authorize.
+      </p>
       {waiting.length > DRAWN || search ? <Filter label="Search the machines" hint={`Search ${plural(waiting.length, 'machine')}`} value={search} set={setSearch} /> : null}
       <ul>
         {drawn.map((node) => <Machine key={node.id} node={node} typed={typed[node.id] ?? ''} set={(text) => setTyped((all) => ({ ...all, [node.id]: text }))} />)}
       </ul>
       <p class="row wrap">
-        <TaskButton task={task} request={nodes.length > 0 && !missing ? { authorize: { site: setup.id, nodes } } : null}>Authorize {plural(nodes.length, 'machine')}</TaskButton>
+        {button(nodes.length > 0 && !missing ? nodes : null, `Authorize ${plural(nodes.length, 'machine')}`)}
         {missing ? <span class="muted">The site is founded on {missing.name}, so that machine must be among them.</span> : null}
       </p>
     </>

@@ -1,53 +1,24 @@
 // The checklist from no site to a ready cluster.
 
-import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo } from 'preact/hooks';
-import { SiteData, useLive } from '../../state/data.ts';
+import type { OrgView } from '../../api/schema.ts';
+import { Resource, SiteData, useLive } from '../../state/data.ts';
 import { isMember } from '../../state/filter.ts';
 import { plural } from '../../state/format.ts';
 import { offline } from '../../state/freshness.ts';
 import { openSteps, type Setup, type Step } from '../../state/newsite.ts';
 import { useQuery, useTask } from '../../state/tasks.ts';
 import { siteAt, terminal } from '../../state/terminal.ts';
-import { Cmd, Link, PageHead, Status } from '../../ui/parts.tsx';
+import { Cmd, Link, Loading, PageHead } from '../../ui/parts.tsx';
 import { NewFleetLink } from '../../ui/setuplinks.tsx';
-import { TaskOutcome, Unanswered } from '../../ui/task.tsx';
+import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
 import { NewFleet } from '../tasks/newfleet.tsx';
+import { TrustedChecklist } from '../trusted/checklist.tsx';
+import { NewTrustedSite } from '../trusted/newsite.tsx';
 import { Attach, FirstCluster } from './cluster.tsx';
 import { CreateSite } from './create.tsx';
+import { Item, type ItemProps } from './item.tsx';
 import { Authorize, Install, Register } from './machines.tsx';
-
-const TITLES = {
-  create: 'Create the site',
-  register: 'Register at the relay',
-  install: 'Install the agent',
-  authorize: 'Authorize the machines',
-  cluster: 'Create the first cluster',
-  attach: 'Attach nodes',
-};
-
-interface ItemProps {
-  step: keyof typeof TITLES;
-  state: 'done' | 'current' | 'later';
-  note?: string | undefined;
-  /** Null if there is nothing to do in this step. */
-  children?: ComponentChildren;
-}
-
-/** A step. One that is done can be opened again, for further machines. */
-function Item({ step, state, note, children }: ItemProps) {
-  const status = <Status tone={state === 'done' ? 'ok' : 'act'}>{note ?? (state === 'done' ? 'done' : 'next')}</Status>;
-  const head = <><h2 class="grow">{TITLES[step]}</h2>{state === 'later' ? null : status}</>;
-  return (
-    <li class="card" aria-current={state === 'current' ? 'step' : undefined}>
-      {children ? (
-        <details open={state === 'current'}><summary class="ch">{head}</summary><div class="cb">{children}</div></details>
-      ) : (
-        <div class="ch">{head}</div>
-      )}
-    </li>
-  );
-}
 
 function Checklist({ setup }: { setup: Setup }) {
   const { id } = setup;
@@ -93,7 +64,13 @@ function Checklist({ setup }: { setup: Setup }) {
           <Install setup={setup} silence={silence} />
         </Item>
         <Item {...item('authorize')} note={isFounded ? members : undefined}>
-          {waiting.length > 0 && <Authorize setup={setup} task={task} waiting={waiting} founder={isFounded || setup.relay ? undefined : site?.door.node} />}
+          {waiting.length > 0 && (
+            <Authorize
+              waiting={waiting}
+              founder={isFounded || setup.relay ? undefined : site?.door.node}
+              button={(ids, label) => <TaskButton task={task} request={ids && { authorize: { site: id, nodes: ids } }}>{label}</TaskButton>}
+            />
+          )}
         </Item>
         <Item {...item('cluster')} note={cluster?.name}>{isFounded && !cluster && <FirstCluster site={id} home={home} task={task} nodes={nodes} />}</Item>
         <Item {...item('attach')} note={cluster && `${cluster.name}: ${cluster.state}`}>{cluster && <Attach home={home} cluster={cluster} />}</Item>
@@ -126,15 +103,20 @@ const Elsewhere = () => (
   <>
     <PageHead title="Set up a site on your computer" />
     <section class="card pad">
-      <p>
-        This page cannot create or found a site. That takes the owner's permanent key, and the server that delivers this page could make it sign
-        anything with that key.
-      </p>
+      <p>This page cannot create or found a locked site. That takes the owner's permanent key, which no web page may use.</p>
       <p class="gap">Open the portal on your own computer instead. It keeps the key there, and guides you from the name to the first cluster.</p>
       <Cmd on="your computer">qb portal</Cmd>
     </section>
   </>
 );
+
+/** Only a relay has orgs, and only there can a browser create a site. */
+function NewAtDoor() {
+  const orgs = useMemo(() => new Resource<OrgView[]>('/v1/orgs', 60_000), []);
+  const all = useLive(orgs);
+  if (all) return <NewTrustedSite invitation={null} orgs={all.map(({ name }) => name)} />;
+  return orgs.problem.value?.status === 404 ? <Elsewhere /> : <Loading resource={orgs} what="your orgs" />;
+}
 
 /** `id` is that of a site, `new`, or `fleet` for the form that creates or adds a fleet. */
 export function SetupPage({ id }: { id: string }) {
@@ -143,7 +125,9 @@ export function SetupPage({ id }: { id: string }) {
   }, [id]);
   return (
     <main class="main narrow" id="main" tabIndex={-1}>
-      {id === 'fleet' ? <NewFleet /> : !terminal.value ? <Elsewhere /> : id === 'new' ? <NewSite /> : <KnownSite key={id} id={id} />}
+      {id === 'fleet' ? <NewFleet />
+        : terminal.value ? (id === 'new' ? <NewSite /> : <KnownSite key={id} id={id} />)
+        : id === 'new' ? <NewAtDoor /> : <TrustedChecklist key={id} id={id} locked={<Elsewhere />} />}
     </main>
   );
 }

@@ -1,6 +1,6 @@
 // An entry of a fleet's log: see consensus/model/src/fleet/entry.
 
-import { ActionForm, type Actions, type KeyClass, type Label, LabelForm, type NewKey, NewKeyForm, type Recovery, RevokeReasonForm, type Role, RoleForm } from '../actions.ts';
+import { ActionForm, type Actions, type Label, LabelForm, type NewKey, NewKeyForm, type Recovery, RevokeReasonForm, type Role, RoleForm } from '../actions.ts';
 import { base64url, type Bytes, unbase64 } from '../bytes.ts';
 import { type Founder, founders } from '../charter.ts';
 import { digestOf, FLEET_ENTRY } from '../dsse.ts';
@@ -10,7 +10,7 @@ import { HOUR } from '../members.ts';
 import { key, name, siteId, text } from '../names.ts';
 import { byKey, count, type Form, int, obj, oneOf, set } from '../schema.ts';
 import { strict } from '../strict.ts';
-import { kindOf, verify } from '../verify.ts';
+import { kindOf, type SignerClass, verify } from '../verify.ts';
 import { SelectorForm } from './selector.ts';
 import { listOf, type Step, StepForm } from './step.ts';
 
@@ -146,7 +146,7 @@ export async function readFleetEntry(envelope: Envelope): Promise<FleetEntry> {
 }
 
 /** Those whom `find` knows and who have signed, once for each key. Without `coversPlace`, only the proposal inside is signed. */
-export async function entrySigners<T extends { class: KeyClass }>(entry: FleetEntry, find: (key: string) => T | null): Promise<(T & { coversPlace: boolean })[]> {
+export async function entrySigners<T extends { class: SignerClass }>(entry: FleetEntry, find: (key: string) => T | null): Promise<(T & { coversPlace: boolean })[]> {
   const valid = new Map<string, T & { coversPlace: boolean }>();
   for (const { keyid, sig } of entry.envelope.signatures) {
     const by = keyid.slice(keyid.indexOf(':') + 1);

@@ -13,7 +13,7 @@ import { People } from './people.ts';
 import { matches } from './selector.ts';
 
 /** Orders by which a fleet could lift its limits. */
-const RESERVED = /^(admin|key|policy|recovery|sso)\.|^fleet\.(join|limit)$|^site\.(recover|restore)$/;
+const RESERVED = /^(admin|key|policy|portal|recovery|sso)\.|^fleet\.(join|limit)$|^site\.(recover|restore)$/;
 
 /** The founder of a site that starts by itself, and what the charter lets it sign besides the founding. */
 export interface Bootstrap {
