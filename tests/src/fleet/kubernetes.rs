@@ -320,6 +320,8 @@ impl Host {
             "process (sd-pam)",
             // The agent's own, whether its node is in a cluster or not.
             "qb /var/lib/qb/agent/",
+            // It belongs to the site, and appears some time after the machine is authorized.
+            "qb /var/lib/qb/exec/uses-permits",
             // systemd makes it for any unit of qb, and keeps it while one is loaded.
             "unit qb.slice ",
             // The executor lists the pending updates now and then.

@@ -199,6 +199,13 @@ fn kubectl(life: &mut Life) -> Result<()> {
 /// Directories that new agents add to a member of a cluster, and that must go when it leaves.
 const OF_NODE_SERVICES: [&str; 4] =
     ["/var/lib/qb/exec/services", "/var/lib/qb/balancer", "/run/qb/balancer", "/run/qb/network"];
+/// What this tree's package has and released ones lack, outside `/usr`: its configuration for needrestart.
+const OF_THE_PACKAGE: [&str; 4] = [
+    "file d 755 /etc/needrestart",
+    "file d 755 /etc/needrestart/conf.d",
+    "file f 644 /etc/needrestart/conf.d/qb.conf",
+    "file f 644 /var/lib/dpkg/info/qb-agent.conffiles",
+];
 
 /// Agents of an older release become this tree's, while the pods that they do not carry answer every request. What
 /// comes after this stage is ordered of a cluster that the old one made.
@@ -229,8 +236,9 @@ fn agents(life: &mut Life) -> Result<()> {
     for (host, old) in &pictures {
         let now = life.host(*host).picture()?;
         let own = |line: &&String| {
-            ["qb ", "file f 644 /usr/", "file f 755 /usr/"].iter().any(|w| line.starts_with(w))
-                && !OF_NODE_SERVICES.iter().any(|path| line.contains(path))
+            let is_ours = ["qb ", "file f 644 /usr/", "file f 755 /usr/"].iter().any(|w| line.starts_with(w))
+                || OF_THE_PACKAGE.contains(&line.trim_end());
+            is_ours && !OF_NODE_SERVICES.iter().any(|path| line.contains(path))
         };
         let kept = life.before.get_mut(host).context("a picture")?;
         kept.extend(now.difference(old).filter(own).cloned());
