@@ -309,7 +309,8 @@ pub enum HostAction {
         /// The version of Kubernetes.
         version: Version,
     },
-    /// Deletes the adopted backup, which holds all secrets of the cluster. Check: it does not exist.
+    /// Restarts kube-proxy with this cluster's endpoint, and deletes the adopted backup, which holds all secrets of the
+    /// cluster. Check: it does not exist.
     DropAdopted,
     /// Waits until this node's own API server reports that it is ready. Check: it does.
     AwaitApi {

@@ -49,7 +49,7 @@ impl Compiler<'_> {
             let (name, version) = (self.me.host.clone(), self.order.version.clone());
             actions.extend([
                 host("delete the node objects of the lost machines", HostAction::OnlyNode { name, version }),
-                host("delete the adopted backup", HostAction::DropAdopted),
+                host("restart kube-proxy and delete the adopted backup", HostAction::DropAdopted),
             ]);
         }
         if self.release.has_super_admin() {

@@ -18,6 +18,7 @@ use crate::host::Host;
 use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
+use crate::kubernetes::api::kubectl;
 use crate::lifecycle::join::kube::{FILES, INHERITED, IdentityFile, PKI};
 use crate::service::progress::StepError;
 
@@ -142,7 +143,13 @@ pub(crate) fn is_dropped(host: &Host) -> Result<bool, StepError> {
     Ok(open(&folder(executor(host)?, &host.cluster))?.is_none())
 }
 
-pub(crate) fn drop_adopted(host: &Host) -> Result<(), StepError> {
+/// Restarts kube-proxy, then deletes the adopted backup, so that an interrupted step does both again.
+///
+/// The restored DaemonSet can start its pod before kubeadm has put this cluster's endpoint into its ConfigMap. kube-proxy
+/// reads its kubeconfig only once, and would go on asking a lost machine: no Service would work.
+pub(crate) async fn finish(host: &Host) -> Result<(), StepError> {
+    let args = ["delete", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-proxy", "--wait=false"];
+    host.programs.run(kubectl(host, args)?).await?.success("kubectl delete pods", super::REMEDY)?;
     let all = executor(host)?.join(ADOPTED);
     let Some(dir) = open(&all)? else { return Ok(()) };
     dir.remove_tree(&rel_path(host.cluster.as_str())?).map_err(|e| StepError::disk(all.display(), &e))

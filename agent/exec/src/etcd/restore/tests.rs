@@ -88,6 +88,10 @@ impl Played {
                 self.nodes.lock().unwrap().retain(|n| n != name);
                 ok("")
             }
+            ("kubectl", [_, "delete", "pods", ..]) => {
+                self.asked.lock().unwrap().push(args.join(" "));
+                ok("")
+            }
             ("kubectl", [_, "get", "configmap", ..]) => {
                 ok(r#"{"metadata":{"resourceVersion":"7"},"data":{}}"#)
             }
@@ -306,6 +310,9 @@ async fn a_cluster_begins_with_what_root_put_beside_the_executor() {
     }
     assert_eq!(*machine.played.nodes.lock().unwrap(), ["h1"]);
     assert!(!adopted.exists(), "its secrets are gone");
+    let asked = machine.played.asked.lock().unwrap();
+    let restarts = |call: &String| call.contains("delete pods") && call.contains("k8s-app=kube-proxy");
+    assert!(asked.iter().any(restarts), "kube-proxy still has the lost machine's address: {asked:?}");
 }
 
 #[tokio::test]

@@ -216,7 +216,7 @@ pub(crate) async fn apply(host: &Host, action: &HostAction) -> Result<(), StepEr
         HostAction::OnlyNode { name, version } => {
             restore::adopt::remove_other_nodes(host, name, version).await
         }
-        HostAction::DropAdopted => restore::adopt::drop_adopted(host),
+        HostAction::DropAdopted => restore::adopt::finish(host).await,
         HostAction::HandBack { step } => crate::lifecycle::hand_back::apply(host, step).await,
         HostAction::Adoption { step } => crate::lifecycle::adoption::on_host::apply(host, step).await,
         HostAction::RestartPart { part, limit_s } => {
