@@ -84,9 +84,11 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let since = first.shell("date +%s%3N")?.stdout.trim().parse()?;
     let ordered = Instant::now();
     qb(first, &["cluster", "backup", MAIN, "--yes"])?.ended(0)?;
-    let digest = first.eventually(LATE, "another machine keeps the backup", |host| copied(host, since))?;
-    qb(first, &["backup", "save", &digest, "-o", FILE])?.ended(0)?;
+    first.eventually(LATE, "another machine keeps the backup", |host| copied(host, since))?;
     first.eventually(LATE, "S3 has the same backup", |host| {
+        // A backup by schedule may follow the ordered one at once, and `fetch` takes the newest.
+        let digest = copied(host, since)?;
+        host.shell(&format!("rm -f {FILE} /root/fetched; qb backup save {digest} -o {FILE}"))?;
         at_target(host, &s3, "fetch", &format!("{MAIN} -o /root/fetched && cmp /root/fetched {FILE}"))
     })?;
     eprintln!("from the order of a backup to its copy at S3: {:.1} s", ordered.elapsed().as_secs_f32());
