@@ -65,7 +65,7 @@ fn story(f: &mut Fixture, relay: &mut Relay) -> Result<()> {
     recover(f, &words)
 }
 
-fn look(f: &Fixture, name: &str) -> Result<()> {
+fn screenshot_and_check(f: &Fixture, name: &str) -> Result<()> {
     f.browser.picture(&pictures().join(format!("trusted-{name}.png")))?;
     access::check(f, name)
 }
@@ -80,7 +80,7 @@ fn create_site(f: &mut Fixture, relay: &Relay) -> Result<String> {
     b.click(SOON, "label", "Do not trust it")?;
     b.find(SOON, "code", "qb portal")?;
     let words = b.describe_trusted_site("lyon", "mira")?;
-    look(f, "question")?;
+    screenshot_and_check(f, "question")?;
 
     // The invitation is used and the charter is signed, but the site is not registered.
     b.js(DECLINE, &[json!(1)])?;
@@ -88,7 +88,7 @@ fn create_site(f: &mut Fixture, relay: &Relay) -> Result<String> {
     b.shows(SOON, "The prompt was cancelled")?;
     b.click(SOON, "button", "Create the site")?;
     b.find(SOON, "code", "sha256sum")?;
-    look(f, "install")?;
+    screenshot_and_check(f, "install")?;
     let file = b.js(ENROLMENT, &[])?;
     std::fs::create_dir_all(&f.site.dir)?;
     std::fs::write(&f.site.enrolment, file.as_str().context("there is no enrolment file")?)?;
@@ -104,7 +104,7 @@ fn authorize(f: &mut Fixture) -> Result<()> {
         })?;
         f.browser.type_last_words(&agent.spec.name, &words)?;
     }
-    look(f, "authorize")?;
+    screenshot_and_check(f, "authorize")?;
     f.browser.click(SOON, "button", "Authorize 3 machines")?;
     eventually(SOON * 2, "all three vote", || {
         let site = f.get("")?;
@@ -116,7 +116,7 @@ fn authorize(f: &mut Fixture) -> Result<()> {
 
 fn create_cluster(f: &mut Fixture) -> Result<()> {
     f.browser.find(SOON, "select", small_release::VERSION)?;
-    look(f, "cluster")?;
+    screenshot_and_check(f, "cluster")?;
     f.browser.click(SOON, "button", "Create the cluster")?;
     f.browser.find(SOON * 2, "button", "Choose the nodes")?;
     let cluster = f.get("/clusters/main")?;
@@ -150,7 +150,7 @@ fn run_shown(f: &Fixture, part: &str, more: &[&str]) -> Result<qb_tests::command
 fn lock(f: &mut Fixture) -> Result<()> {
     f.browser.go(&format!("{}/lyon/policy", f.door))?;
     f.browser.click(SOON, "summary", "Lock the site")?;
-    look(f, "lock")?;
+    screenshot_and_check(f, "lock")?;
     run_shown(f, "key new", &["--no-passphrase"])?;
     let (b, qb) = (&f.browser, &f.site.qb);
     b.js(CATCH_DOWNLOAD, &[])?;

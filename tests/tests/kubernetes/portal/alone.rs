@@ -52,8 +52,11 @@ fn await_ready(fleet: &Fleet, host: &Host, version: Version) -> Result<()> {
 
 fn to_a_pod(fleet: &Fleet, host: &Host, relay: &Relay, mirror: &Mirror, b: &mut Browser) -> Result<()> {
     // The hosts reach no registry, so the pod runs an image of Kubernetes.
-    let image =
-        mirror.images.iter().find(|name| name.contains("/pause:")).context("there is no image of pause")?;
+    let image = mirror
+        .images
+        .iter()
+        .find(|name| name.contains("/pause:"))
+        .context("the mirror has no pause image")?;
     let (manifest, _) = MANIFEST.split_once("\n        command:").context("the manifest has no command")?;
     b.on_every_page(COUNT_CLICKS)?;
     let begun = Instant::now();
