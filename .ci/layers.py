@@ -28,6 +28,7 @@ NEVER = {
     # ring, which hashes bundles, names getrandom; PLACES forbids the use of that and of ring::rand.
     "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile"]
     + ["qb-queue", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
+    "qb-orders": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-consensus": ["libp2p*", "axum*", "hyper*", "qb-mesh", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-mesh": RAFT + ["axum*", "qb-consensus", "qb-queue", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-portal": RAFT + ["libp2p*", "qb-mesh", "qb-consensus", "qb-queue", "qb-drivers", "qb-exec"],
@@ -61,6 +62,7 @@ PLACES = [
     ("a pure crate touches no system", "consensus/model/src", r"\bstd::(fs|env|process|thread|os)\b", {"mutant.rs"}),
     ("a pure crate draws no random numbers", "agent/drivers/src", r"\bgetrandom\b|\bring::(?!digest::)", set()),
     ("a pure crate touches no system", "agent/drivers/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
+    ("a pure crate touches no system", "agent/orders/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
     ("the package builder touches no system outside its program", "packaging/src",
      r"\bstd::(fs|env|process|thread|os|net|time)\b", {"bin/qb-package.rs"}),
     (

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use qb_drivers::groups::rollout::Rollout;
 use qb_model::action::{Action, Holder};
+use qb_model::basics::driver::capabilities;
 use qb_model::command::Command;
 use qb_model::fleet::step::Step;
 use qb_model::plan::fleet::{self, Observed, Observer, Obstacle};
@@ -131,7 +133,14 @@ impl Observer for Leader<'_> {
 
     fn observe(&self, intents: &[Digest], with_health: bool) -> Observed {
         let node = &self.services.node;
-        let now = node.site_now();
-        fleet::observe(self.state, &node.board(), intents, with_health, now)
+        let (now, board) = (node.site_now(), node.board());
+        match fleet::observe(self.state, &board, intents, with_health, now) {
+            // Only the drivers know what a group means for a node.
+            Observed::Healthy if with_health => (self.state.clusters().values())
+                .filter(|cluster| capabilities(cluster.driver.as_str()).kubernetes)
+                .find_map(|cluster| Rollout::of(self.state, &board, cluster, now).unfinished())
+                .map_or(Observed::Healthy, Observed::Unhealthy),
+            other => other,
+        }
     }
 }

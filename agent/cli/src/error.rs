@@ -205,6 +205,17 @@ impl From<qb_model::IdError> for CliError {
     }
 }
 
+impl From<qb_orders::Error> for CliError {
+    fn from(error: qb_orders::Error) -> Self {
+        let exit = match error.kind {
+            qb_orders::ErrorKind::Usage => Exit::Usage,
+            qb_orders::ErrorKind::Refused => Exit::Refused,
+            qb_orders::ErrorKind::Unreachable => Exit::Unreachable,
+        };
+        Self { remedy: error.remedy, ..Self::new(exit, clean(&error.text)) }
+    }
+}
+
 impl From<qb_release::BuildError> for CliError {
     fn from(error: qb_release::BuildError) -> Self {
         let exit = match error.kind {

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use qb_model::words::words;
 use qb_model::{Digest, Millis, SiteId};
+pub use qb_orders::nearest;
 
 /// Longest text from outside that is printed, in characters. No field of the API is longer.
 const MAX_CHARS: usize = 4096;
@@ -201,12 +202,6 @@ pub fn quoted(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', "'\\''"))
-}
-
-/// The most similar of some names, if one is similar enough to be a typing error.
-pub fn nearest<'a>(name: &str, among: &[&'a str]) -> Option<&'a str> {
-    let scored = among.iter().map(|known| (strsim::jaro_winkler(name, known), *known));
-    scored.filter(|(score, _)| *score > 0.75).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, known)| known)
 }
 
 /// The six words that stand for a site's id, for people to compare.

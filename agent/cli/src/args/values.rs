@@ -5,48 +5,11 @@ use std::time::Duration;
 use qb_model::Version;
 use qb_model::preflight::Severity;
 use qb_model::units::{self, Unit};
+pub use qb_orders::ReleaseVersion;
 
 /// An oldest version on the command line; `None` removes the limit.
 #[derive(Debug, Clone)]
 pub struct Oldest(pub Option<Version>);
-
-/// A version of Kubernetes on the command line.
-#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
-pub enum ReleaseVersion {
-    /// This one.
-    Exact(Version),
-    /// The newest patch of this minor version: 35 for 1.35.
-    #[display("1.{minor}")]
-    Newest {
-        /// The minor version.
-        minor: u32,
-    },
-}
-
-impl ReleaseVersion {
-    /// The version, if it names its patch.
-    pub fn exact(&self) -> Option<&Version> {
-        match self {
-            Self::Exact(version) => Some(version),
-            Self::Newest { .. } => None,
-        }
-    }
-
-    /// Whether it is this version, or its minor version.
-    pub fn matches(&self, version: &Version) -> bool {
-        match self {
-            Self::Exact(own) => own == version,
-            Self::Newest { minor } => version.as_str().starts_with(&format!("1.{minor}.")),
-        }
-    }
-
-    /// The newest of `versions` that matches. A release candidate counts only if no release matches.
-    pub fn newest<'a>(&self, versions: impl IntoIterator<Item = &'a Version>) -> Option<&'a Version> {
-        let is_release = |version: &Version| !version.as_str().contains('-');
-        let matching = versions.into_iter().filter(|version| self.matches(version));
-        matching.max_by(|a, b| is_release(a).cmp(&is_release(b)).then_with(|| a.precedence(b)))
-    }
-}
 
 /// Reads the code of a finding that may be ignored.
 pub(crate) fn finding_code(text: &str) -> Result<String, String> {
@@ -77,14 +40,7 @@ fn without_v(text: &str) -> &str {
 /// # Errors
 /// The text is not a version.
 pub fn release_version(text: &str) -> Result<ReleaseVersion, qb_model::IdError> {
-    let digits = |part: &str| part.bytes().all(|c| c.is_ascii_digit()).then(|| part.parse().ok()).flatten();
-    match without_v(text).strip_prefix("1.").and_then(digits) {
-        Some(minor) => Ok(ReleaseVersion::Newest { minor }),
-        None => version(text).map(ReleaseVersion::Exact).map_err(|error| qb_model::IdError {
-            rule: "a version such as 1.35.8, or 1.35 for its newest patch",
-            ..error
-        }),
-    }
+    text.parse()
 }
 
 /// Reads an oldest version, or `none`.

@@ -1,43 +1,27 @@
 //! The intent of a change, as it will be signed.
 
-use qb_model::action::Action;
-use qb_model::intent::{Anchor, Expect, Intent, ObjectRef};
-use qb_model::trust::required;
-use qb_model::{Generation, IntentId, Millis};
+use qb_model::action::{Action, Role};
+use qb_model::intent::{Anchor, Intent, ObjectRef};
 use qb_portal::view::Head;
 
 use crate::context::session::Session;
-use crate::error::{CliError, sentence};
+use crate::error::CliError;
+use crate::proof::verified::Snapshot;
 use crate::random::random;
 use crate::text::now;
 
 use super::Change;
 use super::author::Author;
 
-/// How long an intent is valid, in milliseconds: enough for a slow network and a clock that is some minutes off.
-const LIFE_MS: u64 = 15 * 60_000;
-
-fn new_id(now: Millis) -> Result<IntentId, CliError> {
-    let random = random::<16>()?;
-    Ok(ulid::Ulid::from_parts(now.0, u128::from_le_bytes(random)).to_string().parse()?)
-}
-
-/// The expectations of an intent, sorted by the object's text. Removals expect no generation.
-fn expectations(action: &Action, generations: &[(ObjectRef, Generation)], head: &Head) -> Vec<Expect> {
-    let class = required(action);
-    let mut all: Vec<Expect> = Vec::new();
-    if !class.removal {
-        let generation = |(object, generation): &(ObjectRef, Generation)| Expect::Generation {
-            object: object.clone(),
-            generation: *generation,
-        };
-        all.extend(generations.iter().map(generation));
+impl Author {
+    fn signing_now(&self) -> Result<qb_orders::Author, CliError> {
+        Ok(qb_orders::Author {
+            admin: self.admin.admin.clone(),
+            is_one_of_several_owners: self.admin.role == Role::Owner && self.has_other_owners,
+            now: now(),
+            random: random()?,
+        })
     }
-    if class.names_trust {
-        all.push(Expect::Trust { hash: head.trust });
-    }
-    all.sort_by_key(|e| e.object().to_string());
-    all
 }
 
 impl Session<'_> {
@@ -46,32 +30,18 @@ impl Session<'_> {
     /// # Errors
     /// The change exceeds a limit of the format.
     pub fn draft(&self, change: &Change, author: &Author, head: &Head) -> Result<Intent, CliError> {
-        self.draft_expecting(&change.action, &[], author, head)
+        let place = (self.site.config.id, Anchor { index: head.index, hash: head.hash }, head.trust);
+        Ok(qb_orders::plain_intent(place, &change.action, Vec::new(), &author.signing_now()?)?)
     }
 
-    /// The intent of an action that holds only while objects have these generations.
-    pub(super) fn draft_expecting(
+    /// The intent with the anchor, the generations and the lifetime that follow from the verified site.
+    pub(super) fn anchored(
         &self,
         action: &Action,
-        generations: &[(ObjectRef, Generation)],
+        expect: &[ObjectRef],
         author: &Author,
-        head: &Head,
+        site: &Snapshot,
     ) -> Result<Intent, CliError> {
-        let issued_ms = now();
-        let intent = Intent {
-            v: 1,
-            site: self.site.config.id,
-            id: new_id(issued_ms)?,
-            by: author.admin.admin.clone(),
-            issued_ms,
-            expires_ms: issued_ms.plus(LIFE_MS),
-            anchor: Anchor { index: head.index, hash: head.hash },
-            after: None,
-            expect: expectations(action, generations, head),
-            action: action.clone(),
-            note: None,
-        };
-        intent.check().map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-        Ok(intent)
+        Ok(site.signing().intent(action, expect, &author.signing_now()?)?)
     }
 }

@@ -5,16 +5,15 @@
 
 use qb_model::action::Action;
 use qb_model::fields::{self, ObjectId};
-use qb_model::intent::{Intent, ObjectRef};
+use qb_model::intent::Intent;
 use qb_model::proofs::verified::SignedOrder;
-use qb_model::trust::revocation;
+use qb_orders::label_guard;
 use qb_portal::view::IntentView;
 
 use super::author::Author;
-use super::{Change, code, is_conflict, owners};
+use super::{Change, code, is_conflict};
 use crate::context::session::Session;
 use crate::error::{CliError, Exit, sentence};
-use crate::proof::snapshot::label_guard;
 use crate::proof::verified::{Need, Snapshot};
 
 /// How often a whole object is built again while others change other fields of it.
@@ -123,29 +122,5 @@ impl Session<'_> {
             .map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         site.check_complete_for(&action)?;
         self.anchored(&action, label_guard(&action).as_slice(), author, site).map(|it| self.queueable(it))
-    }
-
-    /// The intent with the anchor, the generations and the lifetime that follow from the verified site.
-    pub(super) fn anchored(
-        &self,
-        action: &Action,
-        expect: &[ObjectRef],
-        author: &Author,
-        site: &Snapshot,
-    ) -> Result<Intent, CliError> {
-        let generations = Vec::from_iter(
-            expect.iter().filter_map(|object| Some((object.clone(), site.expected(action, object)?))),
-        );
-        let mut intent = self.draft_expecting(action, &generations, author, &site.anchor())?;
-        if author.admin.role == qb_model::action::Role::Owner && author.has_other_owners {
-            owners::prepare(&mut intent, &site.trust)?;
-        }
-        revocation::prepare(&mut intent, &site.trust);
-        // The site cannot check the anchor of a very late revocation, and only the anchor proves this node's name.
-        if matches!(&intent.action, Action::NodeRevoke { node, .. } if site.newly_named.contains(node)) {
-            // Without any note, it would count as that of an earlier release, and the node would get no successor.
-            intent.note = Some("valid until it expires".to_owned());
-        }
-        Ok(intent)
     }
 }

@@ -9,7 +9,6 @@ pub mod confirm;
 pub mod draft;
 mod form;
 pub mod outcome;
-pub mod owners;
 pub mod plan;
 mod proposal;
 pub mod proposer;
@@ -59,6 +58,11 @@ impl Change {
             confirm: Confirm::YesNo,
             command: command.into(),
         }
+    }
+
+    /// The change of a planned order.
+    pub fn of(order: qb_orders::Order, command: impl Into<String>) -> Self {
+        Self { expect: order.expect, ..Self::new(order.action, command) }
     }
 
     /// Whether the plan is printed before the user confirms, as for destructive changes.

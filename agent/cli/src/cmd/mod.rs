@@ -28,6 +28,7 @@ pub mod man;
 pub mod node;
 pub mod overview;
 pub mod package;
+mod planning;
 pub mod policy;
 pub mod portal;
 pub mod preflight;

@@ -1,7 +1,12 @@
 //! `qb policy`: the rules that owners set for a site.
 
-use qb_model::action::{Action, Eligible, Policy};
+use std::collections::BTreeSet;
+
+use qb_model::NodeId;
+use qb_model::action::{Eligible, Policy};
 use qb_model::fields::ObjectId;
+use qb_model::fleet::step::PolicyChanges;
+use qb_orders::{Request, Site};
 
 use crate::args::values;
 use crate::change::Change;
@@ -11,7 +16,7 @@ use crate::proof::audit;
 use crate::text::{clean, names, span};
 
 use super::node::find::find_member;
-use super::setting;
+use super::{planning, setting};
 
 /// The verbs of `qb policy`.
 #[derive(Debug, clap::Subcommand)]
@@ -84,9 +89,9 @@ async fn set(session: &mut Session<'_>, args: &PolicySetArgs) -> Result<(), CliE
     loop {
         let (before, nodes) = (session.verified().await?, super::checked::nodes(session).await?);
         let old = before.trust.policy();
-        let policy = with_changes(old.clone(), args, |name| find_member(&nodes, name).map(|n| n.id))?;
-        let error = match session.change(&Change::new(Action::PolicySet { policy }, command_line(args))).await
-        {
+        let request = args.request(|name| find_member(&nodes, name).map(|node| node.id))?;
+        let order = planning::only(planning::plan(&request, &Site::verified(&before)?)?)?;
+        let error = match session.change(&Change::of(order, command_line(args))).await {
             Ok(Some(view)) => return session.finish(&view, "the policy is set", Some("qb policy show")),
             Ok(None) => return Ok(()),
             Err(error) => error,
@@ -128,46 +133,41 @@ pub fn command_line(args: &PolicySetArgs) -> String {
     out
 }
 
-/// The policy with the settings of the command line.
-///
-/// # Errors
-/// A node does not exist.
-pub fn with_changes(
-    mut policy: Policy,
-    args: &PolicySetArgs,
-    node: impl Fn(&str) -> Result<qb_model::NodeId, CliError>,
-) -> Result<Policy, CliError> {
-    if let Some(owners) = args.owners_needed {
-        policy.owners_needed = owners;
+impl PolicySetArgs {
+    /// Their request. `node` finds the key of a named voter.
+    ///
+    /// # Errors
+    /// Those of `node`.
+    pub(super) fn request(
+        &self,
+        node: impl Fn(&str) -> Result<NodeId, CliError>,
+    ) -> Result<Request, CliError> {
+        let voters = match self.voters.as_slice() {
+            [] => None,
+            [all] if all == "all" => Some(Eligible::All),
+            names => {
+                let nodes: BTreeSet<_> = names.iter().map(|name| node(name)).collect::<Result<_, _>>()?;
+                Some(Eligible::Nodes { nodes: Vec::from_iter(nodes) })
+            }
+        };
+        Ok(Request::SetPolicy(PolicyChanges {
+            owners_needed: self.owners_needed,
+            cosigned: actions(&self.cosigned),
+            anchor_max_age_ms: self
+                .anchor_max_age
+                .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            voters,
+            browser_actions: actions(&self.browser_actions),
+        }))
     }
-    if let Some(age) = args.anchor_max_age {
-        policy.anchor_max_age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    }
-    match args.voters.as_slice() {
-        [] => {}
-        [all] if all == "all" => policy.voters = Eligible::All,
-        names => {
-            let mut nodes: Vec<_> = names.iter().map(|n| node(n)).collect::<Result<_, _>>()?;
-            nodes.sort_unstable();
-            nodes.dedup();
-            policy.voters = Eligible::Nodes { nodes };
-        }
-    }
-    replace_list(&mut policy.browser_actions, &args.browser_actions);
-    replace_list(&mut policy.cosigned, &args.cosigned);
-    Ok(policy)
 }
 
-/// Replaces a list of actions. An empty argument leaves it as it is, and `none` clears it.
-fn replace_list(list: &mut Vec<String>, args: &[String]) {
-    match args {
-        [] => {}
-        [none] if none == "none" => list.clear(),
-        actions => {
-            *list = actions.to_vec();
-            list.sort_unstable();
-            list.dedup();
-        }
+/// A typed list of actions, which `none` clears; nothing if the flag was not given.
+fn actions(typed: &[String]) -> Option<Vec<String>> {
+    match typed {
+        [] => None,
+        [none] if none == "none" => Some(Vec::new()),
+        all => Some(Vec::from_iter(BTreeSet::from_iter(all.iter().cloned()))),
     }
 }
 

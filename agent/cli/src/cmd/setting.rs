@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_model::action::{Action, Standing};
+use qb_model::action::Action;
 use qb_model::fields::{self, Changes, ObjectId, Values};
 use qb_model::proofs::verified::{Origin, VerifiedSite};
 use tokio::time::Instant;
@@ -33,13 +33,6 @@ pub(super) fn given<const N: usize>(flags: [(&str, Option<String>); N]) -> Chang
     given.map(|(field, value)| (field.to_owned(), value)).collect()
 }
 
-/// The values after the changes.
-pub(super) fn apply(mut values: Values, changes: &Changes) -> Values {
-    values.retain(|field, _| !changes.contains_key(field));
-    values.extend(changes.iter().filter_map(|(field, value)| Some((field.clone(), value.clone()?))));
-    values
-}
-
 /// Whether the values include all these changes.
 pub(super) fn includes(values: &Values, changes: &Changes) -> bool {
     changes.iter().all(|(field, value)| values.get(field) == value.as_ref())
@@ -48,14 +41,6 @@ pub(super) fn includes(values: &Values, changes: &Changes) -> bool {
 /// The intent that changed an object last.
 pub(super) fn origin<'a>(site: &'a VerifiedSite, object: &ObjectId) -> Option<&'a Origin> {
     site.objects.get(object)?.origin()
-}
-
-/// Whether a compromised key signed an intent, and owners have neither released it nor closed the key's review.
-pub(super) fn needs_review(site: &VerifiedSite, intent: &Origin) -> bool {
-    let is_review = |(stored, origin): (Standing, &Origin)| {
-        matches!(stored, Standing::KeyReviewed(key) if intent.keys.contains(&key)) && !site.is_held(origin)
-    };
-    site.is_held(intent) && !site.standing().any(is_review)
 }
 
 /// Whether a change that repeats an object's verified values can be skipped. It cannot if records are missing, or if a

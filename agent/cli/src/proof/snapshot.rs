@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use qb_model::action::Action;
-use qb_model::fields::{self, ObjectId};
-use qb_model::ids::Generation;
-use qb_model::intent::ObjectRef;
+use qb_model::intent::Anchor;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{Millis, NodeId};
+use qb_orders::Signing;
 use qb_portal::view::Head;
 
 use crate::error::CliError;
@@ -35,15 +34,6 @@ pub struct Snapshot {
     pub(super) is_from_relay: bool,
     /// The members and relays that a checkpoint covers.
     pub(super) confirmed: BTreeSet<NodeId>,
-}
-
-/// The object by whose generation sites of every release notice that a whole set of labels is outdated.
-pub(crate) fn label_guard(action: &Action) -> Option<ObjectRef> {
-    match action {
-        Action::NodeLabel { node, .. } => Some(ObjectRef::Node(*node)),
-        Action::ClusterLabel { cluster, .. } => Some(ObjectRef::Cluster(cluster.clone())),
-        _ => None,
-    }
 }
 
 impl std::ops::Deref for Snapshot {
@@ -83,35 +73,16 @@ impl Snapshot {
         qb_model::plan::level::Rise::of(action, self.level).map(|rise| rise.warning())
     }
 
-    /// The generation that an intent expects of an object; none if the site is not to check it.
-    pub(crate) fn expected(&self, action: &Action, object: &ObjectRef) -> Option<Generation> {
-        let verified = self.generation(object);
-        match object {
-            ObjectRef::Admin(_) => Some(verified.unwrap_or_default()),
-            _ if label_guard(action).is_some() => verified,
-            _ if !action.named_fields().is_empty() => None,
-            // The order waits for an offline site, which would refuse an outdated generation.
-            _ if self.is_from_relay && self.incomplete.is_some() => None,
-            // The door may withhold the cluster's creation. The site refuses 0 for a cluster that exists.
-            ObjectRef::Cluster(name) if !self.clusters.contains_key(name) => {
-                Some(verified.unwrap_or_default())
-            }
-            _ => verified,
+    /// What an intent is built from.
+    pub(crate) fn signing(&self) -> Signing<'_> {
+        Signing {
+            site: &self.site,
+            anchor: Anchor { index: self.anchor.index, hash: self.anchor.hash },
+            trust: self.anchor.trust,
+            incomplete: self.incomplete.as_deref(),
+            is_from_relay: self.is_from_relay,
+            newly_named: &self.newly_named,
         }
-    }
-
-    /// Whether an action holds only typed values, or the site is sure to refuse it if its other values are outdated.
-    fn tolerates_missing_records(&self, action: &Action) -> bool {
-        if let Some(object) = label_guard(action) {
-            return self.generation(&object).is_some();
-        }
-        let is_typed = !action.named_fields().is_empty()
-            || matches!(
-                action,
-                Action::ClusterGrant(_) | Action::AlertSilence(_) | Action::AlertAcknowledge(_)
-            );
-        // Below this level the leader may be of release 0.2, which does not check for changes after the anchor.
-        is_typed || (self.level >= fields::LEVEL && self.anchor.hash == self.head.hash)
     }
 
     /// Checks that an action does not replace a value that this computer may not know.
@@ -119,18 +90,6 @@ impl Snapshot {
     /// # Errors
     /// Records are missing, and the action could undo one of them unnoticed.
     pub fn check_complete_for(&self, action: &Action) -> Result<(), CliError> {
-        if self.is_from_relay && self.tolerates_missing_records(action) {
-            return Ok(());
-        }
-        match (&self.incomplete, ObjectId::of(action)) {
-            (Some(why), Some(object)) if !fields::removes(action) => {
-                let object = object.describe(&self.site);
-                Err(CliError::unreachable(format!(
-                    "Cannot verify the {object}, so nothing was signed. {why}"
-                ))
-                .remedy("try again when the site is online, or connect to one of its machines with --door"))
-            }
-            _ => Ok(()),
-        }
+        Ok(self.signing().check_complete_for(action)?)
     }
 }

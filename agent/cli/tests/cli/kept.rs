@@ -2,9 +2,7 @@
 
 use qb_cli::access::kubeconfig::server;
 use qb_cli::args::values::load_balancer;
-use qb_cli::cmd::bundle::addon::catalogue;
 use qb_cli::cmd::cluster::ClusterCommand;
-use qb_cli::cmd::cluster::addon::upgrade::before_upgrade;
 use qb_cli::cmd::cluster::addon::{AddonCommand, manifest_lines, table};
 use qb_cli::cmd::cluster::label::taint_changes;
 use qb_cli::cmd::cluster::show::labels_and_addons;
@@ -189,41 +187,6 @@ fn the_list_and_the_page() {
     );
     shown.addons = addons.to_vec();
     assert!(labels_and_addons(&shown, &clock(), &Paint::PLAIN).contains("dns"));
-}
-
-#[test]
-fn an_upgrade_takes_along_the_add_ons_that_need_it() {
-    let steps = |kubernetes: &str, next: &str, has: &[(&str, &str, Option<&str>)]| {
-        let mut view = cluster(
-            &"c1".parse().unwrap(),
-            &"kubeadm".parse().unwrap(),
-            &kubernetes.parse().unwrap(),
-            Digest([9; 32]),
-        );
-        view.addons.extend(has.iter().map(|&(name, version, minors)| AddonView {
-            version: version.parse().ok(),
-            kubernetes: minors.map(str::to_owned),
-            ..addon(name, AddonState::Applied, false, "")
-        }));
-        match before_upgrade(&catalogue(None).unwrap(), &view, &next.parse().unwrap()) {
-            Ok(steps) => {
-                steps.iter().map(|(name, version)| format!("{name} {version}")).collect::<Vec<_>>().join(", ")
-            }
-            Err(error) => error.text,
-        }
-    };
-    let (traefik, cilium) = (("traefik", "3.6.12", Some("1.21-")), ("cilium", "1.17.18", Some("1.29-1.32")));
-    assert_eq!(steps("1.31.2", "1.32.0", &[cilium, traefik]), "");
-    assert_eq!(steps("1.32.0", "1.33.0", &[cilium, traefik]), "cilium 1.18.12, cilium 1.19.6");
-    assert_eq!(steps("1.35.0", "1.36.2", &[("calico", "3.31.7", Some("1.32-1.35"))]), "calico 3.32.1");
-    assert!(
-        steps("1.36.2", "1.37.0", &[("calico", "3.32.1", Some("1.34-1.36"))]).contains("no version for both")
-    );
-    assert_eq!(
-        steps("1.36.2", "1.37.0", &[("calico", "3.32.1", None)]),
-        "",
-        "it was set with --any-kubernetes"
-    );
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! The texts that documents are shown as: golden, character by character.
 
 use qb_cli::args::PlanMode;
-use qb_cli::args::values::ReleaseVersion;
 use qb_cli::cmd::cluster::backup::{check_signed, find_backup};
 use qb_cli::cmd::cluster::follow::{Goal, check_stopped, reached, timed_out};
-use qb_cli::cmd::cluster::upgrade::{check_version, find_for, find_version};
+use qb_cli::cmd::cluster::upgrade::find_for;
 use qb_cli::cmd::{alert, cluster, doctor, node, overview, preflight};
 use qb_cli::error::{CliError, Exit};
 use qb_cli::out::findings::findings;
@@ -389,7 +388,7 @@ fn a_restore_takes_the_id_that_is_shown_and_the_digest_of_the_copy() {
 }
 
 #[test]
-fn the_bundle_of_an_upgrade_is_of_the_driver_and_the_version() {
+fn the_bundle_of_an_upgrade_is_of_the_driver_and_accepted() {
     let c = attached();
     let bundle = |n: u8, name: &str, publisher: Option<&str>| BundleView {
         digest: Digest([n; 32]),
@@ -413,13 +412,6 @@ fn the_bundle_of_an_upgrade_is_of_the_driver_and_the_version() {
         let error = find_for(&all, &text, &c).unwrap_err();
         assert!(error.lines()[0].contains(said), "{:?}", error.lines());
     }
-    let version = |text: &str| text.parse::<qb_model::Version>().unwrap();
-    assert!(check_version(&version("1.37.0"), &ReleaseVersion::Exact(version("1.37.0"))).is_ok());
-    assert_eq!(find_version(&all, &version("1.37.0"), &c).unwrap().digest, Digest([1; 32]));
-    let error = find_version(&all, &version("1.37.1"), &c).unwrap_err();
-    assert!(error.lines()[0].starts_with("The site has no bundle of"), "{:?}", error.lines());
-    let error = check_version(&version("1.37.0"), &ReleaseVersion::Exact(version("1.37.1"))).unwrap_err();
-    assert_eq!(error.lines()[0], "The bundle has version 1.37.0, not 1.37.1.");
 }
 
 #[test]

@@ -152,6 +152,13 @@ impl Rollout {
         all.filter(|(member, step, _)| !member.effective.groups.is_empty() || *step != GroupStep::Applied)
             .collect()
     }
+
+    /// The first member that lacks something of its groups, and why; none once all have everything.
+    pub fn unfinished(&self) -> Option<String> {
+        let (member, _, text) =
+            self.statuses().into_iter().find(|(_, step, _)| *step != GroupStep::Applied)?;
+        Some(format!("the groups are not applied on {}: {text}", member.listed.host))
+    }
 }
 
 /// `has_check` says that some check was reported. If it is not the current one, a removal may still be on its way.

@@ -309,10 +309,11 @@ fn a_node_counts_as_done_only_after_a_current_check() {
     let pending = vec![PendingNode { host: "h1".to_owned(), has_failed: true, text: String::new() }];
     all.checks = Some(vec![GroupCheck { desired: all.desired(), pending }]);
     assert_eq!(steps(&all), [GroupStep::Applied, GroupStep::Failed]);
+    assert!(all.unfinished().unwrap().starts_with("the groups are not applied on h1"));
     all.members.iter_mut().for_each(|member| member.effective = Effective::default());
     assert_eq!(steps(&all), [GroupStep::Waiting; 2], "the removal has not been checked");
     all.checks = Some(Vec::new());
-    assert_eq!(steps(&all), []);
+    assert_eq!((steps(&all), all.unfinished()), (Vec::new(), None));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use addon::is_mergeable;
-pub(crate) use implied::Choice;
+pub use implied::Choice;
 pub use order::{MAX_STEPS, Order, Part};
 pub use policy::PolicyChanges;
 pub(crate) use relations::Footprint;

@@ -9,7 +9,7 @@ pub use health::observe;
 
 use super::text;
 use crate::basics::ids::{Digest, Millis};
-use crate::fleet::queue::{OpenOrder, stored, until_healthy};
+use crate::fleet::queue::{OpenOrder, StepState, stored, until_healthy};
 use crate::fleet::step::{Footprint, Step};
 use crate::judgement::judge::Verdict;
 use crate::orders::action::{Action, Holder, SAME_VERSION_LEVEL, SITE_WINDOW};
@@ -127,6 +127,7 @@ fn plan_step(
         Decision::Wait(why) => return Err(Obstacle::Wait(why)),
         Decision::Settle { step, verdict } => {
             if let Verdict::Pass(verified) = *verdict {
+                check_earlier_steps(state, order, number, observer)?;
                 check_window(state, order, number, observer)
                     .map_err(|what| Obstacle::Wait(format!("waits {what}")))?;
                 holders = observer.prepare(&step, &verified.intent().action)?;
@@ -135,6 +136,32 @@ fn plan_step(
         Decision::Omit | Decision::Unchanged | Decision::Close(..) => {}
     }
     Ok(FleetCommand::Step { order: order.seq, step: number, holders })
+}
+
+/// Checks that the nodes have finished the steps of this order that the step with this number [awaits](Footprint::awaits).
+fn check_earlier_steps(
+    state: &SiteState,
+    order: &OpenOrder,
+    number: usize,
+    observer: &dyn Observer,
+) -> Result<(), Obstacle> {
+    // An add-on or an upgrade that was replaced since has no result.
+    let is_current = |intent: &Digest| {
+        state.clusters().values().any(|cluster| {
+            let addons = cluster.wanted_addons().map(|(_, addon)| addon.cites);
+            addons.chain(cluster.upgrade.as_ref().map(|it| it.cites)).any(|cites| cites.digest == *intent)
+        })
+    };
+    let awaited = order.steps[..number].iter().filter_map(|(earlier, outcome)| match outcome {
+        StepState::Applied(intent) if order.steps[number].0.awaits(earlier) => Some(*intent),
+        _ => None,
+    });
+    let awaited = Vec::from_iter(awaited.filter(is_current));
+    match (!awaited.is_empty()).then(|| observer.observe(&awaited, false)) {
+        Some(Observed::Working(why)) => Err(Obstacle::Wait(why)),
+        Some(Observed::Failed(why)) => Err(Obstacle::Fail(why)),
+        _ => Ok(()),
+    }
 }
 
 /// Only the leader checks windows, because replicas may have different tables of time zones.

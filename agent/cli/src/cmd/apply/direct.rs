@@ -1,22 +1,25 @@
 //! Applies files without a template, site by site. The difference is a list of ordinary commands, so it is checked, signed
 //! and audited as if somebody had typed them.
 
-use qb_drivers::options::Options;
 use qb_model::Name;
 use qb_model::action::Action;
+use qb_model::basics::driver::KUBEADM;
+use qb_orders::{Bundle, Site, Software};
 use qb_portal::view::NodeView;
 use serde_json::json;
 
 use super::addon_secrets::Unsealed;
 use super::applications::Applications;
+use super::carry_out::carry_out_all;
 use super::difference::{self, Step};
 use super::file::SiteFile;
-use super::{export, grouping, plan_digest, review};
+use super::{compare, export, grouping, plan_digest, review};
 use crate::args::{Globals, PlanMode};
+use crate::cmd::bundle::addon::catalogue;
+use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
-use crate::cmd::node::NodeCommand;
-use crate::cmd::{Command, cluster, help, node, policy};
+use crate::cmd::{Command, help, node, planning};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
@@ -55,6 +58,42 @@ fn is_current(ctx: &Ctx, name: &str) -> bool {
     charter.is_ok_and(|charter| charter.body().name.as_str() == name)
 }
 
+/// The verified site, with what its description has from the door, and with its nodes named as in files.
+async fn known(session: &Session<'_>, is: &SiteFile, nodes: &[NodeView]) -> Result<Site, CliError> {
+    let mut site = planning::site(session).await?;
+    for own in &mut site.nodes {
+        if let Some(view) = nodes.iter().find(|view| view.id == own.id) {
+            own.name = node::find::name_of(view, nodes);
+        }
+    }
+    site.nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    for (name, cluster) in &mut site.clusters {
+        let Some(now) = is.clusters.get(name.as_str()) else { continue };
+        let version = now.version.as_deref().and_then(|version| version.parse().ok());
+        cluster.upgrading_to = version.filter(|version| *version != cluster.version);
+        cluster.is_adopted = now.adopted.is_some();
+    }
+    Ok(site)
+}
+
+/// The accepted bundles for those clusters whose described version is not the present one.
+async fn bundles(session: &Session<'_>, is: &SiteFile, wanted: &SiteFile) -> Result<Vec<Bundle>, CliError> {
+    let mut all: Vec<Bundle> = Vec::new();
+    for (name, spec) in wanted.clusters.iter().filter(|(_, spec)| spec.version.is_some()) {
+        let now = is.clusters.get(name);
+        let driver = spec.driver.as_deref().or(now.and_then(|now| now.driver.as_deref()));
+        let driver = driver.unwrap_or(KUBEADM).trim().to_lowercase();
+        if now.is_none_or(|now| now.version != spec.version)
+            && all.iter().all(|it| it.name.as_str() != driver)
+        {
+            let stored =
+                signed::bundles(session, Wanted { name: Some(&driver), ..Wanted::default() }).await?;
+            all.extend(planning::accepted(&stored).into_iter().filter(|it| it.name.as_str() == driver));
+        }
+    }
+    Ok(all)
+}
+
 async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError> {
     let (mut session, mut applications) = (ctx.session().await?, Applications::take(&mut wanted));
     let unsealed = Unsealed::take(&session, &mut wanted).await?;
@@ -74,8 +113,11 @@ async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError>
     }
     resolve_names(&mut wanted, &nodes)?;
     let is = export::describe(&session, &nodes).await?;
-    super::cluster_values::resolve(&session, &is, &mut wanted).await?;
-    let mut steps = difference::steps(is.clone(), &wanted)?;
+    let site = known(&session, &is, &nodes).await?;
+    let (catalogue, bundles) = (planning::sets(&catalogue(None)?), bundles(&session, &is, &wanted).await?);
+    let software = Software { catalogue: &catalogue, bundles: &bundles };
+    compare::resolve(&mut wanted, &site, software)?;
+    let mut steps = difference::steps(&is, &site, software, &wanted)?;
     unsealed.after_attaches(&mut steps);
     Box::pin(applications.plan(&mut session, (&is, &wanted), &mut steps)).await?;
     Box::pin(super::registries::add(&session, (&is, &wanted), &mut steps)).await?;
@@ -100,8 +142,7 @@ async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError>
                 })
             }
             Some(Command::Cluster(ClusterCommand::Set(args))) => {
-                let action =
-                    cluster::options::action(args, &cluster::options::changes(&Options::new(), args)?)?;
+                let action = planning::only(planning::plan(&args.request()?, &Site::default())?)?.action;
                 let warning = verified.level_warning(&action).map(|text| format!("  {text}"));
                 step.differences(&is).into_iter().chain(warning).collect()
             }
@@ -207,76 +248,6 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
     Ok(Exit::Done)
 }
 
-/// Runs the confirmed steps, which were planned for the site as it `is`.
-async fn carry_out_all(
-    ctx: &Ctx,
-    session: &mut Session<'_>,
-    steps: Vec<(Step, Option<Command>)>,
-    mut is: SiteFile,
-    (unsealed, applications): (&Unsealed, &Applications),
-) -> Result<(), CliError> {
-    let changes = plural(steps.len(), "change");
-    // The cluster whose add-ons the previous step may have set, such as its pod network.
-    let mut with_addons = None;
-    for (done, (step, command)) in steps.into_iter().enumerate() {
-        let stopped = |_: &CliError| {
-            ctx.out
-                .hint(&format!("Stopped after {done} of {changes}. Run the same command again to continue."));
-        };
-        if done > 0 {
-            check_unchanged(session, &step, &mut is, with_addons).await.inspect_err(stopped)?;
-        }
-        with_addons = match &command {
-            Some(Command::Cluster(ClusterCommand::Create(args))) => Some(args.cluster.clone()),
-            Some(Command::Cluster(ClusterCommand::Upgrade(args))) => Some(args.cluster.clone()),
-            _ => None,
-        };
-        if let Some(input) = applications.input(&step) {
-            Box::pin(input.set(session)).await.inspect_err(stopped)?;
-            continue;
-        }
-        let manifest = unsealed.manifest(session, &step).await.inspect_err(stopped)?;
-        carry_out(session, command, manifest).await.inspect_err(stopped)?;
-    }
-    Ok(())
-}
-
-/// Refuses a step if the values that it replaces differ from those of the plan. The step is then anchored at what was
-/// compared here, so the site itself refuses it after any later change.
-/// Add-ons that this key has set in the cluster `with_addons` become part of the plan first.
-async fn check_unchanged(
-    session: &mut Session<'_>,
-    step: &Step,
-    planned: &mut SiteFile,
-    with_addons: Option<qb_model::Name>,
-) -> Result<(), CliError> {
-    let key = session.key()?.public;
-    let now = export::describe(session, &export::members(session).await?).await?;
-    if let Some(cluster) = with_addons {
-        let site = session.verified().await?;
-        for (name, (_, origin)) in site.addons(&cluster) {
-            let spec = now.clusters.get(cluster.as_str()).and_then(|now| now.addons.get(name.as_str()));
-            if let Some(spec) = spec.filter(|_| origin.keys.contains(&key)) {
-                planned
-                    .clusters
-                    .entry(cluster.to_string())
-                    .or_default()
-                    .addons
-                    .insert(name.to_string(), spec.clone());
-            }
-        }
-    }
-    if step.replaces_the_same(planned, &now) {
-        return Ok(());
-    }
-    let text = format!(
-        "`{}` was not signed, because it would overwrite a change that was made after the plan.",
-        step.text()
-    );
-    let error = CliError::refused(text).remedy("to see the new difference, repeat the command with --plan");
-    Err(CliError { reason: Some("conflict".to_owned()), ..error })
-}
-
 /// Names every machine as [`node::find::name_in_file`] does.
 fn resolve_names(site: &mut SiteFile, nodes: &[NodeView]) -> Result<(), CliError> {
     let resolve = |name: &str| node::find::name_in_file(nodes, name);
@@ -333,40 +304,4 @@ fn parse(step: &Step) -> Result<Option<Command>, CliError> {
         let why = clean(error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "));
         CliError::failed(format!("{}: {why}.", step.text())).remedy("correct the file")
     })
-}
-
-async fn carry_out(
-    session: &mut Session<'_>,
-    command: Option<Command>,
-    manifest: Vec<String>,
-) -> Result<(), CliError> {
-    match command {
-        Some(Command::Node(NodeCommand::Label { node, labels })) => {
-            node::label::label(session, &node, &labels).await
-        }
-        Some(Command::Cluster(ClusterCommand::Create(args))) => cluster::create::create(session, args).await,
-        Some(Command::Cluster(ClusterCommand::Upgrade(args))) => cluster::upgrade::run(session, &args).await,
-        Some(Command::Cluster(ClusterCommand::Attach(args))) => cluster::attach::run(session, args).await,
-        Some(Command::Cluster(ClusterCommand::Adopt(args))) => {
-            Box::pin(cluster::adopt::adopt(session, args)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Manage(args))) => {
-            Box::pin(cluster::adopt::manage(session, &args)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => {
-            match args.is_of_catalogue() {
-                false => cluster::addon::set_manifest(session, &args, manifest).await,
-                true => cluster::addon::set::run(session, &args).await,
-            }
-        }
-        Some(Command::Cluster(ClusterCommand::Set(args))) => cluster::options::set(session, &args).await,
-        Some(Command::Cluster(ClusterCommand::Group(verb))) => {
-            Box::pin(cluster::group::run(session, &verb)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Registry(verb))) => {
-            Box::pin(cluster::registry::run(session, &verb)).await
-        }
-        Some(Command::Policy(verb)) => policy::run(session, verb).await,
-        other => Box::pin(super::setting_steps::carry_out(session, other)).await,
-    }
 }

@@ -11,7 +11,7 @@ use qb_portal::utoipa::{self, ToSchema};
 use serde::{Deserialize, Serialize};
 
 use super::difference::Step;
-use super::file::{ClusterSpec, SiteFile};
+use super::file::SiteFile;
 use crate::cmd::cluster::group::{self, SetArgs};
 use crate::error::CliError;
 use crate::text::clean;
@@ -108,24 +108,10 @@ pub(super) fn describe(file: &mut SiteFile, site: &VerifiedSite) {
     }
 }
 
-/// The steps for the groups of a cluster that differ.
-///
-/// # Errors
-/// A group is invalid. The error names file and line.
-pub(super) fn steps(
-    cluster: &str,
-    now: Option<&ClusterSpec>,
-    wanted: &SiteFile,
-) -> Result<Vec<Step>, CliError> {
-    let mut all = Vec::new();
-    for (name, spec) in wanted.clusters.get(cluster).into_iter().flat_map(|own| &own.groups) {
-        let locate = |error| wanted.origins.locate(&["clusters", cluster, "groups", name], error);
-        let new = GroupSpec::of(&spec.group(cluster, name).map_err(locate)?);
-        if now.and_then(|now| now.groups.get(name)) != Some(&new) {
-            all.push(Step::new(&["cluster", "group", "set", cluster, name], new.arguments()));
-        }
-    }
-    Ok(all)
+/// The step that sets a group.
+pub(super) fn step(group: &NodeGroup) -> Step {
+    let command = ["cluster", "group", "set", group.cluster.as_str(), group.name.as_str()];
+    Step::new(&command, GroupSpec::of(group).arguments())
 }
 
 /// What a step takes out of a group and adds to it, as indented lines; none for any other step.
@@ -168,7 +154,7 @@ mod tests {
             ("{all: true, labels: {node-role.kubernetes.io/control-plane: ''}}", "reserved for Kubernetes"),
             ("{all: true, taints: ['qb.io/joining:NoSchedule']}", "which is reserved for qb"),
         ] {
-            match steps("prod", is.clusters.get("prod"), &file(wanted)) {
+            match super::super::difference::tests::between(&is, &file(wanted)) {
                 Ok(all) => {
                     let text = |step: &Step| step.arguments.join(" ") + &step.differences(&is).concat();
                     assert_eq!(String::from_iter(all.iter().map(text)), expected, "{wanted}");

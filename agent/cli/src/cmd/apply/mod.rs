@@ -4,18 +4,19 @@
 //! |---|---|
 //! | `file` `export` | the format; describes a site as it is |
 //! | `input` `merge` | reads files and folders; joins their documents |
-//! | `direct` `difference` | without a template: ordinary commands at each site |
-//! | `settings` `signed_settings` `setting_steps` | grants, backups, alerts, healing and maintenance: read, exported, compared |
-//! | `cluster_values` `origins` | minor versions and added endpoints; file and line for errors |
+//! | `compare` | from a description and a site to the requests between them |
+//! | `direct` `difference` `carry_out` | without a template: ordinary commands at each site |
+//! | `settings` `signed_settings` `setting_steps` | grants, backups, alerts, healing and maintenance: read, exported, as commands |
+//! | `origins` | file and line for errors |
 //! | `groups` | groups of nodes |
 //! | `registries` | the section of that name |
 //! | `template` | with a template: one order for the sites of a fleet, and new sites |
 //! | `grouping` | one plan for many sites |
 
 mod addon_secrets;
-mod adoption;
 mod applications;
-mod cluster_values;
+mod carry_out;
+mod compare;
 mod difference;
 mod direct;
 pub(super) mod export;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::difference::Step;
 use super::file::SiteFile;
-use super::template::parse_flags;
+use super::settings::parse_flags;
 use crate::cmd::cluster::registry::wanted::{self, Part};
 use crate::cmd::cluster::registry::{RegistrySetArgs, sign};
 use crate::context::session::Session;

@@ -2,7 +2,7 @@
 
 use qb_model::Name;
 use qb_model::action::Action;
-use qb_model::fields::Values;
+use qb_model::fields::{Changes, Values};
 use qb_portal::view::NodeView;
 
 use super::difference::Step;
@@ -95,34 +95,30 @@ pub(super) fn differences(words: &[&str], is: &SiteFile) -> Option<Vec<String>> 
     Some(lines)
 }
 
-/// The step for a setting without a secret; none if the site has it.
-fn plain(action: &Action, is: &SiteFile, wanted: &SiteFile) -> Option<Step> {
-    // Of a setting that changes field by field, only what the file names and the site does not have is signed.
-    let some = |command: &[&str], mut fields: Values, named: &Values| {
-        let (named, (old, _)) = (spelled(named), current(command, is)?);
-        fields.retain(|field, value| named.contains_key(field) && old.get(field) != Some(value));
-        (!fields.is_empty()).then(|| step(command, fields))
+/// The step for a setting without a secret. Of one that changes field by field, it has only the `changed` ones.
+pub(super) fn of(action: &Action, changed: &Changes) -> Option<Step> {
+    // The name of a signed field can end with its unit.
+    let some = |command: &[&str], mut fields: Values| {
+        fields.retain(|flag, _| {
+            changed.keys().any(|field| field == flag || field.starts_with(&format!("{flag}_")))
+        });
+        step(command, fields)
     };
-    let whole =
-        |command: &[&str], fields: Values| (current(command, is)?.0 != fields).then(|| step(command, fields));
-    match action.inner() {
-        Action::MaintenanceSet(it) => some(&["node", "policy"], signed::maintenance(it), &wanted.maintenance),
-        Action::DrainSet(it) => some(&["node", "drain-policy"], signed::drains(it), &wanted.drains),
-        Action::BackupSchedule(it) => {
-            some(&["backup", "schedule"], signed::schedule(it), &wanted.backups.as_ref()?.schedule)
-        }
-        Action::HealSet(it) => whole(&["heal", "set"], signed::healing(it)),
+    Some(match action.inner() {
+        Action::MaintenanceSet(it) => some(&["node", "policy"], signed::maintenance(it)),
+        Action::DrainSet(it) => some(&["node", "drain-policy"], signed::drains(it)),
+        Action::BackupSchedule(it) => some(&["backup", "schedule"], signed::schedule(it)),
+        Action::HealSet(it) => step(&["heal", "set"], signed::healing(it)),
         Action::AlertThreshold { rule, thresholds } => {
-            whole(&["alert", "threshold", rule.as_str()], signed::thresholds(thresholds.as_ref()?))
+            step(&["alert", "threshold", rule.as_str()], signed::thresholds(thresholds.as_ref()?))
         }
         Action::ClusterGrant(it) => {
-            let namespace = it.namespace.as_ref().map(|namespace| format!("--namespace={namespace}"));
+            let flags = it.namespace.iter().map(|namespace| format!("--namespace={namespace}"));
             let command = ["cluster", "grant", it.cluster.as_str(), it.admin.as_str()];
-            let command = Vec::from_iter(command.into_iter().chain(namespace.as_deref()));
-            whole(&command, Values::from([("role".to_owned(), it.role.clone())]))
+            Step::new(&command, flags.chain([format!("--role={}", it.role)]))
         }
-        _ => None,
-    }
+        _ => return None,
+    })
 }
 
 /// A target or a channel of a file.
@@ -213,8 +209,8 @@ impl Sealed<'_> {
     }
 }
 
-/// Adds the steps for settings to the others. Policies that upgrades follow come first. The rest may name clusters, so it
-/// follows them, and only the security policy comes later.
+/// Checks whom the grants name, and adds the steps for targets and channels. These may name clusters, so they follow the
+/// others, and only the security policy comes later.
 ///
 /// # Errors
 /// An entry is invalid, or its secret cannot be read. The error names file and line.
@@ -224,8 +220,7 @@ pub(super) fn add(
     nodes: &[NodeView],
     can_be_granted: impl Fn(&Name) -> bool,
 ) -> Result<(), CliError> {
-    let actions = settings::actions(wanted)?;
-    for action in &actions {
+    for action in &settings::actions(wanted)? {
         if let Action::ClusterGrant(grant) = action
             && !can_be_granted(&grant.admin)
         {
@@ -238,10 +233,7 @@ pub(super) fn add(
             return Err(wanted.origins.locate(&keys, error));
         }
     }
-    let (first, mut later): (Vec<_>, Vec<_>) = actions
-        .iter()
-        .filter_map(|action| plain(action, is, wanted))
-        .partition(|step| step.arguments[0] == "node");
+    let mut later = Vec::new();
     for (name, fields) in wanted.backups.iter().flat_map(|backups| &backups.targets) {
         let entry =
             Sealed { command: ["backup", "target", "add", name], second: "address", normal: Sealed::target };
@@ -256,7 +248,6 @@ pub(super) fn add(
     }
     let at = steps.iter().position(|step| step.arguments[0] == "policy").unwrap_or(steps.len());
     steps.splice(at..at, later);
-    steps.splice(..0, first);
     Ok(())
 }
 

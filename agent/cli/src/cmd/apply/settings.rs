@@ -5,7 +5,6 @@ use qb_model::action::Action;
 use qb_model::fields::Values;
 
 use super::file::SiteFile;
-use super::template::parse_flags;
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
 use crate::cmd::alert::rules;
 use crate::cmd::backup::target;
@@ -14,6 +13,23 @@ use crate::cmd::heal;
 use crate::cmd::node::policy;
 use crate::error::CliError;
 use crate::text::clean;
+
+/// Parses fields of a file as the flags of a command, so that both take the same values.
+pub(super) fn parse_flags<'a, A: clap::Args + clap::FromArgMatches>(
+    subject: &str,
+    flags: impl IntoIterator<Item = (&'a str, &'a String)>,
+    positional: &[&str],
+) -> Result<A, CliError> {
+    let flags = flags.into_iter().map(|(field, value)| format!("--{}={value}", field.replace('_', "-")));
+    let words = flags.chain(["--"].iter().chain(positional).map(ToString::to_string));
+    let command = A::augment_args(clap::Command::new("qb").no_binary_name(true).disable_help_flag(true));
+    command.try_get_matches_from(words).and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
+        let text = error.to_string().replace("unexpected argument", "unknown field").replace("'--", "'");
+        let why =
+            text.lines().next().unwrap_or_default().trim_start_matches("error: ").trim_end_matches(" found");
+        CliError::failed(format!("{subject}: {why}."))
+    })
+}
 
 /// Parses fields as the flags of a command that has these positional arguments.
 pub(super) fn arguments<A: clap::Args + clap::FromArgMatches>(

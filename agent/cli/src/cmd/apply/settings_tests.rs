@@ -36,6 +36,7 @@ fn plan(texts: &[&str]) -> String {
         |n: u8, name: &str| NodeView::new(NodeId([n; 32]), name.parse().unwrap(), NodeState::Pool, Millis(0));
     let (is, mut steps) = (serde_saphyr::from_str::<SiteFile>(IS).unwrap(), Vec::new());
     let planned = read(folder.path(), texts).and_then(|wanted| {
+        steps = super::super::difference::tests::between(&is, &wanted)?;
         super::add(&mut steps, (&is, &wanted), &[node(1, "a"), node(2, "b")], |who| who.as_str() != "bob")
     });
     let lines = steps.iter().map(|step| step.text() + &step.differences(&is).concat());

@@ -22,7 +22,7 @@ use crate::fleet::FleetSession;
 use crate::local::files;
 use crate::local::keyfile::Kind;
 use crate::proof::audit;
-use crate::text::{clean, nearest};
+use crate::text::clean;
 
 use super::build::{BuildArgs, publisher, signing_key};
 use super::choose::accept;
@@ -81,12 +81,7 @@ pub fn catalogue(folder: Option<&Path>) -> Result<BTreeMap<Name, Known>, CliErro
 
 /// The error for a name that the catalogue lacks.
 pub fn unknown(all: &BTreeMap<Name, Known>, name: &Name) -> CliError {
-    let names: Vec<&str> = all.keys().map(Name::as_str).collect();
-    let near =
-        nearest(name.as_str(), &names).map(|near| format!(" Did you mean {near}?")).unwrap_or_default();
-    CliError::usage(format!("The catalogue has no add-on {name}.{near}")).remedy(
-        "qb cluster addon catalogue; an application of your own is given with --chart, --kustomize or -f",
-    )
+    qb_orders::addon::unknown(all.keys(), name).into()
 }
 
 impl Known {

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use qb_drivers::bundle::{BundleError, Manifest, claimed_keys, packed, peek, signed_by};
 use qb_model::{Digest, Name, PublicKey, Version};
+use qb_orders::{Bundle, Missing};
 use qb_portal::fleet_bundles::{FleetBundleView, PIECE_BYTES, UploadView};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -102,6 +103,31 @@ async fn views(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundleView>, CliErro
 pub async fn stored(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundle>, CliError> {
     let views = views(fleet).await?;
     Ok(views.iter().filter(|view| view.received == view.size).filter_map(FleetBundle::of_view).collect())
+}
+
+/// Bundles as a plan chooses from them.
+pub(in crate::cmd) fn for_plan<'a>(bundles: impl IntoIterator<Item = &'a FleetBundle>) -> Vec<Bundle> {
+    let mut all = Vec::from_iter(bundles);
+    all.sort_by_key(|it| (super::signed::preference(&it.manifest), it.digest));
+    all.iter()
+        .map(|it| Bundle { digest: it.digest, name: it.name.clone(), version: it.version.clone() })
+        .collect()
+}
+
+/// The error of a plan for a fleet, which words a missing bundle for it.
+pub(in crate::cmd) fn plan_error(error: qb_orders::Error) -> CliError {
+    let Some(Missing { name, version }) = error.missing.as_deref() else { return error.into() };
+    let what =
+        name.strip_prefix("addon-").map_or(format!("--driver {name}"), |addon| format!("--addon {addon}"));
+    let (wanted, typed) = version
+        .as_ref()
+        .map_or((String::new(), "VERSION".to_owned()), |it| (format!(" {it}"), it.to_string()));
+    CliError::usage(format!("The fleet has no bundle of {name}{wanted} by a known publisher.")).remedy(
+        format!(
+            "qb bundle build {what} --version {typed} -o FILE, then: qb fleet bundle push FILE\n\
+         if a colleague built it, name it with --bundle, or in a template add their key under `publishers`",
+        ),
+    )
 }
 
 /// The one digest that begins with `id`.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_drivers::addon_sets;
-use qb_drivers::bundle::{HEAD_BYTES, claimed_keys, peek, signed_by};
+use qb_drivers::bundle::{HEAD_BYTES, Manifest, claimed_keys, peek, signed_by};
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{Digest, Millis, Name, NodeId, Version};
 use qb_portal::paths;
@@ -91,7 +91,12 @@ fn unproved(digest: &Digest) -> CliError {
     .remedy("repeat the command, or connect to another machine with --door")
 }
 
-/// The site's verified bundles, at least the wanted ones, sorted by name, version and the time of their build.
+/// Of the bundles of one version, the one with most architectures is chosen, and then the latest build, which may have fixes.
+pub(in crate::cmd) fn preference(manifest: &Manifest) -> (usize, Millis) {
+    (manifest.architectures().count(), manifest.created_ms)
+}
+
+/// The site's verified bundles, at least the wanted ones, sorted by name, version and [`preference`].
 ///
 /// # Errors
 /// The door lists a wanted bundle that it cannot prove.
@@ -126,8 +131,7 @@ pub(in crate::cmd) async fn bundles(
             return Err(unproved(&bundle.digest));
         }
     }
-    // Of one version the last is chosen, since a later build may have fixes.
-    let built = |digest: &Digest| Some(peek(heads.as_ref()?.get(digest)?).ok()?.1.created_ms);
+    let built = |digest: &Digest| Some(preference(&peek(heads.as_ref()?.get(digest)?).ok()?.1));
     all.sort_by_cached_key(|one| (one.name.clone(), one.version.clone(), built(&one.digest), one.digest));
     Ok(all)
 }

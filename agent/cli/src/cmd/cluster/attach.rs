@@ -1,16 +1,18 @@
 //! `qb cluster attach`. With `-n N` the site proposes nodes, and the user signs exactly those; only `--auto` leaves the
 //! choice to the site after signing.
 
+use qb_model::Name;
 use qb_model::action::{Action, NodeRole, PlacedNode, Placement};
 use qb_model::plan::place::new_control_plane_nodes;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::{Name, NodeId};
+use qb_orders::request::Attach;
+use qb_orders::{Request, Site};
 use qb_portal::view::{NodeState, NodeView, PlanView};
 
 use crate::args::values;
 use crate::change::Change;
-use crate::cmd::checked;
 use crate::cmd::node::find::find;
+use crate::cmd::{checked, planning};
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::marks;
@@ -18,7 +20,6 @@ use crate::prompt::names_or_stdin;
 use crate::sentence::{self, Hosts};
 use crate::text::plural;
 
-use super::expectation;
 use super::follow::{Goal, follow};
 
 /// `qb cluster attach`.
@@ -50,10 +51,24 @@ pub struct AttachArgs {
     pub ignore: Vec<String>,
 }
 
-/// The ignored codes as an intent names them: sorted, each once; `None` if there are none.
-pub fn ignored(codes: &[String]) -> Option<Vec<String>> {
-    let codes: std::collections::BTreeSet<String> = codes.iter().cloned().collect();
-    (!codes.is_empty()).then(|| codes.into_iter().collect())
+impl AttachArgs {
+    /// Their request. `node` says how it names a typed node.
+    ///
+    /// # Errors
+    /// Those of `node`.
+    pub(in crate::cmd) fn request(
+        &self,
+        node: impl Fn(&String) -> Result<String, CliError>,
+    ) -> Result<Request, CliError> {
+        Ok(Request::Attach(Attach {
+            cluster: self.cluster.clone(),
+            control_plane: self.control_plane.iter().map(&node).collect::<Result<_, _>>()?,
+            nodes: self.nodes.iter().map(&node).collect::<Result<_, _>>()?,
+            count: self.count,
+            control_planes: self.control_planes,
+            ignore: self.ignore.clone(),
+        }))
+    }
 }
 
 fn control_plane_count(text: &str) -> Result<u8, String> {
@@ -90,33 +105,6 @@ pub fn command_line(args: &AttachArgs) -> String {
         out.push_str(&format!(" --ignore {}", args.ignore.join(",")));
     }
     out
-}
-
-/// The placement that the command line asks for.
-///
-/// # Errors
-/// A name matches no node or several.
-pub fn placement(args: &AttachArgs, nodes: &[NodeView]) -> Result<Placement, CliError> {
-    let control_plane = args.control_planes.unwrap_or(0);
-    if let Some(count) = args.count {
-        return Ok(Placement::Auto { count, control_plane });
-    }
-    let id = |name: &String| find(nodes, name).map(|n| n.id);
-    let mut control: Vec<NodeId> = args.control_plane.iter().map(id).collect::<Result<_, _>>()?;
-    let mut named: Vec<NodeId> = args.nodes.iter().map(id).collect::<Result<_, _>>()?;
-    control.sort_unstable();
-    control.dedup();
-    named.sort_unstable();
-    named.dedup();
-    named.retain(|n| !control.contains(n));
-    if control.is_empty() {
-        return Ok(Placement::Named { nodes: named, control_plane });
-    }
-    let mut placed: Vec<PlacedNode> =
-        control.into_iter().map(|node| PlacedNode { node, role: NodeRole::ControlPlane }).collect();
-    placed.extend(named.into_iter().map(|node| PlacedNode { node, role: NodeRole::Worker }));
-    placed.sort_by_key(|p| p.node);
-    Ok(Placement::Explicit { nodes: placed })
 }
 
 /// The explicit placement that the site proposes in a plan.
@@ -205,18 +193,15 @@ fn check_roles(
     Err(CliError::failed(text).remedy("name them with --control-plane NODE,NODE"))
 }
 
-/// Checks before signing that all named nodes are in the pool.
+/// The key of the node of the pool that `text` means.
 ///
 /// # Errors
-/// A node is not; the error names its state.
-pub fn check_in_pool(wanted: &Name, requested: &Placement, nodes: &[NodeView]) -> Result<(), CliError> {
-    let named: Vec<&NodeId> = match requested {
-        Placement::Auto { .. } => return Ok(()),
-        Placement::Named { nodes, .. } => nodes.iter().collect(),
-        Placement::Explicit { nodes } => nodes.iter().map(|p| &p.node).collect(),
-    };
-    let taken = nodes.iter().find(|n| named.contains(&&n.id) && n.state != NodeState::Pool);
-    let Some(node) = taken else { return Ok(()) };
+/// There is no such node, or it is not in the pool; the error names its state.
+fn in_pool(wanted: &Name, text: &str, nodes: &[NodeView]) -> Result<String, CliError> {
+    let node = find(nodes, text)?;
+    if node.state == NodeState::Pool {
+        return Ok(node.id.to_string());
+    }
     let (name, word) = (crate::cmd::node::find::name_of(node, nodes), marks::node_word(node.state));
     Err(match (&node.cluster, node.state) {
         (_, NodeState::Waiting) => {
@@ -268,16 +253,15 @@ pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), 
     args.nodes = names_or_stdin(args.nodes)?;
     let (site, nodes) = (session.verified().await?, checked::nodes(session).await?);
     session.api.cluster(&args.cluster).await?;
-    let requested = placement(&args, &nodes)?;
-    check_in_pool(&args.cluster, &requested, &nodes)?;
+    let request = args.request(|text| in_pool(&args.cluster, text, &nodes))?;
+    let order = planning::only(planning::plan(&request, &Site::verified(&site)?)?)?;
+    let Action::ClusterAttach { cluster, placement: requested, ignore } = order.action.clone() else {
+        return Ok(());
+    };
     let hosts: Hosts = nodes.iter().map(|n| (n.id, n.name.clone())).collect();
     let change_of = |placement: Placement| {
-        let ignore = ignored(&args.ignore);
-        let action = Action::ClusterAttach { cluster: args.cluster.clone(), placement, ignore };
-        let mut change = Change::new(action, command_line(&args));
-        change.expect.push(expectation(&args.cluster));
-        change.hosts = hosts.clone();
-        change
+        let action = Action::ClusterAttach { cluster: cluster.clone(), placement, ignore: ignore.clone() };
+        Change { action, hosts: hosts.clone(), ..Change::of(order.clone(), command_line(&args)) }
     };
     let open = matches!(requested, Placement::Auto { .. } | Placement::Named { .. });
     let change = if open && !args.auto {

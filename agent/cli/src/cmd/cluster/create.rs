@@ -4,19 +4,20 @@ use std::str::FromStr;
 
 use clap::builder::ArgPredicate;
 use qb_drivers::addon_sets::{CATALOGUE, Set};
-use qb_drivers::options::Options;
-use qb_model::action::Action;
 use qb_model::settings::{self, ChosenSettings, Cni, Settings, Subnet};
-use qb_model::{Name, Version};
+use qb_model::{Digest, Name};
+use qb_orders::request::{CreateCluster, SetAddon};
+use qb_orders::{Bundle, Catalogue, Request, Site, Software};
 use qb_portal::view::BundleView;
 
 use crate::args::values::{self, ReleaseVersion};
 use crate::change::Change;
 use crate::cmd::bundle::{MirrorArgs, choose};
+use crate::cmd::planning;
 use crate::context::session::Session;
 use crate::error::CliError;
 
-use super::addon::set::{AddonSetArgs, Prepared, Target, prepare};
+use super::addon::set::{Prepared, Target, prepare};
 
 /// The value of `--cni`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,71 +133,90 @@ pub fn chosen_settings(args: &CreateArgs) -> Result<Option<ChosenSettings>, CliE
     }
 }
 
-/// The flags that choose the same settings.
-fn flags(chosen: &ChosenSettings, network: Option<&Name>) -> String {
-    let mut words = String::new();
-    for (flag, network) in [("--pods", chosen.pods), ("--services", chosen.services)] {
-        words.extend(network.map(|network| format!(" {flag} {network}")));
+impl CreateArgs {
+    /// Their request, with the digest of the chosen bundle.
+    ///
+    /// # Errors
+    /// A setting is invalid.
+    pub(in crate::cmd) fn request(&self, bundle: Option<Digest>) -> Result<CreateCluster, CliError> {
+        Ok(CreateCluster {
+            cluster: self.cluster.clone(),
+            driver: self.driver.clone(),
+            version: self.version.clone(),
+            bundle,
+            settings: chosen_settings(self)?,
+            pod_network: self.cni.as_ref().and_then(|network| network.addon.clone()),
+        })
     }
+}
+
+/// The flags that choose the settings of a request, each with its value.
+pub(in crate::cmd) fn flags(new: &CreateCluster) -> Vec<(&'static str, String)> {
+    let Some(chosen) = &new.settings else { return Vec::new() };
+    let networks = [("pods", chosen.pods), ("services", chosen.services)].into_iter();
+    let mut all = Vec::from_iter(networks.filter_map(|(flag, network)| Some((flag, network?.to_string()))));
     for (at, endpoint) in chosen.endpoints.iter().flatten().enumerate() {
         let port = chosen.port.filter(|_| at == 0).map(|port| format!(":{port}")).unwrap_or_default();
-        words.push_str(&format!(" --endpoint {endpoint}{port}"));
+        all.push(("endpoint", format!("{endpoint}{port}")));
     }
-    words
-        .extend(chosen.cni.map(|cni| format!(" --cni {}", network.map_or(cni.to_string(), Name::to_string))));
-    words
+    all.extend(
+        chosen.cni.map(|cni| ("cni", new.pod_network.as_ref().map_or(cni.to_string(), Name::to_string))),
+    );
+    all
 }
 
 pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) -> Result<(), CliError> {
-    let settings = chosen_settings(&args)?;
+    let (ctx, name, typed) = (session.ctx, &args.cluster, args.request(None)?);
     let chosen = choose::choose(session, &args).await?;
     let BundleView { name: driver, digest, version, .. } = chosen.bundle;
-    let network = pod_network(session, &args, &version, settings.as_ref()).await?;
-    let action = Action::ClusterCreate {
-        cluster: args.cluster.clone(),
-        driver: driver.clone(),
-        version,
-        bundle: digest,
-        settings: settings.clone(),
-    };
-    let addon = args.cni.as_ref().and_then(|network| network.addon.as_ref());
-    let words = settings.as_ref().map(|chosen| flags(chosen, addon)).unwrap_or_default();
-    let command = format!("qb cluster create {} --driver {driver} --bundle {digest}{words}", args.cluster);
-    let mut change = Change::new(action, command);
-    change.confirm = chosen.confirm;
-    if let Some(view) = session.change(&change).await? {
-        let next = format!("qb cluster attach {} -n 3", args.cluster);
-        session.finish(&view, &format!("cluster {} is created and empty", args.cluster), Some(&next))?;
-    }
-    match (network, addon) {
-        (Some(_), Some(addon)) if session.ctx.globals.plan.is_some() => {
-            session.ctx.out.hint(&format!("The cluster then gets the add-on {addon}."));
-            Ok(())
+    let words = String::from_iter(flags(&typed).iter().map(|(flag, value)| format!(" --{flag} {value}")));
+    let command = format!("qb cluster create {name} --driver {driver} --bundle {digest}{words}");
+    let (mut site, bundles) = (planning::site(session).await?, [Bundle { digest, name: driver, version }]);
+    let software = Software { catalogue: &Catalogue::new(), bundles: &bundles };
+    let request = Request::CreateCluster(CreateCluster { bundle: Some(digest), ..typed });
+    let (mut change, mut network) = (None, None);
+    for part in qb_orders::expand(&request, &site, software)? {
+        if let Request::SetAddon(wanted) = &part {
+            network = Some(pod_network(session, &site, wanted, &args.mirror).await?);
+        } else {
+            let order = planning::only(qb_orders::plan(&part, &site, software)?)?;
+            site.assume(&order.action);
+            change = Some(Change { confirm: chosen.confirm.clone(), ..Change::of(order, &command) });
         }
-        (Some((target, prepared)), Some(addon)) => {
-            let again =
-                format!("the cluster has no pod network yet: qb cluster addon set {} {addon}", args.cluster);
-            prepared.sign(session, &target, &args.mirror).await.map_err(|error| error.remedy(again))
-        }
-        _ => Ok(()),
     }
+    if let Some(change) = &change
+        && let Some(view) = session.change(change).await?
+    {
+        let next = format!("qb cluster attach {name} -n 3");
+        session.finish(&view, &format!("cluster {name} is created and empty"), Some(&next))?;
+    }
+    let Some((addon, target, prepared)) = network else { return Ok(()) };
+    if ctx.globals.plan.is_some() {
+        ctx.out.hint(&format!("The cluster then gets the add-on {addon}."));
+        return Ok(());
+    }
+    let again = format!("the cluster has no pod network yet: qb cluster addon set {name} {addon}");
+    prepared.sign(session, &target, &args.mirror).await.map_err(|error| error.remedy(again))
 }
 
-/// The add-on that `--cni` names. Its bundle is sent first, so that no cluster is made whose network cannot be had.
+/// The add-on that `--cni` names, for the `site` as it will be. Its bundle is sent first, so that no cluster is made whose
+/// network cannot be had.
 async fn pod_network(
     session: &mut Session<'_>,
-    args: &CreateArgs,
-    kubernetes: &Version,
-    chosen: Option<&ChosenSettings>,
-) -> Result<Option<(Target, Prepared)>, CliError> {
-    let Some(addon) = args.cni.as_ref().and_then(|network| network.addon.as_ref()) else { return Ok(None) };
-    let settings = Settings::of(chosen).map_err(|e| CliError::usage(format!("Invalid settings: {e}.")))?;
-    let (cluster, kubernetes) = (args.cluster.clone(), kubernetes.clone());
-    let target = Target { cluster, kubernetes, settings, options: Options::new(), addons: Vec::new() };
-    let mut prepared =
-        prepare(session, &target, &AddonSetArgs::plain(&args.cluster, addon, None, &args.mirror)).await?;
+    site: &Site,
+    wanted: &SetAddon,
+    mirror: &MirrorArgs,
+) -> Result<(Name, Target, Prepared), CliError> {
+    let mut prepared = prepare(session, site, (wanted, None), mirror).await?;
     if session.ctx.globals.plan.is_none() {
-        prepared.send(session, &args.mirror).await?;
+        prepared.send(session, mirror).await?;
     }
-    Ok(Some((target, prepared)))
+    let (cluster, new) = (wanted.cluster.clone(), &site.clusters[&wanted.cluster]);
+    let target = Target {
+        cluster,
+        kubernetes: new.version.clone(),
+        settings: new.settings.clone(),
+        addons: Vec::new(),
+    };
+    Ok((wanted.addon.clone(), target, prepared))
 }

@@ -2,22 +2,21 @@
 
 use std::time::Duration;
 
-use qb_drivers::options::{self, CIS, CIS_NEEDS, ENCRYPT, KEY, OPTIONS, Options, Published};
+use qb_drivers::options::{OPTIONS, Options};
 use qb_model::Name;
-use qb_model::action::Action;
-use qb_model::care::ClusterOptions;
 use qb_model::fields::{self, Changes, ObjectId};
+use qb_orders::Request;
 use qb_portal::view::ClusterView;
 use serde::Serialize;
 
 use crate::change::Change;
-use crate::cmd::{checked, setting};
+use crate::cmd::{planning, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::poll::until_done;
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::table::{Column, Table};
-use crate::text::{clean, nearest, typed_command};
+use crate::text::{clean, typed_command};
 
 /// How long the command waits: five API servers restart twice.
 const TIME_LIMIT: Duration = Duration::from_secs(20 * 60);
@@ -43,76 +42,31 @@ pub(in crate::cmd) fn current(cluster: &ClusterView) -> Options {
     crate::text::assignments(&cluster.options)
 }
 
-/// The options that the arguments set or reset, given those that the cluster has `now`.
-pub(in crate::cmd) fn changes(now: &Options, args: &SetArgs) -> Result<Changes, CliError> {
-    let mut all = Changes::new();
-    let list = format!("qb cluster options {}", args.cluster);
-    for word in &args.options {
-        let (name, value) = match (word.split_once('='), word.strip_suffix('-')) {
-            (Some((name, value)), _) => (name, Some(value)),
-            (None, Some(name)) => (name, None),
-            (None, None) => {
-                return Err(CliError::usage(format!("{:?} is neither NAME=VALUE nor NAME-.", clean(word)))
-                    .remedy(list));
-            }
-        };
-        let read = options::read(name, value).map_err(|why| {
-            let near = nearest(name, &OPTIONS.map(|row| row.name)).filter(|near| *near != name);
-            let near = near.map(|near| format!(" Did you mean {near}?")).unwrap_or_default();
-            CliError::usage(format!("Cannot set that: {}.{near}", clean(&why))).remedy(&list)
-        })?;
-        if read == (CIS, Some("on".to_owned())) {
-            all.extend(CIS_NEEDS.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))));
-        }
-        all.insert(read.0.to_owned(), read.1);
+impl SetArgs {
+    /// Their request.
+    ///
+    /// # Errors
+    /// An option is malformed.
+    pub(in crate::cmd) fn request(&self) -> Result<Request, CliError> {
+        let options = planning::assignments(&self.options, &format!("qb cluster options {}", self.cluster))?;
+        Ok(Request::SetOptions { cluster: self.cluster.clone(), options, rotate_key: self.rotate_key })
     }
-    if args.rotate_key {
-        let key = Published::wanted_key(&setting::apply(now.clone(), &all));
-        if key == 0 {
-            let remedy = format!("qb cluster set {} {ENCRYPT}=on", args.cluster);
-            return Err(CliError::usage("Secrets are not encrypted, so there is no key.").remedy(remedy));
-        }
-        all.insert(KEY.to_owned(), Some(key.saturating_add(1).to_string()));
-    }
-    Ok(all)
-}
-
-/// The action that makes these changes to the cluster's options.
-pub(in crate::cmd) fn action(args: &SetArgs, changes: &Changes) -> Result<Action, CliError> {
-    let like = ClusterOptions { cluster: args.cluster.clone(), options: Vec::new() };
-    setting::action(&Action::ClusterConfigure(like), changes)
 }
 
 pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
-    let (site, cluster) = (session.verified().await?, checked::cluster(session, &args.cluster).await?);
-    let (before, object) = (current(&cluster), ObjectId::options(&args.cluster));
-    let (changes, list) = (changes(&before, args)?, format!("qb cluster options {}", cluster.name));
-    let wanted = setting::apply(before.clone(), &changes);
-    let minor = cluster
-        .version
-        .to_string()
-        .split('.')
-        .nth(1)
-        .and_then(|minor| minor.parse().ok())
-        .unwrap_or_default();
-    options::check(&wanted, minor)
-        .map_err(|why| CliError::usage(format!("Cannot set that: {}.", clean(&why))).remedy(&list))?;
+    let (site, (known, cluster)) =
+        (session.verified().await?, planning::site_with(session, &args.cluster).await?);
+    let (object, list) = (ObjectId::options(&args.cluster), format!("qb cluster options {}", cluster.name));
+    let plan = planning::plan(&args.request()?, &known)?;
+    let (notes, order) = (plan.notes.clone(), planning::only(plan)?);
+    let (new, named) = (fields::values(&order.action), order.action.named_fields());
+    let changes = Changes::from_iter(named.iter().map(|name| (name.clone(), new.get(name).cloned())));
     let mut accepted_at = site.head.index;
-    if wanted == before && setting::is_settled(&site, &object) {
+    if setting::includes(&current(&cluster), &changes) && setting::is_settled(&site, &object) {
         session.ctx.out.hint("These options are set already.");
     } else {
-        let planes =
-            cluster.members.iter().filter(|member| member.role == qb_model::action::NodeRole::ControlPlane);
-        if planes.count() == 1
-            && changes.keys().any(|name| !options::WITHOUT_RESTART.contains(&name.as_str()))
-        {
-            session
-                .ctx
-                .out
-                .hint("With one control plane node, the API is unavailable while its server restarts. Pods keep running.");
-        }
-        let action = action(args, &changes)?;
-        let Some(view) = session.change(&Change::new(action, typed_command())).await? else { return Ok(()) };
+        notes.iter().for_each(|note| session.ctx.out.hint(note));
+        let Some(view) = session.change(&Change::of(order, typed_command())).await? else { return Ok(()) };
         session.finish(&view, &format!("options of {}", cluster.name), None)?;
         accepted_at = view.index.unwrap_or(u64::MAX);
     }

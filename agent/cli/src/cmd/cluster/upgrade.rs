@@ -2,27 +2,24 @@
 
 use std::path::Path;
 
-use qb_model::action::{Action, SAME_VERSION};
+use qb_model::action::Action;
 use qb_model::basics::driver::capabilities;
-use qb_model::settings::Settings;
 use qb_model::{Digest, Name, Version};
+use qb_orders::request::UpgradeCluster;
+use qb_orders::{Bundle, Request, Software};
 use qb_portal::view::{BundleView, ClusterUpgradeState, ClusterView};
 
 use crate::args::drain::DrainArgs;
 use crate::args::values::{self, ReleaseVersion};
 use crate::change::Change;
 use crate::cmd::bundle::addon::catalogue;
-use crate::cmd::bundle::choose::newest_match;
 use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{MirrorArgs, find, push, release};
-use crate::cmd::checked;
+use crate::cmd::{checked, planning};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::plural;
 
-use super::addon::upgrade::{before_upgrade, take};
-use super::attach::ignored;
-use super::expectation;
+use super::addon::upgrade::take;
 use super::follow::{Goal, follow};
 
 /// `qb cluster upgrade`.
@@ -60,11 +57,17 @@ pub struct UpgradeArgs {
 }
 
 impl UpgradeArgs {
-    /// The codes that the order ignores.
-    pub fn ignored(&self) -> Option<Vec<String>> {
-        let mut codes = self.ignore.clone();
-        codes.extend(self.same_version.then(|| SAME_VERSION.to_owned()));
-        ignored(&codes)
+    /// Their request, with the digest that `--bundle` stands for.
+    pub fn request(&self, bundle: Option<Digest>) -> Request {
+        Request::UpgradeCluster(UpgradeCluster {
+            cluster: self.cluster.clone(),
+            version: self.version.clone(),
+            bundle,
+            same_version: self.same_version,
+            batch: self.batch,
+            ignore: self.ignore.clone(),
+            drain: self.drain.choices(),
+        })
     }
 }
 
@@ -73,187 +76,85 @@ impl UpgradeArgs {
 /// # Errors
 /// No bundle or several match, or the bundle is for another driver, or its publisher is not accepted.
 pub fn find_for(bundles: &[BundleView], text: &str, cluster: &ClusterView) -> Result<BundleView, CliError> {
-    let other = |name: &Name| other_driver(name, cluster);
+    let other = |name: &Name| {
+        let text =
+            format!("The bundle is for driver {name}, but {} has driver {}.", cluster.name, cluster.driver);
+        CliError::usage(text).remedy("qb bundle list")
+    };
     find::find_bundle(bundles, text, cluster.driver.as_str(), other)
 }
 
-/// Finds the site's bundle of a version for a cluster.
-///
-/// # Errors
-/// There is none, or several.
-pub fn find_version(
-    bundles: &[BundleView],
-    version: &Version,
-    cluster: &ClusterView,
-) -> Result<BundleView, CliError> {
-    let fits = |b: &&BundleView| b.name == cluster.driver && b.version == *version && b.publisher.is_some();
-    let found: Vec<&BundleView> = bundles.iter().filter(fits).collect();
-    match found.as_slice() {
-        [one] => Ok((*one).clone()),
-        [] => Err(no_bundle(cluster, version)),
-        several => Err(CliError::usage(format!(
-            "The site has {} of {} {version}.",
-            plural(several.len(), "bundle"),
-            cluster.driver
-        ))
-        .remedy("choose one with --bundle DIGEST: qb bundle list")),
-    }
-}
-
-fn no_bundle(cluster: &ClusterView, version: &dyn std::fmt::Display) -> CliError {
-    CliError::usage(format!("The site has no bundle of {} {version}.", cluster.driver))
-        .remedy("send one: qb bundle push FILE, or --bundle FILE")
-}
-
-fn other_driver(name: &Name, cluster: &ClusterView) -> CliError {
-    CliError::usage(format!(
-        "The bundle is for driver {name}, but {} has driver {}.",
-        cluster.name, cluster.driver
-    ))
-    .remedy("qb bundle list")
-}
-
-/// Checks that a bundle has the requested version.
-///
-/// # Errors
-/// It has another version.
-pub fn check_version(have: &Version, requested: &ReleaseVersion) -> Result<(), CliError> {
-    if requested.matches(have) {
-        return Ok(());
-    }
-    Err(CliError::usage(format!("The bundle has version {have}, not {requested}."))
-        .remedy(format!("use --version {have}, or choose a bundle of {requested}: qb bundle list")))
-}
-
-/// The version that is signed. For a minor version, it is that of `--bundle`, or else the newest patch at the site.
-async fn exact_version(
+/// The bundles to choose from, and the digest that `--bundle` stands for.
+async fn bundles(
     session: &Session<'_>,
     args: &UpgradeArgs,
     cluster: &ClusterView,
-) -> Result<Version, CliError> {
-    if let Some(version) = args.version.exact() {
-        return Ok(version.clone());
+) -> Result<(Vec<Bundle>, Option<Digest>), CliError> {
+    let typed = args.bundle.as_deref();
+    if let Some(path) = typed.map(Path::new).filter(|path| path.is_file()) {
+        let (digest, manifest) = push::peek_file(path)?;
+        return Ok((vec![Bundle { digest, name: manifest.driver, version: manifest.version }], Some(digest)));
     }
-    let wanted = Wanted { name: Some(cluster.driver.as_str()), id: args.bundle.as_deref(), version: None };
-    let version = match args.bundle.as_deref() {
-        Some(file) if Path::new(file).is_file() => push::peek_file(Path::new(file))?.1.version,
-        Some(id) => find_for(&signed::bundles(session, wanted).await?, id, cluster)?.version,
-        None => {
-            let bundles = signed::bundles(session, wanted).await?;
-            let newest = newest_match(&bundles, &cluster.driver, None, Some(&args.version));
-            newest.ok_or_else(|| no_bundle(cluster, &args.version))?.version.clone()
-        }
-    };
-    check_version(&version, &args.version).map(|()| version)
+    let wanted = Wanted { name: Some(cluster.driver.as_str()), id: typed, version: args.version.exact() };
+    let stored = signed::bundles(session, wanted).await?;
+    let named = typed.map(|id| find_for(&stored, id, cluster)).transpose()?;
+    Ok((planning::accepted(&stored), named.map(|bundle| bundle.digest)))
 }
 
-/// The digest of the bundle to upgrade with. A file is sent to the site first, except with `--plan`.
-async fn choose(
-    session: &Session<'_>,
-    args: &UpgradeArgs,
-    cluster: &ClusterView,
-    version: &Version,
-) -> Result<Digest, CliError> {
-    let wanted =
-        Wanted { name: Some(cluster.driver.as_str()), id: args.bundle.as_deref(), version: Some(version) };
-    let Some(named) = &args.bundle else {
-        let (bundles, exact) =
-            (signed::bundles(session, wanted).await?, ReleaseVersion::Exact(version.clone()));
-        return match newest_match(&bundles, &cluster.driver, None, Some(&exact)).filter(|_| args.same_version)
-        {
-            Some(latest) => Ok(latest.digest),
-            None => Ok(find_version(&bundles, version, cluster)?.digest),
-        };
-    };
-    let path = Path::new(named);
-    if !path.is_file() {
-        let bundle = find_for(&signed::bundles(session, wanted).await?, named, cluster)?;
-        check_version(&bundle.version, &args.version)?;
-        return Ok(bundle.digest);
-    }
-    let (digest, manifest) = push::peek_file(path)?;
-    if manifest.driver != cluster.driver {
-        return Err(other_driver(&manifest.driver, cluster));
-    }
-    check_version(&manifest.version, &args.version)?;
-    if session.ctx.globals.plan.is_none() {
+/// The command that makes exactly this upgrade.
+fn command_line(upgrade: &UpgradeCluster) -> String {
+    let UpgradeCluster { cluster, version, batch, .. } = upgrade;
+    let mut line = format!("qb cluster upgrade {cluster} --version {version}");
+    line.extend(upgrade.bundle.map(|bundle| format!(" --bundle {bundle}")));
+    line += &format!(" --batch {batch}");
+    line.extend((!upgrade.ignore.is_empty()).then(|| format!(" --ignore {}", upgrade.ignore.join(","))));
+    line.extend(upgrade.same_version.then_some(" --same-version"));
+    line + &upgrade.drain.flags()
+}
+
+/// `qb cluster upgrade`. A file is sent to the site first, except with `--plan`.
+///
+/// # Errors
+/// The site refuses, or the upgrade stopped since a node failed.
+pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
+    let (ctx, name) = (session.ctx, &args.cluster);
+    let (mut site, cluster) = planning::site_with(session, name).await?;
+    let (bundles, named) = bundles(session, args, &cluster).await?;
+    let catalogue = planning::sets(&catalogue(args.mirror.catalogue.as_deref())?);
+    let software = Software { catalogue: &catalogue, bundles: &bundles };
+    let mut addons = qb_orders::expand(&args.request(named), &site, software)?;
+    let Some(Request::UpgradeCluster(upgrade)) = addons.pop() else { return Ok(()) };
+    let version: Version = upgrade.version.to_string().parse()?;
+    if let Some(path) =
+        args.bundle.as_deref().map(Path::new).filter(|it| it.is_file() && ctx.globals.plan.is_none())
+    {
         let view = push::push(session, path).await?;
-        session.ctx.out.hint(&format!(
+        ctx.out.hint(&format!(
             "Sent bundle {} {} ({}) to the site.",
             view.name,
             view.version,
             view.digest.short()
         ));
     }
-    Ok(digest)
-}
-
-/// `qb cluster upgrade`.
-///
-/// # Errors
-/// The site refuses, or the upgrade stopped since a node failed.
-pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
-    let mut cluster = checked::cluster(session, &args.cluster).await?;
-    let version = exact_version(session, args, &cluster).await?;
-    let addons = before_upgrade(&catalogue(args.mirror.catalogue.as_deref())?, &cluster, &version)?;
-    let bundle = choose(session, args, &cluster, &version).await?;
-    if version == cluster.version && bundle != cluster.bundle {
-        if cluster.adopted.is_some() && args.same_version {
-            return Err(CliError::refused(format!(
-                "{} is adopted, and keeps its own containerd, runc and CNI plugins.",
-                cluster.name
-            ))
-            .remedy("update them with the packages of its machines"));
-        }
-        let is_resumed = cluster.upgrade.as_ref().is_some_and(|upgrade| upgrade.bundle == bundle);
-        if cluster.adopted.is_none() && !args.same_version && !is_resumed {
-            session
-                .ctx
-                .out
-                .hint("To take the containerd, runc and CNI plugins of this bundle, add --same-version.");
-        }
-    }
-    if capabilities(cluster.driver.as_str()).kubernetes
-        && let Some(text) = release::untested(&args.mirror, &version)?
-    {
-        session.ctx.out.hint(&text);
+    if capabilities(cluster.driver.as_str()).kubernetes {
+        release::untested(&args.mirror, &version)?.into_iter().for_each(|text| ctx.out.hint(&text));
     }
     if !addons.is_empty() {
-        take(session, &args.cluster, &addons, &args.mirror).await?;
-        if session.ctx.globals.plan.is_some() {
-            session.ctx.out.hint("The upgrade of the nodes can be planned once these add-ons run.");
+        take(session, &addons, &args.mirror).await?;
+        if ctx.globals.plan.is_some() {
+            ctx.out.hint("The upgrade of the nodes can be planned once these add-ons run.");
             return Ok(());
         }
-        cluster = checked::cluster(session, &args.cluster).await?;
+        site = planning::site_with(session, name).await?.0;
     }
-    let (name, batch) = (args.cluster.clone(), args.batch);
-    let mut command =
-        format!("qb cluster upgrade {name} --version {version} --bundle {bundle} --batch {batch}");
-    if !args.ignore.is_empty() {
-        command.push_str(&format!(" --ignore {}", args.ignore.join(",")));
-    }
-    if args.same_version {
-        command.push_str(" --same-version");
-    }
-    let driver = cluster.driver.clone();
-    let settings = cluster.adopted.map(|_| Settings::adopted()).or(cluster.settings.clone());
-    let settings = settings.as_ref().and_then(Settings::chosen);
-    let (cluster_name, ignore) = (name.clone(), args.ignored());
-    let action = Action::ClusterUpgrade {
-        cluster: cluster_name,
-        driver,
-        version: version.clone(),
-        bundle,
-        batch,
-        settings,
-        ignore,
+    let command = command_line(&upgrade);
+    let plan = qb_orders::plan(&Request::UpgradeCluster(upgrade), &site, software)?;
+    plan.notes.iter().for_each(|note| ctx.out.hint(note));
+    let Some(view) = session.change(&Change::of(planning::only(plan)?, command)).await? else {
+        return Ok(());
     };
-    let choices = args.drain.choices();
-    let mut change = Change::new(action.with_drain(choices), command + &choices.flags());
-    change.expect.push(expectation(&args.cluster));
-    let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("{name} is being upgraded to {version}"));
-    follow(session, &view, &name, Goal::Upgraded(version)).await
+    follow(session, &view, name, Goal::Upgraded(version)).await
 }
 
 /// `qb cluster halt`.

@@ -18,7 +18,7 @@ use crate::text::names;
 const REPORTED_WITHIN: Duration = Duration::from_secs(7);
 
 /// A site's report, if it is recent and no order that may create a cluster is still on its way or open there.
-fn settled<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
+pub(super) fn settled<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
     let report = member_report(log, site).filter(|report| site.connected && is_fresh(report))?;
     let at = report.fleet.as_ref()?;
     let is_open =

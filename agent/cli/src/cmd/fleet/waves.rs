@@ -98,8 +98,9 @@ pub(in crate::cmd) fn plan(
             continue;
         };
         let canary = args.canary.iter().position(|canary| *canary == site.name);
-        match steps.iter().map(|step| effect(step, report)).min().filter(|_| parts.is_empty()) {
-            Some(Effect::Absent) if canary.is_none() => unaffected.push(site.name.as_str()),
+        let own = parts.get(&site.id).into_iter().flat_map(|part| &part.steps);
+        match own.chain(steps).map(|step| effect(step, report)).min().unwrap_or(Effect::Unchanged) {
+            Effect::Absent if canary.is_none() && parts.is_empty() => unaffected.push(site.name.as_str()),
             effect => {
                 ranked.push(((canary.unwrap_or(usize::MAX), effect, !is_fresh(report)), &site.name, report));
             }

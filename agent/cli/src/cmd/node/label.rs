@@ -1,10 +1,10 @@
 //! `qb node label`.
 
-use qb_model::action::Action;
 use qb_model::fields::Changes;
+use qb_orders::Request;
 
 use crate::change::Change;
-use crate::cmd::{checked, setting};
+use crate::cmd::{checked, planning, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::{assignments, clean};
@@ -46,7 +46,8 @@ pub(in crate::cmd) async fn label(
         true => format!("the labels of {} stay as they are", node.name),
         false => format!("the labels of {} are changed", node.name),
     };
-    let action = setting::action(&Action::NodeLabel { node: node.id, labels: Vec::new() }, &labels)?;
+    let request = Request::LabelNode { node: node.id.to_string(), labels };
+    let order = planning::only(planning::plan(&request, &planning::site(session).await?)?)?;
     let command = format!("qb node label {} {}", name_of(node, &nodes), changes.join(" "));
-    session.set(&Change::new(action, command), &done).await.map(drop)
+    session.set(&Change::of(order, command), &done).await.map(drop)
 }

@@ -1,13 +1,14 @@
 //! `qb node set-ntp`.
 
-use qb_model::action::{Action, TimeServers};
+use qb_orders::Request;
 
 use crate::change::Change;
-use crate::cmd::checked;
+use crate::cmd::{checked, planning};
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::text::typed_command;
 
-use super::find::{find_member, name_of};
+use super::find::find_member;
 
 /// `qb node set-ntp`.
 #[derive(Debug, clap::Args)]
@@ -26,29 +27,25 @@ pub struct NtpArgs {
     pub reset: bool,
 }
 
-/// The typed servers, in lower case and without duplicates.
-pub(in crate::cmd) fn servers(args: &NtpArgs) -> Result<Vec<String>, CliError> {
-    let mut servers = Vec::new();
-    for word in args.servers.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace) {
-        let server = word.trim_end_matches('.').to_ascii_lowercase();
-        if !servers.contains(&server) {
-            servers.push(server);
+impl NtpArgs {
+    /// Their request for a node.
+    ///
+    /// # Errors
+    /// They name no server.
+    pub(in crate::cmd) fn request(&self, node: String) -> Result<Request, CliError> {
+        let words = self.servers.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
+        let servers = Vec::from_iter(words.map(str::to_owned));
+        if servers.is_empty() && !self.reset {
+            return Err(CliError::usage("No time server was given: name at least one, or use --reset."));
         }
+        Ok(Request::SetNtp { node, servers })
     }
-    if servers.is_empty() && !args.reset {
-        return Err(CliError::usage("No time server was given: name at least one, or use --reset."));
-    }
-    Ok(servers)
 }
 
 pub(super) async fn run(session: &mut Session<'_>, args: &NtpArgs) -> Result<(), CliError> {
-    let servers = servers(args)?;
     let nodes = checked::nodes(session).await?;
     let node = find_member(&nodes, &args.node)?;
-    let typed = if args.reset { "--reset".to_owned() } else { servers.join(" ") };
-    let command = format!("qb node set-ntp {} {typed}", name_of(node, &nodes));
-    let mut change = Change::new(Action::NodeNtp(TimeServers { node: node.id, servers }), command);
-    change.hosts.insert(node.id, node.name.clone());
+    let plan = planning::plan(&args.request(node.id.to_string())?, &planning::site(session).await?)?;
     let done = format!("The site stored the setting; an alert fires if {} cannot apply it", node.name);
-    session.set(&change, &done).await.map(drop)
+    session.set(&Change::of(planning::only(plan)?, typed_command()), &done).await.map(drop)
 }

@@ -100,7 +100,7 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     change.confirm = Confirm::Type(current.name.to_string());
     let author = author(&mut session, &backup.state)?;
     let mut intent = session.draft(&change, &author, &view.head)?;
-    crate::change::owners::prepare(&mut intent, backup.state.trust())?;
+    qb_orders::leave_time_for_owners(&mut intent, backup.state.trust())?;
     let key = qb_model::words::fingerprint(&view.node.0);
     let what =
         format!("{} (machine key {key}, epoch {})", sentence::of(&change.action, &change.hosts), view.epoch);

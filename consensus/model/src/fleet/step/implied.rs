@@ -19,24 +19,29 @@ pub(super) const PLACEHOLDER: NodeId = {
 
 /// The values that a site adds to a step. Each kind of step reads only its own. Lists are sorted by node.
 #[derive(Debug, Default)]
-pub(crate) struct Choice {
-    pub(crate) settings: Option<ChosenSettings>,
-    pub(crate) nodes: Vec<NodeId>,
-    pub(crate) authorized: Vec<AuthorizedNode>,
-    pub(crate) placed: Vec<PlacedNode>,
-    pub(crate) holders: Vec<Holder>,
+pub struct Choice {
+    /// The settings of the cluster to upgrade.
+    pub settings: Option<ChosenSettings>,
+    /// The nodes that the step names or selects.
+    pub nodes: Vec<NodeId>,
+    /// The nodes whose probation ends.
+    pub authorized: Vec<AuthorizedNode>,
+    /// The nodes to attach.
+    pub placed: Vec<PlacedNode>,
+    /// Those who get a sealed secret.
+    pub holders: Vec<Holder>,
     /// The intent of the upgrade to stop.
-    pub(crate) upgrade: Option<Digest>,
+    pub upgrade: Option<Digest>,
     /// The end of maintenance.
-    pub(crate) until: Millis,
+    pub until: Millis,
     /// The lines of an add-on whose values are kept.
-    pub(crate) lines: Vec<String>,
+    pub lines: Vec<String>,
     /// Whether the site has a maintenance window.
-    pub(crate) has_window: bool,
+    pub has_window: bool,
     /// The policy whose other settings are kept.
-    pub(crate) policy: Policy,
+    pub policy: Policy,
     /// The number of the next key for Secrets.
-    pub(crate) key: u32,
+    pub key: u32,
 }
 
 impl Choice {
@@ -72,7 +77,7 @@ impl Choice {
 
 impl Step {
     /// The action of this step with these values.
-    pub(crate) fn complete(&self, choice: Choice) -> Action {
+    pub fn complete(&self, choice: Choice) -> Action {
         let node = choice.nodes.first().copied().unwrap_or(PLACEHOLDER);
         let upgrade = choice.upgrade.unwrap_or(Digest([0; 32]));
         match self.clone() {

@@ -114,6 +114,19 @@ impl Footprint {
         self.kind == Kind::Relabeling
     }
 
+    /// An attach and a rotation have no variant.
+    fn upgrades_cluster(&self) -> bool {
+        self.is_long_running() && self.cluster.is_some() && self.variant.is_some()
+    }
+
+    /// Whether this step begins only when the nodes have finished `earlier`, a step of the same order. An upgrade needs its
+    /// add-ons to run, some add-ons must run each of their versions, and what follows an upgrade may need the new version.
+    pub(crate) fn awaits(&self, earlier: &Self) -> bool {
+        let needs_addon =
+            earlier.kind == Kind::Addon && (self.upgrades_cluster() || self.subject == earlier.subject);
+        self.cluster == earlier.cluster && (needs_addon || earlier.upgrades_cluster())
+    }
+
     /// Whether nothing is left of `earlier` after this step.
     pub(crate) fn replaces(&self, earlier: &Self) -> bool {
         let has_all_fields = self.fields.is_empty()
@@ -140,11 +153,9 @@ impl Footprint {
         let is_lifecycle = |step: &Self| matches!(step.kind, Kind::Lifecycle | Kind::Dissolution);
         let shares_lifecycle =
             self.cluster == earlier.cluster && (is_lifecycle(self) || is_lifecycle(earlier));
-        // An upgrade is refused while an add-on does not support the new version. An attach has no variant.
-        let needs_addon = earlier.kind == Kind::Addon
-            && self.cluster == earlier.cluster
-            && self.is_long_running()
-            && self.variant.is_some();
+        // An upgrade is refused while an add-on does not support the new version.
+        let needs_addon =
+            earlier.kind == Kind::Addon && self.cluster == earlier.cluster && self.upgrades_cluster();
         !matches!(self.kind, Kind::Removal | Kind::Stop)
             && earlier.kind != Kind::Preparation
             && (earlier.relabels() || shares_lifecycle || needs_addon || self.shares_fields(earlier))

@@ -1,14 +1,15 @@
 //! Reads from the nodes' reports whether a fleet order is complete, and whether the site is healthy.
 
-use crate::basics::ids::{Digest, Millis};
+use crate::basics::driver::capabilities;
+use crate::basics::ids::{Digest, Millis, Name};
 use crate::fleet::queue::Observed;
 use crate::orders::action::Maintenance;
 use crate::plan::why;
-use crate::reports::board::{Board, MaintenanceStep};
+use crate::reports::board::{ApplyResult, Board, MaintenanceStep};
 use crate::site::state::{Cluster, ClusterPhase, SiteState, UpgradePhase};
 
-/// Whether the nodes have finished these attaches, upgrades and maintenance. `with_health`, all voters must also answer,
-/// and every cluster that has nodes must be ready, with its add-ons and options applied.
+/// Whether the nodes have finished these attaches, upgrades, add-ons and maintenance. `with_health`, all voters must also
+/// answer, and every cluster that has nodes must be ready, with its add-ons and options applied.
 pub fn observe(
     state: &SiteState,
     board: &Board,
@@ -37,6 +38,11 @@ fn unfinished(state: &SiteState, board: &Board, intent: &Digest, now: Millis) ->
     if let Some((order, _)) = state.maintenance(now).iter().find(|(_, cites)| cites.digest == *intent) {
         return unfinished_maintenance(state, board, order, intent);
     }
+    for cluster in state.clusters().values() {
+        if let Some((addon, _)) = cluster.wanted_addons().find(|(_, stored)| stored.cites.digest == *intent) {
+            return unfinished_addon(state, board, cluster, (addon, intent), now);
+        }
+    }
     let is_its = |cluster: &&Cluster| cluster.rotation.as_ref().is_some_and(|r| r.cites.digest == *intent);
     if let Some(cluster) = state.clusters().values().find(is_its) {
         let waits = cluster.rotating().and(why::of_cluster(state, board, cluster, now));
@@ -60,6 +66,38 @@ fn unfinished(state: &SiteState, board: &Board, intent: &Digest, now: Millis) ->
         state.nodes().values().filter_map(|node| node.phase.cites()).any(|cites| cites.digest == *intent);
     (upgrade.is_none() && !has_attached)
         .then(|| Observed::Failed("it was stopped or replaced at the site, or ran out of time".to_owned()))
+}
+
+/// The newest result that a member of the cluster has reported for an add-on or for options.
+fn result<'a>(
+    state: &SiteState,
+    board: &'a Board,
+    cluster: &Cluster,
+    intent: &Digest,
+    now: Millis,
+) -> Option<&'a ApplyResult> {
+    let reports = state.members(&cluster.name).filter_map(|node| board.present(&node.node, now));
+    let results = reports.flat_map(|entry| &entry.report.keeping).filter(|one| one.cites == *intent);
+    results.max_by_key(|result| result.since)
+}
+
+fn unfinished_addon(
+    state: &SiteState,
+    board: &Board,
+    cluster: &Cluster,
+    (addon, intent): (&Name, &Digest),
+    now: Millis,
+) -> Option<Observed> {
+    if cluster.phase == ClusterPhase::Empty || !capabilities(cluster.driver.as_str()).kubernetes {
+        return None;
+    }
+    let what = format!("add-on {addon} of {}", cluster.name);
+    match result(state, board, cluster, intent, now) {
+        Some(result) if result.is_applied() => None,
+        Some(result) if result.has_failed() => Some(Observed::Failed(format!("{what}: {}", result.text))),
+        Some(result) => Some(Observed::Working(format!("waits for {what}: {}", result.text))),
+        None => Some(Observed::Working(format!("waits for {what}"))),
+    }
 }
 
 fn unfinished_maintenance(
@@ -96,13 +134,9 @@ fn fault(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Op
     }
     let addons = cluster.wanted_addons().map(|(addon, stored)| (format!("add-on {addon}"), stored.cites));
     let options = state.options(name).map(|(_, cites)| ("the options".to_owned(), cites));
-    addons.chain(options).find_map(|(what, cites)| {
-        let reports = state.members(name).filter_map(|node| board.present(&node.node, now));
-        let results = reports.flat_map(|entry| &entry.report.keeping).filter(|one| one.cites == cites.digest);
-        match results.max_by_key(|result| result.since) {
-            Some(result) if result.is_applied() => None,
-            Some(result) => Some(format!("{what} of {name}: {}", result.text)),
-            None => Some(format!("{name} has not applied {what} yet")),
-        }
+    addons.chain(options).find_map(|(what, cites)| match result(state, board, cluster, &cites.digest, now) {
+        Some(result) if result.is_applied() => None,
+        Some(result) => Some(format!("{what} of {name}: {}", result.text)),
+        None => Some(format!("{name} has not applied {what} yet")),
     })
 }

@@ -230,3 +230,34 @@ fn a_site_is_healthy_when_its_nodes_answer_and_its_addons_are_applied() {
         assert_eq!(observed == Observed::Healthy, is_healthy, "{answering:?} {text:?}: {observed:?}");
     }
 }
+
+#[test]
+fn an_upgrade_waits_for_the_add_ons_before_it_and_what_follows_waits_for_the_upgrade() {
+    let mut f = Fleet::of(Site::with_blue(3, &[102], &[]));
+    let upgrade = Step::UpgradeCluster(upgrade_cluster("blue", "1.36.3", 1));
+    let order = f.sign(f.draft(vec![addon("a", "one"), addon("a", "two"), upgrade, addon("b", "one")]));
+    let report = |f: &mut Fleet, text: &str, remedy: &str| {
+        let (cites, since) = (f.intents().last().unwrap().digest(), f.site.now);
+        let (addon, text, remedy) = (Some(name("a")), text.into(), remedy.into());
+        let result = ApplyResult { addon, cites, since, text, remedy };
+        f.site.report(102, |it| (it.sequence, it.keeping) = (u64::from(u32::MAX) + since.0, vec![result]));
+        f.site.wait(1);
+        f.run();
+    };
+    f.sync();
+    f.expect(order, Running, "waits for add-on a of blue");
+    for accepted in [1, 2] {
+        report(&mut f, "its pods start", "");
+        assert_eq!(f.intents().len(), accepted);
+        let mut failing = f.clone();
+        report(&mut failing, "no such kind", "correct it");
+        failing.expect(order, Failed, "no such kind");
+        report(&mut f, "", "");
+    }
+    assert_eq!(f.intents().len(), 3);
+    assert_eq!(wave(&mut f.site), [102]);
+    f.site.done(102);
+    f.run();
+    assert_eq!(f.intents().len(), 4);
+    f.expect(order, Done, "");
+}

@@ -12,7 +12,7 @@ use qb_model::limits::ENROLMENT_BYTES;
 use qb_model::{Name, SiteId, enrolment, token};
 use zeroize::Zeroizing;
 
-use super::machines::hosts;
+use super::plan::hosts;
 use super::plan::split_labels;
 use crate::cmd::apply::file::SiteFile;
 use crate::error::{CliError, sentence};

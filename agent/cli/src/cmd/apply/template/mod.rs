@@ -4,14 +4,11 @@
 //! |---|---|
 //! | `read` `table` `expand` | from files and rows to the description of each site |
 //! | `survey` `open_orders` | what the fleet knows of each site |
-//! | `plan` `clusters` `machines` `settings` | from description and report to steps |
+//! | `plan` `settings` | from description and report to steps |
 //! | `boxes` | the files that the machines of a new site are shipped with |
 
 mod boxes;
-mod clusters;
 mod expand;
-mod groups;
-mod machines;
 mod open_orders;
 mod plan;
 mod read;
@@ -33,7 +30,6 @@ use qb_portal::paths;
 use qb_portal::view::{FleetCharters, FleetView};
 use serde_json::{Value, json};
 
-pub(super) use self::plan::parse_flags;
 use self::read::Described;
 use self::survey::Planned;
 use super::file::SiteFile;

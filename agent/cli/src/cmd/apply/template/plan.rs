@@ -1,38 +1,35 @@
-//! From the description of a site and its signed report to the steps between them. `clusters`, `machines` and `settings`
-//! each plan a part. A report decides which steps are needed; the values that are signed come from the files.
+//! From the description of a site and its signed report to the steps between them. A report decides which steps are needed;
+//! the values that are signed come from the files.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use qb_model::action::{Action, Channel, Label};
+use qb_model::basics::driver::capabilities;
 use qb_model::fields::{Changes, ObjectId, Values};
 use qb_model::fleet::bootstrap::Keys;
 use qb_model::fleet::report::{SiteReport, setting_values};
 use qb_model::fleet::step::Step;
-use qb_model::{Digest, Name, PublicKey, SiteId, Version};
+use qb_model::{Digest, HostName, Name, PublicKey, SiteId, Version};
+use qb_orders::site::Addon;
+use qb_orders::{Bundle, Catalogue, Order};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::args::values;
+use crate::cmd::apply::compare::{Change, Work, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;
-use crate::cmd::bundle::addon::Known;
+use crate::cmd::bundle::fleet::plan_error;
+use crate::cmd::cluster::addon::manifest_lines;
 use crate::error::CliError;
-
-/// A bundle at the relay whose signature is verified.
-pub(super) struct Bundle {
-    pub name: Name,
-    pub version: Version,
-    pub digest: Digest,
-    pub publisher: PublicKey,
-}
 
 /// What the plans of all sites choose from.
 pub(super) struct Software {
-    /// Best first.
-    pub bundles: Vec<Bundle>,
+    /// The bundles at the relay, each with the key that signed it.
+    pub bundles: Vec<(Bundle, PublicKey)>,
     /// This computer's publisher keys. The relay's list never makes a publisher trusted.
     pub own_publishers: BTreeMap<PublicKey, Name>,
-    pub catalogue: BTreeMap<Name, Known>,
+    pub catalogue: Catalogue,
     /// Checking a channel loads the system's certificates, which would take most of the time for each site.
     pub channels: RefCell<CheckedChannels>,
 }
@@ -72,6 +69,8 @@ pub(super) struct Planner<'a> {
     pub site: &'a Site<'a>,
     pub software: &'a Software,
     pub plan: Plan,
+    /// The steps so far, each with its [turn] and its lines.
+    steps: Vec<(u8, Step, Vec<String>)>,
     /// The publishers that the site accepts after the steps so far.
     publishers: BTreeSet<PublicKey>,
 }
@@ -95,33 +94,89 @@ pub(super) fn split_labels(changes: &Changes) -> (Vec<Label>, Vec<String>) {
     (set.collect(), changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone()).collect())
 }
 
-/// Parses fields of a file as the flags of a command, so that both take the same values.
-pub(in crate::cmd::apply) fn parse_flags<'a, A: clap::Args + clap::FromArgMatches>(
-    subject: &str,
-    flags: impl IntoIterator<Item = (&'a str, &'a String)>,
-    positional: &[&str],
-) -> Result<A, CliError> {
-    let flags = flags.into_iter().map(|(field, value)| format!("--{}={value}", field.replace('_', "-")));
-    let words = flags.chain(["--"].iter().chain(positional).map(ToString::to_string));
-    let command = A::augment_args(clap::Command::new("qb").no_binary_name(true).disable_help_flag(true));
-    command.try_get_matches_from(words).and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
-        let text = error.to_string().replace("unexpected argument", "unknown field").replace("'--", "'");
-        let why =
-            text.lines().next().unwrap_or_default().trim_start_matches("error: ").trim_end_matches(" found");
-        CliError::failed(format!("{subject}: {why}."))
-    })
+/// The described machines that are not members yet, or are on probation.
+pub(super) fn missing<'a>(wanted: &'a SiteFile, report: Option<&SiteReport>) -> Vec<&'a str> {
+    let is_member = |name: &str| {
+        report.iter().flat_map(|it| &it.nodes).any(|it| it.name.as_str() == name && !it.probation)
+    };
+    wanted.machines.iter().map(String::as_str).filter(|name| !is_member(name)).collect()
 }
 
-/// Whether a step has to wait for the attach: a new site gets its voters before it seals secrets to them, and an empty
-/// cluster cannot be upgraded. Grants follow their cluster.
-fn needs_machines(step: &Step, report: Option<&SiteReport>) -> bool {
+/// Refuses what only a file for one site can have, and checks the manifests.
+fn check(wanted: &mut SiteFile) -> Result<(), CliError> {
+    if wanted.policy.is_some() {
+        return Err(
+            CliError::failed("`policy` cannot be used with a template.").remedy("qb fleet policy --help")
+        );
+    }
+    for (name, spec) in &mut wanted.clusters {
+        let at = |error| wanted.origins.locate(&["clusters", name], error);
+        if wanted.machines.is_empty() && !spec.selector.is_empty() {
+            return Err(CliError::failed("With a template, `selector` chooses among `machines`: list them."));
+        }
+        if spec.adopted.is_some() {
+            let text = "A template cannot adopt a cluster, since the machines of each site must be examined.";
+            return Err(at(CliError::usage(text)
+                .remedy("remove `adopted`, and run at each site: qb cluster adopt CLUSTER NODES")));
+        }
+        let is_bare = spec.options.is_empty() && spec.addons.is_empty() && spec.grants.is_empty();
+        if let Some(driver) =
+            spec.driver.as_ref().filter(|driver| !is_bare && !capabilities(driver).kubernetes)
+        {
+            return Err(at(CliError::failed(format!(
+                "cluster {name}: driver {driver} takes no options, add-ons or grants."
+            ))));
+        }
+        for (addon, own) in &mut spec.addons {
+            if own.is_application() {
+                let text = format!(
+                    "Add-on {addon} is a chart, a kustomize folder or a large manifest, which a template cannot have."
+                );
+                let remedy = format!(
+                    "set it for many sites with: qb cluster addon set {name} {addon} --sites SELECTOR"
+                );
+                return Err(at(CliError::failed(text).remedy(remedy)));
+            }
+            if !own.manifest.is_empty() {
+                own.manifest =
+                    manifest_lines(&own.manifest, &format!("add-on {addon}")).map_err(at)?.join("\n") + "\n";
+            }
+        }
+    }
+    Ok(())
+}
+
+/// When a step runs. Those that wait for machines come after the others; a new site gets its voters before it seals secrets
+/// to them; and grants follow their cluster.
+fn turn(step: &Step) -> u8 {
     match step {
-        Step::UpgradeCluster(Action::ClusterUpgrade { cluster, .. }) => {
-            report.iter().flat_map(|it| &it.nodes).all(|node| node.cluster.as_ref() != Some(cluster))
+        Step::Authorize { .. } => 1,
+        Step::LabelNode { .. } | Step::Attach { .. } => 2,
+        Step::Reseal(_) | Step::Do(Action::ClusterGrant(_) | Action::ClusterRegistry(_)) => 3,
+        _ => 0,
+    }
+}
+
+/// The line about the version and bundle that an order installs; none if they stay.
+fn release_line(action: &Action, site: &qb_orders::Site) -> Option<String> {
+    let release = |version: &Version, bundle: &Digest| format!("{version} (bundle {})", bundle.short());
+    match action.base() {
+        Action::ClusterCreate { cluster, driver, version, bundle, .. } => {
+            Some(format!("+ create cluster {cluster} ({driver} {version}, bundle {})", bundle.short()))
         }
-        other => {
-            matches!(other, Step::Reseal(_) | Step::Do(Action::ClusterGrant(_) | Action::ClusterRegistry(_)))
+        Action::ClusterUpgrade { cluster, version, bundle, .. } => {
+            let now = site.clusters.get(cluster)?;
+            let running = now.upgrading_to.as_ref().unwrap_or(&now.version);
+            Some(format!("~ cluster {cluster} version: {running} -> {}", release(version, bundle)))
         }
+        Action::ClusterAddonSet { cluster, addon, manifest } => {
+            let of =
+                |it: &Addon| Some(("version".to_owned(), release(it.version.as_ref()?, it.bundle.as_ref()?)));
+            let old = Values::from_iter(site.clusters.get(cluster)?.addons.get(addon).and_then(of));
+            let new = of(&Addon::of_lines(manifest)).map(|(field, value)| (field, Some(value)));
+            differing(&format!("cluster {cluster} add-on {addon}"), &old, Changes::from_iter(new)).1.pop()
+        }
+        _ => None,
     }
 }
 
@@ -130,66 +185,79 @@ fn needs_machines(step: &Step, report: Option<&SiteReport>) -> bool {
 /// # Errors
 /// The description is invalid, or names a bundle or a file that is missing.
 pub(super) fn plan(site: &Site<'_>, software: &Software) -> Result<Plan, CliError> {
-    if site.wanted.policy.is_some() {
-        return Err(
-            CliError::failed("`policy` cannot be used with a template.").remedy("qb fleet policy --help")
-        );
-    }
+    let mut wanted = site.wanted.clone();
+    check(&mut wanted)?;
     let publishers = site.report.iter().flat_map(|report| &report.publishers).copied().collect();
-    let mut planner = Planner { site, software, plan: Plan::default(), publishers };
-    let labels = planner.compare("label", &site.labels, site.wanted.labels.clone());
+    let mut planner = Planner { site, software, plan: Plan::default(), steps: Vec::new(), publishers };
+    let (labels, lines) = differing("label", &site.labels, wanted.labels.clone());
     if !labels.is_empty() {
         let (set, remove) = split_labels(&labels);
-        planner.plan.steps.push(Step::Do(Action::FleetLabel { set, remove }));
+        planner.steps.push((0, Step::Do(Action::FleetLabel { set, remove }), lines));
     }
-    for (name, key) in &site.wanted.publishers {
+    for (name, key) in &wanted.publishers {
         let key =
             values::public_key(key).map_err(|why| CliError::failed(format!("Publisher {name}: {why}.")))?;
         planner.accept(name.parse()?, key);
     }
-    planner.settings()?;
-    planner.clusters()?;
-    planner.groups()?;
-    // These steps wait for machines, so they come after the others.
-    planner.machines()?;
-    let mut plan = planner.plan;
-    plan.steps.sort_by_key(|step| needs_machines(step, site.report));
-    for step in &plan.steps {
-        step.check().map_err(|why| CliError::failed(format!("Cannot {}: {why}.", step.sentence())))?;
+    let trusted = software
+        .bundles
+        .iter()
+        .filter(|(_, key)| planner.publishers.contains(key) || software.own_publishers.contains_key(key));
+    let bundles = Vec::from_iter(trusted.map(|(bundle, _)| bundle.clone()));
+    let stock = qb_orders::Software { catalogue: &software.catalogue, bundles: &bundles };
+    let known =
+        site.report.map(|report| qb_orders::Site::reported(report, stock.catalogue)).unwrap_or_default();
+    planner.machines(&mut wanted)?;
+    resolve(&mut wanted, &known, stock)?;
+    let watched = BTreeSet::new();
+    let mut comparison = compare(&wanted, &known, stock, &watched)?;
+    let secrets = planner.add_settings(&mut comparison)?;
+    planner.plan.conflicts.extend(comparison.conflicts.into_iter().map(|conflict| conflict.text));
+    planner.plan.extra.extend(comparison.extra);
+    let (mut after, mut turns) = (known.clone(), BTreeMap::new());
+    for Change { work, cluster, mut lines, .. } in comparison.changes {
+        let Work::Request(request) = work else { continue };
+        let keys = Vec::from_iter(cluster.iter().flat_map(|name| ["clusters", name.as_str()]));
+        let planned = qb_orders::plan(&request, &after, stock).map_err(|error| match keys.is_empty() {
+            true => plan_error(error),
+            false => wanted.origins.locate(&keys, plan_error(error)),
+        })?;
+        let count = planned.orders.len();
+        for (at, Order { step, action, .. }) in planned.orders.into_iter().enumerate() {
+            let mut shown = Vec::from_iter(release_line(&action, &after));
+            if at + 1 == count {
+                shown.append(&mut lines);
+            }
+            let step = match &step {
+                // A new add-on gets nothing but the described options.
+                Step::UpdateAddon { cluster, addon, .. }
+                    if after
+                        .clusters
+                        .get(cluster)
+                        .is_none_or(|it| it.addons.get(addon).is_none_or(|now| now.version.is_none())) =>
+                {
+                    Step::Do(action.clone())
+                }
+                _ => planner.sealed(step, &secrets)?,
+            };
+            after.assume(&action);
+            planner.accept_publisher_of(&step);
+            // The steps of one cluster keep their sequence.
+            let own = cluster.clone().map(|name| turns.entry(name).or_insert(0));
+            let turn = own.map_or(turn(&step), |last| {
+                *last = turn(&step).max(*last);
+                *last
+            });
+            planner.steps.push((turn, step, shown));
+        }
     }
-    Ok(plan)
+    planner.finish()
 }
 
-impl<'a> Planner<'a> {
+impl Planner<'_> {
     /// Adds a step that its own sentence describes.
-    pub(super) fn add(&mut self, step: Step) {
-        self.plan.changes.push(format!("+ {}", step.sentence()));
-        self.plan.steps.push(step);
-    }
-
-    /// Returns the wanted fields that differ from `old`, and adds a line for each to the plan.
-    pub(super) fn compare(&mut self, subject: &str, old: &Values, mut wanted: Changes) -> Changes {
-        wanted.retain(|field, new| old.get(field) != new.as_ref());
-        for (field, new) in &wanted {
-            let line = match (old.get(field), new) {
-                (Some(old), Some(new)) => format!("~ {subject} {field}: {old} -> {new}"),
-                (None, Some(new)) => format!("+ {subject} {field}: {new}"),
-                (_, None) => format!("- {subject} {field}"),
-            };
-            self.plan.changes.push(line);
-        }
-        wanted
-    }
-
-    /// Notes the fields that a site has and its description does not name.
-    pub(super) fn note_extra(&mut self, subject: &str, old: &Values, wanted: &Changes) {
-        let extra = old.iter().filter(|(field, _)| !wanted.contains_key(*field));
-        self.plan.extra.extend(extra.map(|(field, value)| format!("{subject} {field}: {value}")));
-    }
-
-    /// Whether the site accepts this publisher, or can be made to.
-    pub(super) fn is_known(&self, publisher: &PublicKey) -> bool {
-        self.publishers.contains(publisher) || self.software.own_publishers.contains_key(publisher)
+    fn add(&mut self, step: Step) {
+        self.steps.push((turn(&step), step, Vec::new()));
     }
 
     fn accept(&mut self, publisher: Name, key: PublicKey) {
@@ -198,34 +266,61 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The best bundle of this name whose version fits, and whose publisher the site accepts or is made to accept.
-    pub(super) fn bundle(
-        &mut self,
-        name: &str,
-        version: Option<&Version>,
-        fits: impl Fn(&Version) -> bool,
-    ) -> Result<&'a Bundle, CliError> {
+    /// Has the site accept the publisher of a step's bundle, if that is a key of this computer.
+    fn accept_publisher_of(&mut self, step: &Step) {
         let Software { bundles, own_publishers, .. } = self.software;
-        let mut all = bundles.iter().filter(|bundle| {
-            bundle.name.as_str() == name
-                && version.map_or_else(|| fits(&bundle.version), |it| *it == bundle.version)
+        let found = step.bundle().and_then(|digest| {
+            bundles.iter().find(|(it, key)| it.digest == digest && own_publishers.contains_key(key))
         });
-        let bundle = all.find(|bundle| self.is_known(&bundle.publisher)).ok_or_else(|| {
-            let build = name.strip_prefix("addon-").map_or_else(
-                || format!("qb bundle build --driver {name}"),
-                |addon| format!("qb bundle build --addon {addon}"),
-            );
-            let wanted = version.map_or("VERSION", Version::as_str);
-            let version = version.map_or("that fits".to_owned(), ToString::to_string);
-            CliError::failed(format!("The fleet has no bundle of {name} {version} by a known publisher."))
-                .remedy(format!(
-                    "{build} --version {wanted} -o FILE, then: qb fleet bundle push FILE\n\
-                 if a colleague built it, add their publisher key to the template under `publishers`",
-                ))
-        })?;
-        if let Some(own) = own_publishers.get(&bundle.publisher) {
-            self.accept(own.clone(), bundle.publisher);
+        if let Some((key, name)) = found.and_then(|(_, key)| own_publishers.get_key_value(key)) {
+            self.accept(name.clone(), *key);
         }
-        Ok(bundle)
     }
+
+    /// Plans the admission of the machines. If the report is too short for them, it takes them out of the description.
+    fn machines(&mut self, wanted: &mut SiteFile) -> Result<(), CliError> {
+        let report = self.site.report;
+        if wanted.machines.is_empty() {
+            return Ok(());
+        }
+        if report.is_some_and(|report| report.node_count as usize > report.nodes.len()) {
+            self.plan
+                .conflicts
+                .push("its report cannot list so many machines; place them without a template".to_owned());
+            (wanted.nodes, wanted.machines) = Default::default();
+            for spec in wanted.clusters.values_mut() {
+                (spec.control_plane, spec.nodes, spec.selector) = Default::default();
+            }
+            return Ok(());
+        }
+        let extra = report
+            .iter()
+            .flat_map(|it| &it.nodes)
+            .filter(|node| !wanted.machines.contains(&node.name.to_string()));
+        self.plan.extra.extend(extra.map(|node| format!("machine {}", node.name)));
+        match (missing(wanted, report).join(", "), self.site.keys) {
+            (names, _) if names.is_empty() => {}
+            (_, Some(keys)) => {
+                self.add(Step::Authorize { token: keys.token, hosts: hosts(&wanted.machines)? });
+            }
+            (names, None) => self.plan.conflicts.push(format!("an owner has yet to authorize {names}")),
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Plan, CliError> {
+        self.steps.sort_by_key(|(turn, ..)| *turn);
+        for (_, step, lines) in self.steps {
+            step.check().map_err(|why| CliError::failed(format!("Cannot {}: {why}.", step.sentence())))?;
+            self.plan
+                .changes
+                .extend(lines.is_empty().then(|| format!("+ {}", step.sentence())).into_iter().chain(lines));
+            self.plan.steps.push(step);
+        }
+        Ok(self.plan)
+    }
+}
+
+pub(super) fn hosts(names: &[String]) -> Result<Vec<HostName>, CliError> {
+    Ok(names.iter().map(|name| name.parse()).collect::<Result<_, qb_model::IdError>>()?)
 }

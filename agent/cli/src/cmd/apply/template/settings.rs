@@ -1,19 +1,24 @@
-//! Plans the settings of a whole site: maintenance, healing, grants, backups and alerts. It reads the files with their secrets.
+//! Plans the settings of a template that need a secret or another file: registries, backup targets and alert channels.
 
-use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use qb_model::NodeId;
 use qb_model::action::{Action, Holder};
 use qb_model::fields::{ObjectId, Values};
-use qb_model::fleet::report::{REPORT_STALE_MS, setting_values};
+use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::Step;
+use qb_orders::Request;
+use zeroize::Zeroizing;
 
-use super::plan::{Planner, parse_flags};
+use super::plan::Planner;
 use crate::cmd::alert::channel;
+use crate::cmd::apply::compare::{Change, Comparison, Work, key};
+use crate::cmd::apply::registries;
+use crate::cmd::apply::settings::parse_flags;
 use crate::cmd::backup::target;
+use crate::cmd::fleet::sign::is_fresh;
 use crate::error::CliError;
-use crate::text::now;
 
 fn flags(fields: &Values) -> impl Iterator<Item = (&str, &String)> {
     fields.iter().map(|(field, value)| (field.as_str(), value))
@@ -38,25 +43,37 @@ fn named<A: clap::Args + clap::FromArgMatches>(
     parse_flags(&subject, flags(fields).filter(|(field, _)| *field != second), &[name, value])
 }
 
-/// The key under which a report has the setting of an action.
-fn key(action: &Action) -> String {
-    ObjectId::of(action).map(|object| object.to_string()).unwrap_or_default()
+/// Whether the site's targets keep fewer backups after a change. Without a schedule, they keep every backup.
+fn deletes_backups(change: &Change, report: &SiteReport) -> bool {
+    let Work::Request(request) = &change.work else { return false };
+    let Request::Do(action) = &**request else { return false };
+    let count = |value: Option<&String>| value?.parse::<u16>().ok();
+    let keeps_fewer = |old: &Values| {
+        let mut counts = change.fields.iter().filter(|(field, _)| *field != "every_minutes");
+        counts.any(|(field, new)| count(new.as_ref()) < count(old.get(field)))
+    };
+    matches!(action.inner(), Action::BackupSchedule(_))
+        && report.settings.keys().any(|key| key.starts_with("backup target "))
+        && report.settings.get(&key(action)).is_none_or(keeps_fewer)
 }
 
+/// Secrets by the key of their setting.
+pub(super) type Secrets = BTreeMap<String, Zeroizing<String>>;
+
 impl Planner<'_> {
-    pub(super) fn settings(&mut self) -> Result<(), CliError> {
-        let (wanted, mut all) = (self.site.wanted, Vec::new());
+    /// Compares registries, targets and channels, too. Returns the secrets of these.
+    pub(super) fn add_settings(&mut self, comparison: &mut Comparison<'_>) -> Result<Secrets, CliError> {
+        let (wanted, report, mut secrets) = (self.site.wanted, self.site.report, Secrets::new());
         let (backups, alerts) =
             (wanted.backups.clone().unwrap_or_default(), wanted.alerts.clone().unwrap_or_default());
-        all.extend(crate::cmd::apply::settings::actions(wanted)?.into_iter().map(|action| (action, None)));
-        let registries = crate::cmd::apply::registries::of_template(wanted, self.site.report)?;
-        all.extend(registries.into_iter().map(|action| (action, None)));
+        registries::of_template(wanted, report)?.into_iter().for_each(|action| comparison.setting(action));
+        let mut sealed = Vec::new();
         for (name, fields) in &backups.targets {
             let target =
                 named("backup target", name, "address", fields).and_then(|args| target::describe(&args));
             let (target, secret) =
                 target.map_err(|e| wanted.origins.locate(&["backups", "targets", name], e))?;
-            all.push((Action::BackupTargetSet(target), Some(secret)));
+            sealed.push((Action::BackupTargetSet(target), secret));
         }
         for (name, fields) in &alerts.channels {
             let (channel, secret) =
@@ -68,64 +85,45 @@ impl Planner<'_> {
                         new.insert(channel.map_err(locate)?).clone()
                     }
                 };
-            all.push((Action::AlertChannelSet(channel), Some(secret)));
+            sealed.push((Action::AlertChannelSet(channel), secret));
+        }
+        for (action, secret) in sealed {
+            let (subject, before) = (key(&action), comparison.changes.len());
+            comparison.setting(action);
+            // An old report could name a voter that was revoked since.
+            if comparison.changes.len() > before && report.is_some_and(|report| !is_fresh(report)) {
+                comparison.changes.pop();
+                self.plan
+                    .conflicts
+                    .push(format!("{subject} has a secret; apply again when the site is online"));
+            }
+            secrets.insert(subject, secret);
         }
         // Every report has the maintenance policy.
-        let described =
-            all.iter().map(|(action, _)| key(action)).chain([ObjectId::maintenance_policy().to_string()]);
-        let described = BTreeSet::from_iter(described);
-        let reported = self.site.report.into_iter().flat_map(|report| report.settings.keys());
-        self.plan.extra.extend(reported.filter(|key| !described.contains(*key)).cloned());
-        all.into_iter()
-            .try_for_each(|(action, secret)| self.setting(action, secret.as_ref().map(|text| text.as_str())))
+        let is_extra = |key: &&String| {
+            !comparison.described.contains(*key) && **key != ObjectId::maintenance_policy().to_string()
+        };
+        self.plan
+            .extra
+            .extend(report.into_iter().flat_map(|report| report.settings.keys()).filter(is_extra).cloned());
+        self.plan.deletes_backups =
+            report.is_some_and(|report| comparison.changes.iter().any(|it| deletes_backups(it, report)));
+        Ok(secrets)
     }
 
-    fn setting(&mut self, mut action: Action, secret: Option<&str>) -> Result<(), CliError> {
-        let (subject, new, report) = (key(&action), setting_values(&action), self.site.report);
-        let old = report.and_then(|report| report.settings.get(&subject)).cloned().unwrap_or_default();
-        let fields = match action.named_fields() {
-            // The defaults of a new setting would only lengthen the plan.
-            [] if old.is_empty() => {
-                let is_subject = |field: &str| ["rule", "admin", "cluster", "namespace"].contains(&field);
-                Vec::from_iter(new.keys().filter(|field| new[*field] != "0" && !is_subject(field)))
-            }
-            [] => Vec::from_iter(old.keys().chain(new.keys())),
-            named => Vec::from_iter(named),
-        };
-        let wanted = fields.into_iter().map(|field| (field.clone(), new.get(field).cloned())).collect();
-        // An old report could name a voter that was revoked since.
-        if secret.is_some() && old != new && report.is_some_and(|it| now().since(it.at) > REPORT_STALE_MS) {
-            self.plan.conflicts.push(format!("{subject} has a secret; apply again when the site is online"));
-            return Ok(());
-        }
-        let changes = self.compare(&subject, &old, wanted);
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let count = |values: &Values, field: &str| values.get(field)?.parse::<u16>().ok();
-        let has_target =
-            report.is_some_and(|it| it.settings.keys().any(|key| key.starts_with("backup target ")));
-        let keeps_fewer =
-            |field: &String| field != "every_minutes" && count(&new, field) < count(&old, field);
-        // Without a schedule, targets keep every backup.
-        self.plan.deletes_backups |= matches!(action.inner(), Action::BackupSchedule(_))
-            && has_target
-            && (old.is_empty() || changes.keys().any(keeps_fewer));
-        match (&mut action, secret) {
-            (Action::BackupTargetSet(target), Some(secret)) => {
+    /// The step with its secret, if it has one.
+    pub(super) fn sealed(&self, step: Step, secrets: &Secrets) -> Result<Step, CliError> {
+        let Step::Do(mut action) = step else { return Ok(step) };
+        match (secrets.get(&key(&action)), &mut action) {
+            (Some(secret), Action::BackupTargetSet(target)) => {
                 target.writers = self.seal(&target.url, secret)?;
             }
-            (Action::AlertChannelSet(channel), Some(secret)) => {
+            (Some(secret), Action::AlertChannelSet(channel)) => {
                 channel.senders = self.seal(&channel.url, secret)?;
             }
-            _ => {}
+            _ => return Ok(Step::Do(action)),
         }
-        self.plan.steps.push(if secret.is_some() && report.is_none() {
-            Step::Reseal(action)
-        } else {
-            Step::Do(action)
-        });
-        Ok(())
+        Ok(if self.site.report.is_none() { Step::Reseal(action) } else { Step::Do(action) })
     }
 
     /// Seals a secret to the site's voters, or to its bootstrap key while it has none.

@@ -9,14 +9,14 @@ use qb_model::fleet::summary::SiteInput;
 use qb_model::{Name, PublicKey, SiteId};
 
 use super::boxes::SiteBox;
-use super::machines;
 use super::open_orders::{self, OpenOrder};
-use super::plan::{Bundle, Plan, Site, Software, plan, split_labels};
+use super::plan::{Plan, Site, Software, missing, plan, split_labels};
 use super::read::Described;
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::addon::catalogue;
-use crate::cmd::bundle::fleet::stored;
+use crate::cmd::bundle::fleet::{for_plan, stored};
 use crate::cmd::fleet::sign::{labels, member_report};
+use crate::cmd::planning;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::local::keyfile::Kind;
@@ -44,18 +44,10 @@ impl Planned {
 }
 
 async fn software(fleet: &FleetSession<'_>) -> Result<Software, CliError> {
-    let mut all = stored(fleet).await?;
-    // Of one version, the bundle with most architectures goes first, then the latest build, which may have fixes.
-    let rank = |it: &crate::cmd::bundle::fleet::FleetBundle| {
-        (it.manifest.architectures().count(), it.manifest.created_ms, it.digest)
-    };
-    all.sort_by(|a, b| b.version.precedence(&a.version).then_with(|| rank(b).cmp(&rank(a))));
-    let bundles = all.into_iter().map(|it| Bundle {
-        name: it.name,
-        version: it.version,
-        digest: it.digest,
-        publisher: it.publisher,
-    });
+    let all = stored(fleet).await?;
+    let publishers = BTreeMap::from_iter(all.iter().map(|bundle| (bundle.digest, bundle.publisher)));
+    let bundles =
+        for_plan(&all).into_iter().filter_map(|it| Some((it.clone(), *publishers.get(&it.digest)?)));
     let is_distrusted = |key: PublicKey| {
         let mut orders = fleet.log.entries().iter().filter_map(|entry| entry.order());
         orders.any(|order| order.steps.contains(&Step::Do(Action::PublisherRemove { key })))
@@ -67,7 +59,7 @@ async fn software(fleet: &FleetSession<'_>) -> Result<Software, CliError> {
         bundles: bundles.collect(),
         own_publishers,
         channels: Default::default(),
-        catalogue: catalogue(None)?,
+        catalogue: planning::sets(&catalogue(None)?),
     })
 }
 
@@ -129,7 +121,7 @@ async fn inspect<'a>(
     }
     let keys = match &planned.site_box {
         Some(made) => Keys::of(&made.charter),
-        None if report.is_some() && machines::missing(wanted, report).is_empty() => None,
+        None if report.is_some() && missing(wanted, report).is_empty() => None,
         None => {
             let charter =
                 fleet.site_ctx(&planned.name).await.and_then(|ctx| ctx.charter(&ctx.current_site()?));

@@ -6,14 +6,14 @@ use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::Step;
 use qb_model::settings::Settings;
 use qb_model::{Digest, NodeId, PublicKey, SiteId};
+use qb_orders::Bundle;
 use serde_json::json;
 
 use super::expand::{expand, file_of};
 use super::open_orders::OpenOrder;
-use super::plan::{Bundle, Site, Software, plan};
+use super::plan::{Site, Software, plan};
 use super::table;
 use crate::cmd::apply::file::SiteFile;
-use crate::cmd::bundle::addon::catalogue;
 
 fn key(n: u8) -> PublicKey {
     SecretKey::from_bytes(&[n; 32]).public_key()
@@ -32,18 +32,16 @@ fn software() -> Software {
         ("kubeadm", "1.35.2", 1),
         (&metallb, "0.16.1", 1),
     ];
-    let bundles = bundles.map(|(name, version, by)| Bundle {
-        name: name.parse().unwrap(),
-        version: version.parse().unwrap(),
-        digest: Digest([0; 32]),
-        publisher: key(by),
+    let bundles = bundles.map(|(name, version, by)| {
+        let digest = Digest([[0; 31].as_slice(), &[by + version.as_bytes()[3]]].concat().try_into().unwrap());
+        (Bundle { name: name.parse().unwrap(), version: version.parse().unwrap(), digest }, key(by))
     });
     let own_publishers = [(key(1), "acme".parse().unwrap())].into();
     Software {
         bundles: bundles.into(),
         own_publishers,
         channels: Default::default(),
-        catalogue: catalogue(None).unwrap(),
+        catalogue: qb_orders::built_in_catalogue(),
     }
 }
 
@@ -129,6 +127,23 @@ fn an_empty_cluster_gets_its_machines_before_an_upgrade() {
     report.nodes[0].cluster = None;
     let steps = plan(&site(&wanted, Some(&report)), &software()).unwrap().steps;
     assert!(matches!(steps[..], [Step::Attach { .. }, Step::UpgradeCluster(_)]), "{steps:?}");
+}
+
+#[test]
+fn an_upgrade_takes_along_the_add_ons_that_hold_it_back() {
+    let (mut report, mut software) = (report(), software());
+    let calico = json!({"version": "3.31.7", "digest": "0", "bundle": Digest([7; 32])});
+    report.clusters[0].addons.insert("calico".parse().unwrap(), serde_json::from_value(calico).unwrap());
+    report.clusters[0].settings = Settings::adopted();
+    let wanted = yaml("clusters: {shop: {version: 1.36.2}}");
+    let error = plan(&site(&wanted, Some(&report)), &software).unwrap_err();
+    assert_eq!(error.text, "The fleet has no bundle of addon-calico 3.32.1 by a known publisher.");
+    let (name, version) = ("addon-calico".parse().unwrap(), "3.32.1".parse().unwrap());
+    software.bundles.push((Bundle { name, version, digest: Digest([8; 32]) }, key(1)));
+    let planned = plan(&site(&wanted, Some(&report)), &software).unwrap();
+    assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }, Step::UpgradeCluster(_)]), "{planned:?}");
+    let line = "~ cluster shop add-on calico version: 3.31.7 (bundle 07070707) -> 3.32.1 (bundle 08080808)";
+    assert_eq!(planned.changes[0], line);
 }
 
 #[test]

@@ -5,7 +5,7 @@ pub mod catalogue;
 pub(in crate::cmd) mod own;
 pub(in crate::cmd) mod set;
 mod sign;
-pub mod upgrade;
+pub(in crate::cmd) mod upgrade;
 
 use std::path::PathBuf;
 
@@ -252,10 +252,12 @@ async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
     let (ctx, known) = (session.ctx, sets(None)?);
     print_or_watch(session, true, async |session| {
         let cluster = session.api.cluster(name).await?;
-        let newest = |addon| {
-            upgrade::to_newest(&known, &cluster, addon)
-                .pop()
-                .map(|(name, version)| format!("{name} {version}"))
+        let newest = |addon: &AddonView| {
+            let set =
+                known.get(&addon.name).filter(|_| !application::is_application(&set::values_of(addon)))?;
+            let version =
+                qb_orders::addon::way(&set.set, addon.version.as_ref()?, &[&cluster.version])?.pop()?;
+            Some(format!("{} {version}", addon.name))
         };
         let (newer, addons): (Vec<String>, _) =
             (cluster.addons.iter().filter_map(newest).collect(), cluster.addons.clone());

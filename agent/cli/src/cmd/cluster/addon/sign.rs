@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use qb_drivers::addon_sets::{Choice, identity};
-use qb_model::action::Action;
+use qb_drivers::addon_sets::identity;
 use qb_model::fields::ObjectId;
 use qb_model::{Digest, Name};
+use qb_orders::addon::Checked;
 use qb_portal::view::{AddonState, AddonView};
 
 use super::set::{Prepared, Target, signed_addon, values_of};
@@ -23,20 +23,15 @@ use crate::text::{clean, plural, quoted};
 const TIME_LIMIT: Duration = Duration::from_secs(15 * 60);
 
 impl Prepared {
-    fn change(&self, cluster: &Name, bundle: Digest) -> Result<Change, CliError> {
-        let (name, version) = (&self.known.name, self.version.clone());
-        let kubernetes = self.is_held_to_kubernetes.then_some(self.known.release(&version)?.kubernetes);
-        let choice = Choice { version, bundle, kubernetes, application: None, values: self.values.clone() };
-        let words: String = choice.words().iter().map(|word| format!(" {}", quoted(word))).collect();
-        let any = if kubernetes.is_none() { " --any-kubernetes" } else { "" };
-        let command = format!("qb cluster addon set {cluster} {name}{words} --bundle {bundle}{any}");
-        Ok(Change::new(
-            Action::ClusterAddonSet {
-                cluster: cluster.clone(),
-                addon: name.clone(),
-                manifest: choice.lines(),
-            },
-            command,
+    fn change(&self, bundle: Digest) -> Result<Change, CliError> {
+        let checked = Checked { bundle: Some(bundle), ..self.checked.clone() };
+        let words =
+            checked.values.iter().map(|(name, value)| format!(" {}", quoted(&format!("{name}={value}"))));
+        let (cluster, name, words) = (&checked.request.cluster, &self.known.name, String::from_iter(words));
+        let any = if checked.kubernetes.is_none() { " --any-kubernetes" } else { "" };
+        Ok(Change::of(
+            checked.order()?,
+            format!("qb cluster addon set {cluster} {name}{words} --bundle {bundle}{any}"),
         ))
     }
 
@@ -51,14 +46,14 @@ impl Prepared {
     ) -> Result<Digest, CliError> {
         let bundle = match self.bundle.take() {
             Some(bundle) => bundle,
-            None => self.known.push(session, self.known.release(&self.version)?, from).await?,
+            None => self.known.push(session, self.known.release(&self.checked.version)?, from).await?,
         };
         Ok(self.bundle.insert(bundle).digest)
     }
 
     /// Prints the objects that would be applied: their names, or all of them with `--plan=full`.
     async fn show(&self, session: &Session<'_>, target: &Target, from: &MirrorArgs) -> Result<(), CliError> {
-        let (out, name, version) = (&session.ctx.out, &self.known.name, &self.version);
+        let (out, name, version) = (&session.ctx.out, &self.known.name, &self.checked.version);
         let (known, manifests) = match &self.bundle {
             Some(bundle) => Known::of_bundle(session, name, bundle).await?,
             None => (
@@ -67,12 +62,12 @@ impl Prepared {
             ),
         };
         let release = known.release(version)?;
-        let rendered = known.set.render(release, &manifests, &self.values, &target.settings);
+        let rendered = known.set.render(release, &manifests, &self.checked.values, &target.settings);
         let rendered = rendered
             .map_err(|why| CliError::failed(format!("Cannot render {name} {version}: {}.", clean(&why))))?;
         let objects: Vec<_> = rendered.all().collect();
         if out.documents() {
-            let (values, images) = (&self.values, &release.images);
+            let (values, images) = (&self.checked.values, &release.images);
             return out.document(&serde_json::json!({"v": 1, "addon": name, "version": version, "values": values, "images": images, "objects": objects}));
         }
         out.hint(&format!(
@@ -103,7 +98,7 @@ impl Prepared {
             self.show(session, target, from).await?;
             match &self.bundle {
                 Some(_) if ctx.out.documents() => {}
-                Some(bundle) => drop(session.change(&self.change(cluster, bundle.digest)?).await?),
+                Some(bundle) => drop(session.change(&self.change(bundle.digest)?).await?),
                 None => ctx.out.hint("Nothing was changed. Without --plan, its images are downloaded and sent to the site first."),
             }
             return Ok(());
@@ -117,16 +112,21 @@ impl Prepared {
         let mut accepted_at = site.head.index;
         let is_so = |now: &AddonView| {
             now.bundle == Some(bundle)
-                && setting::includes(&values_of(now), &self.changes)
-                && now.kubernetes.is_some() == self.is_held_to_kubernetes
+                && setting::includes(&values_of(now), &self.checked.request.options)
+                && now.kubernetes.is_some() == self.checked.kubernetes.is_some()
         };
         // A failed one is signed again, so that the site tries at once.
         if now.is_some_and(|now| is_so(now) && now.state != AddonState::Failed)
             && setting::is_settled(&site, &object)
         {
-            ctx.out.hint(&format!("{name} {} of {cluster} already has these settings.", self.version));
-        } else if let Some(view) = session.change(&self.change(cluster, bundle)?).await? {
-            session.finish(&view, &format!("add-on {name} {} of {cluster} is set", self.version), None)?;
+            ctx.out
+                .hint(&format!("{name} {} of {cluster} already has these settings.", self.checked.version));
+        } else if let Some(view) = session.change(&self.change(bundle)?).await? {
+            session.finish(
+                &view,
+                &format!("add-on {name} {} of {cluster} is set", self.checked.version),
+                None,
+            )?;
             accepted_at = view.index.unwrap_or(u64::MAX);
         }
         wait(session, (cluster, &name), accepted_at, TIME_LIMIT, is_so).await

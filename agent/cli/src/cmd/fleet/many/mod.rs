@@ -1,5 +1,6 @@
 //! Changing commands with `--sites` or `--all-sites`: each becomes one order in the fleet's log.
 
+mod planned;
 mod registries;
 mod relays;
 mod software;
@@ -36,23 +37,16 @@ use crate::fleet::{FleetSession, OrderDraft};
 /// The command is for one site only, or see [`FleetSession::order`] and [`FleetSession::follow`].
 pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command) -> Result<(), CliError> {
     let (mut fleet, mut parts, mut notes) = (ctx.fleet().await?, BTreeMap::new(), Vec::new());
+    let planned = Box::pin(planned::draft(&fleet, &selector, command)).await?;
     let steps = match command {
-        Command::Cluster(ClusterCommand::Create(args)) => software::create_cluster(&fleet, args).await?,
-        Command::Cluster(ClusterCommand::Upgrade(args)) => {
-            let steps;
-            (steps, notes) = software::upgrade_cluster(&fleet, &selector, args).await?;
-            steps
-        }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) if args.is_of_catalogue() => {
-            software::set_addon(&fleet, &selector, args).await?
-        }
+        _ if planned.is_some() => planned.map_or_else(Vec::new, |draft| {
+            (parts, notes) = (draft.parts, draft.notes);
+            draft.steps
+        }),
         Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) => {
             let steps;
             (steps, parts) = Box::pin(software::set_application(&fleet, &selector, args)).await?;
             steps
-        }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Upgrade { cluster, addons, mirror })) => {
-            software::upgrade_addons(&fleet, &selector, cluster, addons, mirror).await?
         }
         Command::Agent(AgentCommand::Upgrade(args)) => software::upgrade_agents(&fleet, args).await?,
         Command::Backup(BackupCommand::Target(TargetCommand::Add(args))) => {
@@ -73,7 +67,7 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             (steps, parts) = Box::pin(sso::steps(&fleet, &selector, verb)).await?;
             steps
         }
-        _ => typed::steps(command, &ctx.globals.rollout)?,
+        _ => vec![typed::step(command, &ctx.globals.rollout)?],
     };
     if steps.is_empty() && parts.is_empty() {
         ctx.out.hint("The selected sites need no change.");

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use qb_drivers::options::Options;
-use qb_model::action::{Action, Placement, Policy};
+use qb_model::action::Action;
 use qb_model::alerts::Rule;
 use qb_model::care::{SITE_WINDOW, Task};
 use qb_model::charter::Recovery;
 use qb_model::drain::DrainChoices;
-use qb_model::fleet::step::{MaintenanceStep, PolicyChanges, SITE_WINDOW_IF_SET, Step};
+use qb_model::fleet::step::{MaintenanceStep, SITE_WINDOW_IF_SET, Step};
 use qb_model::limits::DAY_MS;
 use qb_model::standing::Silence;
 use qb_model::{HostName, Name};
 use qb_notify::Window;
+use qb_orders::Request;
 
 use crate::args::rollout::RolloutArgs;
 use crate::args::values::Oldest;
@@ -25,45 +25,56 @@ use crate::cmd::backup::BackupCommand;
 use crate::cmd::backup::target::{self, ScheduleArgs, TargetCommand};
 use crate::cmd::bundle::BundleCommand;
 use crate::cmd::cluster::addon::AddonCommand;
-use crate::cmd::cluster::attach::{AttachArgs, ignored};
-use crate::cmd::cluster::{ClusterCommand, grant, options};
-use crate::cmd::fleet::membership::LabelChanges;
+use crate::cmd::cluster::{ClusterCommand, grant};
 use crate::cmd::fleet::scope::one_site_only;
 use crate::cmd::fleet::sign::millis;
+use crate::cmd::node::label::label_changes;
 use crate::cmd::node::maintain::MaintainArgs;
-use crate::cmd::node::{NodeCommand, ntp, policy};
-use crate::cmd::policy::{PolicyCommand, PolicySetArgs, with_changes};
+use crate::cmd::node::{NodeCommand, policy};
+use crate::cmd::policy::PolicyCommand;
 use crate::cmd::recovery::RecoveryCommand;
 use crate::cmd::{Command, heal};
 use crate::error::CliError;
 use crate::text::now;
 
-/// The steps of a command.
+/// The request of a command that names no bundle and that `qb-orders` has a rule for.
+///
+/// # Errors
+/// An argument is wrong, or is for one site only.
+pub(super) fn request(command: &Command) -> Result<Option<Request>, CliError> {
+    Ok(Some(match command {
+        Command::Cluster(ClusterCommand::Set(args)) => args.request()?,
+        Command::Cluster(ClusterCommand::Attach(args))
+            if args.control_planes.is_some() && args.count.is_none() =>
+        {
+            return Err(CliError::usage(
+                "For many sites, give -n, or name the control plane nodes with --control-plane.",
+            ));
+        }
+        Command::Cluster(ClusterCommand::Attach(args)) => args.request(|name| Ok(name.clone()))?,
+        Command::Node(NodeCommand::SetNtp(args)) => args.request(args.node.clone())?,
+        Command::Node(NodeCommand::Label { node, labels }) => {
+            Request::LabelNode { node: node.clone(), labels: label_changes(labels)? }
+        }
+        Command::Policy(PolicyCommand::Set(args)) => args.request(|_| {
+            Err(CliError::usage("For many sites, --voters takes only `all`.")
+                .remedy("to name nodes, give --site NAME"))
+        })?,
+        _ => return Ok(None),
+    }))
+}
+
+/// The step of any other command.
 ///
 /// # Errors
 /// The command is for one site only, or an argument is wrong.
-pub(super) fn steps(command: &Command, rollout: &RolloutArgs) -> Result<Vec<Step>, CliError> {
-    let Command::Cluster(ClusterCommand::Set(args)) = command else {
-        return Ok(vec![step(command, rollout)?]);
-    };
-    let (cluster, mut all) = (args.cluster.clone(), Vec::new());
-    if !args.options.is_empty() {
-        let named =
-            options::SetArgs { cluster: cluster.clone(), options: args.options.clone(), rotate_key: false };
-        all.push(Step::Do(options::action(&named, &options::changes(&Options::new(), &named)?)?));
-    }
-    all.extend(args.rotate_key.then_some(Step::RotateKey { cluster }));
-    Ok(all)
-}
-
-fn step(command: &Command, rollout: &RolloutArgs) -> Result<Step, CliError> {
+pub(super) fn step(command: &Command, rollout: &RolloutArgs) -> Result<Step, CliError> {
     Ok(Step::Do(match command {
         Command::Agent(AgentCommand::Stop) => return Ok(Step::StopUpgrade { cluster: None }),
         Command::Cluster(ClusterCommand::Halt { cluster }) => {
             return Ok(Step::StopUpgrade { cluster: Some(cluster.clone()) });
         }
         Command::Node(verb) => return node(verb, rollout),
-        Command::Cluster(ClusterCommand::Attach(args)) => return attach(args),
         Command::Cluster(verb) => cluster(verb)?,
         Command::Alert(verb) => alert(verb)?,
         Command::Heal(verb) => heal::action(verb).ok_or_else(one_site_only)?.0,
@@ -93,23 +104,8 @@ fn step(command: &Command, rollout: &RolloutArgs) -> Result<Step, CliError> {
         Command::Admin(_) => {
             return Err(one_site_only().remedy("for the people of all sites: qb fleet admin --help"));
         }
-        Command::Policy(PolicyCommand::Set(args)) => return policy_changes(args).map(Step::SetPolicy),
         _ => return Err(one_site_only()),
     }))
-}
-
-fn policy_changes(args: &PolicySetArgs) -> Result<PolicyChanges, CliError> {
-    let new = with_changes(Policy::default(), args, |_| {
-        Err(CliError::usage("For many sites, --voters takes only `all`.")
-            .remedy("to name nodes, give --site NAME"))
-    })?;
-    Ok(PolicyChanges {
-        owners_needed: args.owners_needed,
-        cosigned: (!args.cosigned.is_empty()).then_some(new.cosigned),
-        anchor_max_age_ms: args.anchor_max_age.map(millis),
-        voters: (!args.voters.is_empty()).then_some(new.voters),
-        browser_actions: (!args.browser_actions.is_empty()).then_some(new.browser_actions),
-    })
 }
 
 fn cluster(verb: &ClusterCommand) -> Result<Action, CliError> {
@@ -130,24 +126,6 @@ fn cluster(verb: &ClusterCommand) -> Result<Action, CliError> {
         }
         _ => return Err(one_site_only()),
     })
-}
-
-fn attach(args: &AttachArgs) -> Result<Step, CliError> {
-    let (cluster, ignore) = (args.cluster.clone(), ignored(&args.ignore));
-    if let Some(count) = args.count {
-        let placement = Placement::Auto { count, control_plane: args.control_planes.unwrap_or(0) };
-        return Ok(Step::Do(Action::ClusterAttach { cluster, placement, ignore }));
-    }
-    if args.control_planes.is_some() {
-        return Err(CliError::usage(
-            "For many sites, give -n, or name the control plane nodes with --control-plane.",
-        ));
-    }
-    let hosts =
-        |names: &[String]| names.iter().map(|name| name.parse()).collect::<Result<Vec<HostName>, _>>();
-    let (control_plane, mut workers) = (hosts(&args.control_plane)?, hosts(&args.nodes)?);
-    workers.retain(|host| !control_plane.contains(host));
-    Ok(Step::Attach { cluster, control_plane, workers, ignore: ignore.unwrap_or_default() })
 }
 
 fn alert(verb: &AlertCommand) -> Result<Action, CliError> {
@@ -188,16 +166,9 @@ fn node(verb: &NodeCommand, rollout: &RolloutArgs) -> Result<Step, CliError> {
     let maintain =
         |task: Task, args: &MaintainArgs, drain: DrainChoices| maintenance(task, args, drain, rollout);
     match verb {
-        NodeCommand::SetNtp(args) => {
-            Ok(Step::SetNtp { host: args.node.parse()?, servers: ntp::servers(args)? })
-        }
         NodeCommand::Policy(args) => policy::action(args).map(Step::Do),
         NodeCommand::DrainPolicy(args) => policy::drain_action(args).map(Step::Do),
         NodeCommand::Halt { name } => Ok(Step::Do(Action::NodeMaintainStop { name: name.clone() })),
-        NodeCommand::Label { node, labels } => {
-            let LabelChanges { set, remove } = LabelChanges::parse(labels)?;
-            Ok(Step::LabelNode { host: node.parse()?, set, remove })
-        }
         NodeCommand::Cordon(which) => maintain(Task::Cordon, which, DrainChoices::default()),
         NodeCommand::Uncordon(which) => maintain(Task::Uncordon, which, DrainChoices::default()),
         NodeCommand::Drain { which, drain } => maintain(Task::Drain, which, drain.choices()),
@@ -263,7 +234,10 @@ mod tests {
 
     fn steps_of(line: &str) -> Result<Vec<Step>, CliError> {
         let cli = crate::cmd::help::parse(["qb"].into_iter().chain(line.split(' '))).unwrap();
-        steps(cli.command.as_ref().unwrap(), &cli.globals.rollout)
+        let command = cli.command.as_ref().unwrap();
+        let Some(request) = request(command)? else { return Ok(vec![step(command, &cli.globals.rollout)?]) };
+        let plan = crate::cmd::planning::plan(&request, &qb_orders::Site::default())?;
+        Ok(plan.orders.into_iter().map(|order| order.step).collect())
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use qb_drivers::addon_sets::Values;
 use qb_model::action::SecretScope;
 use qb_model::{Name, Version};
+use qb_orders::site::is_application;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -31,11 +32,6 @@ const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 const FINGERPRINT_BYTES: usize = 12;
 /// Digits of it in the version of a bundle.
 const VERSION_DIGITS: usize = 8;
-
-/// Whether the signed values of an add-on are those of an application.
-pub(in crate::cmd) fn is_application(values: &Values) -> bool {
-    values.contains_key(INPUTS) && values.contains_key(NAMESPACE)
-}
 
 pub(super) enum Source {
     Chart(Box<Chart>),

@@ -36,7 +36,8 @@ mod values;
 
 pub use args::ApplicationArgs;
 pub(in crate::cmd) use chart::is_path;
-pub(in crate::cmd) use input::{Input, is_application};
+pub(in crate::cmd) use input::Input;
+pub(in crate::cmd) use qb_orders::site::is_application;
 pub use values::Values as ChartValues;
 
 use super::FILE_BYTES;

@@ -1,20 +1,20 @@
 //! Values of a cluster whose meaning depends on what the site has: a minor version, and endpoints.
 
 use qb_drivers::options::endpoints::{self, EXTRA_ENDPOINTS, host};
-use qb_model::Version;
+use qb_model::basics::driver::{KUBEADM, capabilities};
 use qb_model::limits::ENDPOINTS;
-use qb_model::settings::KUBEADM;
+use qb_model::{Name, Version};
+use qb_orders::site::{Cluster, Source};
+use qb_orders::{Site, Software};
 
-use super::file::{ClusterSpec, SiteFile};
 use crate::args::values::{self, ReleaseVersion};
-use crate::cmd::bundle::signed::{self, Wanted};
-use crate::context::session::Session;
+use crate::cmd::apply::file::{ClusterSpec, SiteFile};
 use crate::error::CliError;
 use crate::text::clean;
 
 impl ClusterSpec {
     /// The minor version, if `version` names no patch: 35 for 1.35.
-    pub(super) fn minor_version(&self) -> Option<u32> {
+    fn minor_version(&self) -> Option<u32> {
         match values::release_version(self.version.as_deref()?) {
             Ok(ReleaseVersion::Newest { minor }) => Some(minor),
             _ => None,
@@ -26,7 +26,7 @@ impl ClusterSpec {
     ///
     /// # Errors
     /// There is none.
-    pub(super) fn choose_patch<'a>(
+    pub(in crate::cmd::apply) fn choose_patch<'a>(
         &mut self,
         driver: &str,
         versions: impl Iterator<Item = &'a Version>,
@@ -48,7 +48,7 @@ impl ClusterSpec {
     ///
     /// # Errors
     /// An endpoint is invalid, or has another port than at the cluster's creation.
-    pub(super) fn move_endpoints(
+    pub(in crate::cmd::apply) fn move_endpoints(
         &mut self,
         created: Option<&[String]>,
         added: Option<&str>,
@@ -89,35 +89,34 @@ impl ClusterSpec {
     }
 }
 
-/// Gives the clusters of a file exact versions and their final endpoints, for the site as it `is`.
+/// Gives the clusters of a description exact versions and their final endpoints.
 ///
 /// # Errors
 /// See [`ClusterSpec::choose_patch`] and [`ClusterSpec::move_endpoints`]. The error names file and line.
-pub(super) async fn resolve(
-    session: &Session<'_>,
-    is: &SiteFile,
+pub(in crate::cmd::apply) fn resolve(
     wanted: &mut SiteFile,
+    site: &Site,
+    software: Software<'_>,
 ) -> Result<(), CliError> {
+    let push = if site.source == Source::Log { "qb bundle push" } else { "qb fleet bundle push" };
     for (name, spec) in &mut wanted.clusters {
-        let now = is.clusters.get(name);
+        let now = name.parse::<Name>().ok().and_then(|name| site.clusters.get(&name));
         let locate = |field: &str, error| wanted.origins.locate(&["clusters", name, field], error);
-        if spec.minor_version().is_some() {
-            let driver = spec.driver.as_deref().or(now.and_then(|now| now.driver.as_deref()));
-            let driver = driver.unwrap_or(KUBEADM).trim().to_lowercase();
-            let bundles =
-                signed::bundles(session, Wanted { name: Some(&driver), ..Wanted::default() }).await?;
-            let accepted =
-                bundles.iter().filter(|bundle| bundle.name.as_str() == driver && bundle.publisher.is_some());
-            let running = now.and_then(|now| now.version.as_deref()?.parse::<Version>().ok());
-            let versions = accepted.map(|bundle| &bundle.version).chain(&running);
-            spec.choose_patch(&driver, versions, "qb bundle push")
-                .map_err(|error| locate("version", error))?;
-        }
-        // A cluster without networks takes no endpoints, which the comparison of its fixed values says.
-        if now.is_none_or(|now| now.pods.is_some()) {
-            let added = now.and_then(|now| now.options.get(EXTRA_ENDPOINTS)?.as_deref());
-            spec.move_endpoints(now.map(|now| &now.endpoints[..]), added)
-                .map_err(|error| locate("endpoints", error))?;
+        let driver = spec.driver.as_deref().or(now.map(|now| now.driver.as_str()));
+        let driver = driver.unwrap_or(KUBEADM).trim().to_lowercase();
+        let stored = software.bundles.iter().filter(|bundle| bundle.name.as_str() == driver);
+        let running = now.map(|now| now.upgrading_to.as_ref().unwrap_or(&now.version));
+        let versions = stored.map(|bundle| &bundle.version).chain(running);
+        spec.choose_patch(&driver, versions, push).map_err(|error| locate("version", error))?;
+        // Any other cluster takes no endpoints, which the comparison of its fixed values says.
+        if capabilities(&driver).networks && !now.is_some_and(|now| now.is_adopted) {
+            let created = now.map(|Cluster { settings, .. }| {
+                let others = settings.endpoints.iter().skip(1).map(ToString::to_string);
+                let first = settings.first_endpoint().map(|first| first.trim_end_matches(":6443").to_owned());
+                Vec::from_iter(first.into_iter().chain(others))
+            });
+            let added = now.and_then(|now| now.options.get(EXTRA_ENDPOINTS)).map(String::as_str);
+            spec.move_endpoints(created.as_deref(), added).map_err(|error| locate("endpoints", error))?;
         }
     }
     Ok(())

@@ -1,0 +1,42 @@
+//! From a typed request to the orders that are signed. Commands, `qb apply`, templates, fleets and the pages plan here,
+//! so a request means the same through each.
+//!
+//! ```text
+//!  Request ──┐                       ┌─ action ── Signing::intent ──> an intent for one site
+//!  Site ─────┼─ plan ──> [Order] ────┤
+//!  Software ─┘                       └─ step ──── plan_many ────────> an order in a fleet's log
+//! ```
+//!
+//! | file | what |
+//! |---|---|
+//! | `request.rs` | what can be asked for |
+//! | `site.rs`, `software.rs`, `version.rs` | what is known: from a verified log or a signed report; bundles and the catalogue |
+//! | `plan.rs`, `many.rs` | the plan for one site, and for many |
+//! | `cluster.rs`, `addon.rs`, `nodes.rs` | the rules for each kind of request |
+//! | `intent.rs` | anchor, expectations and lifetime of an intent |
+//!
+//! Rules:
+//! - It is pure. Callers download, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
+//! - Every value in an order was typed, or comes from a signed document.
+
+pub mod addon;
+mod cluster;
+mod error;
+mod intent;
+mod many;
+mod nodes;
+mod plan;
+pub mod request;
+pub mod site;
+mod software;
+mod version;
+
+pub use cluster::read_options;
+pub use error::{Error, ErrorKind, Missing, nearest};
+pub use intent::{Author, Signing, label_guard, leave_time_for_owners, plain_intent};
+pub use many::{FleetPlan, plan_many};
+pub use plan::{Order, Plan, expand, plan};
+pub use request::Request;
+pub use site::Site;
+pub use software::{Bundle, Catalogue, Software, built_in_catalogue};
+pub use version::{ReleaseVersion, minor};

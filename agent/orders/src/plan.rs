@@ -1,0 +1,102 @@
+//! The plan of a request for one site.
+
+use qb_model::action::Action;
+use qb_model::fleet::step::{Choice, Step};
+use qb_model::intent::ObjectRef;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::site::Site;
+use crate::software::Software;
+use crate::{addon, cluster, nodes};
+
+/// One change, in the two forms in which it can be signed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Order {
+    /// For a fleet's log. It leaves open what the site knows better when its turn comes.
+    pub step: Step,
+    /// For an intent: the step, completed with what is known of the site.
+    pub action: Action,
+    /// Objects that must not have changed when the site gets the intent.
+    pub expect: Vec<ObjectRef>,
+}
+
+impl Order {
+    pub(crate) fn new(step: Step, choice: Choice) -> Self {
+        Self { action: step.complete(choice), step, expect: Vec::new() }
+    }
+
+    pub(crate) fn exactly(action: Action) -> Self {
+        Self::new(Step::Do(action), Choice::default())
+    }
+
+    pub(crate) fn expecting(self, object: ObjectRef) -> Self {
+        Self { expect: vec![object], ..self }
+    }
+}
+
+/// What a request does at one site.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Plan {
+    /// The orders in their sequence. Each needs the one before it to be finished.
+    pub orders: Vec<Order>,
+    /// What the signer should know, as sentences.
+    pub notes: Vec<String>,
+}
+
+impl From<Order> for Plan {
+    fn from(order: Order) -> Self {
+        Self { orders: vec![order], notes: Vec::new() }
+    }
+}
+
+/// The requests that a request consists of, in their sequence, with its version and bundle chosen. A caller that signs for
+/// one site plans and signs each after the one before it has finished. Bundles of add-ons may still be missing.
+///
+/// # Errors
+/// The request does not fit the site, or its bundle of Kubernetes is missing.
+pub fn expand(request: &Request, site: &Site, software: Software<'_>) -> Result<Vec<Request>, Error> {
+    match request {
+        Request::CreateCluster(new) => cluster::expand_creation(new, software),
+        Request::UpgradeCluster(upgrade) => cluster::expand_upgrade(upgrade, site, software),
+        Request::UpgradeAddons { cluster, addons } => addon::upgrades(cluster, addons, site, software),
+        other => Ok(vec![other.clone()]),
+    }
+}
+
+/// Plans a request.
+///
+/// # Errors
+/// The request is invalid or does not fit the site, or a bundle is missing.
+pub fn plan(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {
+    let (mut all, mut after) = (Plan::default(), site.clone());
+    for request in expand(request, site, software)? {
+        let part = plan_part(&request, &after, software)?;
+        part.orders.iter().for_each(|order| after.assume(&order.action));
+        all.orders.extend(part.orders);
+        all.notes.extend(part.notes);
+    }
+    Ok(all)
+}
+
+fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {
+    Ok(match request {
+        Request::Do(action) => Order::exactly(action.clone()).into(),
+        Request::CreateCluster(new) => cluster::create(new, software)?.into(),
+        Request::UpgradeCluster(upgrade) => cluster::upgrade(upgrade, site, software)?,
+        Request::SetAddon(wanted) => addon::check(wanted, site, software)?.order()?.into(),
+        // `expand` has replaced it.
+        Request::UpgradeAddons { .. } => Plan::default(),
+        Request::SetOptions { cluster, options, rotate_key } => {
+            cluster::set_options(cluster, options, *rotate_key, site)?
+        }
+        Request::Attach(wanted) => nodes::attach(wanted, site)?.into(),
+        Request::LabelNode { node, labels } => nodes::label(node, labels, site)?.into(),
+        Request::SetNtp { node, servers } => nodes::set_ntp(node, servers, site)?.into(),
+        Request::SetPolicy(changes) => {
+            let choice = Choice { policy: site.policy.clone(), ..Choice::default() };
+            Order::new(Step::SetPolicy(changes.clone()), choice).into()
+        }
+    })
+}
