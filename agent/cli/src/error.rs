@@ -210,6 +210,7 @@ impl From<qb_orders::Error> for CliError {
         let exit = match error.kind {
             qb_orders::ErrorKind::Usage => Exit::Usage,
             qb_orders::ErrorKind::Refused => Exit::Refused,
+            qb_orders::ErrorKind::Failed => Exit::Failed,
             qb_orders::ErrorKind::Unreachable => Exit::Unreachable,
         };
         Self { remedy: error.remedy, ..Self::new(exit, clean(&error.text)) }

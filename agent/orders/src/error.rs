@@ -12,6 +12,8 @@ pub enum ErrorKind {
     Usage,
     /// It is valid, but does not fit the site.
     Refused,
+    /// It would fail at every site of a fleet.
+    Failed,
     /// What is known of the site is not enough, and it cannot be reached.
     Unreachable,
 }

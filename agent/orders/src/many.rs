@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use qb_model::fleet::step::Step;
 use qb_model::{Name, SiteId};
 
-use crate::error::Error;
-use crate::plan::plan;
+use crate::error::{Error, ErrorKind};
+use crate::plan::{Plan, plan};
 use crate::request::Request;
 use crate::site::{Addon, Site};
 use crate::software::Software;
@@ -19,6 +19,8 @@ pub struct FleetPlan {
     /// The steps that each site runs before those. Empty if all sites have the same plan; otherwise the order is meant
     /// only for the sites in it.
     pub parts: BTreeMap<SiteId, Vec<Step>>,
+    /// The sites that will refuse it, as far as their reports show, by the sentence that says why.
+    pub failing: BTreeMap<String, Vec<Name>>,
 }
 
 impl FleetPlan {
@@ -31,37 +33,45 @@ impl FleetPlan {
 /// Plans a request for each of these sites. If it [needs its cluster](Request::needs_cluster), sites that lack it are left out.
 ///
 /// # Errors
-/// It cannot be planned for one of them, which the error names; or none has the cluster that it needs.
+/// No site takes it; or it needs its cluster, and cannot be planned for one of them, which the error names.
 pub fn plan_many(
     request: &Request,
     sites: &[(SiteId, Name, Site)],
     software: Software<'_>,
 ) -> Result<FleetPlan, Error> {
     let needed = request.cluster().filter(|_| request.needs_cluster());
+    let steps = |plan: Plan| Vec::from_iter(plan.orders.into_iter().map(|order| order.step));
+    // Such a request is the same order for all sites, which each judges itself.
+    let anywhere =
+        needed.is_none().then(|| plan(request, &Site::default(), software).map(steps)).transpose()?;
     let (mut plans, mut errors) = (BTreeMap::new(), Vec::new());
-    for (id, name, site) in
-        sites.iter().filter(|(.., it)| needed.is_none_or(|own| it.clusters.contains_key(own)))
-    {
-        let Some(own) = for_site(request, site) else {
-            plans.insert(*id, Vec::new());
-            continue;
-        };
-        match plan(&own, site, software) {
-            Ok(plan) => drop(plans.insert(*id, Vec::from_iter(plan.orders.into_iter().map(|it| it.step)))),
-            Err(error) => errors.push((name, error)),
+    let meant = Vec::from_iter(
+        sites.iter().filter(|(.., it)| needed.is_none_or(|own| it.clusters.contains_key(own))),
+    );
+    for (id, name, site) in &meant {
+        match for_site(request, site).map_or(Ok(Vec::new()), |own| plan(&own, site, software).map(steps)) {
+            Ok(own) => drop(plans.insert(*id, own)),
+            Err(error) => {
+                plans.extend(anywhere.clone().map(|steps| (*id, steps)));
+                errors.push((name, error));
+            }
         }
     }
-    if let Some((name, first)) = errors.first() {
-        let is_general = plans.is_empty() && errors.iter().all(|(_, error)| error == first);
+    if let Some((name, first)) = errors.first().filter(|_| anywhere.is_none() || errors.len() == meant.len())
+    {
+        let is_general = errors.len() == meant.len() && errors.iter().all(|(_, error)| error == first);
         let text = if is_general { first.text.clone() } else { format!("Site {name}: {}", first.text) };
-        return Err(Error { text, ..first.clone() });
+        let kind = if anywhere.is_some() { ErrorKind::Failed } else { first.kind };
+        return Err(Error { kind, text, ..first.clone() });
     }
     if let Some(cluster) = needed.filter(|_| plans.is_empty()) {
         return Err(Error::usage(format!("None of the selected sites has reported a cluster {cluster}."))
             .remedy("qb cluster list --all-sites"));
     }
     check_addons_exist(request, sites)?;
-    Ok(share(plans))
+    let mut failing = BTreeMap::<String, Vec<Name>>::new();
+    errors.into_iter().for_each(|(name, error)| failing.entry(error.text).or_default().push(name.clone()));
+    Ok(FleetPlan { failing, ..share(plans) })
 }
 
 fn has(site: &Site, cluster: &Name, addon: &Name) -> bool {
@@ -102,5 +112,5 @@ fn share(mut parts: BTreeMap<SiteId, Vec<Step>>) -> FleetPlan {
     if common.is_empty() || parts.values().all(Vec::is_empty) {
         parts.retain(|_, steps| !steps.is_empty());
     }
-    FleetPlan { common, parts }
+    FleetPlan { common, parts, failing: BTreeMap::new() }
 }

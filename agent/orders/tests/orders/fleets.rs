@@ -21,7 +21,8 @@ fn outcome(json: Value, sites: &[Site]) -> String {
     ) {
         Ok(plan) => {
             let parts = plan.parts.iter().map(|(id, steps)| format!("s{}: [{}] ", id.0.0[0], text(steps)));
-            String::from_iter(parts) + &text(&plan.common)
+            let failing = plan.failing.iter().map(|(why, names)| format!("; {}: {why}", names[0]));
+            String::from_iter(parts) + &text(&plan.common) + &String::from_iter(failing)
         }
         Err(error) => error.text,
     }
@@ -50,6 +51,18 @@ fn an_error_names_its_site_unless_all_have_it() {
     let sites = [shop(&[]), shop(&["calico 3.32.1"])];
     assert_eq!(outcome(set(json!({})), &sites), "Site s1: shop has the pod network calico already.");
     assert!(outcome(set(json!({"colour": "red"})), &sites).starts_with("Cannot set flannel"));
+}
+
+#[test]
+fn options_that_some_sites_refuse_are_named_and_those_that_all_refuse_are_not_signed() {
+    let set = json!({"set-options": {"cluster": "shop", "options": {"pod-security": "baseline"}}});
+    let (old, why) = (
+        site(Source::Report, "1.24.9", &[]),
+        "Cannot set that: pod-security needs Kubernetes 1.25, and this is 1.24.",
+    );
+    assert_eq!(outcome(set.clone(), &[old.clone(), old.clone()]), why);
+    let said = outcome(set, &[shop(&[]), old]);
+    assert!(said.ends_with(&format!("; s1: {why}")) && !said.contains('['), "{said}");
 }
 
 #[test]

@@ -33,6 +33,8 @@ fn a_site_refuses_an_option_that_its_kubernetes_lacks() {
         fleet.shell(
             "qb --site lyon bundle build --driver kubeadm --version 1.24.9 --from files --allow-missing-images -o old.qbb
             qb cluster create prod --bundle old.qbb --all-sites -y --wait=60s
+            # While an order is open there, qb does not judge by the report, and the site itself refuses.
+            qb node label absent a=b --all-sites -y --no-wait
             fails 1 'needs Kubernetes' qb cluster set prod pod-security=baseline --all-sites -y
             qb cluster set prod encrypt-secrets=on --rotate-key --all-sites -y
             fails 0 'secrets-key  *2' qb --site lyon cluster options prod",

@@ -61,6 +61,8 @@ fn a_resume_that_would_leave_a_rollout_halted_is_not_signed() {
         fleet.shell(
             "qb --site lyon bundle build --driver kubeadm --version 1.24.9 --from files --allow-missing-images -o old.qbb
             qb cluster create prod --bundle old.qbb --all-sites -y --wait=60s
+            # While an order is open there, qb does not judge by the report, and the site itself refuses.
+            qb node label absent a=b --all-sites -y --no-wait
             qb cluster set prod pod-security=baseline --all-sites --waves 1 --canary lyon --soak 1s -y
             qb fleet order list -o name | sort -n | tail -n 1 >order",
         )?;

@@ -164,10 +164,10 @@ fn an_adopted_cluster_is_neither_created_nor_attached_to() {
         ("prod: {adopted: managed, version: 1.33.4, control_plane: [a]}", watched, &[]),
     ];
     for (is, wanted, expected) in cases {
-        let found = Vec::from_iter(between(&file(is), &file(wanted)).unwrap().iter().map(Step::text));
+        let steps = between(&file(is), &file(wanted)).unwrap();
         assert_eq!(
-            found,
-            Vec::from_iter(expected.iter().map(|step| format!("qb cluster {step}"))),
+            Vec::from_iter(steps.iter().map(|step| step.arguments[1..].join(" "))),
+            expected,
             "{wanted}"
         );
     }

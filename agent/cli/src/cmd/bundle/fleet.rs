@@ -117,14 +117,16 @@ pub(in crate::cmd) fn for_plan<'a>(bundles: impl IntoIterator<Item = &'a FleetBu
 /// The error of a plan for a fleet, which words a missing bundle for it.
 pub(in crate::cmd) fn plan_error(error: qb_orders::Error) -> CliError {
     let Some(Missing { name, version }) = error.missing.as_deref() else { return error.into() };
-    let what =
-        name.strip_prefix("addon-").map_or(format!("--driver {name}"), |addon| format!("--addon {addon}"));
+    let build = match name.strip_prefix("addon-") {
+        Some(addon) => format!("qb bundle build --addon {addon}"),
+        None => format!("qb bundle build --driver {name}"),
+    };
     let (wanted, typed) = version
         .as_ref()
         .map_or((String::new(), "VERSION".to_owned()), |it| (format!(" {it}"), it.to_string()));
     CliError::usage(format!("The fleet has no bundle of {name}{wanted} by a known publisher.")).remedy(
         format!(
-            "qb bundle build {what} --version {typed} -o FILE, then: qb fleet bundle push FILE\n\
+            "{build} --version {typed} -o FILE, then: qb fleet bundle push FILE\n\
          if a colleague built it, name it with --bundle, or in a template add their key under `publishers`",
         ),
     )

@@ -79,7 +79,7 @@ pub enum ClusterCommand {
   qb cluster health prod -o json
   qb cluster health prod --watch
 
-Exit codes: 0 healthy, 1 unhealthy, 4 unknown, 5 being built or deleted.")]
+Exit codes: 0 healthy, 1 unhealthy, 4 unknown, 5 being built, restored or deleted.")]
     Health {
         /// The cluster
         cluster: Name,

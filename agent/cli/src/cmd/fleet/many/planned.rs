@@ -137,7 +137,11 @@ pub(super) async fn draft(
     {
         first.extend(publisher_step(fleet, bundle)?.filter(|step| !first.contains(step)));
     }
-    let FleetPlan { mut common, mut parts } = plan;
+    let FleetPlan { mut common, mut parts, failing } = plan;
+    for (why, names) in failing {
+        let names = Vec::from_iter(names.iter().map(Name::as_str));
+        notes.push(format!("! it will fail at {}. {why}", site_list(&names, false)));
+    }
     // A site runs its own steps before the common ones.
     let starts = if parts.is_empty() { vec![&mut common] } else { parts.values_mut().collect() };
     starts.into_iter().for_each(|steps| drop(steps.splice(..0, first.iter().cloned())));
