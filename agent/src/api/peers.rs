@@ -221,7 +221,7 @@ impl PeerRequests {
         let _node = &self.with.node;
         match kind {
             kind::EPOCH => answer(body, &epochs::answer(&self.with.epochs, from, read(body)?)),
-            kind::STATE => answer(body, &epochs::serve(&self.with.epochs, read(body)?).await),
+            kind::STATE => answer(body, &epochs::serve(&self.with.epochs, from, read(body)?).await),
             kind::FLEET_REPORT => answer(body, &fleet_report::sign(&self.with, read(body)?).await?),
             kind::RUN => {
                 let run: String = read(body)?;

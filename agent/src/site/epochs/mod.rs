@@ -36,7 +36,6 @@ mod transfer;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -68,8 +67,8 @@ pub struct EpochManager {
     moving: tokio::sync::Mutex<()>,
     /// An uploaded backup that waits for an owner's signature.
     staged: Mutex<Option<StagedBackup>>,
-    /// A copy of the state that another member is fetching in pieces.
-    handed_out: Mutex<Option<Bytes>>,
+    /// The copies of the state that other members are fetching in pieces.
+    transfers: Mutex<transfer::Transfers>,
 }
 
 impl EpochManager {
@@ -88,7 +87,7 @@ impl EpochManager {
             changed: Notify::new(),
             moving: tokio::sync::Mutex::default(),
             staged: Mutex::default(),
-            handed_out: Mutex::default(),
+            transfers: Mutex::default(),
         }
     }
 }
