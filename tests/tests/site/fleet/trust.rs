@@ -70,8 +70,11 @@ fn a_site_that_is_ahead_of_a_restored_relay_is_repaired_or_joins_again() {
         )?;
 
         restore(fleet)?;
+        fleet.soon("qb fleet status -o json | grep fleet-ahead")?;
         fleet.shell(
             r#"fails 3 'beyond the end' qb fleet join lyon --again -y
+            fails 3 'would fork the log' qb heal pause --all-sites -y
+            qb heal pause --all-sites --plan --confirm acme/fork
             qb fleet repair --file fleets/acme/forgotten-1.jsonl
             test "$(qb fleet admin list -o name | xargs)" = 'ana mira'"#,
         )?;

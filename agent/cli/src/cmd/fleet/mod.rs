@@ -16,6 +16,7 @@
 mod accounts;
 pub(super) mod addon_secrets;
 mod admin;
+mod ahead;
 mod approve;
 mod audit;
 mod channel;

@@ -182,7 +182,11 @@ impl FleetSession<'_> {
     /// # Errors
     /// There are none, or the relay cannot be reached.
     pub(super) async fn targets(&self, selector: &Selector) -> Result<Vec<SiteInput>, CliError> {
-        let (mut sites, by) = (self.reports().await?, self.author()?);
+        self.select(self.reports().await?, selector)
+    }
+
+    fn select(&self, mut sites: Vec<SiteInput>, selector: &Selector) -> Result<Vec<SiteInput>, CliError> {
+        let by = self.author()?;
         sites.retain(|site| is_selected(&self.log, site, selector, &by));
         if sites.is_empty() {
             let with = if selector.is_all() { String::new() } else { format!(" with the labels {selector}") };
@@ -205,7 +209,9 @@ impl FleetSession<'_> {
         (order.series, order.bandwidth_kbit) = (draft.series, ctx.globals.rollout.bandwidth);
         let part = |(site, steps): (SiteId, Vec<Step>)| (site, Part { steps, wave: None });
         let mut parts: BTreeMap<SiteId, Part> = draft.parts.into_iter().map(part).collect();
-        let mut sites = if has_parts { self.reports().await? } else { self.targets(&order.selector).await? };
+        let all = self.reports().await?;
+        self.check_not_behind(&all).await?;
+        let mut sites = if has_parts { all } else { self.select(all, &order.selector)? };
         sites.retain(|site| !has_parts || parts.contains_key(&site.id));
         for (site, part) in sites.iter().filter_map(|site| Some((site, parts.get(&site.id)?))) {
             let located =

@@ -103,6 +103,7 @@ async fn run(
     described: &BTreeMap<Name, Described>,
     reports: &[SiteInput],
 ) -> Result<Exit, CliError> {
+    fleet.check_not_behind(reports).await?;
     let series = &SERIES.parse::<Name>()?;
     let (ctx, sites) = (fleet.ctx, survey::plan_all(&fleet, series, described, reports).await?);
     if sites.is_empty() {
