@@ -57,6 +57,12 @@ publish *ARGS:
     @.ci/setup publish
     @packaging/publish "$@"
 
+# Builds the manual as a searchable site in target/manual/site
+[group('build and run')]
+manual:
+    @.ci/setup mdbook
+    @packaging/manual
+
 # With the internet: adds newer releases and add-ons to the catalogue, and compares all of it with its publishers
 [group('build and run')]
 renew-catalogue:

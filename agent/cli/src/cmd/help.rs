@@ -25,6 +25,28 @@ pub const EXITS: &str = "Exit codes:
   4  no door answers
 Through a relay, 5 can also mean that the order was sent and the site has not confirmed it yet.";
 
+/// The commands in the groups of `qb --help`, everyday ones first.
+const GROUPS: [(&str, &str); 7] = [
+    ("Everyday", "up down node cluster kubectl apply portal"),
+    ("Sites", "site fleet relay package token"),
+    ("Operations", "alert backup heal preflight events intent audit"),
+    ("Software", "bundle release agent"),
+    ("People and keys", "login logout admin key sso session policy recovery"),
+    ("Automation", "serve completion"),
+    ("Troubleshooting", "doctor support"),
+];
+
+/// The list of commands, in their groups.
+fn grouped(root: &clap::Command) -> String {
+    let line = |name: &str| {
+        let about = root.find_subcommand(name).and_then(clap::Command::get_about);
+        format!("  {name:<11} {}\n", about.cloned().unwrap_or_default())
+    };
+    GROUPS
+        .map(|(title, names)| format!("{title}:\n{}\n", String::from_iter(names.split(' ').map(line))))
+        .concat()
+}
+
 /// The whole command line, with examples before flags everywhere.
 pub fn command() -> clap::Command {
     let root = decorate(Cli::command());
@@ -33,7 +55,8 @@ pub fn command() -> clap::Command {
         .filter(|arg| arg.is_global_set())
         .map(|arg| format!("  {:<30} {}\n", spelled(arg), arg.get_help().cloned().unwrap_or_default()))
         .collect();
-    root.help_template(format!("{TEMPLATE}\n\nFlags of every command:\n{flags}\n{EXITS}"))
+    let template = TEMPLATE.replace("{all-args}", &(grouped(&root) + "Options:\n{options}"));
+    root.help_template(format!("{template}\n\nFlags of every command:\n{flags}\n{EXITS}"))
 }
 
 /// A flag as it is typed: `-o, --output FORMAT`.
@@ -161,4 +184,21 @@ fn explain(mut error: clap::Error) -> clap::Error {
         error.insert(ContextKind::Suggested, suggestion);
     }
     error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_is_in_one_group() {
+        let mut listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
+        let root = Cli::command();
+        let mut all = Vec::from_iter(
+            root.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name),
+        );
+        listed.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(listed, all);
+    }
 }

@@ -159,7 +159,7 @@ impl Release {
     }
 }
 
-/// An add-on of the catalogue. docs/addons.md describes the file.
+/// An add-on of the catalogue. docs/reference/addons.md describes the file.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Set {

@@ -15,7 +15,7 @@
 //!
 //! Invariants: nothing is pulled. No secret is in a plan, an argument or a unit. Every stage ends with its files
 //! flushed to the disk. Errors of kubeadm's preflight are ignored by name, and only those that an earlier run of the
-//! same stage causes or that qb has checked itself. docs/kubernetes.md says how the sequences were tested.
+//! same stage causes or that qb has checked itself. docs/reference/kubernetes.md says how the sequences were tested.
 
 pub mod adoption;
 mod config;
