@@ -137,7 +137,7 @@ impl Observer for Leader<'_> {
         match fleet::observe(self.state, &board, intents, with_health, now) {
             // Only the drivers know what a group means for a node.
             Observed::Healthy if with_health => (self.state.clusters().values())
-                .filter(|cluster| capabilities(cluster.driver.as_str()).kubernetes)
+                .filter(|cluster| capabilities(cluster.driver.as_str()).kubernetes && !cluster.is_adopted())
                 .find_map(|cluster| Rollout::of(self.state, &board, cluster, now).unfinished())
                 .map_or(Observed::Healthy, Observed::Unhealthy),
             other => other,

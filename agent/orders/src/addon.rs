@@ -230,17 +230,10 @@ fn way_of(
     way(catalogue.get(name).filter(|_| addon.is_of_catalogue())?, addon.version.as_ref()?, kubernetes)
 }
 
-fn requests(cluster: &Name, addon: &Name, way: Vec<Version>, site: &Site) -> Result<Vec<Request>, Error> {
-    if site.has_old_agents && way.len() > 1 {
-        return Err(Error::refused(format!(
-            "{addon} has to go through {} versions, and agents of 0.3 would not wait for each.",
-            way.len()
-        ))
-        .remedy("upgrade the agents first, or repeat the command with --site NAME"));
-    }
+fn requests(cluster: &Name, addon: &Name, way: Vec<Version>) -> Vec<Request> {
     let request =
         |to| Request::SetAddon(SetAddon { if_installed: true, ..SetAddon::new(cluster, addon, Some(to)) });
-    Ok(way.into_iter().map(request).collect())
+    way.into_iter().map(request).collect()
 }
 
 /// The requests that bring these add-ons, or all, to the newest versions for their cluster.
@@ -257,8 +250,11 @@ pub(crate) fn upgrades(
             .remedy(format!("qb cluster addon list {name}")));
     }
     for (own, addon) in cluster.addons.iter().filter(|(own, _)| addons.is_empty() || addons.contains(own)) {
-        let way = way_of(own, addon, &[&cluster.version], software.catalogue).unwrap_or_default();
-        all.extend(requests(name, own, way, site)?);
+        let mut way = way_of(own, addon, &[&cluster.version], software.catalogue).unwrap_or_default();
+        if site.has_old_agents {
+            way.truncate(1);
+        }
+        all.extend(requests(name, own, way));
     }
     Ok(all)
 }
@@ -282,7 +278,16 @@ pub(crate) fn before_upgrade(
             Error::refused(format!("Add-on {own} is for Kubernetes {minors}, and the catalogue has no version for both {now} and {next}."))
                 .remedy(format!("use a newer catalogue; or keep it anyway: qb cluster addon set {name} {own} --any-kubernetes"))
         })?;
-        all.extend(requests(name, own, way, site)?);
+        if site.has_old_agents && way.len() > 1 {
+            let text = format!(
+                "{own} has to go through {} versions, and agents of 0.3 would not wait for each.",
+                way.len()
+            );
+            return Err(Error::refused(text).remedy(format!(
+                "upgrade the agents first; or: qb cluster addon upgrade {name} {own} --site NAME"
+            )));
+        }
+        all.extend(requests(name, own, way));
     }
     Ok(all)
 }

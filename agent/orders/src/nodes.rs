@@ -71,7 +71,7 @@ fn find_all(
 }
 
 /// Where no control plane node is named, one site proposes the roles. A fleet cannot ask its sites: there the first three
-/// nodes of an empty cluster, or the first of fewer, run the control plane, and all others are workers.
+/// nodes of a cluster that is known to be empty, or the first of fewer, run the control plane, and all others are workers.
 pub(crate) fn attach(wanted: &Attach, site: &Site) -> Result<Order, Error> {
     let (cluster, ignore) = (wanted.cluster.clone(), ignored(&wanted.ignore));
     let (object, size) = (ObjectRef::Cluster(cluster.clone()), wanted.control_planes.unwrap_or(0));

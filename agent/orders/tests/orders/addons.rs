@@ -33,6 +33,7 @@ fn an_upgrade_takes_along_the_add_ons_that_need_it() {
 fn old_agents_get_no_steps_that_they_would_rush_through() {
     let old = qb_orders::Site { has_old_agents: true, ..site(Source::Report, "1.32.0", &["cilium 1.17.18"]) };
     assert!(outcome(upgrade("1.33.0"), &old).starts_with("cilium has to go through 2 versions"));
+    assert_eq!(outcome(json!({"upgrade-addons": {"cluster": "shop"}}), &old), "cilium 1.18.12");
 }
 
 #[test]

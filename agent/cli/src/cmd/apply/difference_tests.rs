@@ -123,6 +123,10 @@ fn only_what_differs_is_ordered_and_nothing_is_taken_away() {
             "clusters: {prod: {version: 1.35.0, addons: {cilium: {version: 1.17.18}}}}",
             "cluster prod add-on cilium: 1.17.18 does not support Kubernetes 1.35.0.",
         ),
+        (
+            "clusters: {prod: {version: 1.35.0, addons: {web: {manifest: 'kind: B'}}}}",
+            "qb cluster upgrade prod --version=1.35.0; qb cluster addon set prod web -f MANIFEST",
+        ),
         ("site: nice", "The file describes site nice, but you chose site lyon."),
         (
             "clusters: {new: {nodes: [b]}}",

@@ -14,7 +14,7 @@ use qb_model::plan::fleet::Observed;
 use qb_model::statement::{SignedBytes, Statement as _};
 
 use super::{ANN, Fleet, addon};
-use crate::support::site::{FIRST, remove_addon};
+use crate::support::site::{FIRST, Site, create, remove_addon};
 use crate::support::{HOUR, MINUTE, OLGA, example, key, node};
 
 /// A rollout of an add-on. Sites are named by the seed of their node, and [`FIRST`] is the real one.
@@ -248,4 +248,15 @@ fn a_rotated_key_does_not_count_as_undone() {
     f.sync();
     f.wait(2 * HOUR);
     f.expect(rollout.seq, Done, "");
+}
+
+#[test]
+fn an_earlier_version_of_an_add_on_in_the_same_order_is_no_reversal() {
+    let mut f = Fleet::of(Site::with_pool(1));
+    f.site.must("olga", create("blue"), &[OLGA]);
+    let waves = Waves::with_steps(&mut f, &[&[FIRST]], 0, vec![addon("a", "one"), addon("a", "two")]);
+    f.sync();
+    f.site.wait(HOUR);
+    f.run();
+    assert_eq!((f.applied(), own_results(&f)), (vec![waves.seq; 2], vec![true]));
 }

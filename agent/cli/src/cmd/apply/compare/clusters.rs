@@ -2,7 +2,7 @@
 
 use qb_drivers::options;
 use qb_model::action::Action;
-use qb_model::basics::driver::KUBEADM;
+use qb_model::basics::driver::{KUBEADM, capabilities};
 use qb_model::fields::{Changes, Values};
 use qb_model::fleet::report::manifest_digest;
 use qb_model::settings::Settings;
@@ -38,8 +38,13 @@ fn creation(
     now: Option<&Cluster>,
 ) -> Result<(Name, CreateCluster), CliError> {
     let driver = spec.driver.as_deref().or(now.map(|now| now.driver.as_str())).unwrap_or(KUBEADM);
-    let given =
-        [("version", &spec.version), ("pods", &spec.pods), ("services", &spec.services), ("cni", &spec.cni)];
+    // Networks are checked together, so one that is not named must be the cluster's own.
+    let own = now
+        .filter(|now| capabilities(driver).networks && now.driver.as_str() == driver)
+        .map(|now| &now.settings);
+    let pods = spec.pods.clone().or(own.map(|it| it.pods.to_string()));
+    let services = spec.services.clone().or(own.map(|it| it.services.to_string()));
+    let given = [("version", &spec.version), ("pods", &pods), ("services", &services), ("cni", &spec.cni)];
     let flags = given.into_iter().filter_map(|(flag, value)| Some((flag, value.as_deref()?)));
     let flags =
         flags.chain([("driver", driver)]).chain(spec.endpoints.iter().map(|one| ("endpoint", one.as_str())));
@@ -70,6 +75,12 @@ impl Comparison<'_> {
             None if is_adopted => None,
             _ => self.create_or_check(&name, spec, now).map_err(|error| at(&[], error))?,
         };
+        let other_driver = |now: &Cluster| {
+            spec.driver.as_ref().is_some_and(|it| !it.trim().eq_ignore_ascii_case(now.driver.as_str()))
+        };
+        if now.is_some_and(other_driver) {
+            return Ok(());
+        }
         let (first, mut later) = (self.changes.len(), Vec::new());
         let options_fit = self.options(&name, spec, now).map_err(|error| at(&["options"], error))?;
         if !options_fit {
@@ -86,10 +97,9 @@ impl Comparison<'_> {
         for (addon, own) in &spec.addons {
             let first = self.changes.len();
             let fits = self
-                .addon(&name, addon, own, next.as_ref())
+                .addon((&name, addon), own, next.as_ref(), options_fit)
                 .map_err(|error| at(&["addons", addon], error))?;
-            // An add-on can need an option.
-            if !(fits && options_fit) {
+            if !fits {
                 later.extend(self.changes.drain(first..));
             }
         }
@@ -185,20 +195,21 @@ impl Comparison<'_> {
         Ok(fits)
     }
 
-    /// Returns whether the add-on runs on the present version of Kubernetes. `next` is the version after an upgrade.
+    /// Returns whether the add-on is set before the upgrade to `next`. `options_fit` says that about the cluster's options.
     fn addon(
         &mut self,
-        cluster: &Name,
-        name: &str,
+        (cluster, name): (&Name, &str),
         spec: &AddonSpec,
         next: Option<&Version>,
+        options_fit: bool,
     ) -> Result<bool, CliError> {
         let (name, known) = (name.parse::<Name>()?, self.site.clusters.get(cluster));
         let (subject, now) =
             (format!("cluster {cluster} add-on {name}"), known.and_then(|it| it.addons.get(&name)));
         if !spec.manifest.is_empty() {
             self.manifest(cluster, name, spec, now);
-            return Ok(true);
+            // It may use an API of the new version.
+            return Ok(next.is_none() || self.site.has_old_agents);
         }
         let (catalogue, running) = (self.software.catalogue, now.and_then(|now| now.version.as_ref()));
         let (version, set) =
@@ -217,10 +228,10 @@ impl Comparison<'_> {
             self.conflict(cluster, text, format!("qb cluster addon upgrade {cluster} {name}"));
             return Ok(true);
         }
-        // The upgrade would take it to another version than the file names, unless it was set with --any-kubernetes.
+        // The upgrade would take it on to another version at once.
         if let Some((to, next)) = version.as_ref().zip(next)
             && minors.is_some_and(|minors| !minors.hold(next))
-            && (running != Some(to) || now.is_some_and(|now| now.kubernetes.is_some()))
+            && running != Some(to)
         {
             return Err(CliError::failed(format!("{subject}: {to} does not support Kubernetes {next}."))
                 .remedy(format!(
@@ -241,11 +252,15 @@ impl Comparison<'_> {
             (None, running) => running.is_some(),
             (Some(_), _) => minors.zip(known).is_none_or(|(minors, known)| minors.hold(&known.version)),
         };
+        let lacks_option = set.zip(known).is_some_and(|(set, known)| {
+            set.complete(&changed(old.clone(), &difference.0))
+                .is_ok_and(|all| set.lacks(&all, &known.options).is_some())
+        });
         if running.is_none() || request.version.is_some() || !difference.0.is_empty() {
             request.options = difference.0.clone();
             self.push(Request::SetAddon(request), difference);
         }
-        Ok(fits || next.is_none())
+        Ok((fits || next.is_none()) && (options_fit || !lacks_option))
     }
 
     fn manifest(&mut self, cluster: &Name, addon: Name, spec: &AddonSpec, now: Option<&Addon>) {

@@ -12,16 +12,17 @@ use qb_model::fleet::report::{SiteReport, setting_values};
 use qb_model::fleet::step::Step;
 use qb_model::{Digest, HostName, Name, PublicKey, SiteId, Version};
 use qb_orders::site::Addon;
-use qb_orders::{Bundle, Catalogue, Order};
+use qb_orders::{Bundle, Catalogue, ErrorKind, Order};
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::settings::Secrets;
 use crate::args::values;
 use crate::cmd::apply::compare::{Change, Work, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::fleet::plan_error;
 use crate::cmd::cluster::addon::manifest_lines;
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 
 /// What the plans of all sites choose from.
 pub(super) struct Software {
@@ -165,8 +166,7 @@ fn release_line(action: &Action, site: &qb_orders::Site) -> Option<String> {
             Some(format!("+ create cluster {cluster} ({driver} {version}, bundle {})", bundle.short()))
         }
         Action::ClusterUpgrade { cluster, version, bundle, .. } => {
-            let now = site.clusters.get(cluster)?;
-            let running = now.upgrading_to.as_ref().unwrap_or(&now.version);
+            let running = &site.clusters.get(cluster)?.version;
             Some(format!("~ cluster {cluster} version: {running} -> {}", release(version, bundle)))
         }
         Action::ClusterAddonSet { cluster, addon, manifest } => {
@@ -205,8 +205,14 @@ pub(super) fn plan(site: &Site<'_>, software: &Software) -> Result<Plan, CliErro
         .filter(|(_, key)| planner.publishers.contains(key) || software.own_publishers.contains_key(key));
     let bundles = Vec::from_iter(trusted.map(|(bundle, _)| bundle.clone()));
     let stock = qb_orders::Software { catalogue: &software.catalogue, bundles: &bundles };
-    let known =
+    let mut known =
         site.report.map(|report| qb_orders::Site::reported(report, stock.catalogue)).unwrap_or_default();
+    // An upgrade that is under way ends before the steps of this plan.
+    for cluster in known.clusters.values_mut() {
+        if let Some(version) = cluster.upgrading_to.take() {
+            cluster.version = version;
+        }
+    }
     planner.machines(&mut wanted)?;
     resolve(&mut wanted, &known, stock)?;
     let watched = BTreeSet::new();
@@ -214,47 +220,86 @@ pub(super) fn plan(site: &Site<'_>, software: &Software) -> Result<Plan, CliErro
     let secrets = planner.add_settings(&mut comparison)?;
     planner.plan.conflicts.extend(comparison.conflicts.into_iter().map(|conflict| conflict.text));
     planner.plan.extra.extend(comparison.extra);
-    let (mut after, mut turns) = (known.clone(), BTreeMap::new());
-    for Change { work, cluster, mut lines, .. } in comparison.changes {
-        let Work::Request(request) = work else { continue };
-        let keys = Vec::from_iter(cluster.iter().flat_map(|name| ["clusters", name.as_str()]));
-        let planned = qb_orders::plan(&request, &after, stock).map_err(|error| match keys.is_empty() {
-            true => plan_error(error),
-            false => wanted.origins.locate(&keys, plan_error(error)),
-        })?;
-        let count = planned.orders.len();
-        for (at, Order { step, action, .. }) in planned.orders.into_iter().enumerate() {
-            let mut shown = Vec::from_iter(release_line(&action, &after));
-            if at + 1 == count {
-                shown.append(&mut lines);
-            }
-            let step = match &step {
-                // A new add-on gets nothing but the described options.
-                Step::UpdateAddon { cluster, addon, .. }
-                    if after
-                        .clusters
-                        .get(cluster)
-                        .is_none_or(|it| it.addons.get(addon).is_none_or(|now| now.version.is_none())) =>
-                {
-                    Step::Do(action.clone())
-                }
-                _ => planner.sealed(step, &secrets)?,
-            };
-            after.assume(&action);
-            planner.accept_publisher_of(&step);
-            // The steps of one cluster keep their sequence.
-            let own = cluster.clone().map(|name| turns.entry(name).or_insert(0));
-            let turn = own.map_or(turn(&step), |last| {
-                *last = turn(&step).max(*last);
-                *last
-            });
-            planner.steps.push((turn, step, shown));
-        }
-    }
+    planner.add_changes(comparison.changes, (&known, stock), &secrets)?;
     planner.finish()
 }
 
 impl Planner<'_> {
+    /// Adds the steps of changes. What a running cluster refuses is a conflict, which ends the changes of that cluster.
+    fn add_changes(
+        &mut self,
+        changes: Vec<Change>,
+        (known, stock): (&qb_orders::Site, qb_orders::Software<'_>),
+        secrets: &Secrets,
+    ) -> Result<(), CliError> {
+        let (mut after, mut turns, mut refusing) = (known.clone(), BTreeMap::new(), BTreeSet::new());
+        for Change { work, cluster, mut lines, .. } in changes {
+            let Work::Request(request) = work else { continue };
+            if cluster.as_ref().is_some_and(|name| refusing.contains(name)) {
+                continue;
+            }
+            let running = cluster.clone().filter(|name| known.clusters.contains_key(name));
+            let orders = match (qb_orders::plan(&request, &after, stock), running) {
+                (Ok(plan), Some(name)) if known.has_old_agents && self.sets_an_addon_again(&plan.orders) => {
+                    self.plan.conflicts.push(format!(
+                        "cluster {name} can be upgraded once its add-ons are set; apply again then"
+                    ));
+                    refusing.insert(name);
+                    continue;
+                }
+                (Ok(plan), _) => plan.orders,
+                (Err(error), Some(name)) if error.kind == ErrorKind::Refused => {
+                    self.plan.conflicts.push(format!("cluster {name}: {}", error.text.trim_end_matches('.')));
+                    refusing.insert(name);
+                    continue;
+                }
+                (Err(error), _) => {
+                    let error = CliError { exit: Exit::Failed, ..plan_error(error) };
+                    let Some(name) = cluster else { return Err(error) };
+                    return Err(self.site.wanted.origins.locate(&["clusters", name.as_str()], error));
+                }
+            };
+            let count = orders.len();
+            for (at, Order { step, action, .. }) in orders.into_iter().enumerate() {
+                let mut shown = Vec::from_iter(release_line(&action, &after));
+                if at + 1 == count {
+                    shown.append(&mut lines);
+                }
+                let is_installed = |cluster, addon| {
+                    after
+                        .clusters
+                        .get(cluster)
+                        .and_then(|it| it.addons.get(addon))
+                        .is_some_and(|it| it.version.is_some())
+                };
+                let step = match &step {
+                    // A new add-on gets nothing but the described options.
+                    Step::UpdateAddon { cluster, addon, .. } if !is_installed(cluster, addon) => {
+                        Step::Do(action.clone())
+                    }
+                    _ => self.sealed(step, secrets)?,
+                };
+                after.assume(&action);
+                self.accept_publisher_of(&step);
+                // The steps of one cluster keep their sequence.
+                let mut own = turn(&step);
+                if let Some(last) = cluster.clone().map(|name| turns.entry(name).or_insert(0)) {
+                    own = own.max(*last);
+                    *last = own;
+                }
+                self.steps.push((own, step, shown));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether one of these orders sets an add-on that an earlier step sets. Agents of 0.3 would take that for a reversal.
+    fn sets_an_addon_again(&self, orders: &[Order]) -> bool {
+        let addon = |action: &Action| ObjectId::of(action).filter(|id| matches!(id, ObjectId::Addon(..)));
+        let mut new = orders.iter().filter_map(|order| addon(&order.action));
+        new.any(|id| self.steps.iter().any(|(_, step, _)| addon(&step.sample()).as_ref() == Some(&id)))
+    }
+
     /// Adds a step that its own sentence describes.
     fn add(&mut self, step: Step) {
         self.steps.push((turn(&step), step, Vec::new()));

@@ -144,6 +144,13 @@ fn an_upgrade_takes_along_the_add_ons_that_hold_it_back() {
     assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }, Step::UpgradeCluster(_)]), "{planned:?}");
     let line = "~ cluster shop add-on calico version: 3.31.7 (bundle 07070707) -> 3.32.1 (bundle 08080808)";
     assert_eq!(planned.changes[0], line);
+
+    // While it is upgraded, the add-on is checked against the new version.
+    report.clusters[0].version = "1.33.0".parse().unwrap();
+    report.clusters[0].upgrading_to = Some("1.34.0".parse().unwrap());
+    let wanted = yaml("clusters: {shop: {version: 1.34.0, addons: {calico: {version: 3.32.1}}}}");
+    let planned = plan(&site(&wanted, Some(&report)), &software).unwrap();
+    assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }]), "{planned:?}");
 }
 
 #[test]
@@ -207,6 +214,7 @@ fn a_running_site_gets_only_what_differs() {
             "backup target nas has a secret; apply again when the site is online | cluster shop",
         ),
         ("clusters: {shop: {version: 1.35}}", ""),
+        ("clusters: {shop: {driver: rehearsal}}", "cluster shop driver: kubeadm cannot change to rehearsal"),
         ("clusters: {shop: {version: 1.36}}", "~ cluster shop version: 1.35.2 -> 1.36.2 (bundle 00000000)"),
         ("clusters: {shop: {version: 1.37}}", "There is no bundle of kubeadm 1.37."),
         (

@@ -27,6 +27,12 @@ async fn request<'a>(fleet: &FleetSession<'_>, command: &'a Command) -> Result<O
     let digest = |bundle: &Option<FleetBundle>| bundle.as_ref().map(|bundle| bundle.digest);
     Ok(match command {
         Command::Cluster(ClusterCommand::Create(args)) => {
+            // Where the cluster exists already, the add-on would replace its network.
+            if let Some(addon) = args.cni.as_ref().and_then(|network| network.addon.as_ref()) {
+                return Err(CliError::usage(format!(
+                    "For many sites, give --cni none and then set the add-on {addon}, or use a template."
+                )));
+            }
             if args.version.is_none() && args.bundle.is_none() {
                 return Err(CliError::usage("For many sites, give --version or --bundle."));
             }
@@ -52,7 +58,7 @@ async fn request<'a>(fleet: &FleetSession<'_>, command: &'a Command) -> Result<O
     })
 }
 
-/// What is known of each site. A request that can do without a report ignores one that open orders may outdate.
+/// What is known of each site. Options are checked only against reports that no open order may outdate.
 fn describe(
     fleet: &FleetSession<'_>,
     request: &Request,
@@ -60,10 +66,10 @@ fn describe(
     catalogue: &Catalogue,
 ) -> Vec<(SiteId, Name, Site)> {
     let report = |site| match request {
-        // Where the cluster exists, the site changes nothing.
-        Request::CreateCluster(_) => None,
         _ if request.needs_cluster() => member_report(&fleet.log, site),
-        _ => settled(&fleet.log, site),
+        Request::SetOptions { .. } => settled(&fleet.log, site),
+        // The order is the same for sites that are offline, so it must not depend on a report.
+        _ => None,
     };
     let known = |site| report(site).map(|report| Site::reported(report, catalogue)).unwrap_or_default();
     sites.iter().map(|site| (site.id, site.name.clone(), known(site))).collect()

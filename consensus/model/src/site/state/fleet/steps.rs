@@ -1,5 +1,7 @@
 //! Completes a step with the site's own values, and judges the intent that results.
 
+use std::collections::BTreeSet;
+
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Digest, HostName, Millis, Name, PublicKey};
 use crate::fleet::derive::derive;
@@ -157,7 +159,13 @@ impl SiteState {
         let steps = order.parse(self.site).into_iter().flat_map(|(_, steps)| steps);
         // A rotation always completes to a key that the cluster does not have yet.
         let steps = steps.filter(|step| !matches!(step, Step::RotateKey { .. }));
-        steps.filter_map(|step| self.complete_step(&step, &[], self.log_time).ok()).any(|(action, _)| {
+        let actions = steps.filter_map(|step| Some(self.complete_step(&step, &[], self.log_time).ok()?.0));
+        // Of several versions of an add-on, only the last stays.
+        let mut addons = BTreeSet::new();
+        let mut last = Vec::from_iter(actions).into_iter().rev().filter(|action| {
+            !matches!(action, Action::ClusterAddonSet { .. }) || addons.insert(ObjectId::of(action))
+        });
+        last.any(|action| {
             matches!(
                 action.inner(),
                 Action::ClusterAddonSet { .. } | Action::ClusterConfigure(_) | Action::ClusterGroupSet(_)
