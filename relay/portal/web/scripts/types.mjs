@@ -17,7 +17,11 @@ function write(path, text) {
 
 // The pages use the schemas only, and have types of their own for what they sign.
 const api = { ...read('../../openapi.json'), paths: {} };
-for (const name of ['Action', 'IntentPayload', 'LoginPayload']) delete api.components.schemas[name];
+const signed = /^(Action|Founder|Fleet(EntryBody|PeopleChange|Order|Step)|.*Payload)$/;
+for (const [name, schema] of Object.entries(api.components.schemas)) {
+  if (signed.test(name)) delete api.components.schemas[name];
+  for (const field of Object.values(schema.properties ?? {})) delete field['x-payload'];
+}
 const types = await openapiTS(api, { alphabetize: true, rootTypes: true, rootTypesNoSchemaPrefix: true });
 write('src/api/schema.ts', `// Generated from relay/portal/openapi.json by \`npm run types\`. Do not edit.\n\n${astToString(types)}`);
 
