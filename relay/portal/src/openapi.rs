@@ -116,12 +116,8 @@ pub fn document() -> Value {
             }
         }
     }
-    for (path, name) in openapi_payloads::ROUTES {
-        let schema = json!({ "$ref": format!("#/components/schemas/{name}") });
-        document["paths"][path]["post"]["requestBody"]["x-payload"] = schema;
-    }
+    openapi_payloads::add(&mut document);
     if let Some(schemas) = document["components"]["schemas"].as_object_mut() {
-        schemas.extend(openapi_payloads::schemas());
         schemas.sort_keys();
     }
     let scheme = json!({ "bearer": { "type": "http", "scheme": "bearer" } });

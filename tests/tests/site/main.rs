@@ -5,6 +5,7 @@ mod fleet;
 mod install;
 mod lying_door;
 mod manual;
+mod payloads;
 mod queue;
 mod t10_founding;
 mod t20_faults;

@@ -123,9 +123,9 @@ fn route(path: &str, method: &str, operation: &Value) -> String {
             let about = operation["requestBody"]["description"].as_str().unwrap_or_default();
             writeln!(out, "- **Body**: {} {about}", of_media(media, &body["schema"])).unwrap();
         }
-        if let Some(payload) = operation["requestBody"].get("x-payload") {
-            writeln!(out, "- **Payload**: {}.", kind(payload)).unwrap();
-        }
+    }
+    if let Some(payload) = operation["requestBody"].get("x-payload").or(operation.get("x-payload")) {
+        writeln!(out, "- **Payload**: {}.", kind(payload)).unwrap();
     }
     for (status, response) in operation["responses"].as_object().unwrap() {
         if status == "default" {
@@ -216,10 +216,22 @@ fn objects(schemas: &Value) -> String {
             let required: Vec<&str> = schema["required"].as_array().into_iter().flatten().map(text).collect();
             for (field, schema) in fields {
                 let missing = if required.contains(&field.as_str()) { "" } else { "?" };
-                writeln!(out, "| `{field}`{missing} | {} | {} |", kind(schema), about(schema)).unwrap();
+                let payload =
+                    schema.get("x-payload").map(|it| format!(" Payload: {}.", kind(it))).unwrap_or_default();
+                writeln!(out, "| `{field}`{missing} | {} | {}{payload} |", kind(schema), about(schema))
+                    .unwrap();
             }
         } else if name == "Action" {
             out.push_str("\n[Orders](orders.md) has all of them, with their fields.\n");
+        } else if let Some(options) =
+            schema["oneOf"].as_array().filter(|all| all[0]["properties"].is_object())
+        {
+            out.push_str("\n| field | type | |\n|---|---|---|\n");
+            for option in options {
+                for (field, schema) in option["properties"].as_object().unwrap() {
+                    writeln!(out, "| `{field}` | {} | {} |", kind(schema), about(option)).unwrap();
+                }
+            }
         } else {
             write!(out, "\n{}\n", kind(schema)).unwrap();
         }
@@ -244,7 +256,18 @@ fn kind(schema: &Value) -> String {
         let words: Vec<String> = words.iter().map(|word| format!("`{}`", text(word))).collect();
         return words.join(", ");
     }
-    if let Some(options) = schema["oneOf"].as_array() {
+    if let Some(word) = schema["const"].as_str() {
+        return format!("`{word}`");
+    }
+    if let Some(fields) = schema["properties"].as_object() {
+        let field = |(name, inner): (&String, &Value)| {
+            let is_required =
+                schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
+            format!("`{name}`{}: {}", if is_required { "" } else { "?" }, kind(inner))
+        };
+        return format!("{{{}}}", Vec::from_iter(fields.iter().map(field)).join(", "));
+    }
+    if let Some(options) = schema["oneOf"].as_array().or(schema["anyOf"].as_array()) {
         let options: Vec<String> = options.iter().map(kind).collect();
         return options.join(" or ");
     }

@@ -235,9 +235,16 @@ fn fields_that_are_always_sent_are_required() {
     }
     // What clients send.
     found.retain(|field| {
-        !["PreflightRequest.", "DownloadRequest.", "FleetAppend.", "IntentPayload."]
-            .iter()
-            .any(|sent| field.starts_with(sent))
+        ![
+            "PreflightRequest.",
+            "DownloadRequest.",
+            "FleetAppend.",
+            "IntentPayload.",
+            "DownloadPayload.",
+            "FleetOrder.",
+        ]
+        .iter()
+        .any(|sent| field.starts_with(sent))
     });
     assert_eq!(found, MAY_BE_MISSING);
 }

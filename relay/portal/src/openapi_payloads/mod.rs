@@ -1,12 +1,58 @@
-//! Schemas of what clients sign to log in and to change a site. The tests compare them with the types of `qb-model`.
+//! Schemas of what clients sign. `tests/tests/site/payloads.rs` compares them with the golden vectors and the types of `qb-model`.
+
+mod documents;
+mod fleet;
 
 use serde_json::{Value, json};
 
 const ACTION: &str = "#/components/schemas/Action";
 
-/// The routes whose envelopes hold a payload, with the name of its schema.
-pub(crate) const ROUTES: [(&str, &str); 2] =
-    [("/v1/login", "LoginPayload"), ("/v1/sites/{site}/intents", "IntentPayload")];
+/// The routes that carry an envelope, as method and path, with the schemas that its payload may have.
+const ROUTES: [(&str, &str, &[&str]); 7] = [
+    ("post", "/v1/login", &["LoginPayload"]),
+    ("post", "/v1/sites/{site}/intents", &["IntentPayload", "TrustRecoverPayload"]),
+    ("post", "/v1/sites/{site}/bundles", &["BundlePayload"]),
+    ("post", "/v1/sites/{site}/bundles/{digest}", &["BundlePayload"]),
+    ("post", "/v1/fleets/{fleet}/bundles/{digest}", &["BundlePayload"]),
+    ("get", "/v1/sites/{site}/charter", &["CharterPayload"]),
+    ("get", "/v1/sites/{site}/clusters/{name}/tunnel", &["GrantPayload"]),
+];
+/// The fields of requests that hold an envelope or a payload as text, with the schema of that payload.
+const FIELDS: [(&str, &str, &str); 8] = [
+    ("Registration", "charter", "CharterPayload"),
+    ("Registration", "intent", "IntentPayload"),
+    ("PlanRequest", "payload", "IntentPayload"),
+    ("DownloadRequest", "request", "DownloadPayload"),
+    ("DownloadRequest", "manifest", "BundlePayload"),
+    ("FleetRegistration", "entry", "FleetEntryPayload"),
+    ("FleetAppend", "entry", "FleetEntryPayload"),
+    ("FleetCharters", "charters", "CharterPayload"),
+];
+
+fn reference(name: &str) -> Value {
+    json!({"$ref": format!("#/components/schemas/{name}")})
+}
+
+fn list(description: &str, items: &Value) -> Value {
+    json!({"type": "array", "description": description, "items": items})
+}
+
+/// The choices of an enumeration that have no value.
+fn words(all: &[&str]) -> Vec<Value> {
+    all.iter().map(|word| json!({"const": word})).collect()
+}
+
+/// A choice of an enumeration that has a value.
+fn tagged(name: &str, value: &Value) -> Value {
+    json!({"type": "object", "properties": {name: value}, "required": [name], "additionalProperties": false})
+}
+
+/// A part of the generated schema of an order, by a JSON pointer from its fields on.
+fn of_order(name: &str, pointer: &str) -> Value {
+    let order = qb_model::action::descriptions().into_iter().find(|order| order.class.name == name);
+    let part = order.and_then(|order| order.schema(ACTION)["properties"][name].pointer(pointer).cloned());
+    part.unwrap_or_default()
+}
 
 fn text(description: &str) -> Value {
     json!({"type": "string", "description": description})
@@ -69,11 +115,24 @@ fn intent() -> Value {
     object("The payload of type `application/vnd.qb.intent.v1+json`.", &properties, &["after", "note"])
 }
 
-/// The schemas by name.
-pub(crate) fn schemas() -> [(String, Value); 3] {
+/// Adds the schemas to a document, and names each as `x-payload` wherever its envelope is sent.
+pub(crate) fn add(document: &mut Value) {
     let orders = Vec::from_iter(qb_model::action::descriptions().iter().map(|order| order.schema(ACTION)));
     let action =
         json!({"description": "An object with one field, which is named after the order.", "oneOf": orders});
-    [("LoginPayload", login()), ("IntentPayload", intent()), ("Action", action)]
-        .map(|(name, schema)| (name.to_owned(), schema))
+    let own = [("LoginPayload", login()), ("IntentPayload", intent()), ("Action", action)];
+    for (name, schema) in own.into_iter().chain(documents::schemas()).chain(fleet::schemas()) {
+        document["components"]["schemas"][name] = schema;
+    }
+    for (schema, field, payload) in FIELDS {
+        document["components"]["schemas"][schema]["properties"][field]["x-payload"] = reference(payload);
+    }
+    for (method, path, payloads) in ROUTES {
+        let operation = &mut document["paths"][path][method];
+        let place = if method == "post" { &mut operation["requestBody"] } else { operation };
+        place["x-payload"] = match payloads {
+            [one] => reference(one),
+            all => json!({"oneOf": Vec::from_iter(all.iter().copied().map(reference))}),
+        };
+    }
 }
