@@ -161,7 +161,14 @@ impl Ctx {
             }
         })?;
         let publisher_key = self.external.publisher().or_else(|| config.publisher_key.clone());
-        Ok(CurrentSite { name: name.clone(), config: SiteConfig { publisher_key, ..config.clone() } })
+        // A relative `--config` has stored a path that is valid only in the working directory of that command.
+        let own = self.paths.charter(name);
+        let is_moved = config.charter.is_relative() && !config.charter.exists() && own.exists();
+        let charter = if is_moved { own } else { config.charter.clone() };
+        Ok(CurrentSite {
+            name: name.clone(),
+            config: SiteConfig { publisher_key, charter, ..config.clone() },
+        })
     }
 
     /// The doors to connect to, in order.
