@@ -68,7 +68,8 @@ pub(super) struct SiteProgress {
     pub(super) connected: bool,
 }
 
-fn state_at(log: &FleetLog, signed: &SignedEntry, site: &SiteInput) -> (State, String) {
+/// The state of an entry at a site and its reason, whether or not the entry is meant for that site.
+pub(super) fn state_at(log: &FleetLog, signed: &SignedEntry, site: &SiteInput) -> (State, String) {
     let (seq, report) = (signed.entry().seq, member_report(log, site));
     let Some(at) = report.and_then(|report| report.fleet.as_ref()) else {
         let why = match &site.report {
