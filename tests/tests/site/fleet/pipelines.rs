@@ -71,6 +71,42 @@ fn a_table_that_exceeds_the_quota_is_refused_whole_and_a_closed_shop_makes_room(
 }
 
 #[test]
+fn an_interrupted_rename_continues_and_a_shop_that_the_relay_lacks_is_closed() {
+    Fleet::test(227, |fleet| {
+        fleet.found("lyon", 1)?;
+        fleet.shell(&format!(
+            r#"{SHOPS}; qb fleet join lyon -y; qb apply -f shops -y --no-wait
+            entries() {{ qb fleet audit -o csv | wc -l; }}
+
+            # A file in the way stops each rename after it has signed.
+            mkdir -p charters/centre.charter.json/in-the-way
+            fails 1 centre.charter.json qb fleet rename lyon centre -y; rm -r charters/centre.charter.json
+            box=$(echo fleets/acme/boxes/nice.* | sed 's/nice/coast/'); touch $box
+            fails 1 'Cannot rename' qb fleet rename nice coast -y; rm $box
+            signed=$(entries)
+            fails 0 'only this computer' qb fleet rename lyon centre --plan; qb site list -o name | grep -x lyon
+            qb fleet rename lyon centre -y; test $(qb site list -o name) = centre
+            qb fleet rename nice coast -y; test -e $box/join.token; test $(entries) = $signed
+            fails 2 'has no site other' qb fleet rename other centre -y
+
+            id=$(echo $box | cut -d. -f2); qb relay org remove-site $id --confirm $id
+            fails 0 'The relay deleted nothing' qb fleet close coast --confirm acme/coast
+            test ! -e $box; qb fleet show | grep 'sites  *1$'"#
+        ))
+    });
+}
+
+#[test]
+fn a_configuration_that_was_made_by_a_relative_path_works_from_any_folder() {
+    Fleet::test(228, |fleet| {
+        fleet.shell(
+            "qb --config own/config.toml site create lyon --admin mira --no-passphrase
+            cd own; qb --config config.toml site enroll -o again.json",
+        )
+    });
+}
+
+#[test]
 fn on_a_terminal_new_sites_get_the_fleets_keys() {
     Fleet::test(185, |fleet| {
         fleet.shell(

@@ -99,3 +99,33 @@ fn a_repaired_canary_is_tried_again_and_the_rollout_goes_on() {
         ))
     });
 }
+
+#[test]
+fn a_retry_leaves_a_running_site_alone_and_reads_only_the_parts_that_concern_it() {
+    Fleet::test(229, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.join("nice", 1, &["region=south"])?;
+        fleet.shell(
+            "qb fleet limit lyon --refuse heal.pause -y
+            qb heal pause --all-sites --waves 2 --soak 1h -y; qb fleet order list -o name >order",
+        )?;
+        fleet.soon(&format!("{}; {}", row("lyon", "failed"), row("nice", "running")))?;
+        fleet
+            .soon(r#"fails 3 'while it runs at 1 site (nice)' qb fleet order retry "$(cat order)" --plan"#)?;
+        fleet.shell(
+            r#"qb fleet limit lyon --allow heal.pause -y; qb fleet order resume "$(cat order)" --max-failures 1 -y
+            qb node label node-1 a=b --sites region=south --waves 1 --soak 1s -y"#,
+        )?;
+        // Once lyon has reported that the later order is not for it.
+        fleet.soon(
+            r#"fails 0 '1 site (lyon)' qb fleet order retry "$(cat order)" --plan -v
+            test "$(grep -c 'GET .*/parts/' said)" = 1"#,
+        )?;
+        fleet.shell(r#"qb fleet order retry "$(cat order)" -y"#)?;
+        fleet.soon(r#"qb --site lyon heal status -o json | grep '"paused": true'"#)?;
+        fleet.shell(&row("nice", "running"))?;
+
+        // A later order in parts has replaced it at lyon.
+        fleet.shell(r#"fails 3 'replaced it at 1 site (lyon)' qb fleet order retry "$(cat order)" --plan"#)
+    });
+}

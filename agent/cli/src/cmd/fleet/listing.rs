@@ -27,8 +27,24 @@ fn finish(fleet: &FleetSession<'_>, site: SiteId, done: &str) -> Result<(), CliE
     Ok(())
 }
 
+/// The site that the fleet calls `new` already, while this computer still has it as `old`.
+fn half_renamed(fleet: &FleetSession<'_>, old: &Name, new: &Name) -> Option<SiteId> {
+    let site = listed(&fleet.log, new).ok().filter(|_| listed(&fleet.log, old).is_err())?;
+    let has_box = fleet.config.box_folder(&fleet.ctx.paths, old, site).exists();
+    (has_box || local_name(fleet.ctx, site) == Some(old)).then_some(site)
+}
+
 pub(super) async fn rename(fleet: &mut FleetSession<'_>, old: &Name, new: &Name) -> Result<(), CliError> {
-    let (ctx, site) = (fleet.ctx, listed(&fleet.log, old)?);
+    let ctx = fleet.ctx;
+    if let Some(site) = half_renamed(fleet, old, new) {
+        ctx.out.hint(&format!("The fleet has the new name already, so only this computer renames {old}."));
+        return match (ctx.globals.plan, ctx.out.documents()) {
+            (None, _) => rename_here(fleet, site, old, new),
+            (Some(_), true) => ctx.out.document(&serde_json::json!({"v": 1, "site": site, "sent": false})),
+            (Some(_), false) => Ok(()),
+        };
+    }
+    let site = listed(&fleet.log, old)?;
     if listed(&fleet.log, new).is_ok() {
         return Err(CliError::refused(format!("Fleet {} has a site {new} already.", fleet.config.name))
             .remedy("choose another name"));
@@ -43,6 +59,12 @@ pub(super) async fn rename(fleet: &mut FleetSession<'_>, old: &Name, new: &Name)
     if fleet.submit(&body, None, &[], &[note], &Confirm::YesNo).await?.is_none() {
         return Ok(());
     }
+    rename_here(fleet, site, old, new)
+}
+
+/// Gives this computer's files the name that the fleet has for a site.
+fn rename_here(fleet: &FleetSession<'_>, site: SiteId, old: &Name, new: &Name) -> Result<(), CliError> {
+    let ctx = fleet.ctx;
     let [from, to] = [old, new].map(|name| fleet.config.box_folder(&ctx.paths, name, site));
     if from.exists() {
         std::fs::rename(&from, to).map_err(|e| CliError::file("rename", &from, &e))?;

@@ -6,6 +6,7 @@
 //! | `many` | turns a changing command with `--sites` into the steps of an order |
 //! | `addon_secrets` | seals the Secrets of an add-on for each site |
 //! | `sign` | the path of every change of a fleet: sites, plan, confirmation |
+//! | `destructive` | the steps that need a typed confirmation |
 //! | `lacking` | the sites that lack an order's cluster |
 //! | `waves` | which site is in which wave |
 //! | `progress` | what sites have signed about an entry |
@@ -20,6 +21,7 @@ mod ahead;
 mod approve;
 mod audit;
 mod channel;
+mod destructive;
 mod join;
 mod lacking;
 mod listing;

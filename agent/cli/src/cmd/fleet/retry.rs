@@ -6,11 +6,13 @@ use qb_model::SiteId;
 use qb_model::fleet::entry::{Body, SignedEntry};
 use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::parts::Parts;
+use qb_model::fleet::queue::MAX_CLOSED;
 use qb_model::fleet::rollout::{self, Wave};
 use qb_model::fleet::step::{Order, Part, Step, overrides};
 use qb_model::fleet::summary::SiteInput;
 
-use super::progress::{SiteProgress, State, halt, progress};
+use super::destructive::destroyed;
+use super::progress::{SiteProgress, State, halt, progress, state_at};
 use super::sign::{ORDER_LIFE_MS, labels, member_report, site_list};
 use super::waves::signers;
 use crate::change::confirm::Confirm;
@@ -34,20 +36,41 @@ fn repeatable(log: &FleetLog, seq: u64) -> Result<(SignedEntry, Order), CliError
     Err(CliError::refused(format!("Cannot retry order {seq}, because {why}.")).remedy(remedy))
 }
 
-/// The sites at which repeating their `steps` would undo an order that came after `seq`.
+/// Whether a site may have applied an order that came after `retried`, or may still apply it.
+fn may_reach(log: &FleetLog, retried: &SignedEntry, later: &SignedEntry, site: &SiteInput) -> bool {
+    match state_at(log, later, site).0 {
+        State::Failed | State::Skipped => false,
+        // Only a full report forgets orders, and first those that ended first. If it still has the failure, the site ran
+        // the retried order after whatever it has forgotten.
+        State::Unlisted => {
+            let position = member_report(log, site).and_then(|report| report.fleet.as_ref());
+            position.is_some_and(|at| at.orders.len() >= MAX_CLOSED)
+                && state_at(log, retried, site).0 != State::Failed
+        }
+        _ => true,
+    }
+}
+
+/// The sites at which repeating their `steps` would undo an order that came after `retried`. Parts are fetched only for
+/// orders that may reach one of the sites.
 async fn overridden(
     fleet: &FleetSession<'_>,
-    seq: u64,
+    retried: &SignedEntry,
     sites: &[SiteInput],
     steps: impl Fn(&SiteId) -> Vec<Step>,
 ) -> Result<BTreeSet<SiteId>, CliError> {
     let (log, mut found) = (&fleet.log, BTreeSet::new());
-    for signed in log.orders().range(seq + 1..).filter_map(|(later, _)| log.get(*later)) {
+    for signed in log.orders().range(retried.entry().seq + 1..).filter_map(|(later, _)| log.get(*later)) {
+        let open =
+            sites.iter().filter(|site| !found.contains(&site.id) && may_reach(log, retried, signed, site));
+        let open = Vec::from_iter(open);
+        if open.is_empty() {
+            continue;
+        }
         let (Some(order), parts) = (signed.order(), fleet.parts_of(signed).await?) else { continue };
         let all = progress(log, signed, parts.as_ref(), sites);
-        let reached = all.iter().filter(|one| !matches!(one.state, State::Failed | State::Skipped));
-        let reached = BTreeSet::from_iter(reached.map(|one| &one.site));
-        for site in sites.iter().filter(|site| reached.contains(&site.name)) {
+        let meant = BTreeSet::from_iter(all.iter().map(|one| &one.site));
+        for site in open.into_iter().filter(|site| meant.contains(&site.name)) {
             let part = parts.as_ref().and_then(|parts| parts.get(&site.id));
             if overrides(&Vec::from_iter(order.steps_with(part.as_ref()).cloned()), &steps(&site.id)) {
                 found.insert(site.id);
@@ -61,13 +84,6 @@ async fn overridden(
 fn in_state<'a>(all: impl IntoIterator<Item = &'a SiteProgress>, state: State) -> Option<String> {
     let names = Vec::from_iter(all.into_iter().filter(|one| one.state == state).map(|one| one.site.as_str()));
     (!names.is_empty()).then(|| site_list(&names, false))
-}
-
-/// Whether a step can destroy something, or give it away for good.
-fn is_destructive(step: &Step) -> bool {
-    let name = step.class().name;
-    name.ends_with(".remove")
-        || ["cluster.delete", "cluster.release", "cluster.ca.rotate", "backup.schedule"].contains(&name)
 }
 
 /// Puts the failed sites into the first wave. The others keep their sequence.
@@ -115,7 +131,7 @@ pub(super) async fn retry(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), 
     let own_steps =
         |site: &SiteId| old_parts.as_ref().and_then(|old| old.get(site)).unwrap_or_default().steps;
     let replaced =
-        overridden(fleet, seq, &sites, |site| [own_steps(site), order.steps.clone()].concat()).await?;
+        overridden(fleet, &signed, &sites, |site| [own_steps(site), order.steps.clone()].concat()).await?;
     for (site, before) in sites.iter().filter_map(|site| Some((site, *due.get(&site.name)?))) {
         let steps = own_steps(&site.id);
         if replaced.contains(&site.id) {
@@ -138,6 +154,10 @@ pub(super) async fn retry(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), 
     if let Some(rollout) = &mut order.rollout {
         rollout.waves = place(log, &chosen, &mut parts)?;
     }
+    let confirm = match destroyed(parts.values().flat_map(|part| &part.steps).chain(&order.steps)) {
+        Some(_) => Confirm::Type(format!("{}/{seq}", fleet.config.name)),
+        None => Confirm::YesNo,
+    };
     let parts = Parts::new(&parts).map_err(refused)?;
     (order.parts, order.expires_ms) = (Some(parts.root()), now().plus(ORDER_LIFE_MS));
     let withdrawal = is_halted.then_some(Body::Withdraw { order: seq });
@@ -145,10 +165,6 @@ pub(super) async fn retry(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), 
         fleet.check(body)?;
         notes.push(format!("order {seq} is withdrawn"));
     }
-    let confirm = match order.steps.iter().any(is_destructive) {
-        true => Confirm::Type(format!("{}/{seq}", fleet.config.name)),
-        false => Confirm::YesNo,
-    };
     let names = Vec::from_iter(chosen.iter().map(|(site, _)| site.name.as_str()));
     let silent = in_state(chosen.iter().map(|(_, before)| *before), State::Unconfirmed);
     notes.extend(silent.map(|sites| format!("{sites} may have applied order {seq} without reporting it")));
