@@ -7,7 +7,7 @@
 //! | `commands` | commands, arguments, flags, exit codes: from `--help` |
 //! | `manual` | `docs/cli.md`, from the same help |
 //! | `documents` | what `-o json` prints: from a site that is taken through its life |
-//! | `routes` | the API: from the OpenAPI document of a door, and the relay's own routes |
+//! | `routes` | the API: from the OpenAPI document of a door, and the relay's own routes; those of `qb serve`, from its document |
 //! | `settings` | keys of configuration files, variables: from what the programs say of a wrong file |
 //! | `packages` | packages, paths, units, users: from the debs, or from their descriptions |
 //! | `stored` | samples of the folders and files that a release writes |
@@ -73,7 +73,7 @@ pub fn recorded() -> Result<BTreeMap<String, Surface>> {
     Ok(all)
 }
 
-/// What programs and packages say of themselves: commands, settings, packages. `packages` is the folder of the debs;
+/// What programs and packages say of themselves: commands, settings, packages, the routes of `qb serve`. `packages` is the folder of the debs;
 /// without it their descriptions count. What `before` names is looked for one by one.
 ///
 /// # Errors
@@ -87,8 +87,14 @@ pub fn described(binaries: &Binaries, packages: Option<&Path>, before: &[&Surfac
         Some(folder) => packages::of_release(folder)?,
         None => packages::of_sources(&root())?,
     };
+    // Releases before 0.4.0 lack the command.
+    let serve = commands.0.contains_key("qb serve").then(|| routes::of_serve(&binaries.qb)).transpose()?;
     let all = [("commands", commands), ("packages", packages), ("settings", settings::record(binaries)?)];
-    Ok(all.into_iter().map(|(subject, record)| (subject.to_owned(), record)).collect())
+    Ok(all
+        .into_iter()
+        .chain(serve.map(|record| ("serve", record)))
+        .map(|(subject, record)| (subject.to_owned(), record))
+        .collect())
 }
 
 fn of_subject(before: &[&Surface], subject: &str) -> Vec<Record> {

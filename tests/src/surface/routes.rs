@@ -1,8 +1,9 @@
-//! The API of a door: its own OpenAPI document, flattened to one line a route, parameter, field and word.
+//! The API of a door or of `qb serve`: its own OpenAPI document, flattened to one line a route, parameter, field and word.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::record::{Promise, Record};
@@ -115,6 +116,44 @@ pub fn record(document: &Value) -> Result<Record> {
     for (name, schema) in &schemas.0 {
         let ways = (asked.contains(name), answered.contains(name));
         schema_of(&mut record, name, schema, ways);
+    }
+    Ok(record)
+}
+
+/// The routes of `qb serve`, with the fields of their bodies and the names that generated clients give them.
+///
+/// # Errors
+/// The program prints no document.
+pub fn of_serve(qb: &Path) -> Result<Record> {
+    let home = tempfile::tempdir()?;
+    let mut command = std::process::Command::new(qb);
+    command.env_clear().env("QB_CONFIG", home.path().join("config.toml"));
+    let printed = command.args(["serve", "--openapi", "--output=json"]).output()?;
+    ensure!(
+        printed.status.success(),
+        "qb serve --openapi fails: {}",
+        String::from_utf8_lossy(&printed.stderr)
+    );
+    let document: Value = serde_json::from_slice(&printed.stdout)?;
+    let mut record = record(&document)?;
+    for (path, item) in document["paths"].as_object().into_iter().flatten() {
+        for (method, operation) in item.as_object().into_iter().flatten() {
+            let route = format!("{} {path}", method.to_uppercase());
+            let name = operation["operationId"].as_str().unwrap_or_default();
+            record.add(&route, Promise::default().stays("operationId", name));
+            let body = &operation["requestBody"]["content"]["application/json"]["schema"];
+            for (field, schema) in body["properties"].as_object().into_iter().flatten() {
+                let required =
+                    body["required"].as_array().is_some_and(|all| all.iter().any(|one| one == field));
+                let words = schema["enum"].as_array().into_iter().flatten().filter_map(Value::as_str);
+                let mut promise =
+                    Promise { required, ..Promise::default().takes(kinds(schema)).takes(words) };
+                if let Some(default) = schema["default"].as_str() {
+                    promise = promise.stays("default", default);
+                }
+                record.add(format!("{route} body {field}"), promise);
+            }
+        }
     }
     Ok(record)
 }

@@ -22,6 +22,10 @@ fn what_was_written_against_a_release_finds_everything() {
     let all: Vec<_> = before.values().collect();
     let now =
         surface::of(&binaries.expect("the programs"), None, &all, 182).expect("what this version offers");
+    // No release has recorded them yet, so nothing below would miss them.
+    let driver = &now["serve"].0["POST /v1/sites/{site}/clusters body driver"];
+    assert_eq!(driver.stays["default"], "kubeadm");
+    assert!(now["serve"].0["POST /v1/sites/{site}/clusters body name"].required);
     let mut told = String::new();
     for (version, surface) in &before {
         for broken in surface::broken_promises(surface, &now) {
