@@ -76,13 +76,14 @@ fn check_keys(ctx: &Ctx) -> Result<(), CliError> {
 fn program(ctx: &Ctx) -> Result<Program, CliError> {
     let path = std::env::current_exe()
         .map_err(|e| CliError::failed(format!("Cannot find the path of this program: {e}.")))?;
-    let mut flags = vec![OsString::from("--config"), ctx.paths.config.clone().into()];
+    let absolute = |path: &Path| std::path::absolute(path).map_err(|e| CliError::file("find", path, &e));
+    let mut flags = vec![OsString::from("--config"), absolute(&ctx.paths.config)?.into()];
     match &ctx.globals.key_arg {
         Some(KeyArg::Name(name)) => flags.extend(["--key".into(), name.as_str().into()]),
-        Some(KeyArg::File(file)) => flags.extend(["--key".into(), file.into()]),
+        Some(KeyArg::File(file)) => flags.extend(["--key".into(), absolute(file)?.into()]),
         Some(KeyArg::Content) | None => {}
     }
-    Ok(Program { path, flags })
+    Ok(Program { path, flags, scratch: absolute(&ctx.paths.served().join("requests"))? })
 }
 
 /// Runs the command until Ctrl-C.

@@ -1,32 +1,51 @@
 //! Runs a call as a process of `qb`, and reads its exit code and JSON. A request therefore means what the command means.
+//!
+//! Each process runs in a private folder of its own, which has the texts of its request as files and is deleted with it. So no
+//! secret is an argument, and no name in a request means a file of the server.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use axum::http::StatusCode;
 use qb_portal::error::code::NOT_FOUND;
 use qb_portal::view::Problem;
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
 
 use super::endpoint::Call;
 use crate::error::Exit;
+use crate::local::system;
 
-/// Defaults of a shell that would change what a request means.
-const DEFAULTS: [&str; 5] = ["QB_SITE", "QB_FLEET", "QB_DOOR", "QB_OUTPUT", "QB_WAIT"];
+/// Defaults of a shell that would change what a request means. A target without a secret would get the server's S3 keys.
+const DEFAULTS: [&str; 10] = [
+    "QB_SITE",
+    "QB_FLEET",
+    "QB_DOOR",
+    "QB_OUTPUT",
+    "QB_WAIT",
+    "KUBERNETES_EXEC_INFO",
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "AWS_PROFILE",
+];
+/// Variables with paths, which may be relative to the server's working directory.
+const PATHS: [&str; 3] = ["QB_PASSPHRASE_FILE", "SSH_AUTH_SOCK", "SSL_CERT_FILE"];
 
 /// How `qb` is started.
 #[derive(Debug, Clone)]
 pub struct Program {
     /// Its file.
     pub path: PathBuf,
-    /// The flags that choose configuration and key.
+    /// The flags that choose configuration and key, with absolute paths.
     pub flags: Vec<OsString>,
+    /// Where the folders of its processes are made.
+    pub scratch: PathBuf,
 }
 
 /// How a command ended.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(super) struct Outcome {
     /// None if a signal ended it.
     pub exit: Option<i32>,
@@ -36,6 +55,22 @@ pub(super) struct Outcome {
     pub problem: Option<Problem>,
     /// Its other lines on stderr.
     pub warnings: Vec<String>,
+    /// The join token that it has written.
+    pub secret: Option<Secret>,
+}
+
+/// A text that only the caller may see. It is erased from memory when dropped.
+pub(super) type Secret = zeroize::Zeroizing<String>;
+
+/// The content of the file that `qb token mint` has left in a folder.
+fn join_token(folder: &Path) -> std::io::Result<Option<Secret>> {
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "token") {
+            return std::fs::read_to_string(path).map(|text| Some(text.into()));
+        }
+    }
+    Ok(None)
 }
 
 /// The error of a command that has ended with this code.
@@ -78,7 +113,7 @@ impl Outcome {
                 _ => own,
             })
         });
-        Self { exit, document, problem, warnings }
+        Self { exit, document, problem, warnings, secret: None }
     }
 
     /// Its error; for a command that has printed none, its last words.
@@ -105,22 +140,25 @@ impl Program {
     }
 
     async fn output(&self, call: &Call) -> std::io::Result<Outcome> {
+        system::create_folder(&self.scratch)?;
+        let folder = tempfile::tempdir_in(&self.scratch)?;
+        for (name, text) in &call.files {
+            system::create_file(&folder.path().join(name), 0o600)?.write_all(text.as_bytes())?;
+        }
         let mut command = tokio::process::Command::new(&self.path);
         command.args(&call.command).args(&self.flags).args(["--output=json", "--no-input", "--yes"]);
         command.args(&call.flags).arg("--").args(&call.objects);
         for name in DEFAULTS {
             command.env_remove(name);
         }
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn()?;
-        let stdin = child.stdin.take();
-        let feed = async {
-            if let Some((mut stdin, text)) = stdin.zip(call.stdin.as_ref()) {
-                // A command that ends before it has read everything says why.
-                let _ = stdin.write_all(text.as_bytes()).await;
+        for name in PATHS {
+            if let Some(path) = std::env::var_os(name).filter(|path| !path.is_empty()) {
+                command.env(name, std::path::absolute(path)?);
             }
-        };
-        let output = tokio::join!(feed, child.wait_with_output()).1?;
-        Ok(Outcome::read(output.status.code(), &output.stdout, &String::from_utf8_lossy(&output.stderr)))
+        }
+        let output = command.current_dir(&folder).stdin(Stdio::null()).kill_on_drop(true).output().await?;
+        let outcome =
+            Outcome::read(output.status.code(), &output.stdout, &String::from_utf8_lossy(&output.stderr));
+        Ok(Outcome { secret: join_token(folder.path())?, ..outcome })
     }
 }

@@ -1,6 +1,6 @@
 //! A route with the grammar of its command: which fields it has, and the command line that a request stands for.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
 use qb_portal::Answer;
@@ -9,12 +9,13 @@ use qb_portal::view::Problem;
 use serde_json::{Map, Value};
 
 use super::routes::{Kind, ROUTES, Route};
+use super::{site_file, sources};
 use crate::args::values;
 use crate::error::CliError;
 use crate::openssh;
 use crate::text::nearest;
 
-/// The longest value in bytes, apart from a manifest.
+/// The longest value in bytes, apart from the content of a file.
 const VALUE_BYTES: usize = 4_096;
 /// The most elements of a list.
 const ELEMENTS: usize = 1_000;
@@ -23,6 +24,8 @@ const ELEMENTS: usize = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Switch,
+    /// A switch whose absence differs from false: it leaves the choice to the site.
+    OnOff,
     Integer,
     Text,
     /// Text that the command must not take for a path.
@@ -30,8 +33,12 @@ pub(super) enum Form {
     List,
     /// Texts by name; null removes one.
     Map,
-    /// The content of a file, which the command reads from stdin.
+    /// The content of a file. The command gets a copy that is named after the field.
     Content,
+    /// Like [`Self::Content`], or an object in its place.
+    Values,
+    /// The whole body, as a file for `qb apply`.
+    Body,
 }
 
 /// A field of a request.
@@ -53,7 +60,7 @@ pub(super) struct Endpoint {
 }
 
 /// What a request runs.
-#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Default, serde::Serialize)]
 pub(super) struct Call {
     /// Nouns and verb.
     pub command: Vec<String>,
@@ -61,7 +68,8 @@ pub(super) struct Call {
     pub flags: Vec<String>,
     /// What stands behind `--`.
     pub objects: Vec<String>,
-    pub stdin: Option<String>,
+    /// The files of its folder, by name. They may hold secrets.
+    pub files: BTreeMap<String, String>,
 }
 
 /// All routes. `root` is the grammar of `qb`.
@@ -82,21 +90,36 @@ pub(super) fn invalid(field: &str, why: &str) -> Problem {
     Problem::new("bad_field", axum::http::StatusCode::BAD_REQUEST, "Bad request", detail, remedy)
 }
 
+impl Call {
+    /// Returns the argument that names the file.
+    fn add_file(&mut self, name: &str, text: String) -> Vec<String> {
+        self.files.insert(name.to_owned(), text);
+        vec![name.to_owned()]
+    }
+}
+
 impl Field {
     fn new(route: &Route, name: &str, arg: &Arg) -> Self {
         let (is_required, name) = (name.ends_with('!'), name.trim_end_matches('!').replace('-', "_"));
         let is_in_path = route.path.contains(&format!("{{{name}}}"));
         let value_name = arg.get_value_names().and_then(<[_]>::first).map(clap::builder::Str::as_str);
         let form = match (name.as_str(), arg.get_action()) {
-            ("file", _) => Form::Content,
+            ("file", _) if route.takes_file => Form::Body,
+            ("values", _) => Form::Values,
+            ("bundle" | "intent", _) => Form::Id,
+            _ if value_name == Some("FILE") => Form::Content,
             ("labels" | "options", _) => Form::Map,
             (_, ArgAction::SetTrue) => Form::Switch,
             (_, ArgAction::Append) => Form::List,
+            _ if value_name == Some("on|off") => Form::OnOff,
             _ if matches!(value_name, Some("N" | "1|3|5" | "ORDER")) => Form::Integer,
-            ("bundle" | "intent", _) => Form::Id,
             _ => Form::Text,
         };
-        let name = if form == Form::Content { "manifest".to_owned() } else { name };
+        let name = match (form, name.as_str()) {
+            (Form::Content, "file") => "manifest".to_owned(),
+            (Form::Content, _) => name.trim_end_matches("_file").to_owned(),
+            _ => name,
+        };
         let is_required = is_required || is_in_path || arg.is_required_set();
         Self { name, form, is_required, is_in_path, arg: arg.clone() }
     }
@@ -107,7 +130,7 @@ impl Field {
             (Form::List, Some(Value::Array(all))) => all.into_iter().chain([text.into()]).collect(),
             (_, Some(_)) => return Err(invalid(&self.name, "is given twice")),
             (Form::List, None) => Value::Array(vec![text.into()]),
-            (Form::Switch | Form::Integer, None) => {
+            (Form::Switch | Form::OnOff | Form::Integer, None) => {
                 serde_json::from_str(text).unwrap_or_else(|_| text.into())
             }
             (_, None) => text.into(),
@@ -124,15 +147,19 @@ impl Field {
             // Commands read stdin in its place.
             Some("-") => "cannot be a hyphen",
             // Commands would read a file of that name.
-            Some(text) if self.form == Form::Id && (!is_id(text) || Path::new(text).exists()) => {
-                "must be an id or a digest"
-            }
+            Some(text) if self.form == Form::Id && !is_id(text) => "must be an id or a digest",
             Some(text)
                 if self.name == "public_key"
                     && values::public_key(text).is_err()
                     && !openssh::is_line(text) =>
             {
                 "must be a public key"
+            }
+            Some(text) if sources::ADDRESSES.contains(&self.name.as_str()) => {
+                match sources::check_address(&self.name, text) {
+                    Some(why) => why,
+                    None => return Ok(text.to_owned()),
+                }
             }
             Some(text) => return Ok(text.to_owned()),
         };
@@ -158,14 +185,18 @@ impl Field {
                 call.flags.extend(flag.filter(|_| *is_on).map(|flag| format!("--{flag}")));
                 return Ok(());
             }
-            (Form::Switch, _) => return wrong("must be true or false"),
+            (Form::OnOff, Value::Bool(is_on)) => vec![is_on.to_string()],
+            (Form::Switch | Form::OnOff, _) => return wrong("must be true or false"),
             (Form::Integer, value) if value.is_u64() => vec![value.to_string()],
             (Form::Integer, _) => return wrong("must be a whole number"),
-            (Form::Content, Value::String(text)) => {
-                call.stdin = Some(text.clone());
-                vec!["-".to_owned()]
+            (Form::Body, Value::String(text)) => {
+                site_file::check(text)?;
+                call.add_file("body", text.clone())
             }
-            (Form::Text | Form::Id | Form::Content, value) => vec![self.text(value)?],
+            (Form::Content | Form::Values, Value::String(text)) => call.add_file(&self.name, text.clone()),
+            (Form::Values, Value::Object(_)) => call.add_file(&self.name, value.to_string()),
+            (Form::Values, _) => return wrong("must be an object, or the text of a YAML file"),
+            (Form::Text | Form::Id | Form::Content | Form::Body, value) => vec![self.text(value)?],
             (Form::List, Value::Array(all)) => all.iter().map(|one| self.text(one)).collect::<Answer<_>>()?,
             (Form::List, _) => return wrong("must be a list of texts"),
             (Form::Map, Value::Object(all)) => {
@@ -225,7 +256,8 @@ impl Endpoint {
         let find = |name: &str, is_in_path| {
             self.fields.iter().find(|it| it.name == name && it.is_in_path == is_in_path)
         };
-        if let Some(name) = values.keys().find(|name| !self.route.has_body() || find(name, false).is_none()) {
+        let is_in_body = |field: &Field| self.route.has_body() || field.form == Form::Body;
+        if let Some(name) = values.keys().find(|name| !find(name, false).is_some_and(is_in_body)) {
             return Err(match find(name, false) {
                 Some(_) => invalid(name, "belongs in the query"),
                 None => self.unknown(name),
@@ -234,7 +266,7 @@ impl Endpoint {
         let parameters = path.iter().map(|pair| (pair, true)).chain(query.iter().map(|pair| (pair, false)));
         for ((name, text), is_in_path) in parameters {
             let field = find(name, is_in_path).ok_or_else(|| self.unknown(name))?;
-            if !is_in_path && self.route.has_body() {
+            if !is_in_path && is_in_body(field) {
                 return Err(invalid(name, "belongs in the body"));
             }
             let value = field.read(text, values.remove(name))?;
@@ -253,6 +285,10 @@ impl Endpoint {
                 None if field.is_required => return Err(invalid(&field.name, "is missing")),
                 None => {}
             }
+        }
+        let text = |name: &str| values.get(name).and_then(Value::as_str);
+        if let Some((field, why)) = sources::check_chart(text("chart"), text("repo")) {
+            return Err(invalid(field, why));
         }
         self.check(&call).map(|()| call)
     }

@@ -7,9 +7,12 @@
 
 mod child;
 mod endpoint;
+mod kubeconfig;
 mod openapi;
 mod operations;
 mod routes;
+mod site_file;
+mod sources;
 pub mod tls;
 
 use std::path::PathBuf;
@@ -38,7 +41,7 @@ use crate::error::CliError;
 pub use child::Program;
 use endpoint::{Endpoint, invalid};
 use operations::Operations;
-use routes::Kind;
+use routes::{Kind, Route};
 
 /// The longest body, in bytes.
 const BODY_BYTES: usize = 4 << 20;
@@ -84,6 +87,13 @@ pub fn router(
     folder: PathBuf,
 ) -> Result<Router, CliError> {
     let (endpoints, operations) = (endpoint::all(grammar)?, Arc::new(Operations::open(folder)?));
+    // A server that was killed has left the files of its requests. The lock on the operations keeps others out.
+    match std::fs::remove_dir_all(&program.scratch) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(CliError::file("delete", &program.scratch, &error));
+        }
+        _ => {}
+    }
     let document = bytes::Bytes::from(openapi::document(&endpoints).to_string());
     let server = Arc::new(Server { program, token, operations, reads: Semaphore::new(READS) });
     let mut api = Router::new().route("/v1/operations/{id}", get(show));
@@ -153,13 +163,17 @@ fn take_wait(query: &mut Pairs, default: Duration) -> Answer<Duration> {
 }
 
 /// The body's fields. The content type is not checked, so that `curl -d` needs no header for it.
-async fn fields(request: Request) -> Answer<Map<String, Value>> {
+async fn fields(route: &Route, request: Request) -> Answer<Map<String, Value>> {
     let read =
         tokio::time::timeout(BODY_DEADLINE, Limited::new(request.into_body(), BODY_BYTES).collect()).await;
     let read = read.map_err(|_| Problem::slow_body("The body", BODY_DEADLINE.as_secs()))?;
     let bytes = read.map_err(|_| Problem::too_large("The body", BODY_BYTES as u64))?.to_bytes();
     let unreadable = |why: &dyn std::fmt::Display| Problem::malformed("The body", why, "send a JSON object");
-    match qb_model::text_file::decode(&bytes).map_err(|_| unreadable(&"it is not text"))?.trim() {
+    let text = qb_model::text_file::decode(&bytes).map_err(|_| unreadable(&"it is not text"))?;
+    if route.takes_file {
+        return Ok(Map::from_iter([("file".to_owned(), text.into())]));
+    }
+    match text.trim() {
         "" => Ok(Map::new()),
         text => match serde_json::from_str(text).map_err(|why| unreadable(&why))? {
             Value::Object(fields) => Ok(fields),
@@ -186,12 +200,16 @@ async fn answer(
     request: Request,
 ) -> Answer<Response> {
     let (route, key) = (&endpoint.route, request.headers().get("idempotency-key").cloned());
-    if route.kind == Kind::Read {
-        let call = endpoint.call(&path, &query, fields(request).await?)?;
+    if !route.has_operation() {
+        let call = endpoint.call(&path, &query, fields(route, request).await?)?;
         let _turn = server.reads.acquire().await;
         let outcome = server.program.run(&call).await;
         // A command that reports bad health does so by its exit code, too.
         return match (&outcome.document, &outcome.problem) {
+            (Some(file), None) if route.kind == Kind::Kubeconfig => {
+                let file = kubeconfig::with_certificate(&server.program, &call, file.clone()).await?;
+                Ok(with_warnings(Json(file).into_response(), &outcome.warnings))
+            }
             (Some(document), None) => Ok(with_warnings(Json(document).into_response(), &outcome.warnings)),
             _ => Err(outcome.into_problem()),
         };
@@ -207,10 +225,10 @@ async fn answer(
     if key.is_some_and(|key| key.is_empty() || key.len() > KEY_BYTES) {
         return Err(invalid("Idempotency-Key", "must have 1 to 255 bytes"));
     }
-    let mut call = endpoint.call(&path, &query, fields(request).await?)?;
+    let mut call = endpoint.call(&path, &query, fields(route, request).await?)?;
     call.flags.extend(dry_run.then(|| "--plan".to_owned()));
     // A dry run leaves the key to the change that follows it.
-    let id = server.operations.start(&server.program, (route.id, call), key.filter(|_| !dry_run), dry_run)?;
+    let id = server.operations.start(&server.program, (route, call), key.filter(|_| !dry_run), dry_run)?;
     let operation = server.operations.get(&id, wait).await?;
     let location = [(header::LOCATION, format!("/v1/operations/{id}"))];
     Ok(match (operation.state, operation.error.clone()) {

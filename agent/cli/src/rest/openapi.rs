@@ -15,7 +15,18 @@ fn reference(name: &str) -> Value {
 fn description(field: &Field) -> String {
     let help = field.arg.get_help().map(ToString::to_string).unwrap_or_default();
     let own = match (field.form, field.name.as_str()) {
-        (Form::Content, _) => "Manifests of your own, in YAML or JSON",
+        (Form::Content, "manifest") => "Manifests of your own, in YAML or JSON",
+        (Form::Content, "secret") => {
+            "The secret itself: a webhook's URL, a key, or a user and a password on two lines"
+        }
+        (Form::Content, "trust") => "The server's certificate authority in PEM form, or its SSH host keys",
+        (Form::Content, "password") => "The user's password or access token",
+        (Form::Content, "token") => "An identity token, for registries that take one without a user",
+        (Form::Content, "client_key") => "The key of the client certificate, in PEM form",
+        (Form::Content, _) => "The certificate in PEM form",
+        (Form::Values, _) => "Values for the chart: an object, or the text of a YAML file",
+        (_, "chart") => "A Helm chart: oci://HOST/PATH, a URL, or a name beside `repo`",
+        (_, "direct") => "Use the cluster's own address, even if the server reaches the site through a relay",
         (Form::Map, _) => "Names and their values; null removes one, and the others stay as they are",
         (_, "bundle") => "The id or digest of a bundle that the site or the fleet has",
         (_, "site") => "The site's name",
@@ -29,9 +40,10 @@ fn description(field: &Field) -> String {
 
 fn schema(endpoint: &Endpoint, field: &Field) -> Value {
     let mut schema = match field.form {
-        Form::Switch => json!({"type": "boolean"}),
+        Form::Switch | Form::OnOff => json!({"type": "boolean"}),
         Form::Integer => json!({"type": "integer", "minimum": 0}),
-        Form::Text | Form::Id | Form::Content => json!({"type": "string"}),
+        Form::Text | Form::Id | Form::Content | Form::Body => json!({"type": "string"}),
+        Form::Values => json!({"oneOf": [{"type": "object"}, {"type": "string"}]}),
         Form::List => json!({"type": "array", "items": {"type": "string"}}),
         Form::Map => json!({"type": "object", "additionalProperties": {"type": ["string", "null"]}}),
     };
@@ -70,7 +82,7 @@ fn responses(mut own: Value) -> Value {
 fn operation(endpoint: &Endpoint) -> Value {
     let route = &endpoint.route;
     let (mut parameters, mut properties, mut required) = (Vec::new(), Map::new(), Vec::new());
-    for field in &endpoint.fields {
+    for field in endpoint.fields.iter().filter(|field| field.form != Form::Body) {
         if field.is_in_path || !route.has_body() {
             parameters.push(json!({
                 "name": field.name, "in": if field.is_in_path { "path" } else { "query" },
@@ -81,7 +93,10 @@ fn operation(endpoint: &Endpoint) -> Value {
             required.extend(field.is_required.then_some(&field.name));
         }
     }
-    let answers = if route.kind == Kind::Read {
+    let answers = if route.kind == Kind::Kubeconfig {
+        let about = "A kubeconfig with a private key and a certificate that lasts at most an hour.";
+        json!({"200": answer(about, &json!({"type": "object"}))})
+    } else if route.kind == Kind::Read {
         let named = |name: &str| if name.is_empty() { json!({"type": "object"}) } else { reference(name) };
         let schema = match route.answer.strip_prefix('[') {
             Some(name) => json!({"type": "array", "items": named(name.trim_end_matches(']'))}),
@@ -109,14 +124,18 @@ fn operation(endpoint: &Endpoint) -> Value {
         let schema = json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false});
         operation["requestBody"] =
             json!({"required": !required.is_empty(), "content": {"application/json": {"schema": schema}}});
+    } else if route.takes_file {
+        let about = "The file in YAML or JSON. It must not name other files or variables.";
+        let content = json!({"application/json": {"schema": {"type": "object"}}});
+        operation["requestBody"] = json!({"required": true, "description": about, "content": content});
     }
     operation
 }
 
 fn operation_schema() -> Value {
-    let states = "`pending`: it is signed, but needs more signatures or more time, and the server stops tracking it. \
+    let states = "`pending`: it is signed, but needs more signatures or more time, or preflight blocks it, and the server stops tracking it. \
         `unknown`: it was interrupted or lost its connection, and may have been signed.";
-    let properties = json!({
+    let mut properties = json!({
         "v": {"type": "integer", "description": "Version of this document: 1."},
         "id": {"type": "string"},
         "kind": {"type": "string", "description": "The operationId of the request."},
@@ -128,7 +147,10 @@ fn operation_schema() -> Value {
         "error": {"oneOf": [reference("Problem"), {"type": "null"}]},
         "warnings": {"type": "array", "items": {"type": "string"}},
     });
-    let required = Vec::from_iter(properties.as_object().into_iter().flat_map(Map::keys));
+    let required = Vec::from_iter(properties.as_object().into_iter().flat_map(Map::keys).cloned());
+    let secret =
+        "The content of a new join token's file. It is lost after ten minutes, or when the server stops.";
+    properties["secret"] = json!({"type": "string", "description": secret});
     json!({"type": "object", "description": "A change, or its dry run.", "properties": properties, "required": required})
 }
 

@@ -1,7 +1,7 @@
 //! Operations: one file for each, written before its command starts. A request with an idempotency key that has a file is
 //! not run again, even after a restart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,8 +15,9 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use super::child::{Outcome, Program, problem};
+use super::child::{Outcome, Program, Secret, problem};
 use super::endpoint::Call;
+use super::routes::{Kind, Route};
 use crate::error::{CliError, Exit};
 use crate::local::files;
 use crate::random::random;
@@ -24,6 +25,8 @@ use crate::text::now;
 
 /// How long an operation and its idempotency key are kept after it has ended.
 const KEPT: Duration = Duration::from_secs(7 * 86_400);
+/// How long the secret of an operation is kept, in memory only.
+const SECRET_KEPT: Duration = Duration::from_secs(600);
 /// How often older ones are deleted.
 const SWEEP: Duration = Duration::from_secs(3_600);
 /// The most operations that run at a time.
@@ -40,7 +43,7 @@ pub(super) enum State {
     Running,
     Succeeded,
     Failed,
-    /// It is signed, but needs more signatures or more time. The server stops tracking it.
+    /// It is signed, but needs more signatures or more time, or preflight blocks it. The server stops tracking it.
     Pending,
     /// Its command was interrupted or lost its connection, before or after it signed.
     Unknown,
@@ -60,23 +63,28 @@ pub(super) struct Operation {
     pub result: Option<Value>,
     pub error: Option<Problem>,
     pub warnings: Vec<String>,
+    /// The join token that it has made. It is set in answers, and never in the file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// A digest of the call, to tell a repetition from another request with the same key.
+    /// A digest of the call, to tell a repetition from another request with the same key. It covers the key, which
+    /// is not stored, so the file alone does not help to guess a password in the call.
     call: String,
     operation: Operation,
 }
 
 /// The operations in one folder.
-#[derive(Debug)]
 pub(super) struct Operations {
     folder: PathBuf,
     /// Keeps a second server out, which would take this one's operations for interrupted.
-    _lock: std::fs::File,
+    lock: std::fs::File,
     /// The ids of those that run in this process, and the time of the last sweep.
     running: Mutex<(BTreeSet<String>, Option<Instant>)>,
+    /// By the id of their operation.
+    secrets: Mutex<BTreeMap<String, Secret>>,
     /// Changes whenever one ends.
     ended: watch::Sender<()>,
 }
@@ -96,12 +104,21 @@ impl Operation {
         Self { state: State::Unknown, error: Some(problem(None, detail, Some(remedy.to_owned()))), ..self }
     }
 
-    fn ended(self, outcome: Outcome) -> Self {
+    fn ended(self, kind: Kind, outcome: Outcome) -> Self {
         let is = |exit: Exit| outcome.exit == Some(exit.code().into());
         let (result, warnings) = (outcome.document.clone(), outcome.warnings.clone());
         let ended = Self { ended_ms: Some(now()), result, warnings, ..self };
         let state = match () {
             () if is(Exit::Done) => return Self { state: State::Succeeded, ..ended },
+            // `qb apply --plan` says by this code that there are changes.
+            () if is(Exit::Usage) && ended.dry_run && ended.result.is_some() && outcome.problem.is_none() => {
+                return Self { state: State::Succeeded, ..ended };
+            }
+            // The site runs preflight after it has accepted a change, and continues when the errors are gone.
+            () if is(Exit::Findings) && kind == Kind::Change && !ended.dry_run => {
+                let error = Problem { status: StatusCode::ACCEPTED.as_u16(), ..outcome.into_problem() };
+                return Self { state: State::Pending, error: Some(error), ..ended };
+            }
             () if is(Exit::StillGoing) || is(Exit::Signatures) => State::Pending,
             // The connection may have been lost after the signature was sent.
             () if is(Exit::Unreachable) && !ended.dry_run => State::Unknown,
@@ -114,6 +131,13 @@ impl Operation {
             () => return ended.interrupted(),
         };
         Self { state, error: Some(outcome.into_problem()), ..ended }
+    }
+}
+
+impl Drop for Operations {
+    fn drop(&mut self) {
+        // Closing is not enough while a process that is being started has a copy of the descriptor.
+        let _ = self.lock.unlock();
     }
 }
 
@@ -131,7 +155,8 @@ impl Operations {
             .map_err(|e| CliError::file("open", &path, &e))?;
         match lock.try_lock() {
             Ok(()) => {
-                Ok(Self { folder, _lock: lock, running: Mutex::default(), ended: watch::Sender::new(()) })
+                let (running, secrets) = Default::default();
+                Ok(Self { folder, lock, running, secrets, ended: watch::Sender::new(()) })
             }
             Err(std::fs::TryLockError::Error(error)) => Err(CliError::file("lock", &path, &error)),
             Err(std::fs::TryLockError::WouldBlock) => {
@@ -143,6 +168,10 @@ impl Operations {
 
     fn running(&self) -> MutexGuard<'_, (BTreeSet<String>, Option<Instant>)> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn secrets(&self) -> MutexGuard<'_, BTreeMap<String, Secret>> {
+        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn path(&self, id: &str) -> PathBuf {
@@ -183,15 +212,16 @@ impl Operations {
     pub(super) fn start(
         self: &Arc<Self>,
         program: &Program,
-        (kind, call): (&str, Call),
+        (route, call): (&Route, Call),
         key: Option<&[u8]>,
         dry_run: bool,
     ) -> Answer<String> {
-        let id = match key {
-            Some(key) => hash(key),
-            None => hash(&random::<32>().map_err(internal)?),
+        let key = match key {
+            Some(key) => key.to_vec(),
+            None => random::<32>().map_err(internal)?.to_vec(),
         };
-        let digest = hash(&serde_json::to_vec(&call).map_err(|e| internal(CliError::json(e)))?);
+        let (id, kind) = (hash(&key), route.kind);
+        let digest = hash(&serde_json::to_vec(&(key, &call)).map_err(|e| internal(CliError::json(e)))?);
         let (running, swept) = &mut *self.running();
         if swept.is_none_or(|at| at.elapsed() > SWEEP) {
             *swept = Some(Instant::now());
@@ -217,7 +247,7 @@ impl Operations {
         let operation = Operation {
             v: 1,
             id: id.clone(),
-            kind: kind.to_owned(),
+            kind: route.id.to_owned(),
             state: State::Running,
             dry_run,
             started_ms: now(),
@@ -225,17 +255,25 @@ impl Operations {
             result: None,
             error: None,
             warnings: Vec::new(),
+            secret: None,
         };
         let record = Record { call: digest, operation };
         self.save(&record).map_err(internal)?;
         running.insert(id.clone());
         let (operations, program) = (Arc::clone(self), program.clone());
         tokio::spawn(async move {
-            let record = Record { operation: record.operation.ended(program.run(&call).await), ..record };
+            let (mut outcome, id) = (program.run(&call).await, record.operation.id.clone());
+            let has_secret =
+                outcome.secret.take().map(|text| operations.secrets().insert(id.clone(), text)).is_some();
+            let record = Record { operation: record.operation.ended(kind, outcome), ..record };
             // If this fails, the operation is shown as unknown.
             let _ = operations.save(&record);
-            operations.running().0.remove(&record.operation.id);
+            operations.running().0.remove(&id);
             operations.ended.send_replace(());
+            if has_secret {
+                tokio::time::sleep(SECRET_KEPT).await;
+                operations.secrets().remove(&id);
+            }
         });
         Ok(id)
     }
@@ -254,6 +292,8 @@ impl Operations {
         let unknown =
             || Problem::not_found::<&str>("operation", id, &[], "operations are kept for seven days");
         let operation = self.load(id)?.ok_or_else(unknown)?.operation;
+        let operation =
+            Operation { secret: self.secrets().get(id).map(|text| text.to_string()), ..operation };
         Ok(if operation.state == State::Running && !was_running {
             operation.interrupted()
         } else {

@@ -12,7 +12,7 @@ use qb_tests::wait::eventually;
 use super::{Fleet, SOON};
 
 /// Where `.ci/setup helm` puts `helm` and `kustomize`.
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/helm/bin");
+pub(super) const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/helm/bin");
 /// The registry's user `me` with the password `pw`.
 const USER: &str = "me:$2b$04$IGq6Za4NiflmPie0DkVf9eb8D.jSWfzfVKyfQYc0SDW0mhZDTbCr6";
 

@@ -8,6 +8,7 @@ mod orders;
 mod pipelines;
 mod rest;
 mod rollouts;
+mod routes;
 mod secrets;
 mod ssh_agent;
 mod transfers;

@@ -16,10 +16,16 @@ fn program(name: &str) -> PathBuf {
 
 /// Starts `qb serve` on a free port. Returns it with its URL.
 fn serve(fleet: &Fleet, flags: &[&str]) -> Result<(Process, String)> {
+    serve_with(fleet, &[], flags)
+}
+
+/// The same with further variables, each as `NAME=VALUE`.
+pub(super) fn serve_with(fleet: &Fleet, variables: &[&str], flags: &[&str]) -> Result<(Process, String)> {
     let (log, config) = (fleet.dir.join("serve.log"), format!("--config={}", fleet.qb.config.display()));
     std::fs::write(&log, "")?;
-    let args = ["serve", "--listen=127.0.0.1:0", &config].into_iter().chain(flags.iter().copied());
-    let server = Process::spawn(&fleet.qb.program, args, &log)?;
+    let program = fleet.qb.program.display().to_string();
+    let args = [variables, &[&program, "serve", "--listen=127.0.0.1:0", &config], flags].concat();
+    let server = Process::spawn("/usr/bin/env".as_ref(), args, &log)?;
     let url = eventually(SOON, "qb serve listens", || {
         let text = std::fs::read_to_string(&log)?;
         text.split_once('\n')
