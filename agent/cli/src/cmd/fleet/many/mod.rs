@@ -16,6 +16,7 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::standing::Target;
 
+use super::destructive::destroyed;
 use super::sign::{is_fresh, member_report, site_list};
 use crate::change::confirm::Confirm;
 use crate::cmd::Command;
@@ -26,7 +27,6 @@ use crate::cmd::backup::target::{self, TargetArgs, TargetCommand};
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
 use crate::cmd::relay::RelayCommand;
-use crate::cmd::sso::SsoCommand;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::fleet::{FleetSession, OrderDraft};
@@ -80,30 +80,11 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             "This removes only the sites' own accounts. To remove the fleet's person, too: qb fleet admin remove {admin}"
         ));
     }
-    let confirm = destroyed(command)
+    let confirm = destroyed(steps.iter().chain(parts.values().flatten()))
         .map_or(Confirm::YesNo, |name| Confirm::Type(format!("{}/{name}", fleet.config.name)));
     match fleet.order(OrderDraft { parts, confirm, notes, ..OrderDraft::new(selector, steps) }).await? {
         Some(order) => fleet.follow(&order).await,
         None => Ok(()),
-    }
-}
-
-/// The name of what a command can destroy, or give away for good, at some site.
-fn destroyed(command: &Command) -> Option<&str> {
-    match command {
-        Command::Cluster(ClusterCommand::Delete { cluster: name })
-        | Command::Cluster(ClusterCommand::Release { cluster: name })
-        | Command::Cluster(ClusterCommand::Addon(AddonCommand::Remove { addon: name, .. }))
-        | Command::Admin(AdminCommand::Remove { admin: name, .. }) => Some(name.as_str()),
-        Command::Cluster(ClusterCommand::RotateCa(args)) => Some(args.cluster.as_str()),
-        // Sites never accept its key again.
-        Command::Relay(RelayCommand::Remove { .. }) => Some("relay"),
-        Command::Sso(SsoCommand::Remove { .. }) => Some("sso"),
-        // A site may keep more of them now.
-        Command::Backup(BackupCommand::Schedule(args)) => {
-            args.hourly.or(args.daily).or(args.monthly).map(|_| "backups")
-        }
-        _ => None,
     }
 }
 
