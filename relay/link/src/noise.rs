@@ -45,8 +45,13 @@ impl StaticKey {
     pub fn generate() -> io::Result<Self> {
         let mut secret = Zeroizing::new([0; 32]);
         getrandom::fill(secret.as_mut_slice()).map_err(io::Error::other)?;
-        let public = public_of(&secret);
-        Ok(Self { secret: Arc::new(secret), public, hello: Arc::default() })
+        Ok(Self::from_secret(*secret))
+    }
+
+    /// The key with this X25519 secret.
+    pub fn from_secret(secret: [u8; 32]) -> Self {
+        let secret = Zeroizing::new(secret);
+        Self { public: public_of(&secret), secret: Arc::new(secret), hello: Arc::default() }
     }
 
     /// The public half.

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use crate::error::PROBLEM_TYPE;
-use crate::handlers::{events, fleets, join, login, meta, orgs, reads, tunnel, writes};
+use crate::handlers::{certificate, events, fleets, join, login, meta, orgs, reads, tunnel, writes};
 use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
 
 #[derive(OpenApi)]
@@ -65,6 +65,7 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
         reads::cluster,
         tunnel::access,
         tunnel::tunnel,
+        certificate::certificate,
         reads::admins,
         reads::tokens,
         reads::bundles,

@@ -11,7 +11,7 @@ use crate::access::Keys::{Any, Full, NotBrowser};
 use crate::access::Who::{Admin, Anybody, Fleet, OrgOwner, OrgOwnerOrSelf, Person, Session, SiteOrOrgOwner};
 use crate::access::{LOG_READERS, Reach, Route};
 use crate::door::{Access, Door, DoorConfig, authorize, guard};
-use crate::handlers::{events, fleets, join, login, meta, orgs, reads, tunnel, writes};
+use crate::handlers::{certificate, events, fleets, join, login, meta, orgs, reads, tunnel, writes};
 use crate::site::Site;
 use crate::{bundle_pieces, fleet_bundles, openapi};
 
@@ -53,6 +53,7 @@ table! {
     get "/v1/sites/{site}/clusters/{name}" => reads::cluster, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/clusters/{name}/workloads" => reads::workloads, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/clusters/{name}/tunnel" => tunnel::tunnel, Person(Full), Link;
+    post "/v1/sites/{site}/clusters/{name}/certificate" => certificate::certificate, Admin(Viewer, Full), Door;
     get "/v1/sites/{site}/access" => tunnel::access, Person(Any), Link;
     get "/v1/sites/{site}/admins" => reads::admins, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/tokens" => reads::tokens, Admin(Viewer, Any), Link;

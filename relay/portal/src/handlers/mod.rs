@@ -11,8 +11,10 @@
 //! | `orgs` | orgs and registration, at a relay |
 //! | `fleets` | fleet logs and reports, at a relay |
 //! | `tunnel` | the upgrade to a tunnel |
+//! | `certificate` | a cluster's client certificate for a web page |
 //! | `meta` | health check and API document |
 
+pub(crate) mod certificate;
 pub(crate) mod events;
 pub(crate) mod extract;
 pub(crate) mod fleets;

@@ -44,6 +44,31 @@ pub struct ClusterAccessView {
     pub admissions: Vec<EntryLine>,
 }
 
+/// A request for a client certificate, with the grant that allows it.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CertificateRequest {
+    /// The envelope of a signed grant whose target is `certificate`, with the SHA-256 of the request.
+    pub grant: String,
+    /// The certificate request: PKCS #10 in DER form, as base64. The site decides on name and groups.
+    pub request: String,
+    /// The X25519 secret of the grant's `client_key`, as base64. Make a new one for each grant.
+    pub tunnel_secret: String,
+}
+
+/// A client certificate for a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CertificateView {
+    /// Version of this form: 1.
+    pub v: u8,
+    /// The certificate as PEM.
+    pub certificate: String,
+    /// The cluster's certificate authority as PEM.
+    pub authority: String,
+    /// When the certificate expires, in milliseconds since 1970.
+    pub expires_ms: u64,
+}
+
 impl AccessView {
     /// The view with as much of `trust` as verifies the admissions of these clusters.
     pub fn new(charter: String, mut trust: Vec<EntryLine>, clusters: Vec<ClusterAccessView>) -> Self {

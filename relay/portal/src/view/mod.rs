@@ -31,7 +31,7 @@ mod site;
 mod standing;
 mod token;
 
-pub use access::{AccessView, ClusterAccessView};
+pub use access::{AccessView, CertificateRequest, CertificateView, ClusterAccessView};
 pub use account::{
     InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgMemberView, OrgRole, OrgSiteView, OrgView,
     RegisteredView, Registration, RoleRequest, SessionView,
