@@ -6,6 +6,7 @@ use qb_model::HostName;
 use qb_model::action::{Action, Role, SAME_VERSION_LEVEL};
 use qb_model::board::Board;
 use qb_model::command::Command;
+use qb_model::fleet::sync::Offer;
 use qb_model::intent::Intent;
 use qb_model::outcome::Reason;
 use qb_model::plan::cluster_upgrade::would_drain;
@@ -59,6 +60,25 @@ impl Proposer {
             return Err(too_old("upgrades to the same version", &below, ""));
         }
         self.raise_level(SAME_VERSION_LEVEL, deadline).await
+    }
+
+    /// Raises the feature level ahead of the log of a fleet that began with a trusted portal. The site's owners asked for
+    /// that by joining it.
+    pub(super) async fn raise_for_offer(
+        &self,
+        offer: &Offer,
+        deadline: Duration,
+    ) -> Result<(), ProposeAnswer> {
+        let state = self.node.site();
+        let Some(level) = state.level_for_offer(offer) else { return Ok(()) };
+        if let Some(why) = undecided(&self.node, level) {
+            return Err(ProposeAnswer::Unavailable(why));
+        }
+        let below = state.below_level(&self.node.board(), level);
+        if !below.is_empty() {
+            return Err(too_old("fleets that were made in a browser", &below, ""));
+        }
+        self.raise_level(level, deadline).await
     }
 
     /// Writes a higher feature level into the log, ahead of a document that needs it.

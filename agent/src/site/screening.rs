@@ -51,6 +51,11 @@ impl Proposer {
 
     /// Logs a fleet command only if it has an effect. Outside a fleet none has, so older agents never meet one.
     async fn screen_fleet(&self, command: FleetCommand, deadline: Duration) -> ProposeAnswer {
+        if let FleetCommand::Offer(offer) = &command
+            && let Err(answer) = self.raise_for_offer(offer, deadline).await
+        {
+            return answer;
+        }
         let checked = self.node.site().check_fleet(&command);
         match checked {
             Ok(()) => self.submit_local(Command::Fleet(command), deadline).await,

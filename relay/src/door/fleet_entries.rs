@@ -194,8 +194,11 @@ async fn prepare(
     let envelope = log.people().without_padding(signed).to_bytes();
     let quota = relay.settings().quota(&fleet.org).fleet_mib;
     let allowed_mib = match &signed.entry().body {
-        // The fleet's own rules bound these, and a full log must not keep a removal out.
-        Body::Recover { .. } | Body::People(Change::Remove { .. } | Change::KeyRevoke { .. }) => u64::MAX,
+        // The fleet's own rules bound these, and a full log must not keep a removal or a lock out.
+        Body::Recover { .. }
+        | Body::People(
+            Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Portal { trusted: false },
+        ) => u64::MAX,
         Body::People(_) | Body::Pause { .. } | Body::Withdraw { .. } => {
             quota.saturating_add(FLEET_RESERVE_MIB)
         }

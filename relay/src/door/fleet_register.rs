@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use qb_model::fleet::bootstrap;
 use qb_model::fleet::log::FleetLog;
-use qb_model::{PublicKey, SiteId};
+use qb_model::{Millis, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::limits::FLEET_BATCH;
 use qb_portal::view::{FleetCharters, FleetRegistration, FleetView, Problem, RegisteredView};
@@ -31,10 +31,10 @@ pub(super) async fn create(relay: &Relay, request: Request) -> Answer<FleetView>
     let FleetRegistration { org, entry } = read_json(request, FLEET_SMALL_BYTES).await?;
     let log = FleetLog::new(entry.as_bytes()).map_err(|why| refusal(&why))?;
     // Every key in entry 0 has signed it.
-    let mut founders = Vec::<PublicKey>::new();
-    for admin in log.people().admins().values() {
-        founders.extend(admin.keys.iter().filter(|(_, key)| key.class.is_full()).map(|(key, _)| *key));
-    }
+    let keys = log.people().admins().values().flat_map(|admin| admin.keys.keys().copied());
+    let is_full =
+        |key: &PublicKey| log.people().signatory(key, Millis(now())).is_some_and(|who| who.class.is_full());
+    let mut founders = Vec::from_iter(keys.filter(is_full));
     let _turn = relay.registry.lock().await;
     relay.fleets.load(&relay.store, log.id()).await?;
     if relay.fleets.get(log.id()).is_none() {

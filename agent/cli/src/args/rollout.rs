@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use qb_model::Name;
+pub use qb_model::fleet::waves::Waves;
 use qb_model::units::Unit;
 
 use super::values;
@@ -40,50 +41,6 @@ impl RolloutArgs {
     }
 }
 
-/// The sizes of the first waves. The remaining sites are the last wave.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waves(Vec<Size>);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Size {
-    Sites(usize),
-    Percent(usize),
-}
-
-impl std::str::FromStr for Waves {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut words = Vec::from_iter(text.split(',').map(str::trim));
-        words.pop_if(|last| *last == "rest");
-        let size = |word: &str| match word.strip_suffix('%') {
-            Some(number) => number.trim().parse().ok().filter(|n| (1..=100).contains(n)).map(Size::Percent),
-            None => word.parse().ok().filter(|n| *n > 0).map(Size::Sites),
-        };
-        let sizes: Option<Vec<Size>> = words.into_iter().map(size).collect();
-        sizes.map(Self).ok_or("give numbers of sites or percentages, such as 1,10%,rest")
-    }
-}
-
-impl Waves {
-    /// Divides sites into waves, none of them empty. Percentages are of all sites, and are rounded up.
-    pub fn split<'a, T>(&self, sites: &'a [T]) -> Vec<&'a [T]> {
-        let (mut waves, mut rest) = (Vec::new(), sites);
-        for size in &self.0 {
-            let count = match *size {
-                Size::Sites(count) => count,
-                Size::Percent(percent) => (sites.len() * percent).div_ceil(100),
-            };
-            let (wave, later) = rest.split_at(count.min(rest.len()));
-            waves.push(wave);
-            rest = later;
-        }
-        waves.push(rest);
-        waves.retain(|wave| !wave.is_empty());
-        waves
-    }
-}
-
 /// Parses a bandwidth such as `2mbit` into kbit/s.
 fn bandwidth(text: &str) -> Result<u32, String> {
     // `10M` is bytes in a size, but people who name a line's speed mean bits.
@@ -98,21 +55,6 @@ fn bandwidth(text: &str) -> Result<u32, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_site_is_in_exactly_one_wave() {
-        let sizes = |text: &str, sites: usize| {
-            let all = vec![0_u8; sites];
-            Vec::from_iter(text.parse::<Waves>().unwrap().split(&all).iter().map(|wave| wave.len()))
-        };
-        assert_eq!(sizes("1,10%,rest", 300), [1, 30, 269]);
-        assert_eq!(sizes("1, 10 %", 3), [1, 1, 1]);
-        assert_eq!(sizes("5,100%,rest", 2), [2]);
-        assert_eq!(sizes("rest", 4), [4]);
-        for text in ["", "0", "0%", "101%", "rest,1", "1,,2", "-1"] {
-            assert!(text.parse::<Waves>().is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn a_bandwidth_needs_its_unit() {

@@ -79,8 +79,7 @@ pub fn order_of(envelope: &Envelope) -> Result<SignedEntry, FleetError> {
 
 /// Whether this key has signed the order inside the envelope of a derived intent.
 pub fn is_signed_by(envelope: &Envelope, id: KeyId) -> bool {
-    order_of(envelope)
-        .is_ok_and(|order| !order.signatures(&|key| (*key == id.key).then_some(id.kind)).is_empty())
+    order_of(envelope).is_ok_and(|order| order.is_signed_by(id))
 }
 
 /// Checks that `intent`, the envelope's payload, is exactly one that [`derive`] can make of `order`. Returns its step.

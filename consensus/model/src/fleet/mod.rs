@@ -7,6 +7,7 @@
 //! | `people`, `log` | who may append what; a whole verified log |
 //! | `bootstrap` | a site that starts by itself |
 //! | `sync`, `queue` | what a relay delivers, and a site's open orders |
+//! | `waves` | which site of a new rollout is in which wave |
 //! | `report`, `summary` | what sites report, and the view of all |
 //!
 //! The judgement imports the first two rows and `bootstrap`, so these must not import it.
@@ -24,3 +25,4 @@ pub mod selector;
 pub mod step;
 pub mod summary;
 pub mod sync;
+pub mod waves;

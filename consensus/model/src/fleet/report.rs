@@ -80,6 +80,9 @@ pub struct SiteReport {
     /// The site's own admins, each with the fleet's people who have one of their keys. A removal from the fleet leaves them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub admins: BTreeMap<Name, Vec<Name>>,
+    /// Whether the site trusts its portal. Sites of releases before 0.4.0 cannot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trusts_portal: bool,
 }
 
 /// How far a site has followed the log of its fleet.

@@ -112,6 +112,8 @@ pub struct SiteSummary {
     pub health: Health,
     /// Whether `report` describes the past.
     pub stale: bool,
+    /// Whether it trusts its portal, by its last report; none without one.
+    pub trusts_portal: Option<bool>,
     /// Its problems, worst first.
     pub problems: Vec<Problem>,
     /// Its last verified report.

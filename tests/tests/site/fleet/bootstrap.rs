@@ -51,6 +51,7 @@ fn a_row_becomes_a_site_with_its_cluster_and_backups() {
             fails 3 'leave out --waves' qb apply -f shops -y --waves 1,rest
             test ! -e fleets/acme/boxes
             qb apply -f shops -y --expect $digest --no-wait
+            fails 0 ' and [0-9]* more, at ' qb fleet audit; if grep 'own steps' said; then exit 1; fi
             fails 0 'nothing to sign' qb apply -f shops --site nice -y
             sed -i s/node-9/node-3/ shops/sites.csv
             fails 0 'rewrite the box' qb apply -f shops --site nice -y
@@ -63,6 +64,9 @@ fn a_row_becomes_a_site_with_its_cluster_and_backups() {
             fleet.site("nice")?.start_one(host)?;
         }
         fleet.soon("fails 0 'node-3 to join' qb apply -f shops --site nice --plan")?;
+        fleet.soon(
+            "fails 0 'order [0-9]*: .* at ' qb fleet status; if grep 'own steps' said; then exit 1; fi",
+        )?;
         fleet.soon("qb --site nice --door unix:$PWD/nice/node-1/agent.sock node authorize node-3 -y")?;
         fleet.soon("fails 0 ready qb --site nice cluster list")?;
         fleet.soon("fails 0 'Nothing to do' qb apply -f shops --plan")?;

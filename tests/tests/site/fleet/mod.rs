@@ -6,6 +6,7 @@ mod charts;
 mod cli;
 mod orders;
 mod pipelines;
+mod portal;
 mod rest;
 mod rollouts;
 mod secrets;

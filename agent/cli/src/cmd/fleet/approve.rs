@@ -28,9 +28,9 @@ pub struct ApproveArgs {
 }
 
 /// A verified entry, and how many have signed it and must sign it.
-type Waiting = (SignedEntry, (u8, u8));
+pub(super) type Waiting = (SignedEntry, (u8, u8));
 
-async fn waiting(fleet: &FleetSession<'_>) -> Result<Vec<Waiting>, CliError> {
+pub(super) async fn waiting(fleet: &FleetSession<'_>) -> Result<Vec<Waiting>, CliError> {
     let views: Vec<FleetPendingView> = fleet.client.get(&fleet.path("/pending")).await?;
     let mut valid = Vec::new();
     for view in views {
@@ -64,9 +64,9 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, args: &ApproveArgs) -> Res
         return Err(CliError::usage(text).remedy("qb fleet approve"));
     };
     let (ctx, body) = (fleet.ctx, &signed.entry().body);
-    let what = clean(&format!("{} (proposed by {})", body.sentence(), signed.entry().by));
+    let what = |parts| clean(&format!("{} (proposed by {})", body.sentence_with(parts), signed.entry().by));
     if args.discard {
-        confirm::ask(ctx, &format!("Discard: {what}"), &Confirm::YesNo)?;
+        confirm::ask(ctx, &format!("Discard: {}", what(None)), &Confirm::YesNo)?;
         let path = paths::fleet_pending_entry(&fleet.config.id.to_string(), &signed.proposal().to_string());
         return fleet.client.change(Method::DELETE, &path, &()).await;
     }
@@ -74,7 +74,7 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, args: &ApproveArgs) -> Res
     details(&fleet.log, body, parts.as_ref(), true).iter().for_each(|line| ctx.out.print_err(line));
     let is_recovery = matches!(body, Body::Recover { .. });
     fleet.confirm(
-        &what,
+        &what(parts.as_ref()),
         &if is_recovery { Confirm::Type(fleet.config.name.to_string()) } else { Confirm::YesNo },
     )?;
     let appended = fleet.approve(signed.envelope(), body).await?;

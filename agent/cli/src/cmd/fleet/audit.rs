@@ -1,5 +1,6 @@
 //! `qb fleet audit` and `qb fleet repair`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use qb_model::fleet::log::FleetLog;
@@ -39,9 +40,12 @@ fn read(path: &Path) -> Result<FleetLog, CliError> {
 }
 
 pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
-    let log = match &args.file {
-        Some(path) => read(path)?,
-        None => ctx.fleet().await?.log,
+    let (mut names, log) = match &args.file {
+        Some(path) => (BTreeMap::new(), read(path)?),
+        None => {
+            let fleet = ctx.fleet().await?;
+            (fleet.newest_order_names().await?, fleet.log)
+        }
     };
     if let Some(path) = &args.export {
         let lines = Vec::from_iter(log.entries().iter().map(|signed| signed.to_bytes()));
@@ -50,7 +54,8 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
     let (mut table, mut items) = (Table::new(["ENTRY", "TIME", "BY", "CHANGE"].map(Column::new)), Vec::new());
     let clock = ctx.out.clock();
     for signed in log.entries() {
-        let (entry, sentence) = (signed.entry(), signed.entry().body.sentence());
+        let entry = signed.entry();
+        let sentence = names.remove(&entry.seq).unwrap_or_else(|| entry.body.sentence());
         items.push((
             entry.seq.to_string(),
             json!({"digest": signed.digest(), "sentence": sentence, "entry": entry}),

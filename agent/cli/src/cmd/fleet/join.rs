@@ -76,6 +76,9 @@ pub(super) async fn run(ctx: &Ctx, args: &JoinArgs) -> Result<(), CliError> {
     );
     clauses.push(format!("trust relay {relay} and register there for {org}"));
     ctx.out.hint("This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.");
+    if fleet.log.people().began_trusting() {
+        ctx.out.print_err("This fleet was made in a browser, so its sites rise to feature level 4: their agents and administrators need release 0.4.");
+    }
     if !batch.confirm(&clauses.join("; "))? {
         return Ok(());
     }
@@ -134,6 +137,12 @@ async fn join(
     if let Some(other) = old.filter(|old| old.fleet != log.id()) {
         return Err(CliError::refused(format!("The site is in another fleet, {}.", other.name))
             .remedy(format!("qb fleet leave {name}")));
+    }
+    if log.people().trusts_portal() && !verified.trust.trusts_portal() {
+        return Err(CliError::refused(
+            "The site is locked, and the fleet trusts its portal, whose pages could then command the site.",
+        )
+        .remedy(format!("lock the fleet: qb fleet lock\nor accept that: qb --site {name} site unlock")));
     }
     let (old_labels, old_limits) =
         old.map(|old| (old.labels.clone(), old.limits.clone())).unwrap_or_default();

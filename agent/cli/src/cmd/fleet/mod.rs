@@ -22,6 +22,7 @@ mod channel;
 mod join;
 mod lacking;
 mod listing;
+mod lock;
 pub(super) mod many;
 mod membership;
 mod order;
@@ -133,6 +134,16 @@ Nothing is deleted on its machines or at backup targets. If a table has a row fo
     /// Manage recovery keys, which can replace all owners of the fleet
     #[command(subcommand)]
     Recovery(recovery::RecoveryCommand),
+    /// Stop trusting the portal: list what passkeys changed, end their rights, and replace the recovery keys
+    Lock(lock::LockArgs),
+    /// Trust the portal again: owners' passkeys may then sign entries, and the relay's pages could become root
+    #[command(after_help = "Examples:
+  qb fleet unlock --plan
+  qb fleet unlock
+  qb fleet unlock --confirm acme
+
+Only a fleet that was made in a browser can be unlocked. Its locked sites leave it.")]
+    Unlock,
     /// List the changes that wait for more signatures, or sign one
     Approve(approve::ApproveArgs),
     /// List, follow, pause, resume and withdraw orders and their rollouts
@@ -164,6 +175,7 @@ impl FleetCommand {
         match self {
             Self::Join(_) | Self::Leave(_) | Self::Limit(_) | Self::Label { .. } => true,
             Self::Policy { .. } | Self::Recovery(_) | Self::Rename { .. } | Self::Close { .. } => true,
+            Self::Lock(_) | Self::Unlock => true,
             Self::Admin(verb) => !matches!(verb, admin::AdminCommand::List),
             Self::Order(verb) => {
                 !matches!(verb, order::OrderCommand::List | order::OrderCommand::Show { .. })
@@ -197,6 +209,8 @@ pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
             admin::policy(&mut ctx.fleet().await?, owners_needed).await?;
         }
         FleetCommand::Recovery(verb) => recovery::run(ctx, verb).await?,
+        FleetCommand::Lock(args) => lock::lock(&mut ctx.fleet().await?, &args).await?,
+        FleetCommand::Unlock => lock::unlock(&mut ctx.fleet().await?).await?,
         FleetCommand::Approve(args) => approve::run(&mut ctx.fleet().await?, &args).await?,
         FleetCommand::Order(verb) => order::run(&mut ctx.fleet().await?, verb).await?,
         FleetCommand::Channel(verb) => channel::run(&mut ctx.fleet().await?, verb).await?,

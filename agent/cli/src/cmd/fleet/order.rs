@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use qb_model::action::Action;
 use qb_model::fleet::entry::{Body, SignedEntry};
 use qb_model::fleet::log::{FleetLog, OrderState};
-use qb_model::fleet::parts::Parts;
 use qb_model::fleet::step::Step;
 use serde_json::{Value, json};
 
@@ -18,7 +17,7 @@ use crate::out::table::{Column, Table};
 use crate::text::{clean, now, plural, quoted};
 
 /// For how many of the newest orders the list fetches parts only to name them.
-const NAMED_ORDERS: usize = 20;
+pub(super) const NAMED_ORDERS: usize = 20;
 
 /// The verbs of `qb fleet order`.
 #[derive(Debug, clap::Subcommand)]
@@ -166,16 +165,6 @@ fn state(log: &FleetLog, signed: &SignedEntry, all: &[SiteProgress]) -> &'static
     }
 }
 
-/// What an order changes, and where. `parts` name one that has no common steps.
-fn sentence(signed: &SignedEntry, parts: Option<&Parts>) -> String {
-    match (signed.order(), parts) {
-        (Some(order), Some(parts)) if order.steps.is_empty() => {
-            order.sentence_with(&Vec::from_iter(parts.sites().filter_map(|site| parts.get(&site))))
-        }
-        _ => signed.entry().body.sentence(),
-    }
-}
-
 fn document(log: &FleetLog, signed: &SignedEntry, what: &str, all: &[SiteProgress]) -> Value {
     let entry = signed.entry();
     json!({
@@ -203,7 +192,7 @@ async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
         all.retain(|one| one.state != State::Unlisted);
         let (entry, state) = (signed.entry(), state(log, signed, &all).to_owned());
         let (seq, age) = (entry.seq.to_string(), clock.ago(entry.issued_ms));
-        let what = sentence(signed, parts.as_ref());
+        let what = entry.body.sentence_with(parts.as_ref());
         items.push((seq.clone(), document(log, signed, &what, &all)));
         table.row([seq, age, entry.by.to_string(), state, summary(&all), what].map(Into::into));
     }
@@ -223,7 +212,7 @@ async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {
     let (ctx, entry) = (fleet.ctx, signed.entry());
     let waits = ctx.globals.wait.is_some() && !ctx.globals.no_wait;
     let parts = fleet.visible_parts(&signed).await?;
-    let what = sentence(&signed, parts.as_ref());
+    let what = entry.body.sentence_with(parts.as_ref());
     let all = if waits {
         fleet.await_sites(&signed, &BTreeSet::new()).await?
     } else {

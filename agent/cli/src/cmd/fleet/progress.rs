@@ -200,6 +200,25 @@ impl FleetSession<'_> {
         }
     }
 
+    /// The sentence of the order with this number. One without common steps is named by its parts, if the relay shows them.
+    pub(super) async fn order_name(&self, seq: u64) -> Result<Option<String>, CliError> {
+        let Some((signed, order)) = self.log.get(seq).and_then(|signed| Some((signed, signed.order()?)))
+        else {
+            return Ok(None);
+        };
+        let parts = if order.steps.is_empty() { self.visible_parts(signed).await? } else { None };
+        Ok(Some(signed.entry().body.sentence_with(parts.as_ref())))
+    }
+
+    /// The [names](Self::order_name) of the newest orders, by number. Parts are too large to fetch those of all.
+    pub(super) async fn newest_order_names(&self) -> Result<BTreeMap<u64, String>, CliError> {
+        let mut names = BTreeMap::new();
+        for seq in self.log.orders().keys().rev().take(super::order::NAMED_ORDERS) {
+            names.extend(self.order_name(*seq).await?.map(|name| (*seq, name)));
+        }
+        Ok(names)
+    }
+
     /// The reports of the sites at which this person has a role, and then the log, so that no honest site is ahead of it.
     pub(super) async fn reports_and_log(&mut self) -> Result<Vec<SiteInput>, CliError> {
         self.next_reports_and_log(&mut ReportFeed::default()).await
@@ -278,8 +297,19 @@ impl FleetSession<'_> {
             }
             _ => {}
         }
+        self.await_confirmation(&signed, except).await
+    }
+
+    /// Waits for the sites' reports about a stored entry, and says what they show.
+    pub(super) async fn await_confirmation(
+        &mut self,
+        signed: &SignedEntry,
+        except: &BTreeSet<SiteId>,
+    ) -> Result<(), CliError> {
+        let (ctx, seq) = (self.ctx, signed.entry().seq);
+        let kind = if signed.order().is_some() { "order" } else { "entry" };
         // The entry is stored, so an error must not make the user sign it again.
-        let all = self.await_sites(&signed, except).await.map_err(|error| {
+        let all = self.await_sites(signed, except).await.map_err(|error| {
             CliError::still_going(format!(
                 "The {kind} is stored, but its progress is unknown. {}",
                 error.text

@@ -75,10 +75,11 @@ async fn replace_owners(ctx: &Ctx, owners: &[Owner], with: Name) -> Result<(), C
     ctx.globals.key = Some(with);
     let mut fleet = ctx.fleet().await?;
     let (people, confirm) = (fleet.log.people(), Confirm::Type(fleet.config.name.to_string()));
-    let body = Body::Recover {
-        owners: founders(people.admins(), owners),
-        recovery: people.recovery(now()).cloned(),
-    };
+    let recovery = people.recovery(now()).cloned();
+    if recovery.iter().flat_map(|recovery| &recovery.keys).any(|key| people.is_exposed(key)) {
+        ctx.out.print_err("This locks the fleet, and ends these recovery keys, since the portal may know them. Set new ones afterwards: qb fleet lock");
+    }
+    let body = Body::Recover { owners: founders(people.admins(), owners), recovery };
     ctx.out.hint("The sites' own accounts stay, even those with a replaced key. Check them afterwards: qb admin list --all-sites");
     fleet.change(&body, &confirm).await
 }

@@ -29,6 +29,9 @@ use crate::sentence::short_key;
 use crate::signer::backups;
 use crate::text::{clean, now};
 
+/// What `show` says about a fleet that trusts its portal.
+const TRUSTED: &str = "trusted: whoever controls the relay's pages could become root at all sites";
+
 /// `qb fleet create`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -286,6 +289,7 @@ pub(super) fn show(fleet: &FleetSession<'_>) -> Result<(), CliError> {
         return out.document(&json!({
             "v": 1, "name": name, "id": id, "relay": relay, "relay_key": relay_key, "org": org, "sites": sites,
             "head": fleet.log.head(), "owners_needed": people.owners_needed(), "recovery": recovery, "next_recovery": next,
+            "trusts_portal": people.trusts_portal(),
         }));
     }
     let describe = |recovery: &Recovery| {
@@ -299,6 +303,7 @@ pub(super) fn show(fleet: &FleetSession<'_>) -> Result<(), CliError> {
         ("id", id.to_string()),
         ("relay", format!("{relay}, org {org}")),
         ("sites", sites.to_string()),
+        ("portal", (if people.trusts_portal() { TRUSTED } else { "locked" }).to_owned()),
         ("owners needed", people.owners_needed().to_string()),
         ("recovery keys", recovery.map_or("none".to_owned(), describe) + &change.unwrap_or_default()),
     ];

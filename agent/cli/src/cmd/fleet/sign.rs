@@ -279,7 +279,7 @@ impl FleetSession<'_> {
         );
         lines.extend(notes.iter().map(|note| format!("  {}", clean(note))));
         let planned = serde_json::to_vec(&(self.config.id, &timeless, sites)).map_err(CliError::json)?;
-        let (digest, what) = (Digest(Sha256::digest(planned).into()), clean(&body.sentence()));
+        let (digest, what) = (Digest(Sha256::digest(planned).into()), clean(&body.sentence_with(parts)));
         if ctx.globals.plan.is_some() {
             if ctx.out.documents() {
                 let waves = Vec::from_iter(sites_by_wave(&self.log, parts).into_values());

@@ -1,5 +1,6 @@
 //! `qb recovery`: keys that can replace all owners at once.
 
+pub(super) mod locking;
 pub mod replace;
 pub mod show;
 

@@ -1,27 +1,21 @@
 //! `qb site lock` and `qb site unlock`. Each step of a lock follows from the verified site, so the same command continues after
 //! an interruption, or after other owners have approved.
 
-use std::collections::BTreeSet;
-
-use qb_model::action::{Action, Recovery, Role};
+use qb_model::Name;
+use qb_model::action::{Action, Role};
 use qb_model::basics::driver::capabilities;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::trust::TrustState;
-use qb_model::{Name, PublicKey};
 use serde_json::json;
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::admin::review::portal::{Checklist, TrustedTimes, chosen_recovery};
-use crate::cmd::recovery::Keys;
-use crate::context::Ctx;
+use crate::cmd::recovery::locking::{self, Plan, RecoveryFlags};
 use crate::context::session::Session;
-use crate::error::{CliError, Exit};
-use crate::local::keyfile::{KeyFile, Kind};
+use crate::error::CliError;
 use crate::prompt::ask_yes_no;
-use crate::signer::backups;
 use crate::text::{now, site_words};
 
 const COMMAND: &str = "qb site lock";
@@ -44,15 +38,9 @@ Passkeys also stop managing the org at the relay, unless another of its sites tr
 
 First add a key of this computer to your account, on the portal's page People.")]
 pub struct LockArgs {
-    /// The public keys of the new recovery keys, separated by commas; default: a key is created on this computer
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    recovery_key: Option<Keys>,
-    /// How many of them must sign together; default: as many as now
-    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u8).range(1..=8))]
-    threshold: Option<u8>,
-    /// Store a new recovery key unencrypted, for demos and tests
-    #[arg(long, conflicts_with = "recovery_key")]
-    no_passphrase: bool,
+    /// The new recovery keys.
+    #[command(flatten)]
+    recovery: RecoveryFlags,
     /// Also replace the certificate authorities of all clusters; on a terminal, qb asks
     #[arg(long)]
     rotate: bool,
@@ -63,60 +51,50 @@ pub(super) async fn lock(session: &mut Session<'_>, args: &LockArgs) -> Result<(
     if author.admin.role != Role::Owner {
         return Err(CliError::refused("Only an owner can lock the site.").remedy("qb admin list"));
     }
-    if ctx.globals.expect.is_some() || ctx.globals.propose {
-        let text = "This command signs several intents, so it supports neither --expect nor --propose.";
-        return Err(CliError::usage(text));
-    }
+    locking::check_flags(ctx)?;
     let times = TrustedTimes::of(&site)?;
     let needs_recovery = site.trust.trusts_portal() || times.may_know(chosen_recovery(&site.trust));
-    let recovery = needs_recovery.then(|| new_recovery(ctx, &site.trust, args)).transpose()?;
+    let is_used = |key: &_| site.trust.key_use(key).is_some();
+    let recovery = needs_recovery
+        .then(|| args.recovery.read(ctx, chosen_recovery(&site.trust), &is_used))
+        .transpose()?;
     let checklist = Checklist::of(session, &times).await?;
     let clusters =
         site.clusters.iter().filter(|(_, cluster)| capabilities(cluster.driver.as_str()).kubernetes);
     let clusters = Vec::from_iter(clusters.map(|(name, _)| name.clone()));
-    let steps = Vec::from_iter(
-        [
-            site.trust
-                .trusts_portal()
-                .then(|| "limit passkeys to what the policy allows browsers".to_owned()),
-            recovery.as_ref().map(|new| match new.keys.len() {
-                0 => "replace the recovery keys by a new one on this computer".to_owned(),
-                count => {
-                    format!("replace the recovery keys by {count}, of which {} must sign", new.threshold)
-                }
-            }),
-            (args.rotate && !clusters.is_empty())
-                .then(|| "replace the certificate authorities of all clusters".to_owned()),
-        ]
-        .into_iter()
-        .flatten(),
-    );
+    let mut steps = Vec::new();
+    if site.trust.trusts_portal() {
+        steps.push("limit passkeys to what the policy allows browsers".to_owned());
+    }
+    if let Some(fleet) = site.trust.fleet().filter(|fleet| fleet.trusts_portal()) {
+        ctx.out.hint(&format!(
+            "To keep the site in its fleet, lock that first: qb fleet lock --fleet {}",
+            fleet.name
+        ));
+        steps.push(format!("leave fleet {}, which trusts the portal", fleet.name));
+    }
+    steps.extend(recovery.as_ref().map(locking::recovery_step));
+    if args.rotate && !clusters.is_empty() {
+        steps.push("replace the certificate authorities of all clusters".to_owned());
+    }
     let document = json!({"v": 1, "site": session.site.config.id, "steps": steps, "check": checklist});
     let words = site_words(session.site.config.id);
     let text = format!(
         "Check that `sudo qb-agent id` on a machine prints these words of the site: {words}\n\n{}\n{CANNOT_UNDO}\n",
         checklist.text(&ctx.out)
     );
-    if steps.is_empty() || ctx.globals.plan.is_some() {
-        let end = match steps.as_slice() {
-            [] => format!("{} is locked already.", session.site.name),
-            steps => format!("Nothing was sent. `{COMMAND}` would {}.", steps.join(", and ")),
-        };
-        let end = if times.exist() { format!("{text}\n{end}") } else { end };
-        return if ctx.out.documents() { ctx.out.document(&document) } else { ctx.out.print(&end) };
+    let plan = Plan { command: COMMAND, name: &session.site.name, steps: &steps, document: &document };
+    if plan.is_all_that_is_asked(ctx) {
+        return plan.print(ctx, times.exist().then_some(&text));
     }
     refuse_if_pending(&site)?;
-    if !ctx.out.documents() || (ctx.can_prompt() && !ctx.globals.yes) {
-        ctx.out.print_err(&text);
-    }
+    locking::show_before_asking(ctx, &text);
     session.confirm(&author, &steps.join(", and "), &Confirm::YesNo)?;
     if site.trust.trusts_portal() {
         send(session, Action::PortalSet { trusted: false }, "the site is locked").await?;
     }
-    if let Some(mut recovery) = recovery {
-        if recovery.keys.is_empty() {
-            recovery.keys = new_recovery_key(ctx, &session.site.name, args.no_passphrase)?;
-        }
+    if let Some(recovery) = recovery {
+        let recovery = args.recovery.complete(ctx, &session.site.name, recovery)?;
         let action = Action::RecoverySet { recovery: Some(recovery) };
         send(session, action, "new recovery keys are chosen; see qb recovery show").await?;
     }
@@ -130,27 +108,6 @@ pub(super) async fn lock(session: &mut Session<'_>, args: &LockArgs) -> Result<(
     if ctx.out.documents() { ctx.out.document(&document) } else { Ok(()) }
 }
 
-/// The recovery keys that were typed, checked before anything is signed. Without any, one has yet to be created.
-fn new_recovery(ctx: &Ctx, trust: &TrustState, args: &LockArgs) -> Result<Recovery, CliError> {
-    let keys = BTreeSet::from_iter(args.recovery_key.iter().flat_map(|keys| keys.0.iter().copied()));
-    let keys = Vec::from_iter(keys);
-    if keys.iter().any(|key| trust.key_use(key).is_some()) {
-        return Err(CliError::usage(
-            "The site has used one of these keys before, so the portal may know it.",
-        )
-        .remedy("qb key new NAME --kind recovery"));
-    }
-    backups::check_recovery_keys(&ctx.paths, &keys)?;
-    let threshold = args.threshold.or(chosen_recovery(trust).map(|old| old.threshold)).unwrap_or(1);
-    if usize::from(threshold) > keys.len().max(1) {
-        return Err(CliError::usage(format!(
-            "{threshold} recovery keys must sign together, but there would be fewer."
-        ))
-        .remedy("name enough new ones with --recovery-key, or lower --threshold"));
-    }
-    Ok(Recovery { threshold, keys })
-}
-
 /// Refuses to sign a step again that waits for other owners.
 fn refuse_if_pending(site: &VerifiedSite) -> Result<(), CliError> {
     let is_step = |intent: &Intent| {
@@ -162,20 +119,6 @@ fn refuse_if_pending(site: &VerifiedSite) -> Result<(), CliError> {
     let text = format!("The intent to {} waits for signatures.", qb_model::sentence::of(&open.action, site));
     Err(CliError::signatures(text)
         .remedy(format!("other owners approve or withdraw {}; then repeat this command", open.id)))
-}
-
-/// Creates a recovery key under a name that is free, and returns its public key.
-fn new_recovery_key(ctx: &Ctx, site: &Name, is_plain: bool) -> Result<Vec<PublicKey>, CliError> {
-    let (mut name, mut number) = (format!("{:.48}-recovery", site.as_str()), 1);
-    while ctx.paths.key(&name).symlink_metadata().is_ok() {
-        number += 1;
-        name = format!("{:.48}-recovery-{number}", site.as_str());
-    }
-    let passphrase = ctx.passphrases.for_new(is_plain)?;
-    let (file, _) =
-        KeyFile::create(&ctx.paths.key(&name), Kind::Recovery, passphrase.as_ref().map(|p| p.as_str()))?;
-    ctx.out.print_err(&format!("Created the recovery key {name}. Write its words down: qb key paper {name}"));
-    Ok(vec![file.public])
 }
 
 /// Orders a rotation of each cluster for which it is wanted, and names the command for the others.
@@ -204,16 +147,10 @@ async fn rotate(session: &mut Session<'_>, clusters: &[Name], is_wanted: bool) -
 
 /// Signs and sends one of the confirmed steps.
 async fn send(session: &mut Session<'_>, action: Action, done: &str) -> Result<(), CliError> {
-    match session.change(&Change { confirm: Confirm::Done, ..Change::new(action, COMMAND) }).await {
-        Ok(view) => {
-            view.iter().for_each(|view| session.print_accepted(view, done));
-            Ok(())
-        }
-        Err(error) if error.exit == Exit::Signatures => {
-            Err(error.remedy("other owners approve it with `qb intent approve`; then repeat this command"))
-        }
-        Err(error) => Err(error),
-    }
+    let change = Change { confirm: Confirm::Done, ..Change::new(action, COMMAND) };
+    let view = session.change(&change).await.map_err(locking::then_repeat)?;
+    view.iter().for_each(|view| session.print_accepted(view, done));
+    Ok(())
 }
 
 pub(super) async fn unlock(session: &mut Session<'_>) -> Result<(), CliError> {

@@ -10,10 +10,11 @@ use crate::basics::limits::{
     ADMIN_KEYS, FLEET_ORDER_MS, FOUNDER_KEYS, FOUNDERS, LIFETIME_MIN_MS, OWNERS_NEEDED, PERSON_NAME_BYTES,
 };
 use crate::basics::words::{count, fingerprint};
+use crate::fleet::parts::Parts;
 use crate::fleet::selector::Selector;
 use crate::fleet::step::Order;
 use crate::orders::action::{
-    Action, Channel, Label, NewKey, Recovery, RevokeReason, Role, check_site_labels,
+    Action, Channel, KeyClass, Label, NewKey, Recovery, RevokeReason, Role, check_site_labels,
 };
 use crate::orders::charter::Founder;
 use crate::orders::sentence::{role_word, shortened};
@@ -102,6 +103,14 @@ pub struct Founding {
     pub recovery: Option<Recovery>,
 }
 
+impl Founding {
+    /// Whether the fleet begins with a trusted portal. Founders say so by having only passkeys, which could otherwise not
+    /// found it. Releases before 0.4.0 refuse such an entry, so none of them ever follows this fleet's log.
+    pub fn trusts_portal(&self) -> bool {
+        self.founders.iter().flat_map(|owner| &owner.keys).all(|key| key.class == KeyClass::Passkey)
+    }
+}
+
 /// A role at some sites.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -180,6 +189,11 @@ pub enum Change {
         #[serde(deserialize_with = "required_nullable")]
         recovery: Option<Recovery>,
     },
+    /// Unlocks or locks a fleet that [began with a trusted portal](Founding::trusts_portal). Any other fleet refuses it.
+    Portal {
+        /// Whether the passkeys of the owners of all sites may sign entries.
+        trusted: bool,
+    },
 }
 
 /// The bodies that list these sites, each small enough for one entry.
@@ -228,11 +242,24 @@ impl Body {
         }
     }
 
+    /// Like [`Self::sentence`], but an order without common steps is named by its verified `parts`.
+    pub fn sentence_with(&self, parts: Option<&Parts>) -> String {
+        match (self, parts) {
+            (Self::Order(order), Some(parts)) if order.steps.is_empty() => {
+                order.sentence_with(&Vec::from_iter(parts.sites().filter_map(|site| parts.get(&site))))
+            }
+            _ => self.sentence(),
+        }
+    }
+
     /// What it does, for prompts and the audit.
     pub fn sentence(&self) -> String {
         let names = |owners: &[Founder]| shortened(owners.iter().map(|one| one.admin.to_string()).collect());
         match self {
-            Self::Found(new) => format!("create fleet {}, owned by {}", new.name, names(&new.founders)),
+            Self::Found(new) => {
+                let portal = if new.trusts_portal() { ", and trust the portal" } else { "" };
+                format!("create fleet {}, owned by {}{portal}", new.name, names(&new.founders))
+            }
             Self::People(change) => change.sentence(),
             Self::Recover { owners, .. } => format!("replace the fleet's owners with {}", names(owners)),
             Self::Order(order) => order.sentence(),
@@ -283,7 +310,7 @@ impl Change {
                 validate::number("owners_needed", (*owners_needed).into(), 1..=OWNERS_NEEDED.into())
             }
             Self::Recovery { recovery } => recovery.iter().try_for_each(validate::recovery),
-            Self::Remove { .. } | Self::KeyRevoke { .. } => Ok(()),
+            Self::Remove { .. } | Self::KeyRevoke { .. } | Self::Portal { .. } => Ok(()),
         }
     }
 
@@ -309,6 +336,15 @@ impl Change {
                     "require {} for owner actions in the fleet",
                     count(usize::from(*owners_needed), "signature")
                 )
+            }
+            Self::Portal { trusted: true } => {
+                "trust the portal: the passkeys of the fleet's owners may sign its entries, and whoever \
+                 controls the relay's pages could become root at its sites"
+                    .to_owned()
+            }
+            Self::Portal { trusted: false } => {
+                "lock the fleet: passkeys sign no entries, and recovery keys that the portal may know end"
+                    .to_owned()
             }
             Self::Recovery { recovery: None } => "remove the fleet's recovery keys".to_owned(),
             Self::Recovery { recovery: Some(new) } => {

@@ -76,6 +76,11 @@ impl SignedEntry {
         if let Body::Order(order) = &self.entry.body { Some(order) } else { None }
     }
 
+    /// Whether it creates a fleet that begins with a trusted portal.
+    pub(crate) fn founds_trusting_fleet(&self) -> bool {
+        matches!(&self.entry.body, Body::Found(founding) if founding.trusts_portal())
+    }
+
     /// Its digest, which does not cover the signatures.
     pub fn digest(&self) -> Digest {
         self.digest
@@ -109,6 +114,11 @@ impl SignedEntry {
     /// Its envelope as bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.envelope.to_bytes()
+    }
+
+    /// Whether this key has signed it validly.
+    pub fn is_signed_by(&self, id: KeyId) -> bool {
+        !self.signatures(&|key| (*key == id.key).then_some(id.kind)).is_empty()
     }
 
     /// The valid signatures, sorted by key and one for each. `kind_of` says how a key signs, or that it is unknown.

@@ -163,6 +163,7 @@ impl SiteReport {
             publishers: state.trust().publishers().keys().copied().collect(),
             settings: settings(state),
             admins: own_admins(state),
+            trusts_portal: state.trust().trusts_portal(),
         }
     }
 

@@ -17,6 +17,7 @@ impl LogFacts {
             let state = log.orders().get(&seq);
             match body {
                 Body::Recover { .. }
+                | Body::People(Change::Portal { trusted: false })
                 | Body::People(Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Roles { .. }) => {
                     facts.removals.push((seq, body.sentence()));
                 }

@@ -29,7 +29,8 @@ impl SiteSummary {
         // A critical alert, such as a lost leader, is often why a removal is not confirmed.
         problems.sort_by_key(|problem| (problem.health, problem.code == "fleet-removal"));
         let health = problems.first().map_or(Health::Ok, |worst| worst.health);
-        Self { id: input.id, name: input.name, health, stale, problems, report }
+        let trusts_portal = report.as_ref().map(|report| report.trusts_portal);
+        Self { id: input.id, name: input.name, health, stale, trusts_portal, problems, report }
     }
 }
 

@@ -146,6 +146,7 @@ impl TrustState {
 
     /// Stores the site's own members and its fleet, and adds the fleet's people to the admins.
     pub(super) fn set_members(&mut self, mut members: Members, mut fleet: Option<Box<Membership>>) {
+        members.follow_or_leave(&mut fleet);
         if let Some(fleet) = &mut fleet {
             let mut admins: Vec<(Name, Admin)> = (fleet.active().into_iter().flat_map(People::admins))
                 .filter_map(|(id, person)| {
@@ -191,6 +192,9 @@ impl TrustState {
                 })));
             }
             (Action::FleetLeave { fleet }, Some(current)) if *fleet == current.fleet => return Ok(None),
+            (Action::PortalSet { trusted: false }, Some(current)) if current.trusts_portal() => {
+                return Ok(None);
+            }
             (Action::FleetLabel { set, remove }, Some(current)) => current.relabel(set, remove)?,
             (Action::FleetLimit { limits }, Some(current)) => current.limits = limits.clone(),
             (Action::FleetLeave { .. } | Action::FleetLabel { .. } | Action::FleetLimit { .. }, _) => {

@@ -1,6 +1,7 @@
 //! A fleet's people, derived from the chain of its people entries by the rules that a site has for its admins.
 
 mod chain;
+mod portal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +41,10 @@ pub struct People {
     recovered: u64,
     /// An estimate of what the entries take in a site's trust log.
     bytes: u64,
+    /// The recovery keys that were chosen while the portal was trusted, so that a page may know them. A fleet that began
+    /// with a trusted portal has at least one, and any other has none. From feature level 4 on.
+    #[serde(default)]
+    exposed: BTreeSet<PublicKey>,
 }
 
 impl People {
@@ -63,7 +68,11 @@ impl People {
             applied: [first.digest()].into(),
             recovered: 0,
             bytes: 0,
+            exposed: BTreeSet::new(),
         };
+        if founding.trusts_portal() {
+            people.begin_trusting(founding.recovery.as_ref())?;
+        }
         people.replace_owners(&founding.founders, founding.recovery.as_ref())?;
         ensure(people.roles.contains_key(&entry.by), "by", "is not a founder")?;
         let signed = first.signatures(&|key| people.kind_of(key, entry.issued_ms));
@@ -101,21 +110,30 @@ impl People {
             }
             Body::Recover { owners, recovery } => {
                 check_size(signed, TRUST_ENTRY_BYTES)?;
+                // The owners' keys may have been stolen through the portal.
+                next.members.trusts_portal = false;
                 next.replace_owners(owners, recovery.as_ref())?;
                 next.recovered = entry.seq;
             }
             _ => return Err(FleetError::malformed("it does not change the fleet's people")),
         }
+        next.end_exposed_recovery();
         Ok(next)
     }
 
-    /// Removals always have room. People who add their own keys may use half of it.
+    /// Removals and locks always have room. People who add their own keys may use half of it.
     fn take_room(&mut self, signed: &SignedEntry, change: &Change) -> Result<(), FleetError> {
         let by = &signed.entry().by;
         let is_own = is_own(change, by);
         let size = check_size(signed, if is_own { OWN_ENTRY_BYTES } else { TRUST_ENTRY_BYTES })?;
         self.bytes += (size + SIGNATURE_LINE_BYTES * usize::from(self.owners_needed())) as u64;
-        if matches!(change, Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Recovery { .. }) {
+        if matches!(
+            change,
+            Change::Remove { .. }
+                | Change::KeyRevoke { .. }
+                | Change::Recovery { .. }
+                | Change::Portal { trusted: false }
+        ) {
             return Ok(());
         }
         if is_own && self.admins().get(by).is_some_and(|admin| admin.role < Role::Owner) {
@@ -152,8 +170,10 @@ impl People {
                 self.members.policy_set(&Policy { owners_needed: *owners_needed, ..Policy::default() })
             }
             Change::Recovery { recovery } => {
+                self.note_exposed(recovery.as_ref());
                 self.members.recovery_set(recovery.as_ref(), self.time, &|_| None)
             }
+            Change::Portal { trusted } => self.portal_set(*trusted),
         }
     }
 
@@ -207,9 +227,9 @@ impl People {
         self.roles(person).iter().filter(|one| one.sites.matches(labels)).map(|one| one.role).max()
     }
 
-    /// The person with this key, with the role of [`Self::admins`], unless the key has expired.
+    /// The person with this key, with the role of [`Self::admins`] and the class that counts now, unless the key has expired.
     pub fn signatory(&self, key: &PublicKey, now: Millis) -> Option<Signatory> {
-        self.members.signatory(key, now)
+        self.members.signatory(key, now).map(|who| self.members.with_present_class(who))
     }
 
     fn kind_of(&self, key: &PublicKey, now: Millis) -> Option<KeyKind> {

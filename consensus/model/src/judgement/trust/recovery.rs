@@ -128,7 +128,7 @@ impl TrustState {
         *head == self.head || after.any(|(at, e)| e.parent == *head && (e.log_time >= oldest || at < clocked))
     }
 
-    /// Replaces the owners, and leaves the fleet. Returns the keys of former owners that no new owner has, by admin.
+    /// Replaces the owners, locks the site, and leaves the fleet. Returns the keys of former owners that no new owner has, by admin.
     ///
     /// # Errors
     /// A key is weak, revoked, or has another use. Nothing has changed then.
@@ -141,6 +141,8 @@ impl TrustState {
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, Reason> {
         let mut next = self.own_members();
         next.settle_recovery(log_time);
+        // The owners' keys may have been stolen through the portal.
+        next.trusts_portal = false;
         let gone =
             next.replace_owners(&recovered.body.owners, recovered.body.recovery.as_ref(), elsewhere)?;
         // A thief of an owner's key may have joined a fleet, or trusted a provider of their own, in order to stay.
@@ -163,7 +165,7 @@ impl Members {
     }
 
     /// Replaces the recovery keys now.
-    fn put_recovery(&mut self, new: Option<Recovery>) {
+    pub(super) fn put_recovery(&mut self, new: Option<Recovery>) {
         let old = std::mem::replace(&mut self.recovery, new);
         for key in old.into_iter().flat_map(|r| r.keys) {
             if self.key_use(&key).is_none() {
@@ -211,15 +213,13 @@ impl Members {
         }
     }
 
-    /// Makes these the only owners, and locks the site. Keys of former owners that no new owner has count as compromised.
+    /// Makes these the only owners. Keys of former owners that no new owner has count as compromised.
     pub(super) fn replace_owners(
         &mut self,
         owners: &[Founder],
         recovery: Option<&Recovery>,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, Reason> {
-        // The keys may have been stolen through the portal.
-        self.trusts_portal = false;
         let kept: BTreeSet<PublicKey> = owners.iter().flat_map(|o| &o.keys).map(|k| k.key).collect();
         let replaced: Vec<Name> = self
             .admins

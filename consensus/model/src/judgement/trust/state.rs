@@ -278,7 +278,7 @@ impl TrustState {
 
     /// The admin with this key, and the key, unless it has expired.
     pub fn signatory(&self, key: &PublicKey, log_time: Millis) -> Option<Signatory> {
-        self.members.signatory(key, log_time).map(|who| self.with_present_class(who))
+        self.members.signatory(key, log_time).map(|who| self.with_present_class(who, log_time))
     }
 
     /// What this key is, or was, used for here.

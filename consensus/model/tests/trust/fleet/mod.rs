@@ -3,6 +3,7 @@
 mod derived;
 mod golden;
 mod log;
+mod portal;
 mod site;
 
 use qb_model::action::{Action, FleetLimits, KeyClass, Label, RevokeReason, Role};

@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use qb_model::action::Recovery;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::trust::{TrustState, step};
-use qb_model::words::fingerprint;
 use qb_model::{Millis, PublicKey};
 use serde::Serialize;
 
 use super::findings::{Review, Scope};
 use super::trust::{beginning, invalid};
 use super::{Report, Row, logins};
+use crate::cmd::recovery::locking::SigningKey;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::Out;
 use crate::out::table::{Cell, Column, Table};
-use crate::sentence::{class_label, role};
+use crate::sentence::role;
 use crate::text::clean;
 
 /// What the trust log says about the times in which the portal was trusted.
@@ -69,15 +69,6 @@ impl TrustedTimes {
     }
 }
 
-/// A key that can sign now.
-#[derive(Debug, Serialize)]
-struct SigningKey {
-    admin: String,
-    role: &'static str,
-    class: &'static str,
-    fingerprint: String,
-}
-
 /// The document of what to check.
 #[derive(Debug, Serialize)]
 pub(in crate::cmd) struct Checklist {
@@ -107,16 +98,9 @@ impl Checklist {
         let scope = Scope { keys, from, keep: Vec::new(), reviewer, at_relay };
         let Report { mut changes, complete, .. } = Report::of(session, &Review::of(&site, &scope)?).await?;
         changes.sort_by_key(|row| row.record);
-        let keys = site.trust.admins().iter().flat_map(|(id, admin)| {
-            admin.keys.iter().map(move |(key, entry)| SigningKey {
-                admin: id.to_string(),
-                role: role(admin.role),
-                class: class_label(entry.class),
-                fingerprint: fingerprint(&key.0),
-            })
-        });
+        let keys = SigningKey::all(site.trust.admins(), |_, admin| role(admin.role).to_owned());
         let relays = site.trust.relays().values().map(|relay| relay.url.clone()).collect();
-        Ok(Self { keys: keys.collect(), relays, changes, complete })
+        Ok(Self { keys, relays, changes, complete })
     }
 
     /// Whether it has a change after this audit record.
@@ -127,10 +111,6 @@ impl Checklist {
     /// The tables, and what to do about an entry that nobody recognizes.
     pub(in crate::cmd) fn text(&self, out: &Out) -> String {
         let cell = |text: &str| Cell::from(clean(text));
-        let mut keys = Table::new(["ADMIN", "ROLE", "CLASS", "FINGERPRINT"].map(Column::new));
-        for key in &self.keys {
-            keys.row([key.admin.as_str(), key.role, key.class, &key.fingerprint].map(cell));
-        }
         let mut changes = Table::new([Column::new("TIME"), Column::new("BY"), Column::whole("CHANGE", 1)]);
         for row in &self.changes {
             changes.row([out.clock().moment(row.at).as_str(), row.by.as_str(), &row.change].map(cell));
@@ -143,7 +123,7 @@ impl Checklist {
             "Check that you know each key that can sign:\n{}\nRelays: {relays}\n\n\
              Check that somebody meant each change since the portal was trusted:\n{changes}{gap}\n\
              If not, revoke the key with `qb admin revoke-key ADMIN KEY --compromised`, and run `qb admin revert`.\n",
-            out.render(&keys)
+            out.render(&SigningKey::table(&self.keys))
         )
     }
 }

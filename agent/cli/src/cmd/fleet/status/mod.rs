@@ -48,6 +48,8 @@ struct Document<'a> {
     v: u8,
     fleet: Digest,
     name: &'a Name,
+    /// The fleet's own choice. Each site has its own.
+    trusts_portal: bool,
     #[serde(flatten)]
     summary: &'a Summary,
     /// The comparison with the catalogue; null if that cannot be read.
@@ -87,6 +89,14 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     filter.retain(&mut sites);
     let mut summary = Summary::new(&log, sites);
     filter.sort(&mut summary.sites);
+    let shows_orders = out.documents()
+        || (matches!(out.format, Format::Table | Format::Wide)
+            && !(args.behind || args.versions || args.problems));
+    for order in summary.orders.iter_mut().filter(|_| shows_orders) {
+        if let Some(name) = fleet.order_name(order.seq).await? {
+            order.text = name;
+        }
+    }
 
     // The health of sites is shown even without a catalogue.
     let compared = match behind::Comparison::read(&summary.sites, &date) {
@@ -95,11 +105,18 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     };
     let lacks = |site: &Name| compared.iter().flat_map(|it| &it.behind).any(|row| row.site == *site);
 
-    let name = &fleet.config.name;
+    let (name, trusts_portal) = (&fleet.config.name, fleet.log.people().trusts_portal());
     match out.format {
         Format::Json | Format::Yaml => {
             let catalogue = compared.as_ref();
-            out.document(&Document { v: 1, fleet: fleet.config.id, name, summary: &summary, catalogue })?;
+            out.document(&Document {
+                v: 1,
+                fleet: fleet.config.id,
+                name,
+                trusts_portal,
+                summary: &summary,
+                catalogue,
+            })?;
         }
         Format::Name => {
             let listed = summary.sites.iter().filter(|site| !(args.problems && site.problems.is_empty()));
@@ -112,7 +129,7 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
         _ if args.versions => out.print(&out.render(&tables::versions(&summary, out)))?,
         _ if args.problems => out.print(&out.render(&tables::problems(&summary, out)))?,
         Format::Csv => out.print(&out.render(&tables::sites(&summary, out)))?,
-        Format::Table | Format::Wide => out.print(&tables::page(name, &summary, out))?,
+        Format::Table | Format::Wide => out.print(&tables::page(name, trusts_portal, &summary, out))?,
     }
     if let Some(hint) = compared.filter(|_| !out.documents()).and_then(|it| it.hint(args.behind)) {
         out.hint(&hint);

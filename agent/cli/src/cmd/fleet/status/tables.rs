@@ -33,6 +33,7 @@ pub(super) const FIELDS: &[Field<SiteSummary>] = &[
         kind: Kind::Words,
         get: |s| Value::Names(s.problems.iter().map(|p| p.code.clone()).collect()),
     },
+    Field { name: "portal", kind: Kind::Words, get: |s| Value::Names(vec![portal(s).to_owned()]) },
     Field { name: "why", kind: Kind::Words, get: |s| Value::Text(all_problems(s)) },
     Field {
         name: "nodes",
@@ -89,6 +90,10 @@ fn addons(site: &SiteSummary) -> String {
     }))
 }
 
+fn portal(site: &SiteSummary) -> &'static str {
+    site.trusts_portal.map_or("unknown", |is_trusted| if is_trusted { "trusted" } else { "locked" })
+}
+
 fn all_problems(site: &SiteSummary) -> String {
     Vec::from_iter(site.problems.iter().map(|problem| problem.text.as_str())).join("; ")
 }
@@ -136,6 +141,9 @@ pub(super) fn sites(summary: &Summary, out: &Out) -> Table {
     if !is_short {
         columns.extend(["OS", "ADD-ONS", "LABELS"].map(|head| Column::cut(head, 2)));
     }
+    // Fleets of release 0.3 have no such site, so scripts that read their columns by position keep working.
+    let shows_portal = summary.sites.iter().any(|site| site.trusts_portal == Some(true));
+    columns.extend(shows_portal.then(|| Column::new("PORTAL")));
     columns.push(Column::cut("WHY", 1));
     let time = |at: Option<Millis>| match at {
         None => String::new(),
@@ -158,6 +166,7 @@ pub(super) fn sites(summary: &Summary, out: &Out) -> Table {
         if !is_short {
             texts.extend([systems(site), addons(site), labels(site).join(", ")]);
         }
+        texts.extend(shows_portal.then(|| portal(site).to_owned()));
         texts.push(match site.problems.as_slice() {
             [worst, more @ ..] if is_short && !more.is_empty() => {
                 format!("{} (and {} more)", worst.text, more.len())
@@ -257,10 +266,27 @@ fn order_lines(order: &OrderSummary, sites: &[SiteSummary], out: &Out) -> String
     format!("{mark} order {seq}{paused}: {text}\n  {counts}\n{reasons}  qb fleet order show {seq}\n")
 }
 
-/// The sites, then the totals, unfinished orders and unconfirmed removals.
-pub(super) fn page(fleet: &Name, summary: &Summary, out: &Out) -> String {
+/// Who trusts the portal.
+fn portal_line(fleet_trusts: bool, sites: &[SiteSummary], out: &Out) -> String {
+    let trusting = sites.iter().filter(|site| site.trusts_portal == Some(true));
+    let trusting = Vec::from_iter(trusting.map(|site| site.name.clone()));
+    let names = site_names(&trusting, out);
+    match (fleet_trusts, trusting.is_empty()) {
+        (true, true) => "  portal: trusted by the fleet\n".to_owned(),
+        (true, false) => format!("  portal: trusted by the fleet, and by {names}\n"),
+        (false, true) => {
+            "  portal: the fleet is locked, and no listed site reports that it trusts the portal\n".to_owned()
+        }
+        (false, false) => format!("  portal: the fleet is locked, but the portal is trusted by {names}\n"),
+    }
+}
+
+/// The sites, then the totals, who trusts the portal, unfinished orders and unconfirmed removals.
+pub(super) fn page(fleet: &Name, trusts_portal: bool, summary: &Summary, out: &Out) -> String {
     let table = sites(summary, out);
-    let Some(worst) = summary.counts.keys().next() else { return String::new() };
+    let Some(worst) = summary.counts.keys().next() else {
+        return if trusts_portal && out.heads { portal_line(true, &[], out) } else { String::new() };
+    };
     let mut text = out.render(&table);
     if !out.heads {
         return text;
@@ -273,6 +299,7 @@ pub(super) fn page(fleet: &Name, summary: &Summary, out: &Out) -> String {
         Vec::from_iter(summary.counts.iter().map(|(health, count)| format!("{count} {}", health.word())));
     let (mark, total) = (out.paint.marked(tone(*worst)), plural(summary.sites.len(), "site"));
     text += &format!("\n{mark} {fleet}  {total}: {}\n", counts.join(", "));
+    text += &portal_line(trusts_portal, &summary.sites, out);
     text.extend(summary.orders.iter().map(|order| order_lines(order, &summary.sites, out)));
     for removal in &summary.removals {
         let (mark, sites) = (out.paint.marked(Tone::You), site_names(&removal.sites, out));

@@ -74,6 +74,8 @@ struct Rights {
     /// Whether that role at some sites is enough. Each site then checks the role that they have there.
     is_scoped: bool,
     is_automated: bool,
+    /// Whether only keys that no web page can use count.
+    is_no_page: bool,
     signers: u8,
 }
 
@@ -132,13 +134,13 @@ impl People {
         }
         signers.retain(|(who, _)| {
             role_of(who) >= rights.role
+                && (!rights.is_no_page || matches!(who.class, KeyClass::Cli | KeyClass::Hardware))
                 && (who.class.is_full() || (rights.is_automated && who.class == KeyClass::Automation))
         });
         let people: BTreeSet<&Name> = signers.iter().map(|(who, _)| &who.admin).collect();
         if !people.contains(&entry.by) {
-            return Err(
-                Reason::KeyClass { action: "this change of a fleet".into(), class: author.class }.into()
-            );
+            let (action, class) = ("this change of a fleet".into(), author.class.listed());
+            return Err(Reason::KeyClass { action, class }.into());
         }
         if !signers.iter().any(|(_, covers_place)| *covers_place) {
             let text = "the approver's role or key does not allow this change";
@@ -153,7 +155,10 @@ impl People {
         if matches!(signed.entry().body, Body::Recover { .. }) {
             signed.signatures(&|key| self.recovery(at)?.keys.contains(key).then_some(KeyKind::Ed25519))
         } else {
-            signed.signatures(&|key| self.kind_of(key, at))
+            let mut valid = signed.signatures(&|key| self.kind_of(key, at));
+            // Stored with an entry of any other fleet, a signature by RS256 would stop its sites of release 0.3.
+            valid.retain(|one| self.began_trusting() || !one.line.is_long_passkey());
+            valid
         }
     }
 
@@ -162,9 +167,11 @@ impl People {
             role: Role::Owner,
             is_scoped: false,
             is_automated: false,
+            is_no_page: false,
             signers: self.owners_needed(),
         };
-        let operator = Rights { role: Role::Operator, is_scoped: true, is_automated: true, signers: 1 };
+        let operator =
+            Rights { role: Role::Operator, is_scoped: true, is_automated: true, signers: 1, ..owners };
         match &entry.body {
             Body::People(change) if is_own(change, &entry.by) => {
                 Rights { role: Role::Viewer, signers: 1, ..owners }
@@ -172,6 +179,7 @@ impl People {
             Body::People(Change::Policy { owners_needed }) => {
                 Rights { signers: owners.signers.max(*owners_needed), ..owners }
             }
+            Body::People(Change::Portal { .. }) => Rights { is_no_page: true, ..owners },
             Body::Order(order) => {
                 // The log does not show what parts hold. Those of an owner may hold steps that need a quorum.
                 let is_opaque = order.steps.is_empty() && self.highest_role(&entry.by) == Role::Owner;

@@ -12,14 +12,24 @@ use crate::fleet::rollout::SiteResult;
 use crate::fleet::step::Order;
 use crate::fleet::sync::Offer;
 use crate::judgement::chain::AuditKind;
+use crate::orders::action::PORTAL_LEVEL;
 use crate::orders::outcome::Outcome;
 use crate::orders::statement::SignedBytes;
+use crate::signing::envelope::needs_level_4;
 use crate::site::state::{SiteState, StateEvent};
 
 /// How much the clocks of two people who sign may differ, in milliseconds.
 const CLOCK_ERROR_MS: u64 = 2 * ISSUED_AHEAD_MS;
 
 impl SiteState {
+    /// The feature level to which the site must rise before it can take an offer: that of a trusted portal, if the offer
+    /// has the first entry of the site's fleet, and the fleet began with one.
+    pub fn level_for_offer(&self, offer: &Offer) -> Option<u32> {
+        let fleet = self.trust.fleet().filter(|_| self.feature_level < PORTAL_LEVEL)?;
+        let first = SignedEntry::parse(offer.entries.first()?).ok()?;
+        (first.digest() == fleet.fleet && first.founds_trusting_fleet()).then_some(PORTAL_LEVEL)
+    }
+
     /// Stores what is valid and new. It fails if nothing is, so that a relay cannot fill the log.
     pub(super) fn receive_offer(
         &mut self,
@@ -29,6 +39,11 @@ impl SiteState {
         let (mut has_changed, mut refusal) = (false, None);
         for envelope in &offer.entries {
             match self.receive_entry(envelope, events) {
+                Ok(_) if self.trust.fleet().is_none() => {
+                    let text = "left it, because the fleet trusts its portal and this site is locked";
+                    events.push(self.event("intent", "fleet", text.to_owned()));
+                    return Ok(());
+                }
                 Ok(is_new) => has_changed |= is_new,
                 Err(why) => {
                     refusal = Some(why);
@@ -55,6 +70,9 @@ impl SiteState {
     fn receive_entry(&mut self, envelope: &[u8], events: &mut Vec<StateEvent>) -> Result<bool, String> {
         let entry = SignedEntry::parse(envelope).map_err(|e| e.to_string())?;
         let (membership, seq) = (self.trust.fleet().ok_or(NO_FLEET)?, entry.head().seq);
+        if self.feature_level < PORTAL_LEVEL && (entry.founds_trusting_fleet() || needs_level_4(envelope)) {
+            return Err(format!("entry {seq} of the fleet needs feature level {PORTAL_LEVEL}"));
+        }
         let Some(people) = membership.active() else {
             // Up to the head at which it joined, a site follows only the people entries.
             if membership.people.as_ref().is_some_and(|people| seq <= people.head().seq) {
