@@ -401,6 +401,32 @@ export interface components {
              */
             v: number;
         };
+        /** @description A request for a client certificate, with the grant that allows it. */
+        CertificateRequest: {
+            /** @description The envelope of a signed grant whose target is `certificate`, with the SHA-256 of the request. */
+            grant: string;
+            /** @description The certificate request: PKCS #10 in DER form, as base64. The site decides on name and groups. */
+            request: string;
+            /** @description The X25519 secret of the grant's `client_key`, as base64. Make a new one for each grant. */
+            tunnel_secret: string;
+        };
+        /** @description A client certificate for a cluster. */
+        CertificateView: {
+            /** @description The cluster's certificate authority as PEM. */
+            authority: string;
+            /** @description The certificate as PEM. */
+            certificate: string;
+            /**
+             * Format: int64
+             * @description When the certificate expires, in milliseconds since 1970.
+             */
+            expires_ms: number;
+            /**
+             * Format: int32
+             * @description Version of this form: 1.
+             */
+            v: number;
+        };
         /** @description A notification channel for alerts. */
         ChannelView: {
             /**
@@ -2849,6 +2875,8 @@ export type BundleView = components['schemas']['BundleView'];
 export type BusyPort = components['schemas']['BusyPort'];
 export type CapacityView = components['schemas']['CapacityView'];
 export type CareView = components['schemas']['CareView'];
+export type CertificateRequest = components['schemas']['CertificateRequest'];
+export type CertificateView = components['schemas']['CertificateView'];
 export type ChannelView = components['schemas']['ChannelView'];
 export type CitedIntent = components['schemas']['CitedIntent'];
 export type Clears = components['schemas']['Clears'];
