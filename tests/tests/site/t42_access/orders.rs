@@ -14,7 +14,7 @@ use qb_tests::http::Answer;
 use qb_tests::relay::{Door, Relay};
 use serde_json::{Value, json};
 
-use super::{Caller, Kind, Taken, documented, expected_for};
+use super::{Caller, Kind, Portal, Taken, documented, expected_for};
 
 /// The example of each order under its name in the table, and those on keys again for the caller's own keys.
 fn examples(taken: &Taken, caller: &Caller) -> Result<Vec<(String, Action)>> {
@@ -54,7 +54,7 @@ pub(super) struct Case {
 }
 
 /// Has every caller sign every order.
-pub(super) fn cases(taken: &mut Taken, callers: &[Caller]) -> Result<Vec<Case>> {
+pub(super) fn cases(taken: &mut Taken, callers: &[Caller], portal: Portal) -> Result<Vec<Case>> {
     let (table, head) = (documented("orders")?, taken.site.head()?);
     let names: BTreeSet<String> = examples(taken, &callers[0])?.into_iter().map(|(name, _)| name).collect();
     let listed: BTreeSet<String> = table.keys().cloned().collect();
@@ -62,9 +62,9 @@ pub(super) fn cases(taken: &mut Taken, callers: &[Caller]) -> Result<Vec<Case>> 
     ensure!(unmatched.is_empty(), "only in the registry or only in docs/security.md: {unmatched:?}");
     let mut all = Vec::new();
     // To the site, the owner of the org is one more owner.
-    for caller in callers.iter().filter(|caller| caller.kind != Kind::OrgOwner) {
+    for caller in callers.iter().filter(|caller| !matches!(caller.kind, Kind::OrgOwner(_))) {
         for (turn, (name, action)) in examples(taken, caller)?.into_iter().enumerate() {
-            let expected = match caller.kind.admin() {
+            let expected = match caller.kind.rights(portal) {
                 Some((role, class)) => expected_for(&table[&name], role, Some(class))?,
                 None => "unsigned",
             };

@@ -11,7 +11,7 @@ use qb_tests::http::{self, Answer};
 use qb_tests::relay::{Door, Relay};
 use serde_json::Value;
 
-use super::{Caller, Kind, SOON, Taken, documented, expected_for};
+use super::{Caller, Kind, Portal, SOON, Taken, documented, expected_for};
 
 /// Logs in if the door accepts the key. Otherwise the caller goes on without a session.
 fn try_login(door: Door, origin: &str, caller: &Caller) -> Result<Door> {
@@ -72,33 +72,50 @@ fn verdict(answer: &Answer) -> String {
 }
 
 /// `row` has the cells: who, further keys, where.
-fn expected(row: &[String], kind: Kind, at_relay: bool) -> Result<&'static str> {
+fn expected(row: &[String], kind: Kind, portal: Portal, at_relay: bool) -> Result<&'static str> {
     let has_session =
         kind.admin().is_some() || kind == if at_relay { Kind::OtherOrg } else { Kind::Recovery };
     let answer = match (row[0].as_str(), kind) {
         (who, _) if !["anybody", "a metrics token"].contains(&who) && !has_session => "unauthorized",
         _ if !at_relay && !row[2].contains("machine") => "relay only",
-        ("anybody" | "any session", _) | ("owner of the org", Kind::OrgOwner) => "allowed",
+        ("anybody" | "any session", _) => "allowed",
+        ("owner of the org", Kind::OrgOwner(_)) => {
+            expected_for(row, Role::Owner, kind.rights(portal).map(|(_, class)| class))?
+        }
         ("a metrics token", _) => "unauthorized",
         // No caller is in a fleet. The tests of the relay try the roles of one.
         ("viewer of the fleet" | "operator of the fleet" | "owner of the org", _) | (_, Kind::OtherOrg) => {
             "hidden"
         }
         _ => {
-            let (role, class) = kind.admin().unzip();
+            let (role, class) = kind.rights(portal).unzip();
             expected_for(row, role.unwrap_or(Role::Viewer), class)?
         }
     };
     Ok(if answer == "allowed" && at_relay && !row[2].contains("relay") { "on site only" } else { answer })
 }
 
-pub(super) fn mismatches(taken: &Taken, relay: &Relay, callers: &[Caller]) -> Result<Vec<String>> {
+/// A caller, whether the door is the relay's, and that door.
+pub(super) type Session = (Kind, bool, Door);
+
+/// Has every caller try to log in at the machine and at the relay.
+pub(super) fn sessions(taken: &Taken, relay: &Relay, callers: &[Caller]) -> Result<Vec<Session>> {
     let agent = &taken.site.agents[0];
     let mut sessions = Vec::new();
     for caller in callers {
         sessions.push((caller.kind, false, try_login(Door::of(agent), &agent.url(), caller)?));
         sessions.push((caller.kind, true, try_login(relay.door(), &relay.url(), caller)?));
     }
+    Ok(sessions)
+}
+
+pub(super) fn mismatches(
+    taken: &Taken,
+    relay: &Relay,
+    sessions: &[Session],
+    portal: Portal,
+) -> Result<Vec<String>> {
+    let agent = &taken.site.agents[0];
     let routes = all_routes(&relay.door())?;
     ensure!(routes == all_routes(&Door::of(agent))?, "agent and relay have different routes");
     let (mut table, mut wrong) = (documented("routes")?, Vec::new());
@@ -115,9 +132,9 @@ pub(super) fn mismatches(taken: &Taken, relay: &Relay, callers: &[Caller]) -> Re
             }
         };
         let path = filled(&path);
-        for (kind, at_relay, door) in &sessions {
+        for (kind, at_relay, door) in sessions {
             let who = format!("{kind:?} at the {}", if *at_relay { "relay" } else { "machine" });
-            compare(&who, door.exchange(&method, &path, &[]), expected(&row, *kind, *at_relay)?);
+            compare(&who, door.exchange(&method, &path, &[]), expected(&row, *kind, portal, *at_relay)?);
         }
         let over_link = if row[2].contains("link") { "allowed" } else { "relay_link" };
         compare("a link", taken.relay.request(&method, &path, &[]), over_link);
