@@ -401,7 +401,7 @@ test-life: (test-kubernetes "lives_on_real_hosts in_spite_of_kills with_three_me
 
 # Small clusters: the install line, a slow machine, the demo, failover, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip a_fix_needs --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip power:: --skip moves:: --skip fencing:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip sso:: --skip company:: --skip hosts::like_")
+test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip a_fix_needs --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip power:: --skip moves:: --skip fencing:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip four_ways --skip sso:: --skip company:: --skip hosts::like_")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]
@@ -461,6 +461,10 @@ test-fleet: (test-kubernetes "in_waves from_a_template")
 # In a browser, from an empty relay to a cluster, an add-on, single sign-on, a backup, an upgrade and a restore
 [group('test real Kubernetes, as root')]
 test-portal: (test-kubernetes "portal::")
+
+# One story by `qb`, in a browser, by curl and by `qb apply`; the sites must be equal. QB_STAGES=browser,curl chooses ways
+[group('test real Kubernetes, as root')]
+test-story: (test-kubernetes "four_ways" "1" "browser")
 
 # People log in by single sign-on, and have the rights of their groups in a cluster
 [group('test real Kubernetes, as root')]

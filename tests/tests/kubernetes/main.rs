@@ -48,12 +48,15 @@ mod signed_options;
 mod slow;
 mod sso;
 mod static_pods;
+mod story;
 mod template;
 mod unfit;
 mod unmanaged;
 mod up;
 mod versions;
 mod waves;
+#[path = "../story/mod.rs"]
+mod ways;
 
 /// The cluster.
 const CLUSTER: &str = "c1";

@@ -5,7 +5,6 @@
 //! Passkeys do not work at an IP address. So the relay and the OpenID provider run beside the browsers on loopback, and
 //! the same ports of the only host are forwarded to them.
 
-mod alone;
 mod people;
 mod setup;
 mod terminal;
@@ -32,7 +31,7 @@ const LAB: &str = "t-portal";
 /// The name that the scripts of [`until`] expect.
 const CLUSTER: &str = "main";
 const ORG: &str = "acme";
-const HOST: u8 = 2;
+pub(super) const HOST: u8 = 2;
 const RELAY_PORT: u16 = 18_480;
 
 /// An add-on whose image is in the bundle of Kubernetes.
@@ -212,7 +211,7 @@ fn number(version: Version) -> String {
 }
 
 /// A browser with its own profile and an empty authenticator.
-fn browser_of(fleet: &Fleet, person: &str) -> Result<Browser> {
+pub(super) fn browser_of(fleet: &Fleet, person: &str) -> Result<Browser> {
     let dir = fleet.dir.path().join(format!("browser-{person}"));
     std::fs::create_dir(&dir)?;
     let browser = Browser::open(&dir, "https://127.0.0.1")?;
@@ -220,7 +219,7 @@ fn browser_of(fleet: &Fleet, person: &str) -> Result<Browser> {
     Ok(browser)
 }
 
-fn picture_path(name: &str) -> PathBuf {
+pub(super) fn picture_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("browser/portal-{name}.png"))
 }
 
@@ -241,7 +240,7 @@ fn propose(browser: &Browser, name: &str) -> Result<()> {
     browser.picture(&picture_path(&format!("proposed-{name}")))
 }
 
-fn confirm_cluster(browser: &Browser) -> Result<()> {
+pub(super) fn confirm_cluster(browser: &Browser) -> Result<()> {
     let name = format!("lyon/{CLUSTER}");
     browser.fill(&format!("Type {name} to confirm"), &name)
 }
@@ -343,7 +342,7 @@ fn tabs(p: &mut Portal<'_>) -> Result<()> {
 }
 
 /// A relay without sites, which has the vendor's packages of the agent.
-fn empty_relay(fleet: &Fleet, binaries: &Binaries) -> Result<Relay> {
+pub(super) fn empty_relay(fleet: &Fleet, binaries: &Binaries) -> Result<Relay> {
     let mut relay = Relay::open(fleet.dir.path(), RELAY_PORT, binaries)?;
     std::fs::create_dir_all(relay.packages())?;
     for file in [fleet.packages.deb("qb-agent")?, fleet.packages.rpm("qb-agent")?] {

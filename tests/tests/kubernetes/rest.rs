@@ -1,7 +1,6 @@
-//! A cluster's life by `curl` alone, through `qb serve`.
+//! By `curl` alone, a second machine joins the site of `qb up` and its cluster, which is then replaced. `story` has the other steps.
 
 use anyhow::{Result, anyhow};
-use qb_tests::kubernetes::Version;
 use qb_tests::lab::{Host, Lab};
 
 use super::ready;
@@ -18,10 +17,7 @@ const API: &str = r#"api() { p=$1; shift; curl -sS --fail-with-body --oauth2-bea
     }
 "#;
 
-const POD: &str = r#"pod='{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default"}, "spec": {"nodeName": "h2", "containers": [{"name": "web", "image": "'$(image)'"}]}}'
-    change PUT clusters/main/addons/web "{\"manifest\": \"$(echo $pod | sed 's/"/\\"/g')\"}""#;
-
-fn story(lab: &Lab, host: &Host) -> Result<()> {
+fn story(host: &Host) -> Result<()> {
     let step = |what: &str, script: &str| run(host, what, &format!("{API}{script}"));
     let soon = |what: &str, script: &str| until(host, what, &format!("{API}{script}"));
     step("the server starts", "systemd-run --uid=root --unit=serve qb serve --token-file /root/token")?;
@@ -29,18 +25,6 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
     step("authorize", r#"change POST nodes '{"nodes": ["h2"]}'"#)?;
     soon("h2 can be attached", r#"change POST 'clusters/main/attach?dry_run=true' '{"count": 1}'"#)?;
     step("attach", r#"change POST clusters/main/attach '{"count": 1}'; k get node h2 | grep -w Ready"#)?;
-    step("a pod", POD)?;
-    soon("the pod runs", "k get pod web | grep Running")?;
-
-    super::by_hand::push_next_bundle(lab, host)?;
-    let next = Version::second()?;
-    let upgrade = format!(
-        r#"change POST clusters/main/upgrade '{{"version": "{next}"}}'; k get node h2 | grep -F {next}"#
-    );
-    step("upgrade", &upgrade)?;
-    step("backup", "change POST clusters/main/backups; k create configmap later")?;
-    step("restore", r#"change POST clusters/main/restore '{"backup": "latest", "confirm": "main"}'"#)?;
-    step("what came later is gone", "k get pod web; fails 1 NotFound k get configmap later")?;
     step("delete", "change DELETE 'clusters/main?confirm=main'; test \"$(api $site/clusters)\" = '[]'")?;
     step(
         "create",
@@ -49,8 +33,8 @@ fn story(lab: &Lab, host: &Host) -> Result<()> {
 }
 
 #[test]
-fn curl_attaches_upgrades_and_restores() -> Result<()> {
+fn curl_attaches_a_worker_and_replaces_the_cluster() -> Result<()> {
     let lab = Lab::create("t-rest")?;
     let hosts = ready::pool(&lab, 2)?;
-    story(&lab, &hosts[0]).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
+    story(&hosts[0]).map_err(|e| anyhow!("{}\n{e:#}", lab.journals(40)))
 }

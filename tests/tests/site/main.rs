@@ -7,6 +7,7 @@ mod lying_door;
 mod manual;
 mod payloads;
 mod queue;
+mod story;
 mod t10_founding;
 mod t20_faults;
 mod t25_executor;
@@ -41,6 +42,8 @@ mod t94_sso;
 mod t95_developers;
 mod t96_login;
 mod t97_providers;
+#[path = "../story/mod.rs"]
+mod ways;
 
 use std::time::Duration;
 
