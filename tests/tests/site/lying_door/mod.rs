@@ -1,17 +1,18 @@
-//! Runs every command that changes a site behind a door that lies. The commands are in `commands.txt`.
+//! Runs every command that changes a site behind a door that lies, and the routes of `qb serve` that stand for them. The
+//! commands are in `commands.txt`.
 
+mod coverage;
 mod files;
 mod portal;
+mod rest;
 mod table;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use qb_model::action::ACTIONS;
 use qb_model::attest::{Attestation, verify};
 use qb_tests::binaries::Binaries;
 use qb_tests::command::{Qb, Ran};
@@ -27,60 +28,71 @@ use serde_json::Value;
 use super::{GROWN, made, or_logs, t29_backups};
 use table::Step;
 
-/// The relay's own port, and that of the proxy at which agents and `qb` reach it.
-const RELAY_PORTS: [u16; 2] = [18_546, 18_547];
 /// How `qb` reports an answer that it cannot parse. If the text changes, the test only takes longer.
 const UNPARSABLE: &str = "Cannot read the site's answer to ";
 /// The highest exit code of an orderly end.
 const LAST_EXIT_CODE: i32 = 7;
 
-#[test]
-fn the_table_has_every_command_and_every_order() -> Result<()> {
-    let steps = table::read()?;
-    let lines = |word: &'static str| steps.iter().filter(move |step| step.word == word);
-    let rows: Vec<_> = lines("qb").map(Step::row).collect::<Result<_>>()?;
-    let is_below =
-        |line: &str, command: &str| line.strip_prefix(command).is_some_and(|rest| rest.starts_with(' '));
-    // Another test compares this page with the help of the program.
-    let page = fs::read_to_string(qb_tests::surface::root().join("docs/cli.md"))?;
-    let all = Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("| [`qb ")?.split('`').next()));
-    let commands = all.iter().copied().filter(|command| !all.iter().any(|other| is_below(other, command)));
-    let without_row =
-        commands.filter(|name| !rows.iter().any(|(line, _)| line == name || is_below(line, name)));
-    let signed = BTreeSet::from_iter(rows.iter().flat_map(|(_, orders)| orders.split(' ')));
-    let never_signed = ACTIONS.iter().copied().filter(|name| !signed.contains(name));
-    let missing = BTreeSet::from_iter(without_row.chain(never_signed));
-    let excused = lines("unchecked").chain(lines("unsigned")).flat_map(|step| step.text.split(", "));
-    let excused = BTreeSet::from_iter(excused);
-    let (forgotten, outdated) = (&missing - &excused, &excused - &missing);
-    ensure!(missing == excused, "commands.txt needs rows for {forgotten:?}, and no excuse for {outdated:?}");
-    Ok(())
+/// Whether the site trusts its portal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Portal {
+    Locked,
+    /// Only `qb apply` and the routes get lies. The routes run the commands, so these are not tried twice.
+    Trusted,
+}
+
+/// How a row is run.
+#[derive(Clone, Copy)]
+enum Via<'a> {
+    Command,
+    /// Only behind the honest door, to compare a route with it.
+    HonestCommand,
+    Route(&'a rest::Request),
 }
 
 #[test]
 fn no_answer_of_a_door_changes_what_is_signed() -> Result<()> {
-    let mut fixture = made(146)?;
-    let result = run_table(&mut fixture.site);
+    check_site(146, Portal::Locked, [18_546, 18_547])
+}
+
+#[test]
+fn nor_for_routes_and_files_at_a_site_that_trusts_its_portal() -> Result<()> {
+    check_site(222, Portal::Trusted, [18_822, 18_823])
+}
+
+/// `relay_ports` are the relay's own port, and that of the proxy at which agents and `qb` reach it.
+fn check_site(net: u8, portal: Portal, relay_ports: [u16; 2]) -> Result<()> {
+    let mut fixture = made(net)?;
+    let result = run_table(&mut fixture.site, portal, relay_ports);
     let faults = or_logs(&fixture, result);
     ensure!(faults.is_empty(), "{} lines above begin with FAULT", faults.len());
     Ok(())
 }
 
-fn run_table(site: &mut Site) -> Result<Vec<String>> {
+fn run_table(site: &mut Site, portal: Portal, relay_ports: [u16; 2]) -> Result<Vec<String>> {
     let steps = table::read()?;
     // `qb portal` signs the intent of the row before it.
     let before_portal =
         steps.windows(2).find(|pair| pair[1].text.starts_with("portal =>") && is_chosen("portal"));
     let is_needed = |step: &Step| before_portal.is_some_and(|pair| pair[0].number == step.number);
     let is_wanted = |step: &Step| step.word == "qb" && (is_chosen(&step.text) || is_needed(step));
-    let last = steps.iter().rposition(is_wanted).context("no row begins with a text of QB_COMMANDS")?;
+    ensure!(steps.iter().any(is_wanted), "no row begins with a text of QB_COMMANDS");
     if steps.iter().any(|step| step.word == "qb" && !is_wanted(step)) {
         skipped("QB_COMMANDS leaves out some commands");
     }
+    let requests = rest::requests(&rest::routes(&site.qb)?, &steps)?;
+    let ways = |step: &Step| match (portal, requests.get(&step.number)) {
+        _ if !is_wanted(step) => vec![],
+        (Portal::Locked, Some(request)) => vec![Via::Command, Via::Route(request)],
+        (Portal::Trusted, Some(request)) => vec![Via::HonestCommand, Via::Route(request)],
+        (Portal::Trusted, None) if !step.text.starts_with("apply ") => vec![],
+        (_, None) => vec![Via::Command],
+    };
+    let end = steps.iter().rposition(|step| !ways(step).is_empty()).map_or(0, |last| last + 1);
     let binaries = Binaries::find()?.with_relay()?;
-    let [own, public] = RELAY_PORTS.map(|port| Address::Tcp((Ipv4Addr::LOCALHOST, port).into()));
+    let [own, public] = relay_ports.map(|port| Address::Tcp((Ipv4Addr::LOCALHOST, port).into()));
     let relay_proxy = Proxy::start(&public, own)?;
-    let relay = Relay::open_behind(&site.dir, RELAY_PORTS[0], RELAY_PORTS[1], &binaries)?;
+    let relay = Relay::open_behind(&site.dir, relay_ports[0], relay_ports[1], &binaries)?;
     sham_folder(&site.dir.join("k8s"), 1_000)?;
     let mut files = small_release::publish(&site.dir.join("catalogue"))?;
     let image = format!("a.example/app:1@sha256:{}", small_release::image(&mut files, "/a.example/app", "1"));
@@ -102,8 +114,13 @@ fn run_table(site: &mut Site) -> Result<Vec<String>> {
             Proxy::start(&Address::Unix(socket.with_extension("proxy")), Address::Unix(socket.clone()))?;
         proxies.push((socket, proxy));
     }
+    let dir = site.dir.to_string_lossy();
+    let env = Vec::from_iter(["-C", &dir].into_iter().chain(environment.iter().map(String::as_str)));
+    let server = rest::Server::start(&site.qb, &env)?;
     let mut runner = Runner {
         site,
+        portal,
+        server,
         relay,
         relay_proxy,
         proxies,
@@ -115,24 +132,31 @@ fn run_table(site: &mut Site) -> Result<Vec<String>> {
         faults: Vec::new(),
     };
     let (started, mut rows, mut total) = (Instant::now(), 0, Counts::default());
-    for step in steps[..=last].iter().filter(|step| step.word != "qb" || is_wanted(step)) {
-        let (begun, faults) = (Instant::now(), runner.faults.len());
-        let result =
-            if step.word == "qb" { runner.row(step).map(Some) } else { runner.step(step).map(|()| None) };
-        match result {
-            Ok(Some(counts)) => {
+    for step in &steps[..end] {
+        let faults = runner.faults.len();
+        let result = if step.word != "qb" {
+            runner.step(step)
+        } else {
+            ways(step).into_iter().try_for_each(|via| {
+                let (begun, counts) = (Instant::now(), runner.row(step, via)?);
+                let name = match via {
+                    Via::HonestCommand => return Ok(()),
+                    Via::Command => &step.text,
+                    Via::Route(request) => &request.id,
+                };
                 rows += 1;
                 total += counts;
                 println!(
-                    "{:5.1} s {counts}  line {}: {:.60}",
+                    "{:5.1} s {counts}  line {}: {name:.60}",
                     begun.elapsed().as_secs_f32(),
-                    step.number,
-                    step.text
+                    step.number
                 );
-            }
-            Ok(None) => {}
-            Err(error) => runner.faults.push(format!("commands.txt, line {}: {error:#}", step.number)),
-        }
+                Ok(())
+            })
+        };
+        runner
+            .faults
+            .extend(result.err().map(|error| format!("commands.txt, line {}: {error:#}", step.number)));
         runner.faults[faults..].iter().for_each(|fault| println!("FAULT {fault}"));
     }
     println!("{rows} rows in {} s, {total}", started.elapsed().as_secs());
@@ -141,6 +165,8 @@ fn run_table(site: &mut Site) -> Result<Vec<String>> {
 
 struct Runner<'a> {
     site: &'a mut Site,
+    portal: Portal,
+    server: rest::Server,
     relay: Relay,
     relay_proxy: Proxy,
     /// Each agent's socket, and the proxy in front of it.
@@ -171,8 +197,12 @@ impl Runner<'_> {
         let text = step.text.as_str();
         match step.word.as_str() {
             "common" => self.common.clone_from(&step.details),
-            "do" => drop(self.shell(text)?.ended(0)?),
-            "until" => drop(eventually(GROWN, "the condition holds", || self.shell(text)?.ended(0))?),
+            "locked" if self.portal == Portal::Trusted => {}
+            "trusting" if self.portal == Portal::Locked => {}
+            "do" | "locked" => drop(self.shell(text)?.ended(0)?),
+            "until" | "trusting" => {
+                drop(eventually(GROWN, "the condition holds", || self.shell(text)?.ended(0))?);
+            }
             "let" => {
                 let (name, script) = text.split_once(" = ").context("write: let NAME = SCRIPT")?;
                 let value = self.shell(script)?.ended(0)?.stdout.trim().to_owned();
@@ -199,16 +229,20 @@ impl Runner<'_> {
             })?,
             "copied" => self.relay.await_audit_copy(self.site.head()?.index)?,
             "offline" => self.relay_proxy.cut_links(),
-            "unchecked" | "unsigned" => {}
+            "unchecked" | "unsigned" | "unrouted" | "unapplied" => {}
             other => bail!("there is no step {other}"),
         }
         Ok(())
     }
 
-    fn row(&mut self, written: &Step) -> Result<Counts> {
+    fn row(&mut self, written: &Step, via: Via<'_>) -> Result<Counts> {
         let mut step = written.expanded(&self.values);
         step.details.extend_from_slice(&self.common);
-        let (name, (arguments, expected)) = (written.row()?.0, step.row()?);
+        let (line, (arguments, expected)) = (written.row()?.0, step.row()?);
+        let name = match via {
+            Via::Route(request) => format!("{} for {line}", request.id),
+            _ => line.to_owned(),
+        };
         if self.examples.is_empty() {
             // A site that is not founded has only some of these.
             let views =
@@ -228,9 +262,14 @@ impl Runner<'_> {
         initial.retain(|path, _| !(step.has("first-use") && path.starts_with(&known)));
         files::restore(dir, &initial)?;
         let mut honest = None;
-        let report = proxy.check(&Case { examples: &self.examples, ..step.case(name)? }, || {
-            let ran = match arguments {
-                "portal" => {
+        let mut case = Case { examples: &self.examples, ..step.case(&name)? };
+        if matches!(via, Via::HonestCommand) {
+            (case.sample, case.always) = (Some(0), Vec::new());
+        }
+        let report = proxy.check(&case, || {
+            let ran = match (via, arguments) {
+                (Via::Route(request), _) => self.server.send(request, &self.values, &door),
+                (_, "portal") => {
                     portal::sign(&self.site.qb, &door, self.last_signed.clone(), &dir.join("portal.log"))
                 }
                 _ => self.shell(&format!("exec qb --door '{door}' -y {arguments}")),
@@ -257,8 +296,17 @@ impl Runner<'_> {
         files::restore(dir, &saved)?;
         let signed =
             report.honest.first().map_or_else(|| "nothing".to_owned(), |payload| orders(&payload["action"]));
-        self.last_signed = report.honest.first().cloned().unwrap_or_default();
-        if signed != expected || (report.honest.is_empty() && honest.code != 0) {
+        let before =
+            std::mem::replace(&mut self.last_signed, report.honest.first().cloned().unwrap_or_default());
+        let (by_command, now) = (&before["action"], &self.last_signed["action"]);
+        let is_exact = case.uncompared.is_empty() && case.relative.is_empty();
+        if matches!(via, Via::Route(request) if is_exact && !request.has_default) && by_command != now {
+            self.faults.push(format!("{name}: signs {now}, but its command signs {by_command}"));
+        }
+        // Trusting the portal raises the feature level, so that single fields can be changed from the start.
+        let is_expected = signed == expected
+            || (self.portal == Portal::Trusted && signed == format!("with.fields {expected}"));
+        if !is_expected || (report.honest.is_empty() && honest.code != 0) {
             self.faults.push(format!(
                 "{name}: signs {signed} behind the honest door: {}",
                 honest.stderr.replace('\n', " ")

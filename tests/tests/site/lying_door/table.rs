@@ -15,7 +15,8 @@ const VERIFIER_RESULTS: [&str; 4] = [
     "GET /audit?* /records/0/record: set *",
 ];
 /// Words that weaken the proof, and therefore need a reason.
-const NEED_A_REASON: [&str; 6] = ["uncompared", "relative", "except", "given", "unchecked", "unsigned"];
+const NEED_A_REASON: [&str; 8] =
+    ["uncompared", "relative", "except", "given", "unchecked", "unsigned", "unrouted", "unapplied"];
 
 /// A line without its comment, and the indented lines below it.
 #[derive(Debug, Clone)]
@@ -43,18 +44,23 @@ pub(super) fn read() -> Result<Vec<Step>> {
     Ok(steps)
 }
 
+/// Replaces each `{NAME}` by its value.
+pub(super) fn expand(text: &str, values: &[(String, String)]) -> String {
+    values
+        .iter()
+        .rev()
+        .fold(text.to_owned(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value))
+}
+
 impl Step {
     /// The arguments of a row, and the order that they sign.
     pub(super) fn row(&self) -> Result<(&str, &str)> {
         self.text.split_once(" => ").with_context(|| format!("line {} lacks => ORDER", self.number))
     }
 
-    /// Replaces each `{NAME}` by its value.
     pub(super) fn expanded(&self, values: &[(String, String)]) -> Self {
-        let replace =
-            |text: String, (name, value): &(String, String)| text.replace(&format!("{{{name}}}"), value);
         let details = self.details.iter().map(|detail| detail.expanded(values)).collect();
-        Self { text: values.iter().rev().fold(self.text.clone(), replace), details, ..self.clone() }
+        Self { text: expand(&self.text, values), details, ..self.clone() }
     }
 
     pub(super) fn has(&self, word: &str) -> bool {
