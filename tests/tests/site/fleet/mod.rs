@@ -1,5 +1,6 @@
 //! Fleets of real processes: a relay, some sites, and the laptop of their owner.
 
+mod addon_upgrades;
 mod bootstrap;
 mod bundles;
 mod charts;
