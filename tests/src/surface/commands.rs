@@ -133,7 +133,8 @@ pub(super) fn entries(page: &str) -> Vec<Entry<'_>> {
         };
         if text.is_empty() {
         } else if deep == 0 {
-            part = text;
+            // `qb --help` lists its commands in groups.
+            part = if text.ends_with(" commands:") { "Commands:" } else { text };
         } else if begins {
             let (spec, about) = text.split_once("  ").unwrap_or((text, ""));
             found.push(Entry { part, spec, about: about.trim().to_owned() });

@@ -28,10 +28,10 @@ Through a relay, 5 can also mean that the order was sent and the site has not co
 /// The commands in the groups of `qb --help`, everyday ones first.
 const GROUPS: [(&str, &str); 7] = [
     ("Everyday", "up down node cluster kubectl apply portal"),
-    ("Sites", "site fleet relay package token"),
-    ("Operations", "alert backup heal preflight events intent audit"),
+    ("Site", "site fleet relay package token"),
+    ("Operation", "alert backup heal preflight events intent audit"),
     ("Software", "bundle release agent"),
-    ("People and keys", "login logout admin key sso session policy recovery"),
+    ("Identity", "login logout admin key sso session policy recovery"),
     ("Automation", "serve completion"),
     ("Troubleshooting", "doctor support"),
 ];
@@ -43,7 +43,7 @@ fn grouped(root: &clap::Command) -> String {
         format!("  {name:<11} {}\n", about.cloned().unwrap_or_default())
     };
     GROUPS
-        .map(|(title, names)| format!("{title}:\n{}\n", String::from_iter(names.split(' ').map(line))))
+        .map(|(title, names)| format!("{title} commands:\n{}\n", String::from_iter(names.split(' ').map(line))))
         .concat()
 }
 
