@@ -43,7 +43,9 @@ fn grouped(root: &clap::Command) -> String {
         format!("  {name:<11} {}\n", about.cloned().unwrap_or_default())
     };
     GROUPS
-        .map(|(title, names)| format!("{title} commands:\n{}\n", String::from_iter(names.split(' ').map(line))))
+        .map(|(title, names)| {
+            format!("{title} commands:\n{}\n", String::from_iter(names.split(' ').map(line)))
+        })
         .concat()
 }
 

@@ -76,7 +76,7 @@ fn make_with_passkey(f: &Fleet) -> Result<Digest> {
 #[test]
 fn two_owners_lock_a_fleet_and_a_site_and_an_unlock_takes_no_locked_site_along() {
     Fleet::test(191, |f| {
-        f.shell("fails 3 'made by qb stays locked' qb fleet unlock --confirm acme; fails 0 'locked already' qb fleet lock")?;
+        f.shell("fails 3 'command line stays locked' qb fleet unlock --confirm acme; fails 0 'locked already' qb fleet lock")?;
         let id = make_with_passkey(f)?;
         f.shell(&format!(r#"qb fleet use {id} --relay "$RELAY" --relay-key="$RELAY_KEY" --key acme"#))?;
         f.found("lyon", 1)?;

@@ -36,7 +36,7 @@ impl FleetSession<'_> {
             site_list(&ahead, false)
         );
         Err(CliError::refused(text).remedy(format!(
-            "on a computer that has the entries: qb fleet repair\nif they are lost for good, repeat the command with --confirm {word}"
+            "on a computer that has the entries: qb fleet repair\nif they are lost permanently, repeat the command with --confirm {word}"
         )))
     }
 }

@@ -117,6 +117,17 @@ fn last_recovery(log: &FleetLog) -> Option<&Recovery> {
     })
 }
 
+/// Whether another key chose the recovery keys before the last lock. A page can do that with a key of its own, while it has
+/// locked the fleet itself, so that they are not known as exposed.
+fn is_recovery_doubtful(log: &FleetLog, key: PublicKey) -> bool {
+    let last = |is_it: fn(&Body) -> bool| {
+        log.entries().iter().map(|it| it.entry()).rfind(|it| is_it(&it.body)).map(|it| it.seq)
+    };
+    let chosen = last(|body| matches!(body, Body::Recover { .. } | Body::People(Change::Recovery { .. })));
+    (log.people().trusts_portal() || chosen < last(|body| *body == LOCK))
+        && entries_of_others(log, key).any(|signed| Some(signed.entry().seq) == chosen)
+}
+
 /// The names of the members that report this choice.
 fn sites_with<'a>(log: &FleetLog, sites: &'a [SiteInput], trusts_portal: bool) -> Vec<&'a str> {
     let has_chosen = |site: &&SiteInput| {
@@ -134,7 +145,9 @@ pub(super) async fn lock(fleet: &mut FleetSession<'_>, args: &LockArgs) -> Resul
         );
     }
     let is_safe = |recovery: &Recovery| !recovery.keys.iter().any(|key| people.is_exposed(key));
-    let needs_recovery = people.began_trusting() && !people.recovery(Millis(u64::MAX)).is_some_and(is_safe);
+    let needs_recovery = people.began_trusting()
+        && (!people.recovery(Millis(u64::MAX)).is_some_and(is_safe)
+            || is_recovery_doubtful(&fleet.log, fleet.key.public));
     let is_used = |key: &PublicKey| people.is_exposed(key) || people.signatory(key, Millis(0)).is_some();
     let recovery =
         needs_recovery.then(|| args.recovery.read(ctx, last_recovery(&fleet.log), &is_used)).transpose()?;
@@ -208,7 +221,7 @@ pub(super) async fn unlock(fleet: &mut FleetSession<'_>) -> Result<(), CliError>
     if !locked.is_empty() {
         notes.push(format!("locked: {}", site_list(&locked, false)));
         notes.push(
-            "a locked site leaves the fleet, unless it has no owners of its own: then it trusts the portal"
+            "a locked site leaves the fleet, unless it has too few owners of its own with lasting keys of qb: then it trusts the portal"
                 .into(),
         );
         notes.push("to keep one in the fleet, first run: qb --site NAME site unlock".into());

@@ -118,6 +118,10 @@ impl TrustState {
         {
             return Err(FleetError::Conflict { head: fleet.joined.seq });
         }
+        // Otherwise a fork could carry the named entry as a proposal, and its people would count.
+        if signed.proposal() == fleet.joined_people && signed.digest() != fleet.joined_people {
+            return Err(FleetError::Conflict { head: fleet.joined.seq });
+        }
         let envelope = fleet.people.as_ref().unwrap_or(&people).without_padding(signed).to_bytes();
         let earlier: BTreeSet<PublicKey> =
             fleet.people.iter().flat_map(People::compromised_keys).copied().collect();

@@ -258,3 +258,29 @@ fn the_signed_forms_are_as_they_were() {
     let stored = std::fs::read_to_string(GOLDEN);
     assert!(stored.is_ok_and(|stored| stored == fresh), "{GOLDEN} differs: QB_BLESS=1 writes it");
 }
+
+#[test]
+fn a_fork_cannot_pass_for_the_joined_people_by_approving_their_entry() {
+    let mut fleet = Fleet::made_in_a_browser();
+    let mut fork = fleet.clone();
+    fleet.must("ann", LOCK, &[ANN]);
+    fleet.must("ann", person("zoe", SPARE, Role::Owner, ""), &[ANN]);
+    let named = fleet.must("zoe", person("sam", SAM, Role::Owner, ""), &[SPARE]);
+    fleet.must("ann", order("", label()), &[ANN]);
+    let mut world = World::founded();
+    world.must("olga", fleet.log.join(Vec::new(), FleetLimits::default()), &[OLGA]);
+
+    // The page has kept the first recovery words, and so becomes two owners.
+    let owners = vec![owner("bob", BOB), owner("zoe", STRANGER)];
+    fork.must("zoe", Body::Recover { owners, recovery: None }, &[RECOVERY]);
+    fork.must("zoe", order("", label()), &[STRANGER]);
+    fork.must("zoe", two_owners(), &[STRANGER, BOB]);
+    fork.deliver(&mut world).unwrap();
+    let approved = Body::Approved { payload: STANDARD.encode(named.envelope().payload()) };
+    let mut envelope = fork.sign("bob", approved, &[BOB]);
+    let author = &with(named.envelope().clone(), &[STRANGER]).signatures().last().unwrap().clone();
+    envelope.add_signature(author.keyid.parse().unwrap(), author.sig.clone());
+    let approval = SignedEntry::parse(&envelope.to_bytes()).unwrap();
+    assert_eq!(code(fork.log.people().after(&approval)), "ok");
+    assert_eq!(code(world.trust.apply_fleet(&approval, world.head.index + 1, world.log_time)), "conflict");
+}

@@ -39,7 +39,7 @@ impl People {
         if trusted && !self.began_trusting() {
             return refuse(
                 "made_by_qb",
-                "a fleet that was made by qb stays locked, because release 0.3 cannot read what a passkey signs",
+                "a fleet that was made on the command line stays locked, because release 0.3 cannot read what a passkey signs",
                 "make a new fleet in the relay's portal, and move the sites there",
             );
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::NO_FLEET;
 use crate::basics::ids::{Generation, Name};
 use crate::basics::limits::ISSUED_AHEAD_MS;
-use crate::fleet::entry::{Body, SignedEntry};
+use crate::fleet::entry::{Body, Change, SignedEntry};
 use crate::fleet::parts::PartProof;
 use crate::fleet::queue::{OpenOrder, Progress};
 use crate::fleet::rollout::SiteResult;
@@ -70,13 +70,20 @@ impl SiteState {
     fn receive_entry(&mut self, envelope: &[u8], events: &mut Vec<StateEvent>) -> Result<bool, String> {
         let entry = SignedEntry::parse(envelope).map_err(|e| e.to_string())?;
         let (membership, seq) = (self.trust.fleet().ok_or(NO_FLEET)?, entry.head().seq);
-        if self.feature_level < PORTAL_LEVEL && (entry.founds_trusting_fleet() || needs_level_4(envelope)) {
-            return Err(format!("entry {seq} of the fleet needs feature level {PORTAL_LEVEL}"));
+        let is_level_low = self.feature_level < PORTAL_LEVEL;
+        let needs_level = || Err(format!("entry {seq} of the fleet needs feature level {PORTAL_LEVEL}"));
+        // Replicas of release 0.3 cannot parse these, and stop here even if the site is past them.
+        let is_choice = matches!(entry.entry().body, Body::People(Change::Portal { .. }));
+        if is_level_low && (is_choice || needs_level_4(envelope)) {
+            return needs_level();
         }
         let Some(people) = membership.active() else {
             // Up to the head at which it joined, a site follows only the people entries.
             if membership.people.as_ref().is_some_and(|people| seq <= people.head().seq) {
                 return Ok(false);
+            }
+            if is_level_low && entry.founds_trusting_fleet() {
+                return needs_level();
             }
             return self.receive_people(&entry, events).map(|()| true);
         };
