@@ -24,6 +24,7 @@ PURE = ASYNC + SYSTEM + NETWORK + RAFT
 
 NEVER = {
     "qb-model": PURE + ["qb-*"],
+    "qb-wasm": PURE + ["qb-drivers", "qb-exec", "qb-portal"],
     "qb-queue": PURE + ["qb-*"],
     # ring, which hashes bundles, names getrandom; PLACES forbids the use of that and of ring::rand.
     "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile"]
@@ -59,6 +60,7 @@ KUBE_RULE = "only the executor's kube_api knows the URLs of the Kubernetes API"
 # Words that may stand only in these files of a crate (tests aside). Comments do not count.
 PLACES = [
     ("a pure crate touches no system", "consensus/model/src", r"\bstd::(fs|env|process|thread|os)\b", {"mutant.rs"}),
+    ("a pure crate touches no system", "relay/portal/wasm/src", r"\bstd::(fs|env|process|thread|os|time)\b", set()),
     ("a pure crate draws no random numbers", "agent/drivers/src", r"\bgetrandom\b|\bring::(?!digest::)", set()),
     ("a pure crate touches no system", "agent/drivers/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
     ("the package builder touches no system outside its program", "packaging/src",

@@ -2,10 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::{fs, io};
+use std::{env, fs, io};
 
 /// What the pages are made of, in `relay/portal/web`.
 const SOURCES: [&str; 5] = ["src", "scripts", "package.json", "package-lock.json", "tsconfig.json"];
+
+/// Names a folder with a module that `scripts/module.mjs` has built already.
+const MODULE_DIR: &str = "QB_MODULE_DIR";
 
 /// Whether npm can be started.
 pub(crate) fn is_installed() -> bool {
@@ -26,14 +29,34 @@ pub(crate) fn build(web: &Path, out: &Path) -> io::Result<PathBuf> {
     for name in SOURCES {
         copy_all(&web.join(name), &copy.join(name))?;
     }
+    let module = match env::var_os(MODULE_DIR) {
+        Some(folder) => PathBuf::from(folder),
+        None => build_module(web, &out.join("wasm"))?,
+    };
     for step in [&["ci", "--no-audit", "--no-fund"][..], &["run", "build"]] {
-        let status = Command::new("npm").args(step).current_dir(&copy).stdout(io::stderr()).status()?;
+        let status = Command::new("npm")
+            .args(step)
+            .env(MODULE_DIR, &module)
+            .current_dir(&copy)
+            .stdout(io::stderr())
+            .status()?;
         if !status.success() {
             return Err(io::Error::other(format!("`npm {}` failed in {}", step.join(" "), copy.display())));
         }
     }
     // `scripts/build.mjs` writes beside the folder of the sources.
     Ok(out.join("portal/dist"))
+}
+
+/// Builds the pages' WebAssembly module in the folder `out`, and returns that.
+fn build_module(web: &Path, out: &Path) -> io::Result<PathBuf> {
+    let workspace =
+        web.ancestors().nth(3).ok_or_else(|| io::Error::other("the pages are outside the workspace"))?;
+    let status = Command::new("node").arg(web.join("scripts/module.mjs")).args([workspace, out]).status()?;
+    if !status.success() {
+        return Err(io::Error::other("the pages' WebAssembly module cannot be built"));
+    }
+    Ok(out.to_owned())
 }
 
 fn copy_all(from: &Path, to: &Path) -> io::Result<()> {

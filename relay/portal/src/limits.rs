@@ -32,8 +32,8 @@ pub const FLEET_BATCH: usize = 200;
 pub const FLEET_BATCH_BYTES: usize = 16 * 1024;
 /// Uploads at the same time: each needs one MiB of memory and writes to the disk.
 pub const UPLOADS: usize = 2;
-/// Bytes of one file of the web portal after decompression: five times the largest.
-pub const PAGE_FILE_BYTES: u64 = 1024 * 1024;
+/// Bytes of one file of the web portal after decompression: three times the largest, the WebAssembly module.
+pub const PAGE_FILE_BYTES: u64 = 8 * 1024 * 1024;
 /// Bytes of a name, prefix or id in a path: the longest is a host name.
 pub const SEGMENT_BYTES: usize = 64;
 /// Characters of a value from a request that an error repeats: one line.

@@ -6,7 +6,7 @@
 //!  GET /assets/{name}         --> cached for ever: each name contains a hash of the content
 //! ```
 
-use std::io::Read as _;
+use std::io::Read;
 
 use axum::Router;
 use axum::extract::{Path, Request};
@@ -28,6 +28,9 @@ static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/pages.rs"))
 const NOT_PAGES: [&str; 5] = ["v1", "healthz", "enroll", "packages", "assets"];
 /// Where the steps of single sign-on may connect. A provider's endpoints can be on other hosts than its issuer.
 const SSO_CONNECT: &str = "connect-src 'self' https: http://localhost:* http://127.0.0.1:*";
+/// The suffixes of files that are stored compressed, with their `Content-Encoding`. Brotli makes the module a quarter smaller.
+const ENCODINGS: [(&str, &str); 2] = [(".gz", "gzip"), (".br", BROTLI)];
+const BROTLI: &str = "br";
 const HTML: &str = "text/html; charset=utf-8";
 const MISSING: &str = "This program was built without the pages of the web portal.\n\
     Run `just web` and build it again. Until then, use: qb site status\n";
@@ -49,7 +52,7 @@ pub fn has_pages() -> bool {
     index().is_some()
 }
 
-/// Bytes of the files that a first visit loads, as stored: all but the scripts that are loaded on demand.
+/// Bytes of the files that a first visit loads, as stored: all but the scripts and the module that are loaded on demand.
 pub fn stored_bytes() -> usize {
     FILES.iter().filter(|(name, _)| !name.starts_with("assets/lazy.")).map(|(_, bytes)| bytes.len()).sum()
 }
@@ -57,7 +60,11 @@ pub fn stored_bytes() -> usize {
 /// Paths of all files as browsers request them, sorted.
 pub fn assets() -> impl Iterator<Item = String> {
     let names = FILES.iter().filter(|(name, _)| name.starts_with("assets/"));
-    names.map(|(name, _)| format!("/{}", name.strip_suffix(".gz").unwrap_or(name)))
+    names.map(|(name, _)| format!("/{}", plain_name(name)))
+}
+
+fn plain_name(stored: &str) -> &str {
+    ENCODINGS.iter().find_map(|(suffix, _)| stored.strip_suffix(suffix)).unwrap_or(stored)
 }
 
 fn file(name: &str) -> Option<&'static [u8]> {
@@ -118,19 +125,21 @@ async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
         (header::CACHE_CONTROL, "public, max-age=31536000, immutable"),
         (header::VARY, "accept-encoding"),
     ];
-    if let Some(packed) = file(&format!("{plain}.gz")) {
-        if accepts_gzip(&headers) {
-            let gzip = [(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))];
-            return (about, gzip, packed).into_response();
+    let stored =
+        |(suffix, encoding): &(&str, &'static str)| Some((file(&format!("{plain}{suffix}"))?, *encoding));
+    if let Some((packed, encoding)) = ENCODINGS.iter().find_map(stored) {
+        if accepts(&headers, encoding) {
+            return (about, [(header::CONTENT_ENCODING, HeaderValue::from_static(encoding))], packed)
+                .into_response();
         }
-        return match unpack(packed) {
+        return match unpack(packed, encoding) {
             Ok(bytes) => (about, bytes).into_response(),
             Err(e) => Problem::internal(&format!("an embedded page cannot be unpacked: {e}")).into_response(),
         };
     }
     match file(&plain) {
         // Compressed files cannot be requested by their stored name.
-        Some(bytes) if !name.ends_with(".gz") => (about, bytes).into_response(),
+        Some(bytes) if plain_name(&name) == name => (about, bytes).into_response(),
         _ => no_asset(&name).into_response(),
     }
 }
@@ -145,6 +154,7 @@ fn kind(name: &str) -> &'static str {
     match name.rsplit_once('.').map(|(_, ext)| ext) {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
+        Some("wasm") => "application/wasm",
         Some("svg") => "image/svg+xml",
         Some("woff2") => "font/woff2",
         Some("html") => HTML,
@@ -152,21 +162,25 @@ fn kind(name: &str) -> &'static str {
     }
 }
 
-/// Whether `Accept-Encoding` permits gzip.
-pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
+/// Whether `Accept-Encoding` permits an encoding such as `gzip`.
+pub(crate) fn accepts(headers: &HeaderMap, encoding: &str) -> bool {
     let lines = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|v| v.to_str().ok());
     let mut choices = lines.flat_map(|line| line.split(','));
     choices.any(|choice| {
         let mut parts = choice.split(';').map(str::trim);
-        let gzip = parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip"));
+        let is_named = parts.next().is_some_and(|name| name.eq_ignore_ascii_case(encoding));
         let weight = parts.find_map(|p| p.strip_prefix("q=")).map(str::parse::<f32>);
-        gzip && !matches!(weight, Some(Ok(0.0) | Err(_)))
+        is_named && !matches!(weight, Some(Ok(0.0) | Err(_)))
     })
 }
 
-/// Decompresses a file for clients that do not accept gzip.
-fn unpack(packed: &[u8]) -> std::io::Result<Vec<u8>> {
+/// Decompresses a file for clients that do not accept its encoding, as Safari does not accept Brotli over HTTP.
+fn unpack(packed: &[u8], encoding: &str) -> std::io::Result<Vec<u8>> {
+    let reader: Box<dyn Read> = match encoding {
+        BROTLI => Box::new(brotli_decompressor::Decompressor::new(packed, 4096)),
+        _ => Box::new(GzDecoder::new(packed)),
+    };
     let mut bytes = Vec::new();
-    GzDecoder::new(packed).take(PAGE_FILE_BYTES).read_to_end(&mut bytes)?;
+    reader.take(PAGE_FILE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

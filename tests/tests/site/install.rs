@@ -69,7 +69,10 @@ fn a_program_from_a_repository_has_its_pages() {
 
     run(install(dir.path()).arg("--force"));
     let pages = pages(dir.path());
-    assert!(pages.contains("index.html ") && pages.contains("assets/app."), "{pages}");
+    assert!(
+        pages.contains("index.html ") && pages.contains("assets/app.") && pages.contains(".wasm.br "),
+        "{pages}"
+    );
 }
 
 #[test]
@@ -101,6 +104,8 @@ fn install(dir: &Path) -> Command {
         .arg(format!("file://{}", dir.join("repository").display()));
     cargo.arg("--root").arg(dir.join("installed")).env("CARGO_TARGET_DIR", dir.join("target"));
     cargo.env("CARGO_HOME", dir.join("cargo")).env_remove("QB_WITHOUT_PAGES");
+    // The repository lacks the model, which would take minutes to compile.
+    cargo.env("QB_MODULE_DIR", root().join("target/wasm"));
     cargo
 }
 

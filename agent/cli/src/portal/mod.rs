@@ -23,7 +23,6 @@
 //!   `POST /v1/sites/{site}/intents`. Errors: 403 `declined` if the user declined, 422 if the payload is not such an
 //!   intent for this site, 503 `busy` if another question is open.
 //! - `/v1/portal/task`, `/v1/portal/query` and `/v1/portal/file` run what is more than one intent: see `tasks`.
-//! - `GET /v1/portal/verified/{site}` has the site as this program verified it: see `verified`.
 //! - `/v1/sites...` and `/enroll/...` go to the door of the site that they name, and paths without a site to that of
 //!   the current site. If a site is reached through a relay, the page verifies receipts itself.
 //!
@@ -35,7 +34,6 @@ pub mod sign;
 mod sites;
 mod tasks;
 mod upstream;
-mod verified;
 
 use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
 
@@ -147,7 +145,6 @@ impl Portal {
             .route("/v1/portal/query", post(tasks::query))
             .route("/v1/portal/file", post(tasks::files::upload))
             .route("/v1/portal/file/{id}", get(tasks::files::download))
-            .route("/v1/portal/verified/{site}", get(verified::verified))
             .route("/v1/sign", post(sign::sign))
             .route("/v1/openapi.json", any(forward::forward))
             .route("/v1/sites", any(forward::forward))

@@ -28,8 +28,6 @@ pub struct Snapshot {
     pub warning: Option<String>,
     /// Members that got their present name after the checkpoint.
     pub newly_named: BTreeSet<NodeId>,
-    /// The number of the last audit record that a checkpoint covers.
-    pub covered: u64,
     pub(super) anchor: Head,
     /// Whether it was read at a relay, whose copy of an offline site can lack the last records.
     pub(super) is_from_relay: bool,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `driver` | what each driver can do |
 //! | `ids` | identifiers, host names, versions, times, as checked types |
+//! | `json` | reads JSON with little machine code, for WebAssembly |
 //! | `limits` | limits of the signed formats and the replicated state |
 //! | `shared` | containers whose copies share what did not change |
 //! | `text_file` | decodes files as editors and Windows save them, up to a limit |
@@ -13,6 +14,7 @@
 
 pub mod driver;
 pub mod ids;
+pub mod json;
 pub mod limits;
 pub mod shared;
 pub mod text_file;

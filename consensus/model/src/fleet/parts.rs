@@ -85,7 +85,7 @@ impl Parts {
     /// # Errors
     /// It has another form, or exceeds a limit.
     pub fn parse(bytes: &[u8]) -> Result<Self, FleetError> {
-        Self::from_table(serde_json::from_slice(bytes).map_err(FleetError::malformed)?)
+        Self::from_table(crate::basics::json::from_slice(bytes).map_err(FleetError::malformed)?)
     }
 
     fn from_table(table: Table) -> Result<Self, FleetError> {

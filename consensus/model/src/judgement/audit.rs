@@ -152,7 +152,8 @@ struct Minted {
     left: u16,
 }
 
-struct Walk {
+/// [`verify_chain`] for records that arrive one by one.
+pub struct Walk {
     proof: ChainProof,
     trust: TrustState,
     members: BTreeSet<NodeId>,
@@ -166,7 +167,8 @@ struct Walk {
 }
 
 impl Walk {
-    fn new(charter: &Charter) -> Self {
+    /// Starts before the first record.
+    pub fn new(charter: &Charter) -> Self {
         let head = Head::beginning(charter.site_id());
         let trust_head = head.hash;
         let proof = ChainProof {
@@ -192,7 +194,21 @@ impl Walk {
         }
     }
 
-    fn step(&mut self, record: &AuditRecord) -> Result<(), ChainFault> {
+    /// The last record that was verified.
+    pub fn head(&self) -> Head {
+        self.proof.head
+    }
+
+    /// The trust after that record.
+    pub fn trust(&self) -> &TrustState {
+        &self.trust
+    }
+
+    /// Verifies the next record.
+    ///
+    /// # Errors
+    /// It does not follow. The walk must not be continued then.
+    pub fn step(&mut self, record: &AuditRecord) -> Result<(), ChainFault> {
         let before = self.proof.head;
         if record.index != before.index.saturating_add(1) {
             return Err(ChainFault::Gap(record.index));

@@ -134,7 +134,8 @@ fn split(bytes: &[u8]) -> Result<(Attestation, &[u8]), BackupError> {
         return Err(form("its proof is too long"));
     }
     let (proof, state) = rest.split_at_checked(length).ok_or_else(|| form("it is cut off"))?;
-    let proof: Attestation = serde_json::from_slice(proof).map_err(|e| BackupError::Form(e.to_string()))?;
+    let proof: Attestation =
+        crate::basics::json::from_slice(proof).map_err(|e| BackupError::Form(e.to_string()))?;
     Ok((proof, state))
 }
 

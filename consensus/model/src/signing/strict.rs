@@ -97,7 +97,7 @@ pub(crate) fn parse_to_depth<T: DeserializeOwned + Serialize>(
 ) -> Result<T, StrictError> {
     check_to_depth(bytes, rules, max_depth)?;
     let json = |e: serde_json::Error| StrictError::Json(e.to_string());
-    let value: T = serde_json::from_slice(bytes).map_err(json)?;
+    let value: T = crate::basics::json::from_slice(bytes).map_err(json)?;
     let received: serde_json::Value = serde_json::from_slice(bytes).map_err(json)?;
     let expected = serde_json::to_value(&value).map_err(json)?;
     if received == expected { Ok(value) } else { Err(StrictError::Form(form)) }

@@ -4,7 +4,8 @@ mod manual;
 mod pages;
 
 use qb_model::action::{Action, descriptions};
-use qb_model::orders::registry::{Property, Shape};
+use qb_model::basics::json::from_tree;
+use qb_model::orders::registry::{Description, Property, Shape};
 use serde_json::{Value, json};
 
 use crate::support::World;
@@ -50,6 +51,15 @@ fn each_generated_file_is_what_the_table_says() {
             std::fs::read_to_string(path).unwrap() == fresh,
             "{file} is out of date: run `just generate`"
         );
+    }
+}
+
+#[test]
+fn the_reader_for_webassembly_reads_each_example_as_serde_json_does() {
+    for Description { example, .. } in descriptions() {
+        let expected: Action = serde_json::from_value(example.clone()).unwrap();
+        assert_eq!(from_tree::<Action>(&example).unwrap(), expected);
+        assert!(from_tree::<Action>(&json!([example])).is_err());
     }
 }
 

@@ -19,8 +19,8 @@ use crate::site::{Answer, LoginOk};
 use crate::view::Problem;
 
 /// The content security policy of the web portal's pages.
-pub(crate) const PAGE_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
-    img-src 'self' data:; connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; \
+pub(crate) const PAGE_CSP: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; \
+    style-src 'self'; img-src 'self' data:; connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'";
 /// The content security policy of API responses. It forbids everything, in case a browser treats one as a page.
 const API_CSP: &str = "default-src 'none'; base-uri 'none'; form-action 'none'; \

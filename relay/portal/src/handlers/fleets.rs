@@ -17,7 +17,7 @@ use crate::door::guard::JsonAnswer;
 use crate::handlers::extract::{FleetSyncBody, JsonBody, QueryParams, RequestContext, number, parse};
 use crate::handlers::orgs::{Member, orgs};
 use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
-use crate::pages::accepts_gzip;
+use crate::pages::accepts;
 use crate::site::Answer;
 use crate::view::{
     FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
@@ -39,7 +39,7 @@ pub(crate) struct ReportsQuery {
 
 /// A large JSON response, compressed if the client accepts that.
 async fn bulk(headers: &HeaderMap, value: impl Serialize + Send + 'static) -> Answer<Response> {
-    if !accepts_gzip(headers) {
+    if !accepts(headers, "gzip") {
         return Ok(Json(value).into_response());
     }
     let compress = move || {

@@ -16,6 +16,8 @@ use qb_portal::router::ROUTES;
 
 /// What a first visit loads at most.
 const BUDGET: usize = 200_000;
+/// The pages may compile WebAssembly, and may not evaluate text as JavaScript.
+const SCRIPTS: &str = "script-src 'self' 'wasm-unsafe-eval';";
 
 /// Whether this build has the pages. If not, the test is reported as skipped.
 fn has_pages() -> bool {
@@ -36,7 +38,7 @@ async fn every_depth_of_address_is_the_page() {
     for path in depths.into_iter().chain(["/lyon/nodes?state=waiting&zone=rack-1", "/v10/sites"]) {
         let got = get(path).host().send(&door).await;
         let policy = got.headers["content-security-policy"].to_str().unwrap();
-        assert!(policy.contains("script-src 'self'") && !policy.contains("unsafe"), "{path}");
+        assert!(policy.contains(SCRIPTS) && !policy.replace(SCRIPTS, "").contains("unsafe"), "{path}");
         assert_eq!(got.headers["cache-control"], "no-cache", "{path}");
         assert_eq!(got.headers["x-content-type-options"], "nosniff", "{path}");
         let kind = got.headers["content-type"].to_str().unwrap();
@@ -60,7 +62,7 @@ async fn only_the_steps_of_single_sign_on_connect_to_other_origins() {
         let policy = got.headers["content-security-policy"].to_str().unwrap();
         assert_eq!(policy.contains("connect-src 'self';"), others.contains(&path), "{path}");
         assert_eq!(policy.contains("connect-src 'self' https:"), steps.contains(&path), "{path}");
-        assert!(policy.contains("script-src 'self';"), "{path}");
+        assert!(policy.contains(SCRIPTS), "{path}");
     }
 }
 
@@ -104,13 +106,14 @@ async fn assets_have_their_type_and_are_kept() {
         let (kind, packed) = match ext {
             "js" => ("text/javascript; charset=utf-8", true),
             "css" => ("text/css; charset=utf-8", true),
+            "wasm" => ("application/wasm", true),
             "svg" => ("image/svg+xml", false),
             "woff2" => ("font/woff2", false),
             other => panic!("no type for {other}"),
         };
         assert_eq!(got.headers["content-type"], kind, "{path}");
         assert_eq!(got.headers.contains_key("content-encoding"), packed, "{path}");
-        let head = ask(Method::HEAD, &path).host().with("accept-encoding", "gzip").send(&door).await;
+        let head = ask(Method::HEAD, &path).host().with("accept-encoding", "gzip, br").send(&door).await;
         assert_eq!((head.status.as_u16(), head.body.len()), (200, 0), "{path}");
         assert_eq!(head.headers["content-length"], got.body.len().to_string().as_str(), "{path}");
         for refusal in ["", "identity", "gzip;q=0", "xgzip"] {
@@ -118,13 +121,18 @@ async fn assets_have_their_type_and_are_kept() {
             assert!(!plain.headers.contains_key("content-encoding"), "{path}");
             let mut unpacked = Vec::new();
             match packed {
+                true if ext == "wasm" => {
+                    assert_eq!(got.headers["content-encoding"], "br");
+                    brotli_decompressor::BrotliDecompress(&mut &got.body[..], &mut unpacked).unwrap();
+                    assert!(unpacked.starts_with(b"\0asm"));
+                }
                 true => drop(GzDecoder::new(&got.body[..]).read_to_end(&mut unpacked).unwrap()),
                 false => unpacked.clone_from(&got.body),
             }
             assert!(plain.body == unpacked, "{path}");
         }
-        if packed {
-            assert_eq!(get(format!("{path}.gz")).host().send(&door).await.status, 404, "{path}");
+        for suffix in ["gz", "br"] {
+            assert_eq!(get(format!("{path}.{suffix}")).host().send(&door).await.status, 404, "{path}");
         }
     }
 }

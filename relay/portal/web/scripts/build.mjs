@@ -1,5 +1,5 @@
 // Builds the portal into ../dist: one page, and assets whose names hold their hash. Script and style
-// are stored compressed: `NAME.gz` is served as `NAME` with `Content-Encoding: gzip`.
+// are stored compressed: `NAME.gz` is served as `NAME` with `Content-Encoding: gzip`, and the module's `NAME.br` with `br`.
 // QB_PAGES_DIR chooses another folder. `--watch` builds again on every change. Fails when a first visit is over its budget.
 import { build, context } from 'esbuild';
 import { createHash } from 'node:crypto';
@@ -7,6 +7,7 @@ import { mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync }
 import { basename, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
+import { define, moduleFile, moduleName } from './built.mjs';
 
 const BUDGET = 200_000;
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -16,7 +17,7 @@ const fonts = {
   mono: `${root}node_modules/@fontsource/jetbrains-mono/files/jetbrains-mono-latin-400-normal.woff2`,
 };
 // One line a licence: what is served must say whose work it holds.
-const LICENCES = `/*! qb portal. preact and @preact/signals: MIT, (c) Jason Miller and contributors. uPlot: MIT, (c) Leon Sorokin. oauth4webapi: MIT, (c) Filip Skokan. yaml: ISC, (c) Eemeli Aro. Icons: Lucide, ISC. Fonts: Inter, (c) The Inter Project Authors, and JetBrains Mono, (c) The JetBrains Mono Project Authors: SIL OFL 1.1. Word list: BIP-39, MIT. */`;
+const LICENCES = `/*! qb portal. preact and @preact/signals: MIT, (c) Jason Miller and contributors. uPlot: MIT, (c) Leon Sorokin. oauth4webapi: MIT, (c) Filip Skokan. yaml: ISC, (c) Eemeli Aro. Icons: Lucide, ISC. Fonts: Inter, (c) The Inter Project Authors, and JetBrains Mono, (c) The JetBrains Mono Project Authors: SIL OFL 1.1. Word list: BIP-39, MIT. WebAssembly module: curve25519-dalek and ed25519-dalek, BSD-3-Clause, (c) Isis Agora Lovecruft and Henry de Valence; the other Rust crates in it, as listed by cargo tree -p qb-wasm: MIT, Apache-2.0, BSD-3-Clause or CC0-1.0. */`;
 
 const nameOf = (name, ext, bytes) => `${name}.${createHash('sha256').update(bytes).digest('hex').slice(0, 10)}.${ext}`;
 const hashed = (name, ext, bytes, compress = false) => store(nameOf(name, ext, bytes), bytes, compress);
@@ -52,6 +53,7 @@ async function write(result) {
   // The folder itself is in the tree, so that cargo can watch it.
   rmSync(`${dist}/assets`, { recursive: true, force: true });
   mkdirSync(`${dist}/assets`, { recursive: true });
+  store(`${moduleName}.br`, readFileSync(`${moduleFile}.br`), false);
   const inter = hashed('inter', 'woff2', readFileSync(fonts.inter));
   const mono = hashed('mono', 'woff2', readFileSync(fonts.mono));
   const icon = hashed('icon', 'svg', readFileSync(`${root}src/icon.svg`));
@@ -85,6 +87,7 @@ const oneFirstScript = {
 const options = {
   plugins: [oneFirstScript],
   entryPoints: [`${root}src/main.tsx`],
+  define,
   bundle: true,
   splitting: true,
   outdir: dist,

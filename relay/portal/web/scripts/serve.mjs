@@ -12,8 +12,8 @@ if (!socketPath) {
   process.exit(2);
 }
 const dist = fileURLToPath(new URL('../../dist', import.meta.url));
-const TYPES = { '.html': 'text/html; charset=utf-8', '.js': 'text/javascript; charset=utf-8', '.css': 'text/css; charset=utf-8', '.svg': 'image/svg+xml', '.woff2': 'font/woff2' };
-export const CSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+const TYPES = { '.html': 'text/html; charset=utf-8', '.js': 'text/javascript; charset=utf-8', '.css': 'text/css; charset=utf-8', '.wasm': 'application/wasm', '.svg': 'image/svg+xml', '.woff2': 'font/woff2' };
+export const CSP = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self' data:; connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 const HEADERS = { 'Content-Security-Policy': CSP, 'X-Content-Type-Options': 'nosniff', 'Referrer-Policy': 'no-referrer', 'Cross-Origin-Opener-Policy': 'same-origin' };
 
 createServer(async (req, res) => {
@@ -31,9 +31,9 @@ createServer(async (req, res) => {
   const asset = /^\/assets\/[a-z0-9.]+$/.test(path);
   try {
     const file = asset ? path : '/index.html';
-    const packed = asset && /\.(js|css)$/.test(file);
-    const body = await readFile(dist + file + (packed ? '.gz' : ''));
-    res.writeHead(200, { ...HEADERS, ...(packed ? { 'Content-Encoding': 'gzip' } : {}), 'Content-Type': TYPES[extname(file)], 'Cache-Control': asset ? 'public, max-age=31536000, immutable' : 'no-cache' }).end(body);
+    const [suffix, encoding] = /\.(js|css)$/.test(file) ? ['.gz', 'gzip'] : file.endsWith('.wasm') ? ['.br', 'br'] : [''];
+    const body = await readFile(dist + file + suffix);
+    res.writeHead(200, { ...HEADERS, ...(encoding ? { 'Content-Encoding': encoding } : {}), 'Content-Type': TYPES[extname(file)], 'Cache-Control': asset ? 'public, max-age=31536000, immutable' : 'no-cache' }).end(body);
   } catch {
     res.writeHead(404).end();
   }

@@ -3,6 +3,7 @@ import { build } from 'esbuild';
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { define, moduleFile } from './built.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const which = process.argv[2] ?? '.test.ts';
@@ -13,6 +14,8 @@ await build({
   entryPoints: files.map((f) => `${root}test/${f}`),
   outdir: out,
   outExtension: { '.js': '.mjs' },
+  define: { ...define, QB_MODULE_FILE: JSON.stringify(moduleFile) },
+  inject: [`${root}test/module.ts`],
   bundle: true,
   platform: 'node',
   format: 'esm',

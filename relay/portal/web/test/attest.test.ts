@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
-import { advance, fresh, judge, readSeen, Verifier, type Attested, type Seen } from '../src/signed/attest.ts';
+import { type Attested, judge as judged, readSeen, type Seen, type Verdict, Verifier } from '../src/signed/attest.ts';
 
 type Vector = {
   name: string;
@@ -18,6 +18,9 @@ const { vectors } = JSON.parse(readFileSync(path, 'utf8')) as { vectors: Vector[
 const named = (name: string): Vector => vectors.find((v) => v.name === name) ?? assert.fail(name);
 const attested = async (name: string): Promise<Attested> => new Verifier(named(name).site).verify(named(name).document);
 
+const judge = (...how: Parameters<typeof judged>): Verdict => judged(...how).verdict;
+const advance = (...how: Parameters<typeof judged>): Seen | null => judged(...how).seen;
+
 test('vectors: what stands, and why the others do not', async () => {
   assert.ok(vectors.length > 8);
   for (const v of vectors) {
@@ -27,12 +30,12 @@ test('vectors: what stands, and why the others do not', async () => {
       continue;
     }
     const seen = await work;
-    const { attested: want, judged } = v.verdict;
-    assert.deepEqual(advance(null, seen, fresh(seen.log_time, v.now_ms)), want, v.name);
+    const { attested: want, judged: aged } = v.verdict;
+    assert.deepEqual(advance(null, seen, v.now_ms), want, v.name);
     assert.deepEqual([seen.term, seen.seq, seen.voters, seen.signed], [v.verdict.term, v.verdict.voters_seq, v.verdict.voters, v.verdict.signed], v.name);
     const verdict = judge(null, seen, v.now_ms);
-    if ('stale_since_ms' in judged) assert.deepEqual(verdict, { kind: 'stale', since: judged.stale_since_ms }, v.name);
-    else assert.ok(verdict.kind === 'verified' && v.now_ms - verdict.at === judged.verified_age_ms, v.name);
+    if ('stale_since_ms' in aged) assert.deepEqual(verdict, { kind: 'stale', since: aged.stale_since_ms }, v.name);
+    else assert.ok(verdict.kind === 'verified' && v.now_ms - verdict.at === aged.verified_age_ms, v.name);
   }
 });
 
@@ -74,7 +77,7 @@ test('S28: a frozen view is stale by this clock after 90 s, whatever the server 
   assert.deepEqual(judge(null, seen, at + 90_000), { kind: 'verified', at });
   assert.deepEqual(judge(null, seen, at + 90_001), { kind: 'stale', since: at });
   // The same frozen document, seen again and again.
-  const held = advance(null, seen, judge(null, seen, at));
+  const held = advance(null, seen, at);
   assert.deepEqual(judge(held, seen, at + 120_000), { kind: 'stale', since: at });
   assert.match(JSON.stringify(judge(null, seen, at - 90_001)), /ahead of this computer's clock/);
 });
@@ -83,7 +86,7 @@ test('S27: two heads for one entry, two pasts, and the way back are all seen', a
   const seen = await attested('three_voters');
   const now = seen.log_time + 1_000;
   const other = 'A'.repeat(43);
-  const held = advance(null, seen, judge(null, seen, now)) as Seen;
+  const held = advance(null, seen, now) as Seen;
   assert.deepEqual(judge({ ...held, chain_head: other }, seen, now), { kind: 'split', index: 812, what: 'heads', ours: other, theirs: seen.chain_head });
   assert.equal(judge({ ...held, state_hash: other }, seen, now).kind, 'split');
   assert.equal(judge({ ...held, index: 800, trust_head: other }, seen, now).kind, 'split');
@@ -92,11 +95,11 @@ test('S27: two heads for one entry, two pasts, and the way back are all seen', a
   assert.equal(judge(ahead, seen, now).kind, 'verified');
   assert.deepEqual(judge(ahead, seen, now + 90_000), { kind: 'back', ours: 900, theirs: 812 });
   // Nothing of that moves the memory.
-  for (const memory of [ahead, { ...held, chain_head: other }]) assert.deepEqual(advance(memory, seen, judge(memory, seen, now + 90_000)), memory);
+  for (const memory of [ahead, { ...held, chain_head: other }]) assert.deepEqual(advance(memory, seen, now + 90_000), memory);
 });
 
 test('the memory is read strictly', async () => {
-  const held = advance(null, await attested('three_voters'), { kind: 'verified', at: 0 }) as Seen;
+  const held = advance(null, await attested('three_voters'), named('three_voters').now_ms) as Seen;
   assert.deepEqual(readSeen(JSON.stringify(held)), held);
   for (const bad of ['', '{', '[]', '{"index":1}', JSON.stringify({ ...held, index: -1 }), JSON.stringify({ ...held, chain_head: 'x' }), null]) assert.equal(readSeen(bad), null);
 });

@@ -6,30 +6,21 @@ import { readFileSync } from 'node:fs';
 import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
-import { base64, base64url, unbase64url, utf8 } from '../src/signed/bytes.ts';
-import { nextHead } from '../src/signed/chain.ts';
+import { base64url, utf8 } from '../src/signed/bytes.ts';
 import { siteBytes } from '../src/signed/names.ts';
 import { AuditPage } from '../src/pages/audit.tsx';
 import { ChainProof } from '../src/state/audit.ts';
 import { data, SiteData } from '../src/state/data.ts';
+import { ACCEPTED, REJECTED, secretOf, TestChain } from './chain.ts';
 
 const vectors = JSON.parse(readFileSync(process.env['QB_VECTORS'] ?? '', 'utf8')) as { charters: { envelope: string; site: string }[]; intents: { name: string; digest: string; envelope: string }[] };
 const charter = vectors.charters[0] ?? assert.fail();
 const founding = vectors.intents.find((v) => v.name === 'site.found') ?? assert.fail();
 
 /** The founding, and then the same intent refused, again and again. */
-async function records(count: number): Promise<{ record: string; head: string }[]> {
-  const out = [];
-  const digest = unbase64url(founding.digest, 32);
-  const body = utf8(founding.envelope);
-  let before = siteBytes(charter.site) ?? assert.fail();
-  for (let index = 1; index <= count; index++) {
-    const [code, generation] = index === 1 ? [1, 1] : [3, 0];
-    before = await nextHead(before, index, 0, digest, code as number, generation as number);
-    const outcome = index === 1 ? [1, 0, 1] : [1, 2, 7, 3, 0x61, 0x62, 0x63];
-    out.push({ record: base64(new Uint8Array([index, 0, ...digest, ...outcome, 0, (body.length % 128) | 128, body.length >> 7, ...body, ...before])), head: base64url(before) });
-  }
-  return out;
+function records(count: number): { record: string; head: string }[] {
+  const chain = new TestChain(charter.envelope, secretOf(1));
+  return Array.from({ length: count }, (_, at) => ({ record: chain.envelope(utf8(founding.envelope), at === 0 ? ACCEPTED : REJECTED).records[at] ?? '', head: chain.head }));
 }
 
 /** A door that shows so many of these records; `null`: none answers. */
@@ -49,7 +40,7 @@ function doorOf(all: { record: string; head: string }[], shown: { count: number 
 const chainOf = (): ChainProof => new ChainProof(new SiteData('lyon'));
 
 test('a chain is verified when it was walked, and not before', async () => {
-  const all = await records(3);
+  const all = records(3);
   const shown: { count: number | null } = { count: null };
   doorOf(all, shown);
   const proof = chainOf();
@@ -75,7 +66,7 @@ test('a chain is verified when it was walked, and not before', async () => {
 });
 
 test('a head that moves while the chain is checked is looked at', async () => {
-  const all = await records(2);
+  const all = records(2);
   const shown: { count: number | null } = { count: 1 };
   const proof = chainOf();
   let moved = false;

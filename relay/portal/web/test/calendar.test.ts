@@ -5,26 +5,23 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeView } from '../src/api/schema.ts';
 import { readSchedule, type ScheduleFields, scheduleFields } from '../src/dialogs/operations/schedule.ts';
-import { base64url } from '../src/signed/bytes.ts';
 import type { Action } from '../src/signed/intent.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
 import { calendarEntries } from '../src/state/calendar/entries.ts';
 import { endOfRounds, partsByIntent } from '../src/state/calendar/orders.ts';
 import { openings, parseWindow, type Window } from '../src/state/calendar/window.ts';
 import { DAY, HOUR, isoDate, type Span } from '../src/state/calendar/zone.ts';
-import { filled, id, siteAfter } from './history.ts';
+import { admitting, digestOfStep, filled, newKey, siteAfter } from './history.ts';
 
 /** A Saturday. Summer time begins in Europe on 28 March. */
 const NOW = Date.parse('2027-03-13T12:00Z');
-const admit = (count: number): Action => {
-  const key = (n: number): string => base64url(new Uint8Array(new Uint16Array(16).fill(n).buffer));
-  return { 'node.authorize': { nodes: Array.from({ length: count }, (_, n) => ({ node: key(n), host: `node-${n + 1}` })) } } as Action;
-};
+const admit = (count: number): Action[] => admitting(Array.from({ length: count }, (_, n) => ({ node: newKey(), host: `node-${n + 1}` })));
+const TWO = admit(2);
 const windowOf = (text: string): Window => parseWindow(text) as Window;
 const utc = ({ start, end }: Span): string => `${new Date(start).toISOString().slice(5, 16)} ${(end - start) / HOUR}h`;
-const schedule = (typed: Partial<ScheduleFields>, site: VerifiedSite = siteAfter(admit(2)), observed: NodeView[] = []) =>
+const schedule = (typed: Partial<ScheduleFields>, site: VerifiedSite = siteAfter(...TWO), observed: NodeView[] = []) =>
   readSchedule(site, observed, { ...scheduleFields(site), task: 'reboot', scope: 'all', zone: 'Europe/Paris', ...typed }, NOW);
-const reports = (step: number, state: string): NodeView[] => [{ name: 'node-1', maintenance: [{ intent: id(step), state }] } as NodeView];
+const reports = (step: Action | undefined, state: string): NodeView[] => [{ name: 'node-1', maintenance: [{ intent: digestOfStep(step ?? assert.fail()), state }] } as NodeView];
 
 test('a window follows the wall clock of its zone', () => {
   for (const [text, from, expected] of [
@@ -81,14 +78,13 @@ test('the form takes the defaults of qb, and refuses what could never run', () =
     [{ scope: 'nodes', nodes: ['node-9'] }, /signed history/],
   ] as const)
     assert.throws(() => schedule(typed), why);
-  const site = siteAfter(admit(2));
-  Object.assign(site.trust, { name: 'lyon' });
+  const site = siteAfter(...TWO);
   const blocked = ['paris', 'lyon'].map((confirmation) => filled(site, { kind: 'maintain', task: 'power-off', confirmation }).blocked);
   assert.deepEqual(blocked, ['Type lyon to confirm.', null]);
 });
 
 test('1,000 machines are divided into orders that miss none', () => {
-  const site = siteAfter(admit(1_000));
+  const site = siteAfter(...admit(1_000));
   assert.throws(() => schedule({}, site), /at most 400/);
   const parts = ['0', '1', '2'].map((part) => schedule({ part }, site).order.nodes);
   assert.deepEqual([parts.map(({ length }) => length), new Set(parts.flat()).size], [[400, 400, 200], 1_000]);
@@ -96,16 +92,16 @@ test('1,000 machines are divided into orders that miss none', () => {
 
 test('a name is reused only if its order ran once and is done', () => {
   const orders = Array.from({ length: 16 }, (_, at) => ({ 'node.maintain': { ...schedule({}).order, name: `m${at + 1}`, every_days: at % 2 } }));
-  const full = siteAfter(...orders, admit(2));
-  assert.equal(schedule({}, full, reports(3, 'done')).order.name, 'm3');
-  for (const observed of [[], reports(3, 'failed'), reports(4, 'done')]) assert.throws(() => schedule({}, full, observed), /16 maintenance orders/);
-  assert.equal(schedule({}, siteAfter(...orders, admit(2), { 'node.maintain.stop': { name: 'm7' } })).order.name, 'm7');
+  const full = siteAfter(...orders, ...TWO);
+  assert.equal(schedule({}, full, reports(orders[2], 'done')).order.name, 'm3');
+  for (const observed of [[], reports(orders[2], 'failed'), reports(orders[3], 'done')]) assert.throws(() => schedule({}, full, observed), /16 maintenance orders/);
+  assert.equal(schedule({}, siteAfter(...orders, ...TWO, { 'node.maintain.stop': { name: 'm7' } })).order.name, 'm7');
 });
 
 test('the calendar shows each unfinished round once, in the chosen zone', () => {
   const { action } = schedule({ when: 'weekly', every: '14', hours: '4-6' });
   const shown = (zone: string, state: string, site = siteAfter(action)): string[] =>
-    calendarEntries(site, partsByIntent(reports(1, state)), zone, { start: NOW, end: NOW + 28 * DAY }).entries.map(({ day, hours }) => `${isoDate(day)} ${hours}`);
+    calendarEntries(site, partsByIntent(reports(action, state)), zone, { start: NOW, end: NOW + 28 * DAY }).entries.map(({ day, hours }) => `${isoDate(day)} ${hours}`);
   assert.deepEqual(shown('UTC', 'waiting'), ['2027-03-14 03:00–05:00', '2027-03-28 02:00–04:00']);
   assert.deepEqual(shown('America/New_York', 'done'), ['2027-03-27 22:00–24:00']);
   assert.equal(shown('UTC', 'failed')[0], '2027-03-13 failed');

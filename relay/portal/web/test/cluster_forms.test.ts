@@ -15,13 +15,14 @@ import type { VerifiedSite } from '../src/signed/site.ts';
 import { type Choice, choiceLines, nextRelease } from '../src/state/cluster/addons.ts';
 import { type AddonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
 import { upgradeBlockers } from '../src/state/cluster/upgrade.ts';
+import { differenceOf } from '../src/state/differences/all.ts';
 import { bundleFile, keyFrom, publicOf } from './cluster/signed.ts';
-import { bytes, id, siteAfter } from './history.ts';
+import { bytes, digestOfStep, id, siteAfter } from './history.ts';
 
 const cluster = 'prod';
 const PLANES = [11, 12, 13];
 const RUNNING: Action[] = [
-  { 'site.found': { nodes: PLANES.map((n) => ({ node: id(n), host: `h${n}` })) } } as Action,
+  { 'site.found': { nodes: PLANES.map((n) => ({ node: id(n), host: `h${n}`, knock: id(0) })) } },
   { 'cluster.create': { cluster, driver: 'kubeadm', version: '1.35.2', bundle: id(20) } },
   { 'cluster.attach': { cluster, placement: { explicit: { nodes: PLANES.map((n) => ({ node: id(n), role: 'control-plane' })) } } } },
 ];
@@ -52,7 +53,7 @@ function fill(site: VerifiedSite, input: ClusterInput, more: object | string = {
 test('stop and resume mean the upgrade that was signed, whichever the door names', () => {
   const site = siteAfter(...RUNNING, UPGRADE);
   const shown = (state: string) => ({ view: viewWith({ upgrade: { state, intent: id(99), bundle: id(21), version: '1.36.0', done: 1 } }) });
-  assert.deepEqual(fill(site, { kind: 'upgrade', cluster, mode: 'stop' }, shown('rolling')).action, { 'cluster.upgrade.stop': { cluster, upgrade: id(4) } });
+  assert.deepEqual(fill(site, { kind: 'upgrade', cluster, mode: 'stop' }, shown('rolling')).action, { 'cluster.upgrade.stop': { cluster, upgrade: digestOfStep(UPGRADE) } });
   assert.match(fill(site, { kind: 'upgrade', cluster, mode: 'stop' }, shown('halted')).blocked, /No upgrade/);
   assert.deepEqual(fill(site, { kind: 'upgrade', cluster, mode: 'resume' }, shown('halted')).action, UPGRADE);
   assert.match(fill(site, { kind: 'upgrade', cluster, version: '1.36.0' }).blocked, /Choose/, 'two bundles have this version');
@@ -103,7 +104,7 @@ test('whatever loses data needs a typed confirmation', () => {
   assert.match(fill(site, { kind: 'addon-remove', cluster, addon: 'store' }, 'lyon').blocked, /Type store/);
   assert.match(fill(site, { kind: 'backup-delete', backup: '5 prod' }, { copies: [{ id: 'abcd', cluster, taken: 5 }] }).blocked, /Type abcd/);
   assert.match(fill(site, { kind: 'backup-schedule', values: { daily: '29' } }, 'lyon').blocked, /Type lyon/);
-  const unscheduled = siteAfter({ 'backup.target.set': { name: 'nas', url: '/mnt/nas', region: '', trust: [], kib_per_s: 0, lock_days: 0, writers: [] } });
+  const unscheduled = siteAfter({ 'backup.target.set': { name: 'nas', url: 'file:///mnt/nas', region: '', trust: [], kib_per_s: 0, lock_days: 0, writers: [{ node: id(11), sealed: ['AAAA'] }] } });
   assert.match(fill(unscheduled, { kind: 'backup-schedule', values: { every_minutes: '5' } }, 'lyon').blocked, /Type lyon/);
   const { blocked, whole } = fill(site, { kind: 'backup-schedule', values: { every_minutes: '5' } }, 'lyon');
   assert.deepEqual([blocked, whole], ['', { 'backup.schedule': { every_minutes: 5, hourly: 1, daily: 30, monthly: 1 } }]);
@@ -117,8 +118,8 @@ test('a new cluster inherits nothing from a deleted one of its name', () => {
 test('a copy counts only if a node of the site signed it', async () => {
   const key = keyFrom(bytes(1));
   const head = base64((await bundleFile(key, { name: cluster, driver: 'backup', version: '1.35.2', created_ms: 5 })).bytes);
-  assert.deepEqual(await signedCopy(head, new Set([publicOf(key)])), { cluster, taken: 5 });
-  assert.equal(await signedCopy(head, new Set([id(11)])), null);
+  assert.deepEqual(signedCopy(head, new Set([publicOf(key)])), { cluster, taken: 5 });
+  assert.equal(signedCopy(head, new Set([id(11)])), null);
 });
 
 test('the form of a registry keeps what was not touched, and forgets it with the cluster', () => {
@@ -127,7 +128,7 @@ test('the form of a registry keeps what was not touched, and forgets it with the
   const site = siteAfter(...RUNNING, { 'cluster.registry': set });
   const { action } = fill(site, { kind: 'registry', cluster, host: 'index.docker.io', mirrorsOnly: false });
   assert.deepEqual(action, { 'cluster.registry': { ...set, mirrors_only: false } });
-  assert.deepEqual(site.difference(action as Action), [{ field: 'only its mirrors are asked', old: 'yes', new: undefined }]);
+  assert.deepEqual(differenceOf(site, action as Action), [{ field: 'only its mirrors are asked', old: 'yes', new: undefined }]);
   assert.match(fill(site, { kind: 'registry', cluster, host: 'quay.example' }).blocked, /Enter a mirror/);
   const anew = siteAfter(...RUNNING, { 'cluster.registry': set }, { 'cluster.delete': { cluster } }, ...RUNNING.slice(1));
   assert.match(fill(anew, { kind: 'registry', cluster, host: 'docker.io' }).blocked, /Enter a mirror/);

@@ -55,9 +55,9 @@ test('a manifest may have 28 KiB, and a deeply nested one is refused without a c
 test("a node's signature holds for one list of backups, of one cluster and site", async () => {
   const { site, node, signature } = answers.backups[0] ?? assert.fail();
   const list = (...times: number[]) => times.map((taken, at) => ({ taken, digest: base64url(new Uint8Array(32).fill(at + 2)) }));
-  assert.equal(await listSigner(site, 'prod', list(2_000, 1_000), signature), node);
-  assert.equal(await listSigner(site, 'prod', list(1_000, 2_000), signature), null);
-  assert.equal(await listSigner(site, 'test', list(2_000, 1_000), signature), null);
-  assert.equal(await listSigner(siteText(new Uint8Array(32)), 'prod', list(2_000, 1_000), signature), null);
-  assert.equal(await listSigner(site, 'prod', list(2_000, 1_000), `${signature.slice(0, -24)}AAAA${signature.slice(-20)}`), null);
+  assert.equal(listSigner(site, 'prod', list(2_000, 1_000), signature), node);
+  assert.equal(listSigner(site, 'prod', list(1_000, 2_000), signature), null);
+  assert.equal(listSigner(site, 'test', list(2_000, 1_000), signature), null);
+  assert.equal(listSigner(siteText(new Uint8Array(32)), 'prod', list(2_000, 1_000), signature), null);
+  assert.equal(listSigner(site, 'prod', list(2_000, 1_000), `${signature.slice(0, -24)}AAAA${signature.slice(-20)}`), null);
 });

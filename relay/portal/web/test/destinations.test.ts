@@ -2,28 +2,25 @@
 
 import './window.ts';
 import assert from 'node:assert/strict';
-import { generateKeyPairSync } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { CHANNEL_TYPES, channelFields, readChannel } from '../src/dialogs/operations/channelsettings.ts';
 import { requireCovered } from '../src/dialogs/operations/secret.tsx';
 import { readTarget, targetFields } from '../src/dialogs/operations/targetsettings.ts';
 import type { Action, Actions } from '../src/signed/intent.ts';
-import { coveredBy } from '../src/signed/operations.ts';
 import { sealSecret } from '../src/signed/seal.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import { filled, id, siteAfter } from './history.ts';
+import type { VerifiedSite } from '../src/signed/site.ts';
+import { differenceOf } from '../src/state/differences/all.ts';
+import { ZERO } from './chain.ts';
+import { chainAfter, filled, newKey, type siteAfter } from './history.ts';
 
-const newKey = (): string => generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }).x ?? '';
 const [VOTER, LATE, RELAY] = [newKey(), newKey(), newKey()];
-const admit = (node: string, host: string): Action => ({ 'node.authorize': { nodes: [{ node, host }] } }) as Action;
+const admit = (node: string, host: string): Action => ({ 'node.authorize': { nodes: [{ node, host, knock: ZERO }] } });
 
 /** The checkpoint covers one voter and a relay, but neither the node `late` nor the steps. */
 function siteWith(...steps: Parameters<typeof siteAfter>): VerifiedSite {
-  const relays = new Map([[RELAY, 'https://relay.example']]);
-  const { trust, anchor, fold } = siteAfter(admit(VOTER, 'voter'), admit(LATE, 'late'), ...steps);
-  const covered = coveredBy(siteAfter(admit(VOTER, 'voter')).fold, relays, [VOTER]);
-  return new VerifiedSite(Object.assign(trust, { relays }), anchor, fold, true, 1, covered);
+  const chain = chainAfter({ 'relay.add': { url: 'https://relay.example', key: RELAY } }, admit(VOTER, 'voter'), admit(LATE, 'late'), ...steps);
+  return chain.reader().site(2, chain.reader(2).covered([VOTER]));
 }
 
 const SECRET = 'https://chat.example/hooks/hunter2';
@@ -51,7 +48,7 @@ test('a secret is sealed only on request, and only to what the checkpoint covers
     assert.match(blocked ?? '', why);
     assert.ok(!change && !prepare);
   }
-  await assert.rejects(sealSecret('site', 'address', id(0), SECRET), /cannot be used/);
+  await assert.rejects(sealSecret('site', 'address', ZERO, SECRET), /cannot be used/);
 });
 
 test('an edit keeps the sealed secret only for the same server and senders', async () => {
@@ -59,8 +56,8 @@ test('an edit keeps the sealed secret only for the same server and senders', asy
   const [site, input] = [siteWith(stored), { kind: 'channel', existing: 'chat', repeat: '2h' } as const];
   const { action } = filled(site, input).change ?? assert.fail();
   assert.deepEqual(action, { 'alert.channel.set': { ...stored['alert.channel.set'], repeat_minutes: 120 } });
-  assert.deepEqual(site.difference(action), [{ field: 'repeat_minutes', old: undefined, new: '120' }]);
-  assert.deepEqual(site.difference(await sealedChat()).map(({ field }) => field), ['secret']);
+  assert.deepEqual(differenceOf(site, action), [{ field: 'repeat_minutes', old: undefined, new: '120' }]);
+  assert.deepEqual(differenceOf(site, await sealedChat()).map(({ field }) => field), ['secret']);
   const trust = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----';
   for (const typed of [{ url: 'https://other.example' }, { trust }, { holders: [VOTER, RELAY] }])
     assert.match(filled(site, { ...input, ...typed }).blocked ?? '', /enter it again/);

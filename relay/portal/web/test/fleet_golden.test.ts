@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
+import { utf8 } from '../src/signed/bytes.ts';
 import { FleetLog } from '../src/signed/fleet/log.ts';
 import { type Cited, Trust } from '../src/signed/trust.ts';
 
@@ -12,23 +13,22 @@ const golden = JSON.parse(readFileSync(path, 'utf8')) as Record<'fleet' | 'chart
 
 test('a log with an approval, a pause, a removal and a recovery', async () => {
   const log = new FleetLog(golden.fleet);
-  for (const entry of golden.log) await log.append(entry);
+  await log.append(...golden.log);
   assert.deepEqual([...log.sites.values()].map(({ name }) => name), ['lyon']);
   assert.deepEqual([...log.orders.values()].map(({ by, isPaused }) => [by, isPaused]), [['ann', true]]);
   assert.deepEqual(log.removals.map(({ text }) => text), ['remove sam from the fleet as compromised', "replace the fleet's owners with zoe"]);
 });
 
 test("a site's trust log, and a derived intent of every kind of step, unaltered and until its signers are replaced", async () => {
-  const trust = await Trust.begin(golden.charter);
   const recovery = golden.trust.at(-1) as Cited;
-  for (const line of golden.trust.slice(0, -1)) await trust.step(line);
+  const [before, after] = [await Trust.replay(golden.charter, golden.trust.slice(0, -1)), await Trust.replay(golden.charter, golden.trust)];
+  const why = (trust: Trust, envelope: string): string => trust.whyUnsigned(utf8(envelope), recovery.log_time) ?? 'signed';
   for (const envelope of golden.derived) {
-    await trust.logged({ ...recovery, envelope });
+    assert.equal(why(before, envelope), 'signed');
     const wire = JSON.parse(envelope);
     const payload = btoa(atob(wire.payload).replace(/"(cluster|name|host|value)":"|"(batch|anchor_max_age_ms)":|"servers":\["/, '$&1'));
-    await assert.rejects(trust.logged({ ...recovery, envelope: JSON.stringify({ ...wire, payload }) }), /does not follow from the step/);
+    assert.notEqual(why(before, JSON.stringify({ ...wire, payload })), 'signed');
   }
-  await trust.step(recovery);
-  assert.deepEqual([trust.heads.at(-1), [...trust.admins.keys()].sort()], [golden.trust_head, golden.admins]);
-  await assert.rejects(trust.logged({ ...recovery, envelope: golden.derived[0] as string }), /not signed/);
+  assert.deepEqual([after.heads.at(-1), [...after.admins.keys()].sort()], [golden.trust_head, golden.admins]);
+  assert.match(why(after, golden.derived[0] as string), /no signature is by/);
 });

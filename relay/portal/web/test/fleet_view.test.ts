@@ -69,7 +69,7 @@ test('a browser verifies each proof once, and notices what the relay takes back'
   const later = await visit(fleet);
   assert.deepEqual([fleet.proofsServed, later.lostEntry, ranked(later)[1]], [2, 2, 'nice unverified']);
   fleet.entries[1] = (await fleet.next({ sites: { set: [], remove: [] } }, [new Person('mira')], { seq: 1, parent: fleet.id })).envelope;
-  await assert.rejects(visit(fleet), /Entry 1 .* mira has not signed it/);
+  await assert.rejects(visit(fleet), /Entry 1 .* not signed with a current key of mira/);
 });
 
 test('a fleet with more sites than one request has proofs is verified whole', async () => {

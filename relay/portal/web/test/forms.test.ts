@@ -8,8 +8,9 @@ import type { Action } from '../src/signed/intent.ts';
 import { keyWords } from '../src/signed/keytext.ts';
 import { words } from '../src/signed/names.ts';
 import { labelsKey } from '../src/signed/objects.ts';
+import { differenceOf } from '../src/state/differences/all.ts';
 import { wholeSet } from '../src/state/sign.ts';
-import { bytes, filled, id, siteAfter } from './history.ts';
+import { bytes, digestOfStep, filled, id, siteAfter } from './history.ts';
 
 const ref = (n: number) => ({ id: id(n), name: `node-${n}` });
 const found: Action = { 'site.found': { nodes: [1, 2, 3].map((n) => ({ node: id(n), host: `node-${n}`, knock: id(0) })) } };
@@ -23,7 +24,7 @@ test('edited labels leave those that somebody set meanwhile', () => {
   const typed = (text: string) => filled(site, { kind: 'label', node: ref(1), edited: { from, text } });
   const change = typed('a=1\nconstructor=\n').change ?? assert.fail();
   assert.deepEqual(change, { action: labels({ a: '1', constructor: '', later: 'x' }), expect: [{ object: `node/${id(1)}`, generation: 2 }] });
-  assert.deepEqual(site.difference(change.action), [{ field: 'b', old: '2', new: undefined }, { field: 'constructor', old: undefined, new: '' }]);
+  assert.deepEqual(differenceOf(site, change.action), [{ field: 'b', old: '2', new: undefined }, { field: 'constructor', old: undefined, new: '' }]);
   assert.equal(typed('b=2\na=1').change, null);
   assert.match(typed('a=1\na=2').blocked ?? '', /repeats a key/);
   const after = siteAfter(found, labels({ a: '1', b: '2' }), { 'with.fields': { order: labels({ constructor: '' }), fields: ['b', 'constructor'] } });
@@ -35,12 +36,12 @@ test('the values of a compromised key are not signed again until an owner releas
   const stolen: Action = { 'heal.set': { budget: 50, cordon_after_s: 5, replace_after_s: 1 } };
   const input = { kind: 'healing', budget: '2' } as const;
   assert.equal(filled(siteAfter({ stolen }), input).command, 'qb heal set --budget 2 --cordon-after 5m');
-  assert.match(filled(siteAfter({ stolen }, { 'intent.release': { intent: id(1) } }), input).command, /--replace-after 1s/);
+  assert.match(filled(siteAfter({ stolen }, { 'intent.release': { intent: digestOfStep(stolen) } }), input).command, /--replace-after 1s/);
   const site = siteAfter({ stolen: { 'maintenance.set': { window: 'sun 2-5', consent: false, drain_upgrades: false } } });
   const change = filled(site, { kind: 'maintenance', consent: true }).change ?? assert.fail();
   assert.deepEqual(change.action, { 'with.fields': { order: { 'maintenance.set': { window: '', consent: true, drain_upgrades: true } }, fields: ['consent'] } });
   assert.equal(wholeSet(site, change), null);
-  const repeated = siteAfter({ stolen: labels({ a: '1' }) }, labels({ a: '1', b: '2' }));
+  const repeated = siteAfter(found, { stolen: labels({ a: '1' }) }, labels({ a: '1', b: '2' }));
   assert.equal(wholeSet(repeated, { action: change.action, whole: labels({ a: '1' }) }), null);
 });
 
@@ -53,7 +54,7 @@ test('thresholds start from the defaults, and a missing critical one stays missi
 test('members follow orders and healing, and roles are not guessed where the chain is silent', () => {
   assert.deepEqual(siteAfter(found, create, attach).expectCluster('shop'), [{ object: 'cluster/shop', generation: 3 }]);
   const healed = siteAfter(found, create, attach, { result: concat(Uint8Array.of(8), bytes(2), Uint8Array.of(1), bytes(3), Uint8Array.of(0)) });
-  assert.deepEqual([healed.nodes.map((n) => n.role), healed.expectCluster('shop')], [['control-plane', null, 'worker'], []]);
+  assert.deepEqual([healed.nodes.map((n) => n.role), healed.expectCluster('shop')], [['control-plane', null, 'worker'], [{ object: 'cluster/shop', generation: 5 }]]);
   assert.ok(siteAfter(found, create, attach, { 'cluster.delete': { cluster: 'shop' } }).nodes.every((n) => n.cluster === null));
   const unrecorded: Action[] = [
     { 'cluster.attach': { cluster: 'shop', placement: { auto: { count: 1, control_plane: 0 } } } },

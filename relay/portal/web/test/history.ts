@@ -1,29 +1,49 @@
-// A verified site made of actions, without the signatures.
+// Verified sites for tests of forms.
 
+import { generateKeyPairSync } from 'node:crypto';
 import type { FormView, Verified } from '../src/dialogs/form.ts';
 import { fillForm } from '../src/dialogs/forms.ts';
-import { base64url } from '../src/signed/bytes.ts';
-import type { Entry } from '../src/signed/chain.ts';
-import { applyEntry, emptyFold } from '../src/signed/fold.ts';
+import { base64url, type Bytes, unbase64url } from '../src/signed/bytes.ts';
+import { INTENT } from '../src/signed/dsse.ts';
 import type { Action } from '../src/signed/intent.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import type { Trust } from '../src/signed/trust.ts';
+import { byKey, sorted } from '../src/signed/schema.ts';
+import type { VerifiedSite } from '../src/signed/site.ts';
 import type { FormInput } from '../src/state/app.ts';
+import { charterOf, digestNow, secretOf, TestChain, ZERO } from './chain.ts';
+import { publicOf } from './cluster/signed.ts';
+import { FIRST, id } from './ids.ts';
 
-export const bytes = (n: number): Uint8Array<ArrayBuffer> => new Uint8Array(32).fill(n);
-export const id = (n: number): string => base64url(bytes(n));
+export { id };
+export const bytes = (n: number): Bytes => unbase64url(id(n), 32);
 
-/** An accepted action, one that a compromised key signed, or a node's result. Step N has the digest `id(N)` and the generation N. */
+const [GOOD, STOLEN] = [secretOf(201), secretOf(202)];
+const CHARTER = charterOf([GOOD, STOLEN]);
+
+/** `stolen` is signed by a key that is revoked as compromised after the last step. Node `id(1)` reports a `result`. */
 type Step = Action | { stolen: Action } | { result: Uint8Array };
 
-export function siteAfter(...steps: Step[]): VerifiedSite {
-  const [fold, trust] = [emptyFold(), { admins: new Map(), gone: new Set(['stolen']) } as unknown as Trust];
-  for (const [at, step] of steps.entries()) {
-    const [action, key] = 'stolen' in step ? [step.stolen, 'stolen'] : [step, 'good'];
-    const entry = 'result' in step ? step : { intent: { by: 'mira', action }, signers: [{ admin: 'mira', key }] };
-    applyEntry(fold, { ...entry, record: { outcome: 1, generation: at + 1, digest: bytes(at + 1) } } as Entry, trust);
+export function chainAfter(...steps: Step[]): TestChain {
+  const chain = new TestChain(CHARTER, GOOD);
+  for (const step of steps) {
+    if ('result' in step) chain.result(FIRST, step.result);
+    else if ('stolen' in step) chain.order(step.stolen, { keys: [STOLEN] });
+    else chain.order(step);
   }
-  return new VerifiedSite(trust, { index: steps.length, hash: id(0) }, fold, true);
+  return steps.some((step) => 'stolen' in step) ? chain.order({ 'key.revoke': { admin: 'mira', key: publicOf(STOLEN), reason: 'compromised' } }) : chain;
+}
+
+/** The site lyon after these orders of its owner mira. The generation of each is its number. */
+export const siteAfter = (...steps: Step[]): VerifiedSite => chainAfter(...steps).site();
+
+/** The digest of a step's intent. */
+export const digestOfStep = (action: Action): string => digestNow(INTENT, chainAfter().payload(action));
+
+export const newKey = (): string => base64url(generateKeyPairSync('ed25519').publicKey.export({ type: 'spki', format: 'der' }).subarray(-32));
+
+/** The orders that authorize any number of nodes. */
+export function admitting(nodes: { node: string; host: string }[]): Action[] {
+  const parts = Array.from({ length: Math.ceil(nodes.length / 50) }, (_, at) => nodes.slice(50 * at, 50 * at + 50));
+  return parts.map((part) => ({ 'node.authorize': { nodes: sorted(part.map((one) => ({ ...one, knock: ZERO })), byKey('node')) } }));
 }
 
 export const filled = (site: VerifiedSite, input: FormInput, bundles: Verified['bundles'] = []): FormView =>

@@ -2,8 +2,7 @@
 
 import assert from 'node:assert/strict';
 import test, { type TestContext } from 'node:test';
-import { hasEd25519 } from '../src/signed/ed25519.ts';
-import { generateKeyPair } from '../src/signed/keypair.ts';
+import { generateKeyPair, hasEd25519 } from '../src/signed/keypair.ts';
 
 function failFirst(context: TestContext, failures: number, name: string): () => number {
   const { mock } = context.mock.method(crypto.subtle, 'generateKey');

@@ -9,10 +9,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { AuditExport, IntentView } from '../src/api/schema.ts';
 import type { Verified } from '../src/dialogs/form.ts';
 import { FORMS, fillForm, loadExtra, loadForm, settle } from '../src/dialogs/forms.ts';
-import { base64, base64url, concat, text, unbase64, unbase64url, utf8 } from '../src/signed/bytes.ts';
-import { nextHead, readRecord } from '../src/signed/chain.ts';
+import { base64, base64url, concat, sha256, text, unbase64, unbase64url, utf8 } from '../src/signed/bytes.ts';
+import { readRecord } from '../src/signed/chain.ts';
 import { digest, parseEnvelope, writeEnvelope } from '../src/signed/envelope.ts';
-import type { Handed } from '../src/signed/handed.ts';
 import type { Actions } from '../src/signed/intent.ts';
 import { sentence } from '../src/signed/sentence.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
@@ -22,8 +21,9 @@ import { browserKey } from '../src/state/keys.ts';
 import { draft, send } from '../src/state/sign.ts';
 import { terminal } from '../src/state/terminal.ts';
 import { loadVerified } from '../src/state/verified.ts';
+import { nextHead } from './chain.ts';
 import { ALERT, CASES, type Case } from './lying_door/cases.ts';
-import { alter, BASE, door, HANDED, honest, qb } from './lying_door/door.ts';
+import { alter, backup, BASE, door, honest, qb } from './lying_door/door.ts';
 import { liesIn } from './lying_door/lies.ts';
 import { addSnapshots, CLUSTER_SETUP, compareWithCommands, prepareClusters } from './lying_door/cluster.ts';
 import { ORDER_SETUP } from './lying_door/orders.ts';
@@ -238,20 +238,12 @@ test('a consistent chain without one order is refused', async () => {
   const records = audit.records.slice(0, at);
   for (const view of audit.records.slice(at + 1)) {
     const [bytes, index] = [unbase64(view.record), view.index - 1];
-    const { logTime, digest: body, outcome, generation } = await readRecord(bytes);
-    const head = await nextHead(unbase64url(records.at(-1)?.head ?? '', 32), index, logTime, body, outcome, generation);
+    const { record } = readRecord(view.record);
+    const head = unbase64url(nextHead(records.at(-1)?.head ?? '', { ...record, index }), 32);
     records.push({ ...view, index, head: base64url(head), record: base64(concat(Uint8Array.of(index), bytes.subarray(1, -32), head)) });
   }
   alter('/audit', { ...audit, records, head: records.at(-1)?.head });
   await assert.rejects(loadVerified(await openPage()), /does not lead to the voters' checkpoint/);
-});
-
-/** What `qb portal` hands over of this site, as far as the form for healing reads it. */
-const handedAs = (site: VerifiedSite): Handed => ({
-  anchor: site.anchor, trust: site.trust.heads.at(-1) ?? '', time: site.fold.standing.time, level: 3,
-  nodes: site.nodes.map((node) => ({ ...node, generation: site.fold.generations[node.id] ?? null, is_covered: true })),
-  orders: [{ origin: { digest: site.anchor.hash, keys: [] }, at: 0, is_covered: true, action: { 'heal.set': { budget: 2, cordon_after_s: 3600, replace_after_s: null } } }],
-  revoked: [], clusters: [], released: [], floors: {}, agent_upgrade: null, proposals: [], voters: [], covered_relays: [],
 });
 
 test('after old records are dropped, a browser goes on from what it verified, or signs what needs no history', async (t) => {
@@ -267,7 +259,7 @@ test('after old records are dropped, a browser goes on from what it verified, or
   // Parsed orders have no prototype, and stored ones do.
   const hasSameFold = async () => assert.deepEqual(structuredClone((await loadVerified(await openPage(true))).fold), structuredClone(whole.fold));
   // Damage that leaves valid JSON.
-  for (const [part, damaged] of [['"fold"', '"fole"'], ['"head":"', '"head":"A'], ['"name":"node-2"', '"name":"node-9"']] as const) {
+  for (const [part, damaged] of [['"site"', '"sife"'], ['"head":"', '"head":"A'], ['"site":"A', '"site":"B']] as const) {
     const stored = localStorage.getItem(`qb.verified.4.${audit.site}`) ?? '';
     assert.ok(stored.includes(part), part);
     localStorage.setItem(`qb.verified.4.${audit.site}`, stored.replace(part, damaged));
@@ -275,18 +267,35 @@ test('after old records are dropped, a browser goes on from what it verified, or
   }
   alter('/audit', { ...audit, records: audit.records.slice(5) });
   await hasSameFold();
-  // Another browser has nothing stored, and does not take a door's word for the site.
-  door.handed = handedAs(whole);
-  door.requested.clear();
+  // A new browser, at a door without a signed state.
+  door.state = null;
   const d = await openPage();
   const verified = await loadForm(d, { kind: 'silence', ...ALERT });
-  assert.deepEqual([verified.site.hasHistory, verified.site.anchor, door.requested.has(HANDED + audit.site)], [false, whole.anchor, false]);
+  assert.deepEqual([verified.site.hasHistory, verified.site.anchor], [false, whole.anchor]);
   browserKey.value = { id: 'browser', class: 'browser', pair, public: publicKey } as typeof browserKey.value;
   assert.ok(await signedBy(ofForm(CASES.silence[0]), d, verified));
   await assert.rejects(ofForm(CASES.healing[0]).run(d, verified), /oldest audit records/);
 });
 
-test('under qb portal, dropped records are replaced by what that program verified, and a lie changes nothing', async (t) => {
+test('the head that 0.3.0 stored still exposes another history', async (t) => {
+  const signer = terminal.value;
+  t.after(() => {
+    terminal.value = signer;
+  });
+  terminal.value = null;
+  const { site, records } = honest<AuditExport>('/audit');
+  const visit = async (index: number, head = ''): Promise<VerifiedSite> => {
+    const d = await openPage();
+    const json = JSON.stringify({ epoch: 0, index: 1, chain: { index, head }, fold: {} });
+    localStorage.setItem(`qb.verified.4.${site}`, `${base64url(await sha256(utf8(json)))}\n${json}`);
+    return loadVerified(d);
+  };
+  assert.ok((await visit(3, records[2]?.head)).hasHistory);
+  await assert.rejects(visit(3, records[3]?.head), /differs from the one that this browser verified/);
+  await assert.rejects(visit(records.length + 1, records[3]?.head), /shorter than the one that this browser verified/);
+});
+
+test('under qb portal, dropped records are replaced by the signed state, and a lie changes nothing', async (t) => {
   const [signer, audit, flow] = [terminal.value, honest<AuditExport>('/audit'), ofForm(CASES.healing[0])];
   t.after(() => {
     terminal.value = signer;
@@ -296,7 +305,8 @@ test('under qb portal, dropped records are replaced by what that program verifie
   const whole = await loadForm(d, { kind: 'healing' });
   terminal.value = signer;
   const expected = (await signedBy(flow, d, whole)) ?? assert.fail('an honest door gets no signature');
-  door.handed = handedAs(whole.site);
+  const state = await backup();
+  door.state = state;
   const trimmed = { ...audit, records: audit.records.slice(5) };
   const signs = async (): Promise<string | null> => {
     const page = await openPage(true);
@@ -305,7 +315,12 @@ test('under qb portal, dropped records are replaced by what that program verifie
   alter('/audit', trimmed);
   door.requested.clear();
   assert.equal(await signs(), expected);
-  assert.ok(door.requested.has(HANDED + audit.site), 'the page trusted its storage');
+  assert.ok(door.requested.has('/state'), 'the page trusted its storage');
+  for (let at = 0; at < state.length; at += Math.ceil(state.length / 16)) {
+    door.state = state.map((byte, index) => byte ^ Number(index === at));
+    assert.ok([expected, null].includes(await signs()), `byte ${at} of the state`);
+  }
+  door.state = state;
   for (const key of [...door.requested].filter((one) => door.recorded.has(one))) {
     const lies = [...liesIn(key === '/audit' ? trimmed : honest(key))];
     const stride = QB_LIES === 'all' ? 1 : Math.ceil(lies.length / 3);

@@ -14,14 +14,13 @@ import { SPECS } from '../src/dialogs/orders/form.tsx';
 import { ORDER_NAMES } from '../src/dialogs/orders/schema.ts';
 import { parseDuration, parseTime } from '../src/dialogs/times.ts';
 import { TASK_FORMS } from '../src/pages/tasks/page.tsx';
-import { type Action, ActionForm, type ActionName, type Actions } from '../src/signed/actions.ts';
-import { base64url } from '../src/signed/bytes.ts';
+import type { Action, ActionName, Actions } from '../src/signed/actions.ts';
 import { keyText } from '../src/signed/keytext.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import type { Json } from '../src/signed/strict.ts';
+import type { VerifiedSite } from '../src/signed/site.ts';
 import type { Presets } from '../src/state/app.ts';
+import { differenceOf } from '../src/state/differences/all.ts';
 import { COMMANDS, formOfCommand } from '../src/state/remedies.ts';
-import { filled, id, siteAfter } from './history.ts';
+import { admitting, chainAfter, digestOfStep, filled, id, newKey, siteAfter } from './history.ts';
 
 const HOUR = 3_600_000;
 const POLICY = { owners_needed: 2, cosigned: ['node.revoke'], anchor_max_age_ms: 24 * HOUR, voters: 'all' as const, browser_actions: ['node.label'] };
@@ -38,7 +37,8 @@ function lyon(...more: Parameters<typeof siteAfter>): VerifiedSite {
     ...(['agent.upgrade', 'token.mint', 'alert.silence', 'alert.channel.set', 'backup.target.set', 'node.maintain'] as const).map((name) => ({ [name]: EXAMPLES[name] }) as Action),
     ...more,
   );
-  site.fold.standing.time = 77;
+  // A site at which single labels cannot be changed yet.
+  Object.assign(site.fold, { time: 77, acceptsFields: false });
   const joined = EXAMPLES['fleet.join'];
   Object.assign(site.trust, {
     name: 'lyon',
@@ -76,7 +76,7 @@ const SIGNED: { [N in ActionName]?: [Presets, Actions[N], string?] } = {
   ],
   'token.revoke': [{ token: keyText(EXAMPLES['token.mint'].token) }, { token: EXAMPLES['token.mint'].token }],
   'agent.upgrade': [{ bundle: id(31), first: 'node-255\nnode-1' }, { bundle: id(31), version: '0.3.0', first: [id(1), id(255)], batch: 1 }],
-  'agent.upgrade.stop': [{}, { upgrade: id(6) }],
+  'agent.upgrade.stop': [{}, { upgrade: digestOfStep({ 'agent.upgrade': EXAMPLES['agent.upgrade'] }) }],
   'cluster.label': [
     { cluster: 'shop', node: 'node-2', taints: 'gpu:NoSchedule', remove: 'a' },
     { cluster: 'shop', node: id(2), host: 'node-2', labels: [{ key: 'b', value: '2' }], taints: [{ key: 'gpu', effect: 'NoSchedule', value: '' }] },
@@ -141,7 +141,7 @@ test('each form from a schema signs what was typed, and a destructive one only a
     const site = order.startsWith('cluster.group.') ? lyon({ 'cluster.group.set': { ...EXAMPLES['cluster.group.set'], cluster: 'shop' } }) : lyon();
     const { change, blocked } = view(order, fields, phrase, site);
     assert.deepEqual([change?.action, blocked], [{ [order]: body }, null]);
-    ActionForm.check(change?.action as Json, order);
+    assert.doesNotThrow(() => chainAfter().payload(change?.action as Action), order);
     assert.equal(view(order, fields, 'nice/shop', site).blocked, phrase ? `Type ${phrase} to confirm.` : null);
     assert.doesNotMatch(html(view(order, {})), /aria-invalid="true"|undefined/, `${order} opens with an error`);
   }
@@ -187,7 +187,7 @@ test('orders have the preconditions and the differences of their commands', () =
   assert.equal(view('node.revoke', { node: 'node-1' }, 'lyon/node-1').blocked, 'Type lyon/shop to confirm.', 'the cluster ends with it');
   const { change, command } = view('policy.set', { cosigned: '' });
   assert.equal(command, 'qb policy set --cosigned none');
-  assert.deepEqual(lyon().difference(change?.action ?? assert.fail()), [{ field: 'further orders that need approval', old: 'node.revoke', new: undefined }]);
+  assert.deepEqual(differenceOf(lyon(), change?.action ?? assert.fail()), [{ field: 'further orders that need approval', old: 'node.revoke', new: undefined }]);
   assert.deepEqual(view('recovery.set', { threshold: '' }).change?.action, { 'recovery.set': { recovery: null } });
   assert.equal(view('alert.silence', { reason: "it's $(x)" }).command, "qb alert silence --for 240m --reason 'it'\\''s $(x)'");
   const detach = filled(lyon(), { kind: 'detach', cluster: 'shop', nodes: [{ id: id(2), name: 'node-2' }], drain: { force: 'true' } });
@@ -197,7 +197,7 @@ test('orders have the preconditions and the differences of their commands', () =
 test('current values are preset, unless a compromised key set them or the history is gone', () => {
   assert.match(html(view('node.ntp', { node: 'node-2' })), /z.example\na.example/);
   assert.doesNotMatch(html(view('node.ntp', { node: 'node-2' }, '', lyon({ stolen: { 'node.ntp': { node: id(2), servers: ['evil.example'] } } }))), /\.example/);
-  const trimmed = new VerifiedSite(lyon().trust, lyon().anchor, siteAfter().fold, false);
+  const trimmed = Object.assign(lyon(), { fold: siteAfter().fold, hasHistory: false });
   assert.match(view('node.ntp', { node: 'node-2' }, '', trimmed).blocked ?? '', /oldest audit records/);
   assert.ok(view('policy.set', { owners_needed: '1' }, '', trimmed).change);
 });
@@ -208,8 +208,9 @@ test("a token's secret is neither signed nor shown", () => {
 });
 
 test('among 1,000 nodes few are drawn, the chosen one first, and namesakes need their fingerprints', () => {
-  const key = (n: number): string => base64url(new Uint8Array(new Uint16Array(16).fill(n + 2_000).buffer));
-  const site = lyon({ 'node.authorize': { nodes: Array.from({ length: 1_000 }, (_, n) => ({ node: key(n), host: `m${n % 999}`, knock: id(0) })) } });
+  const keys = Array.from({ length: 1_000 }, newKey);
+  const key = (n: number): string => keys[n] ?? '';
+  const site = lyon(...admitting(keys.map((node, n) => ({ node, host: `m${n % 999}` }))));
   const rows = html(view('node.ntp', { node: 'm900' }, '', site)).split('<li').slice(1);
   assert.deepEqual([rows.length, rows[0]?.includes('m900')], [80, true]);
   assert.equal(view('node.ntp', { node: 'm0' }, '', site).change, null);

@@ -4,21 +4,24 @@ import './window.ts';
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import type { IntentView } from '../src/api/schema.ts';
-import type { Entry } from '../src/signed/chain.ts';
-import { applyEntry, emptyFold, KEPT_OUTCOMES, type RecordedOutcome } from '../src/signed/fold.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import type { Trust } from '../src/signed/trust.ts';
+import type { Action } from '../src/signed/actions.ts';
+import type { RecordedOutcome } from '../src/signed/fold.ts';
 import { withOutcome } from '../src/state/outcomes.ts';
-import { bytes, id } from './history.ts';
+import { ACCEPTED, digestNow, PENDING, REJECTED, TICK } from './chain.ts';
+import { chainAfter, digestOfStep } from './history.ts';
 
-const [ACCEPTED, PENDING, REJECTED] = [1, 2, 3];
+/** The order with this number. */
+const backup = (n: number): Action => ({ 'cluster.backup': { cluster: `c${n}` } });
+const id = (n: number): string => digestOfStep(backup(n));
 
 /** The outcomes after these records, each the number of an order and its outcome, with a checkpoint at record `attested`. */
 function outcomes(records: [order: number, outcome: number][], attested = records.length): Map<string, RecordedOutcome> {
-  const [fold, trust] = [emptyFold(), { admins: new Map() } as Trust];
-  for (const [at, [order, outcome]] of records.entries())
-    applyEntry(fold, { record: { index: at + 1, logTime: 7, digest: bytes(order), outcome, generation: 0, kind: 'intent' } } as Entry, trust);
-  return new VerifiedSite(trust, { index: records.length, hash: id(0) }, fold, true, attested).attestedOutcomes();
+  const chain = chainAfter();
+  for (const [order, outcome] of records) {
+    if (outcome === 0) chain.record('tick', Uint8Array.of(order), digestNow(TICK, Uint8Array.of(order)), 0);
+    else chain.order(backup(order), { outcome });
+  }
+  return chain.site(attested).attestedOutcomes();
 }
 
 test('the last record of an order decides, but an accepted order stays accepted', () => {
@@ -33,7 +36,7 @@ test('a record after the checkpoint proves no outcome', () => {
 
 test('only the latest outcomes are stored', () => {
   const known = outcomes(Array.from({ length: 200 }, (_, n) => [n, ACCEPTED]));
-  assert.deepEqual([known.size, known.has(id(0)), known.has(id(199))], [KEPT_OUTCOMES, false, true]);
+  assert.deepEqual([known.size, known.has(id(0)), known.has(id(199))], [128, false, true]);
 });
 
 test("the chain gives the outcome, whatever the relay claims; the relay's claim gives only the progress", () => {

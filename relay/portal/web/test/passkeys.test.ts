@@ -14,7 +14,7 @@ import { verify } from '../src/signed/verify.ts';
 import { whyNoPasskey } from '../src/state/keys.ts';
 import { create, discover, sign } from '../src/state/webauthn.ts';
 
-const DIGEST = new Uint8Array(32).fill(7);
+const PAYLOAD = utf8('{}');
 const { QB_VECTORS = '' } = process.env;
 
 function answerWith(credentials: object): void {
@@ -25,6 +25,7 @@ function answerWith(credentials: object): void {
 function plugIn({ flags = 5, extra = '' } = {}): void {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const rawId = Uint8Array.of(1);
+  Object.assign(globalThis, { location: new URL('https://relay.example') });
   answerWith({
     create: async () => ({ rawId, response: { getPublicKeyAlgorithm: () => -7, getPublicKey: () => publicKey.export({ type: 'spki', format: 'der' }) } }),
     get: async ({ publicKey: { challenge } }: { publicKey: { challenge: Bytes } }) => {
@@ -39,12 +40,12 @@ function plugIn({ flags = 5, extra = '' } = {}): void {
 test('only unaltered assertions of the document are valid', async () => {
   const file = readFileSync(QB_VECTORS.replace('vectors.json', 'passkeys.json'), 'utf8');
   for (const { name, valid, key, sig } of JSON.parse(file) as { name: string; valid: boolean; key: string; sig: string }[]) {
-    const holds = (bytes: Bytes): Promise<boolean> => verify('passkey', key, INTENT, utf8('{}'), bytes);
+    const holds = (bytes: Bytes): boolean => verify('passkey', key, INTENT, utf8('{}'), bytes);
     const bytes = unbase64(sig);
-    assert.equal(await holds(bytes), valid, name);
+    assert.equal(holds(bytes), valid, name);
     for (const at of name.endsWith('plain') ? bytes.keys() : []) {
       const altered = bytes.map((byte, index) => byte ^ Number(index === at));
-      assert.deepEqual([await holds(altered), await holds(bytes.slice(0, at))], [false, false], `${name}, byte ${at}`);
+      assert.deepEqual([holds(altered), holds(bytes.slice(0, at))], [false, false], `${name}, byte ${at}`);
     }
   }
 });
@@ -52,7 +53,7 @@ test('only unaltered assertions of the document are valid', async () => {
 test('another browser finds the public key from two assertions', async () => {
   for (let round = 0; round < 16; round++) {
     plugIn();
-    assert.deepEqual((await sign(await discover(), DIGEST)).credential, (await create('mira')).credential);
+    assert.deepEqual((await sign(await discover(), INTENT, PAYLOAD)).credential, (await create('mira')).credential);
   }
 });
 
@@ -64,9 +65,9 @@ test('DER with a short r and a padded high s is converted, and a truncated one i
 
 test('a signature that a site would refuse is not sent', async () => {
   plugIn({ flags: 1 });
-  await assert.rejects(sign(await discover(), DIGEST), /without a PIN/);
+  await assert.rejects(sign(await discover(), INTENT, PAYLOAD), /without a PIN/);
   plugIn({ extra: 'x'.repeat(300) });
-  await assert.rejects(sign(await discover(), DIGEST), /sites accept 512/);
+  await assert.rejects(sign(await discover(), INTENT, PAYLOAD), /sites accept 512/);
 });
 
 test('a failed prompt says why', async () => {

@@ -5,18 +5,20 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { fillForm } from '../src/dialogs/forms.ts';
 import type { PeopleInput } from '../src/dialogs/people/forms.ts';
-import type { Actions, KeyClass, NewKey } from '../src/signed/actions.ts';
-import { emptyFold } from '../src/signed/fold.ts';
+import type { Action, KeyClass, NewKey } from '../src/signed/actions.ts';
+import { text, utf8 } from '../src/signed/bytes.ts';
 import { keyWords } from '../src/signed/keytext.ts';
-import { Members } from '../src/signed/members.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import type { Trust } from '../src/signed/trust.ts';
+import { SiteReader } from '../src/signed/reader.ts';
+import { charterOf, envelopeOf, secretOf, TestChain, trustAfter } from './chain.ts';
+import { publicOf } from './cluster/signed.ts';
 import { id } from './history.ts';
+import { FIRST } from './ids.ts';
 
 const key = (n: number, keyClass: KeyClass = 'cli'): NewKey => ({ key: id(n), class: keyClass, expires_ms: null });
 const words = (n: number): string => keyWords(id(n)).join(' ');
-const founded = (): Members => new Members([{ admin: 'mira', name: 'Mira', keys: [key(1)] }], null);
-const site = new VerifiedSite(founded() as unknown as Trust, { index: 0, hash: id(0) }, emptyFold(), false);
+const RECOVERY = secretOf(7);
+const founded = (): TestChain => new TestChain(charterOf([FIRST], { recovery: { threshold: 1, keys: [publicOf(RECOVERY)] } }), FIRST);
+const site = SiteReader.withoutHistory(founded().first, { index: 0, hash: id(0) });
 const request = (admin: string, n: number, keyClass: string) => ({ admin, key: id(n), class: keyClass, words: words(n) });
 const loaded = [request('ana', 2, 'passkey'), request('ana', 3, 'passkey'), request('ana', 4, 'browser'), request('ana', 5, 'cli'), request('mira', 6, 'passkey')];
 const filled = (input: PeopleInput) => fillForm(input, { site, loaded, bundles: [], observed: [], planned: [], opened: 1_000, edit: () => undefined });
@@ -60,8 +62,8 @@ test('a form says why it cannot sign', () => {
 });
 
 test('a generation counts each change, and continues after a removal or a recovery', () => {
-  const members = founded();
-  const steps: Partial<Actions>[] = [
+  const chain = founded();
+  const steps: Action[] = [
     { 'admin.add': { admin: 'ana', name: 'Ana', role: 'viewer', keys: [key(2), key(3)] } },
     { 'admin.role': { admin: 'ana', role: 'operator' } },
     { 'key.add': { admin: 'ana', key: key(4) } },
@@ -69,11 +71,9 @@ test('a generation counts each change, and continues after a removal or a recove
     { 'admin.remove': { admin: 'ana', reason: 'retired' } },
     { 'admin.add': { admin: 'ana', name: 'Ana', role: 'viewer', keys: [key(5)] } },
   ];
-  const seen = steps.map((step) => {
-    members.apply(step, 0);
-    return members.admins.get('ana')?.generation;
-  });
+  const seen = steps.map((step) => chain.order(step).site().trust.admins.get('ana')?.generation);
   assert.deepEqual(seen, [1, 2, 3, 4, undefined, 6]);
-  members.replaceOwners([{ admin: 'mira', name: 'Mira', keys: [key(6)] }], null);
-  assert.equal(members.admin('mira').generation, 3);
+  const recovery = { v: 1, site: chain.first.site, trust: chain.first.heads[0], owners: [{ admin: 'mira', name: 'Mira', keys: [key(6)] }], recovery: null, issued_ms: 0 };
+  const envelope = text(envelopeOf('application/vnd.qb.trust-recover.v1+json', utf8(JSON.stringify(recovery)), [RECOVERY]));
+  assert.equal(trustAfter(chain.charter, [{ index: 1, log_time: 0, envelope }]).admins.get('mira')?.generation, 3);
 });

@@ -3,12 +3,15 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import type { ClusterView, Event, IntentView, NodeView, PackagesView, PackageView } from '../src/api/schema.ts';
+import { verb } from '../src/dialogs/verb.ts';
+import { PORTAL_SET } from '../src/signed/actions.ts';
 import { base64url, text, unbase64, unbase64url, utf8 } from '../src/signed/bytes.ts';
-import { actionName, parseIntent, PORTAL_SET, toPayload, type Action, type Intent, url } from '../src/signed/intent.ts';
+import { actionName, parseIntent, toPayload, type Action, type Intent } from '../src/signed/intent.ts';
+import { isUrl } from '../src/signed/named.ts';
 import { isName, labelFault, newUlid, siteText } from '../src/signed/names.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
-import { list, sentence, verb } from '../src/signed/sentence.ts';
-import { chosen, readEndpoints, settingsFault, settingsFlags, settingsText, type Settings } from '../src/signed/settings.ts';
+import { list, sentence } from '../src/signed/sentence.ts';
+import { chosen, readEndpoints, settingsFault, settingsFlags, type Settings } from '../src/signed/settings.ts';
 import { isPlain, visible } from '../src/signed/strict.ts';
 import { age, clock, duration, hashGroups, plural, rfc3339, size, thousands } from '../src/state/format.ts';
 import { nodeFilter } from '../src/state/filter.ts';
@@ -17,9 +20,9 @@ import { clusterOf, moverOf } from '../src/state/orders.ts';
 import { tracks } from '../src/state/timeline.ts';
 import { lines } from '../src/ui/text.ts';
 import { EventLines } from '../src/state/lines.ts';
+import { id as key } from './ids.ts';
 
 const NB = '\u00a0';
-const key = (n: number): string => base64url(new Uint8Array(32).fill(n));
 const names = { host: (id: string): string | null => (id === key(1) ? 'lyon-r1-01' : null) };
 
 const intent = (action: Action, expect: Intent['expect'] = []): Intent => ({
@@ -105,7 +108,7 @@ test('labels of Kubernetes are refused, but for those that it leaves to people',
   const taken = ['topology.kubernetes.io/zone', 'node-restriction.kubernetes.io/tenant', 'a.node-restriction.kubernetes.io/b'];
   const refused = ['kubernetes.io/os', 'node-role.kubernetes.io/worker', 'topology.kubernetes.io/rack', 'anode-restriction.kubernetes.io/b'];
   for (const k of taken) assert.ok(toPayload(labelled(k)), k);
-  for (const k of refused) assert.throws(() => toPayload(labelled(k)), /Kubernetes keeps/, k);
+  for (const k of refused) assert.throws(() => toPayload(labelled(k)), /reserved for Kubernetes/, k);
 });
 
 test('sentences are made from the action, and buttons name verb and count', () => {
@@ -120,7 +123,7 @@ test('settings of a cluster: what differs is written, what cannot be is named', 
   assert.equal(chosen({ pods: '10.244.0.0/16', services: '10.96.0.0/16', endpoints: [], port: 6443 }), undefined);
   const all: Settings = { pods: '10.8.0.0/20', services: '172.16.0.0/12', endpoints: ['k8s.example.com', '203.0.113.9'], port: 8443, cni: 'none' };
   assert.deepEqual(chosen(all), all);
-  assert.equal(settingsText(all), 'pods 10.8.0.0/20, services 172.16.0.0/12, API at k8s.example.com:8443 and 203.0.113.9, a pod network by add-on');
+  assert.equal(sentence({ 'cluster.create': { cluster: 'c', driver: 'kubeadm', version: '1.36.2', bundle: key(4), settings: chosen(all) ?? {} } }, names), 'create cluster c (kubeadm 1.36.2), pods 10.8.0.0/20, services 172.16.0.0/12, API at k8s.example.com:8443 and 203.0.113.9, a pod network by add-on');
   assert.equal(settingsFlags(all), ' --pods 10.8.0.0/20 --services 172.16.0.0/12 --endpoint k8s.example.com:8443 --endpoint 203.0.113.9 --cni none');
   const create: Action = { 'cluster.create': { cluster: 'c', driver: 'kubeadm', version: '1.36.2', bundle: key(4), settings: { endpoints: ['a'] } } };
   assert.equal(sentence(create, names), 'create cluster c (kubeadm 1.36.2), API at a');
@@ -151,7 +154,7 @@ test('bytes have one text form', () => {
   assert.throws(() => unbase64('AB=='));
   assert.throws(() => unbase64('A-__'));
   assert.throws(() => unbase64url(`${'A'.repeat(42)}B`, 32));
-  assert.equal(unbase64url(key(1), 32)[31], 1);
+  assert.equal(unbase64url(base64url(new Uint8Array(32).fill(1)), 32)[31], 1);
 });
 
 test('names and labels', () => {
@@ -216,9 +219,9 @@ test('the timeline: ran, waited, runs', () => {
 });
 
 test('addresses of relays, as Rust takes them', () => {
-  for (const good of ['https://relay.example', 'https://[::1]:8443/x', 'http://localhost', 'http://localhost:18554', 'http://127.0.0.1:1/a']) url.check(good, good);
+  for (const good of ['https://relay.example', 'https://[::1]:8443/x', 'http://localhost', 'http://localhost:18554', 'http://127.0.0.1:1/a']) assert.ok(isUrl(good), good);
   for (const bad of ['https://', 'https:///x', 'https://:1', 'http://relay.example', 'http://localhost.example', 'https://a@b', 'https://a?b'])
-    assert.throws(() => url.check(bad, bad), bad);
+    assert.ok(!isUrl(bad), bad);
 });
 
 test('packages: the one for the machine, where it lies, and why nobody knocks', () => {

@@ -6,8 +6,7 @@ import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
 import { Rollouts } from '../src/pages/rollouts/page.tsx';
-import { base64url, compare, utf8 } from '../src/signed/bytes.ts';
-import { partHash } from '../src/signed/fleet/derived.ts';
+import { base64url, compare, sha256, utf8 } from '../src/signed/bytes.ts';
 import type { Body } from '../src/signed/fleet/entry.ts';
 import { orderSentence } from '../src/signed/fleet/ordername.ts';
 import { verifyParts } from '../src/signed/fleet/waves.ts';
@@ -22,6 +21,7 @@ import { NOW, Person, TestFleet, ZERO } from './fleet/documents.ts';
 import recorded from './fleet/parts.json';
 
 /** Two sites in each of two waves. */
+const partHash = (kind: 'piece' | 'leaf' | 'node', ...parts: Uint8Array[]) => sha256(utf8(`qb/part-${kind}/1\0`), ...parts);
 const NAMES = ['lyon', 'nice', 'oslo', 'pau'];
 const ROLLOUT = { waves: [2, 2].map((sites) => ({ sites, root: ZERO })), soak_ms: 1, deadline_ms: 1, max_failures: 0, window: '' };
 
@@ -92,7 +92,7 @@ test('a relay cannot move a site to another wave, or leave it out', async () => 
   const { root, parts } = recorded;
   assert.deepEqual([...(await verifyParts(JSON.stringify(parts), root)).waves.values()].sort(), [1, 2]);
   for (const lie of [{ pieces: [...parts.pieces].reverse() }, { leaves: parts.leaves.slice(0, -1) }, { leaves: [] }, { pieces: [] }])
-    await assert.rejects(verifyParts(JSON.stringify({ ...parts, ...lie }), root), /other sites|malformed/);
+    await assert.rejects(verifyParts(JSON.stringify({ ...parts, ...lie }), root), /other sites|not valid/);
 });
 
 test('an incomplete form never becomes a wider change', () => {
@@ -116,7 +116,7 @@ test('a failed order is critical until the site has applied the same steps', asy
 });
 
 test('an order without common steps is named by the verified steps of its sites', async () => {
-  const steps = [{ authorize: { token: ZERO, hosts: ['h1'] } }, { do: { 'heal.pause': { paused: true } } }, { 'rotate-key': { cluster: 'shop' } }, { newer: {} }];
+  const steps = [{ authorize: { token: new Person('token').key, hosts: ['h1'] } }, { do: { 'heal.pause': { paused: true } } }, { 'rotate-key': { cluster: 'shop' } }, { newer: {} }];
   const pieces = [{ steps: [] }, ...steps].map((piece) => JSON.stringify(piece));
   const leaves = [[], [0, 1, 2], [0, 2, 3, 4]].map((own, at): [string, number[]] => [String(recorded.parts.leaves[at]?.[0]), own]);
   const ids = leaves.map(([site]) => siteBytes(site) ?? assert.fail());

@@ -8,12 +8,10 @@ import { drawnNodes } from '../src/dialogs/nodelist.tsx';
 import { utf8 } from '../src/signed/bytes.ts';
 import { INTENT } from '../src/signed/dsse.ts';
 import { parseEnvelope } from '../src/signed/envelope.ts';
-import { emptyFold } from '../src/signed/fold.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
 import { visibleIn } from '../src/signed/strict.ts';
-import type { Trust } from '../src/signed/trust.ts';
 import { Resource, SiteData } from '../src/state/data.ts';
 import { follow } from '../src/state/live.ts';
+import { chainAfter } from './history.ts';
 
 test('users of a list share a request, but a load gets a newer answer', async (t) => {
   let asked = 0;
@@ -75,7 +73,7 @@ test('a form draws the first nodes and every chosen one, whatever is searched', 
 });
 
 test('a site is verified again for a new head, and for a checkpoint that covers more of it', () => {
-  const site = (attested: number) => new VerifiedSite({} as Trust, { index: 7, hash: 'head' }, emptyFold(), true, attested);
+  const site = (attested: number) => Object.assign(chainAfter().site(attested), { anchor: { index: 7, hash: 'head' } });
   assert.deepEqual([site(7).isAttestedAt('head'), site(7).isAttestedAt('later'), site(6).isAttestedAt('head')], [true, false, false]);
 });
 

@@ -2,27 +2,28 @@
 
 import './window.ts';
 import assert from 'node:assert/strict';
-import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
+import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
 import type { SsoInput } from '../src/dialogs/sso/forms.tsx';
 import type { SsoKey, SsoProvider } from '../src/signed/actions.ts';
-import { base64url, type Bytes, concat, text, unbase64, unbase64url, utf8 } from '../src/signed/bytes.ts';
-import { Chain } from '../src/signed/chain.ts';
-import { digestOf, INTENT, pae } from '../src/signed/dsse.ts';
-import { parseEnvelope, type Signature, writeEnvelope } from '../src/signed/envelope.ts';
-import { applyEntry, emptyFold } from '../src/signed/fold.ts';
-import { type Action, toPayload } from '../src/signed/intent.ts';
-import { newUlid, siteBytes } from '../src/signed/names.ts';
+import { base64url, type Bytes, text, unbase64, utf8 } from '../src/signed/bytes.ts';
+import { digestOf, INTENT } from '../src/signed/dsse.ts';
+import { parseEnvelope, writeEnvelope } from '../src/signed/envelope.ts';
+import type { Action } from '../src/signed/intent.ts';
+import { Refusal } from '../src/signed/module.ts';
 import { proposalsOf } from '../src/signed/proposals.ts';
+import { SiteReader } from '../src/signed/reader.ts';
 import { whyNotSign } from '../src/signed/rights.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
-import { VerifiedSite } from '../src/signed/site.ts';
-import { LoginError, nonceOf, readCredential, signWith, verifyToken } from '../src/signed/sso/credential.ts';
+import type { VerifiedSite } from '../src/signed/site.ts';
+import { type Credential, loginSigner, nonceOf, personOf, readCredential, signWith } from '../src/signed/sso/credential.ts';
 import { parseJwks } from '../src/signed/sso/jwks.ts';
 import { authorLabel } from '../src/signed/sso/names.ts';
-import { Trust } from '../src/signed/trust.ts';
+import { differenceOf } from '../src/state/differences/all.ts';
 import { isSsoStep } from '../src/state/sso/login.ts';
+import { ACCEPTED, cliKey, recordText, REJECTED, secretOf, TestChain, trustAfter, ZERO } from './chain.ts';
+import { publicOf as publicKeyOf } from './cluster/signed.ts';
 import { filled } from './history.ts';
 
 interface Golden {
@@ -40,14 +41,10 @@ const golden = JSON.parse(file('sso.json')) as Golden;
 const CHARTER = text(unbase64(golden.charter));
 const ISSUER = 'https://login.example';
 const NOW = 1_800_000_000_000;
-const HOUR = 3_600_000;
 /** The seeds of the model's tests. */
 const [OLGA, ANA, RITA] = [1, 61, 66];
 
-const pkcs8 = (seed: number): Buffer => Buffer.concat([Buffer.from('302e020100300506032b657004220420', 'hex'), Buffer.alloc(32, seed)]);
-const secretOf = (seed: number): KeyObject => createPrivateKey({ key: pkcs8(seed), format: 'der', type: 'pkcs8' });
-const publicOf = (seed: number): string => createPublicKey(secretOf(seed)).export({ format: 'jwk' }).x ?? '';
-const varint = (n: number): number[] => (n < 128 ? [n] : [(n % 128) | 128, ...varint(Math.floor(n / 128))]);
+const publicOf = (seed: number): string => publicKeyOf(secretOf(seed));
 
 function keysOf(jwks: string): SsoKey[] {
   const keys = parseJwks(jwks);
@@ -55,18 +52,14 @@ function keysOf(jwks: string): SsoKey[] {
 }
 
 /** A record as a door sends it. A refusal's reason is not chained, and is left out. */
-function recordBytes({ index, log_time: time, kind, digest, outcome, head, body }: Golden['records'][number]): Bytes {
-  const generation = (outcome as { accepted?: { generation: number } } | null)?.accepted?.generation;
-  const said = outcome === null ? [0] : generation === undefined ? [1, 2, 0] : [1, 0, ...varint(generation)];
-  const bytes = unbase64(body);
-  const tag = ['intent', 'approval', 'node_command', 'tick'].indexOf(kind);
-  return concat(Uint8Array.from([...varint(index), ...varint(time), ...unbase64url(digest, 32), ...said, tag, ...varint(bytes.length)]), bytes, unbase64url(head, 32));
-}
-
-async function goldenSite(): Promise<[VerifiedSite, Chain]> {
-  const [chain, fold] = [await Chain.begin(golden.site, CHARTER), emptyFold()];
-  for (const record of golden.records) applyEntry(fold, await chain.step(recordBytes(record)), chain.trust);
-  return [new VerifiedSite(chain.trust, { index: chain.index, hash: base64url(chain.head) }, fold, true), chain];
+function goldenSite(): [VerifiedSite, SiteReader] {
+  const reader = SiteReader.begin(trustAfter(CHARTER));
+  const records = golden.records.map(({ index, log_time: logTime, kind, digest, outcome, head, body }) => {
+    const generation = (outcome as { accepted?: { generation: number } } | null)?.accepted?.generation;
+    return recordText({ index, logTime, digest, outcome: outcome === null ? 0 : generation === undefined ? REJECTED : ACCEPTED, generation: generation ?? 0 }, kind, unbase64(body), head);
+  });
+  reader.apply(records, ZERO);
+  return [reader.site(), reader];
 }
 
 const signing = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -88,48 +81,36 @@ async function credentialWith(changes: object = {}, header: object = {}, key = s
   return readCredential(publicOf(ANA), `${signed}.${base64url(sign('sha256', utf8(signed), { key, dsaEncoding: 'ieee-p1363' }))}`);
 }
 
-const payloadOf = (trust: Trust, by: string, action: Action): Bytes =>
-  toPayload({ v: 1, site: trust.site, id: newUlid(NOW), by, issued_ms: NOW, expires_ms: NOW + HOUR, anchor: { index: 0, hash: trust.heads[0] ?? '' }, expect: [{ object: 'trust', hash: trust.heads.at(-1) ?? '' }], action });
-const lineOf = (trust: Trust, payload: Bytes, signatures: Signature[]) => ({ index: trust.heads.length, log_time: NOW, envelope: text(writeEnvelope({ type: INTENT, payload, signatures })) });
-
-/** Appends an order that these keys signed. */
-function append(trust: Trust, action: Action, by = 'olga', seeds = [OLGA]): Promise<void> {
-  const payload = payloadOf(trust, by, action);
-  return trust.step(lineOf(trust, payload, seeds.map((seed) => ({ keyid: `ed25519:${publicOf(seed)}`, sig: new Uint8Array(sign(null, pae(INTENT, payload), secretOf(seed))) }))));
-}
-
-async function trusting(): Promise<Trust> {
-  const trust = await Trust.begin(CHARTER);
-  await append(trust, { 'sso.set': { provider: PROVIDER, keys: keysOf(JWKS) } });
-  return trust;
-}
-
-const codeOf = (attempt: Promise<unknown>): Promise<string> => attempt.then(() => 'ok', (e: unknown) => (e instanceof LoginError ? e.code : Promise.reject(e)));
+const trusting = (keys = JWKS, provider = PROVIDER): TestChain => new TestChain(CHARTER, secretOf(OLGA), 'olga', NOW).order({ 'sso.set': { provider, keys: keysOf(keys) } });
+const codeOf = (attempt: Promise<unknown>): Promise<string | null> => attempt.then(() => 'ok', (e: unknown) => (e instanceof Refusal ? e.code : Promise.reject(e)));
+/** The code with which the site refuses a login, or `ok`. */
+const codeAt = (chain: TestChain, login: Promise<Credential>, now = NOW) => codeOf(login.then((made) => personOf(chain.site().trust, made, now)));
 
 test("the model's history verifies, with the same names, nonces and head", async () => {
-  const [site, chain] = await goldenSite();
+  const [site, reader] = goldenSite();
   const [ana, vic, rita] = golden.people;
   assert.equal(site.trust.heads.at(-1), golden.trust_head);
   assert.deepEqual(site.fold.ssoPeople.map(({ admin, username }) => [admin, username]), [[rita, 'rita@example.com'], [vic, 'vic@example.com'], [ana, 'ana@example.com']]);
-  assert.deepEqual([await nonceOf(golden.nonces.key), await nonceOf(golden.nonces.key, siteBytes(golden.site) ?? assert.fail())], [golden.nonces.any, golden.nonces.site]);
+  assert.equal(await nonceOf(golden.nonces.key), golden.nonces.any);
   assert.ok(site.isHeld({ digest: '', keys: [publicOf(ANA)] }));
   // Its login ended with the provider's key, and the proposal stays open.
-  assert.deepEqual(proposalsOf(site, chain.logTime).map(({ by, state, login }) => [by, state, login?.role]), [[vic, 'open', 'viewer']]);
-  assert.deepEqual((await Chain.resume(golden.site, chain.save())).trust.sso?.subjects, ['group-boss', 'group-devs', 'group-ops']);
+  assert.deepEqual(proposalsOf(site, site.fold.time).map(({ by, state, login }) => [by, state, login?.role]), [[vic, 'open', 'viewer']]);
+  assert.deepEqual(SiteReader.resume(reader.save()).site().trust.sso?.subjects, ['group-boss', 'group-devs', 'group-ops']);
   assert.deepEqual([ana, 'sso-keys', 'sso-admin'].map(authorLabel), ['ana (single sign-on)', "The site's machines", 'sso-admin']);
 });
 
 test('RS256 tokens of OpenSSL verify only unaltered', async () => {
-  const keys = keysOf(file('sso-rs256.json'));
+  const chain = trusting(file('sso-rs256.json'));
   for (const token of (JSON.parse(file('sso-rs256.json')) as { tokens: string[] }).tokens) {
-    const credential = await readCredential(publicOf(RITA), token);
-    assert.equal(await codeOf(verifyToken(credential, keys)), 'ok');
-    assert.equal(await codeOf(verifyToken({ ...credential, token: `e${token}` }, keys)), 'sso_signature');
+    const { iat } = JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString());
+    const altered = token.replace(/.(?=.{8}$)/, (letter) => (letter === 'A' ? 'B' : 'A'));
+    assert.equal(await codeAt(chain, readCredential(publicOf(RITA), token), iat * 1_000), 'ok');
+    assert.equal(await codeAt(chain, readCredential(publicOf(RITA), altered), iat * 1_000), 'sso_signature');
   }
 });
 
 test('a token counts only with the right issuer, key, client, time and group', async () => {
-  const sso = (await trusting()).sso ?? assert.fail();
+  const chain = trusting();
   const seconds = NOW / 1_000;
   const cases: [string, object, object?, KeyObject?][] = [
     ['ok', { aud: ['other', 'qb-cli'], azp: 'qb-cli' }],
@@ -154,48 +135,53 @@ test('a token counts only with the right issuer, key, client, time and group', a
     ['sso_no_group', { email: 'boss@example.com', groups: 'other' }],
     ['sso_too_many_groups', { groups: undefined, _claim_names: { groups: 'src1' } }],
   ];
-  for (const [code, ...how] of cases) assert.equal(await codeOf(credentialWith(...how).then((made) => sso.person(made, NOW))), code, JSON.stringify(how).slice(0, 100));
-  const { admin, role, class: keyClass } = await sso.person(await credentialWith(), NOW);
+  for (const [code, ...how] of cases) assert.equal(await codeAt(chain, credentialWith(...how)), code, JSON.stringify(how).slice(0, 100));
+  const { admin, role, class: keyClass } = personOf(chain.site().trust, await credentialWith(), NOW);
   assert.deepEqual([admin, role, keyClass], [golden.people[0].replace('ana', 'ana-ruiz'), 'operator', 'browser']);
 });
 
 test("the page's own signature verifies for its document, within the browser policy, until it is revoked", async () => {
-  const trust = await trusting();
-  const secret = await crypto.subtle.importKey('pkcs8', new Uint8Array(pkcs8(ANA)), 'Ed25519', false, ['sign']);
+  const chain = trusting();
+  const { trust } = chain.site();
+  const secret = await crypto.subtle.importKey('pkcs8', new Uint8Array(secretOf(ANA).export({ type: 'pkcs8', format: 'der' })), 'Ed25519', false, ['sign']);
   const credential = await credentialWith();
-  const who = trust.sso?.ownSigner(credential, NOW);
+  const who = loginSigner(trust, credential, NOW);
   assert.ok(typeof who === 'object');
   const signed = async (action: Action, login = credential) => {
-    const payload = payloadOf(trust, who.admin, action);
-    return lineOf(trust, payload, [await signWith(login, secret, await digestOf(INTENT, payload))]);
+    const payload = chain.payload(action, { by: who.admin });
+    return writeEnvelope({ type: INTENT, payload, signatures: [await signWith(login, secret, await digestOf(INTENT, payload))] });
   };
+  const logged = async (envelope: Bytes) => chain.trying(() => chain.envelope(envelope));
   const label: Action = { 'node.label': { node: publicOf(101), labels: [] } };
   const line = await signed(label);
-  await trust.logged(line);
-  assert.deepEqual(await trust.signers({ ...parseEnvelope(utf8(line.envelope)), payload: payloadOf(trust, who.admin, label) }, NOW), []);
-  await assert.rejects(trust.logged(await signed({ 'cluster.backup': { cluster: 'shop' } })), /keys of that class/);
-  await assert.rejects(trust.logged(await signed({ 'sso.remove': { issuer: ISSUER } })), /is operator/);
-  await assert.rejects(trust.logged(await signed(label, await credentialWith({ groups: ['shop-devs'] }))), /no valid signature/);
-  assert.equal(whyNotSign(trust, who.key, label, who), null);
-  assert.match(whyNotSign({ admins: trust.admins, policy: { ...trust.policy, owners_needed: 2, cosigned: ['node.label'] } }, who.key, label, who) ?? '', /several signatures/);
-  await append(trust, { 'sso.revoke': { person: golden.people[0], compromised: [] } });
-  await assert.rejects(trust.logged(line), /no valid signature/);
-  await append(trust, { 'sso.remove': { issuer: ISSUER } });
-  await append(trust, { 'sso.set': { provider: PROVIDER, keys: keysOf(JWKS) } });
-  for (const [later, code] of [[0, 'sso_revoked'], [300, 'sso_revoked'], [301, 'ok']] as const)
-    assert.equal(await codeOf(trust.sso?.person(await credentialWith({ iat: NOW / 1_000 + later }), NOW + 1_000) ?? assert.fail()), code);
+  await logged(line);
+  assert.notEqual(trust.whyUnsigned(writeEnvelope({ ...parseEnvelope(line), payload: chain.payload(label, { by: who.admin, note: 'other' }) }), NOW), null);
+  await assert.rejects(logged(await signed({ 'cluster.backup': { cluster: 'shop' } })), /class/);
+  await assert.rejects(logged(await signed({ 'sso.remove': { issuer: ISSUER } })), /operator/);
+  await assert.rejects(logged(await signed(label, await credentialWith({ groups: ['shop-devs'] }))), /no signature is by/);
+  assert.equal(whyNotSign(trust, who.key, label, credential, NOW), null);
+  const cosigned = chain.trying(() => {
+    chain.order({ 'admin.add': { admin: 'nina', name: 'Nina', role: 'owner', keys: [cliKey(secretOf(210))] } });
+    chain.order({ 'policy.set': { policy: { ...trust.policy, owners_needed: 2, cosigned: ['node.label'] } } }, { keys: [secretOf(OLGA), secretOf(210)] });
+  });
+  assert.match(whyNotSign(cosigned.trust, who.key, label, credential, NOW) ?? '', /several signatures/);
+
+  chain.order({ 'sso.revoke': { person: golden.people[0], compromised: [] } });
+  await assert.rejects(logged(line), /ended/);
+  chain.order({ 'sso.remove': { issuer: ISSUER } }).order({ 'sso.set': { provider: PROVIDER, keys: keysOf(JWKS) } }, { note: 'again' });
+  for (const [later, code] of [[0, 'sso_revoked'], [300, 'sso_revoked'], [301, 'ok']] as const) assert.equal(await codeAt(chain, credentialWith({ iat: NOW / 1_000 + later }), NOW + 1_000), code);
 });
 
 test('a majority of the named machines replaces the keys, and signs nothing else', async () => {
-  const trust = await trusting();
+  const chain = trusting();
   const keys: Action = { 'sso.keys': { issuer: ISSUER, keys: keysOf(file('sso-rs256.json')) } };
-  for (const seeds of [[101], [101, 101], [101, 104]]) await assert.rejects(append(trust, keys, 'sso-keys', seeds), /no valid signature/);
-  await assert.rejects(append(trust, keys, 'olga', [101, 102]), /no valid signature/);
-  await assert.rejects(append(trust, { 'sso.remove': { issuer: ISSUER } }, 'sso-keys', [101, 102, 103]), /no valid signature/);
-  await append(trust, keys, 'sso-keys', [101, 103]);
-  assert.equal(await codeOf(trust.sso?.person(await credentialWith(), NOW) ?? assert.fail()), 'sso_signature');
-  await append(trust, { 'sso.remove': { issuer: ISSUER } });
-  assert.equal(trust.sso, null);
+  const refuses = (action: Action, by: string, seeds: number[]): void => assert.throws(() => chain.trying(() => chain.order(action, { by, keys: seeds.map(secretOf) })), /no signature is by/);
+  for (const seeds of [[101], [101, 101], [101, 104]]) refuses(keys, 'sso-keys', seeds);
+  refuses(keys, 'olga', [101, 102]);
+  refuses({ 'sso.remove': { issuer: ISSUER } }, 'sso-keys', [101, 102, 103]);
+  chain.order(keys, { by: 'sso-keys', keys: [101, 103].map(secretOf) });
+  assert.equal(await codeAt(chain, credentialWith()), 'sso_signature');
+  assert.equal(chain.order({ 'sso.remove': { issuer: ISSUER } }).site().trust.sso, null);
 });
 
 test('a key set keeps only usable signing keys', () => {
@@ -209,14 +195,14 @@ test('a key set keeps only usable signing keys', () => {
 });
 
 test('the forms change only what was typed, show it, and explain invalid input', async () => {
-  const [site] = await goldenSite();
+  const [site] = goldenSite();
   const provider = site.trust.sso?.provider ?? assert.fail();
   const { change, command } = filled(site, { kind: 'sso-set', life: '90m' });
   assert.deepEqual(JSON.parse(JSON.stringify(change?.action)), JSON.parse(JSON.stringify({ 'sso.set': { provider: { ...provider, valid_for_s: 5_400 }, keys: [] } })));
-  assert.deepEqual(site.difference(change?.action ?? assert.fail()), [{ field: 'a login lasts', old: '8 h', new: '90 min' }]);
+  assert.deepEqual(differenceOf(site, change?.action ?? assert.fail()), [{ field: 'a login lasts', old: '8 h', new: '90 min' }]);
   assert.match(command, /^qb sso set .* --valid-for 90m .* --group boss=boss@example.com:operator && qb sso group add devs --claim groups --value shop-devs --role none/);
   const rotation = filled(site, { kind: 'sso-keys', jwks: JWKS }).change?.action ?? assert.fail();
-  assert.deepEqual(site.difference(rotation), [{ field: 'signing keys', old: 'rsa-2048 RS256, rsa-3072 RS256 (removed)', new: 'one ES256 (added)' }]);
+  assert.deepEqual(differenceOf(site, rotation), [{ field: 'signing keys', old: 'rsa-2048 RS256, rsa-3072 RS256 (removed)', new: 'one ES256 (added)' }]);
   const revocation = filled(site, { kind: 'sso-revoke', person: golden.people[2], compromised: [publicOf(RITA), publicOf(OLGA)] }).change?.action;
   assert.deepEqual(revocation, { 'sso.revoke': { person: golden.people[2], compromised: [publicOf(RITA)] } });
   const group = { name: 'ops', claim: 'groups', value: '', role: 'viewer' };

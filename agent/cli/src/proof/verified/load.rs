@@ -378,7 +378,6 @@ impl Snapshot {
             voters: checkpoint.iter().flat_map(|signed| signed.voters.nodes.iter().copied()).collect(),
             time,
             newly_named,
-            covered: confirmed.head.index,
             incomplete: None,
             warning: None,
             is_from_relay: false,

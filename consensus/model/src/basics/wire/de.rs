@@ -35,37 +35,43 @@ impl<'de> Reader<'de> {
 
     /// Reads the fields of a struct, or of a variant whose content begins here.
     fn fields<V: Visitor<'de>>(&mut self, name: &str, all: usize, visitor: V) -> Result<V::Value, WireError> {
-        match self.layout {
-            Layout::Plain { level } => {
-                let left = fields_at(level, name, all);
-                visitor.visit_seq(Elements { reader: self, left })
-            }
+        let mut inner;
+        let fields = match self.layout {
+            Layout::Plain { level } => Elements { left: Some(fields_at(level, name, all)), reader: self },
             Layout::Sized => {
-                let mut inner = self.take_sized()?;
-                visitor.visit_seq(Fields(&mut inner))
+                inner = self.take_sized()?;
+                Elements { reader: &mut inner, left: None }
             }
-        }
+        };
+        visitor.visit_seq(fields)
     }
 }
 
-/// So many elements, one after the other.
+/// Elements, one after the other. One type serves both layouts, because each struct's code is compiled once for each type.
 struct Elements<'a, 'de> {
     reader: &'a mut Reader<'de>,
-    left: usize,
+    /// None for fields that go on until their bytes end: the writer may have had fewer. What it had more is left.
+    left: Option<usize>,
+}
+
+impl Elements<'_, '_> {
+    fn advance(&mut self) -> bool {
+        let has_more = self.left.map_or(!self.reader.rest.is_empty(), |left| left > 0);
+        self.left = self.left.map(|left| left.saturating_sub(1));
+        has_more
+    }
 }
 
 impl<'de> de::SeqAccess<'de> for Elements<'_, 'de> {
     type Error = WireError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, WireError> {
-        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
-        self.left = left;
-        seed.deserialize(&mut *self.reader).map(Some)
+        if self.advance() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
     }
 
     fn size_hint(&self) -> Option<usize> {
         // What is announced and cannot be there takes no memory.
-        Some(self.left.min(self.reader.rest.len()))
+        self.left.map(|left| left.min(self.reader.rest.len()))
     }
 }
 
@@ -82,17 +88,6 @@ impl<'de> de::MapAccess<'de> for Elements<'_, 'de> {
 
     fn size_hint(&self) -> Option<usize> {
         de::SeqAccess::size_hint(self)
-    }
-}
-
-/// Fields until their bytes end: the writer may have had fewer. What it had more is left.
-struct Fields<'a, 'de>(&'a mut Reader<'de>);
-
-impl<'de> de::SeqAccess<'de> for Fields<'_, 'de> {
-    type Error = WireError;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, WireError> {
-        if self.0.rest.is_empty() { Ok(None) } else { seed.deserialize(&mut *self.0).map(Some) }
     }
 }
 
@@ -114,11 +109,13 @@ struct Content<'a, 'de> {
 impl<'de> Content<'_, 'de> {
     /// Reads elements of the variant: all that are there, or exactly so many.
     fn elements<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, WireError> {
-        match (self.own, self.after.layout) {
-            (Some(mut own), _) => visitor.visit_seq(Fields(&mut own)),
-            (None, Layout::Plain { .. }) => visitor.visit_seq(Elements { reader: self.after, left: count }),
-            (None, Layout::Sized) => Err(de::Error::custom("a variant lacks its content")),
-        }
+        let mut own = self.own;
+        let elements = match (&mut own, self.after.layout) {
+            (Some(reader), _) => Elements { reader, left: None },
+            (None, Layout::Plain { .. }) => Elements { reader: self.after, left: Some(count) },
+            (None, Layout::Sized) => return Err(de::Error::custom("a variant lacks its content")),
+        };
+        visitor.visit_seq(elements)
     }
 }
 
@@ -236,11 +233,11 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, WireError> {
         let left = self.take::<usize>()?;
-        visitor.visit_seq(Elements { reader: self, left })
+        visitor.visit_seq(Elements { reader: self, left: Some(left) })
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, WireError> {
-        visitor.visit_seq(Elements { reader: self, left: length })
+        visitor.visit_seq(Elements { reader: self, left: Some(length) })
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -254,7 +251,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, WireError> {
         let left = self.take::<usize>()?;
-        visitor.visit_map(Elements { reader: self, left })
+        visitor.visit_map(Elements { reader: self, left: Some(left) })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(

@@ -74,7 +74,8 @@ impl SignedReport {
         if self.payload.len() > MAX_REPORT_BYTES {
             return Err(malformed(format!("it is longer than {MAX_REPORT_BYTES} bytes")));
         }
-        let report: SiteReport = serde_json::from_str(&self.payload).map_err(|e| malformed(e.to_string()))?;
+        let report: SiteReport =
+            crate::basics::json::from_slice(self.payload.as_bytes()).map_err(|e| malformed(e.to_string()))?;
         match report.v {
             1 => Ok(report),
             v => Err(malformed(format!("it has version {v}, which needs a newer release of qb"))),

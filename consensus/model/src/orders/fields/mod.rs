@@ -109,6 +109,12 @@ pub fn is_divisible(action: &Action) -> bool {
     (order.order().to_fields)(order).is_some()
 }
 
+/// Whether a member of an action only says which object it changes. The sentence of the action has those.
+pub fn is_identity(action: &Action, field: &str) -> bool {
+    !is_divisible(action)
+        && ["admin", "cluster", "host", "name", "namespace", "node", "rule", "subject"].contains(&field)
+}
+
 /// Whether an action removes its object.
 pub fn removes(action: &Action) -> bool {
     let order = action.inner();

@@ -49,7 +49,7 @@ fn element(value: &Value) -> String {
 
 /// The text of a value that has exactly the members of `T`.
 fn text_as<T: DeserializeOwned>(value: &Value, text: fn(&T) -> String) -> Option<String> {
-    serde_json::from_value::<T>(value.clone()).ok().as_ref().map(text)
+    crate::basics::json::from_tree::<T>(value).ok().as_ref().map(text)
 }
 
 fn holder_text(holder: &Holder) -> String {

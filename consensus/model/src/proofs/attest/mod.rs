@@ -72,7 +72,7 @@ pub use document::{
 };
 pub use memory::{Differ, Memory, Verdict, compare, judge, judge_door};
 pub use standing::Standing;
-pub use verify::{Attested, chain, reach, verify};
+pub use verify::{Attested, chain, reach, verify, verify_checkpoint, verify_trust};
 pub use voters::{Ballot, Link, VoterSet, majority};
 
 use crate::basics::ids::{Millis, NodeId, SiteId};

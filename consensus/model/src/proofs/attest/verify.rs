@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::voters::Ballot;
-use super::{CitedEnvelope, Link, Proof, Unverified, VoterSet};
+use super::{CitedEnvelope, Link, Proof, SignedBody, Unverified, VoterSet};
 use crate::basics::ids::{Digest, Millis, NodeId, SiteId};
 use crate::judgement::trust::{TrustState, replay_log};
 use crate::orders::action::Action;
@@ -115,19 +115,39 @@ fn read_intent(trust: &TrustState, cited: &CitedEnvelope) -> Result<Intent, Stri
 /// # Errors
 /// The first thing that does not stand.
 pub fn verify(site: SiteId, proof: &Proof) -> Result<Attested, Unverified> {
-    let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;
-    let wrong = |found| Unverified::Site { found, expected: site };
-    if charter.site_id() != site {
-        return Err(wrong(charter.site_id()));
-    }
-    let trust = replay_log(&charter, &proof.trust).map_err(|e| Unverified::Trust(e.to_string()))?;
+    let trust = verify_trust(site, proof)?;
     let signed = proof.checkpoint.as_ref().ok_or(Unverified::None)?;
     let founding = proof.founding.as_ref().ok_or(Unverified::None)?;
+    verify_checkpoint(&trust, chain(&trust, founding, &proof.roster, &proof.voters)?, signed)
+}
+
+/// The first step of [`verify`]: the charter and the trust log.
+///
+/// # Errors
+/// One of them is invalid, or belongs to another site.
+pub fn verify_trust(site: SiteId, proof: &Proof) -> Result<TrustState, Unverified> {
+    let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;
+    if charter.site_id() != site {
+        return Err(Unverified::Site { found: charter.site_id(), expected: site });
+    }
+    replay_log(&charter, &proof.trust).map_err(|e| Unverified::Trust(e.to_string()))
+}
+
+/// The last step of [`verify`], for a reader who keeps the results of [`verify_trust`] and [`chain`] while only the
+/// checkpoint changes.
+///
+/// # Errors
+/// The checkpoint does not belong to this trust log and these voters, or too few of them signed it.
+pub fn verify_checkpoint(
+    trust: &TrustState,
+    set: VoterSet,
+    signed: &SignedBody,
+) -> Result<Attested, Unverified> {
+    let site = trust.site();
     let checkpoint: Checkpoint = read_body(&signed.body).map_err(|e| Unverified::Form(e.to_string()))?;
     if checkpoint.site != site {
-        return Err(wrong(checkpoint.site));
+        return Err(Unverified::Site { found: checkpoint.site, expected: site });
     }
-    let set = chain(&trust, founding, &proof.roster, &proof.voters)?;
     if checkpoint.epoch != set.epoch {
         return Err(Unverified::Epoch { found: checkpoint.epoch, expected: set.epoch });
     }
@@ -138,7 +158,7 @@ pub fn verify(site: SiteId, proof: &Proof) -> Result<Attested, Unverified> {
     if !ballot.is_majority() {
         return Err(Unverified::Few(ballot));
     }
-    let heads = heads_up_to(&trust, &checkpoint.trust_head).ok_or(Unverified::TrustBehind)?;
+    let heads = heads_up_to(trust, &checkpoint.trust_head).ok_or(Unverified::TrustBehind)?;
     Ok(Attested {
         site,
         epoch: checkpoint.epoch,

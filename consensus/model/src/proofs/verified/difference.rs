@@ -13,8 +13,6 @@ use crate::orders::action::{Action, AddonSecrets, SsoKey, SsoProvider};
 use crate::orders::fields::{self, Difference, ObjectId, Values};
 use crate::orders::sentence::{plural, role_word, utc};
 
-/// Members of an action that say which object it changes. The sentence of the action has them.
-const IDENTITY: [&str; 8] = ["admin", "cluster", "host", "name", "namespace", "node", "rule", "subject"];
 /// Lines that are shown of a new object in a manifest. Changed lines are all shown.
 const NEW_LINES: usize = 12;
 
@@ -49,7 +47,7 @@ impl VerifiedSite {
             (None, Some(Action::NodeMaintain(_))) | (Some(Action::NodeMaintain(_)), None) => Vec::new(),
             _ => {
                 let mut all = fields::difference(old.as_ref(), new.as_ref());
-                all.retain(|one| fields::is_divisible(action) || !IDENTITY.contains(&one.field.as_str()));
+                all.retain(|one| !fields::is_identity(action, &one.field));
                 all.iter().flat_map(of_field).collect()
             }
         }

@@ -14,10 +14,12 @@
 //! | `fold.rs`, `members.rs` | how an audit record is verified and applied |
 //! | `snapshot.rs` | the same from a state that voters signed |
 //! | `difference.rs` | what an action changes, old and new |
+//! | `danger.rs` | which actions are confirmed by typing a name |
 //!
 //! Order and outcomes of records are not signed, but the head of the chain commits to them. An intent that names
 //! [`VerifiedSite::head`] as its anchor is therefore accepted only by a site that has exactly this history.
 
+mod danger;
 mod difference;
 mod fold;
 mod members;

@@ -128,6 +128,6 @@ pub(super) mod as_json {
     pub(crate) fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
         from: D,
     ) -> Result<T, D::Error> {
-        serde_json::from_str(&String::deserialize(from)?).map_err(de::Error::custom)
+        crate::basics::json::from_slice(String::deserialize(from)?.as_bytes()).map_err(de::Error::custom)
     }
 }

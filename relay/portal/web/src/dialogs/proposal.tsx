@@ -1,13 +1,12 @@
 // The form that approves, declines or withdraws a proposal. Its order comes from the proposer's signed bytes.
 
-import { nameToType } from '../signed/destructive.ts';
 import { type Action, type Actions, baseName } from '../signed/intent.ts';
 import { keyText, keyWords } from '../signed/keytext.ts';
+import { isBrowserClass } from '../signed/members.ts';
 import { approvalNote, type Proposal, proposalsOf } from '../signed/proposals.ts';
 import { sentence, utc } from '../signed/sentence.ts';
 import type { VerifiedSite } from '../signed/site.ts';
 import { visible } from '../signed/strict.ts';
-import { isBrowserClass } from '../signed/verify.ts';
 import { ownSigner } from '../state/session.ts';
 import { Confirmation, TextField, unconfirmed } from './controls.tsx';
 import type { Form } from './form.ts';
@@ -65,7 +64,7 @@ export const proposal: Form<'proposal'> = ({ id, digest, verb, confirmation, wor
   if (found?.state !== 'open') return { ...frame, change: null, left: null, blocked: 'This proposal is no longer open.' };
   const summary = <Summary found={found} site={site} />;
   if (closes) return { ...frame, change: { action: { 'proposal.close': { proposal: digest } } }, left: summary };
-  const [name, keys] = [nameToType(found.order, site), newKeys(found.order)];
+  const [name, keys] = [site.nameToType(found.order), newKeys(found.order)];
   const unproven = keys.find(({ key }) => words[key]?.trim().toLowerCase().split(/\s+/).join() !== keyWords(key).join());
   return {
     ...frame,

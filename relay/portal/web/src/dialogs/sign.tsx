@@ -7,6 +7,7 @@ import { asProblem } from '../api/client.ts';
 import type { IntentState, PlanView, Problem } from '../api/schema.ts';
 import { go, narrow, now, say, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
+import { differenceOf } from '../state/differences/all.ts';
 import { browserKey } from '../state/keys.ts';
 import { author, through } from '../state/session.ts';
 import { ssoLogin } from '../state/sso/login.ts';
@@ -19,7 +20,7 @@ import { text } from '../signed/bytes.ts';
 import { stateOf } from '../pages/proposals.tsx';
 import { useProposals } from '../state/proposals.ts';
 import { roleFor } from '../signed/rights.ts';
-import { sentence, verb } from '../signed/sentence.ts';
+import { sentence } from '../signed/sentence.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon } from '../ui/icons.tsx';
 import { Bytes } from '../ui/bytes.tsx';
@@ -28,6 +29,7 @@ import { Differences } from '../ui/differences.tsx';
 import type { VerifiedSite } from '../signed/site.ts';
 import type { FormView } from './form.ts';
 import { close, Frame } from './frame.tsx';
+import { verb } from './verb.ts';
 
 const DEBOUNCE_MS = 150;
 /** A new plan must be seen before it can be signed. */
@@ -277,7 +279,7 @@ export function SignDialog({ title, icon, change: typed, blocked, command, left,
               <button type="button" class="btn" onClick={() => { setWantsWhole(true); retry(); }}>Plan the whole set</button>
             </div>
           ) : null}
-          {made ? <Differences rows={made.site.difference(made.order)} /> : null}
+          {made ? <Differences rows={differenceOf(made.site, made.order)} /> : null}
           <div class="row wrap between">
             <span class="lbl">This door's plan</span>
             {made ? <span class="faint">computed {age(now.value - made.at)} ago at audit entry {made.plan.head.index}</span> : null}

@@ -7,21 +7,21 @@ import { ChainProof, type ChainState } from '../state/audit.ts';
 import { data, useLive } from '../state/data.ts';
 import { save } from '../state/export.ts';
 import { duration, hashGroups, plural, rfc3339, shortHash } from '../state/format.ts';
-import { base64url, hex, unbase64url } from '../signed/bytes.ts';
-import { payloadText, type Entry } from '../signed/chain.ts';
-import { baseAction } from '../signed/intent.ts';
+import { hex, unbase64url } from '../signed/bytes.ts';
+import type { Entry } from '../signed/chain.ts';
+import { baseAction, type Intent } from '../signed/intent.ts';
 import { authorLabel } from '../signed/sso/names.ts';
 import { sentence } from '../signed/sentence.ts';
 import { fingerprint } from '../signed/names.ts';
 import { visible } from '../signed/strict.ts';
 import { Icon, type IconName } from '../ui/icons.tsx';
-import { Cmd, Copy, Empty, Ident, InlineCmd, PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
+import { Cmd, Copy, Empty, Ident, PageHead, ProblemCard, Status, Time } from '../ui/parts.tsx';
 import { Bytes } from '../ui/bytes.tsx';
 import { Filter, Segmented } from '../ui/controls.tsx';
-import { ADMIN_PREFIX } from '../signed/fleet/entry.ts';
-import { peopleSentence } from '../signed/fleet/sentence.ts';
 
 let verifier: ChainProof | null = null;
+/** The sentences of all entries, for as long as the nodes keep their names: each keystroke in the filter reads them. */
+let said = { nodes: null as unknown, texts: new WeakMap<Intent, string>() };
 
 const STATES: Record<Exclude<ChainState, 'broken'>, [tone: string, icon: IconName, words: string]> = {
   busy: ['t-busy', 'arc', 'Checking the chain'],
@@ -29,14 +29,14 @@ const STATES: Record<Exclude<ChainState, 'broken'>, [tone: string, icon: IconNam
   ok: ['t-ok', 'shield-check', 'Chain verified in this browser'],
 };
 
-const sixteen = (bytes: Uint8Array): string => hashGroups(hex(bytes), 16);
+const sixteen = (hash: string): string => hashGroups(hex(unbase64url(hash, 32)), 16);
 
 const SHOWN: Record<string, string> = { orders: 'Orders', refused: 'Refused', all: 'All entries' };
 const OUTCOMES = ['', 'accepted', 'pending', 'refused'];
 
 function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
   const [print, setPrint] = useState('');
-  const key = entry.signers[0]?.key;
+  const key = entry.key;
   useEffect(() => {
     if (key) void fingerprint(unbase64url(key, 32)).then(setPrint);
   }, [key]);
@@ -62,14 +62,14 @@ function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
         <dd>{rfc3339(entry.record.logTime)}</dd>
         {entry.record.outcome === 3 ? <><dt>Refused</dt><dd>{visible(view.outcome)}</dd></> : null}
         <dt>Digest</dt>
-        <dd class="row"><span class="mono">{sixteen(entry.record.digest)}</span><Copy text={base64url(entry.record.digest)} label="Copy the digest" /></dd>
+        <dd class="row"><span class="mono">{sixteen(entry.record.digest)}</span><Copy text={entry.record.digest} label="Copy the digest" /></dd>
         <dt>Previous</dt>
         <dd class="mono">{sixteen(entry.previous)}</dd>
         <dt>This entry</dt>
-        <dd class="row"><span class="mono">{sixteen(entry.record.head)}</span><Copy text={base64url(entry.record.head)} label="Copy the head" /></dd>
+        <dd class="row"><span class="mono">{sixteen(entry.record.head)}</span><Copy text={entry.record.head} label="Copy the head" /></dd>
         {intent?.note ? <><dt>Note</dt><dd>{visible(intent.note)}</dd></> : null}
       </dl>
-      {entry.envelope ? <Bytes text={payloadText(entry)} /> : null}
+      {entry.payload ? <Bytes text={entry.payload} /> : null}
     </div>
   );
 }
@@ -95,15 +95,17 @@ export function AuditPage() {
   const state = v.state.value;
   const views = v.views.value;
   const names = { host: (id: string) => nodes.find((n) => n.id === id)?.name ?? null };
+  if (said.nodes !== nodes) said = { nodes, texts: new WeakMap() };
+  const sentenceOf = (intent: Intent): string => said.texts.get(intent) ?? (said.texts.set(intent, sentence(intent.action, names)).get(intent) as string);
   const person = (id: string): string => admins.find((a) => a.admin === id)?.name ?? v.chain?.names.get(id) ?? authorLabel(id);
   const rows = entries
     .map((entry, i) => {
-      if (entry.fleet) return { entry, view: views[i] as AuditView, what: peopleSentence(entry.fleet.body), by: person(ADMIN_PREFIX + entry.fleet.by) };
-      const what = entry.intent ? sentence(entry.intent.action, names) : entry.record.kind === 'entry' ? `${names.host(entry.node ?? '') ?? 'a node'} was authorized by a join token` : entry.node ? `${names.host(entry.node) ?? 'a node'} reported a result` : 'site time advanced';
-      const by = entry.intent ? person(entry.intent.by) : entry.node ? (names.host(entry.node) ?? 'a node') : entry.record.body.length === 0 ? '' : 'voters';
+      if (entry.fleet) return { entry, view: views[i] as AuditView, what: entry.fleet.sentence, by: person(entry.fleet.by) };
+      const what = entry.intent ? sentenceOf(entry.intent) : entry.record.kind === 'entry' ? `${names.host(entry.node ?? '') ?? 'a node'} was authorized by a join token` : entry.node ? `${names.host(entry.node) ?? 'a node'} reported a result` : 'site time advanced';
+      const by = entry.intent ? person(entry.intent.by) : entry.node ? (names.host(entry.node) ?? 'a node') : !entry.record.hasBody ? '' : 'voters';
       return { entry, view: views[i] as AuditView, what: entry.intent ? what : (views[i]?.sentence ?? what), by };
     })
-    .filter(({ entry }) => show === 'all' || (entry.envelope !== null && (show !== 'refused' || entry.record.outcome === 3)))
+    .filter(({ entry }) => show === 'all' || (entry.payload !== undefined && (show !== 'refused' || entry.record.outcome === 3)))
     .filter((r) => filter.split(/\s+/).every((word) => {
       const term = /^(by|action|object|outcome):(.+)$/.exec(word);
       if (!term) return r.what.toLowerCase().includes(word) || r.by.toLowerCase().includes(word);
@@ -147,11 +149,11 @@ export function AuditPage() {
         </span>
         <span>
           <span class="block faint">Head of this door</span>
-          <code>{site ? hashGroups(hex(unbase64url(site.head.hash, 32)), 16) : ''}</code>
+          <code>{site ? sixteen(site.head.hash) : ''}</code>
         </span>
         <Cmd>{`qb audit verify`}</Cmd>
       </section>
-      <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere. <InlineCmd>qb audit verify</InlineCmd> also checks that enough owners signed.</p>
+      <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere.</p>
       <div class="row wrap filters">
         <Filter label="Filter" hint="by:mira action:attach object:clus100" value={filter} set={(text) => setQuery('where', text)} />
         <Segmented label="Entries shown" options={Object.keys(SHOWN)} value={show} set={(id) => setQuery('show', id === 'orders' ? null : id)} text={(id) => SHOWN[id]} />
@@ -166,7 +168,7 @@ export function AuditPage() {
             {narrow.value ? null : <li class="head" aria-hidden="true"><span class="num">Entry</span><span>Time</span><span>Action</span><span>Signed by</span><span>Outcome</span><span>Hash</span></li>}
             {rows.slice(0, 400).map(({ entry, view, what, by }) => {
               const n = entry.record.index;
-              const key = entry.signers[0]?.key ?? entry.node ?? '';
+              const key = entry.key ?? entry.node ?? '';
               const isOpen = open === n;
               const outcome = entry.record.outcome;
               return (
@@ -174,10 +176,10 @@ export function AuditPage() {
                   <button type="button" class="line" aria-expanded={isOpen} onClick={() => setQuery('open', isOpen ? null : String(n))}>
                     <span class="num faint">{n}</span>
                     <span class="nowrap"><Time at={entry.record.logTime} /></span>
-                    <span class={entry.envelope ? 'nm wrapped' : 'muted'}>{visible(what)}</span>
+                    <span class={entry.payload ? 'nm wrapped' : 'muted'}>{visible(what)}</span>
                     <span class="row">{key ? <Ident of={key} /> : null}<span class="clip">{by}</span></span>
                     <span>{outcome === 0 ? <span class="faint">{entry.record.kind}</span> : <Status tone={outcome === 1 ? 'ok' : outcome === 2 ? 'act' : 'bad'}>{OUTCOMES[outcome]}</Status>}{entry.record.generation > 0 ? <span class="sub2 block">generation {entry.record.generation}</span> : null}</span>
-                    <code>{shortHash(base64url(entry.record.head))}</code>
+                    <code>{shortHash(entry.record.head)}</code>
                   </button>
                   {isOpen ? <Detail entry={entry} view={view} /> : null}
                 </li>

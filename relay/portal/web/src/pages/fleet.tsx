@@ -58,7 +58,7 @@ function Removals({ sites }: { sites: SiteSummary[] }) {
 
 /** The sites at which the reader has a role. The relay returns no reports of the others. */
 function visibleSites({ log, sites, at }: FleetSnapshot): SiteSummary[] {
-  const reader = log.people && signatory(log.people.members.admins, signingKey(), at);
+  const reader = log.people && signatory(log.people.admins, signingKey(), at);
   return summarize(log, sites, at).filter(({ labels }) => !reader || log.people?.roleAt(reader.admin, labels));
 }
 

@@ -6,6 +6,7 @@ import type { IntentState, IntentView, Problem } from '../api/schema.ts';
 import { approve, read, type Open } from '../state/approve.ts';
 import { now, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
+import { differenceOf } from '../state/differences/all.ts';
 import { age } from '../state/format.ts';
 import { clusterOf } from '../state/orders.ts';
 import { type Order, useOrders } from '../state/outcomes.ts';
@@ -52,7 +53,7 @@ function Approve({ i }: { i: IntentView }) {
   return (
     <div class="ind">
       {problem ? <ProblemCard problem={problem} /> : null}
-      {open ? <Differences rows={open.site.difference(open.intent.action)} /> : null}
+      {open ? <Differences rows={differenceOf(open.site, open.intent.action)} /> : null}
       {open ? <Bytes text={text(open.envelope.payload)} /> : null}
       {obstacle ? (
         <p class="t-act">{obstacle} Sign it in qb portal, or with this command.</p>

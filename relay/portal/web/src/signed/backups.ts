@@ -1,29 +1,14 @@
 // What nodes sign about backups, as in consensus/model/src/orders/statement/observation.rs and agent/drivers/src/bundle.
 
-import { base64url, equal, sha256, text, u64, unbase64, unbase64url, utf8 } from './bytes.ts';
+import { text, unbase64 } from './bytes.ts';
 import { BUNDLE } from './dsse.ts';
 import { parseEnvelope } from './envelope.ts';
-import { Fields, statement } from './fields.ts';
-import { siteText } from './names.ts';
+import { call } from './module.ts';
 import { verify } from './verify.ts';
 
-export const REPORT = 'application/vnd.qb.report.v1';
-
-/** The node that signed this list of a cluster's backups; null if none did. Throws if the signature is malformed. */
-export async function listSigner(
-  site: string,
-  cluster: string,
-  backups: readonly { taken: number; digest: string }[],
-  signature: string,
-): Promise<string | null> {
-  const hash = await sha256(utf8(`qb/backups/1\0${cluster}\0`), ...backups.flatMap(({ taken, digest }) => [u64(taken), unbase64url(digest, 32)]));
-  const { body, key, sig } = statement(unbase64(signature));
-  const report = new Fields(body);
-  if (report.byte() !== 1 || siteText(report.take(32)) !== site || !equal(report.take(32), key)) return null;
-  report.varint(); // incarnation
-  report.varint(); // sequence
-  return equal(body.subarray(report.at), hash) && (await verify('ed25519', base64url(key), REPORT, body, sig)) ? base64url(key) : null;
-}
+/** The node that signed this list of a cluster's backups; null if none did. */
+export const listSigner = (site: string, cluster: string, backups: readonly { taken: number; digest: string }[], signature: string): string | null =>
+  call('backups.signer', [site, cluster, backups.map(({ taken, digest }) => [taken, digest]), signature]);
 
 interface Manifest {
   name: string;
@@ -41,12 +26,12 @@ export function readHead(head: string) {
 }
 
 /** Cluster and time of the copy with this beginning; null unless it is a backup that one of `nodes` signed. */
-export async function signedCopy(head: string, nodes: ReadonlySet<string>): Promise<{ cluster: string; taken: number } | null> {
+export function signedCopy(head: string, nodes: ReadonlySet<string>): { cluster: string; taken: number } | null {
   const { envelope, manifest } = readHead(head);
   if (envelope.type !== BUNDLE || manifest.driver !== 'backup') return null;
   for (const { keyid, sig } of envelope.signatures) {
     const key = keyid.slice(keyid.lastIndexOf(':') + 1);
-    if (nodes.has(key) && (await verify('ed25519', key, BUNDLE, envelope.payload, sig))) return { cluster: manifest.name, taken: manifest.created_ms };
+    if (nodes.has(key) && verify('ed25519', key, BUNDLE, envelope.payload, sig)) return { cluster: manifest.name, taken: manifest.created_ms };
   }
   return null;
 }

@@ -17,3 +17,6 @@ export async function generateKeyPair(algorithm: keyof typeof USAGES, { extracta
     }
   }
 }
+
+/** Whether this browser can make keys that sign. */
+export const hasEd25519 = (): Promise<boolean> => (crypto.subtle === undefined ? Promise.resolve(false) : generateKeyPair('Ed25519').then(() => true, () => false));

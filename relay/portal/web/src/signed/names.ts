@@ -1,13 +1,12 @@
 // Identifiers and their text forms.
 
-import { byteLength, groups, sha256, unbase64url, type Bytes } from './bytes.ts';
-import { str, type Form } from './schema.ts';
+import { groups, sha256, unbase64url, type Bytes } from './bytes.ts';
 import { WORDS } from './wordlist.ts';
 
 const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567';
 const CROCKFORD = '0123456789abcdefghjkmnpqrstvwxyz';
 
-const is32 = (v: string): boolean => {
+export const is32 = (v: string): boolean => {
   try {
     return unbase64url(v, 32).length === 32;
   } catch {
@@ -16,23 +15,10 @@ const is32 = (v: string): boolean => {
 };
 
 export const isName = (v: string): boolean => /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(v);
-const isHost = (v: string): boolean => v.length <= 63 && v.split('.').every(isName);
-const isVersion = (v: string): boolean => v.length <= 32 && /^\d{1,6}(\.\d{1,6}){2}(-[A-Za-z0-9.-]+)?$/.test(v);
+export const isHost = (v: string): boolean => v.length <= 63 && v.split('.').every(isName);
+export const isVersion = (v: string): boolean => v.length <= 32 && /^\d{1,6}(\.\d{1,6}){2}(-[A-Za-z0-9.-]+)?$/.test(v);
 /** The last character holds one bit of the digest and four zeros. */
 const isSiteId = (v: string): boolean => /^qb1[a-z2-7]{51}[aq]$/.test(v);
-
-export const name: Form = str(isName, '1 to 63 of a-z, 0-9 and -, not - at either end');
-export const host: Form = str(isHost, 'a host name');
-export const version: Form = str(isVersion, 'a version such as 1.36.2');
-export const key: Form = str(is32, '32 bytes as base64url');
-export const siteId: Form = str(isSiteId, 'qb1 and 52 characters of a-z and 2-7');
-export const ulid: Form = str((v) => /^[0-7][0-9A-HJKMNP-TV-Z]{25}$/.test(v), 'a ULID');
-export const text = (min: number, max: number): Form =>
-  str((v) => byteLength(v) >= min && byteLength(v) <= max, `${min} to ${max} bytes of text`);
-export const object: Form = str(
-  (v) => v === 'trust' || /^(admin|cluster)\//.test(v) ? v === 'trust' || isName(v.slice(v.indexOf('/') + 1)) : v.startsWith('node/') && is32(v.slice(5)),
-  'admin/NAME, cluster/NAME, node/NODEID or trust',
-);
 
 export const siteText = (digest: Uint8Array): string =>
   `qb1${groups(digest, 5, 52).map((i) => BASE32[i]).join('')}`;

@@ -5,7 +5,6 @@ import type { Actions } from './actions.ts';
 import { base64, base64url, type Bytes, concat, u64, utf8 } from './bytes.ts';
 import { sealSecret } from './seal.ts';
 
-type Registry = Actions['cluster.registry'];
 type Login = Actions['cluster.registry.login'];
 
 const DOCKER_HUB = ['docker.io', 'index.docker.io', 'registry-1.docker.io'];
@@ -30,15 +29,6 @@ export function readMirror(text: string): string | null {
   if (!address) return null;
   const scheme = address.scheme || (/^(localhost|127\.0\.0\.1):(?!443$)/.test(address.host) ? 'http' : 'https');
   return `${scheme}://${DOCKER_HUB.includes(address.host) ? 'registry-1.docker.io' : address.host}${address.path === '/v2' ? '' : address.path}`;
-}
-
-export function registrySentence({ cluster, host, mirrors, mirrors_only: isOnly, trust, insecure }: Registry): string {
-  const parts = [
-    mirrors.length > 0 && `pull ${isOnly ? 'only ' : ''}from ${mirrors.join(', ')}`,
-    trust.length > 0 && 'trust an own authority',
-    insecure && 'do not verify its certificate',
-  ].filter(Boolean);
-  return parts.length > 0 ? `set registry ${host} of ${cluster}: ${parts.join('; ')}` : `reset registry ${host} of ${cluster}`;
 }
 
 /** HMAC-SHA-256 over a label and the scope of a host's login, each after its length. */

@@ -1,10 +1,8 @@
 // What is chosen of a cluster when it is created: networks of pods and services, the names by which a
 // customer's own balancer serves its API, and who brings up the pod network. A member is written only where it differs from the default.
 
-import { capabilities } from './drivers.ts';
 import { isName } from './names.ts';
 import type { ChosenSettings } from './actions.ts';
-import { str } from './schema.ts';
 
 export type Settings = { pods?: string; services?: string; endpoints?: string[]; port?: number; cni?: string };
 
@@ -132,16 +130,6 @@ export function readSettings(typed: { pods: string; services: string; endpoints:
   return settingsFault(s) ?? s;
 }
 
-/** As sentences say them. */
-export function settingsText(s: Settings): string {
-  const words: string[] = [];
-  if (s.pods !== undefined) words.push(`pods ${s.pods}`);
-  if (s.services !== undefined) words.push(`services ${s.services}`);
-  if (s.endpoints) words.push(`API at ${s.endpoints.map((e, at) => (at === 0 && s.port !== undefined ? `${e}:${s.port}` : e)).join(' and ')}`);
-  if (s.cni === 'none') words.push('a pod network by add-on');
-  return words.join(', ');
-}
-
 /** The flags of `qb cluster create` that choose them. */
 export function settingsFlags(s: Settings): string {
   const flags: string[] = [];
@@ -150,21 +138,6 @@ export function settingsFlags(s: Settings): string {
   for (const [at, e] of (s.endpoints ?? []).entries()) flags.push(` --endpoint ${e}${at === 0 && s.port !== undefined ? `:${s.port}` : ''}`);
   if (s.cni !== undefined) flags.push(` --cni ${s.cni}`);
   return flags.join('');
-}
-
-export const network = str((v) => parse(v) !== null, 'an IPv4 network');
-export const endpoint = str(isEndpoint, 'a host name or an IPv4 address');
-
-/** Throws unless the signed settings are valid, fit the driver and contain no default. */
-export function checkSettings({ driver, settings: s }: { driver: string; settings?: ChosenSettings }): void {
-  if (s === undefined) return;
-  if (!capabilities(driver).networks) throw new Error(`the driver ${driver} has no network settings: leave them out`);
-  const fault = settingsFault(s);
-  if (fault !== null) throw new Error(`settings ${fault}`);
-  if (s.port !== undefined && s.endpoints === undefined) throw new Error('settings.port needs an endpoint');
-  if (s.port === 0) throw new Error('settings.port must be 1 to 65535');
-  const short = chosen(s);
-  if (short === undefined || Object.keys(short).length !== Object.keys(s).length) throw new Error('settings contain a default value: leave it out');
 }
 
 export { isAddress, number as addressNumber, parse as parseNetwork, written as addressText };

@@ -1,15 +1,15 @@
 // What the page knows of a site from signatures alone. Whatever enters an intent, besides what was typed, comes from here.
 
-import { DEFAULT_THRESHOLDS } from './actions.ts';
+import { type ActionName, DEFAULT_THRESHOLDS } from './actions.ts';
 import { base64url, text, unbase64 } from './bytes.ts';
 import { BUNDLE } from './dsse.ts';
 import { digest, parseEnvelope } from './envelope.ts';
-import type { Fold, Origin, RecordedOutcome, VerifiedCluster, VerifiedNode } from './fold.ts';
-import { type Action, type Actions, baseAction, type Expect, type Intent } from './intent.ts';
+import { type Fold, type Origin, type RecordedOutcome, storedBy, type VerifiedCluster, type VerifiedNode } from './fold.ts';
+import type { Action, Actions, Expect, Intent } from './intent.ts';
 import { keyText } from './keytext.ts';
-import { changedFields, DEFAULT_MAINTENANCE, MAINTENANCE_POLICY, members, merge, objectChange, thresholdKey, type Values } from './objects.ts';
-import { type Covered, destinationDifference, NOTHING_COVERED } from './operations.ts';
-import { standingDifference } from './standing.ts';
+import { call, type Handle } from './module.ts';
+import { DEFAULT_MAINTENANCE, MAINTENANCE_POLICY, members, thresholdKey, type Values } from './objects.ts';
+import { type Covered, NOTHING_COVERED, type Stored } from './operations.ts';
 import type { Trust } from './trust.ts';
 import { verify } from './verify.ts';
 
@@ -27,13 +27,6 @@ export interface VerifiedBundle {
   publisher: string | null;
 }
 
-/** Undefined means that the field is not set. */
-export interface Difference {
-  field: string;
-  old: string | undefined;
-  new: string | undefined;
-}
-
 /** The values that apply while nobody has set an object. */
 const DEFAULTS = new Map<string, Values>([
   [MAINTENANCE_POLICY, members(DEFAULT_MAINTENANCE)],
@@ -44,8 +37,9 @@ export class VerifiedSite {
   readonly nodes: readonly VerifiedNode[];
   private readonly namesakes = new Map<string, number>();
 
-  /** Without `hasHistory` the fold is empty: the site has dropped audit records that this browser never saw. */
+  /** Without `hasHistory` the fold is empty: the site has dropped audit records that this browser never saw, and serves no signed state. */
   constructor(
+    readonly handle: Handle,
     readonly trust: Trust,
     readonly anchor: Intent['anchor'],
     readonly fold: Fold,
@@ -87,8 +81,8 @@ export class VerifiedSite {
 
   /** The same for a node. A leader that places nodes changes their generations without a record. */
   expectNode(id: string): Expect[] {
-    const generation = this.fold.generations[id];
-    return generation !== undefined && this.fold.clusters.every(({ isExact }) => isExact) ? [{ object: `node/${id}`, generation }] : [];
+    const generation = this.fold.generations[id] ?? null;
+    return generation !== null ? [{ object: `node/${id}`, generation }] : [];
   }
 
   /** Outcomes by the digests of their orders. No admin signs an outcome, so a door could make up those after the checkpoint. */
@@ -121,23 +115,15 @@ export class VerifiedSite {
     return this.isHeld(this.fold.objects[key]) ? withDefaults(key, new Map()) : this.values(key);
   }
 
-  /** What an action changes in a standing object, or in the membership of nodes. */
-  difference(action: Action): Difference[] {
-    if (!this.hasHistory) return [];
-    const destination = destinationDifference(this.fold.operations, action, (id) => this.host(id) ?? this.covered.relays.get(id) ?? keyText(id));
-    if (destination) return destination;
-    const standing = standingDifference(this, action);
-    if (standing) return standing;
-    const change = objectChange(action);
-    if (change) {
-      const old = this.values(change.key);
-      const next = withDefaults(change.key, merge(old, change));
-      return changedFields(old, next).map((field) => ({ field, old: old.get(field), new: next.get(field) }));
-    }
-    const { 'cluster.attach': attach, 'cluster.detach': detach }: Partial<Actions> = baseAction(action);
-    const moves = (node: string, from: string, to: string): Difference => ({ field: this.host(node) ?? keyText(node), old: from, new: to });
-    if (detach) return detach.nodes.map((node) => moves(node, `${this.node(node)?.role ?? 'member'} in ${detach.cluster}`, 'pool'));
-    return attach && 'explicit' in attach.placement ? attach.placement.explicit.nodes.map(({ node, role }) => moves(node, 'pool', `${role} in ${attach.cluster}`)) : [];
+  /** The present values that orders of this name have set, also those that are held. */
+  stored<N extends ActionName>(name: N): Stored<Actions[N]>[] {
+    return storedBy(this.fold, name);
+  }
+
+  /** What an approver types, such as `lyon/shop` or `lyon`; undefined if the order can be undone. */
+  nameToType(action: Action): string | undefined {
+    const name = call<string | null>('site.name_to_type', [this.handle, action, this.trust.name]) ?? undefined;
+    return name === undefined || name === this.trust.name ? name : `${this.trust.name}/${name}`;
   }
 
   /** The bundle that begins with these bytes (base64); null unless a publisher of the site signed it. Throws if they are malformed. */
@@ -146,7 +132,7 @@ export class VerifiedSite {
     const envelope = parseEnvelope(bytes.subarray(4, 4 + new DataView(bytes.buffer, bytes.byteOffset).getUint32(0)));
     for (const [key, publisher] of envelope.type === BUNDLE ? this.trust.publishers : [])
       for (const { sig } of envelope.signatures) {
-        if (!(await verify('ed25519', key, BUNDLE, envelope.payload, sig))) continue;
+        if (!verify('ed25519', key, BUNDLE, envelope.payload, sig)) continue;
         const { driver, version } = JSON.parse(text(envelope.payload)) as VerifiedBundle;
         return { digest: base64url(await digest(envelope)), driver, version, publisher };
       }
@@ -160,7 +146,7 @@ export class VerifiedSite {
   }
 }
 
-function withDefaults(key: string, values: Values): Values {
+export function withDefaults(key: string, values: Values): Values {
   // Only the maintenance policy is set field by field. Thresholds without `critical` are never critical.
   return values.size === 0 || key === MAINTENANCE_POLICY ? new Map([...(DEFAULTS.get(key) ?? []), ...values]) : values;
 }

@@ -24,12 +24,12 @@ export interface Open {
 export async function read(d: SiteData, { id, digest }: Pick<IntentView, 'id' | 'digest'>): Promise<Open> {
   const view = await get<IntentView>(`${d.base}/intents/${digest}`);
   if (!view.approvals?.envelope) throw new Error('it no longer waits for signatures');
+  const site = await loadVerified(d);
   const envelope = parseEnvelope(utf8(view.approvals.envelope));
-  if (envelope.type !== INTENT || envelope.derived || base64url(await digestOf(INTENT, envelope.payload)) !== digest) throw new Error('the door sent another document than the one with this digest');
-  const [intent, site] = [parseIntent(envelope.payload), await loadVerified(d)];
+  if (envelope.type !== INTENT || envelope.isDerived || base64url(await digestOf(INTENT, envelope.payload)) !== digest) throw new Error('the door sent another document than the one with this digest');
+  const intent = parseIntent(envelope.payload);
   if (intent.id !== id || intent.site !== site.trust.site) throw new Error('This door sent another intent than the one that it lists. Use another door.');
-  const signers = await site.trust.signers(envelope, Date.now());
-  if (!signers.some(({ admin }) => admin === intent.by)) throw new Error(`This intent has no valid signature of its author ${intent.by}. Do not approve it.`);
+  if (site.trust.whyUnsigned(writeEnvelope(envelope), Date.now()) !== null) throw new Error(`This intent has no valid signature of its author ${intent.by}. Do not approve it.`);
   return { envelope, intent, site };
 }
 

@@ -4,7 +4,6 @@
 import { computed, signal } from '@preact/signals';
 import { asProblem, get } from '../api/client.ts';
 import type { AuditExport, AuditView, Head, Problem } from '../api/schema.ts';
-import { base64url, unbase64 } from '../signed/bytes.ts';
 import { Chain, type Entry } from '../signed/chain.ts';
 import type { SiteData } from './data.ts';
 
@@ -63,23 +62,17 @@ export class ChainProof {
       const site = this.d.site.value.value?.id;
       if (site !== undefined && site !== part.site) throw new Error(`this audit log belongs to site ${part.site}`);
       this.chain ??= await Chain.begin(part.site, part.charter);
-      for (const view of part.records) {
-        try {
-          await this.chain.step(unbase64(view.record));
-        } catch (e) {
-          this.broken.value = { at: this.chain.index + 1, why: e instanceof Error ? e.message : String(e) };
-          break;
-        }
-      }
+      const why = this.chain.append(part.records.map(({ record }) => record));
+      if (why !== null) this.broken.value = { at: this.chain.index + 1, why };
       this.views.value = [...this.views.value, ...part.records];
       this.entries.value = [...this.chain.entries];
       if (this.broken.value) return;
       // A door also ends a part early when its records are large.
-      if (part.records.length === 0 || part.head === base64url(this.chain.head)) break;
+      if (part.records.length === 0 || part.head === this.chain.head) break;
     }
     // The head is of the moment of the answer: what is proved must reach it.
     const head = await get<Head>(`${this.d.base}/head`);
-    if (head.index === this.chain.index && head.hash !== base64url(this.chain.head))
+    if (head.index === this.chain.index && head.hash !== this.chain.head)
       this.broken.value = { at: head.index, why: 'the head at this door does not match the end of the audit log' };
   }
 }

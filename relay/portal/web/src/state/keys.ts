@@ -5,14 +5,13 @@ import { signal } from '@preact/signals';
 import { asProblem } from '../api/client.ts';
 import type { Problem } from '../api/schema.ts';
 import { base64url, unbase64url, type Bytes } from '../signed/bytes.ts';
-import { type CHARTER, digestOf, INTENT, LOGIN, pae } from '../signed/dsse.ts';
+import { type CHARTER, INTENT, LOGIN, pae } from '../signed/dsse.ts';
 import { writeEnvelope } from '../signed/envelope.ts';
 import { parseIntent } from '../signed/intent.ts';
-import { generateKeyPair } from '../signed/keypair.ts';
+import { generateKeyPair, hasEd25519 } from '../signed/keypair.ts';
 import { parseLogin } from '../signed/login.ts';
 import { fingerprint, words } from '../signed/names.ts';
 import { passkeyKey } from '../signed/passkey.ts';
-import { hasEd25519 } from '../signed/verify.ts';
 import { ssoLogin } from './sso/login.ts';
 import type { Passkey } from './webauthn.ts';
 
@@ -162,7 +161,7 @@ export async function signPayload(type: typeof CHARTER | typeof INTENT | typeof 
     const sig = new Uint8Array(await crypto.subtle.sign('Ed25519', held.pair.privateKey, pae(type, payload)));
     return writeEnvelope({ type, payload, signatures: [{ keyid: `ed25519:${held.public}`, sig }] });
   }
-  const { credential, key, sig } = await (await webauthn()).sign(held, await digestOf(type, payload));
+  const { credential, key, sig } = await (await webauthn()).sign(held, type, payload);
   if (chosen) await rememberPasskey(chosen.handle, credential);
   return writeEnvelope({ type, payload, signatures: [{ keyid: `passkey:${key}`, sig }] });
 }

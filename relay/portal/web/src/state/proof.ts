@@ -4,7 +4,7 @@
 import { computed, signal } from '@preact/signals';
 import { ApiError, get } from '../api/client.ts';
 import type { Policy } from '../signed/actions.ts';
-import { advance, fresh, judge, readSeen, Verifier, type Attested, type Seen, type Verdict } from '../signed/attest.ts';
+import { fresh, judge, readSeen, Verifier, type Attested, type Seen, type Verdict } from '../signed/attest.ts';
 import { siteBytes } from '../signed/names.ts';
 import { visible } from '../signed/strict.ts';
 import { now, say } from './app.ts';
@@ -30,7 +30,7 @@ function remember(site: string, next: (held: Seen | null) => Seen | null): void 
   const before = localStorage.getItem(SEEN + site);
   const held = readSeen(before);
   const after = next(held);
-  if (after === null || after === held) return;
+  if (after === null) return;
   if (before === null) {
     const time = (k: string): number => readSeen(localStorage.getItem(k))?.log_time ?? 0;
     const all = keysOf(SEEN).sort((a, b) => time(a) - time(b));
@@ -135,11 +135,12 @@ export class Proof {
 
   private record(shown: Attested): Verdict {
     this.voters = shown.voters;
-    this.recoverable.value = shown.recoverable;
+    this.recoverable.value = shown.admins.recoverable;
     let verdict: Verdict = fresh(shown.log_time, Date.now());
     remember(shown.site, (held) => {
-      verdict = judge(held, shown, Date.now());
-      return advance(held, shown, verdict);
+      const judged = judge(held, shown, Date.now());
+      verdict = judged.verdict;
+      return judged.seen;
     });
     this.policy.value = ['split', 'back'].includes(verdict.kind) ? null : shown.admins.policy;
     this.trust.value = this.policy.peek() && shown.admins;

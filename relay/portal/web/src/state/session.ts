@@ -11,6 +11,8 @@ import { generateKeyPair } from '../signed/keypair.ts';
 import { LOGIN_MS, loginPayload, parseLogin } from '../signed/login.ts';
 import type { KeyClass } from '../signed/intent.ts';
 import { type Signer, signatory } from '../signed/members.ts';
+import { loadModule } from '../signed/module.ts';
+import { loginSigner } from '../signed/sso/credential.ts';
 import { authorLabel } from '../signed/sso/names.ts';
 import type { Trust } from '../signed/trust.ts';
 import { browserKey, choosePasskey, signPayload } from './keys.ts';
@@ -138,6 +140,7 @@ export async function answerOtherDoor(asked: Wanted): Promise<void> {
 /** Somebody else's link must not log this browser in as them. */
 async function useBrought(envelope: Bytes): Promise<void> {
   brought = null;
+  await loadModule();
   if (parseLogin(parseEnvelope(envelope).payload).nonce !== sessionStorage.getItem(ASKED)) throw new Error('this tab did not ask for that login');
   sessionStorage.removeItem(ASKED);
   await present(envelope);
@@ -186,8 +189,8 @@ export const signer = computed<{ key: string; class: KeyClass } | null>(() => {
 export const signingKey = (): string => signer.value?.key ?? '';
 
 /** Who signs here by a site's verified trust log; null if it accepts no signature of this key now. */
-export function ownSigner(trust: Pick<Trust, 'admins' | 'sso'>): Signer | null {
-  const who = ssoLogin.value ? trust.sso?.ownSigner(ssoLogin.value.credential, Date.now()) : signatory(trust.admins, signingKey(), Date.now());
+export function ownSigner(trust: Trust): Signer | null {
+  const who = ssoLogin.value ? loginSigner(trust, ssoLogin.value.credential, Date.now()) : signatory(trust.admins, signingKey(), Date.now());
   return typeof who === 'object' ? who : null;
 }
 

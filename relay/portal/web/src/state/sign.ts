@@ -9,10 +9,10 @@ import { objectChange } from '../signed/objects.ts';
 import { isFull } from '../signed/members.ts';
 import { named } from '../signed/operations.ts';
 import { RS256 } from '../signed/passkey.ts';
-import { isProposable } from '../signed/proposals.ts';
-import { lifetime, revokesRights, whyNotSign } from '../signed/rights.ts';
+import { isProposable, lifetime, revokesRights, whyNotSign } from '../signed/rights.ts';
 import type { VerifiedSite } from '../signed/site.ts';
 import { baseAction, baseName, parseIntent, toPayload, type Action, type Actions, type Expect, type Intent, type PlacedNode } from '../signed/intent.ts';
+import { loginSigner } from '../signed/sso/credential.ts';
 import { visibleIn } from '../signed/strict.ts';
 import { newUlid } from '../signed/names.ts';
 import { byKey, byText, sorted } from '../signed/schema.ts';
@@ -65,7 +65,7 @@ export interface Draft {
 export function wholeSet(site: VerifiedSite, { whole }: Change): Change | null {
   if (!whole || site.fold.acceptsFields) return null;
   const stored = site.fold.objects[objectChange(whole)?.key ?? ''];
-  return site.isHeld(stored) || stored?.changedBy.some(([, origin]) => site.isHeld(origin)) ? null : { action: whole };
+  return stored?.hasHeldOrder ? null : { action: whole };
 }
 
 /** The bytes of the intent for a change, by this page's key and as of now. */
@@ -95,7 +95,7 @@ export function payloadOf(site: VerifiedSite, change: Change): Bytes {
 
 /** Why the site accepts no signature of this page's login by single sign-on; null if it does, or there is no such login. */
 function whyNoLogin({ trust }: VerifiedSite): string | null {
-  const who = ssoLogin.value && (trust.sso?.ownSigner(ssoLogin.value.credential, Date.now()) ?? 'This site has no single sign-on. Log out, and use your own key.');
+  const who = ssoLogin.value && loginSigner(trust, ssoLogin.value.credential, Date.now());
   return typeof who === 'string' ? who : null;
 }
 
@@ -156,7 +156,7 @@ export async function draft(d: SiteData, site: VerifiedSite, change: Change, nee
   const [read, who] = [await readBack(payload), ownSigner(site.trust)];
   const order = read.intent.action;
   const tooWeak = needsFullKey && who && !isFull(who.class) ? `This has no effect with a key of class ${who.class}.` : null;
-  const obstacle = whyNoLogin(site) ?? whyNotSign(site.trust, signingKey(), order, who) ?? tooWeak;
+  const obstacle = whyNoLogin(site) ?? whyNotSign(site.trust, signingKey(), order, ssoLogin.value?.credential) ?? tooWeak;
   const held = browserKey.value;
   if (who?.class === 'passkey' && held?.id === 'passkey' && held.candidates[0]?.[0] === RS256) plan.changes.push(RS256_LINE);
   const direct = { ...read, order, obstacle, isProposal: false, site, plan, at: Date.now() };

@@ -2,9 +2,11 @@
 
 import { ApiError } from '../api/client.ts';
 import { type Bytes, concat, sha256 } from '../signed/bytes.ts';
+import { digestOf } from '../signed/dsse.ts';
 import { compress, fromDer, recoverKeys } from '../signed/es256.ts';
 import { toNumber } from '../signed/field.ts';
-import { EDDSA, passkeySigner, RS256, SIGNATURE_BYTES } from '../signed/passkey.ts';
+import { EDDSA, passkeyKey, RS256, SIGNATURE_BYTES } from '../signed/passkey.ts';
+import { verify } from '../signed/verify.ts';
 
 /** COSE numbers of the algorithms. */
 const [COSE_ES256, COSE_EDDSA, COSE_RS256] = [-7, -8, -257];
@@ -85,16 +87,16 @@ export async function discover(): Promise<Passkey> {
 }
 
 /** Signs a document's digest, and verifies the result as a site will. `credential` is the candidate that signed. */
-export async function sign({ handle, candidates }: Passkey, digest: Bytes): Promise<{ credential: Bytes; key: string; sig: Bytes }> {
-  const { signature, authenticator, client } = await assertion(digest, [handle]);
+export async function sign({ handle, candidates }: Passkey, type: string, payload: Bytes): Promise<{ credential: Bytes; key: string; sig: Bytes }> {
+  const { signature, authenticator, client } = await assertion(await digestOf(type, payload), [handle]);
   for (const credential of candidates) {
     const raw = credential[0] === EDDSA || credential[0] === RS256 ? signature : fromDer(signature);
     if (!raw) break;
     const sig = concat(credential, raw, Uint8Array.of(authenticator.length), authenticator, client);
     const most = credential[0] === RS256 ? 2 * SIGNATURE_BYTES : SIGNATURE_BYTES;
     if (sig.length > most) throw failure(`Its signature has ${sig.length} bytes, and sites accept ${most}. Try another browser.`);
-    const key = await passkeySigner(digest, sig);
-    if (key) return { credential, key, sig };
+    const key = await passkeyKey(credential.slice(0, 33), location.origin);
+    if (verify('passkey', key, type, payload, sig)) return { credential, key, sig };
   }
   throw failure('Its signature is not valid, or was made without a PIN or biometric check. Try another passkey or security key.');
 }

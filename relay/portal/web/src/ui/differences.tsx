@@ -1,8 +1,8 @@
 // The old and the new values of what an intent changes.
 
 import { utc } from '../signed/sentence.ts';
-import type { Difference } from '../signed/site.ts';
 import { visible } from '../signed/strict.ts';
+import type { Difference } from '../state/differences/rows.ts';
 import { byName } from '../state/format.ts';
 
 function Value({ field, value }: { field: string; value: string | undefined }) {

@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from 'node:crypto';
 import type { BackupView, UpkeepView } from '../../src/api/schema.ts';
-import { REPORT } from '../../src/signed/backups.ts';
 import { base64, base64url, concat, sha256, u64, unbase64url, utf8 } from '../../src/signed/bytes.ts';
 import { BUNDLE, digestOf, pae } from '../../src/signed/dsse.ts';
 import { writeEnvelope } from '../../src/signed/envelope.ts';
 import { siteBytes } from '../../src/signed/names.ts';
 
+const REPORT = 'application/vnd.qb.report.v1';
 const PKCS8_ED25519 = Buffer.from('302e020100300506032b657004220420', 'hex');
 
 export const keyFrom = (seed: Uint8Array): KeyObject => createPrivateKey({ key: Buffer.concat([PKCS8_ED25519, seed]), format: 'der', type: 'pkcs8' });

@@ -7,7 +7,7 @@ import { CHARTER, digestOf, FLEET_ENTRY, INTENT, pae, SITE_REPORT } from '../../
 import { writeEnvelope } from '../../src/signed/envelope.ts';
 import type { Body } from '../../src/signed/fleet/entry.ts';
 import type { Action, NewKey } from '../../src/signed/intent.ts';
-import { newUlid, siteText } from '../../src/signed/names.ts';
+import { newUlid, siteBytes, siteText } from '../../src/signed/names.ts';
 
 export const ZERO = 'A'.repeat(43);
 export const NOW = Date.now();
@@ -52,9 +52,15 @@ export class TestSite {
   }
 
   async intent(action: Action, trustHead: string, who = this.owner, by = who.admin): Promise<string> {
-    const intent = { v: 1, site: this.id, id: newUlid(NOW), by, issued_ms: NOW, expires_ms: NOW + 60_000, anchor: { index: 0, hash: ZERO }, expect: [{ object: 'trust', hash: trustHead }], action };
+    const intent = { v: 1, site: this.id, id: newUlid(NOW), by, issued_ms: NOW, expires_ms: NOW + 60_000, anchor: { index: 0, hash: base64url(siteBytes(this.id) ?? new Uint8Array()) }, expect: [{ object: 'trust', hash: trustHead }], action };
     return (await signed(INTENT, intent, [who])).envelope;
   }
+}
+
+/** Adds the members of alerts and clusters that every report has, and that no page reads. */
+function completed(report: { alerts?: object[]; clusters?: object[] }): object {
+  const settings = { pods: '10.244.0.0/16', services: '10.96.0.0/16', endpoints: [], port: 6443, cni: 'qb' };
+  return { ...report, alerts: report.alerts?.map((one) => ({ critical: false, since: NOW, acknowledged: false, ...one })), clusters: report.clusters?.map((one) => ({ settings, ...one })) };
 }
 
 export class TestFleet {
@@ -101,7 +107,7 @@ export class TestFleet {
   report(name: string, changed = {}, position = {}, node = this.site(name).node): FleetSiteView {
     const site = this.site(name).id;
     const fleet = { id: this.id, seq: this.entries.length - 1, head: this.head, people: this.people, ...position };
-    const payload = JSON.stringify({ v: 1, site, at: NOW, epoch: 0, index: 9, fleet, node_count: 3, nodes_down: 0, agents: { '0.3.0': 3 }, ...changed });
+    const payload = JSON.stringify({ v: 1, site, at: NOW, epoch: 0, index: 9, level: 3, fleet, node_count: 3, nodes_down: 0, agents: { '0.3.0': 3 }, ...completed(changed) });
     const view = { site, name, disconnected_ms: null, proof: ZERO, report: JSON.stringify({ payload, node: node.key, sig: base64url(node.sign(SITE_REPORT, utf8(payload))) }) };
     this.views.set(name, view);
     return view;

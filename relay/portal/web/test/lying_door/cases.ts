@@ -5,6 +5,7 @@ import type { NodeView } from '../../src/api/schema.ts';
 import type { FormKind, Verified } from '../../src/dialogs/form.ts';
 import type { Action, Actions } from '../../src/signed/intent.ts';
 import { labelsKey } from '../../src/signed/objects.ts';
+import { proposalsOf } from '../../src/signed/proposals.ts';
 import type { FormInput } from '../../src/state/app.ts';
 import type { SiteData } from '../../src/state/data.ts';
 import { undoOf } from '../../src/state/undo.ts';
@@ -41,7 +42,7 @@ function editLabels(d: SiteData, { site }: Verified): FormInput {
 }
 
 function proposed(verb: 'approve' | 'close', { site }: Verified): FormInput {
-  const { id, digest } = site.fold.proposals[0] ?? assert.fail();
+  const { id, digest } = proposalsOf(site, Date.now())[0] ?? assert.fail();
   return { kind: 'proposal', id, digest, verb };
 }
 

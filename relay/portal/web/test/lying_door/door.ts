@@ -3,16 +3,14 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { request } from 'node:http';
-import { text as read } from 'node:stream/consumers';
+import { buffer, text as read } from 'node:stream/consumers';
 import type { AuditExport } from '../../src/api/schema.ts';
 import { type Bytes, unbase64 } from '../../src/signed/bytes.ts';
 import { parseEnvelope } from '../../src/signed/envelope.ts';
-import type { Handed } from '../../src/signed/handed.ts';
 import { type Intent, parseIntent } from '../../src/signed/intent.ts';
 
 const setting = (name: string): string => process.env[name] ?? assert.fail(`${name} is not set: run this by tests/tests/browser/lying_door.rs`);
 export const BASE = '/v1/sites/lyon';
-export const HANDED = '/v1/portal/verified/';
 
 export interface Answer {
   status: number;
@@ -28,14 +26,20 @@ const forward = (method: string, path: string, body?: string): Promise<Answer> =
     request(options, (answer) => resolve(read(answer).then((all) => ({ status: answer.statusCode ?? 0, body: all })))).on('error', reject).end(body);
   });
 
+/** The site's backup. A site serves it as its state, without the history, only once it has really dropped records. */
+export const backup = (): Promise<Uint8Array> =>
+  new Promise((resolve, reject) => {
+    request({ socketPath: setting('QB_SOCKET'), path: `${BASE}/backup`, agent: false }, (answer) => resolve(buffer(answer))).on('error', reject).end();
+  });
+
 export const door = {
   /** By path below the site, or by `plan` and the action. */
   recorded: new Map<string, Answer>(),
   altered: new Map<string, Answer>(),
   requested: new Set<string>(),
   signed: [] as Intent[],
-  /** What `qb portal` has verified itself. It never forwards that path, so no lie reaches it. */
-  handed: null as Handed | null,
+  /** The signed state that the door serves; null if it has none. */
+  state: null as Uint8Array | null,
 };
 
 export const honest = <T>(key: string): T => JSON.parse((door.recorded.get(key) ?? assert.fail(`${key} was not requested`)).body);
@@ -50,9 +54,9 @@ globalThis.fetch = (async (target: string, { method, body }: { method: string; b
     door.signed.push(parseIntent(parseEnvelope(body as unknown as Bytes).payload));
     throw new Error('captured');
   }
-  if (target.startsWith(HANDED)) {
-    door.requested.add(target);
-    return { ok: true, status: 200, json: async () => structuredClone(door.handed ?? assert.fail('qb portal has verified nothing')) };
+  if (target === `${BASE}/state`) {
+    door.requested.add('/state');
+    return door.state ? new Response(new Uint8Array(door.state)) : Response.json({ type: 'no_route', status: 404, detail: 'There is no such route.' }, { status: 404 });
   }
   const [path = '', query] = target.split('?');
   const key = body === undefined ? path.slice(BASE.length) : `plan ${JSON.stringify(JSON.parse(JSON.parse(body).payload).action)}`;

@@ -42,7 +42,7 @@ export const ORDER_CASES: [Case, ...Case[]] = [
   { ...typed('time.assert', {}, /^set the site's time forward/), isRefused: true },
   { ...typed('token.mint', { uses: '3', expires_ms: '7d' }, /join token/), except: (action) => ({ ...action['token.mint'], token: '' }) },
   {
-    input: (_, { site }) => ({ kind: 'order', order: 'token.revoke', fields: { token: keyText(site.fold.standing.tokens[0]?.token ?? '') } }),
+    input: (_, { site }) => ({ kind: 'order', order: 'token.revoke', fields: { token: keyText(site.fold.tokens[0]?.['token.mint'].token ?? '') } }),
     signs: /^revoke join token/,
   },
   { input: () => ({ kind: 'order', order: 'intent.cancel', fields: { intent: pending() } }), signs: /^withdraw intent/ },

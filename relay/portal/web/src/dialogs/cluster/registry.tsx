@@ -1,11 +1,11 @@
 // Setting the mirrors and certificates of a registry, and its login.
 
 import { byteLength } from '../../signed/bytes.ts';
-import { registryKey } from '../../signed/objects.ts';
 import { readHost, readMirror, sealLogin } from '../../signed/registries.ts';
 import { byKey, sorted } from '../../signed/schema.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { sitePath } from '../../state/app.ts';
+import { registryOf } from '../../state/differences/special.ts';
 import { CheckField, TextField } from '../controls.tsx';
 import { defineForm, type FormView } from '../form.ts';
 import { SecretNotice } from '../operations/secret.tsx';
@@ -36,8 +36,9 @@ export const registry = defineForm<'registry'>(
   (input, { site, edit }) => {
     const { cluster, host: typed = '', removes = false } = input;
     // The order replaces all of them, so a field that was not touched has the host's present value.
-    const now = site.valuesInForce(registryKey({ cluster, host: readHost(typed) ?? '' }));
-    const { mirrors: urls = now.get('mirrors') ?? '', mirrorsOnly = now.has('mirrors_only'), trust: pem = now.get('trust') ?? '', insecure = now.has('insecure') } = input;
+    const stored = registryOf(site, { cluster, host: readHost(typed) ?? '' });
+    const now = site.isHeld(stored) ? undefined : stored?.order;
+    const { mirrors: urls = now?.mirrors.join('\n') ?? '', mirrorsOnly = now?.mirrors_only ?? false, trust: pem = now?.trust.join('\n') ?? '', insecure = now?.insecure ?? false } = input;
     const [made, blocked] = attempt(() => {
       const host = hostOf(site, cluster, typed);
       const empty = { cluster, host, mirrors: [], mirrors_only: false, trust: [], insecure: false };

@@ -2,7 +2,7 @@
 
 import type { Actions, Label, Taint } from '../../signed/actions.ts';
 import { utf8 } from '../../signed/bytes.ts';
-import { groupKey, taintText } from '../../signed/objects.ts';
+import { taintText } from '../../signed/objects.ts';
 import { byText, sorted } from '../../signed/schema.ts';
 import { invalid, readValue, SCHEMAS, type Schema } from './schema.ts';
 import { type Above, type Facts, type FieldSpec, flags, namesAsChoices, type OrderSpec, type OrderSpecs, pairText } from './spec.ts';
@@ -13,7 +13,7 @@ type TypedGroup = Group & { label_lines?: string[]; taint_lines?: string[]; sett
 
 const LINES: Schema = { type: 'array', items: { type: 'string' }, minItems: 0 };
 
-const stored = ({ site }: Facts, { cluster = '', name = '' }: Above, field: string): string | undefined => site.values(groupKey({ cluster, name })).get(field);
+const stored = ({ site }: Facts, { cluster, name }: Above): Group | undefined => site.stored('cluster.group.set').find(({ order }) => order.cluster === cluster && order.name === name)?.order;
 const readMark = (list: 'labels' | 'taints', text: string) => readValue(SCHEMAS['cluster.group.set'].properties?.[list]?.items ?? {}, list, text, 0);
 
 /** The site checks names and values of settings, in the plan. */
@@ -23,9 +23,9 @@ function readSetting(text: string): Label {
 }
 
 /** A list that starts with what the group has. `read` throws a sentence if a line is invalid. */
-const lines = (field: string, read: (text: string) => unknown, spec: FieldSpec): FieldSpec => ({
+const lines = (texts: (group: Group) => string[], read: (text: string) => unknown, spec: FieldSpec): FieldSpec => ({
   ...spec,
-  current: (facts, above) => stored(facts, above, field)?.split(' '),
+  current: (facts, above) => [stored(facts, above)].flatMap((group) => (group ? texts(group) : [])),
   clean: (text) => {
     read(text);
     return text;
@@ -48,19 +48,19 @@ const setGroup: OrderSpec<TypedGroup> = {
       label: 'Machines',
       placeholder: 'kind=gpu',
       help: 'A selector over the labels of machines. Without one, all members are in the group.',
-      current: (facts, above) => stored(facts, above, 'selector'),
+      current: (facts, above) => stored(facts, above)?.selector,
     },
     priority: {
       help: 'Where the groups of a node disagree, the highest priority wins, and then the first name.',
-      current: (facts, above) => Number(stored(facts, above, 'priority') ?? 0),
+      current: (facts, above) => stored(facts, above)?.priority ?? 0,
     },
-    label_lines: lines('labels', (text) => readMark('labels', text), { label: 'Labels in Kubernetes', placeholder: 'accelerator=a100', help: 'One per line.' }),
-    taint_lines: lines('taints', (text) => readMark('taints', text), {
+    label_lines: lines((group) => group.labels.map(pairText), (text) => readMark('labels', text), { label: 'Labels in Kubernetes', placeholder: 'accelerator=a100', help: 'One per line.' }),
+    taint_lines: lines((group) => group.taints.map(taintText), (text) => readMark('taints', text), {
       label: 'Taints',
       placeholder: 'gpu:NoSchedule',
       help: 'The effects are NoSchedule, PreferNoSchedule and NoExecute.',
     }),
-    setting_lines: lines('settings', readSetting, {
+    setting_lines: lines((group) => group.settings.map(pairText), readSetting, {
       label: 'Settings',
       placeholder: 'kubelet.maxPods=60',
       help: 'One per line, such as kubelet.kubeReserved.memory=1Gi or runtime=nvidia. qb cluster group settings lists them.',
@@ -88,10 +88,7 @@ export const GROUP_ORDERS: OrderSpecs = {
     fields: {
       name: {
         label: 'Group',
-        choices: ({ site }, { cluster = '' }) => {
-          const names = Object.keys(site.fold.objects).flatMap((key) => /^group (\S+) of cluster /.exec(key)?.[1] ?? []);
-          return namesAsChoices(names.filter((name) => site.values(groupKey({ cluster, name })).size > 0));
-        },
+        choices: ({ site }, { cluster }) => namesAsChoices(site.stored('cluster.group.set').flatMap(({ order }) => (order.cluster === cluster ? order.name : []))),
         empty: 'Choose a cluster that has groups.',
       },
     },

@@ -9,7 +9,7 @@ import { merge, objectChange, type Values } from '../../signed/objects.ts';
 import { byText, sorted } from '../../signed/schema.ts';
 import { utc } from '../../signed/sentence.ts';
 import type { VerifiedBundle, VerifiedSite } from '../../signed/site.ts';
-import { timeServersOf } from '../../signed/standing.ts';
+import { timeServersOf } from '../../state/differences/special.ts';
 import { save } from '../../state/export.ts';
 import { plural, shortId } from '../../state/format.ts';
 import { wholeSet } from '../../state/sign.ts';
@@ -85,7 +85,7 @@ const upgradeAgents: OrderSpec<Actions['agent.upgrade'], VerifiedBundle[]> = {
 
 type ClusterLabels = Actions['cluster.label'] & { remove?: string[] };
 
-const labelsInCluster = (site: VerifiedSite, cluster = '', node = ''): Values => site.values(`labels of ${site.node(node)?.name} in cluster ${cluster}`);
+const labelsInCluster = (site: VerifiedSite, cluster = '', node = ''): Values => site.values(`labels of ${node} in cluster ${cluster}`);
 
 /** The order that sets exactly these fields. The name of a taint's field is `key:Effect`. */
 function withAllLabels(order: Actions['cluster.label'], values: Values): Action {
@@ -208,7 +208,7 @@ export const MACHINE_ORDERS: OrderSpecs = {
     fields: {
       token: {
         choices: ({ site }) =>
-          site.fold.standing.tokens.map((t) => ({ value: keyText(t.token), signed: t.token, note: `for ${plural(t.uses, 'machine')}, until ${utc(t.expires_ms)}` })),
+          site.fold.tokens.map(({ 'token.mint': t }) => ({ value: keyText(t.token), signed: t.token, note: `for ${plural(t.uses, 'machine')}, until ${utc(t.expires_ms)}` })),
         empty: 'The site has no valid join token.',
       },
     },
@@ -217,9 +217,9 @@ export const MACHINE_ORDERS: OrderSpecs = {
   },
   'agent.upgrade': upgradeAgents as OrderSpec<Actions['agent.upgrade']>,
   'agent.upgrade.stop': {
-    unavailable: ({ site }) => (site.fold.standing.agentUpgrade ? null : 'No upgrade of agents is running.'),
-    derived: { upgrade: ({ site }) => site.fold.standing.agentUpgrade?.digest ?? '' },
-    warning: (_, site) => `Nodes that already run ${site.fold.standing.agentUpgrade?.version} keep it.`,
+    unavailable: ({ site }) => (site.fold.agentUpgrade ? null : 'No upgrade of agents is running.'),
+    derived: { upgrade: ({ site }) => site.fold.agentUpgrade?.digest ?? '' },
+    warning: (_, site) => `Nodes that already run ${site.fold.agentUpgrade?.version} keep it.`,
     command: 'qb agent stop',
   },
   'cluster.label': labelInCluster,

@@ -3,7 +3,7 @@
 import { get } from '../../api/client.ts';
 import type { AlertView, AuditExport, IntentView } from '../../api/schema.ts';
 import { type Actions, DEFAULT_THRESHOLDS } from '../../signed/actions.ts';
-import { base64url, unbase64, utf8 } from '../../signed/bytes.ts';
+import { base64url, utf8 } from '../../signed/bytes.ts';
 import { readRecord } from '../../signed/chain.ts';
 import { digest, type Envelope, parseEnvelope } from '../../signed/envelope.ts';
 import { parseIntent } from '../../signed/intent.ts';
@@ -19,10 +19,7 @@ const alertArgs = (a: Actions['alert.unsilence']): string[] => [...(a.rule ? [a.
 
 /** The rules and subjects of the silences that last. `*` stands for all. */
 function silences(site: VerifiedSite, now: number): { rule: string; subject: string }[] {
-  return Object.keys(site.fold.objects).flatMap((key) => {
-    const [, rule, subject] = /^silence of (\S+) on (\S+)$/.exec(key) ?? [];
-    return rule && subject && Number(site.values(key).get('until_ms')) > now ? { rule, subject } : [];
-  });
+  return site.stored('alert.silence').flatMap(({ order }) => (order.until_ms > now ? { rule: order.rule ?? '*', subject: order.subject ?? '*' } : []));
 }
 
 /** Nobody signs alerts, so their times are the door's claim. A time only selects an occurrence of the chosen alert. */
@@ -62,11 +59,11 @@ async function loadHeld(d: SiteData, site: VerifiedSite): Promise<Choice[]> {
     const { records } = await get<AuditExport>(`${d.base}/audit?from=${from}&limit=500`);
     if (records.length === 0) break;
     for (const view of records) {
-      const { kind, outcome, body, digest: of } = await readRecord(unbase64(view.record));
+      const { record: { kind, outcome, digest: of }, body } = readRecord(view.record);
       if (outcome !== 1 || (kind !== 'intent' && kind !== 'approval')) continue;
       const envelope = parseEnvelope(body);
       const keys = envelope.signatures.map(({ keyid }) => keyid.slice(keyid.indexOf(':') + 1));
-      if (site.isHeld({ digest: base64url(of), keys })) held.unshift(await intentChoice(envelope, site));
+      if (site.isHeld({ digest: of, keys })) held.unshift(await intentChoice(envelope, site));
     }
     from = Math.max(from, records.at(-1)?.index ?? 0) + 1;
   }

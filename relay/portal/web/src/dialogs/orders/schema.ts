@@ -67,16 +67,11 @@ function readString(schema: Schema, typed: string): string {
   const { title = '', maxLength = Infinity } = schema;
   if (!isPlain(typed)) invalid('Remove the invisible characters.');
   if (byteLength(typed) > maxLength) invalid(`Shorten this to ${maxLength} bytes.`);
-  const form = NAMED[title as keyof typeof NAMED];
-  if (!form) return typed;
+  const [holds, expected] = NAMED[title] ?? [];
+  if (!holds) return typed;
   // As in qb, a key may be wrapped, padded, or in standard base64.
   const text = isKeyLike(schema) ? typed.replace(/\s|=+$/g, '').replaceAll('+', '-').replaceAll('/', '_') : title === 'Version' ? typed : typed.toLowerCase();
-  try {
-    form.check(text, typed);
-  } catch (e) {
-    // What was pasted in place of a public key may be a secret one.
-    invalid(isKeyLike(schema) ? 'Paste the whole public key, which has 43 characters.' : `${(e as Error).message}.`);
-  }
+  if (!holds(text)) invalid(isKeyLike(schema) ? 'Paste the whole public key, which has 43 characters.' : `${typed} must be ${expected}.`);
   return text;
 }
 

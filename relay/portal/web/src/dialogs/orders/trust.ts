@@ -1,13 +1,14 @@
 // The plain orders for the policy, grants, publishers, relays, recovery keys, the fleet and the site's time.
 
 import type { Policy } from '../../signed/actions.ts';
-import { url } from '../../signed/intent.ts';
+import { ensure } from '../../signed/intent.ts';
 import { keyText, keyWords } from '../../signed/keytext.ts';
+import { isUrl } from '../../signed/named.ts';
 import { isName } from '../../signed/names.ts';
 import { utc } from '../../signed/sentence.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
-import { floorOf, standingDifference } from '../../signed/standing.ts';
 import { optionsKey } from '../../state/cluster/options.ts';
+import { floorOf, standingDifference } from '../../state/differences/special.ts';
 import { isListed, titleOf } from './catalogue.ts';
 import { invalid, ORDER_NAMES } from './schema.ts';
 import { adminChoices, type Choice, type Facts, type FieldSpec, flags, nodeArg, type OrderSpecs, pairText } from './spec.ts';
@@ -47,7 +48,7 @@ const policyFlags = (policy: Policy, site: VerifiedSite): Record<string, string>
 function relayAddress(text: string): string {
   try {
     const { origin, href } = new URL(text);
-    url.check(href === `${origin}/` ? origin : '', 'url');
+    ensure(href === `${origin}/` && isUrl(origin), 'it is not an origin');
     return origin;
   } catch {
     return invalid('Enter the address as https://HOST or https://HOST:PORT.');
@@ -218,8 +219,8 @@ export const TRUST_ORDERS: OrderSpecs = {
     command: 'qb fleet leave',
     args: (_, { site }) => [site.trust.name],
   },
-  'time.assert': { derived: { seen_ms: ({ site }) => site.fold.standing.time }, warning: clockWarning, command: 'qb site time assert' },
-  'time.reset': { derived: { seen_ms: ({ site }) => site.fold.standing.time }, warning: clockWarning, confirm: () => '', command: 'qb site time reset' },
+  'time.assert': { derived: { seen_ms: ({ site }) => site.fold.time }, warning: clockWarning, command: 'qb site time assert' },
+  'time.reset': { derived: { seen_ms: ({ site }) => site.fold.time }, warning: clockWarning, confirm: () => '', command: 'qb site time reset' },
   'site.resume': {
     withoutHistory: true,
     unavailable: ({ site }) => (site.trust.root ? null : 'This site has not been restored, so there is nothing to resume.'),

@@ -2,7 +2,7 @@
 
 import { keyText } from '../../signed/keytext.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
-import { providerChange } from '../../signed/sso/difference.ts';
+import { providerChange } from '../../state/differences/sso.ts';
 import { Segmented } from '../../ui/controls.tsx';
 import { CheckField, Picker, SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';

@@ -2,7 +2,7 @@
 
 import type { Actions, SsoGroup, SsoProvider } from '../../signed/actions.ts';
 import { byteLength } from '../../signed/bytes.ts';
-import { url } from '../../signed/intent.ts';
+import { isUrl } from '../../signed/named.ts';
 import { isName } from '../../signed/names.ts';
 import { byKey, byText, sorted } from '../../signed/schema.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
@@ -145,12 +145,7 @@ function readText(typed: string, what: string, maxBytes: number): string | null 
 }
 
 function readIssuer(typed: string): string {
-  try {
-    url.check(typed.trim(), 'issuer');
-    return typed.trim();
-  } catch {
-    return refuse("Enter the provider's issuer URL, which begins with https://.");
-  }
+  return isUrl(typed.trim()) ? typed.trim() : refuse("Enter the provider's issuer URL, which begins with https://.");
 }
 
 function readGroup({ name: typed, claim, value, role }: GroupFields): SsoGroup {

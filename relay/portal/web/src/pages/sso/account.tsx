@@ -5,6 +5,7 @@ import { asProblem } from '../../api/client.ts';
 import type { Problem } from '../../api/schema.ts';
 import { quoted } from '../../dialogs/operations/typed.ts';
 import { siteBytes } from '../../signed/names.ts';
+import { personOf } from '../../signed/sso/credential.ts';
 import { now } from '../../state/app.ts';
 import { data } from '../../state/data.ts';
 import { plural } from '../../state/format.ts';
@@ -18,7 +19,7 @@ import { Cmd, PageHead, ProblemCard, Status, Time } from '../../ui/parts.tsx';
 export function AccountCard({ login: { account, credential, fingerprint } }: { login: SignedIn }) {
   const trust = data.value?.proof.trust.value;
   const signer = trust ? ownSigner(trust) : null;
-  const here = signer && trust?.sso?.claimed(credential, Date.now());
+  const here = signer && trust && personOf(trust, credential, Date.now());
   const [role, groups, expires] = here ? [here.role, here.groups, here.expires] : [account.has_role ? account.role : null, account.groups, account.expires_ms];
   const hasEnded = expires <= now.value;
   return (

@@ -2,13 +2,15 @@
 
 import type { ComponentChildren } from 'preact';
 import { keyText } from '../../signed/keytext.ts';
-import { lifeText, roleText } from '../../signed/sso/difference.ts';
 import { GROUP_PREFIX } from '../../signed/sso/names.ts';
-import type { Sso } from '../../signed/sso/state.ts';
+import type { Trust } from '../../signed/trust.ts';
 import { type SiteData, useLive } from '../../state/data.ts';
+import { lifeText, roleText } from '../../state/differences/sso.ts';
 import { plural } from '../../state/format.ts';
 import { OrderButton } from '../../ui/order.tsx';
 import { Chip } from '../../ui/parts.tsx';
+
+type Sso = NonNullable<Trust['sso']>;
 
 interface Props {
   d: SiteData;
@@ -17,7 +19,8 @@ interface Props {
   grantsOf: ((admin: string) => ComponentChildren) | null;
 }
 
-function Keys({ d, sso: { keys, provider, quorum } }: { d: SiteData; sso: Sso }) {
+function Keys({ d, sso: { keys, provider } }: { d: SiteData; sso: Sso }) {
+  const quorum = (provider.machines.length >> 1) + 1;
   const nodes = useLive(provider.machines.length > 0 ? d.nodes : undefined);
   const names = provider.machines.map((id) => nodes?.find((node) => node.id === id)?.name ?? keyText(id)).sort().join(', ');
   return (

@@ -8,9 +8,9 @@ import type { People } from '../../signed/fleet/people.ts';
 import { keyText, keyWords } from '../../signed/keytext.ts';
 import { isName } from '../../signed/names.ts';
 import { utc } from '../../signed/sentence.ts';
-import type { Difference } from '../../signed/site.ts';
 import { visible } from '../../signed/strict.ts';
 import { route } from '../../state/app.ts';
+import type { Difference } from '../../state/differences/rows.ts';
 import { NAME_RULE } from '../../state/newsite.ts';
 import type { NewKey, PersonChange, RoleAt } from '../../state/operations.ts';
 import { Rows } from '../../ui/card.tsx';
@@ -60,7 +60,7 @@ function PersonForm({ fleet, people, verb, known }: { fleet: Fleet; people: Peop
     : hasRole && !typed.role ? 'Choose a role.'
     : hasKey && !isKey(key.key) ? 'Fill in the public key.'
     : verb === 'revoke-key' && !typed.revoked ? 'Choose a key.' : null;
-  const [old, keys] = [people.rolesOf(admin), [...(people.members.admins.get(admin)?.keys.values() ?? [])]];
+  const [old, keys] = [people.rolesOf(admin), [...(people.admins.get(admin)?.keys.values() ?? [])]];
   const roles = verb === 'remove' ? [] : hasRole ? [...old.filter(({ sites }) => typed.add && sites !== (role.sites ?? '')), role] : old;
   const gone = keys.filter((one) => verb === 'remove' || one.key === typed.revoked);
   const differences: Difference[] = [
@@ -116,7 +116,7 @@ export function FleetPeople(fleet: Fleet) {
   const [verb, person] = [route.value.query.get('change') ?? '', route.value.query.get('person') ?? ''];
   if (!people) return <Empty title="The fleet's log names no people" />;
   if (canSign(log) && Object.hasOwn(VERBS, verb)) return <PersonForm key={`${verb} ${person}`} fleet={fleet} people={people} verb={verb as Verb} known={isName(person) ? person : ''} />;
-  const rows = [...people.members.admins].map(([admin, { name, keys }]) => [
+  const rows = [...people.admins].map(([admin, { name, keys }]) => [
     <div key="name"><b>{admin}</b>{name === admin ? null : <span class="sub2 block">{visible(name)}</span>}</div>,
     rolesText(people.rolesOf(admin)),
     [...keys.values()].map((one) => <p key={one.key}><code>{keyText(one.key).slice(0, 9)}</code> {one.class}{one.expires_ms === null ? '' : `, until ${utc(one.expires_ms)}`}</p>),

@@ -82,8 +82,8 @@ export function FleetChannels({ fleet }: { fleet: string }) {
 }
 
 export function FleetPolicy({ log, refresh }: Props) {
-  const members = log.people?.members;
-  const now = String(members?.policy.owners_needed ?? 1);
+  const members = log.people;
+  const now = String(members?.ownersNeeded ?? 1);
   const [needed, setNeeded] = useState(now);
   const owners = [...(members?.admins.values() ?? [])].filter(({ role }) => role === 'owner').length;
   return (
@@ -99,7 +99,7 @@ export function FleetPolicy({ log, refresh }: Props) {
 const recoveryText = (recovery: Recovery | null | undefined): string | undefined => (recovery?.keys.length ? `${recovery.threshold} of ${recovery.keys.map(keyText).join(', ')}` : undefined);
 
 export function FleetRecovery({ log, refresh }: Props) {
-  const old = log.people?.members.recoveryAt(Date.now());
+  const old = log.people?.recoveryAt(Date.now());
   const [text, setText] = useState(old?.keys.join('\n') ?? '');
   const [chosen, setThreshold] = useState(String(old?.threshold ?? 1));
   const keys = wordsOf(text);

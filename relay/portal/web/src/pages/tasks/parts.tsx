@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useState } from 'preact/hooks';
 import { asProblem, requestBytes } from '../../api/client.ts';
 import { Confirmation, unconfirmed } from '../../dialogs/controls.tsx';
-import type { Difference } from '../../signed/site.ts';
+import type { Difference } from '../../state/differences/rows.ts';
 import { save } from '../../state/export.ts';
 import { size } from '../../state/format.ts';
 import { FILES, hasPart, type Operation, type SettingChange, upload } from '../../state/operations.ts';

@@ -1,16 +1,12 @@
 // A site's signed report to its fleet: see consensus/model/src/fleet/report.rs.
 //
-// Unknown fields are ignored. The types of all others are checked, so that one site cannot break the page of the whole fleet.
+// `readReport` makes a report fit to be drawn, verified or not, so that one site cannot break the page of the whole fleet.
 
-import type { Reporters } from '../attest.ts';
-import { unbase64url, utf8 } from '../bytes.ts';
-import { SITE_REPORT } from '../dsse.ts';
-import { ensure } from '../intent.ts';
+import { utf8 } from '../bytes.ts';
+import { call } from '../module.ts';
 import { isName } from '../names.ts';
 import { visible } from '../strict.ts';
-import { isStrongPoint, verify } from '../verify.ts';
 
-const MAX_BYTES = 128 * 1024;
 /** The latest time that a `Date` can hold. */
 const MAX_NUMBER = 8.64e15;
 
@@ -64,16 +60,20 @@ export const readReport = struct({
 
 export type SiteReport = ReturnType<typeof readReport>;
 
+/** The nodes that may sign a site's reports. `seq` counts the sets of voters within an epoch. */
+export interface Reporters {
+  epoch: number;
+  seq: number;
+  voters: string[];
+}
+
+/** Verifies a site's proof of its voters, from its charter. */
+export const verifyReporters = (site: string, proof: string): Reporters => call('fleet.reporters', [site], utf8(proof));
+
 /** Verifies that one of `reporters` signed the report for this site, and reads it. */
-export async function verifyReport(signed: string, site: string, reporters: Reporters): Promise<SiteReport> {
-  const { payload, node, sig } = JSON.parse(signed) as Record<'payload' | 'node' | 'sig', string>;
-  ensure(typeof payload === 'string' && payload.length <= MAX_BYTES, 'the report cannot be read');
-  ensure(reporters.voters.includes(node), 'the report is not signed by a voter of the site');
-  ensure(await verify('ed25519', node, SITE_REPORT, utf8(payload), unbase64url(sig, 64), isStrongPoint), 'the signature of the report is invalid');
-  const report = readReport(JSON.parse(payload));
-  ensure(report.v === 1, 'the report needs a newer release of qb');
-  ensure(report.site === site && report.epoch === reporters.epoch, 'the report belongs to another site or epoch than its proof');
-  return report;
+export function verifyReport(signed: string, site: string, { epoch, voters }: Reporters): SiteReport {
+  call('fleet.report', [site, epoch, voters], utf8(signed));
+  return readReport(JSON.parse(JSON.parse(signed).payload));
 }
 
 export type ReportMark = Pick<SiteReport, 'index' | 'at'>;

@@ -1,9 +1,8 @@
 // Which sites an order is for, in which wave and with which steps, from its parts: see consensus/model/src/fleet/parts.rs.
 
-import { base64url, type Bytes, compare, utf8 } from '../bytes.ts';
+import { utf8 } from '../bytes.ts';
 import { ensure } from '../intent.ts';
-import { siteBytes } from '../names.ts';
-import { partHash } from './derived.ts';
+import { call, loadModule } from '../module.ts';
 
 /** By the id of each site that has a part: its wave from 1, or null if the order has no waves. */
 export type Waves = ReadonlyMap<string, number | null>;
@@ -25,19 +24,9 @@ function present<T>(value: T | null | undefined): T {
 
 /** Reads the parts that a relay has sent. Throws unless they have the Merkle `root` that the order names. */
 export async function verifyParts(parts: string, root: string): Promise<{ waves: Waves; own: OwnSteps }> {
+  await loadModule();
+  ensure(call('fleet.parts', [], utf8(parts)) === root, 'the relay lists other sites or waves than the order names');
   const { pieces, leaves } = JSON.parse(parts) as Table;
-  const digests = await Promise.all(pieces.map((piece) => partHash('piece', utf8(piece))));
-  const ids = leaves.map(([site]) => present(siteBytes(site)));
-  let level = await Promise.all(leaves.map(([, own], at) => {
-    ensure(own.every(Number.isInteger), 'the list of its sites is malformed');
-    const next = ids[at + 1];
-    return partHash('leaf', new Uint8Array([next ? 1 : 0]), present(ids[at]), next ?? new Uint8Array(32), ...own.map((index) => present(digests[index])));
-  }));
-  while (level.length > 1) {
-    const pairs: Bytes[][] = Array.from({ length: Math.ceil(level.length / 2) }, (_, at) => level.slice(2 * at, 2 * at + 2));
-    level = await Promise.all(pairs.map((pair) => (pair.length === 2 ? partHash('node', ...pair.sort(compare)) : present(pair[0]))));
-  }
-  ensure(base64url(present(level[0])) === root, 'the relay lists other sites or waves than the order names');
   const [waves, own] = [new Map<string, number | null>(), new Map<string, number>()];
   for (const [site, indexes] of leaves.slice(1)) {
     const [first, ...steps] = indexes.map((index) => present(pieces[index]));

@@ -25,7 +25,7 @@ export const siteWindow = (site: VerifiedSite): string => site.values(MAINTENANC
 export function windowOf(site: VerifiedSite, text: string): Window | string {
   if (text !== 'site') return parseWindow(text);
   const stored = site.fold.objects[MAINTENANCE_POLICY];
-  if (site.isHeld(new Map(stored?.changedBy).get('window'))) return "The site's window is on hold, because a compromised key set it. Set it again.";
+  if (stored?.heldFields.includes('window')) return "The site's window is on hold, because a compromised key set it. Set it again.";
   return siteWindow(site) ? parseWindow(siteWindow(site)) : 'The site has no maintenance window. Set one in the maintenance policy.';
 }
 

@@ -75,7 +75,7 @@ export async function loadNamedBundles(d: SiteData, site: VerifiedSite): Promise
 export async function loadCopies(d: SiteData, site: VerifiedSite): Promise<Copy[]> {
   const nodes = new Set([...Object.keys(site.fold.nodes), ...site.fold.formerNodes]);
   const byId = new Map<string, Copy>();
-  for (const copy of await Promise.all((await loadHeads(d)).map((head) => signedCopy(head, nodes)))) {
+  for (const copy of (await loadHeads(d)).map((head) => signedCopy(head, nodes))) {
     const id = copy && (await backupId(copy.cluster, copy.taken));
     if (copy && id) byId.set(id, { ...copy, id });
   }
@@ -89,7 +89,7 @@ export async function verifySnapshots(site: VerifiedSite, { signed, view }: Load
     const host = site.host(node);
     if (host === null || !upkeep?.backups.length) continue;
     if (!upkeep.backups_signature) throw refusal(`The list of backups of ${host} is not signed. Upgrade the agents and the relay to 0.3.0, or restore with qb.`);
-    const signer = await listSigner(site.trust.site, signed.cluster, upkeep.backups, upkeep.backups_signature).catch(() => null);
+    const signer = listSigner(site.trust.site, signed.cluster, upkeep.backups, upkeep.backups_signature);
     if (signer !== node) throw refusal(`This door lists other backups of ${host} than that node has signed. Use another door.`);
     for (const { taken, digest, version } of upkeep.backups) all.push({ id: await backupId(signed.cluster, taken), node, host, taken, digest, version });
   }

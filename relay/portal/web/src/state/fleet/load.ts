@@ -4,11 +4,11 @@
 import { effect, signal } from '@preact/signals';
 import { asProblem, get, post, request } from '../../api/client.ts';
 import type { FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Problem } from '../../api/schema.ts';
-import { type Reporters, verifyReporters } from '../../signed/attest.ts';
 import type { ListedSite } from '../../signed/fleet/entry.ts';
 import { FleetLog } from '../../signed/fleet/log.ts';
-import { isOlder, mayReplace, readReport, type ReportMark, verifyReport } from '../../signed/fleet/report.ts';
+import { isOlder, mayReplace, readReport, type Reporters, type ReportMark, verifyReport, verifyReporters } from '../../signed/fleet/report.ts';
 import { ensure } from '../../signed/intent.ts';
+import { loadModule } from '../../signed/module.ts';
 import { visible } from '../../signed/strict.ts';
 import { door } from '../session.ts';
 import { terminal } from '../terminal.ts';
@@ -117,22 +117,22 @@ export class FleetData {
     const [listed, sites] = [[...this.log.sites.values()], [] as SiteInput[]];
     const idsByName = new Map<string, string | null>();
     for (const { name, site } of this.views.values()) idsByName.set(name, idsByName.has(name) ? null : site);
-    const verified = async (one: ListedSite, proof: string | undefined): Promise<SiteInput> =>
-      ({ ...one, address: idsByName.get(one.name) === one.site ? one.name : one.site, ...(await this.verifySite(one.site, proof)) });
+    const verified = (one: ListedSite, proof: string | undefined): SiteInput =>
+      ({ ...one, address: idsByName.get(one.name) === one.site ? one.name : one.site, ...this.verifySite(one.site, proof) });
     if (!this.snapshot.peek() && this.views.size > BATCH) {
       const worst = this.claimedWorst(at);
       const proofs = await this.fetchProofs(worst.map(({ site }) => site));
-      this.firstRows.value = summarize(this.log, await Promise.all(worst.map((one) => verified(one, proofs.get(one.site)))), at);
+      this.firstRows.value = summarize(this.log, worst.map((one) => verified(one, proofs.get(one.site))), at);
     }
     const proofsFrom = (from: number) => inAdvance(this.fetchProofs(listed.slice(from, from + BATCH).map(({ site }) => site)));
     for (let from = 0, next = proofsFrom(0); from < listed.length; from += BATCH) {
       this.progress.value = [from, listed.length];
       const batch = listed.slice(from, from + BATCH);
-      // Chromium checks signatures on the page's thread, which must get time to draw.
+      // The module checks signatures on the page's thread, which must get time to draw.
       if (!this.snapshot.peek() && listed.length > BATCH && !document.hidden) await new Promise((resolve) => setTimeout(resolve));
       const proofs = await next;
       next = proofsFrom(from + BATCH);
-      sites.push(...(await Promise.all(batch.map((one) => verified(one, proofs.get(one.site))))));
+      sites.push(...batch.map((one) => verified(one, proofs.get(one.site))));
     }
     const { log, head } = this;
     const lostEntry = head && log.digests[head.seq] !== head.digest ? head.seq : null;
@@ -143,11 +143,12 @@ export class FleetData {
   }
 
   private async followLog(): Promise<void> {
+    await loadModule();
     for (;;) {
       const { log } = this;
       const page = await get<FleetLogView>(`${this.base}/log?from=${log.digests.length}`);
       try {
-        for (const entry of page.entries) await log.append(entry);
+        await log.append(...page.entries);
         // Another instance of the relay can be behind the one that answered before.
         if (log.people && log.digests.length >= page.length) return;
         ensure(page.entries.length > 0, `the relay does not return it, and says that the log has ${page.length} entries`);
@@ -185,17 +186,17 @@ export class FleetData {
     return new Map(proofs.map(({ site, proof }) => [site, proof]));
   }
 
-  private async verifySite(id: string, proof: string | undefined): Promise<Pick<SiteInput, 'isConnected' | 'report' | 'refusal'>> {
+  private verifySite(id: string, proof: string | undefined): Pick<SiteInput, 'isConnected' | 'report' | 'refusal'> {
     const view = this.views.get(id);
     const isConnected = view?.disconnected_ms === null;
     try {
       ensure(view?.report || !this.voters.has(id), 'the relay returns no report, although the site has reported before');
       if (!view?.report) return { isConnected, report: null, refusal: null };
-      if (proof !== undefined) await this.learnVoters(view, proof);
+      if (proof !== undefined) this.learnVoters(view, proof);
       const voters = this.voters.get(id);
       ensure(voters, "the relay returns no proof of the site's voters");
       const last = this.reports.get(id);
-      const report = last && last.signed === view.report ? last.report : await verifyReport(view.report, id, voters);
+      const report = last && last.signed === view.report ? last.report : verifyReport(view.report, id, voters);
       ensure(!voters.newest || !isOlder(report, voters.newest), 'the relay shows an older report than this browser has verified');
       if (!voters.newest || isOlder(voters.newest, report)) [voters.newest, this.isChanged] = [{ index: report.index, at: report.at }, true];
       this.reports.set(id, { signed: view.report, report });
@@ -205,8 +206,8 @@ export class FleetData {
     }
   }
 
-  private async learnVoters({ site, proof: digest }: FleetSiteView, proof: string): Promise<void> {
-    const [next, known] = [await verifyReporters(site, JSON.parse(proof)), this.voters.get(site)];
+  private learnVoters({ site, proof: digest }: FleetSiteView, proof: string): void {
+    const [next, known] = [verifyReporters(site, proof), this.voters.get(site)];
     ensure(!known || mayReplace(next, known), 'the relay shows older voters than this browser has verified');
     // A former voter must not outrank the reports of the current ones.
     const isSame = next.epoch === known?.epoch && next.seq === known.seq;

@@ -5,7 +5,8 @@ import * as oauth from 'oauth4webapi';
 import type { Problem } from '../../api/schema.ts';
 import { base64url } from '../../signed/bytes.ts';
 import { generateKeyPair } from '../../signed/keypair.ts';
-import { LoginError, nonceOf, readCredential } from '../../signed/sso/credential.ts';
+import { Refusal } from '../../signed/module.ts';
+import { nonceOf, readCredential } from '../../signed/sso/credential.ts';
 import { requestDiscovery } from './discovery.ts';
 import { ATTEMPT, type Attempt, FAILURE } from './login.ts';
 import { ASK_AGAIN, type LoginKey, saveLogin, savePending, takePending } from './store.ts';
@@ -26,7 +27,7 @@ interface Pending extends Attempt, LoginKey {
 export const redirectPath = (org: string | null): string => (org === null ? '/sso' : `/sso/${encodeURIComponent(org)}`);
 
 const refuse = (sentence: string): never => {
-  throw new LoginError('sso_flow', sentence);
+  throw new Refusal(sentence, 'sso_flow');
 };
 
 const isLoopback = (url: URL): boolean => url.protocol === 'http:' && ['localhost', '127.0.0.1'].includes(url.hostname);
@@ -94,7 +95,7 @@ async function finish(pending: Pending, answer: URLSearchParams, { pathname }: U
 }
 
 function problemOf(error: unknown): Problem {
-  const detail = error instanceof LoginError ? error.message
+  const detail = error instanceof Refusal ? error.message
     : error instanceof oauth.ResponseBodyError ? refusal(error.error, error.error_description)
     : `The exchange with the provider failed: ${error instanceof Error ? error.message : 'no reason is known'}. Try again, or tell an owner.`;
   return { type: 'sso_flow', status: 0, title: 'Signing in failed', detail, remedy: null };

@@ -3,10 +3,9 @@
 import { ApiError, asProblem, get, post } from '../../api/client.ts';
 import type { JoinedView, LoginChallenge } from '../../api/schema.ts';
 import { base64url, sha256, text, utf8 } from '../../signed/bytes.ts';
-import type { Charter } from '../../signed/charter.ts';
 import { CHARTER, INTENT } from '../../signed/dsse.ts';
-import { emptyFold } from '../../signed/fold.ts';
-import { VerifiedSite } from '../../signed/site.ts';
+import { SiteReader } from '../../signed/reader.ts';
+import type { VerifiedSite } from '../../signed/site.ts';
 import { Trust } from '../../signed/trust.ts';
 import { type BrowserKey, signPayload } from '../keys.ts';
 import { payloadOf } from '../sign.ts';
@@ -33,7 +32,7 @@ export async function acceptInvitation(token: string, key: string): Promise<stri
 /** Prompts for the signature of a charter whose founder has this passkey, and whose relay is this one. Returns the envelope. */
 export async function signCharter({ name, admin, person, recovery }: NewSite, passkey: BrowserKey): Promise<string> {
   const { server_key: relayKey } = await get<LoginChallenge>('/v1/login');
-  const charter: Charter = {
+  const charter = {
     v: 1,
     name,
     nonce: base64url(crypto.getRandomValues(new Uint8Array(16))),
@@ -47,8 +46,7 @@ export async function signCharter({ name, admin, person, recovery }: NewSite, pa
 
 /** A site before its first audit record. Throws if the charter is not valid. */
 export async function unfounded(charter: string): Promise<VerifiedSite> {
-  const trust = await Trust.begin(charter);
-  return new VerifiedSite(trust, { index: 0, hash: trust.heads[0] ?? '' }, emptyFold(), true);
+  return SiteReader.begin(await Trust.replay(charter)).site();
 }
 
 /** Prompts for the registration of a charter to an org, and sends both. Returns the site's id. Doing it twice is harmless. */

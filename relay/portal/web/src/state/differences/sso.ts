@@ -1,8 +1,8 @@
 // What the orders about single sign-on change, by the names that people read.
 
-import type { Actions, SsoGroup, SsoKey, SsoProvider } from '../actions.ts';
-import { keyText } from '../keytext.ts';
-import type { VerifiedSite } from '../site.ts';
+import type { Actions, SsoGroup, SsoKey, SsoProvider } from '../../signed/actions.ts';
+import { keyText } from '../../signed/keytext.ts';
+import type { VerifiedSite } from '../../signed/site.ts';
 
 type Shown = Record<string, string | null>;
 
