@@ -27,6 +27,8 @@ async function readOn(d: SiteData, checkpoint: Attested, reader: SiteReader, sig
   let attested = signedAt > checkpoint.index || reader.anchor.hash === checkpoint.chain_head ? attestedNow() : null;
   for (;;) {
     const page = await fetchPage(d, reader.anchor.index + 1);
+    // A site drops only its oldest records.
+    if (page.records.some(({ index }, at) => index !== (page.records[0]?.index ?? 0) + at)) throw new Error('its audit log has a gap');
     for (let records = page.records.map(({ record }) => record); records.length > 0; ) {
       const before = reader.anchor.index;
       reader.apply(records, checkpoint.chain_head, known);
