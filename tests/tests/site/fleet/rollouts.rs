@@ -61,6 +61,8 @@ fn a_resume_that_would_leave_a_rollout_halted_is_not_signed() {
         fleet.shell(
             "qb --site lyon bundle build --driver kubeadm --version 1.24.9 --from files --allow-missing-images -o old.qbb
             qb cluster create prod --bundle old.qbb --all-sites -y --wait=60s
+            # While an order is open there, qb does not judge by the report, and the site itself refuses.
+            qb node label absent a=b --all-sites -y --no-wait
             qb cluster set prod pod-security=baseline --all-sites --waves 1 --canary lyon --soak 1s -y
             qb fleet order list -o name | sort -n | tail -n 1 >order",
         )?;
@@ -95,5 +97,35 @@ fn a_repaired_canary_is_tried_again_and_the_rollout_goes_on() {
             qb fleet order retry "$(cat order)" -y
             fails 3 'a later order has replaced it' qb fleet order retry "$(cat order)" -y"#
         ))
+    });
+}
+
+#[test]
+fn a_retry_leaves_a_running_site_alone_and_reads_only_the_parts_that_concern_it() {
+    Fleet::test(229, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.join("nice", 1, &["region=south"])?;
+        fleet.shell(
+            "qb fleet limit lyon --refuse heal.pause -y
+            qb heal pause --all-sites --waves 2 --soak 1h -y; qb fleet order list -o name >order",
+        )?;
+        fleet.soon(&format!("{}; {}", row("lyon", "failed"), row("nice", "running")))?;
+        fleet
+            .soon(r#"fails 3 'while it runs at 1 site (nice)' qb fleet order retry "$(cat order)" --plan"#)?;
+        fleet.shell(
+            r#"qb fleet limit lyon --allow heal.pause -y; qb fleet order resume "$(cat order)" --max-failures 1 -y
+            qb node label node-1 a=b --sites region=south --waves 1 --soak 1s -y"#,
+        )?;
+        // Once lyon has reported that the later order is not for it.
+        fleet.soon(
+            r#"fails 0 '1 site (lyon)' qb fleet order retry "$(cat order)" --plan -v
+            test "$(grep -c 'GET .*/parts/' said)" = 1"#,
+        )?;
+        fleet.shell(r#"qb fleet order retry "$(cat order)" -y"#)?;
+        fleet.soon(r#"qb --site lyon heal status -o json | grep '"paused": true'"#)?;
+        fleet.shell(&row("nice", "running"))?;
+
+        // A later order in parts has replaced it at lyon.
+        fleet.shell(r#"fails 3 'replaced it at 1 site (lyon)' qb fleet order retry "$(cat order)" --plan"#)
     });
 }

@@ -1,5 +1,6 @@
 //! Changing commands with `--sites` or `--all-sites`: each becomes one order in the fleet's log.
 
+mod planned;
 mod registries;
 mod relays;
 mod software;
@@ -15,6 +16,7 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::standing::Target;
 
+use super::destructive::destroyed;
 use super::sign::{is_fresh, member_report, site_list};
 use crate::change::confirm::Confirm;
 use crate::cmd::Command;
@@ -25,7 +27,6 @@ use crate::cmd::backup::target::{self, TargetArgs, TargetCommand};
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
 use crate::cmd::relay::RelayCommand;
-use crate::cmd::sso::SsoCommand;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::fleet::{FleetSession, OrderDraft};
@@ -36,23 +37,16 @@ use crate::fleet::{FleetSession, OrderDraft};
 /// The command is for one site only, or see [`FleetSession::order`] and [`FleetSession::follow`].
 pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command) -> Result<(), CliError> {
     let (mut fleet, mut parts, mut notes) = (ctx.fleet().await?, BTreeMap::new(), Vec::new());
+    let planned = Box::pin(planned::draft(&fleet, &selector, command)).await?;
     let steps = match command {
-        Command::Cluster(ClusterCommand::Create(args)) => software::create_cluster(&fleet, args).await?,
-        Command::Cluster(ClusterCommand::Upgrade(args)) => {
-            let steps;
-            (steps, notes) = software::upgrade_cluster(&fleet, &selector, args).await?;
-            steps
-        }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) if args.is_of_catalogue() => {
-            software::set_addon(&fleet, &selector, args).await?
-        }
+        _ if planned.is_some() => planned.map_or_else(Vec::new, |draft| {
+            (parts, notes) = (draft.parts, draft.notes);
+            draft.steps
+        }),
         Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) => {
             let steps;
             (steps, parts) = Box::pin(software::set_application(&fleet, &selector, args)).await?;
             steps
-        }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Upgrade { cluster, addons, mirror })) => {
-            software::upgrade_addons(&fleet, &selector, cluster, addons, mirror).await?
         }
         Command::Agent(AgentCommand::Upgrade(args)) => software::upgrade_agents(&fleet, args).await?,
         Command::Backup(BackupCommand::Target(TargetCommand::Add(args))) => {
@@ -73,7 +67,7 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             (steps, parts) = Box::pin(sso::steps(&fleet, &selector, verb)).await?;
             steps
         }
-        _ => typed::steps(command, &ctx.globals.rollout)?,
+        _ => vec![typed::step(command, &ctx.globals.rollout)?],
     };
     if steps.is_empty() && parts.is_empty() {
         ctx.out.hint("The selected sites need no change.");
@@ -86,30 +80,11 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             "This removes only the sites' own accounts. To remove the fleet's person, too: qb fleet admin remove {admin}"
         ));
     }
-    let confirm = destroyed(command)
+    let confirm = destroyed(steps.iter().chain(parts.values().flatten()))
         .map_or(Confirm::YesNo, |name| Confirm::Type(format!("{}/{name}", fleet.config.name)));
     match fleet.order(OrderDraft { parts, confirm, notes, ..OrderDraft::new(selector, steps) }).await? {
         Some(order) => fleet.follow(&order).await,
         None => Ok(()),
-    }
-}
-
-/// The name of what a command can destroy, or give away for good, at some site.
-fn destroyed(command: &Command) -> Option<&str> {
-    match command {
-        Command::Cluster(ClusterCommand::Delete { cluster: name })
-        | Command::Cluster(ClusterCommand::Release { cluster: name })
-        | Command::Cluster(ClusterCommand::Addon(AddonCommand::Remove { addon: name, .. }))
-        | Command::Admin(AdminCommand::Remove { admin: name, .. }) => Some(name.as_str()),
-        Command::Cluster(ClusterCommand::RotateCa(args)) => Some(args.cluster.as_str()),
-        // Sites never accept its key again.
-        Command::Relay(RelayCommand::Remove { .. }) => Some("relay"),
-        Command::Sso(SsoCommand::Remove { .. }) => Some("sso"),
-        // A site may keep more of them now.
-        Command::Backup(BackupCommand::Schedule(args)) => {
-            args.hourly.or(args.daily).or(args.monthly).map(|_| "backups")
-        }
-        _ => None,
     }
 }
 
