@@ -24,12 +24,12 @@ PURE = ASYNC + SYSTEM + NETWORK + RAFT
 
 NEVER = {
     "qb-model": PURE + ["qb-*"],
-    "qb-wasm": PURE + ["qb-drivers", "qb-exec", "qb-portal"],
     "qb-queue": PURE + ["qb-*"],
     # ring, which hashes bundles, names getrandom; PLACES forbids the use of that and of ring::rand.
     "qb-drivers": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile"]
     + ["qb-queue", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-orders": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
+    "qb-wasm": ASYNC + NETWORK + RAFT + ["nix", "rand", "tempfile", "qb-consensus", "qb-mesh", "qb-exec", "qb-portal"],
     "qb-consensus": ["libp2p*", "axum*", "hyper*", "qb-mesh", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-mesh": RAFT + ["axum*", "qb-consensus", "qb-queue", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-portal": RAFT + ["libp2p*", "qb-mesh", "qb-consensus", "qb-queue", "qb-drivers", "qb-exec"],

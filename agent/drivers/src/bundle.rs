@@ -34,7 +34,9 @@ mod intake;
 pub mod limits;
 mod manifest;
 mod merge;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod packed;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod piece;
 pub mod reuse;
 

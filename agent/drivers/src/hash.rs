@@ -3,7 +3,10 @@
 use std::fmt;
 
 use qb_model::ids::Digest;
+#[cfg(not(target_arch = "wasm32"))]
 use ring::digest::{Context, SHA256};
+#[cfg(target_arch = "wasm32")]
+use sha2::{Digest as _, Sha256 as Context};
 
 /// The SHA-256 digest of bytes that come in pieces.
 pub struct Hasher(Context);
@@ -23,15 +26,23 @@ impl Hasher {
 
     /// The digest of all pieces.
     pub fn finish(self) -> Digest {
+        #[cfg(not(target_arch = "wasm32"))]
+        let sum = self.0.finish();
+        #[cfg(target_arch = "wasm32")]
+        let sum = self.0.finalize();
         let mut digest = [0; 32];
-        digest.copy_from_slice(self.0.finish().as_ref());
+        digest.copy_from_slice(sum.as_ref());
         Digest(digest)
     }
 }
 
 impl Default for Hasher {
     fn default() -> Self {
-        Self(Context::new(&SHA256))
+        #[cfg(not(target_arch = "wasm32"))]
+        let context = Context::new(&SHA256);
+        #[cfg(target_arch = "wasm32")]
+        let context = Context::new();
+        Self(context)
     }
 }
 

@@ -17,6 +17,7 @@
 //!
 //! Rules:
 //! - It is pure. Callers download, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
+//! - Without the feature `addons`, every add-on counts as a plain manifest, and requests about add-ons are refused.
 //! - Every value in an order was typed, or comes from a signed document.
 
 pub mod addon;

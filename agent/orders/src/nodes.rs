@@ -77,9 +77,10 @@ pub(crate) fn attach(wanted: &Attach, site: &Site) -> Result<Order, Error> {
     let (object, size) = (ObjectRef::Cluster(cluster.clone()), wanted.control_planes.unwrap_or(0));
     let mut control = find_all(site, &wanted.control_plane, &[])?;
     let mut workers = find_all(site, &wanted.nodes, &control)?;
+    let has_no_roles = control.is_empty() && wanted.control_planes != Some(0);
     let open = match wanted.count {
         Some(count) => Some(Placement::Auto { count, control_plane: size }),
-        None if control.is_empty() && site.source == Source::Log => {
+        None if has_no_roles && site.source == Source::Log => {
             let nodes = BTreeSet::from_iter(workers.iter().filter_map(|(_, id)| *id));
             Some(Placement::Named { nodes: Vec::from_iter(nodes), control_plane: size })
         }
@@ -88,7 +89,7 @@ pub(crate) fn attach(wanted: &Attach, site: &Site) -> Result<Order, Error> {
     if let Some(placement) = open {
         return Ok(Order::exactly(Action::ClusterAttach { cluster, placement, ignore }).expecting(object));
     }
-    if control.is_empty() && site.clusters.contains_key(&cluster) && site.members(&cluster).next().is_none() {
+    if has_no_roles && site.clusters.contains_key(&cluster) && site.members(&cluster).next().is_none() {
         control = workers.drain(..workers.len().min(if workers.len() < 3 { 1 } else { 3 })).collect();
     }
     let roles = [(&control, NodeRole::ControlPlane), (&workers, NodeRole::Worker)].into_iter();

@@ -153,7 +153,7 @@ pub struct Attach {
     pub nodes: Vec<String>,
     /// Instead of names: how many nodes of the pool the site chooses.
     pub count: Option<u16>,
-    /// How many control plane nodes the cluster has afterwards, if the site chooses them.
+    /// How many control plane nodes the cluster has afterwards, if the site chooses them. With 0, all `nodes` are workers.
     pub control_planes: Option<u8>,
     /// Codes of preflight errors to ignore.
     #[serde(default)]

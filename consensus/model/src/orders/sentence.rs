@@ -1,9 +1,7 @@
 //! What an action does, in one sentence: "attach lyon-1, lyon-2 to clus100".
 //!
 //! The same sentence asks for a signature in `qb`, and stands in events, lists and the audit. It is made
-//! from the signed action only, and names what an action destroys. The web pages get the templates from the
-//! registry, and have a copy of the other sentences in
-//! `relay/portal/web/src/signed/sentence.ts`; `tests/golden/sentences.json` keeps both equal.
+//! from the signed action only, and names what an action destroys.
 //!
 //! The pages find the cluster of an order in its sentence: `attach … to NAME`, `detach … from NAME`, else
 //! the last `cluster NAME`.

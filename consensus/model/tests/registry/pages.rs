@@ -71,7 +71,6 @@ pub(super) fn module(orders: &[Description], types: &[(&str, &Shape)]) -> String
     };
     let lists = list("PORTAL_SET", |class| class.keys == KeyRule::Portal)
         + &list("BROWSER_SET", |class| matches!(class.keys, KeyRule::Portal | KeyRule::AsLabels))
-        + &list("NAMES_TRUST", |class| class.names_trust)
         + &list("BY_QUORUM", |class| class.many)
         + &default_thresholds();
     format!("{HEAD}\n{types}\nexport interface Actions {{\n{actions}}}\n\n{lists}")

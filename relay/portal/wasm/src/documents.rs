@@ -85,7 +85,12 @@ pub(crate) fn check_key(call: &Call<'_>) -> Answer {
 pub(crate) fn verify(call: &Call<'_>) -> Answer {
     let purpose = Purpose::from_media_type(&call.argument::<String>(1)?).ok_or("its type is unknown")?;
     let (id, signature) = (call.argument::<String>(0)?.parse::<KeyId>(), call.binary(2)?);
-    Ok(id.is_ok_and(|id| verify_kind(id.kind, purpose, call.bytes, &id.key, &signature)).into())
+    Ok(id
+        .is_ok_and(|id| {
+            check_public_key(&id.key).is_ok()
+                && verify_kind(id.kind, purpose, call.bytes, &id.key, &signature)
+        })
+        .into())
 }
 
 /// `origin` and the 33 bytes of a credential: the key under which sites list that passkey.

@@ -1,4 +1,4 @@
-//! `qb-model` for the portal's pages, as a WebAssembly module. The pages verify with the code of `qb` and the agents.
+//! `qb-model` and `qb-orders` for the portal's pages, as a WebAssembly module. The pages verify with the code of `qb` and the agents.
 //!
 //! ```text
 //!  web/src/signed/module.ts ── ["name", argument, ...] \n bytes ──> exports ──> dispatch ──> qb-model
@@ -11,12 +11,13 @@
 //! | `trust.rs` | the trust log, rights, single sign-on |
 //! | `attest.rs` | the voters' checkpoint, and what a browser remembers of it |
 //! | `site.rs`, `site/view.rs` | the verified site, from the audit chain or a signed state |
+//! | `orders.rs` | requests and intents, by `qb-orders` |
 //! | `chain.rs` | the audit chain, record by record |
 //! | `fleet.rs` | a fleet's log, parts and reports |
 //! | `call.rs`, `exports.rs` | arguments, handles, errors; the three exported functions |
 //!
 //! Large state stays in the module, and the page holds a numbered handle for it. The module imports nothing: it has no
-//! clock, no randomness and no secret key. It adds no rule of its own to those of the model.
+//! clock, no randomness and no secret key. It adds no rule of its own to theirs.
 
 mod attest;
 mod call;
@@ -24,6 +25,7 @@ mod chain;
 mod documents;
 mod exports;
 mod fleet;
+mod orders;
 mod site;
 mod trust;
 
@@ -48,7 +50,6 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "trust.replay" => trust::replay(call),
         "trust.why_unsigned" => trust::why_unsigned(call),
         "trust.obstacle" => trust::obstacle(call),
-        "trust.takes_rights" => trust::takes_rights(call),
         "sso.credential" => trust::credential(call),
         "sso.person" => trust::person(call),
         "sso.keys" => trust::provider_keys(call),
@@ -64,6 +65,8 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "site.covered" => site::view::covered(call),
         "site.proposals" => site::view::proposals(call),
         "site.name_to_type" => site::name_to_type(call),
+        "orders.plan" => orders::plan(call),
+        "orders.intent" => orders::intent(call),
         "chain.record" => chain::record(call),
         "chain.begin" => chain::begin(call),
         "chain.append" => chain::append(call),

@@ -147,6 +147,11 @@ impl Site {
     }
 }
 
+/// The site behind the handle at this position.
+pub(crate) fn verified<'a>(call: &'a Call<'_>, at: usize) -> Answer<&'a VerifiedSite> {
+    Ok(&call.held::<Site>(at)?.verified)
+}
+
 fn keep(call: &mut Call<'_>, site: Site) -> Value {
     json!({"anchor": site.verified.head.anchor(), "handle": call.keep(site)})
 }

@@ -10,7 +10,7 @@ use qb_model::judge::verify_author;
 use qb_model::outcome::Reason;
 use qb_model::sentence::role_word;
 use qb_model::sso::{Credential, LoginError, PublishedError, group_subject, parse_jwks};
-use qb_model::trust::{Admin, Shortfall, Signatory, TrustState, authority, replay_log, revocation};
+use qb_model::trust::{Admin, Shortfall, Signatory, TrustState, authority, replay_log};
 use qb_model::{Millis, Name};
 use serde_json::{Value, json};
 
@@ -72,11 +72,6 @@ pub(crate) fn replay(call: &mut Call<'_>) -> Answer {
 /// `trust`, `time` and the bytes of an intent's envelope: why its author has not validly signed it, or null.
 pub(crate) fn why_unsigned(call: &Call<'_>) -> Answer {
     Ok(json!(verify_author(call.held(0)?, call.bytes, call.argument(1)?).err().map(|why| why.to_string())))
-}
-
-/// `trust`, `action`: whether it only takes rights away.
-pub(crate) fn takes_rights(call: &Call<'_>) -> Answer {
-    Ok(revocation::takes_rights(&call.argument(1)?, call.held(0)?).into())
 }
 
 /// `trust`, `action`, `time`, `key`, `credential` or null: why that key may not sign the action, as a sentence; null if

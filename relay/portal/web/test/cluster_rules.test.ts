@@ -1,18 +1,22 @@
 // The checks of the cluster's forms give the answers of `qb`, which agent/cli/tests/cli/portal_documents.rs records.
 
+import './window.ts';
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { listSigner } from '../src/signed/backups.ts';
 import { base64url } from '../src/signed/bytes.ts';
 import { siteText } from '../src/signed/names.ts';
+import type { Values } from '../src/signed/objects.ts';
+import { changeFor } from '../src/signed/orders.ts';
 import { addonFault, choiceLines } from '../src/state/cluster/addons.ts';
 import { addonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
 import { checkManifest } from '../src/state/cluster/manifest.ts';
-import { optionsFault } from '../src/state/cluster/options.ts';
 import { normalValue } from '../src/state/cluster/values.ts';
 import { readChoice } from '../src/state/cluster/yaml.ts';
 import answers from './cluster/answers.json';
 import inputs from './cluster/inputs.json';
+import { siteAfter } from './history.ts';
+import { id } from './ids.ts';
 
 const asMap = (values: unknown): Map<string, string> => new Map(Object.entries(values as Record<string, string>));
 const specOf = (name: unknown) => addonSpec(String(name)) ?? assert.fail();
@@ -27,7 +31,13 @@ test('every option takes the same values', () => {
 });
 
 test('the same options and add-ons fit a cluster', () => {
-  assert.deepEqual(inputs.options.map(([minor, all]) => optionsFault(asMap(all), `1.${minor}.0`) === null), answers.options);
+  const takes = (minor: unknown, options: Values): boolean => {
+    const site = siteAfter({ 'cluster.create': { cluster: 'shop', driver: 'kubeadm', version: `1.${minor}.0`, bundle: id(9) } });
+    const change = changeFor(site, { 'set-options': { cluster: 'shop', options: Object.fromEntries(options), rotate_key: false } });
+    // A request may spell `on` as `yes`. The answers are for the values as they are signed.
+    return typeof change !== 'string' && [...options].every(([key, value]) => JSON.stringify(change.action).includes(JSON.stringify({ key, value })));
+  };
+  assert.deepEqual(inputs.options.map(([minor, all]) => takes(minor, asMap(all))), answers.options);
   assert.deepEqual(inputs.addons.map(([name, all]) => addonFault(specOf(name), asMap(all), {}, new Map()) === null), answers.addons);
 });
 

@@ -2,12 +2,11 @@
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { NAMES_TRUST } from '../src/signed/actions.ts';
 import { base64, base64url, groups, sha256, unbase64url, utf8 } from '../src/signed/bytes.ts';
 import type { Body, Step } from '../src/signed/fleet/entry.ts';
 import { FleetLog } from '../src/signed/fleet/log.ts';
 import { parseSelector } from '../src/signed/fleet/selector.ts';
-import { type Action, baseName, type Role, toPayload } from '../src/signed/intent.ts';
+import { type Action, type Role, toPayload } from '../src/signed/intent.ts';
 import { newUlid } from '../src/signed/names.ts';
 import { type Cited, Trust } from '../src/signed/trust.ts';
 import { isGoodKey } from '../src/signed/verify.ts';
@@ -118,8 +117,7 @@ test('a derived intent must follow from a signed order that is meant for the sit
     const expires_ms = NOW + 90 * 86_400_000;
     const entry = JSON.parse(await fleet.append({ order: { selector: '', expires_ms, steps: [step], ...more } }, [signer]));
     const [id, note] = [newUlid(NOW, groups(unbase64url(fleet.head, 32), 5, 16)), `fleet order ${fleet.entries.length - 1}, step 1`];
-    const expect = NAMES_TRUST.includes(baseName(action)) ? [{ object: 'trust' as const, hash: fleet.people }] : [];
-    const payload = base64(toPayload({ v: 1, site: site.id, id, by: 'fleet-mira', issued_ms: NOW, expires_ms, anchor: { index: 0, hash: fleet.head }, expect, action, note }));
+    const payload = base64(toPayload({ v: 1, site: site.id, id, by: 'fleet-mira', issued_ms: NOW, expires_ms, anchor: { index: 0, hash: fleet.head }, expect: [], action, note }));
     const part = base64(utf8(JSON.stringify({ from: site.id, until: null, digests: [ZERO], path: [], pieces: [] })));
     const why = trust.now.whyUnsigned(utf8(JSON.stringify({ derived: { order: entry.payload, part, token_uses: [] }, payload, payloadType: INTENT, signatures: entry.signatures })), NOW);
     return why === null ? null : Promise.reject(new Error(why));
@@ -130,7 +128,8 @@ test('a derived intent must follow from a signed order that is meant for the sit
   await assert.rejects(derive({ do: backup }, backup, { selector: 'region=north' }), /does not select this site/);
   await assert.rejects(derive({ do: backup }, backup, { parts: ZERO }), /part .* does not belong|part does not belong/);
   await assert.rejects(derive({ do: backup }, backup, {}, new Person('mira')), /no signature is by/);
-  await assert.rejects(derive({ authorize: { token: ann.key, hosts: ['h2'] } }, { 'node.authorize': { nodes: [{ node: bob.key, host: 'h2', knock: ZERO }] } }), /join token/);
+  // No machine has used the join token.
+  await assert.rejects(derive({ authorize: { token: ann.key, hosts: ['h2'] } }, { 'node.authorize': { nodes: [{ node: bob.key, host: 'h2', knock: ZERO }] } }), /does not follow from its step/);
 });
 
 test('selectors have the meaning that they have in Kubernetes', () => {

@@ -10,7 +10,7 @@ import { words } from '../src/signed/names.ts';
 import { labelsKey } from '../src/signed/objects.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
 import { wholeSet } from '../src/state/sign.ts';
-import { bytes, digestOfStep, filled, id, siteAfter } from './history.ts';
+import { bytes, digestOfStep, expected, filled, generationOf, id, siteAfter } from './history.ts';
 
 const ref = (n: number) => ({ id: id(n), name: `node-${n}` });
 const found: Action = { 'site.found': { nodes: [1, 2, 3].map((n) => ({ node: id(n), host: `node-${n}`, knock: id(0) })) } };
@@ -23,7 +23,7 @@ test('edited labels leave those that somebody set meanwhile', () => {
   const site = siteAfter(found, labels({ a: '1', b: '2', later: 'x' }));
   const typed = (text: string) => filled(site, { kind: 'label', node: ref(1), edited: { from, text } });
   const change = typed('a=1\nconstructor=\n').change ?? assert.fail();
-  assert.deepEqual(change, { action: labels({ a: '1', constructor: '', later: 'x' }), expect: [{ object: `node/${id(1)}`, generation: 2 }] });
+  assert.deepEqual({ ...change, expect: expected(site, change) }, { action: labels({ a: '1', constructor: '', later: 'x' }), expect: [{ object: `node/${id(1)}`, generation: 2 }] });
   assert.deepEqual(differenceOf(site, change.action), [{ field: 'b', old: '2', new: undefined }, { field: 'constructor', old: undefined, new: '' }]);
   assert.equal(typed('b=2\na=1').change, null);
   assert.match(typed('a=1\na=2').blocked ?? '', /repeats a key/);
@@ -52,17 +52,20 @@ test('thresholds start from the defaults, and a missing critical one stays missi
 });
 
 test('members follow orders and healing, and roles are not guessed where the chain is silent', () => {
-  assert.deepEqual(siteAfter(found, create, attach).expectCluster('shop'), [{ object: 'cluster/shop', generation: 3 }]);
+  assert.deepEqual(generationOf(siteAfter(found, create, attach), 'cluster/shop'), [{ object: 'cluster/shop', generation: 3 }]);
   const healed = siteAfter(found, create, attach, { result: concat(Uint8Array.of(8), bytes(2), Uint8Array.of(1), bytes(3), Uint8Array.of(0)) });
-  assert.deepEqual([healed.nodes.map((n) => n.role), healed.expectCluster('shop')], [['control-plane', null, 'worker'], [{ object: 'cluster/shop', generation: 5 }]]);
+  assert.deepEqual([healed.nodes.map((n) => n.role), generationOf(healed, 'cluster/shop')], [['control-plane', null, 'worker'], [{ object: 'cluster/shop', generation: 5 }]]);
   assert.ok(siteAfter(found, create, attach, { 'cluster.delete': { cluster: 'shop' } }).nodes.every((n) => n.cluster === null));
   const unrecorded: Action[] = [
     { 'cluster.attach': { cluster: 'shop', placement: { auto: { count: 1, control_plane: 0 } } } },
     { 'site.restore': { epoch: 1, node: id(1), host: 'node-1', backup: id(0), force: false } },
   ];
   for (const action of unrecorded) {
-    const { command, change } = filled(siteAfter(found, create, action), { kind: 'attach', nodes: [ref(3)], manual: false });
-    assert.deepEqual([command, change?.expect], ['qb cluster attach shop node-3', []]);
+    const site = siteAfter(found, create, action);
+    const { command, change } = filled(site, { kind: 'attach', nodes: [ref(3)], manual: false });
+    assert.deepEqual([command, change?.action], ['qb cluster attach shop node-3', { 'cluster.attach': { cluster: 'shop', placement: { explicit: { nodes: [{ node: id(3), role: 'worker' }] } } } }]);
+    // The record of an attach has the cluster's generation. After a restore it is unknown.
+    assert.deepEqual(expected(site, change), 'site.restore' in action ? [] : [{ object: 'cluster/shop', generation: 3 }]);
   }
 });
 

@@ -5,7 +5,8 @@ import type { FormView, Verified } from '../src/dialogs/form.ts';
 import { fillForm } from '../src/dialogs/forms.ts';
 import { base64url, type Bytes, unbase64url } from '../src/signed/bytes.ts';
 import { INTENT } from '../src/signed/dsse.ts';
-import type { Action } from '../src/signed/intent.ts';
+import { type Action, parseIntent } from '../src/signed/intent.ts';
+import { type Change, draftIntent } from '../src/signed/orders.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
 import type { FormInput } from '../src/state/app.ts';
@@ -16,7 +17,8 @@ import { FIRST, id } from './ids.ts';
 export { id };
 export const bytes = (n: number): Bytes => unbase64url(id(n), 32);
 
-const [GOOD, STOLEN] = [secretOf(201), secretOf(202)];
+export const GOOD = secretOf(201);
+const STOLEN = secretOf(202);
 const CHARTER = charterOf([GOOD, STOLEN]);
 
 /** `stolen` is signed by a key that is revoked as compromised after the last step. Node `id(1)` reports a `result`. */
@@ -37,6 +39,13 @@ export const siteAfter = (...steps: Step[]): VerifiedSite => chainAfter(...steps
 
 /** The digest of a step's intent. */
 export const digestOfStep = (action: Action): string => digestNow(INTENT, chainAfter().payload(action));
+
+/** What the intent of a change expects, besides the trust log. */
+export const expected = (site: VerifiedSite, change: Change | null | undefined) =>
+  change && parseIntent(draftIntent(site, change, 'mira')).expect.filter(({ object }) => object !== 'trust');
+
+/** The precondition that an object has not changed, where the chain proves its generation. */
+export const generationOf = (site: VerifiedSite, object: string) => expected(site, { action: { 'cluster.backup': { cluster: 'shop' } }, expect: [object] });
 
 export const newKey = (): string => base64url(generateKeyPairSync('ed25519').publicKey.export({ type: 'spki', format: 'der' }).subarray(-32));
 

@@ -22,6 +22,7 @@ import { draft, send } from '../src/state/sign.ts';
 import { terminal } from '../src/state/terminal.ts';
 import { loadVerified } from '../src/state/verified.ts';
 import { nextHead } from './chain.ts';
+import { generationOf } from './history.ts';
 import { ALERT, CASES, type Case } from './lying_door/cases.ts';
 import { alter, backup, BASE, door, honest, qb } from './lying_door/door.ts';
 import { liesIn } from './lying_door/lies.ts';
@@ -217,8 +218,8 @@ test("the verified nodes and generations are the site's", async () => {
   const d = await openPage();
   const site = await loadVerified(d);
   for (const { id, name, probation, cluster, role, generation } of d.nodes.value.value?.filter((n) => n.state !== 'waiting') ?? assert.fail())
-    assert.deepEqual([site.node(id), site.expectNode(id)], [{ id, name, probation, cluster, role }, [{ object: `node/${id}`, generation }]]);
-  for (const { name, generation } of d.clusters.value.value ?? assert.fail()) assert.deepEqual(site.expectCluster(name), [{ object: `cluster/${name}`, generation }]);
+    assert.deepEqual([site.node(id), generationOf(site, `node/${id}`)], [{ id, name, probation, cluster, role }, [{ object: `node/${id}`, generation }]]);
+  for (const { name, generation } of d.clusters.value.value ?? assert.fail()) assert.deepEqual(generationOf(site, `cluster/${name}`), [{ object: `cluster/${name}`, generation }]);
 });
 
 test('an intent that the door made up is not approved', async () => {

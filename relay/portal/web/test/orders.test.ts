@@ -20,7 +20,7 @@ import type { VerifiedSite } from '../src/signed/site.ts';
 import type { Presets } from '../src/state/app.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
 import { COMMANDS, formOfCommand } from '../src/state/remedies.ts';
-import { admitting, chainAfter, digestOfStep, filled, id, newKey, siteAfter } from './history.ts';
+import { admitting, chainAfter, digestOfStep, expected, filled, id, newKey, siteAfter } from './history.ts';
 
 const HOUR = 3_600_000;
 const POLICY = { owners_needed: 2, cosigned: ['node.revoke'], anchor_max_age_ms: 24 * HOUR, voters: 'all' as const, browser_actions: ['node.label'] };
@@ -125,12 +125,12 @@ const SIGNED: { [N in ActionName]?: [Presets, Actions[N], string?] } = {
   'site.resume': [{}, { epoch: 2 }],
 };
 
-test('every order of the registry has exactly one form', () => {
+test('every order of the registry has at most one special form, and is listed', () => {
   assert.deepEqual(ORDER_NAMES, Object.keys(EXAMPLES), 'run `npm run types`');
   for (const order of ORDER_NAMES) {
     const ways = [SPECS[order], openerOf(order), INDIRECT[order], hasPage(order) && TASK_FORMS[order]].filter(Boolean);
-    assert.equal(ways.length, 1, `${order} needs one form: see "Add a form" in README.md`);
-    assert.equal(isListed(order), !INDIRECT[order], `${order} needs a title in catalogue.ts`);
+    assert.ok(ways.length <= 1, `${order} has two forms: see "Add a form" in README.md`);
+    assert.equal(isListed(order), !INDIRECT[order], order);
   }
   for (const through of Object.values(INDIRECT)) assert.ok(through === 'proposal' ? FORMS.proposal : openerOf(through));
 });
@@ -145,6 +145,19 @@ test('each form from a schema signs what was typed, and a destructive one only a
     assert.equal(view(order, fields, 'nice/shop', site).blocked, phrase ? `Type ${phrase} to confirm.` : null);
     assert.doesNotMatch(html(view(order, {})), /aria-invalid="true"|undefined/, `${order} opens with an error`);
   }
+});
+
+test('an order without a special form gets one from its schema, with its stored values and its confirmation', (t) => {
+  const special = { ...SPECS };
+  t.after(() => Object.assign(SPECS, special));
+  for (const order of ['node.ntp', 'cluster.delete'] as const) delete SPECS[order];
+  assert.match(html(view('node.ntp', { node: 'node-2' })), /Servers.*z.example\na.example/s);
+  assert.doesNotMatch(html(view('node.ntp', { node: 'node-3' })), /z.example/);
+  const { change, blocked, command } = view('node.ntp', { node: 'node-2', servers: 'b.example' });
+  assert.deepEqual([change?.action, blocked, command], [{ 'node.ntp': { node: id(2), servers: ['b.example'] } }, null, 'qb help']);
+  assert.deepEqual(differenceOf(lyon(), change?.action ?? assert.fail()), [{ field: 'servers', old: 'z.example, a.example', new: 'b.example' }]);
+  assert.equal(view('cluster.delete', { cluster: 'shop' }).blocked, 'Type lyon/shop to confirm.');
+  assert.equal(view('with.fields', {}).change, null);
 });
 
 test('invalid input signs nothing, and is explained', () => {
@@ -182,8 +195,8 @@ test('invalid input signs nothing, and is explained', () => {
 });
 
 test('orders have the preconditions and the differences of their commands', () => {
-  assert.deepEqual(view('cluster.delete', { cluster: 'shop' }).change?.expect, [{ object: 'cluster/shop', generation: 4 }]);
-  assert.deepEqual(view('node.rename', { node: 'node-3', name: 'x' }).change?.expect, [{ object: `node/${id(3)}`, generation: 1 }]);
+  assert.deepEqual(expected(lyon(), view('cluster.delete', { cluster: 'shop' }).change), [{ object: 'cluster/shop', generation: 4 }]);
+  assert.deepEqual(expected(lyon(), view('node.rename', { node: 'node-3', name: 'x' }).change), [{ object: `node/${id(3)}`, generation: 1 }]);
   assert.equal(view('node.revoke', { node: 'node-1' }, 'lyon/node-1').blocked, 'Type lyon/shop to confirm.', 'the cluster ends with it');
   const { change, command } = view('policy.set', { cosigned: '' });
   assert.equal(command, 'qb policy set --cosigned none');

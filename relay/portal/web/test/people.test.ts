@@ -11,7 +11,7 @@ import { keyWords } from '../src/signed/keytext.ts';
 import { SiteReader } from '../src/signed/reader.ts';
 import { charterOf, envelopeOf, secretOf, TestChain, trustAfter } from './chain.ts';
 import { publicOf } from './cluster/signed.ts';
-import { id } from './history.ts';
+import { generationOf, id } from './history.ts';
 import { FIRST } from './ids.ts';
 
 const key = (n: number, keyClass: KeyClass = 'cli'): NewKey => ({ key: id(n), class: keyClass, expires_ms: null });
@@ -30,8 +30,9 @@ test('the typed words choose the key', () => {
   assert.deepEqual(filled({ ...ANA, words: words(4), isBrowserKey: true, expires: '1h' }).change, added({ ...key(4, 'browser'), expires_ms: 3_601_000 }));
   assert.deepEqual(filled({ ...ANA, admin: 'mira', words: words(6), isSamePerson: true }).change, {
     action: { 'key.add': { admin: 'mira', key: key(6, 'passkey') } },
-    expect: [{ object: 'admin/mira', generation: 1 }],
+    expect: ['admin/mira'],
   });
+  assert.deepEqual(generationOf(site, 'admin/mira'), [{ object: 'admin/mira', generation: 1 }]);
 });
 
 test('a form says why it cannot sign', () => {

@@ -5,15 +5,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyClass, Policy, Role } from '../src/signed/actions.ts';
 import { INTENT } from '../src/signed/dsse.ts';
-import type { Action } from '../src/signed/intent.ts';
+import { type Action, parseIntent } from '../src/signed/intent.ts';
 import { keyWords } from '../src/signed/keytext.ts';
+import { draftIntent } from '../src/signed/orders.ts';
 import { approvalNote, OPEN_MS, proposalsOf } from '../src/signed/proposals.ts';
-import { lifetime, whyNotSign } from '../src/signed/rights.ts';
+import { whyNotSign } from '../src/signed/rights.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
 import type { Trust } from '../src/signed/trust.ts';
 import { digestNow, secretOf, type TestChain } from './chain.ts';
 import { publicOf } from './cluster/signed.ts';
-import { chainAfter, filled, id, siteAfter } from './history.ts';
+import { chainAfter, filled, GOOD, id } from './history.ts';
 
 const DELETE: Action = { 'cluster.delete': { cluster: 'shop' } };
 const DETACH: Action = { 'cluster.detach': { cluster: 'shop', nodes: [id(1)] } };
@@ -47,9 +48,14 @@ test('role, class of key and policy decide between signing and proposing', () =>
 });
 
 test('a second owner gets a week to sign', () => {
-  const minutes = (owners_needed: number, action: Action): number => lifetime({ policy: { ...siteAfter().trust.policy, owners_needed } }, action) / 60_000;
-  const remove: Action = { 'admin.remove': { admin: 'ana', reason: 'retired' } };
-  assert.deepEqual([minutes(1, remove), minutes(2, DETACH), minutes(2, remove)], [15, 15, 7 * 24 * 60]);
+  const minutes = (owners_needed: number, action: Action): number => {
+    const chain = withVera('owner', 'cli');
+    chain.order({ 'policy.set': { policy: { ...chain.first.policy, owners_needed, anchor_max_age_ms: 3_600_000 } } }, { keys: [GOOD, VERA] });
+    const { issued_ms, expires_ms } = parseIntent(draftIntent(chain.site(), { action }, 'mira'));
+    return (expires_ms - issued_ms) / 60_000;
+  };
+  const promote: Action = { 'admin.role': { admin: 'ana', role: 'owner' } };
+  assert.deepEqual([minutes(1, promote), minutes(2, DETACH), minutes(2, promote)], [15, 15, 7 * 24 * 60]);
 });
 
 /** Outcomes: 1 accepted, 2 pending, 3 rejected. */

@@ -3,7 +3,7 @@
 use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::fields::{self, ObjectId};
-use qb_model::intent::{Intent, ObjectRef};
+use qb_model::intent::Intent;
 use qb_model::judgement::proposals::{Proposal, Status, cited_by};
 use qb_model::proofs::verified::{Origin, VerifiedObject, VerifiedSite};
 use qb_model::{Digest, Millis};
@@ -36,7 +36,6 @@ fn nodes(site: &VerifiedSite) -> Value {
     let all = site.nodes.values().map(|node| {
         json!({
             "id": node.id, "name": node.name, "probation": node.probation, "cluster": node.cluster, "role": node.role,
-            "generation": site.generation(&ObjectRef::Node(node.id)),
         })
     });
     all.collect()
@@ -47,7 +46,6 @@ fn clusters(site: &VerifiedSite) -> Value {
         let upgrade = cluster.upgrade.as_ref();
         let view = json!({
             "name": name,
-            "generation": site.generation(&ObjectRef::Cluster(name.clone())),
             "isExact": !site.restored && !site.placed_by_leader.contains(name),
             "driver": cluster.driver, "settings": cluster.settings, "version": cluster.version, "bundle": cluster.bundle,
             "upgrade": upgrade.map(|one| with_origin(json!({"version": one.version, "bundle": one.bundle}), &one.origin)),

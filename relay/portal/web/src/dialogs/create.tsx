@@ -1,6 +1,7 @@
 // Creating a cluster.
 
 import type { NodeView } from '../api/schema.ts';
+import { changeFor } from '../signed/orders.ts';
 import { sitePath } from '../state/app.ts';
 import { shortHash } from '../state/format.ts';
 import { capabilities } from '../signed/drivers.ts';
@@ -8,9 +9,8 @@ import { isName } from '../signed/names.ts';
 import type { VerifiedBundle } from '../signed/site.ts';
 import { chosen, PODS, readSettings, SERVICES, settingsFlags } from '../signed/settings.ts';
 import { Link, Rehearsal } from '../ui/parts.tsx';
-import type { Form } from './form.ts';
+import { type Form, orBlocked } from './form.ts';
 import { close } from './frame.tsx';
-import type { Change } from '../state/sign.ts';
 import { isMember } from '../state/filter.ts';
 
 /** The bundle of a new cluster unless somebody picks one: the newest of Kubernetes where a machine can run it. */
@@ -31,8 +31,8 @@ export const create: Form<'create'> = (input, { site, bundles, observed, edit })
   const taken = clusters.some((c) => c.name === name && c.isExact);
   const asked = capabilities(bundle?.driver).networks ? readSettings(networks) : {};
   const settings = typeof asked === 'string' ? undefined : chosen(asked);
-  const blocked = usable.length === 0 ? 'The site has no bundle from a trusted publisher.' : !bundle ? 'Choose a bundle.' : !isName(name) ? 'A name has 1 to 63 lower case letters, digits and -.' : taken ? `There is already a cluster ${name}.` : typeof asked === 'string' ? `${asked}.` : null;
-  const change: Change | null = bundle && blocked === null ? { action: { 'cluster.create': { cluster: name, driver: bundle.driver, version: bundle.version, bundle: bundle.digest, ...(settings && { settings }) } } } : null;
+  const fault = usable.length === 0 ? 'The site has no bundle from a trusted publisher.' : !bundle ? 'Choose a bundle.' : !isName(name) ? 'A name has 1 to 63 lower case letters, digits and -.' : taken ? `There is already a cluster ${name}.` : typeof asked === 'string' ? `${asked}.` : null;
+  const [change, blocked] = orBlocked(fault ?? (bundle ? changeFor(site, { 'create-cluster': { cluster: name, bundle: bundle.digest, settings } }, [{ ...bundle, name: bundle.driver }]) : null));
   return {
     title: 'Create a cluster',
     icon: 'boxes',

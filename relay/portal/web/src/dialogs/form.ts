@@ -91,9 +91,12 @@ export function defineForm<K extends FormKind, Loaded = undefined>(
   return Object.assign((input: InputOf<K>, context: FormContext<K>) => view(input, context as FormContext<K, Loaded>), traits);
 }
 
-export const NO_HISTORY = 'This door no longer has the oldest audit records, so this browser cannot verify names and current values. Only qb portal on your computer can make this change.';
+export const NO_HISTORY = 'This door has neither the oldest audit records nor a signed state, so this browser cannot verify names and current values. Try again when the site is online, or make this change with qb.';
 
 export const hasNode = (chosen: readonly NodeRef[], id: string): boolean => chosen.some((node) => node.id === id);
 
 /** A copy of a selection in which a node is selected or deselected. */
 export const withNode = (chosen: readonly NodeRef[], node: NodeRef, on: boolean): NodeRef[] => [...chosen.filter(({ id }) => id !== node.id), ...(on ? [node] : [])];
+
+/** The result of `changeFor` as a change, or as the reason why there is none. Null stands for choices that are not complete. */
+export const orBlocked = (planned: Change | string | null): [Change | null, string | null] => (typeof planned === 'string' ? [null, planned] : [planned, null]);

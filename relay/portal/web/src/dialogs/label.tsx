@@ -1,12 +1,11 @@
 // Changing the labels of a node.
 
-import type { Action } from '../signed/intent.ts';
 import { labelFault } from '../signed/names.ts';
-import { changedFields, labelsKey, merge, type Values } from '../signed/objects.ts';
-import { byText, sorted } from '../signed/schema.ts';
+import { changedFields, labelsKey, type Values } from '../signed/objects.ts';
+import { changeFor } from '../signed/orders.ts';
 import { sitePath } from '../state/app.ts';
 import { wholeSet } from '../state/sign.ts';
-import type { Form } from './form.ts';
+import { type Form, orBlocked } from './form.ts';
 
 const MOST_LABELS = 32;
 
@@ -24,24 +23,20 @@ function readLabels(text: string): { values: Values; fault: string | null } {
 }
 
 export const label: Form<'label'> = ({ node, edited }, { site, edit }) => {
-  const key = labelsKey(node.id);
-  const current = site.values(key);
+  const current = site.values(labelsKey(node.id));
   // The text is compared with the labels that it was made from, so that it removes none that others have set since.
   const { from, text } = edited ?? { from: current, text: [...current].map((pair) => pair.join('=')).sort().join('\n') };
   const { values, fault } = readLabels(text);
   const fields = changedFields(from, values);
-  const appliedTo = (old: Values): Action => {
-    const labels = [...merge(old, { key, values, fields })].map(([name, value]) => ({ key: name, value }));
-    return { 'node.label': { node: node.id, labels: sorted(labels, byText('key')) } };
-  };
-  const blocked = site.mismatch([node]) ?? fault ?? (fields.length === 0 ? 'The node already has these labels.' : null);
-  const fieldWise = { action: { 'with.fields': { order: appliedTo(new Map()), fields } }, whole: appliedTo(current) };
+  const labels = Object.fromEntries(fields.map((name) => [name, values.get(name) ?? null]));
+  const obstacle = site.mismatch([node]) ?? fault ?? (fields.length === 0 ? 'The node already has these labels.' : null);
+  const [fieldWise, blocked] = orBlocked(obstacle ?? changeFor(site, { 'label-node': { node: node.id, labels } }));
   // A label is no reason to raise the site's feature level, which ends the way back to 0.2.0.
-  const whole = wholeSet(site, fieldWise);
+  const whole = fieldWise && wholeSet(site, fieldWise);
   return {
     title: `Labels of ${node.name}`,
     icon: 'pen-line',
-    change: blocked ? null : whole ? { ...whole, expect: site.expectNode(node.id) } : fieldWise,
+    change: whole ? { ...whole, expect: [`node/${node.id}`] } : fieldWise,
     blocked,
     command: [`qb node label ${node.name}`, ...fields.map((name) => (values.has(name) ? `${name}=${values.get(name)}` : `${name}-`))].join(' '),
     follow: [sitePath('nodes', node.name), `See ${node.name}`],

@@ -1,16 +1,17 @@
 // Attaching nodes to a cluster, and detaching them.
 
 import type { VerifiedNode } from '../signed/fold.ts';
+import { attachRequest, changeFor } from '../signed/orders.ts';
 import { route, sitePath } from '../state/app.ts';
 import { diskPercent } from '../state/filter.ts';
 import { byName, plural, size } from '../state/format.ts';
-import type { NodeRole, Placement, PlacedNode } from '../signed/intent.ts';
+import type { NodeRole } from '../signed/intent.ts';
 import { byKey, sorted } from '../signed/schema.ts';
 import { Icon } from '../ui/icons.tsx';
 import { OrderButton } from '../ui/order.tsx';
 import { Check, Cmd, roleWord } from '../ui/parts.tsx';
 import { NodeList } from './nodelist.tsx';
-import { type Form, hasNode, withNode } from './form.ts';
+import { type Form, hasNode, orBlocked, withNode } from './form.ts';
 import { DrainFields, drainFlags, readDrain } from './operations/drain.tsx';
 import { attempt } from './operations/typed.ts';
 import type { Change } from '../state/sign.ts';
@@ -42,11 +43,8 @@ export const attach: Form<'attach'> = (input, { site, observed, planned, edit })
   const fault = site.mismatch(chosen) ?? (name === '' ? 'Create a cluster first.' : null);
   const cannotStart = isExact && planes === 0 && pool.every((n) => n.probation);
   const limited = pool.filter((n) => n.probation && (cannotStart || hasNode(chosen, n.id))).map((n) => n.name);
-  let placement: Placement | null = null;
-  if (hand) {
-    if (picked.length > 0) placement = { explicit: { nodes: sorted(picked.map((n) => ({ node: n.id, role: roleOf(n) })) as never[], byKey('node')) as PlacedNode[] } };
-  } else if (wanted > 0) placement = { auto: { count: wanted, control_plane: 0 } };
-  const change: Change | null = placement && !fault ? { action: { 'cluster.attach': { cluster: name, placement } }, expect: site.expectCluster(name) } : null;
+  const request = hand ? attachRequest(name, picked.map((n) => ({ node: n.id, role: roleOf(n) }))) : { attach: { cluster: name, count: wanted } };
+  const [change, refusal] = orBlocked(fault ?? ((hand ? picked.length : wanted) > 0 ? changeFor(site, request) : null));
   const control = hand && isExact ? planes + picked.filter((n) => roleOf(n) === 'control-plane').length : 0;
   const cps = picked.filter((n) => roleOf(n) === 'control-plane').map((n) => n.name);
   const workers = picked.filter((n) => roleOf(n) === 'worker').map((n) => n.name);
@@ -55,7 +53,7 @@ export const attach: Form<'attach'> = (input, { site, observed, planned, edit })
     title: `Attach nodes to ${name}`,
     icon: 'plug',
     change,
-    blocked: fault ?? (pool.length === 0 ? 'The pool is empty. Authorize machines first.' : !change ? 'Choose the nodes to attach.' : null),
+    blocked: refusal ?? (pool.length === 0 ? 'The pool is empty. Authorize machines first.' : !change ? 'Choose the nodes to attach.' : null),
     command,
     follow: [sitePath('clusters', name, 'progress'), 'Follow the attach'],
     warn: control > 0 && control % 2 === 0 ? <div class="why act note"><span class="t-act"><Icon name="dia" /></span><div>{control === 2 ? 'Two control plane nodes cannot survive a failure: etcd needs both.' : 'An even number of control plane nodes does not improve fault tolerance.'} Use {control - 1} or {control + 1}.</div></div> : null,
@@ -133,7 +131,7 @@ export const detach: Form<'detach'> = ({ cluster, nodes: these, confirmation: ty
   const flags = choices ? drainFlags(choices) : '';
   const fault = site.mismatch(these) ?? (these.length === 0 ? 'Choose the nodes to detach.' : wrongChoice);
   const order = fault ? null : { 'cluster.detach': { cluster, nodes: sorted(these.map((m) => m.id), byKey()) } };
-  const change: Change | null = order && { action: choices && flags ? { 'with.drain': { order, choices } } : order, expect: site.expectCluster(cluster) };
+  const change: Change | null = order && { action: choices && flags ? { 'with.drain': { order, choices } } : order, expect: [`cluster/${cluster}`] };
   const blocked = fault ?? (typed === cluster ? null : `Type ${cluster} to confirm.`);
   return {
     title: `Detach nodes from ${cluster}`,

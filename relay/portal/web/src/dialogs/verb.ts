@@ -40,6 +40,8 @@ const VERBS: Partial<Record<ActionName, string>> = {
   'sso.set': 'trust the provider',
 };
 
+const PLAIN_VERBS = 'add adopt assert cancel close configure delete found join leave limit mint open recover register release remove rename replace reset restore resume revoke set stop upgrade'.split(' ');
+
 /** What a button says: verb, count, object. */
 export function verb(action: Action): string {
   if ('node.authorize' in action) return `authorize ${count(action['node.authorize'].nodes.length, 'node')}`;
@@ -59,6 +61,6 @@ export function verb(action: Action): string {
   if ('heal.pause' in action) return action['heal.pause'].paused ? 'pause' : 'resume';
   const name = actionName(action);
   // Most names end with an object and a verb.
-  const [last, object] = name.replace('addon', 'add-on').split('.').reverse();
-  return VERBS[name] ?? `${last} the ${object}`;
+  const [last = '', object] = name.replace('addon', 'add-on').split('.').reverse();
+  return VERBS[name] ?? (PLAIN_VERBS.includes(last) ? `${last} the ${object}` : 'apply');
 }

@@ -15,8 +15,6 @@ export interface VerifiedNode {
 
 export interface VerifiedCluster {
   name: string;
-  /** Null where the chain does not prove it. */
-  generation: number | null;
   /** False if the leader chose members, or a restore changed them: the chain does not record the result. */
   isExact: boolean;
 }
@@ -83,15 +81,13 @@ interface Plain {
 type Ordered = Origin & { version: string; bundle: string };
 
 export interface FoldView extends Plain {
-  nodes: (VerifiedNode & { generation: number | null })[];
+  nodes: VerifiedNode[];
   clusters: (VerifiedCluster & Ordered & { driver: string; settings: ChosenSettings | null; upgrade: Ordered | null })[];
 }
 
 export interface Fold extends Plain {
   /** By id. */
   nodes: Record<string, VerifiedNode>;
-  /** The generations of nodes, by id, where the chain proves them. */
-  generations: Record<string, number | null>;
   clusters: VerifiedCluster[];
   software: Software[];
   /** The bundles that clusters run or are ordered to run, by digest. */
@@ -130,9 +126,8 @@ function operationsOf(view: FoldView): Operations {
 
 export const readFold = (view: FoldView): Fold => ({
   ...view,
-  nodes: Object.fromEntries(view.nodes.map(({ id, name, probation, cluster, role }) => [id, { id, name, probation, cluster, role }])),
-  generations: Object.fromEntries(view.nodes.map(({ id, generation }) => [id, generation])),
-  clusters: view.clusters.map(({ name, generation, isExact }) => ({ name, generation, isExact })),
+  nodes: Object.fromEntries(view.nodes.map((node) => [node.id, node])),
+  clusters: view.clusters.map(({ name, isExact }) => ({ name, isExact })),
   software: softwareOf(view),
   // A cluster's origin is the order that created it, whose bundle an upgrade may have replaced: the later entry wins.
   bundles: Object.fromEntries(view.clusters.flatMap((one) => ordersOf(one).map(({ bundle, digest, keys, version }) => [bundle, { digest, keys, version, driver: one.driver }]))),

@@ -29,10 +29,10 @@ export class NoModule extends Error {}
 let loaded: Exports | null = null;
 let loading: Promise<void> | null = null;
 
-/** Tests call this in place of `loadModule`. */
-export function useModule(instance: WebAssembly.Instance): void {
-  loaded = instance.exports as unknown as Exports;
-  loading = Promise.resolve();
+/** Tests call this in place of `loadModule`, and with null to unload it. */
+export function useModule(instance: WebAssembly.Instance | null): void {
+  loaded = instance && (instance.exports as unknown as Exports);
+  loading = instance && Promise.resolve();
 }
 
 async function download(): Promise<void> {

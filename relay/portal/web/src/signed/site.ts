@@ -5,7 +5,7 @@ import { base64url, text, unbase64 } from './bytes.ts';
 import { BUNDLE } from './dsse.ts';
 import { digest, parseEnvelope } from './envelope.ts';
 import { type Fold, type Origin, type RecordedOutcome, storedBy, type VerifiedCluster, type VerifiedNode } from './fold.ts';
-import type { Action, Actions, Expect, Intent } from './intent.ts';
+import type { Action, Actions, Intent } from './intent.ts';
 import { keyText } from './keytext.ts';
 import { call, type Handle } from './module.ts';
 import { DEFAULT_MAINTENANCE, MAINTENANCE_POLICY, members, thresholdKey, type Values } from './objects.ts';
@@ -71,18 +71,6 @@ export class VerifiedSite {
 
   cluster(name: string): VerifiedCluster | undefined {
     return this.fold.clusters.find((cluster) => cluster.name === name);
-  }
-
-  /** The precondition that a cluster has not changed, where the chain proves its generation. */
-  expectCluster(name: string): Expect[] {
-    const cluster = this.cluster(name);
-    return cluster?.isExact && cluster.generation !== null ? [{ object: `cluster/${name}`, generation: cluster.generation }] : [];
-  }
-
-  /** The same for a node. A leader that places nodes changes their generations without a record. */
-  expectNode(id: string): Expect[] {
-    const generation = this.fold.generations[id] ?? null;
-    return generation !== null ? [{ object: `node/${id}`, generation }] : [];
   }
 
   /** Outcomes by the digests of their orders. No admin signs an outcome, so a door could make up those after the checkpoint. */

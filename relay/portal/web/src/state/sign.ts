@@ -4,18 +4,16 @@ import { post, request, asProblem } from '../api/client.ts';
 import type { IntentView, PlanView, Problem } from '../api/schema.ts';
 import { base64url, text, type Bytes } from '../signed/bytes.ts';
 import { digestOf, INTENT } from '../signed/dsse.ts';
-import { NAMES_TRUST } from '../signed/actions.ts';
 import { objectChange } from '../signed/objects.ts';
 import { isFull } from '../signed/members.ts';
 import { named } from '../signed/operations.ts';
+import { attachRequest, type Change, draftIntent, requireChange } from '../signed/orders.ts';
 import { RS256 } from '../signed/passkey.ts';
-import { isProposable, lifetime, revokesRights, whyNotSign } from '../signed/rights.ts';
+import { isProposable, whyNotSign } from '../signed/rights.ts';
 import type { VerifiedSite } from '../signed/site.ts';
-import { baseAction, baseName, parseIntent, toPayload, type Action, type Actions, type Expect, type Intent, type PlacedNode } from '../signed/intent.ts';
+import { baseAction, baseName, parseIntent, type Action, type Actions, type Intent, type PlacedNode } from '../signed/intent.ts';
 import { loginSigner } from '../signed/sso/credential.ts';
 import { visibleIn } from '../signed/strict.ts';
-import { newUlid } from '../signed/names.ts';
-import { byKey, byText, sorted } from '../signed/schema.ts';
 import type { SiteData } from './data.ts';
 import { browserKey, signPayload } from './keys.ts';
 import { ownSigner, signingKey } from './session.ts';
@@ -23,8 +21,6 @@ import { ssoLogin } from './sso/login.ts';
 import { loadVerified } from './verified.ts';
 import { signAtTerminal, terminal } from './terminal.ts';
 
-/** The note that keeps an admin from withdrawing their own revocation: see consensus/model/src/judgement/trust/revocation.rs. */
-const UNTIL_DELIVERED = 'valid until delivered';
 /** The codes with which sites and relays refuse an order of a later release. */
 export const UNKNOWN_ORDER = ['bad_field', 'feature_level', 'malformed'];
 
@@ -33,14 +29,7 @@ export const NO_KNOCK = 'A'.repeat(43);
 /** The site may be below that level, and the door's plan does not know who will sign. */
 const RS256_LINE = '! passkey  uses RS256, so the site rises to feature level 4 if it is below: no node can return to 0.3 afterwards';
 
-export interface Change {
-  action: Action;
-  expect?: Expect[];
-  /** For `with.fields`: the whole set with the same effect, which older sites accept. It is signed only on request. */
-  whole?: Action;
-  /** Cites the proposal that this change approves. An approval is never proposed again. */
-  note?: string;
-}
+export type { Change };
 
 /** A change as it would be signed, and what it would do. */
 export interface Draft {
@@ -72,25 +61,7 @@ export function wholeSet(site: VerifiedSite, { whole }: Change): Change | null {
 export function payloadOf(site: VerifiedSite, change: Change): Bytes {
   // Without a key here the plan is still shown; it is then never signed.
   const by = ownSigner(site.trust)?.admin ?? site.adminOf(signingKey()) ?? [...site.trust.admins.keys()][0] ?? 'nobody';
-  const issued = Date.now();
-  const trust = NAMES_TRUST.includes(baseName(change.action)) ? [{ object: 'trust', hash: site.trust.heads.at(-1) }] : [];
-  // Admins can change their own generation, which must not stop their demotion.
-  const demotes = 'admin.role' in change.action && change.action['admin.role'].role === 'viewer';
-  const expect = [...(demotes ? [] : (change.expect ?? [])), ...trust];
-  const note = change.note ?? (revokesRights(site.trust, change.action) ? UNTIL_DELIVERED : undefined);
-  return toPayload({
-    v: 1,
-    site: site.trust.site,
-    id: newUlid(issued),
-    by,
-    issued_ms: issued,
-    // Sites before feature level 3 ignore the note, so a revocation also gets the longest life.
-    expires_ms: issued + Math.max(lifetime(site.trust, change.action), note === UNTIL_DELIVERED ? 24 * 3_600_000 : 0),
-    anchor: site.anchor,
-    expect: sorted(expect as never[], byText('object')) as Expect[],
-    action: change.action,
-    ...(note ? { note } : {}),
-  });
+  return draftIntent(site, change, by);
 }
 
 /** Why the site accepts no signature of this page's login by single sign-on; null if it does, or there is no such login. */
@@ -122,7 +93,7 @@ function plannedNodes(site: VerifiedSite, cluster: string, count: number, plan: 
   if (placed.length !== count) refuse(`has ${placed.length} nodes instead of ${count}`);
   const [planned, needed] = [placed.filter((n) => n.role === 'control-plane').length, missingControlPlanes(site, cluster, placed)];
   if (planned !== needed) refuse(`has ${planned} control plane nodes instead of ${needed}`);
-  return sorted(placed, byKey('node'));
+  return placed;
 }
 
 async function readBack(payload: Bytes): Promise<Pick<Draft, 'payload' | 'intent' | 'digest'>> {
@@ -130,7 +101,7 @@ async function readBack(payload: Bytes): Promise<Pick<Draft, 'payload' | 'intent
 }
 
 /** The proposal of a draft that this key may not sign; or the draft with the reason why the site takes no proposal. */
-async function asProposal(d: SiteData, direct: Draft, expect: Expect[]): Promise<Draft> {
+async function asProposal(d: SiteData, direct: Draft, expect: string[]): Promise<Draft> {
   const payload = payloadOf(direct.site, { action: { 'proposal.open': { order: direct.order } }, expect });
   const refused = (why: string): Draft => ({ ...direct, obstacle: `${direct.obstacle} It cannot be proposed: ${why}.` });
   const plan = await planOf(d, payload).catch((e: unknown) => (UNKNOWN_ORDER.includes(asProblem(e).type) ? null : Promise.reject(e)));
@@ -151,7 +122,7 @@ export async function draft(d: SiteData, site: VerifiedSite, change: Change, nee
   const attach = 'cluster.attach' in change.action ? change.action['cluster.attach'] : null;
   if (attach && 'auto' in attach.placement && !plan.rejected && !change.note) {
     const nodes = plannedNodes(site, attach.cluster, attach.placement.auto.count, plan);
-    return draft(d, site, { ...change, action: { 'cluster.attach': { ...attach, placement: { explicit: { nodes } } } } });
+    return draft(d, site, requireChange(site, attachRequest(attach.cluster, nodes, attach.ignore)));
   }
   const [read, who] = [await readBack(payload), ownSigner(site.trust)];
   const order = read.intent.action;

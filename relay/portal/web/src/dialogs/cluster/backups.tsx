@@ -14,10 +14,10 @@ import { commandLine, Notice } from './parts.tsx';
 
 export const backUp = defineForm<'backup'>(
   { covers: { 'cluster.backup': { needs: 'cluster', open: ({ cluster = '' }) => ({ kind: 'backup', cluster }) } } },
-  ({ cluster }, { site }) => ({
+  ({ cluster }) => ({
     title: `Back up ${cluster}`,
     icon: 'shield-check',
-    change: { action: { 'cluster.backup': { cluster } }, expect: site.expectCluster(cluster) },
+    change: { action: { 'cluster.backup': { cluster } }, expect: [`cluster/${cluster}`] },
     command: commandLine('qb', 'cluster', 'backup', cluster),
     follow: [sitePath('clusters', cluster, 'backups'), 'See the backups'],
     left: <p class="muted bottom">Each control plane node saves Kubernetes' objects and Secrets, and verifies them by a trial restore. The contents of volumes are not included.</p>,

@@ -40,7 +40,7 @@ export const restore = defineForm<'restore', LoadedCluster & { siteName: string;
       title: `Restore ${cluster} at site ${loaded.siteName}`,
       icon: 'octagon-x',
       danger: true,
-      change: action ? { action, expect: site.expectCluster(cluster) } : null,
+      change: action ? { action, expect: [`cluster/${cluster}`] } : null,
       blocked: fault ?? unconfirmed(fullName, confirmation),
       command: commandLine('qb', 'cluster', 'restore', cluster, chosen?.id ?? 'BACKUP', chosen && `--on=${site.node(chosen.node)?.name}`),
       follow: [sitePath('clusters', cluster, 'progress'), 'Follow the restore'],

@@ -1,6 +1,6 @@
 // Starting, stopping and resuming the upgrade of a cluster.
 
-import type { Action } from '../../signed/intent.ts';
+import { changeFor } from '../../signed/orders.ts';
 import { sitePath } from '../../state/app.ts';
 import { CATALOGUE } from '../../state/cluster/catalogue.ts';
 import { type LoadedCluster, loadCluster, loadNamedBundles, type NamedBundle } from '../../state/cluster/load.ts';
@@ -9,7 +9,7 @@ import { wholeNumber } from '../../state/cluster/values.ts';
 import { compareVersions } from '../../state/cluster/versions.ts';
 import { shortId } from '../../state/format.ts';
 import { Picker, TextField } from '../controls.tsx';
-import { defineForm, type FormContext, type FormView, type InputOf } from '../form.ts';
+import { defineForm, type FormContext, type FormView, type InputOf, orBlocked } from '../form.ts';
 import { DrainFields, readDrain } from './drain.tsx';
 import { Blockers, commandLine, driverFault, Notice } from './parts.tsx';
 
@@ -33,7 +33,7 @@ function stop({ signed: { cluster, upgrade: last }, view }: Loaded): FormView {
 
 function start(input: InputOf<'upgrade'>, { site, loaded: { signed, view, bundles }, edit }: FormContext<'upgrade', Loaded>): FormView {
   const { cluster, batch: typedBatch = '1', drain = {} } = input;
-  const { driver, settings } = signed;
+  const { driver } = signed;
   const newer = bundles.filter((one) => one.name === driver && compareVersions(one.version, view.version) > 0);
   newer.sort((a, b) => compareVersions(a.version, b.version));
   const wanted = input.bundle ?? (input.mode === 'resume' ? signed.upgrade?.bundle : undefined);
@@ -45,14 +45,13 @@ function start(input: InputOf<'upgrade'>, { site, loaded: { signed, view, bundle
   const ignoreFault = ignore.length > MOST_IGNORED ? `At most ${MOST_IGNORED} findings can be ignored.` : null;
   const fault = driverFault(signed) ?? (bundle ? (batchFault ?? ignoreFault ?? drains.fault) : newer.length > 0 ? 'Choose a version.' : NO_BUNDLE);
   const blockers = bundle ? upgradeBlockers(view, bundle.version) : [];
-  const blocked = fault ?? (blockers.some(({ isWarning }) => !isWarning) ? 'The upgrade is blocked. Resolve the problems above first.' : null);
-  const optional = { ...(settings && { settings }), ...(ignore.length > 0 && { ignore }) };
-  const order: Action | null =
-    bundle && batch && !blocked ? { 'cluster.upgrade': { cluster, driver, version: bundle.version, bundle: bundle.digest, batch, ...optional } } : null;
+  const obstacle = fault ?? (blockers.some(({ isWarning }) => !isWarning) ? 'The upgrade is blocked. Resolve the problems above first.' : null);
+  const request = bundle && batch ? { cluster, version: bundle.version, bundle: bundle.digest, batch, ignore, drain: drains.choices ?? undefined } : null;
+  const [change, blocked] = orBlocked(obstacle ?? (request && changeFor(site, { 'upgrade-cluster': request }, newer)));
   return {
     title: input.mode === 'resume' ? `Resume the upgrade of ${cluster}` : `Upgrade ${cluster} from ${view.version}`,
     icon: 'layers',
-    change: order && { action: drains.choices ? { 'with.drain': { order, choices: drains.choices } } : order, expect: site.expectCluster(cluster) },
+    change,
     blocked,
     command: commandLine(
       'qb', 'cluster', 'upgrade', cluster, `--version=${bundle?.version ?? 'VERSION'}`, bundle && `--bundle=${bundle.digest}`,
@@ -62,7 +61,7 @@ function start(input: InputOf<'upgrade'>, { site, loaded: { signed, view, bundle
     warn: (
       <>
         <Blockers cluster={cluster} all={blockers} />
-        {order ? <Notice>An upgrade cannot be undone. The backup that is taken first can restore the cluster's data, but not its old version.</Notice> : null}
+        {change ? <Notice>An upgrade cannot be undone. The backup that is taken first can restore the cluster's data, but not its old version.</Notice> : null}
       </>
     ),
     left: (

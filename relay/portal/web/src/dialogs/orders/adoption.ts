@@ -68,7 +68,7 @@ const manage: OrderSpec<TypedManagement> = {
     only: { label: 'Nodes', help: 'Without any, all that are only watched.', choices: ({ site }, { cluster = '' }) => choicesIn(site, cluster), empty: 'Choose a cluster that has nodes.' },
   },
   warning: () => 'From then on the certificates of these nodes are renewed unasked, which restarts their control plane.',
-  change: ({ cluster, only = [] }, { site }) => ({ action: { 'cluster.manage': only.length > 0 ? { cluster, nodes: only } : { cluster } }, expect: site.expectCluster(cluster) }),
+  change: ({ cluster, only = [] }) => ({ action: { 'cluster.manage': only.length > 0 ? { cluster, nodes: only } : { cluster } }, expect: [`cluster/${cluster}`] }),
   command: 'qb cluster manage',
   args: ({ cluster, only = [] }, { site }) => [cluster, ...only.map((node) => nodeArg(site, node))],
   follow: (a) => [['clusters', a.cluster], `See ${a.cluster}`],

@@ -1,9 +1,9 @@
 // All orders by topic, under the names that people look for, and those whose form is a page.
 
 import type { ActionName } from '../../signed/actions.ts';
-import { SCHEMAS } from './schema.ts';
+import { ORDER_NAMES, SCHEMAS } from './schema.ts';
 
-export const TOPICS: Record<string, Partial<Record<ActionName, string>>> = {
+const TITLED: Record<string, Partial<Record<ActionName, string>>> = {
   Nodes: {
     'node.authorize': 'Authorize machines',
     'token.mint': 'Create a join token',
@@ -142,11 +142,17 @@ export const INDIRECT: Record<string, ActionName | 'proposal'> = {
   'proposal.close': 'proposal',
 };
 
+export const descriptionOf = (order: ActionName): string => SCHEMAS[order].description?.replaceAll('`', '') ?? '';
+
+const untitled = ORDER_NAMES.filter((order) => !Object.hasOwn(INDIRECT, order) && !Object.values(TITLED).some((titles) => order in titles));
+
+/** An order needs no title here: it is then listed under the first sentence of its description. */
+export const TOPICS: typeof TITLED = { ...TITLED, 'Other orders': Object.fromEntries(untitled.map((order) => [order, descriptionOf(order).replace(/\.( .*)?$/s, '')])) };
+
 const TITLES = new Map(Object.values(TOPICS).flatMap((topic) => Object.entries(topic)) as [ActionName, string][]);
 
 export const isListed = (order: ActionName): boolean => TITLES.has(order);
 export const titleOf = (order: ActionName): string => TITLES.get(order) ?? order;
-export const descriptionOf = (order: ActionName): string => SCHEMAS[order].description?.replaceAll('`', '') ?? '';
 
 /** The orders that `openOrder` has a form for, with their titles. */
 export const ORDERS_WITH_FORMS = [...TITLES];

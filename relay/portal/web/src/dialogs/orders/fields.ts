@@ -27,6 +27,9 @@ export interface Field {
 
 type Body = Record<string, Json>;
 
+/** The members that say which object an order changes. */
+const SUBJECTS = ['admin', 'cluster', 'name', 'node'];
+
 const labelOf = (name: string): string => name.replace(/_(ms|s|minutes)$/, '').replaceAll('_', ' ').replace(/^./, (first) => first.toUpperCase());
 
 function defaultChoices(name: string, schema: Schema, { site }: Facts): Choice[] | null {
@@ -64,7 +67,13 @@ class Walk {
   readonly fields: Field[] = [];
   private readonly above: Record<string, string> = {};
 
-  constructor(private readonly spec: OrderSpec<Body>, private readonly typed: Presets, private readonly facts: Facts) {}
+  constructor(private readonly spec: OrderSpec<Body>, private readonly typed: Presets, private readonly facts: Facts, private readonly stored: readonly Body[]) {}
+
+  /** The value of a field in the stored order that has the subjects which are chosen above it. */
+  private storedValue(name: string): Json | undefined {
+    if (SUBJECTS.includes(name)) return undefined;
+    return this.stored.find((order) => SUBJECTS.every((subject) => (order[subject] ?? undefined) === this.above[subject]))?.[name];
+  }
 
   /** Members that may be missing are left out. Within a variant, the single field keeps the name `outer`. */
   object({ properties = {}, required = [] }: Schema, outer?: string): Body | undefined {
@@ -95,7 +104,7 @@ class Walk {
     const spec = this.spec.fields?.[name] ?? {};
     const schema = whole.items ?? whole;
     const choices = spec.choices?.(this.facts, this.above) ?? defaultChoices(name, schema, this.facts);
-    const current = this.typed[name] === undefined ? spec.current?.(this.facts, this.above) : undefined;
+    const current = this.typed[name] === undefined ? (spec.current ? spec.current(this.facts, this.above) : this.storedValue(name)) : undefined;
     const shown = (value: Json): string => choices?.find(({ signed }) => signed === value)?.value ?? valueText(name, value);
     const text = this.typed[name] ?? (current === undefined ? (spec.initial ?? '') : (Array.isArray(current) ? current : [current]).map(shown).join('\n'));
     const shape = { schema, isList: whole !== schema, isOptional: whole.minItems === 0 || whole.minLength === 0 };
@@ -112,8 +121,8 @@ class Walk {
 }
 
 /** The fields of an order, and its body once all of them are valid. */
-export function readFields(schema: Schema, spec: OrderSpec<Body>, typed: Presets, facts: Facts): { fields: Field[]; body: Body | null } {
-  const walk = new Walk(spec, typed, facts);
+export function readFields(schema: Schema, spec: OrderSpec<Body>, typed: Presets, facts: Facts, stored: readonly Body[] = []): { fields: Field[]; body: Body | null } {
+  const walk = new Walk(spec, typed, facts, stored);
   const body = walk.object({ properties: { ...schema.properties, ...spec.extra }, required: [...(schema.required ?? []), ...Object.keys(spec.extra ?? {})] });
   if (body) for (const [name, derive] of Object.entries(spec.derived ?? {})) body[name] = derive?.(facts, body) ?? null;
   return { fields: walk.fields, body: body ?? null };

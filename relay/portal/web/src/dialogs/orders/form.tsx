@@ -6,9 +6,9 @@ import type { Json } from '../../signed/strict.ts';
 import { type Presets, sitePath } from '../../state/app.ts';
 import { Icon } from '../../ui/icons.tsx';
 import { Confirmation, Picker, TextField, unconfirmed } from '../controls.tsx';
-import { defineForm, type FormView, NO_HISTORY } from '../form.ts';
+import { defineForm, type FormView, NO_HISTORY, orBlocked } from '../form.ts';
 import { ADOPTION_ORDERS } from './adoption.ts';
-import { descriptionOf, titleOf } from './catalogue.ts';
+import { descriptionOf, hasPage, INDIRECT, titleOf } from './catalogue.ts';
 import { type Field, readFields } from './fields.ts';
 import { GROUP_ORDERS } from './groups.ts';
 import { MACHINE_ORDERS } from './machines.tsx';
@@ -19,7 +19,15 @@ import { TRUST_ORDERS } from './trust.ts';
 
 export const SPECS: OrderSpecs = { ...MACHINE_ORDERS, ...ADOPTION_ORDERS, ...GROUP_ORDERS, ...OPERATION_ORDERS, ...TRUST_ORDERS };
 
-const specOf = (order: ActionName) => SPECS[order] as OrderSpec<Record<string, Json>> | undefined;
+/** The form of an order that has no other: all of it comes from the registry. */
+const plainSpec = (order: ActionName): OrderSpec<Record<string, Json>> => ({
+  showsStored: true,
+  confirm: (body, site) => site.nameToType({ [order]: body } as Action)?.slice(site.trust.name.length + 1) ?? null,
+  command: 'qb',
+  commandLine: () => 'qb help',
+});
+
+const specOf = (order: ActionName) => (SPECS[order] as OrderSpec<Record<string, Json>> | undefined) ?? (Object.hasOwn(INDIRECT, order) || hasPage(order) ? undefined : plainSpec(order));
 
 /** An argument for a POSIX shell. */
 const quoted = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
@@ -35,10 +43,10 @@ function Control({ field, set }: { field: Field; set(text: string): void }) {
 }
 
 /** What is typed after one field changed. Below another node or cluster, what was edited of the old one's values is dropped. */
-function withText(typed: Presets, fields: readonly Field[], changed: Field, text: string): Presets {
+function withText(typed: Presets, fields: readonly Field[], changed: Field, text: string, showsStored = false): Presets {
   const isSubject = changed.name === 'node' || changed.name === 'cluster';
   const below = isSubject && changed.value !== undefined ? fields.slice(fields.indexOf(changed) + 1) : [];
-  const stale = below.filter(({ spec }) => spec.current ?? spec.choices).map(({ name }) => name);
+  const stale = below.filter(({ spec }) => showsStored || (spec.current ?? spec.choices)).map(({ name }) => name);
   return { ...Object.fromEntries(Object.entries(typed).filter(([name]) => !stale.includes(name))), [changed.name]: text };
 }
 
@@ -69,26 +77,28 @@ export const orderForm = defineForm<'order', unknown>(
     const unavailable = site.hasHistory || spec.withoutHistory ? spec.unavailable?.(context) : NO_HISTORY;
     if (unavailable) return { ...bare, blocked: unavailable };
 
-    const { fields, body } = readFields(SCHEMAS[order], spec, typed, context);
+    const { fields, body } = readFields(SCHEMAS[order], spec, typed, context, spec.showsStored ? site.stored(order).filter((one) => !site.isHeld(one)).map((one) => one.order as Record<string, Json>) : []);
     const fault = body ? spec.check?.(body, context) : nextStep(fields);
     const target = body && !fault ? (spec.confirm?.(body, site) ?? null) : null;
     const phrase = target === null ? null : [site.trust.name, target].filter(Boolean).join('/');
     const left = (
       <>
         {about}
-        {fields.map((field) => <Control key={field.name} field={field} set={(text) => edit({ fields: withText(typed, fields, field, text) })} />)}
+        {fields.map((field) => <Control key={field.name} field={field} set={(text) => edit({ fields: withText(typed, fields, field, text, spec.showsStored) })} />)}
         {phrase ? <Confirmation name={phrase} value={confirmation} set={(text) => edit({ confirmation: text })} /> : null}
       </>
     );
     if (!body || fault) return { ...bare, left, blocked: fault ?? null };
 
+    const [change, refusal] = orBlocked(spec.change?.(body, context) ?? { action: { [order]: body } as Action, expect: spec.expect?.(body, site) ?? [] });
+    if (!change) return { ...bare, left, blocked: refusal };
     const warning = spec.warning?.(body, site);
     const follow = spec.follow?.(body);
     const line = (words: string, args: (string | number)[]): string => [words, ...args.map((arg) => quoted(String(arg)))].join(' ');
     return {
       ...bare,
       left,
-      change: spec.change?.(body, context) ?? { action: { [order]: body } as Action, expect: spec.expect?.(body, site) ?? [] },
+      change,
       blocked: phrase && unconfirmed(phrase, confirmation),
       danger: phrase !== null,
       warn: warning ? <Warning text={warning} isDanger={phrase !== null} /> : null,

@@ -6,10 +6,10 @@ import type { Action } from '../../signed/intent.ts';
 import { generateKeyPair } from '../../signed/keypair.ts';
 import { keyText } from '../../signed/keytext.ts';
 import { merge, objectChange, type Values } from '../../signed/objects.ts';
+import { changeFor } from '../../signed/orders.ts';
 import { byText, sorted } from '../../signed/schema.ts';
 import { utc } from '../../signed/sentence.ts';
 import type { VerifiedBundle, VerifiedSite } from '../../signed/site.ts';
-import { timeServersOf } from '../../state/differences/special.ts';
 import { save } from '../../state/export.ts';
 import { plural, shortId } from '../../state/format.ts';
 import { wholeSet } from '../../state/sign.ts';
@@ -155,7 +155,7 @@ export const MACHINE_ORDERS: OrderSpecs = {
       if (cluster) return `${hostOf(site, a.node)} cannot be renamed while it is a member of ${cluster}. Detach it first.`;
       return site.nodes.some(({ name }) => name === a.name) ? `A node is already named ${a.name}. Enter another name.` : null;
     },
-    expect: (a, site) => site.expectNode(a.node),
+    expect: (a) => [`node/${a.node}`],
     command: 'qb node rename',
     args: (a, { site }) => [nodeArg(site, a.node), a.name],
     follow: (a) => [['nodes', a.name], `See ${a.name}`],
@@ -187,12 +187,12 @@ export const MACHINE_ORDERS: OrderSpecs = {
     args: (a, { site }) => [nodeArg(site, a.node), ...(a.force ? ['--force'] : [])],
   },
   'node.ntp': {
+    showsStored: true,
+    change: (request, { site }) => changeFor(site, { 'set-ntp': request }),
     fields: {
       servers: {
         label: 'Time servers',
         help: "Host names or IP addresses, one per line. Without any, the machine's own configuration applies.",
-        current: ({ site }, { node = '' }) => timeServersOf(site, node),
-        clean: (text) => (/^[a-z0-9:][a-z0-9.:-]*$/i.test(text) ? text.toLowerCase().replace(/\.+$/, '') : invalid(`${text} must be a host name or an IP address.`)),
       },
     },
     command: 'qb node set-ntp',
@@ -245,7 +245,7 @@ export const MACHINE_ORDERS: OrderSpecs = {
     args: (a) => [a.cluster, '--set-pause', `${a.pause_minutes}m`],
   },
   'cluster.release': {
-    expect: (a, site) => site.expectCluster(a.cluster),
+    expect: (a) => [`cluster/${a.cluster}`],
     confirm: (a) => a.cluster,
     warning: (a, site) => `${a.cluster} at site ${site.trust.name} keeps running without qb. Certificates, backups and network policies become your job.`,
     command: 'qb cluster release',
@@ -253,7 +253,7 @@ export const MACHINE_ORDERS: OrderSpecs = {
     follow: () => [['clusters'], 'See the clusters'],
   },
   'cluster.delete': {
-    expect: (a, site) => site.expectCluster(a.cluster),
+    expect: (a) => [`cluster/${a.cluster}`],
     confirm: (a) => a.cluster,
     warning: (a, site) => `Everything that runs in ${a.cluster} at site ${site.trust.name} stops, and its data is deleted.`,
     command: 'qb cluster delete',

@@ -2,7 +2,6 @@
 
 import type { ComponentChildren } from 'preact';
 import type { ActionName, Actions } from '../../signed/actions.ts';
-import type { Expect } from '../../signed/intent.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import type { Json } from '../../signed/strict.ts';
 import type { SiteData } from '../../state/data.ts';
@@ -44,6 +43,8 @@ export interface FieldSpec<Loaded = unknown> {
 }
 
 export interface OrderSpec<Body, Loaded = unknown> {
+  /** Whether its fields open with the stored order for the same node, cluster or name, unless a compromised key signed that. */
+  showsStored?: boolean;
   /** By the names of the members; those of nested objects go by their own names. */
   fields?: Record<string, FieldSpec<Loaded>>;
   /** Fields that the order does not have. `change` turns them into a part of the action. */
@@ -54,9 +55,9 @@ export interface OrderSpec<Body, Loaded = unknown> {
   unavailable?(facts: Facts<Loaded>): string | null;
   /** Why these values cannot be signed together. */
   check?(body: Body, facts: Facts<Loaded>): string | null;
-  expect?(body: Body, site: VerifiedSite): Expect[];
+  expect?(body: Body, site: VerifiedSite): string[];
   /** Replaces the plain action. */
-  change?(body: Body, facts: Facts<Loaded>): Change;
+  change?(body: Body, facts: Facts<Loaded>): Change | string;
   /** For a destructive order: the name to type after the site's, or '' for the site's alone. Null if this one needs none. */
   confirm?(body: Body, site: VerifiedSite): string | null;
   /** What to know before signing. */

@@ -30,7 +30,7 @@ export const changeRole = defineForm<'person-role'>(
   ({ admin, role: typed }, { site, edit }) => {
     const current = site.trust.admins.get(admin)?.role;
     const role = roleOf(typed) ?? current;
-    const change = role && role !== current ? { action: { 'admin.role': { admin, role } }, expect: expectPerson(site, admin) } : 'Choose another role.';
+    const change = role && role !== current ? { action: { 'admin.role': { admin, role } }, expect: expectPerson(admin) } : 'Choose another role.';
     return {
       title: `Change the role of ${admin}`,
       icon: 'key-round',

@@ -3,7 +3,6 @@
 import type { KeyClass, NewKey, Role } from '../../signed/actions.ts';
 import { byteLength } from '../../signed/bytes.ts';
 import { ADMIN_PREFIX } from '../../signed/fleet/entry.ts';
-import type { Expect } from '../../signed/intent.ts';
 import { isName } from '../../signed/names.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { visible } from '../../signed/strict.ts';
@@ -43,9 +42,7 @@ export const personFault = (site: VerifiedSite, admin: string): string | null =>
   idFault(admin) ?? (site.trust.admins.has(admin) ? null : `The site has no person with the id ${admin}.`);
 
 /** The precondition that a person has not changed since the site was verified. */
-export const expectPerson = (site: VerifiedSite, admin: string): Expect[] => [
-  { object: `admin/${admin}`, generation: site.trust.admins.get(admin)?.generation ?? 0 },
-];
+export const expectPerson = (admin: string): string[] => [`admin/${admin}`];
 
 function lifeFault(typed: string): string | null {
   const life = parseDuration(typed) ?? 0;
@@ -74,7 +71,7 @@ export function personAddition(site: VerifiedSite, typed: PersonFields, key: New
 
 /** `key.add` for an existing person. */
 export const keyAddition = (site: VerifiedSite, admin: string, key: NewKey | string): Outcome =>
-  personFault(site, admin) ?? (typeof key === 'string' ? key : { action: { 'key.add': { admin, key } }, expect: expectPerson(site, admin) });
+  personFault(site, admin) ?? (typeof key === 'string' ? key : { action: { 'key.add': { admin, key } }, expect: expectPerson(admin) });
 
 /** An id as a word of a command; a placeholder while it is not valid. */
 export const idArgument = (typed = ''): string => (isName(typed.trim()) ? typed.trim() : 'ID');

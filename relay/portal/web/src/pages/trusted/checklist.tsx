@@ -5,6 +5,7 @@ import { useMemo, useState } from 'preact/hooks';
 import type { DownloadView, NodeView } from '../../api/schema.ts';
 import { TextField } from '../../dialogs/controls.tsx';
 import { isName } from '../../signed/names.ts';
+import { requireChange } from '../../signed/orders.ts';
 import { chosen, PODS, readSettings, SERVICES } from '../../signed/settings.ts';
 import { SiteData, useLive } from '../../state/data.ts';
 import { isMember } from '../../state/filter.ts';
@@ -46,8 +47,8 @@ function FirstCluster({ d, nodes }: { d: SiteData; nodes: NodeView[] }) {
     const bundle = (await stored()) ?? (await download(d, choice, setProgress).then(stored).finally(() => setProgress(null)));
     if (!bundle) throw failure('The site has stored Kubernetes, but does not list it yet. Try again.');
     const settings = typeof asked === 'string' ? undefined : chosen(asked);
-    const body = { cluster: name, driver: 'kubeadm', version, bundle: bundle.digest, ...(settings && { settings }) };
-    await order(d, await verifiedWhen(d), { action: { 'cluster.create': body } });
+    const site = await verifiedWhen(d);
+    await order(d, site, requireChange(site, { 'create-cluster': { cluster: name, bundle: bundle.digest, settings } }, [{ digest: bundle.digest, name: 'kubeadm', version }]));
     await d.clusters.load();
   };
   const isValid = wanted !== null && isName(name) && typeof asked !== 'string';

@@ -11,9 +11,6 @@ import { keysChange, providerChange, providerRemoval } from './sso.ts';
 type Grantee = Actions['cluster.ungrant'];
 const isSameGrantee = (a: Grantee, b: Grantee): boolean => a.cluster === b.cluster && a.admin === b.admin && a.namespace === b.namespace;
 
-/** The time servers of a node, unless a compromised key set them. */
-export const timeServersOf = (site: VerifiedSite, node: string): string[] => site.stored('node.ntp').find((one) => one.order.node === node && !site.isHeld(one))?.order.servers ?? [];
-
 export const floorOf = (site: VerifiedSite, driver: string): string | null => site.trust.floors.get(driver) ?? null;
 
 /** The settings of a cluster for a registry. */
@@ -65,7 +62,6 @@ const BEFORE_AND_AFTER: { [N in ActionName]?: (a: Actions[N], site: VerifiedSite
     const node = site.node(a.node);
     return one(hostOf(site, a.node), node?.cluster ? `${node.role} in ${node.cluster}` : 'authorized', a.then === 'wipe' ? 'revoked and wiped' : 'revoked');
   },
-  'node.ntp': (a, site) => one('time servers', timeServersOf(site, a.node).join(', '), a.servers.join(', ')),
   'token.mint': (a) => [{}, tokenTexts(a)],
   'token.revoke': (a, site) => [tokenTexts(site.fold.tokens.map((mint) => mint['token.mint']).find(({ token }) => token === a.token)), {}],
   'cluster.delete': (a) => one(`cluster ${a.cluster}`, 'exists', 'deleted'),
