@@ -6,9 +6,12 @@
 //!  GET /assets/{name}         --> cached for ever: each name contains a hash of the content
 //! ```
 
+use std::collections::BTreeMap;
 use std::io::Read;
+use std::sync::{Mutex, PoisonError};
 
 use axum::Router;
+use axum::body::Bytes;
 use axum::extract::{Path, Request};
 use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -132,7 +135,7 @@ async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
             return (about, [(header::CONTENT_ENCODING, HeaderValue::from_static(encoding))], packed)
                 .into_response();
         }
-        return match unpack(packed, encoding) {
+        return match unpack(&plain, packed, encoding) {
             Ok(bytes) => (about, bytes).into_response(),
             Err(e) => Problem::internal(&format!("an embedded page cannot be unpacked: {e}")).into_response(),
         };
@@ -175,12 +178,18 @@ pub(crate) fn accepts(headers: &HeaderMap, encoding: &str) -> bool {
 }
 
 /// Decompresses a file for clients that do not accept its encoding, as Safari does not accept Brotli over HTTP.
-fn unpack(packed: &[u8], encoding: &str) -> std::io::Result<Vec<u8>> {
+/// The result is kept, because anyone can ask for the module without logging in.
+fn unpack(name: &str, packed: &[u8], encoding: &str) -> std::io::Result<Bytes> {
+    static UNPACKED: Mutex<BTreeMap<String, Bytes>> = Mutex::new(BTreeMap::new());
+    let mut unpacked = UNPACKED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(bytes) = unpacked.get(name) {
+        return Ok(bytes.clone());
+    }
     let reader: Box<dyn Read> = match encoding {
         BROTLI => Box::new(brotli_decompressor::Decompressor::new(packed, 4096)),
         _ => Box::new(GzDecoder::new(packed)),
     };
     let mut bytes = Vec::new();
     reader.take(PAGE_FILE_BYTES).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    Ok(unpacked.entry(name.to_owned()).or_insert(bytes.into()).clone())
 }

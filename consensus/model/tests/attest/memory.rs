@@ -60,6 +60,19 @@ fn two_heads_at_one_index_are_a_split() {
 }
 
 #[test]
+fn only_a_majority_of_a_checkpoints_voters_vouches_for_another_proof() {
+    let shown = Votes::three().attested(|_| {});
+    for (signers, epoch, vouches) in [(3, 0, true), (2, 0, true), (1, 0, false), (0, 0, false), (3, 1, false)]
+    {
+        let mut other = shown.clone();
+        other.signed = shown.voters.nodes.iter().take(signers).copied().collect();
+        other.signed.extend([201, 202].map(|seed| crate::support::public(seed).into()));
+        other.epoch += epoch;
+        assert_eq!(shown.vouches_for(&other), vouches, "{signers} signers");
+    }
+}
+
+#[test]
 fn going_back_is_seen() {
     let votes = Votes::three();
     let memory = Memory::from(&votes.attested(|c| c.index = 812));

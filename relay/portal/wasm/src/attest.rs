@@ -4,7 +4,7 @@ use qb_model::attest::{self, Attestation, Attested, Memory, Unverified, Verdict,
 use qb_model::basics::json::from_slice;
 use serde_json::json;
 
-use crate::call::{Answer, Call};
+use crate::call::{Answer, Call, ensure};
 use crate::trust;
 
 /// The pinned `site` and the bytes of an attestation: its trust, and a handle for its voters.
@@ -16,11 +16,17 @@ pub(crate) fn voters(call: &mut Call<'_>) -> Answer {
     Ok(json!({"trust": trust::view(call, trust)?, "voters": call.keep(set)}))
 }
 
+/// Refuses an index that JavaScript would round, because the pages store and compare it.
+pub(crate) fn check_index(signed: &Attested) -> Answer<()> {
+    ensure(signed.index < 1 << f64::MANTISSA_DIGITS, "the index of its checkpoint is too large")
+}
+
 /// `trust`, `voters` and the bytes of an attestation, of which only the checkpoint counts: what they signed.
 pub(crate) fn checkpoint(call: &mut Call<'_>) -> Answer {
     let signed = from_slice::<Attestation>(call.bytes)?.decode()?.checkpoint;
     let set = call.held::<VoterSet>(1)?.clone();
     let attested = attest::verify_checkpoint(call.held(0)?, set, &signed.ok_or(Unverified::None)?)?;
+    check_index(&attested)?;
     let mut view = json!(Memory::from(&attested));
     view["site"] = json!(attested.site);
     view["term"] = attested.term.into();

@@ -74,17 +74,21 @@ pub(crate) fn login_in(envelope: &Envelope, trust: &TrustState, at: Millis) -> O
     trust.sso_person(&Credential::of(envelope)?, at).ok()
 }
 
-/// The author's key, provided that the walk accepts the record. A single signature need not be verified twice.
-fn author_key(envelope: &Envelope, trust: &TrustState, at: Millis) -> Option<PublicKey> {
+/// The author's key, provided that the walk accepts the record. The walk verifies a single signature, unless the order was refused.
+fn author_key(envelope: &Envelope, trust: &TrustState, record: &AuditRecord) -> Option<PublicKey> {
     #[derive(Deserialize)]
     struct Author {
         by: Name,
     }
-    if let [only] = envelope.signatures() {
+    if let ([only], false) = (envelope.signatures(), record.is_refused()) {
         return only.keyid.parse::<KeyId>().ok().map(|id| id.key);
     }
     let Author { by } = from_slice(envelope.payload()).ok()?;
-    signers_of(envelope, trust, at).0.into_iter().find(|signer| signer.admin == by).map(|signer| signer.key)
+    signers_of(envelope, trust, record.log_time)
+        .0
+        .into_iter()
+        .find(|signer| signer.admin == by)
+        .map(|signer| signer.key)
 }
 
 /// What a record says. `trust` is that before it. Adds the names of people that no trust log has.
@@ -95,7 +99,7 @@ fn content(record: &AuditRecord, trust: &TrustState, names: &mut BTreeMap<Name, 
             let envelope = Envelope::parse(body).ok()?;
             let login = login_in(&envelope, trust, at);
             names.extend(login.map(|person| (person.admin, format!("{} (single sign-on)", person.username))));
-            json!({"payload": str::from_utf8(envelope.payload()).ok()?, "key": author_key(&envelope, trust, at)})
+            json!({"payload": str::from_utf8(envelope.payload()).ok()?, "key": author_key(&envelope, trust, record)})
         }
         AuditKind::Fleet => {
             let signed = SignedEntry::parse(body).ok()?;

@@ -182,8 +182,9 @@ pub(crate) fn resume(call: &mut Call<'_>) -> Answer {
 pub(crate) fn from_state(call: &mut Call<'_>) -> Answer {
     let shown: &Attested = call.held(0)?;
     let (state, signed) = backup::read_state(shown.site, call.bytes)?;
-    let agrees = signed.epoch == shown.epoch && attest::compare(&signed, shown).is_none();
+    let agrees = shown.vouches_for(&signed) && attest::compare(&signed, shown).is_none();
     ensure(agrees, "its signed state contradicts its checkpoint")?;
+    crate::attest::check_index(&signed)?;
     let mut view = keep(call, Site::new(VerifiedSite::from_state(&state)?));
     view["signedAt"] = signed.index.into();
     Ok(view)

@@ -150,7 +150,7 @@ impl Source<'_> {
                 read = Err(Stop::Forked);
             }
         }
-        read = self.add_state(&mut progress, read, need).await;
+        read = self.add_state(&mut progress, read, need, checkpoint.as_ref()).await;
         if progress.latest.revives_key_of(&trusted) {
             let remedy = format!(
                 "ask an owner; only if they restored the site with that key, delete {}",
@@ -249,6 +249,7 @@ impl Source<'_> {
         progress: &mut Progress,
         read: Result<(), Stop>,
         need: Need,
+        shown: Option<&Attested>,
     ) -> Result<(), Stop> {
         let is_trimmed = matches!(read, Err(Stop::Trimmed));
         let is_useful =
@@ -276,6 +277,11 @@ impl Source<'_> {
         };
         let (state, signed) =
             backup::read_state(self.site.config.id, &bytes).map_err(|e| Stop::Invalid(invalid(e)))?;
+        if shown.is_some_and(|shown| !shown.vouches_for(&signed)) {
+            let text = "The site's state was not signed by the voters of its checkpoint. Nothing was signed.";
+            let remedy = "if the voters have just changed, repeat the command; otherwise run: qb site verify";
+            return Err(Stop::Invalid(CliError::refused(text).remedy(remedy)));
+        }
         let mut site = VerifiedSite::from_state(&state).map_err(|e| Stop::Invalid(invalid(e)))?;
         let (checkpoint, old) = ((signed.epoch, signed.index), &progress.confirmed);
         if checkpoint < old.checkpoint {

@@ -48,6 +48,13 @@ impl Attested {
     pub fn knows_trust(&self, head: &Digest) -> bool {
         self.trust.contains(head)
     }
+
+    /// Whether most of these voters have signed `other`, too. A proof by itself can come from former voters.
+    pub fn vouches_for(&self, other: &Self) -> bool {
+        let voters = &self.voters.nodes;
+        let signed = voters.iter().filter(|voter| other.signed.contains(voter)).count();
+        self.epoch == other.epoch && 2 * signed > voters.len()
+    }
 }
 
 /// The set of voters that founding intent and links lead to, under a trust state that was derived from

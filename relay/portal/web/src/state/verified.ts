@@ -62,7 +62,8 @@ async function fromState(d: SiteData, checkpoint: Attested, saved: Saved | null)
   const known = saved?.anchor ?? null;
   const isOther = known?.index === reader.anchor.index && known.hash !== reader.anchor.hash;
   if (isOther || signedAt < (saved?.signedAt ?? 0)) throw new Error('its signed state contradicts what this browser verified before');
-  await save(d, checkpoint, signedAt, reader);
+  // An earlier state must first lead to the known record, or it would replace the only evidence of a fork.
+  if (reader.anchor.index >= (known?.index ?? 0)) await save(d, checkpoint, signedAt, reader);
   return readOn(d, checkpoint, reader, signedAt, known);
 }
 

@@ -8,7 +8,7 @@ import type { ListedSite } from '../../signed/fleet/entry.ts';
 import { FleetLog } from '../../signed/fleet/log.ts';
 import { isOlder, mayReplace, readReport, type Reporters, type ReportMark, verifyReport, verifyReporters } from '../../signed/fleet/report.ts';
 import { ensure } from '../../signed/intent.ts';
-import { loadModule } from '../../signed/module.ts';
+import { loadModule, NoModule } from '../../signed/module.ts';
 import { visible } from '../../signed/strict.ts';
 import { door } from '../session.ts';
 import { terminal } from '../terminal.ts';
@@ -154,6 +154,7 @@ export class FleetData {
         ensure(page.entries.length > 0, `the relay does not return it, and says that the log has ${page.length} entries`);
       } catch (e) {
         [this.log, this.snapshot.value] = [new FleetLog(this.id), null];
+        if (e instanceof NoModule) throw e;
         throw new Error(`Entry ${log.digests.length} of the fleet's log does not verify: ${asProblem(e).detail}. Check the log with qb fleet audit.`);
       }
     }
@@ -202,6 +203,7 @@ export class FleetData {
       this.reports.set(id, { signed: view.report, report });
       return { isConnected, report, refusal: null };
     } catch (e) {
+      if (e instanceof NoModule) throw e;
       return { isConnected, report: null, refusal: visible(asProblem(e).detail) };
     }
   }
