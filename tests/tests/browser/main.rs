@@ -24,6 +24,7 @@ mod sso;
 mod tasks;
 mod terminal;
 mod trusted;
+mod trusted_fleet;
 
 use std::path::PathBuf;
 use std::time::Duration;

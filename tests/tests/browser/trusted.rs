@@ -13,9 +13,6 @@ use serde_json::json;
 use super::new_site::CATCH_DOWNLOAD;
 use super::{Fixture, SOON, access, pictures};
 
-/// The second byte of the site's addresses.
-const NET: u8 = 187;
-const RELAY_PORT: u16 = 18_687;
 /// Gets the enrolment file that the relay's packages contain.
 const ENROLMENT: &str = "return fetch('/enroll/lyon', { headers: { Authorization: `Bearer ${sessionStorage.getItem('qb.token')}` } })
     .then((answer) => answer.text())";
@@ -25,16 +22,22 @@ const DECLINE: &str = "let [left] = arguments; const get = navigator.credentials
 
 #[test]
 fn from_an_invitation_to_a_cluster_a_lock_and_a_recovery() -> Result<()> {
+    with_relay(187, story)
+}
+
+/// Runs a story with a relay, a browser with a passkey, and three machines that have not started. Each test has its own `net`:
+/// the machines have the addresses 127.`net`.0.*, and the relay the port 18,500 + `net`.
+pub(super) fn with_relay(net: u8, story: fn(&mut Fixture, &mut Relay) -> Result<()>) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let binaries = Binaries::find()?.with_relay()?;
-    let mut relay = Relay::open(dir.path(), RELAY_PORT, &binaries)?;
+    let mut relay = Relay::open(dir.path(), 18_500 + u16::from(net), &binaries)?;
     packages::stock(&relay.packages(), 2_000)?;
     // A relay reads its packages when it starts.
     relay.kill();
     relay.start()?;
     let catalogue = dir.path().join("catalogue");
     let mirror = small_release::publish(&catalogue).and_then(small_release::serve)?;
-    let layout = Layout { dir: dir.path().join("lyon"), name: "lyon".into(), net: [127, NET, 0] };
+    let layout = Layout { dir: dir.path().join("lyon"), name: "lyon".into(), net: [127, net, 0] };
     let mut site = Site::open_of(&layout, &binaries, 3)?;
     for agent in &mut site.agents {
         agent.options.push(format!("--release-mirror={mirror}"));
@@ -65,13 +68,13 @@ fn story(f: &mut Fixture, relay: &mut Relay) -> Result<()> {
     recover(f, &words)
 }
 
-fn screenshot_and_check(f: &Fixture, name: &str) -> Result<()> {
+pub(super) fn screenshot_and_check(f: &Fixture, name: &str) -> Result<()> {
     f.browser.picture(&pictures().join(format!("trusted-{name}.png")))?;
     access::check(f, name)
 }
 
 /// Returns the recovery words.
-fn create_site(f: &mut Fixture, relay: &Relay) -> Result<String> {
+pub(super) fn create_site(f: &mut Fixture, relay: &Relay) -> Result<String> {
     f.browser.go(&relay.invite("acme")?)?;
     let b = &f.browser;
     b.shows(SOON, "could then become root on your machines")?;
@@ -95,7 +98,7 @@ fn create_site(f: &mut Fixture, relay: &Relay) -> Result<String> {
     f.site.start().map(|()| words)
 }
 
-fn authorize(f: &mut Fixture) -> Result<()> {
+pub(super) fn authorize(f: &mut Fixture) -> Result<()> {
     for agent in &f.site.agents {
         let words = eventually(SOON, "the machine prints its words", || {
             let log = agent.tail(20);
@@ -140,7 +143,7 @@ fn rename(f: &mut Fixture, node: &str, button: &str) -> Result<()> {
 }
 
 /// Runs the command that the page shows, in the site's folder.
-fn run_shown(f: &Fixture, part: &str, more: &[&str]) -> Result<qb_tests::command::Ran> {
+pub(super) fn run_shown(f: &Fixture, part: &str, more: &[&str]) -> Result<qb_tests::command::Ran> {
     let line = f.browser.text_of(&f.browser.find(SOON, ".cmd code", part)?)?;
     let line = line.replace("lyon.enroll.json", &f.site.dir.join("saved.json").display().to_string());
     f.site.qb.ok(&Vec::from_iter(line.split(' ').skip(1).chain(more.iter().copied())))

@@ -17,7 +17,7 @@ use crate::call::{Answer, Call, ensure};
 use crate::trust::admins_view;
 
 pub(crate) struct Fleet {
-    log: FleetLog,
+    pub(crate) log: FleetLog,
     /// The limits on failed sites that later entries have set, by order.
     max_failures: BTreeMap<u64, u32>,
 }
@@ -69,6 +69,7 @@ fn removal(signed: &SignedEntry) -> Option<Value> {
     let may_take_rights = matches!(
         entry.body,
         Body::Recover { .. }
+            | Body::People(Change::Portal { trusted: false })
             | Body::People(Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Roles { .. })
     );
     may_take_rights.then(|| json!({"seq": entry.seq, "text": entry.body.sentence()}))
@@ -83,6 +84,7 @@ pub(crate) fn view(call: &Call<'_>) -> Answer {
         "admins": admins_view(people.admins()),
         "roles": Value::from_iter(people.admins().keys().map(|id| json!([id, people.roles(id)]))),
         "ownersNeeded": people.owners_needed(),
+        "trustsPortal": people.trusts_portal(),
         "peopleHead": people.head().digest,
         "sites": Vec::from_iter(log.sites().values()),
     });

@@ -13,6 +13,7 @@
 //! | `site.rs`, `site/view.rs` | the verified site, from the audit chain or a signed state |
 //! | `chain.rs` | the audit chain, record by record |
 //! | `fleet.rs` | a fleet's log, parts and reports |
+//! | `fleet_entries.rs` | new entries and rollouts, for a passkey to sign |
 //! | `call.rs`, `exports.rs` | arguments, handles, errors; the three exported functions |
 //!
 //! Large state stays in the module, and the page holds a numbered handle for it. The module imports nothing: it has no
@@ -24,6 +25,7 @@ mod chain;
 mod documents;
 mod exports;
 mod fleet;
+mod fleet_entries;
 mod site;
 mod trust;
 
@@ -69,6 +71,11 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "chain.append" => chain::append(call),
         "fleet.begin" => fleet::begin(call),
         "fleet.append" => fleet::append(call),
+        "fleet.first" => fleet_entries::first(call),
+        "fleet.next" => fleet_entries::next(call),
+        "fleet.check" => fleet_entries::check(call),
+        "fleet.join" => fleet_entries::join(call),
+        "fleet.plan" => fleet_entries::plan(call),
         "fleet.view" => fleet::view(call),
         "fleet.role_at" => fleet::role_at(call),
         "fleet.recovery" => fleet::recovery(call),

@@ -36,7 +36,7 @@ pub(crate) fn view(call: &mut Call<'_>, trust: TrustState) -> Answer {
         json!({"provider": sso.provider, "keys": sso.keys, "subjects": subjects})
     });
     let membership = trust.fleet().map(|fleet| {
-        json!({"joined": {"fleet": fleet.fleet, "name": fleet.name}, "labels": fleet.labels, "limits": fleet.limits})
+        json!({"joined": {"fleet": fleet.fleet, "name": fleet.name}, "labels": fleet.labels, "limits": fleet.limits, "trustsPortal": fleet.trusts_portal()})
     });
     let mut view = json!({
         "site": trust.site(),

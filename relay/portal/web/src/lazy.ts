@@ -20,4 +20,5 @@ export { AddPage } from './pages/add.tsx';
 export { SetupPage } from './pages/newsite/page.tsx';
 export { FleetPeople } from './pages/tasks/fleetpeople.tsx';
 export { FleetUpkeep } from './pages/tasks/fleetupkeep.tsx';
+export { newKubeconfig } from './state/trusted/kubeconfig.ts';
 export { Rollouts } from './pages/rollouts/page.tsx';

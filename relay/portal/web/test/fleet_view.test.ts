@@ -124,5 +124,5 @@ test('the list of all sites links to those of the same name by id', () => {
   const ids = [1, 2, 3].map(() => new Person('site').key);
   sites.value.value = ['lyon', 'lyon', 'nice'].map((name, at) => ({ id: ids[at], name, counts: {}, waiting_on: [] }) as unknown as SiteView);
   route.value = { ...route.value, query: new URLSearchParams() };
-  assert.deepEqual(render(createElement(SitesPage, {})).match(/(?<=href=")[^"]*/g), ['/?setup=new', `/${ids[0]}`, `/${ids[1]}`, '/nice']);
+  assert.deepEqual(render(createElement(SitesPage, {})).match(/(?<=href=")[^"]*/g), ['/?setup=fleet', '/?setup=new', `/${ids[0]}`, `/${ids[1]}`, '/nice']);
 });

@@ -13,6 +13,7 @@ import { Chip, clusterTone, Cmd, Empty, Findings, Ident, isHeard, Link, Loading,
 import { Overview } from './overview.tsx';
 import { Lazy } from '../ui/lazy.tsx';
 import { OrderButton } from '../ui/order.tsx';
+import { mayDownload, Reach, useKubeconfig } from './trusted/kubeconfig.tsx';
 import { Workloads } from './workloads.tsx';
 import { History } from './events.tsx';
 import { moverOf } from '../state/orders.ts';
@@ -283,7 +284,9 @@ function Access({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
           <dt>State</dt>
           <dd>{isOutdated() ? 'unknown' : ready ? `${up} of ${plural(made.length, 'control plane node')} reporting` : 'Ready when the API server answers.'}</dd>
         </dl>
-        <p class="muted gap">This page never shows a kubeconfig. Create one in a terminal, where its key stays.</p>
+        {c.endpoint && mayDownload(data.value) ? (
+          <p class="muted gap">A kubeconfig that you download here is valid for about an hour. <Reach endpoint={c.endpoint} /> With qb, it renews itself:</p>
+        ) : <p class="muted gap">Create a kubeconfig in a terminal, where its key stays.</p>}
         {ready && !c.rehearsal ? (
           <>
             {/* Who comes by a relay reaches the cluster through qb's tunnel only. */}
@@ -305,6 +308,7 @@ export function ClusterPage({ name }: { name: string }) {
   useLive(d?.clusters, busy);
   const nodes = useLive(d?.nodes, busy) ?? [];
   const state = c?.state;
+  const [kubeconfigButton, kubeconfigOutcome] = useKubeconfig(d, c);
   useEffect(() => {
     if (state === 'ready' && !isOutdated()) say(`${name} is ready`);
   }, [name, state]);
@@ -350,6 +354,7 @@ export function ClusterPage({ name }: { name: string }) {
         sub={`${c.driver}${c.adopted ? `, adopted and ${c.adopted}` : ''} · ${c.version} · bundle ${shortId(c.bundle)} · generation ${c.generation}`}
       >
         {c.members.length > 0 && !c.adopted ? attach : null}
+        {kubeconfigButton}
         {c.adopted ? <OrderButton order="cluster.adopt" fields={{ name: c.name, bundle: c.bundle }}>Adopt nodes</OrderButton> : null}
         {c.adopted === 'watched' ? <OrderButton order="cluster.manage" fields={{ cluster: c.name }}>Manage</OrderButton> : null}
         {c.members.length > 0 && !c.adopted ? <Link class="btn" to={`${sitePath('preflight')}?of=${c.name}`}>Preflight</Link> : null}
@@ -358,6 +363,7 @@ export function ClusterPage({ name }: { name: string }) {
         {c.adopted ? null : <OrderButton order="cluster.delete" fields={{ cluster: c.name }} look="dz">Delete</OrderButton>}
       </PageHead>
       <Stale resource={d.clusters} />
+      {kubeconfigOutcome}
       {isEmpty && c.rehearsal ? null : (
         <Tabs name={c.name} tabs={isEmpty ? [['overview', 'Overview'], ...UPKEEP_TABS] : tabs} current={tab} path={(id) => sitePath('clusters', c.name, id)} />
       )}

@@ -94,6 +94,8 @@ export function FleetOverview({ snapshot, isOld }: { snapshot: FleetSnapshot; is
   );
 }
 
+const PortalChoice = ({ log }: Pick<FleetSnapshot, 'log'>) => (log.people?.trustsPortal ? <Status tone="act">Trusts its portal</Status> : <Status tone="idle">Locked</Status>);
+
 function Progress({ d }: { d: FleetData }) {
   const progress = d.progress.value;
   return <p class="muted pad">{progress ? `Verified ${thousands(progress[0])} of ${plural(progress[1], 'site')}. The list is not complete yet. The first visit takes longest.` : "Verifying the fleet's log."}</p>;
@@ -117,7 +119,7 @@ export function FleetPage({ fleet, others }: { fleet: Pick<FleetView, 'id' | 'na
   const origin = terminal.value ? '' : '. To check them without trusting the relay, run qb fleet status';
   return (
     <main class="main fleet" id="main" tabIndex={-1}>
-      <PageHead title={`Fleet ${snapshot?.log.name ?? fleet.name}`} sub={snapshot && <>Fleet id <span class="mono">{shortId(d.id)}</span> · Signatures checked at <Time at={snapshot.at} />{origin}.</>}>
+      <PageHead title={`Fleet ${snapshot?.log.name ?? fleet.name}`} status={snapshot && <PortalChoice log={snapshot.log} />} sub={snapshot && <>Fleet id <span class="mono">{shortId(d.id)}</span> · Signatures checked at <Time at={snapshot.at} />{origin}.</>}>
         {others.map(({ id, name }) => <Link key={id} to={`/?fleet=${encodeURIComponent(id)}`} class="btn">Fleet {name}</Link>)}
         <Link to="/?fleet=none" class="btn">{terminal.value ? 'All sites' : 'All sites at this door'}</Link>
         <NewSiteLink />

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { pairs } from '../signed/sentence.ts';
 import { narrow, now } from '../state/app.ts';
 import { pageOfCommand } from '../state/fleet/remedies.ts';
-import { clusterVersions, earliest, type SiteHealth, type SiteSummary, versionsText } from '../state/fleet/summary.ts';
+import { clusterVersions, earliest, portalText, type SiteHealth, type SiteSummary, versionsText } from '../state/fleet/summary.ts';
 import { age, thousands } from '../state/format.ts';
 import { siteAt, terminal } from '../state/terminal.ts';
 import { TableCard } from '../ui/card.tsx';
@@ -30,6 +30,7 @@ const FACTS: [title: string, of: (site: SiteSummary, time: number) => string][] 
   ['Agent', (site) => versionsText(site, 'agent')],
   ['Backup', backupText],
   ['Certificates', certificateText],
+  ['Portal', portalText],
   ['Report', ({ report }, time) => (report ? `${age(time - report.at)} ago` : '')],
 ];
 

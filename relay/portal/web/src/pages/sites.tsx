@@ -12,7 +12,7 @@ import { lacksLeader } from '../state/health.ts';
 import '../state/mysites.ts';
 import { directory } from '../state/terminal.ts';
 import { Lazy } from '../ui/lazy.tsx';
-import { NewSiteLink } from '../ui/setuplinks.tsx';
+import { NewFleetLink, NewSiteLink } from '../ui/setuplinks.tsx';
 import { FleetPage } from './fleet.tsx';
 
 export const needs = (site: SiteView): number => site.waiting_on.filter((w) => w.clears === 'person').length;
@@ -64,7 +64,7 @@ export function SitesPage() {
   const rows = (list ?? []).filter((s) => s.name.includes(line)).sort((a, b) => RANK[siteTone(a, false)[0]] - RANK[siteTone(b, false)[0]] || byName(a, b));
   return (
     <main class="main wide" id="main" tabIndex={-1}>
-      <PageHead title="Sites" sub="Sites with problems first, then by name"><NewSiteLink /></PageHead>
+      <PageHead title="Sites" sub="Sites with problems first, then by name"><NewFleetLink /><NewSiteLink /></PageHead>
       <Stale resource={sites} />
       {(list?.length ?? 0) > 8 ? (
         <label class="inp filters">

@@ -9,6 +9,7 @@ export const CHARTER = of('charter.v1+json');
 export const LOGIN = of('login.v1+json');
 export const BUNDLE = of('bundle.v2+json');
 export const DOWNLOAD = of('download.v1+json');
+export const GRANT = of('grant.v1+json');
 export const FLEET_ENTRY = of('fleet-entry.v1+json');
 export const SITE_REPORT = of('site-report.v1+json');
 

@@ -18,7 +18,7 @@ export interface Admin {
   generation: number;
   role: Role;
   keys: Map<string, NewKey>;
-  /** Whether this is one of a site's own admins, and the site trusts its portal. */
+  /** Whether the site trusts its portal; for a person of a fleet, whether the fleet does. */
   trustsPortal?: boolean;
 }
 

@@ -40,7 +40,7 @@ export class Trust {
   /** Null until owners begin an epoch after the founding's. */
   declare readonly root: { epoch: number } | null;
   /** The site's place in its fleet. */
-  declare readonly membership: { joined: Pick<Actions['fleet.join'], 'fleet' | 'name'>; labels: Label[]; limits: FleetLimits } | null;
+  declare readonly membership: { joined: Pick<Actions['fleet.join'], 'fleet' | 'name'>; labels: Label[]; limits: FleetLimits; trustsPortal: boolean } | null;
   /** The OpenID provider that the site trusts. `subjects` are the names by which grants mean its groups. */
   declare readonly sso: { provider: SsoProvider; keys: SsoKey[]; subjects: string[] } | null;
   /** The site's own admins, and the people of its fleet. */
@@ -57,7 +57,7 @@ export class Trust {
 
   constructor({ admins, publishers, relays, floors, gone, handle, ...plain }: TrustView) {
     Object.assign(this, plain);
-    this.admins = readAdmins(admins, (id) => plain.trustsPortal && !(plain.membership && id.startsWith(ADMIN_PREFIX)));
+    this.admins = readAdmins(admins, (id) => (plain.membership && id.startsWith(ADMIN_PREFIX) ? plain.membership : plain).trustsPortal);
     this.publishers = new Map(publishers);
     this.relays = new Map(relays);
     this.floors = new Map(floors);

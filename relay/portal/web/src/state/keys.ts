@@ -5,7 +5,7 @@ import { signal } from '@preact/signals';
 import { asProblem } from '../api/client.ts';
 import type { Problem } from '../api/schema.ts';
 import { base64url, unbase64url, type Bytes } from '../signed/bytes.ts';
-import { type CHARTER, INTENT, LOGIN, pae } from '../signed/dsse.ts';
+import { type CHARTER, type FLEET_ENTRY, type GRANT, INTENT, LOGIN, pae } from '../signed/dsse.ts';
 import { writeEnvelope } from '../signed/envelope.ts';
 import { parseIntent } from '../signed/intent.ts';
 import { generateKeyPair, hasEd25519 } from '../signed/keypair.ts';
@@ -148,10 +148,10 @@ export async function forgetKey(): Promise<void> {
 }
 
 /**
- * Signs a charter, or a well-formed intent or login, and returns the envelope. The caller checks the site's policy.
+ * Signs a charter, a fleet entry, a grant, or a well-formed intent or login, and returns the envelope. The caller checks the site's policy.
  * A passkey prompts, so call it only after a click; it rejects if the prompt is cancelled.
  */
-export async function signPayload(type: typeof CHARTER | typeof INTENT | typeof LOGIN, payload: Bytes, chosen?: Passkey): Promise<Bytes> {
+export async function signPayload(type: typeof CHARTER | typeof FLEET_ENTRY | typeof GRANT | typeof INTENT | typeof LOGIN, payload: Bytes, chosen?: Passkey): Promise<Bytes> {
   if (type === INTENT) parseIntent(payload);
   if (type === LOGIN) parseLogin(payload);
   if (type === INTENT && ssoLogin.value) return ssoLogin.value.sign(type, payload);

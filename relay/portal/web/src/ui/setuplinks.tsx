@@ -9,10 +9,15 @@ export const setupPath = (id: string): string => `/?setup=${encodeURIComponent(i
 
 export const NewSiteLink = () => <Link to={setupPath('new')} class="btn">New site</Link>;
 
-export const NewFleetLink = () => <Link to={setupPath('fleet')} class="btn">Create or add a fleet</Link>;
+export const NewFleetLink = () => <Link to={setupPath('fleet')} class="btn">{terminal.value ? 'Create or add a fleet' : 'New fleet'}</Link>;
 
 /** For a site's own page. A fleet's template sets its sites up by itself. */
 export function SetupLinks({ site }: { site: SiteView }) {
   const isUnfinished = terminal.value || site.trusts_portal ? site.clusters === 0 && !siteAt(site.id)?.fleet : !site.founded;
-  return isUnfinished ? <Link to={setupPath(site.id)} class="btn">Continue the setup</Link> : <NewSiteLink />;
+  return (
+    <>
+      {site.trusts_portal && !terminal.value ? <NewFleetLink /> : null}
+      {isUnfinished ? <Link to={setupPath(site.id)} class="btn">Continue the setup</Link> : <NewSiteLink />}
+    </>
+  );
 }

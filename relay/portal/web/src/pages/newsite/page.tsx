@@ -14,6 +14,7 @@ import { NewFleetLink } from '../../ui/setuplinks.tsx';
 import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
 import { NewFleet } from '../tasks/newfleet.tsx';
 import { TrustedChecklist } from '../trusted/checklist.tsx';
+import { NewTrustedFleet } from '../trusted/newfleet.tsx';
 import { NewTrustedSite } from '../trusted/newsite.tsx';
 import { Attach, FirstCluster } from './cluster.tsx';
 import { CreateSite } from './create.tsx';
@@ -110,12 +111,14 @@ const Elsewhere = () => (
   </>
 );
 
-/** Only a relay has orgs, and only there can a browser create a site. */
-function NewAtDoor() {
+/** Only a relay has orgs, and only there can a browser create a site or a fleet. */
+function NewAtDoor({ isFleet }: { isFleet: boolean }) {
   const orgs = useMemo(() => new Resource<OrgView[]>('/v1/orgs', 60_000), []);
   const all = useLive(orgs);
-  if (all) return <NewTrustedSite invitation={null} orgs={all.map(({ name }) => name)} />;
-  return orgs.problem.value?.status === 404 ? <Elsewhere /> : <Loading resource={orgs} what="your orgs" />;
+  const names = all?.map(({ name }) => name);
+  if (names) return isFleet ? <NewTrustedFleet orgs={names} /> : <NewTrustedSite invitation={null} orgs={names} />;
+  if (orgs.problem.value?.status !== 404) return <Loading resource={orgs} what="your orgs" />;
+  return isFleet ? <NewFleet /> : <Elsewhere />;
 }
 
 /** `id` is that of a site, `new`, or `fleet` for the form that creates or adds a fleet. */
@@ -125,9 +128,8 @@ export function SetupPage({ id }: { id: string }) {
   }, [id]);
   return (
     <main class="main narrow" id="main" tabIndex={-1}>
-      {id === 'fleet' ? <NewFleet />
-        : terminal.value ? (id === 'new' ? <NewSite /> : <KnownSite key={id} id={id} />)
-        : id === 'new' ? <NewAtDoor /> : <TrustedChecklist key={id} id={id} locked={<Elsewhere />} />}
+      {terminal.value ? (id === 'fleet' ? <NewFleet /> : id === 'new' ? <NewSite /> : <KnownSite key={id} id={id} />)
+        : id === 'new' || id === 'fleet' ? <NewAtDoor isFleet={id === 'fleet'} /> : <TrustedChecklist key={id} id={id} locked={<Elsewhere />} />}
     </main>
   );
 }

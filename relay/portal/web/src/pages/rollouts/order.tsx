@@ -1,11 +1,13 @@
 // One order of a fleet: why it stands, its controls, its waves and its sites.
 
+import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { durationText } from '../../dialogs/times.ts';
 import type { Rollout } from '../../signed/fleet/entry.ts';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
 import { pairs } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
+import { append, pageSigner } from '../../state/fleet/entries.ts';
 import { countsOf, isOpen, type Progress, type SiteProgress } from '../../state/fleet/progress.ts';
 import { age, plural, thousands } from '../../state/format.ts';
 import { type Control, useTask } from '../../state/tasks.ts';
@@ -14,6 +16,7 @@ import { Card, Rows } from '../../ui/card.tsx';
 import { Filter, Segmented } from '../../ui/controls.tsx';
 import { Link, ProblemCard, Time } from '../../ui/parts.tsx';
 import { TaskButton, TaskOutcome } from '../../ui/task.tsx';
+import { Failure, useWork } from '../trusted/parts.tsx';
 import { canSign, Counts, type Fleet, Reasons, SignElsewhere, State, useProgress } from './parts.tsx';
 
 /** How many more sites each click shows. */
@@ -35,10 +38,26 @@ function standstill({ state, lostWave, failures }: Progress, { seq, maxFailures 
   return `${plural(failures, 'site has', 'sites have')} failed, and the limit is ${maxFailures}. Allow more failures, or withdraw the rollout.`;
 }
 
-function Controls({ fleet, logged, progress }: { fleet: Fleet; logged: LoggedOrder; progress: Progress }) {
-  const target = { fleet: fleet.snapshot.log.id, order: logged.seq };
-  const task = useTask(({ control }) => control?.fleet === target.fleet && control.order === target.order, fleet.refresh);
-  const button = (verb: Control, look: string, text: string) => <TaskButton task={task} request={{ control: { ...target, verb } }} look={look}>{text}</TaskButton>;
+type Controlled = { fleet: Fleet; logged: LoggedOrder; progress: Progress };
+type Button = (verb: Control, look: string, text: string) => ComponentChildren;
+
+function TerminalControls(order: Controlled) {
+  const target = { fleet: order.fleet.snapshot.log.id, order: order.logged.seq };
+  const task = useTask(({ control }) => control?.fleet === target.fleet && control.order === target.order, order.fleet.refresh);
+  const button: Button = (verb, look, text) => <TaskButton task={task} request={{ control: { ...target, verb } }} look={look}>{text}</TaskButton>;
+  return <><Controls {...order} button={button} /><TaskOutcome task={task} /></>;
+}
+
+function PasskeyControls(order: Controlled) {
+  const work = useWork();
+  const button: Button = (verb, look, text) => {
+    const body = Object.fromEntries(Object.entries(verb).map(([name, rest]) => [name, { order: order.logged.seq, ...rest }]));
+    return <button type="button" class={`btn ${look}`} disabled={work.isBusy} onClick={() => work.start(() => append(order.fleet.snapshot.log.id, body))}>{text}</button>;
+  };
+  return <><Controls {...order} button={button} /><Failure work={work} /></>;
+}
+
+function Controls({ logged, progress, button }: Controlled & { button: Button }) {
   // A silent site holds up later waves like one that has failed.
   const lastWave = logged.order.rollout?.waves.length ?? 0;
   const silent = progress.rows.filter((row) => isOpen(row) && row.site.isStale && (row.wave ?? lastWave) < lastWave);
@@ -46,15 +65,12 @@ function Controls({ fleet, logged, progress }: { fleet: Fleet; logged: LoggedOrd
   const isOpenAnywhere = progress.rows.some(isOpen) || progress.hidden > 0;
   const canRaise = isOpenAnywhere && lastWave > 0 && progress.lostWave === null && needed > logged.maxFailures;
   return (
-    <>
-      <p class="row wrap gap">
-        {logged.isPaused ? button({ resume: {} }, 'p', 'Resume') : isOpenAnywhere && button({ pause: {} }, '', 'Pause')}
-        {canRaise && button({ resume: { max_failures: needed } }, 'long', `Continue despite ${plural(needed, 'failed or silent site')}`)}
-        {button({ withdraw: {} }, 'dz', 'Withdraw')}
-        <span class="faint">An upgrade or update that has begun at a site continues there.</span>
-      </p>
-      <TaskOutcome task={task} />
-    </>
+    <p class="row wrap gap">
+      {logged.isPaused ? button({ resume: {} }, 'p', 'Resume') : isOpenAnywhere && button({ pause: {} }, '', 'Pause')}
+      {canRaise && button({ resume: { max_failures: needed } }, 'long', `Continue despite ${plural(needed, 'failed or silent site')}`)}
+      {button({ withdraw: {} }, 'dz', 'Withdraw')}
+      <span class="faint">An upgrade or update that has begun at a site continues there.</span>
+    </p>
   );
 }
 
@@ -117,6 +133,7 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
   const { state, rows, problem, hidden } = progress;
   const why = standstill(progress, logged);
   const isControllable = !['withdrawn', 'expired', 'done', 'ended'].includes(state);
+  const Signer = canSign(log) ? TerminalControls : pageSigner(log) === null ? null : PasskeyControls;
   const detail = problem?.status === 404 ? 'The relay lists them only for people with a role at all of its sites.' : problem?.detail;
   return (
     <>
@@ -126,10 +143,10 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
           <p class="strong">{progress.name}</p>
           <p class="muted">Signed by {logged.by}, <Time at={logged.issued} />. {rollout ? rulesText(rollout, logged.maxFailures) : 'All sites start at once.'}</p>
           {hidden > 0 ? <p class="t-act">Its state at {plural(hidden, 'further site')} is unknown: you have no role there, or no report of the fleet lists it.</p> : null}
-          {isControllable && canSign(log) ? <Controls fleet={fleet} logged={logged} progress={progress} /> : null}
+          {isControllable && Signer ? <Signer fleet={fleet} logged={logged} progress={progress} /> : null}
         </div>
       </Card>
-      {isControllable && !canSign(log) ? <SignElsewhere log={log} /> : null}
+      {isControllable && !Signer ? <SignElsewhere log={log} /> : null}
       {problem && detail ? <ProblemCard problem={{ ...problem, title: "The order's sites and waves are not verified", detail, remedy: null }} retry={progress.retry} /> : null}
       {rollout && progress.waves ? <WaveList rollout={rollout} rows={rows} isOld={fleet.isOld} /> : null}
       <SiteTable fleet={fleet} rows={rows} />

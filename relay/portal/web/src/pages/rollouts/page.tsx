@@ -3,6 +3,7 @@
 import { useState } from 'preact/hooks';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
 import { route } from '../../state/app.ts';
+import { pageSigner } from '../../state/fleet/entries.ts';
 import { openOrders } from '../../state/fleet/summary.ts';
 import { thousands } from '../../state/format.ts';
 import { Empty, Link, Time } from '../../ui/parts.tsx';
@@ -52,7 +53,7 @@ export function Rollouts(fleet: Fleet) {
   const { log } = fleet.snapshot;
   const wanted = route.value.query.get('order');
   if (wanted === null) return <OrderList fleet={fleet} />;
-  if (wanted === 'new') return canSign(log) ? <StartRollout fleet={fleet} /> : <SignElsewhere log={log} />;
+  if (wanted === 'new') return canSign(log) || pageSigner(log) !== null ? <StartRollout fleet={fleet} /> : <SignElsewhere log={log} />;
   const logged = log.orders.get(Number(wanted)) ?? log.withdrawn.get(Number(wanted));
   if (!logged) return <Empty title="The fleet has no such order"><Link to={ordersPath(log)} class="btn">All orders</Link></Empty>;
   return <OrderPage key={logged.seq} fleet={fleet} logged={logged} />;

@@ -91,7 +91,8 @@ export const SignElsewhere = ({ log }: { log: FleetLog }) => (
     <p class="muted">
       {terminal.value
         ? 'This portal was started for one site, or its computer does not know the fleet.'
-        : 'A fleet accepts no signature of a browser key or a passkey, because the relay delivers this page.'}{' '}
+        : log.people?.trustsPortal ? 'On this page, the fleet accepts only the passkey of an owner of all its sites.'
+        : 'A locked fleet accepts no signature of a browser key or a passkey, because the relay delivers this page.'}{' '}
       To start, pause, resume or withdraw a rollout, open the portal on a computer that has your key for the fleet.
     </p>
     <Cmd>{`qb portal --fleet ${log.name}`}</Cmd>

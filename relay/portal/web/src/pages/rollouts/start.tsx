@@ -1,19 +1,22 @@
-// The form for a new rollout. The terminal plans it, and signs only while the plan is still the one that is shown here.
+// The form for a new rollout. `plan.tsx` shows its plan, and starts it.
 
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
+import { asProblem } from '../../api/client.ts';
 import { CheckField, SelectField, TextField } from '../../dialogs/controls.tsx';
 import { capabilities } from '../../signed/drivers.ts';
 import { parseSelector } from '../../signed/fleet/selector.ts';
 import { list } from '../../signed/sentence.ts';
-import { go } from '../../state/app.ts';
 import { CATALOGUE, described } from '../../state/cluster/catalogue.ts';
 import { BLANK, type Draft, type FleetBundle, readDraft } from '../../state/fleet/draft.ts';
+import { loadBundles } from '../../state/fleet/plan.ts';
 import { plural, shortId } from '../../state/format.ts';
-import { type Answer, type Printed, useQuery, useTask } from '../../state/tasks.ts';
+import { type Answer, type Printed, useQuery } from '../../state/tasks.ts';
+import { terminal } from '../../state/terminal.ts';
 import { Card } from '../../ui/card.tsx';
-import { Link } from '../../ui/parts.tsx';
-import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
-import { type Fleet, ordersPath } from './parts.tsx';
+import { Cmd, Link } from '../../ui/parts.tsx';
+import { Unanswered } from '../../ui/task.tsx';
+import type { Fleet } from './parts.tsx';
+import { PasskeyPlan, TerminalPlan } from './plan.tsx';
 
 const KINDS = [
   { value: 'kubernetes', label: 'Upgrade Kubernetes' },
@@ -21,19 +24,6 @@ const KINDS = [
   { value: 'system', label: 'Update the operating system' },
   { value: 'option', label: 'Set a cluster option' },
 ];
-/** A wave with more sites is folded. */
-const UNFOLDED = 30;
-
-/** What `--plan` prints. */
-interface Plan {
-  digest: string;
-  sentence: string;
-  /** The names of each wave's sites. */
-  waves: string[][];
-  /** How many people must sign. */
-  signers: number;
-  body: { order: { parts: string } };
-}
 
 /** Binds a control to a member of the draft. */
 type Bind = <K extends keyof Draft>(name: K) => { value: Draft[K]; set(value: Draft[K]): void };
@@ -56,7 +46,11 @@ function VersionField({ bind, answer, offered, fleet }: { bind: Bind; answer: An
   return (
     <div class="fld">
       <p class="muted">The relay has no bundle for this.</p>
-      <p class="gap row wrap"><Link to={`/?fleet=${fleet}&tab=manage`} class="btn sm">Upload a bundle</Link><button type="button" class="btn sm" onClick={answer.retry}>Check again</button></p>
+      {terminal.value ? null : <Cmd on="your computer">qb fleet bundle push --help</Cmd>}
+      <p class="gap row wrap">
+        {terminal.value ? <Link to={`/?fleet=${fleet}&tab=manage`} class="btn sm">Upload a bundle</Link> : null}
+        <button type="button" class="btn sm" onClick={answer.retry}>Check again</button>
+      </p>
     </div>
   );
 }
@@ -74,24 +68,19 @@ const WaveFields = ({ bind }: { bind: Bind }) => (
   </>
 );
 
-const PlanView = ({ document: plan, warnings }: Printed<Plan>) => (
-  <>
-    <p class="strong fld any">{plan.sentence}</p>
-    {warnings.map((warning) => <p key={warning} class="why act any">{warning}</p>)}
-    {plan.waves.map((names, at) => (
-      <details key={names[0]} class="fld" open={names.length <= UNFOLDED}>
-        <summary>Wave {at + 1}: {plural(names.length, 'site')}</summary>
-        <p class="muted any">{[...names].sort().join(', ')}</p>
-      </details>
-    ))}
-    {plan.signers > 1 ? <p class="why act">It starts once {plan.signers} owners have signed.</p> : null}
-  </>
-);
+/** The fleet's bundles, as the terminal or else the relay lists them. */
+function useBundles(fleet: string): Answer<FleetBundle[]> {
+  const [listed, setListed] = useState<Pick<Answer<FleetBundle[]>, 'value' | 'problem'>>({});
+  const asked = useQuery<Printed<FleetBundle[]>>(terminal.value ? { bundles: { fleet } } : null);
+  const load = (): void => void loadBundles(fleet).then((value) => setListed({ value }), (e: unknown) => setListed({ problem: asProblem(e) }));
+  useEffect(() => (terminal.value ? undefined : load()), [fleet]);
+  const { value, ...rest } = asked;
+  return terminal.value ? { ...rest, ...(value && { value: value.document }) } : { ...listed, retry: load };
+}
 
 export function StartRollout({ fleet }: { fleet: Fleet }) {
   const { log } = fleet.snapshot;
   const [draft, setDraft] = useState(BLANK);
-  const [planned, setPlanned] = useState<Draft | null>(null);
   const bind: Bind = (name) => ({ value: draft[name], set: (value) => setDraft((before) => ({ ...before, [name]: value })) });
   const { kind } = draft;
   const selects = parseSelector(draft.isForAll ? '' : draft.selector.trim());
@@ -101,29 +90,13 @@ export function StartRollout({ fleet }: { fleet: Fleet }) {
   const named = clusters.filter(({ name }) => name === draft.cluster);
   const running = named.length > 0 && `${plural(named.length, 'site has', 'sites have')} it, at ${list([...new Set(named.map(({ version }) => version))])}.`;
   const rehearsals = selected.filter(({ report }) => report?.clusters.some(({ name, driver }) => name === draft.cluster && capabilities(driver).simulated));
-  const bundles = useQuery<Printed<FleetBundle[]>>({ bundles: { fleet: log.id } });
+  const bundles = useBundles(log.id);
   const fitting = new Set(kind === 'agents' ? ['agent'] : named.map(({ driver }) => driver));
-  const offered = (bundles.value?.document ?? [])
+  const offered = (bundles.value ?? [])
     .filter(({ name, state }) => state === 'complete' && fitting.has(name))
     .sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }));
   const rollout = readDraft(draft, offered);
-  const request = typeof rollout !== 'string' && planned === draft ? { fleet: log.id, rollout } : null;
-  const plan = useQuery<Printed<Plan>>(request && { 'plan-rollout': request });
-  const [firstNew] = useState(log.digests.length);
-  const task = useTask((asked) => asked['start-rollout']?.fleet === log.id, async () => {
-    await fleet.refresh();
-    // Somebody else may have signed an order for the same sites meanwhile. Then the list shows both.
-    const root = plan.value?.document.body.order.parts;
-    const added = [...log.orders.values()].filter(({ seq, order }) => seq >= firstNew && root && order.parts === root);
-    go(ordersPath(log, added.length === 1 ? added[0]?.seq : undefined), true);
-  });
-  const showPlan = (): void => {
-    setPlanned(draft);
-    plan.retry();
-  };
-  const problem = task.problem?.remedy?.endsWith('--plan') ? { ...task.problem, remedy: 'Plan again, and check the sites.' } : task.problem;
-  const isSigned = task.state === 'done' || task.state === 'pending';
-  const start = request && plan.value && !isSigned ? { 'start-rollout': { ...request, expect: plan.value.document.digest } } : null;
+  const Plan = terminal.value ? TerminalPlan : PasskeyPlan;
   return (
     <div class="rollout-form">
       <Card title="New rollout">
@@ -149,17 +122,7 @@ export function StartRollout({ fleet }: { fleet: Fleet }) {
         </div>
       </Card>
       <Card title="Plan">
-        <div class="cb">
-          {request ? null : <p class="muted">{typeof rollout === 'string' ? rollout : 'The plan lists the sites of each wave, and changes nothing.'}</p>}
-          {plan.value ? <PlanView {...plan.value} /> : request && <Unanswered answer={plan}>Verifying the sites' reports.</Unanswered>}
-          <p class="row wrap gap">
-            <button type="button" class={start ? 'btn' : 'btn p'} disabled={typeof rollout === 'string' || task.state === 'running'} onClick={showPlan}>
-              {request ? 'Plan again' : 'Show the plan'}
-            </button>
-            {plan.value ? <TaskButton task={task} request={start}>Start the rollout</TaskButton> : null}
-          </p>
-          <TaskOutcome task={{ ...task, problem }} />
-        </div>
+        <Plan fleet={fleet} draft={draft} rollout={rollout} selected={selected} bundle={offered.find(({ digest }) => digest === draft.bundle)} />
       </Card>
     </div>
   );

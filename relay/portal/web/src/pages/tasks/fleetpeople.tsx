@@ -31,7 +31,7 @@ const CLASSES = [
   { value: 'automation', note: 'a CI pipeline' },
 ];
 
-export const FLEET_KEY = 'a fleet accepts no signature from a page that its relay delivers';
+export const FLEET_KEY = 'a locked fleet accepts no signature from a page that its relay delivers';
 
 const peoplePath = (log: FleetLog, more: Record<string, string> = {}): string => `/?${new URLSearchParams({ fleet: log.id, tab: 'people', ...more })}`;
 const rolesText = (roles: readonly RoleAt[]): string => roles.map(({ role, sites }) => `${role} at ${sites || 'all sites'}`).join('; ');

@@ -4,11 +4,13 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { Picker } from '../../dialogs/controls.tsx';
 import { visible } from '../../signed/strict.ts';
+import { pageSigner } from '../../state/fleet/entries.ts';
 import { type Printed, useQuery, useTask } from '../../state/tasks.ts';
 import { directory } from '../../state/terminal.ts';
 import { Link } from '../../ui/parts.tsx';
 import { TaskButton, Unanswered } from '../../ui/task.tsx';
 import { canSign, type Fleet } from '../rollouts/parts.tsx';
+import { TrustedFleet } from '../trusted/fleet.tsx';
 import { FLEET_KEY } from './fleetpeople.tsx';
 import { FleetChannels, FleetPolicy, FleetRecovery } from './fleetsettings.tsx';
 import { OnlyInPortal, OperationForm, Progress } from './parts.tsx';
@@ -45,7 +47,12 @@ function Waiting({ fleet, refresh }: { fleet: string; refresh(): Promise<void> }
   );
 }
 
-export function FleetUpkeep({ snapshot: { log }, sites, refresh }: Fleet) {
+export function FleetUpkeep(fleet: Fleet) {
+  const admin = pageSigner(fleet.snapshot.log);
+  return admin === null ? <AtTerminal {...fleet} /> : <TrustedFleet log={fleet.snapshot.log} admin={admin} />;
+}
+
+function AtTerminal({ snapshot: { log }, sites, refresh }: Fleet) {
   const [file, setFile] = useState<number | null>(null);
   const [[name], setName] = useState<readonly string[]>([]);
   const repair = useTask(({ run }) => run?.repair?.fleet === log.id, () => void refresh());

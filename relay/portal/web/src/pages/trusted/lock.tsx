@@ -39,6 +39,7 @@ export function PortalTrust({ d, trust }: { d: SiteData; trust: Trust }) {
         {trust.trustsPortal ? (
           <>
             <p>The passkeys of its owners may sign every order. Whoever controls the relay's pages could become root on the machines.</p>
+            {trust.membership?.trustsPortal ? <p class="gap">So does its fleet {trust.membership.joined.name}. Lock that first, or the site leaves it when you lock the site.</p> : null}
             <HowToLock d={d} name={trust.name} />
           </>
         ) : (

@@ -14,7 +14,7 @@ import { newRecoveryWords, type RecoveryWords } from '../../state/trusted/recove
 import { Card } from '../../ui/card.tsx';
 import { Cmd, Copy, PageHead } from '../../ui/parts.tsx';
 import { setupPath } from '../../ui/setuplinks.tsx';
-import { Failure, useWork } from './parts.tsx';
+import { Failure, useWork, Words } from './parts.tsx';
 
 const ANSWERS = [
   { value: 'trusted', label: 'Trust this portal', note: 'You create and run the site here, with a passkey.' },
@@ -37,16 +37,6 @@ function Locked({ invitation }: { invitation: string | null }) {
       <Cmd on="your computer">qb portal</Cmd>
       {invitation ? <p class="row wrap gap">When it asks for your invitation, paste this link: <Copy text={link} label="Copy the invitation link" /></p> : null}
     </>
-  );
-}
-
-function Words({ words }: { words: string[] }) {
-  return (
-    <div class="fld">
-      <h3>Your recovery words</h3>
-      <p class="muted">If your passkey or this relay is gone, they make you the owner again. They also open backups. Write them on paper: they are shown only now.</p>
-      <ol class="paper mono" translate={false}>{words.map((word, at) => <li key={at}>{word}</li>)}</ol>
-    </div>
   );
 }
 
@@ -111,7 +101,7 @@ export function NewTrustedSite({ invitation, orgs = [] }: { invitation: string |
               {hadPasskey && invitation !== null ? (
                 <CheckField label="Make a new passkey" value={wantsNewKey} set={setWantsNewKey} help="Choose this if a locked site of the same org lists the passkey of this browser, which then cannot add sites." />
               ) : null}
-              {recovery ? <Words words={recovery.words} /> : null}
+              {recovery ? <Words words={recovery.words}>If your passkey or this relay is gone, they make you the owner again. They also open backups.</Words> : null}
               <CheckField label="I have written the words down" value={isWritten} set={setWritten} error={showsErrors && !isWritten ? 'Write the words down first.' : null} />
               <button type="submit" class="btn p" disabled={work.isBusy}>Create the site</button>
               <p class="faint gap">Your browser asks for your passkey up to four times: to make it, to create the site, to register it, and to log in.</p>

@@ -1,4 +1,4 @@
-// What the pages of a trusted portal share: work that a button starts, and the choice and progress of a download.
+// What the pages of a trusted portal share: work that a button starts, recovery words, and the choice and progress of a download.
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
@@ -7,8 +7,7 @@ import type { DownloadableView, DownloadView, NodeView, Problem } from '../../ap
 import { SelectField } from '../../dialogs/controls.tsx';
 import { type SiteData, usePart } from '../../state/data.ts';
 import { isMember } from '../../state/filter.ts';
-import { size } from '../../state/format.ts';
-import { architecturesOf, type Wanted } from '../../state/trusted/download.ts';
+import { architecturesOf, downloadText, type Wanted } from '../../state/trusted/download.ts';
 import { ProblemCard } from '../../ui/parts.tsx';
 
 export interface Work {
@@ -32,6 +31,15 @@ export function useWork(): Work {
 }
 
 export const Failure = ({ work }: { work: Work }) => (work.problem ? <div class="gap"><ProblemCard problem={work.problem} /></div> : null);
+
+/** New recovery words. `children` say what they are for. */
+export const Words = ({ words, children }: { words: string[]; children: ComponentChildren }) => (
+  <div class="fld">
+    <h3>Your recovery words</h3>
+    <p class="muted">{children} Write them on paper: they are shown only now.</p>
+    <ol class="paper mono" translate={false}>{words.map((word, at) => <li key={at}>{word}</li>)}</ol>
+  </div>
+);
 
 /** The fields that choose a release for these machines, and what they choose, at first by `prefer`. That is null until the site has listed some. */
 export function useRelease(d: SiteData, nodes: readonly NodeView[], prefer: (all: DownloadableView[]) => DownloadableView | undefined): [Wanted | null, ComponentChildren] {
@@ -57,10 +65,9 @@ export function useRelease(d: SiteData, nodes: readonly NodeView[], prefer: (all
 /** How far a node is with a download. */
 export function Downloading({ view }: { view: DownloadView | null }) {
   if (!view) return null;
-  const isFetching = view.state === 'downloading' && view.done < view.total;
   return (
     <label class="transfer" aria-live="polite">
-      <span class="any">{isFetching ? `Downloading: ${size(view.done)} of ${size(view.total)}` : 'Checking and storing Kubernetes'}. Keep this page open.</span>
+      <span class="any">{downloadText(view)}. Keep this page open.</span>
       <progress max={Math.max(view.total, 1)} value={view.done} />
     </label>
   );

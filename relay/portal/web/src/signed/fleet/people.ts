@@ -9,6 +9,7 @@ export interface PeopleView {
   admins: AdminsView;
   roles: [string, Binding[]][];
   ownersNeeded: number;
+  trustsPortal: boolean;
   peopleHead: string;
 }
 
@@ -16,12 +17,15 @@ export class People {
   /** Each has the role that they have at all sites. */
   readonly admins: ReadonlyMap<string, Admin>;
   readonly ownersNeeded: number;
+  /** Whether the passkeys of the owners of all sites may sign entries. */
+  readonly trustsPortal: boolean;
   /** The digest of the last people entry. */
   readonly head: string;
   private readonly roles: ReadonlyMap<string, Binding[]>;
 
   constructor(private readonly log: Handle, view: PeopleView) {
-    this.admins = readAdmins(view.admins);
+    this.admins = readAdmins(view.admins, () => view.trustsPortal);
+    this.trustsPortal = view.trustsPortal;
     this.ownersNeeded = view.ownersNeeded;
     this.head = view.peopleHead;
     this.roles = new Map(view.roles);

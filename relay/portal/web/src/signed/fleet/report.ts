@@ -51,6 +51,7 @@ export const readReport = struct({
   node_count: number,
   nodes_down: number,
   has_waiting: optional(Boolean),
+  trusts_portal: optional(Boolean),
   agents: map(number),
   systems: map(number),
   systems_end_of_support: map(text),

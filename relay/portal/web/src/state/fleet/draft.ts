@@ -1,4 +1,4 @@
-// From what is typed for a rollout to the request that the terminal plans. The terminal checks all values again.
+// From what is typed for a rollout to the request that the terminal or `plan.ts` plans. Both check all values again.
 
 import { parseSelector } from '../../signed/fleet/selector.ts';
 import { isName } from '../../signed/names.ts';
@@ -9,6 +9,8 @@ export interface FleetBundle {
   name: string;
   version: string;
   state: string;
+  /** The key that has signed it. */
+  publisher?: string | null;
 }
 
 type Change =

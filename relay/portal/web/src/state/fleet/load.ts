@@ -94,6 +94,11 @@ export class FleetData {
     return this.load();
   }
 
+  /** A site's last verified report, as its voter signed it. */
+  signedReport(site: string): string | null {
+    return this.reports.get(site)?.signed ?? null;
+  }
+
   /** Forgets the entry that the relay's log lacks, for when a person knows why it is gone. */
   acceptLog(): Promise<void> {
     this.head = null;

@@ -69,6 +69,9 @@ function componentsOf({ clusters, agents, systems, systems_end_of_support: ends 
   return [...new Map(all.map((one) => [componentText(one), one])).values()];
 }
 
+/** A site's choice by its last report; empty without one. */
+export const portalText = ({ report }: SiteInput): string => (!report ? '' : report.trusts_portal ? 'trusted' : 'locked');
+
 export const componentText = ({ component, version }: Component): string => `${component} ${version}`;
 
 /** Why there is no current report. */
@@ -203,4 +206,5 @@ export const sitesCsv = (sites: readonly SiteSummary[]): string =>
     ['backup', (s) => iso(earliest(s, 'backup'))],
     ['certificate_expires', (s) => iso(earliest(s, 'certificate_expires'))],
     ['problems', (s) => s.problems.map(({ text }) => text).join('; ')],
+    ['portal', portalText],
   ]);

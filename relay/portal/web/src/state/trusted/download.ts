@@ -13,6 +13,7 @@ import type { VerifiedSite } from '../../signed/site.ts';
 import { visibleIn } from '../../signed/strict.ts';
 import { loadNamedBundles, type NamedBundle } from '../cluster/load.ts';
 import type { SiteData } from '../data.ts';
+import { size } from '../format.ts';
 import { failure, order, pause, verifiedWhen } from './orders.ts';
 
 /** In milliseconds: the life of a request, the pause between two, and how long the site may be out of reach. */
@@ -98,6 +99,12 @@ async function ask(d: SiteData, site: string, key: Publisher, { release, arch }:
 export async function storedBundle(d: SiteData, site: VerifiedSite, version: string, arch: string): Promise<NamedBundle | undefined> {
   const fits = (bundle: NamedBundle): boolean => bundle.arch === 'any' || bundle.arch.split(/\W+/).some((one) => (ARCHITECTURES[one] ?? one) === arch);
   return (await loadNamedBundles(d, site)).find((bundle) => bundle.name === 'kubeadm' && bundle.version === version && fits(bundle));
+}
+
+/** What a node is doing. It learns the total only from the first answers of the servers. */
+export function downloadText({ state, done, total }: Pick<DownloadView, 'state' | 'done' | 'total'>): string {
+  if (state === 'downloading' && total === 0) return 'Starting the download';
+  return state === 'downloading' && done < total ? `Downloading: ${size(done)} of ${size(total)}` : 'Checking and storing Kubernetes';
 }
 
 /** Gets a release onto the site. The passkey prompts. After an interruption, the same call continues. */
