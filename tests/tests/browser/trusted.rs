@@ -117,7 +117,7 @@ pub(super) fn authorize(f: &mut Fixture) -> Result<()> {
     })
 }
 
-fn create_cluster(f: &mut Fixture) -> Result<()> {
+pub(super) fn create_cluster(f: &mut Fixture) -> Result<()> {
     f.browser.find(SOON, "select", small_release::VERSION)?;
     screenshot_and_check(f, "cluster")?;
     f.browser.click(SOON, "button", "Create the cluster")?;

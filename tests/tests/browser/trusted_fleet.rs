@@ -10,7 +10,7 @@ use qb_tests::wait::eventually;
 use serde_json::Value;
 
 use super::new_site::CATCH_DOWNLOAD;
-use super::trusted::{authorize, create_site, run_shown, screenshot_and_check, with_relay};
+use super::trusted::{authorize, create_cluster, create_site, run_shown, screenshot_and_check, with_relay};
 use super::{Fixture, SOON};
 
 #[test]
@@ -21,12 +21,13 @@ fn a_passkey_makes_a_fleet_runs_rollouts_and_gets_a_kubeconfig() -> Result<()> {
 fn story(f: &mut Fixture, relay: &mut Relay) -> Result<()> {
     create_site(f, relay)?;
     authorize(f)?;
+    create_cluster(f)?;
     let (page, words) = create_fleet(f)?;
     add_site(f, &page)?;
     add_key_of_qb(f, &page)?;
     kubeconfig(f)?;
     control_a_rollout(f, &page)?;
-    upgrade(f, &page)?;
+    set_an_option(f, &page)?;
     lock(f, &page, &words)?;
     let refused = f.browser.refused()?;
     ensure!(refused.is_empty(), "the policy refused: {refused:?}");
@@ -87,7 +88,7 @@ fn at_lyon(f: &Fixture, line: &str) -> Result<qb_tests::command::Ran> {
 }
 
 /// Makes a rehearsal cluster with `qb`, whose bundle the fleet's relay also has in a newer version.
-fn create_cluster(f: &Fixture) -> Result<()> {
+fn create_rehearsal(f: &Fixture) -> Result<()> {
     let (qb, dir) = (&f.site.qb, f.site.dir.display());
     qb.ok(&["key", "new", "maker", "--kind", "publisher", "--no-passphrase"])?;
     qb.ok(&["fleet", "use", "shops", "--publisher", "maker"])?;
@@ -99,12 +100,13 @@ fn create_cluster(f: &Fixture) -> Result<()> {
         at_lyon(f, &format!("bundle build --driver rehearsal --version {version} -o {dir}/{version}.qbb"))?;
     }
     qb.ok(&["fleet", "bundle", "push", &format!("{dir}/1.1.0.qbb")])?;
-    at_lyon(f, &format!("cluster create shop --driver rehearsal --bundle {dir}/1.0.0.qbb -y"))?;
+    at_lyon(f, &format!("bundle push {dir}/1.0.0.qbb"))?;
+    at_lyon(f, "cluster create shop --driver rehearsal --version 1.0.0 -y")?;
     at_lyon(f, "cluster attach shop -n 1 -y").map(drop)
 }
 
 fn kubeconfig(f: &mut Fixture) -> Result<()> {
-    create_cluster(f)?;
+    create_rehearsal(f)?;
     f.browser.go(&format!("{}/lyon/clusters/shop/access", f.door))?;
     f.browser.js(CATCH_DOWNLOAD, &[])?;
     f.browser.click(SOON, "button", "Download a kubeconfig")?;
@@ -145,12 +147,10 @@ fn start_rollout(f: &Fixture, name: &str) -> Result<()> {
 
 /// Waits until `qb` finds the newest order in this state.
 fn await_state(f: &Fixture, state: &str) -> Result<()> {
-    eventually(SOON * 3, state, || {
-        let orders = f.site.qb.ok(&["fleet", "order", "list"])?.stdout;
-        ensure!(
-            orders.lines().last().is_some_and(|row| row.split_whitespace().nth(3) == Some(state)),
-            "{orders}"
-        );
+    eventually(SOON, state, || {
+        let orders = f.site.qb.json(&["fleet", "order", "list"])?;
+        let newest = orders.as_array().and_then(|all| all.last());
+        ensure!(newest.is_some_and(|order| order["state"] == state), "{orders}");
         Ok(())
     })
 }
@@ -175,27 +175,24 @@ fn control_a_rollout(f: &mut Fixture, page: &str) -> Result<()> {
     Ok(())
 }
 
-fn upgrade(f: &mut Fixture, page: &str) -> Result<()> {
+fn set_an_option(f: &mut Fixture, page: &str) -> Result<()> {
     f.browser.go(&format!("{page}&tab=orders&order=new"))?;
-    // These two are only planned: a rehearsal has no options, and nothing may update this machine.
+    // This one is only planned, since nothing may update this machine.
     f.browser.fill("Change", "system")?;
     f.browser.click(SOON, "button", "Show the plan")?;
     f.browser.find(SOON, "p.strong", "all nodes")?;
+
     f.browser.fill("Change", "option")?;
-    f.browser.fill("Cluster", "shop")?;
+    f.browser.fill("Cluster", "main")?;
     f.browser.fill("Option", "audit-log")?;
     f.browser.fill("Value", "on")?;
-    f.browser.click(SOON, "button", "Show the plan")?;
-    f.browser.find(SOON, "p.strong", "audit-log")?;
-
-    f.browser.fill("Change", "kubernetes")?;
-    f.browser.fill("Version", "1.1.0")?;
     f.browser.fill("Soak time", "1s")?;
     f.browser.click(SOON, "label", "Start outside")?;
-    start_rollout(f, "fleet-upgrade")?;
+    start_rollout(f, "fleet-option")?;
     await_state(f, "done")?;
-    let cluster = f.get("/clusters/shop")?;
-    ensure!(cluster["version"] == "1.1.0", "{cluster}");
+    let status = f.site.qb.json(&["fleet", "status"])?;
+    let main = &status["sites"][0]["report"]["clusters"][0];
+    ensure!(main["name"] == "main" && main["options"]["audit-log"] == "on", "{main}");
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ed25519_dalek::{Signer as _, SigningKey};
 use qb_model::action::{KeyClass, NewKey, Recovery};
 use qb_model::charter::Founder;
-use qb_model::dsse::{Purpose, SecretKey, Signer as _};
+use qb_model::dsse::{Purpose, SecretKey};
 use qb_model::envelope::Envelope;
 use qb_model::fleet::entry::{Body, Change, Entry, Founding};
 use qb_model::fleet::log::FleetLog;
@@ -20,13 +20,13 @@ use sha2::{Digest as _, Sha256};
 use super::Fleet;
 
 const HOST: &str = "relay.example";
-/// The seed of the passkey, and that of the recovery words.
-const SEEDS: [[u8; 32]; 2] = [[71; 32], [72; 32]];
+/// The seed of the passkey.
+const SEED: [u8; 32] = [71; 32];
 
 /// The passkey's credential, and the key under which fleets list it.
 fn passkey() -> Result<([u8; 33], NewKey)> {
     let mut credential = [EDDSA; 33];
-    credential[1..].copy_from_slice(SigningKey::from_bytes(&SEEDS[0]).verifying_key().as_bytes());
+    credential[1..].copy_from_slice(SigningKey::from_bytes(&SEED).verifying_key().as_bytes());
     let key = key_of(&credential, &format!("https://{HOST}")).context("the credential has no key")?;
     Ok((credential, NewKey { key, class: KeyClass::Passkey, expires_ms: None }))
 }
@@ -39,17 +39,19 @@ fn by_passkey(purpose: Purpose, payload: Vec<u8>) -> Result<String> {
     let client = json!({"type": "webauthn.get", "challenge": challenge, "origin": origin}).to_string();
     let authenticator = [&Sha256::digest(HOST)[..], &[5, 0, 0, 0, 0]].concat();
     let message = [&authenticator[..], &Sha256::digest(&client)[..]].concat();
-    let signature = SigningKey::from_bytes(&SEEDS[0]).sign(&message).to_bytes();
+    let signature = SigningKey::from_bytes(&SEED).sign(&message).to_bytes();
     let assertion = [&credential[..], &signature, &[37], &authenticator, client.as_bytes()].concat();
     envelope.add_signature(KeyId { kind: KeyKind::Passkey, key }, assertion);
     Ok(String::from_utf8(envelope.to_bytes())?)
 }
 
-/// Makes the fleet `shops` as its page does, and adds the laptop's key `acme` to its owner. Returns its id.
+/// Makes the fleet `shops` as its page does, with the recovery key `fleet-words`, and adds the laptop's key `acme` to its owner. Returns its id.
 fn make_with_passkey(f: &Fleet) -> Result<Digest> {
     let mira: Name = "mira".parse()?;
     let founders = vec![Founder { admin: mira.clone(), name: "Mira".into(), keys: vec![passkey()?.1] }];
-    let recovery = Some(Recovery { threshold: 1, keys: vec![SecretKey::from_bytes(&SEEDS[1]).public_key()] });
+    f.qb.ok(&["key", "new", "fleet-words", "--kind", "recovery", "--no-passphrase"])?;
+    let words = f.qb.ok(&["key", "export-public", "fleet-words"])?.stdout.trim().parse()?;
+    let recovery = Some(Recovery { threshold: 1, keys: vec![words] });
     let founding = Founding { name: "shops".parse()?, nonce: Nonce16([1; 16]), founders, recovery };
     let first = by_passkey(Purpose::FleetEntry, Entry::first(mira.clone(), now(), founding).to_payload())?;
     let door = f.relay.door();
@@ -58,7 +60,7 @@ fn make_with_passkey(f: &Fleet) -> Result<Digest> {
 
     let challenge: Value = door.get("/v1/login")?;
     let nonce = challenge["nonce"].as_str().context("the challenge has no nonce")?.parse()?;
-    let anybody = Signatory::of_key("mira", SecretKey::from_bytes(&SEEDS[0]))?;
+    let anybody = Signatory::of_key("mira", SecretKey::from_bytes(&SEED))?;
     let login = Envelope::parse(&anybody.login(&f.relay.url(), f.relay.key, nonce)?)?.payload().to_vec();
     let token = door.post("/v1/login", by_passkey(Purpose::Login, login)?.as_bytes())?.text("token");
 
@@ -78,7 +80,7 @@ fn two_owners_lock_a_fleet_and_a_site_and_an_unlock_takes_no_locked_site_along()
     Fleet::test(191, |f| {
         f.shell("fails 3 'made by qb stays locked' qb fleet unlock --confirm acme; fails 0 'locked already' qb fleet lock")?;
         let id = make_with_passkey(f)?;
-        f.shell(&format!(r#"qb fleet use {id} --relay "$RELAY" --relay-key="$RELAY_KEY" --key acme"#))?;
+        f.shell(&format!(r#"qb fleet use --relay "$RELAY" --relay-key="$RELAY_KEY" --key acme -- {id}"#))?;
         f.found("lyon", 1)?;
         f.found("nice", 1)?;
         // Approves with Ana's key what the last command has left waiting at the relay.
@@ -126,5 +128,21 @@ fn two_owners_lock_a_fleet_and_a_site_and_an_unlock_takes_no_locked_site_along()
             qb fleet status -o json | grep '^  "trusts_portal": true'"#,
         )?;
         f.soon(r#"test "$(qb --site nice admin list -o name)" = mira; qb --site nice audit verify"#)
+    });
+}
+
+#[test]
+fn the_words_of_the_page_replace_the_owners_once() {
+    Fleet::test(188, |f| {
+        let id = make_with_passkey(f)?;
+        f.shell(&format!(
+            r#"qb key new laptop --no-passphrase
+            qb fleet use --relay "$RELAY" --relay-key="$RELAY_KEY" --key fleet-words -- {id}
+            fails 0 'locks the fleet' qb fleet recovery use "mira=$(qb key export-public laptop)" --with fleet-words --confirm shops
+            qb fleet use shops --key laptop
+            fails 0 '^recovery keys *none' qb fleet show; grep '^portal *locked' said
+            fails 0 'qb key paper shops-recovery' qb fleet lock --no-passphrase -y
+            fails 0 '^recovery keys *1 of' qb fleet show"#
+        ))
     });
 }

@@ -285,7 +285,7 @@ function Access({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
           <dd>{isOutdated() ? 'unknown' : ready ? `${up} of ${plural(made.length, 'control plane node')} reporting` : 'Ready when the API server answers.'}</dd>
         </dl>
         {c.endpoint && mayDownload(data.value) ? (
-          <p class="muted gap">A kubeconfig that you download here is valid for about an hour. <Reach endpoint={c.endpoint} /> With qb, it renews itself:</p>
+          <p class="muted gap">A kubeconfig that you download here is valid for about an hour. <Reach endpoint={c.endpoint} /> One that qb makes renews itself.</p>
         ) : <p class="muted gap">Create a kubeconfig in a terminal, where its key stays.</p>}
         {ready && !c.rehearsal ? (
           <>

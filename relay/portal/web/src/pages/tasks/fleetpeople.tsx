@@ -33,6 +33,9 @@ const CLASSES = [
 
 export const FLEET_KEY = 'a locked fleet accepts no signature from a page that its relay delivers';
 
+/** Why a relay's page does not manage this fleet. */
+export const whyNotHere = (log: FleetLog): string => (log.people?.trustsPortal ? "the relay's pages only add sites and run rollouts, with an owner's passkey" : FLEET_KEY);
+
 const peoplePath = (log: FleetLog, more: Record<string, string> = {}): string => `/?${new URLSearchParams({ fleet: log.id, tab: 'people', ...more })}`;
 const rolesText = (roles: readonly RoleAt[]): string => roles.map(({ role, sites }) => `${role} at ${sites || 'all sites'}`).join('; ');
 
@@ -126,7 +129,7 @@ export function FleetPeople(fleet: Fleet) {
     <section class="card">
       <div class="ch"><h2>People</h2>{canSign(log) ? <Link to={peoplePath(log, { change: 'add' })} class="btn p end">Add a person</Link> : null}</div>
       <Rows heads={['Person', 'Roles', 'Keys', ...(canSign(log) ? ['Change'] : [])]} rows={rows} none="The fleet has no people." />
-      {canSign(log) ? null : <p class="pad muted">Only qb portal on your computer can change them, because {FLEET_KEY}.</p>}
+      {canSign(log) ? null : <p class="pad muted">Only qb portal on your computer can change them, because {whyNotHere(log)}.</p>}
     </section>
   );
 }

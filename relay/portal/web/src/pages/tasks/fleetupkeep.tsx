@@ -11,7 +11,7 @@ import { Link } from '../../ui/parts.tsx';
 import { TaskButton, Unanswered } from '../../ui/task.tsx';
 import { canSign, type Fleet } from '../rollouts/parts.tsx';
 import { TrustedFleet } from '../trusted/fleet.tsx';
-import { FLEET_KEY } from './fleetpeople.tsx';
+import { whyNotHere } from './fleetpeople.tsx';
 import { FleetChannels, FleetPolicy, FleetRecovery } from './fleetsettings.tsx';
 import { OnlyInPortal, OperationForm, Progress } from './parts.tsx';
 import { BundleField, BundlePlan, type VerifiedFile } from './software.tsx';
@@ -57,7 +57,7 @@ function AtTerminal({ snapshot: { log }, sites, refresh }: Fleet) {
   const [[name], setName] = useState<readonly string[]>([]);
   const repair = useTask(({ run }) => run?.repair?.fleet === log.id, () => void refresh());
   if (!canSign(log)) {
-    return <section class="card pad"><p class="bottom">Sign waiting changes, add and remove sites, upload bundles, change settings and channels, and repair the fleet's log.</p><OnlyInPortal why={FLEET_KEY} /></section>;
+    return <section class="card pad"><p class="bottom">Sign waiting changes, add and remove sites, upload bundles, change settings and channels, and repair the fleet's log.</p><OnlyInPortal why={whyNotHere(log)} /></section>;
   }
   const others = directory.value?.sites.filter(({ id, fleet }) => fleet === null && !log.sites.has(id)) ?? [];
   return (
