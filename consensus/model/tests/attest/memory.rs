@@ -66,7 +66,7 @@ fn only_a_majority_of_a_checkpoints_voters_vouches_for_another_proof() {
     {
         let mut other = shown.clone();
         other.signed = shown.voters.nodes.iter().take(signers).copied().collect();
-        other.signed.extend([201, 202].map(|seed| crate::support::public(seed).into()));
+        other.signed.extend([201, 202].map(|seed| qb_model::NodeId([seed; 32])));
         other.epoch += epoch;
         assert_eq!(shown.vouches_for(&other), vouches, "{signers} signers");
     }
