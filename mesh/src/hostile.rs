@@ -1,4 +1,4 @@
-//! Peers that speak by hand: what a stranger reaches (S36), and what a member's gossip can do (S45).
+//! Peers that speak by hand: what a stranger reaches, and what a member's gossip can do.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Permissions inside a cluster, from the admins of the site: one ClusterRoleBinding per admin, and the changes that
-//! make a cluster have exactly these (security rules 7.4).
+//! make a cluster have exactly these.
 //!
 //! A client certificate names the admin, and no group that Kubernetes itself defines. Without the binding it grants
 //! nothing, so that deleting the binding revokes it at once. People who use single sign-on get their rights through

@@ -135,7 +135,7 @@ fn only_what_was_ordered_and_runs_here_fits() {
     assert_eq!(text, "of driver rehearsal | one of driver agent");
 }
 
-/// S59: a version that was passed does not come back; a stolen key's 99.0.0 stops no successor's fix.
+/// A version that was passed does not come back; a stolen key's 99.0.0 stops no successor's fix.
 #[test]
 fn versions_do_not_go_back_by_publisher() {
     let ordered = |text: &str, signer: u8, floors: &mut VersionFloors| {

@@ -1,4 +1,4 @@
-//! The site's time (security rules 3.5). Each voter signs the time of its clock and sends that with its
+//! The site's time. Each voter signs the time of its clock and sends that with its
 //! reports. When the leader proposes something, it first writes the time that a majority of the voters agrees
 //! on into the log: a tick.
 

@@ -1,4 +1,4 @@
-//! Limits how many rejected intents of one key or person enter the log (security rules 2.6). The log records each of
+//! Limits how many rejected intents of one key or person enter the log. The log records each of
 //! them for good, so without a limit an admin without the necessary role could fill the disks.
 
 use std::collections::BTreeMap;

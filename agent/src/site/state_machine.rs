@@ -53,7 +53,7 @@ impl StateMachineFactory {
 
 impl SiteMachine {
     /// Verifies a state that another member has sent: a majority of the voters must have signed it, and it
-    /// must contain everything that this node already knows (security rules 3.9).
+    /// must contain everything that this node already knows.
     fn verified(&self, snapshot: &[u8]) -> Result<SiteState, MachineError> {
         let Backup { state, attested, .. } =
             backup::read_over(&self.state, snapshot).map_err(|e| MachineError(e.to_string()))?;

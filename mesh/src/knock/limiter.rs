@@ -216,7 +216,7 @@ mod tests {
         }
     }
 
-    /// S37: whoever has four subnets at hand takes neither all places nor all that is remembered.
+    /// Whoever has four subnets at hand takes neither all places nor all that is remembered.
     #[test]
     fn four_subnets_leave_room_for_a_fifth() {
         let mut limiter = KnockLimiter::default();

@@ -93,7 +93,7 @@ async fn whoever_knocks_too_often_is_hung_up_on() {
     let _ = soon("the end of a silent knock", socket.read_to_end(&mut rest)).await;
 }
 
-/// S37: four subnets knock ten thousand times and say nothing.
+/// Four subnets knock ten thousand times and say nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_from_four_subnets_leaves_room_for_others() {
     let (member, stranger) = (Node::start(177).await, Node::start(178).await);

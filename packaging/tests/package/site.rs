@@ -70,7 +70,7 @@ fn a_generic_package_is_not_a_sites() {
     }
 }
 
-/// What an intruder at the relay would change, rebuilt properly with all sums (S31).
+/// What an intruder at the relay would change, rebuilt properly with all sums.
 #[test]
 fn what_was_changed_is_named_although_every_digest_was_made_to_fit() {
     type Case = (&'static str, fn(&mut PackageSpec), fn(Format) -> Part);
@@ -147,7 +147,7 @@ fn the_named_bytes_are_the_changed_ones() {
     }
 }
 
-/// A package of another site is whole, and verifies: it is told by its enrolment file (S31).
+/// A package of another site is whole, and verifies: it is told by its enrolment file.
 #[test]
 fn another_sites_file_is_told_by_its_content() {
     for format in FORMATS {
@@ -189,7 +189,7 @@ fn a_changed_byte_is_found_wherever_it_is_and_lies_in_the_named_range() {
     }
 }
 
-/// S32: the builder has no input but the enrolment file. Whatever that file holds, its bytes are in
+/// The builder has no input but the enrolment file. Whatever that file holds, its bytes are in
 /// the package once, in the file itself, and change nothing but sums and lengths elsewhere.
 #[test]
 fn the_file_is_all_that_gets_into_a_package() {

@@ -11,7 +11,7 @@ use crate::site::OLGA;
 use crate::world::{World, timing};
 
 #[tokio::test]
-async fn t60_a_dark_site_shows_its_last_state_and_since_when() {
+async fn a_dark_site_shows_its_last_state_and_since_when() {
     let mut world = World::with(Timing { dark: Duration::from_millis(300), ..timing() }).await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
@@ -73,7 +73,7 @@ async fn t60_a_dark_site_shows_its_last_state_and_since_when() {
 }
 
 #[tokio::test]
-async fn t61_events_reach_whoever_reads_at_the_relay() {
+async fn events_reach_whoever_reads_at_the_relay() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;

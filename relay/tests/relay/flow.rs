@@ -10,7 +10,7 @@ use crate::site::{OLGA, VERA};
 use crate::world::World;
 
 #[tokio::test]
-async fn t10_register_link_read_submit_receipt() {
+async fn register_link_read_submit_receipt() {
     let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -42,7 +42,7 @@ async fn t10_register_link_read_submit_receipt() {
 }
 
 #[tokio::test]
-async fn t11_a_rejection_is_an_outcome_and_a_stranger_gets_nowhere() {
+async fn a_rejection_is_an_outcome_and_a_stranger_gets_nowhere() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let _agent = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -63,7 +63,7 @@ async fn t11_a_rejection_is_an_outcome_and_a_stranger_gets_nowhere() {
 }
 
 #[tokio::test]
-async fn t12_two_doors_agree() {
+async fn two_doors_agree() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -93,7 +93,7 @@ async fn t12_two_doors_agree() {
 }
 
 #[tokio::test]
-async fn t13_without_a_receipt_it_is_the_relays_word() {
+async fn without_a_receipt_it_is_the_relays_word() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::with(&site, (101, 1), &world.url, world.key, false).up().await;

@@ -1,4 +1,4 @@
-//! The handshake over a pipe: every byte that somebody on the way may change (S35).
+//! The handshake over a pipe: every byte that somebody on the way may change.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -34,7 +34,7 @@ async fn ends(mut socket: tokio_tungstenite::WebSocketStream<tokio::net::TcpStre
 }
 
 #[tokio::test]
-async fn t50_huge_and_wrong_messages_end_the_connection_only() {
+async fn huge_and_wrong_messages_end_the_connection_only() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let messages = [
@@ -129,7 +129,7 @@ async fn by_hand(world: &World, site: &FakeSite, number: u8, bytes: &[u8]) -> St
 }
 
 #[tokio::test]
-async fn t51_a_push_that_lies_about_its_length_or_content_ends_the_link() {
+async fn a_push_that_lies_about_its_length_or_content_ends_the_link() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     assert_eq!(by_hand(&world, &site, 101, &u32::MAX.to_be_bytes()).await, "broken");
@@ -161,7 +161,7 @@ async fn t51_a_push_that_lies_about_its_length_or_content_ends_the_link() {
 }
 
 #[tokio::test]
-async fn t52_a_page_of_a_browser_gets_no_link() {
+async fn a_page_of_a_browser_gets_no_link() {
     let world = World::new().await;
     let tcp = tokio::net::TcpStream::connect(&world.authority).await.unwrap();
     use tungstenite::client::IntoClientRequest as _;
@@ -177,7 +177,7 @@ async fn t52_a_page_of_a_browser_gets_no_link() {
 }
 
 #[tokio::test]
-async fn t53_an_oversized_body_is_refused() {
+async fn an_oversized_body_is_refused() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
@@ -197,7 +197,7 @@ fn nothings(limit: usize) -> Vec<Vec<TrustEntry>> {
 }
 
 #[tokio::test]
-async fn t55_entries_that_hold_nothing_fill_neither_end() {
+async fn entries_that_hold_nothing_fill_neither_end() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let mut bytes = Vec::new();
@@ -222,7 +222,7 @@ async fn t55_entries_that_hold_nothing_fill_neither_end() {
 }
 
 #[tokio::test]
-async fn t56_a_roster_may_be_longer_than_what_is_kept_of_it_at_a_time() {
+async fn a_roster_may_be_longer_than_what_is_kept_of_it_at_a_time() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     // One intent of many nodes, as often as it takes: what counts is its size.

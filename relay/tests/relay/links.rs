@@ -12,7 +12,7 @@ use crate::site::{FakeSite, OLGA, public};
 use crate::world::World;
 
 #[tokio::test]
-async fn t30_an_unknown_site_and_a_relay_with_another_key_get_no_link() {
+async fn an_unknown_site_and_a_relay_with_another_key_get_no_link() {
     let world = World::new().await;
     let stranger = FakeSite::founded(3, "ghost", &world.url, world.key);
     let agent = FakeAgent::start(&stranger, 101, &world.url);
@@ -23,7 +23,7 @@ async fn t30_an_unknown_site_and_a_relay_with_another_key_get_no_link() {
 }
 
 #[tokio::test]
-async fn t31_a_clone_is_refused_and_marked() {
+async fn a_clone_is_refused_and_marked() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let first = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -42,7 +42,7 @@ async fn t31_a_clone_is_refused_and_marked() {
 }
 
 #[tokio::test]
-async fn t32_a_restarted_agent_takes_its_place_again() {
+async fn a_restarted_agent_takes_its_place_again() {
     let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let first = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -56,7 +56,7 @@ async fn t32_a_restarted_agent_takes_its_place_again() {
 }
 
 #[tokio::test]
-async fn t33_a_node_that_knocks_through_the_relay_is_shown_and_marked() {
+async fn a_node_that_knocks_through_the_relay_is_shown_and_marked() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let _gateway = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -82,7 +82,7 @@ async fn t33_a_node_that_knocks_through_the_relay_is_shown_and_marked() {
 }
 
 #[tokio::test]
-async fn t33_a_node_that_comes_back_has_one_link_and_stays_in_the_list() {
+async fn a_node_that_comes_back_has_one_link_and_stays_in_the_list() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let _gateway = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -105,7 +105,7 @@ async fn t33_a_node_that_comes_back_has_one_link_and_stays_in_the_list() {
 }
 
 #[tokio::test]
-async fn t34_a_revoked_node_loses_its_link_for_good() {
+async fn a_revoked_node_loses_its_link_for_good() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let other = FakeAgent::start(&site, 102, &world.url).up().await;
@@ -137,7 +137,7 @@ async fn t34_a_revoked_node_loses_its_link_for_good() {
 }
 
 #[tokio::test]
-async fn t35_a_relay_that_owners_removed_serves_the_site_no_more() {
+async fn a_relay_that_owners_removed_serves_the_site_no_more() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -150,7 +150,7 @@ async fn t35_a_relay_that_owners_removed_serves_the_site_no_more() {
 }
 
 #[tokio::test]
-async fn t36_a_trust_log_that_does_not_extend_the_held_one_is_marked() {
+async fn a_trust_log_that_does_not_extend_the_held_one_is_marked() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let _first = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -166,7 +166,7 @@ async fn t36_a_trust_log_that_does_not_extend_the_held_one_is_marked() {
 }
 
 #[tokio::test]
-async fn t37_a_removal_that_comes_with_the_first_words_ends_the_link() {
+async fn a_removal_that_comes_with_the_first_words_ends_the_link() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     site.must(Action::RelayRemove { key: world.key });
@@ -176,7 +176,7 @@ async fn t37_a_removal_that_comes_with_the_first_words_ends_the_link() {
 }
 
 #[tokio::test]
-async fn t38_a_node_that_waits_hears_that_it_was_let_in() {
+async fn a_node_that_waits_hears_that_it_was_let_in() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let gateway = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -197,7 +197,7 @@ async fn t38_a_node_that_waits_hears_that_it_was_let_in() {
 
 /// A token lets it in: the relay verifies mint and entry, and hands on what proves it.
 #[tokio::test]
-async fn t38_a_node_with_a_join_token_hears_that_it_is_in() {
+async fn a_node_with_a_join_token_hears_that_it_is_in() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let gateway = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -213,7 +213,7 @@ async fn t38_a_node_with_a_join_token_hears_that_it_is_in() {
 }
 
 #[tokio::test]
-async fn t39_a_member_that_does_not_know_it_yet_takes_no_place() {
+async fn a_member_that_does_not_know_it_yet_takes_no_place() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     // Its copy of the site ends before it was let in.

@@ -25,7 +25,7 @@ async fn settled(client: &Client, digest: qb_model::Digest) -> IntentView {
 }
 
 #[tokio::test]
-async fn t20_an_intent_for_a_dark_site_waits_and_is_applied_once() {
+async fn an_intent_for_a_dark_site_waits_and_is_applied_once() {
     let mut world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
@@ -51,7 +51,7 @@ async fn t20_an_intent_for_a_dark_site_waits_and_is_applied_once() {
 }
 
 #[tokio::test]
-async fn t21_an_intent_that_expires_in_the_outbox_says_so() {
+async fn an_intent_that_expires_in_the_outbox_says_so() {
     let world = World::without_redelivery().await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
@@ -75,7 +75,7 @@ async fn t21_an_intent_that_expires_in_the_outbox_says_so() {
 }
 
 #[tokio::test]
-async fn t22_a_gateway_that_withholds_is_passed_by() {
+async fn a_gateway_that_withholds_is_passed_by() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let silent = FakeAgent::with(&site, (101, 1), &world.url, world.key, false).up().await;
@@ -90,7 +90,7 @@ async fn t22_a_gateway_that_withholds_is_passed_by() {
 }
 
 #[tokio::test]
-async fn t23_two_receipts_that_differ_raise_the_alarm() {
+async fn two_receipts_that_differ_raise_the_alarm() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let agent = FakeAgent::start(&site, 101, &world.url).up().await;
@@ -125,7 +125,7 @@ async fn an_intent_that_waits_for_signatures_is_asked_for_when_its_gateway_is_go
 }
 
 #[tokio::test]
-async fn t24_a_cancellation_that_arrives_first_wins() {
+async fn a_cancellation_that_arrives_first_wins() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let olga = Client::log_in(&world, 1, OLGA).await;
@@ -139,7 +139,7 @@ async fn t24_a_cancellation_that_arrives_first_wins() {
 }
 
 #[tokio::test]
-async fn t25_an_intent_for_another_site_is_refused_at_the_door() {
+async fn an_intent_for_another_site_is_refused_at_the_door() {
     let world = World::new().await;
     let plant = world.site(1, "plant", "acme").await;
     let other: std::sync::Arc<FakeSite> = world.site(2, "mill", "bolt").await;

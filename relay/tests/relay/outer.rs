@@ -1,4 +1,4 @@
-//! What is around the link: TLS in all its settings (S34), a proxy.
+//! What is around the link: TLS in all its settings, a proxy.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ use crate::site::FakeSite;
 use crate::world::World;
 
 #[tokio::test]
-async fn t70_tls_outside_is_checked_as_configured_and_never_trusted() {
+async fn tls_outside_is_checked_as_configured_and_never_trusted() {
     let mut world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
@@ -100,7 +100,7 @@ async fn pass_on(near: impl AsyncRead + AsyncWrite, far: TcpStream, edit: Arc<At
 }
 
 #[tokio::test]
-async fn t72_an_interceptor_that_the_machine_trusts_is_named_and_carries_the_link_only_if_told_to() {
+async fn an_interceptor_that_the_machine_trusts_is_named_and_carries_the_link_only_if_told_to() {
     let mut world = World::new().await;
     let ca_key = rcgen::KeyPair::generate().unwrap();
     let mut ca = rcgen::CertificateParams::new(vec![]).unwrap();
@@ -140,7 +140,7 @@ async fn t72_an_interceptor_that_the_machine_trusts_is_named_and_carries_the_lin
 }
 
 #[tokio::test]
-async fn t71_a_proxy_is_asked_for_the_way() {
+async fn a_proxy_is_asked_for_the_way() {
     let world = World::new().await;
     let site = world.site(1, "plant", "acme").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

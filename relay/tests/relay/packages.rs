@@ -1,4 +1,4 @@
-//! Packages of sites as a relay hands them out, over real HTTP (S32, and S72 for these routes).
+//! Packages of sites as a relay hands them out, over real HTTP.
 
 use std::path::Path;
 use std::time::Instant;
@@ -81,7 +81,7 @@ async fn with_seeds(olga: &Client) -> Bytes {
 }
 
 #[tokio::test]
-async fn t80_a_site_s_package_is_the_vendor_s_and_its_enrolment_file() {
+async fn a_site_s_package_is_the_vendor_s_and_its_enrolment_file() {
     let world = stocked("0.1.0").await;
     let plant = world.site(1, "plant", "acme").await;
     let _agent = FakeAgent::start(&plant, 101, &world.url).up().await;
@@ -137,7 +137,7 @@ fn dpkg_reads(package: &[u8], file: &[u8]) {
 }
 
 #[tokio::test]
-async fn t81_a_package_follows_the_site_and_its_digest_with_it() {
+async fn a_package_follows_the_site_and_its_digest_with_it() {
     let world = stocked("0.1.0").await;
     let plant = world.site(1, "plant", "acme").await;
     let path = format!("/packages/{}/qb-agent.deb", plant.id());
@@ -153,10 +153,10 @@ async fn t81_a_package_follows_the_site_and_its_digest_with_it() {
     assert_eq!(stranger.get(&path).await.header("etag"), format!("\"{}\"", digest(&two)));
 }
 
-/// S32: nothing of a login, a header or a query gets into a package, and nothing in it is a secret: its
+/// Nothing of a login, a header or a query gets into a package, and nothing in it is a secret: its
 /// file has four members, which are all accounted for.
 #[tokio::test]
-async fn t82_no_input_but_the_id_and_no_token_in_any_package() {
+async fn no_input_but_the_id_and_no_token_in_any_package() {
     let world = stocked("0.1.0").await;
     let plant = world.site(1, "plant", "acme").await;
     let _agent = FakeAgent::start(&plant, 101, &world.url).up().await;
@@ -208,9 +208,9 @@ fn holds(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
-/// S72: whoever does not know an id learns nothing by asking.
+/// Whoever does not know an id learns nothing by asking.
 #[tokio::test]
-async fn t83_unknown_ids_are_answered_as_random_ones() {
+async fn unknown_ids_are_answered_as_random_ones() {
     let world = stocked("0.1.0").await;
     let plant = world.site(1, "plant", "acme").await;
     let gone = world.site(2, "gone", "bolt").await;
@@ -241,7 +241,7 @@ async fn t83_unknown_ids_are_answered_as_random_ones() {
 }
 
 #[tokio::test]
-async fn t84_without_packages_the_relay_serves_and_says_so() {
+async fn without_packages_the_relay_serves_and_says_so() {
     let mut world = World::new().await;
     let plant = world.site(1, "plant", "acme").await;
     let stranger = Client::stranger(&world.authority);
@@ -287,7 +287,7 @@ async fn t84_without_packages_the_relay_serves_and_says_so() {
 }
 
 #[tokio::test]
-async fn t85_an_address_begins_so_many_downloads_and_no_more() {
+async fn an_address_begins_so_many_downloads_and_no_more() {
     let world = stocked("0.1.0").await;
     let plant = world.site(1, "plant", "acme").await;
     let path = format!("/packages/{}/SHA256SUMS", plant.id());

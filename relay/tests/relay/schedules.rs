@@ -1,7 +1,7 @@
 //! A relay that holds its own key and does with a site's link whatever it likes: it drops, delays,
 //! reorders, doubles, replays, cuts off, edits, mixes sites and swaps keys, in random schedules.
 //! Whatever it does: the site changes by intents that an admin of this site signed, each at most
-//! once, and each that arrived whole has an outcome and a receipt (security rule S26).
+//! once, and each that arrived whole has an outcome and a receipt.
 //!
 //! `QB_RELAY_SCHEDULES=n` runs n of them, `QB_RELAY_SEED=n` the site with that number.
 
@@ -384,7 +384,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t54_whatever_a_relay_does_only_signed_intents_count_and_each_once() {
+async fn whatever_a_relay_does_only_signed_intents_count_and_each_once() {
     if let Some(seed) = number("QB_RELAY_SEED") {
         return play(seed).await;
     }

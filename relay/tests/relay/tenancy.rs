@@ -1,4 +1,4 @@
-//! Tenants (S72): what others have is as unknown as what nobody has.
+//! Tenants: what others have is as unknown as what nobody has.
 
 use axum::http::Method;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ fn filled(path: &str, site: &str) -> String {
 }
 
 #[tokio::test]
-async fn t40_every_route_answers_for_anothers_site_as_for_none() {
+async fn every_route_answers_for_anothers_site_as_for_none() {
     let world = World::new().await;
     let plant = world.site(1, "plant", "acme").await;
     let mill = world.site(2, "mill", "bolt").await;
@@ -71,7 +71,7 @@ async fn an_intent_of_another_org_is_neither_found_nor_taken_under_ones_own_site
 }
 
 #[tokio::test]
-async fn t41_a_site_is_registered_by_its_owner_only() {
+async fn a_site_is_registered_by_its_owner_only() {
     let world = World::new().await;
     let mill = world.site(2, "mill", "bolt").await;
     // Somebody knows charter, trust log and id, and signs with a key of their own.
@@ -113,7 +113,7 @@ async fn t41_a_site_is_registered_by_its_owner_only() {
 }
 
 #[tokio::test]
-async fn t42_a_login_is_for_this_door_and_for_known_keys() {
+async fn a_login_is_for_this_door_and_for_known_keys() {
     let world = World::new().await;
     let _plant = world.site(1, "plant", "acme").await;
     let client = Client::stranger(&world.authority);
@@ -129,7 +129,7 @@ async fn t42_a_login_is_for_this_door_and_for_known_keys() {
 /// A relay in the middle hands out another's challenge as its own. What is signed then names the relay
 /// that was connected to, and the other takes none of it.
 #[tokio::test]
-async fn t44_a_challenge_of_another_relay_is_worth_nothing() {
+async fn a_challenge_of_another_relay_is_worth_nothing() {
     let (here, there) = (World::new().await, World::new().await);
     let _site = there.site(1, "plant", "acme").await;
     let client = Client::stranger(&there.authority);
@@ -154,7 +154,7 @@ async fn t44_a_challenge_of_another_relay_is_worth_nothing() {
 }
 
 #[tokio::test]
-async fn t43_the_enrolment_file_holds_what_is_known_and_no_token() {
+async fn the_enrolment_file_holds_what_is_known_and_no_token() {
     let world = World::new().await;
     let plant = world.site(1, "plant", "acme").await;
     let _agent = FakeAgent::start(&plant, 101, &world.url).up().await;

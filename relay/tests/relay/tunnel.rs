@@ -1,4 +1,4 @@
-//! A tunnel between `qb` and an agent: what who carries it sees, and whom either end believes (S62).
+//! A tunnel between `qb` and an agent: what who carries it sees, and whom either end believes.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};

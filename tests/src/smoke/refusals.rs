@@ -197,7 +197,7 @@ pub(super) fn key_class(smoke: &mut Smoke) -> Result<()> {
     smoke.site.qb.ok(&["admin", "revoke-key", "-y", "--", &owner, &key]).map(drop)
 }
 
-/// S18: a key is revoked while many of its intents are on their way. What stands before that in the log is done, what
+/// A key is revoked while many of its intents are on their way. What stands before that in the log is done, what
 /// comes after it leaves no trace; `doors` and `audit` ask later whether all replicas have the same.
 pub(super) fn revoked_meanwhile(smoke: &mut Smoke) -> Result<()> {
     const SENDERS: usize = 4;

@@ -1,4 +1,4 @@
-//! S73: a page that a relay serves can misuse the key of its origin. It signs every action outside the
+//! A page that a relay serves can misuse the key of its origin. It signs every action outside the
 //! portal set with it; the site refuses each for the key's class.
 
 use anyhow::{Context as _, Result, ensure};

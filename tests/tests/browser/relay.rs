@@ -161,7 +161,7 @@ fn nobody_knocks(s: &mut Second, url: &str) -> Result<()> {
     s.f.browser.set_viewport(1440, 900, "light")
 }
 
-/// S30: the relay shows its own key as that of a machine; the words on the machine's console decide.
+/// The relay shows its own key as that of a machine; the words on the machine's console decide.
 fn swapped_key(s: &mut Second, url: &str) -> Result<()> {
     let agent = s.f.site.agent("node-3")?.socket();
     let own: Vec<Value> = qb_tests::http::get(&agent, "/v1/sites/lyon/nodes")?;
@@ -254,7 +254,7 @@ fn create_and_attach(s: &mut Second, url: &str) -> Result<()> {
     b.picture(&pictures().join("relay-ready.png"))
 }
 
-/// S28: the relay answers, but with what it had: by this computer's clock that is stale.
+/// The relay answers, but with what it had: by this computer's clock that is stale.
 fn frozen(s: &mut Second, url: &str) -> Result<()> {
     s.f.browser.go(&format!("{url}/lyon"))?;
     s.f.browser.shows(SOON, "The site signed its state")?;
@@ -268,7 +268,7 @@ fn frozen(s: &mut Second, url: &str) -> Result<()> {
     Ok(())
 }
 
-/// S27: this browser saw another head for the same entry.
+/// This browser saw another head for the same entry.
 fn two_heads(s: &mut Second, url: &str) -> Result<()> {
     let lie = "const k = 'qb.seen.' + arguments[0], seen = JSON.parse(localStorage.getItem(k));
         window.__seen = localStorage.getItem(k);

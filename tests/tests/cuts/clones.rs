@@ -1,4 +1,4 @@
-//! S66, second half: a disk that was cloned to a second machine.
+//! A disk that was cloned to a second machine.
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::wait::eventually;

@@ -1,4 +1,4 @@
-//! S66, first half: a voter that was revoked while it was cut off hears of it from the first member that it meets.
+//! A voter that was revoked while it was cut off hears of it from the first member that it meets.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! S43: what one voter alone does not see moves nothing.
+//! What one voter alone does not see moves nothing.
 
 use anyhow::{Result, ensure};
 

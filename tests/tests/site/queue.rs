@@ -4,8 +4,8 @@ use anyhow::{Context as _, Result, ensure};
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 
-use super::t40_relay::Linked;
-use super::t72_people::shell;
+use super::people::shell;
+use super::through_relay::Linked;
 use super::{SOON, authorized, cluster_is, grown, or_logs};
 
 /// Starts an attach that goes on only when its node is let go.

@@ -1,4 +1,4 @@
-//! `qb package` against a real relay, and packages that somebody changed (S31).
+//! `qb package` against a real relay, and packages that somebody changed.
 
 use std::path::{Path, PathBuf};
 

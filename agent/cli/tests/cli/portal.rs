@@ -133,7 +133,7 @@ fn code(text: &str) -> String {
     value["type"].as_str().unwrap_or_default().to_owned()
 }
 
-/// S56: any user of this computer can connect; nothing is answered without the token.
+/// Any user of this computer can connect; nothing is answered without the token.
 #[test]
 fn s56_without_the_token_not_even_a_read() {
     let web = Web::new(true);
@@ -213,7 +213,7 @@ fn a_maintenance_window_that_cannot_be_read_is_not_signed() {
 /// A host, further headers, and the status that they get.
 type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], StatusCode);
 
-/// S54: other hosts, other origins, other types.
+/// Other hosts, other origins, other types.
 #[test]
 fn s54_other_hosts_origins_and_types_get_nothing() {
     let web = Web::new(true);

@@ -189,7 +189,7 @@ fn a_relay_with_another_key_gets_no_login() {
     assert_eq!(far.lab.site.lock().logins, logins);
 }
 
-/// S33: done is what a node of the site signed and what was verified here.
+/// Done is what a node of the site signed and what was verified here.
 #[test]
 fn s33_without_a_verified_receipt_it_is_the_relays_word() {
     let far = Far::new();

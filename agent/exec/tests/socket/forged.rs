@@ -1,4 +1,4 @@
-//! S71: the agent's process is in the wrong hands. Whatever it hands over, nothing runs.
+//! The agent's process is in the wrong hands. Whatever it hands over, nothing runs.
 
 use qb_exec::{BindingsRequest, Order, RemoteError, TrustGrounds};
 use qb_model::action::{Action, NodeRole};
@@ -85,7 +85,7 @@ async fn what_a_compromised_agent_hands_over_does_not_run() {
     carry_out(&program, good.clone(), Some(&bundle)).await.unwrap();
     refused(&program, site.order(1, Stage::Prepare, 4, seal), Some(&bundle), "generation 4").await;
     refused(&program, site.order(2, Stage::Prepare, 9, seal), Some(&bundle), "this machine is node").await;
-    // S59: an owner ruled since that no node begins with a version as old.
+    // An owner ruled since that no node begins with a version as old.
     let driver = good.assignment.driver.clone();
     site.trusts(Action::BundleFloor { driver: driver.clone(), version: Some("99.0.0".parse().unwrap()) });
     refused(&program, site.order(1, Stage::Prepare, 6, seal), Some(&bundle), "is older than 99.0.0").await;

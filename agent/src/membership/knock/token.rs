@@ -1,4 +1,4 @@
-//! Join tokens (security rules 4), which admit machines without an administrator's decision about each one.
+//! Join tokens, which admit machines without an administrator's decision about each one.
 //!
 //! On the machine that knocks, the token's file is read at the start. Its key signs a use of the token for
 //! each challenge. The file is erased once the node is a member. The member that answers signs an entry about

@@ -6,11 +6,11 @@
 
 /// Most control plane nodes of a cluster: each further etcd member slows down writes.
 pub const CONTROL_PLANES: usize = 5;
-/// Bytes of an envelope: 64 KiB of payload as base64 (88 KiB) and 16 signatures (security rules 2.4).
+/// Bytes of an envelope: 64 KiB of payload as base64 (88 KiB) and 16 signatures.
 pub const ENVELOPE_BYTES: usize = 96 * 1024;
-/// Bytes of a decoded payload: 400 nodes with names and digests fit three times (security rules 2.3).
+/// Bytes of a decoded payload: 400 nodes with names and digests fit three times.
 pub const PAYLOAD_BYTES: usize = 64 * 1024;
-/// Bytes of a charter's payload: it travels in every package and enrolment file (security rules 2.2).
+/// Bytes of a charter's payload: it travels in every package and enrolment file.
 pub const CHARTER_BYTES: usize = 8 * 1024;
 /// Signatures in an envelope: twice the largest M of N, so that stripping is never needed.
 pub const SIGNATURES: usize = 16;
@@ -20,7 +20,7 @@ pub const KEYID_BYTES: usize = 128;
 pub const SIGNATURE_BYTES: usize = 512;
 /// Bytes of a passkey's signature of a charter, an intent or a login: with RS256 it holds a modulus and a longer signature.
 pub const PASSKEY_SIGNATURE_BYTES: usize = 1024;
-/// Nesting of a signed JSON text, the outermost object being 1 (security rules 2.3).
+/// Nesting of a signed JSON text, the outermost object being 1.
 pub const JSON_DEPTH: usize = 8;
 /// Codes of findings that one intent ignores.
 pub const IGNORED: usize = 16;
@@ -171,7 +171,7 @@ pub const RECOVERY_DELAY_MS: u64 = 72 * HOUR_MS;
 /// away from any door, and what was signed and withheld must not come back in a year.
 pub const RECOVER_AGE_MS: u64 = 7 * DAY_MS;
 
-/// Bytes of a knock (security rules 4 step 3).
+/// Bytes of a knock.
 pub const KNOCK_BYTES: usize = 8 * 1024;
 /// Bytes of the facts inside a knock.
 pub const KNOCK_FACTS_BYTES: usize = 4096;
@@ -179,7 +179,7 @@ pub const KNOCK_FACTS_BYTES: usize = 4096;
 pub const KNOCK_ADDRESSES: usize = 16;
 /// Bytes of a version text of an agent.
 pub const AGENT_VERSION_BYTES: usize = 64;
-/// Bytes of the result inside a node's command (security rules 3.10).
+/// Bytes of the result inside a node's command.
 pub const COMMAND_RESULT_BYTES: usize = 64 * 1024;
 /// Bytes of a gossip payload.
 pub const GOSSIP_BYTES: usize = 64 * 1024;
@@ -189,9 +189,9 @@ pub const GOSSIP_TOPIC_BYTES: usize = 64;
 pub const TICK_STAMPS: usize = 2 * VOTERS;
 /// Voters of a site: an odd number, at most seven while one is replaced.
 pub const VOTERS: usize = 7;
-/// Longest life of a login: 2 min (security rules 2.1).
+/// Longest life of a login: 2 min.
 pub const LOGIN_MS: u64 = 2 * 60_000;
-/// Longest life of a grant: 15 min (security rules 7.1).
+/// Longest life of a grant: 15 min.
 pub const GRANT_MS: u64 = 15 * 60_000;
 /// Longest life of a publisher's request to download a release: 15 min.
 pub const DOWNLOAD_MS: u64 = 15 * 60_000;
@@ -201,7 +201,7 @@ pub const GRANT_AHEAD_MS: u64 = ISSUED_AHEAD_MS;
 pub const GRANTS_USED: usize = 2_048;
 /// Of these by one admin: one each two seconds. Nobody can use up what others need.
 pub const GRANTS_USED_ADMIN: usize = 512;
-/// Longest life of a client certificate that a grant opens, in milliseconds (security rules 7.4).
+/// Longest life of a client certificate that a grant opens, in milliseconds.
 pub const CERTIFICATE_MS: u64 = HOUR_MS;
 /// Records of access in one command of a node: what a busy second brings.
 pub const ACCESS_RECORDS: usize = 64;
@@ -226,7 +226,7 @@ pub const ATTESTED_INTENTS: usize = VOTERS;
 /// Bytes of an attestation as JSON: the trust log at its bound with its escapes, seven cited
 /// envelopes, [`VOTER_LINKS`] links; what a relay carries in one answer.
 pub const ATTESTATION_BYTES: usize = 8 * 1024 * 1024;
-/// A signed time that is older by the reader's clock makes a view stale (test S28): three
+/// A signed time that is older by the reader's clock makes a view stale: three
 /// checkpoints of an idle site were missed.
 pub const STALE_MS: u64 = 90_000;
 /// How far a voter's clock may lie from the time that it attests: a second one to sign, and the error

@@ -1,4 +1,4 @@
-//! What people read: six words or a short fingerprint of a key, to compare (security rules 1.2, 4), and
+//! What people read: six words or a short fingerprint of a key, to compare, and
 //! lengths of time.
 
 use bip39::Language;

@@ -1,4 +1,4 @@
-//! Verifying a whole audit chain: the core of `qb audit verify` (security rules 2.8).
+//! Verifying a whole audit chain: the core of `qb audit verify`.
 //!
 //! It proves who signed what, under the trust of that time, in which order, without a gap. It proves
 //! completeness only up to a head that is known from elsewhere. It does not check preconditions that depended on the

@@ -1,4 +1,4 @@
-//! The audit chain (security rules 2.8) and the ring of its recent heads, which are the anchors of
+//! The audit chain and the ring of its recent heads, which are the anchors of
 //! intents (2.3).
 //!
 //! A head's index is its number in the chain, not in the Raft log: 0 is the beginning, whose head is

@@ -1,5 +1,5 @@
 //! Grants: signed requests of admins to reach a cluster. One pure function judges them, for the agent at the end of a
-//! tunnel and for the executor that signs client certificates (security rules 7).
+//! tunnel and for the executor that signs client certificates.
 //!
 //! A grant is no bearer token: its user must prove the client key that it names, and each works once.
 

@@ -1,4 +1,4 @@
-//! The one judgement (security rules 2.6): a pure function that relay, leader, every replica and
+//! The one judgement: a pure function that relay, leader, every replica and
 //! every executor run in the same order.
 //!
 //! size, envelope, type, base64; digest; replay table; signatures by current admins; payload; author;

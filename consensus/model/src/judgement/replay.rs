@@ -1,4 +1,4 @@
-//! The replay table (security rules 3.7): the outcome of every validly signed intent until log time
+//! The replay table: the outcome of every validly signed intent until log time
 //! passes its expiry. It is part of the snapshot and of the state hash. A full table refuses new intents and never
 //! drops old ones.
 //!

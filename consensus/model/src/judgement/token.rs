@@ -1,4 +1,4 @@
-//! Join tokens (security rules 4): a token is an ed25519 key. The site knows the public half, from a
+//! Join tokens: a token is an ed25519 key. The site knows the public half, from a
 //! `token.mint` intent; the private half is in a file on the machine, signs, and never travels.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! The charter (security rules 2.2): the founding document. Immutable; its founders, relays and
+//! The charter: the founding document. Immutable; its founders, relays and
 //! recovery keys are only the first values of the trust state.
 
 use std::collections::BTreeSet;

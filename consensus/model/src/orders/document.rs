@@ -1,5 +1,5 @@
-//! JSON that is signed besides intents: login and grant by admins, `trust-recover` by recovery keys (security
-//! rules 2.1, 3.3, 7.1, 8.3), `download` by publishers. They travel in envelopes and are verified as received.
+//! JSON that is signed besides intents: login and grant by admins, `trust-recover` by recovery keys,
+//! `download` by publishers. They travel in envelopes and are verified as received.
 //!
 //! Rule for changing this file: these are signed bytes. A change to a struct is a new type.
 
@@ -220,7 +220,7 @@ impl Document for Download {
     }
 }
 
-/// Recovery keys replace the owners (security rules 3.3). Operators and viewers stay as they are.
+/// Recovery keys replace the owners. Operators and viewers stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TrustRecover {

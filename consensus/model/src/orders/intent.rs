@@ -1,4 +1,4 @@
-//! The intent (security rules 2.3): one action that an admin wants, bound to a site, a time, a chain
+//! The intent: one action that an admin wants, bound to a site, a time, a chain
 //! head that the signer saw, and the generations that the signer looked at.
 //!
 //! Rules for changing this file: these are signed bytes. A new member or meaning is a new payload

@@ -1,5 +1,5 @@
-//! What nodes sign: postcard bodies that begin with a version byte and re-encode to the same bytes
-//! (security rules 2.1). Signatures are over the PAE of the statement's type.
+//! What nodes sign: postcard bodies that begin with a version byte and re-encode to the same bytes.
+//! Signatures are over the PAE of the statement's type.
 //!
 //! Rule for changing this file: these are signed bytes. A change to a struct is a new type.
 

@@ -76,7 +76,7 @@ pub fn read(site: SiteId, bytes: &[u8]) -> Result<Backup, BackupError> {
     take(site, None, bytes)
 }
 
-/// As [`read`], for a member that holds a state already: nothing in it may be forgotten (security rules 3.9).
+/// As [`read`], for a member that holds a state already: nothing in it may be forgotten.
 ///
 /// # Errors
 /// The first thing that does not stand.

@@ -262,7 +262,7 @@ pub(crate) mod tests {
         assert_eq!(board.get(&NodeId([1; 32])).unwrap().at, Millis(13));
     }
 
-    /// S43: whoever speaks for a node with the greatest number silences it for ever, if he is believed.
+    /// Whoever speaks for a node with the greatest number silences it for ever, if he is believed.
     #[test]
     fn no_start_is_the_last_one() {
         let mut board = Board::default();

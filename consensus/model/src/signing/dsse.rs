@@ -1,4 +1,4 @@
-//! The one signature rule (security rules 2.1): ed25519 over the DSSE pre-authentication encoding
+//! The one signature rule: ed25519 over the DSSE pre-authentication encoding
 //! (PAE) of a type and a body. Nothing signs raw bytes.
 
 use std::fmt;
@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use crate::basics::ids::{Digest, PublicKey};
 use crate::signing::key::is_canonical;
 
-/// The payload type under which sealed objects bind their context (security rules 6.2). Never signed.
+/// The payload type under which sealed objects bind their context. Never signed.
 pub const SEAL_TYPE: &str = "application/vnd.qb.seal.v1";
 /// The type under which the body of a tick enters the audit chain. Never signed as a whole: the
 /// stamps inside it are.
@@ -17,7 +17,7 @@ pub const TICK_TYPE: &str = "application/vnd.qb.tick.v1";
 
 macro_rules! purposes {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// What a signature is for: the rows of the table in security rules 2.1.
+        /// What a signature is for: one for each type of payload.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Purpose {
             $($(#[$doc])* $name,)*

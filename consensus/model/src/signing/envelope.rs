@@ -1,4 +1,4 @@
-//! The DSSE envelope (security rules 2.4): exact payload bytes, their type, 1 to 16 signatures.
+//! The DSSE envelope: exact payload bytes, their type, 1 to 16 signatures.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! Public keys: which ones are acceptable, and their ids on the wire (security rules 2.4, 2.5).
+//! Public keys: which ones are acceptable, and their ids on the wire.
 
 use std::fmt;
 use std::str::FromStr;

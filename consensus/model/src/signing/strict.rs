@@ -1,4 +1,4 @@
-//! Strict JSON (security rules 2.3): what every implementation reads the same way, and nothing else.
+//! Strict JSON: what every implementation reads the same way, and nothing else.
 //!
 //! Two layers. [`check`] walks the bytes once and refuses duplicate members, depth, floats, large
 //! integers and unsafe characters. [`parse`] then reads the type and compares its own encoding with

@@ -1,4 +1,4 @@
-//! Site time (security rules 3.5): what voters' signed clocks attest together, and how a tick carries them.
+//! Site time: what voters' signed clocks attest together, and how a tick carries them.
 //!
 //! A voter signs "it is at least this late". The site's time is the latest one that a majority attests, so at least one
 //! honest voter agrees with it while fewer than a majority lie. A single clock in the year 2100 changes nothing, and

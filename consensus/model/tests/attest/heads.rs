@@ -22,7 +22,7 @@ fn a_majority_attests() {
     }
 }
 
-/// S29 and its kin: each with its reason.
+/// Proofs that are refused, each with its reason.
 #[test]
 fn fewer_do_not() {
     let votes = Votes::three();

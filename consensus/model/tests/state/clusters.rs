@@ -24,7 +24,7 @@ fn create_takes_a_free_name() {
     site.must_not("opal", create("blue"), &[OPAL], "name_taken");
 }
 
-/// S59: what is older than owners allow is neither created nor joined; what runs goes on, and upwards.
+/// What is older than owners allow is neither created nor joined; what runs goes on, and upwards.
 #[test]
 fn nodes_begin_with_nothing_below_the_floor() {
     let floor = |version: Option<&str>| Action::BundleFloor {

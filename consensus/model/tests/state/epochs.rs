@@ -1,4 +1,4 @@
-//! S65: a new epoch is begun by an owner alone, once, and undoes no revocation; what was issued before it
+//! A new epoch is begun by an owner alone, once, and undoes no revocation; what was issued before it
 //! is refused for good.
 
 use qb_model::action::{Action, Survivor};

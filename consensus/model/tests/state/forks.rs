@@ -1,4 +1,4 @@
-//! S01, S39: what one leader or one voter puts into a log.
+//! What one leader or one voter puts into a log.
 
 use qb_model::attest::Standing;
 use qb_model::command::Command;

@@ -1,4 +1,4 @@
-//! S19, S07: held intents, cancelled intents, repeated intents.
+//! Held intents, cancelled intents, repeated intents.
 
 use qb_model::action::{Action, RevokeReason};
 use qb_model::audit::verify_chain;

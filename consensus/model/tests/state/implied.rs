@@ -1,4 +1,4 @@
-//! S42: whatever a leader proposes, only what an intent implies takes effect.
+//! Whatever a leader proposes, only what an intent implies takes effect.
 
 use qb_model::action::{NodeRole, PlacedNode, RevokeReason};
 use qb_model::assignment::Stage;

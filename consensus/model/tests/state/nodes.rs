@@ -1,4 +1,4 @@
-//! S41: a node speaks for itself, of its current order, once. And the offers of secrets.
+//! A node speaks for itself, of its current order, once. And the offers of secrets.
 
 use qb_model::assignment::{NodeResult, Stage};
 use qb_model::command::Command;

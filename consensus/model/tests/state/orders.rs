@@ -1,4 +1,4 @@
-//! S71 at the level of the function: what the executor takes for an order, and what not.
+//! What the executor takes for an order, and what not.
 
 use qb_model::action::Action;
 use qb_model::assignment::{Assignment, AssignmentError, Citation, Floor, Grounds, Stage, verify};

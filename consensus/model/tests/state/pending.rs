@@ -1,4 +1,4 @@
-//! S21 to S23 in the state: intents that wait for more admins to sign.
+//! Intents that wait for more admins to sign.
 
 use qb_model::action::{Action, KeyClass, Role};
 use qb_model::audit::verify_chain;

@@ -1,4 +1,4 @@
-//! S25: a stolen owner's key does not lock the company out.
+//! A stolen owner's key does not lock the company out.
 
 use qb_model::action::{Action, KeyClass, NewKey, Role};
 use qb_model::audit::verify_chain;

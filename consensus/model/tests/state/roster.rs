@@ -196,7 +196,7 @@ fn no_revocation_takes_the_majority_of_votes() {
     site.must_not("opal", revoke(FIRST), &[OPAL], "last_voter");
 }
 
-/// S66: who speaks for a node that is two machines is heard by nobody, until an admin lets it in again.
+/// Who speaks for a node that is two machines is heard by nobody, until an admin lets it in again.
 #[test]
 fn a_node_that_is_two_machines_is_kept_out() {
     let mut site = Site::with_pool(2);

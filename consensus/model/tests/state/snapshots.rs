@@ -1,4 +1,4 @@
-//! S38: a snapshot comes from one member. What it says is believed as far as it is signed.
+//! A snapshot comes from one member. What it says is believed as far as it is signed.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! S12 to S16 in the state: time moves by what a majority of voters attests.
+//! Time moves by what a majority of voters attests.
 
 use qb_model::action::{Action, KeyClass, NewKey};
 use qb_model::audit::verify_chain;

@@ -1,4 +1,4 @@
-//! S50 to S52, S73: join tokens. One entry of the log checks, counts and lets in.
+//! Join tokens. One entry of the log checks, counts and lets in.
 
 use proptest::prelude::*;
 use qb_model::action::{Action, Label, RevokeReason};
@@ -124,7 +124,7 @@ fn who_mints_and_who_ends() {
     let mut site = Site::with_pool(1);
     let action = mint(&site, 1);
     let end = Action::TokenRevoke { token: public(TOKEN) };
-    // S73: neither is in the portal set.
+    // Neither is in the portal set.
     site.must_not("opal", action.clone(), &[OPAL_BROWSER], "key_class");
     site.must_not("vera", action.clone(), &[VERA], "role");
     site.must_not("opal", end.clone(), &[OPAL], "unknown_key");
@@ -248,7 +248,7 @@ fn time_ends_a_token_at_its_millisecond() {
     assert!(site.state.node(&node(110)).is_some(), "who came in stays");
 }
 
-/// S51: what one node showed to one voter is worth nothing elsewhere.
+/// What one node showed to one voter is worth nothing elsewhere.
 #[test]
 fn captured_uses_are_worth_nothing() {
     let site = minted(3);
@@ -271,7 +271,7 @@ fn captured_uses_are_worth_nothing() {
     }
 }
 
-/// S52: no vote and no control plane, however long; lifted by a key of another class.
+/// No vote and no control plane, however long; lifted by a key of another class.
 #[test]
 fn probation_lasts_until_a_lasting_key_lifts_it() {
     let mut site = minted(3);
@@ -350,7 +350,7 @@ fn snapshots_and_audits_demand_the_entry() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
-    /// S50: nodes race for the uses of a token at several voters; entries come in any order, twice, and
+    /// Nodes race for the uses of a token at several voters; entries come in any order, twice, and
     /// after a change of leader again. As many come in as there are uses, each once.
     #[test]
     fn races_for_a_token(uses in 1u16..4, tries in proptest::collection::vec((110u8..118, 0usize..2), 2..7)) {

@@ -1,4 +1,4 @@
-//! Grants: who may open what, once, and until when (tests S61, S62).
+//! Grants: who may open what, once, and until when.
 
 use qb_model::action::{Action, KeyClass, RevokeReason, Role};
 use qb_model::document::{Document as _, Grant, GrantScope, GrantTarget};

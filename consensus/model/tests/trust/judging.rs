@@ -1,4 +1,4 @@
-//! S05, S07 to S12, S16: site, replay, labels, time, anchors, expectations.
+//! Site, replay, labels, time, anchors, expectations.
 
 use qb_model::action::{Action, KeyClass, Role};
 use qb_model::envelope::Envelope;

@@ -1,4 +1,4 @@
-//! S18, S20 to S24, S75, S76: owners, their number, their removal.
+//! Owners, their number, their removal.
 
 use qb_model::action::{Action, KeyClass, NewKey, RevokeReason, Role};
 use qb_model::dsse::Purpose;

@@ -1,4 +1,4 @@
-//! S17: the whole matrix of roles, classes of keys and actions, from the one table.
+//! The whole matrix of roles, classes of keys and actions, from the one table.
 
 use qb_model::action::{Action, KeyClass, PORTAL_SET, Role};
 use qb_model::judge::Verdict;

@@ -1,4 +1,4 @@
-//! S02, S03, S04: bits, curve points, types.
+//! Bits, curve points, types.
 
 use qb_model::dsse::{Purpose, SecretKey, Signer, digest_of, pae, verify};
 use qb_model::envelope::Envelope;

@@ -1,4 +1,4 @@
-//! S06: one reading of JSON.
+//! One reading of JSON.
 
 use qb_model::charter::CharterBody;
 use qb_model::envelope::{Envelope, EnvelopeError};

@@ -1,4 +1,4 @@
-//! The router enforces each kind of rule. The whole table is tested on real processes, in `tests/tests/site/t42_access`.
+//! The router enforces each kind of rule. The whole table is tested on real processes, in `tests/tests/site/access`.
 
 use std::sync::Arc;
 

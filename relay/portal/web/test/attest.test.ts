@@ -71,7 +71,7 @@ test('each byte of the checkpoint counts', async () => {
   }
 });
 
-test('S28: a frozen view is stale by this clock after 90 s, whatever the server says of its age', async () => {
+test('a frozen view is stale by this clock after 90 s, whatever the server says of its age', async () => {
   const seen = await attested('three_voters');
   const at = seen.log_time;
   assert.deepEqual(judge(null, seen, at + 90_000), { kind: 'verified', at });
@@ -82,7 +82,7 @@ test('S28: a frozen view is stale by this clock after 90 s, whatever the server 
   assert.match(JSON.stringify(judge(null, seen, at - 90_001)), /ahead of this computer's clock/);
 });
 
-test('S27: two heads for one entry, two pasts, and the way back are all seen', async () => {
+test('two heads for one entry, two pasts, and the way back are all seen', async () => {
   const seen = await attested('three_voters');
   const now = seen.log_time + 1_000;
   const other = 'A'.repeat(43);

@@ -25,7 +25,7 @@ use qb_tests::wait::eventually;
 use qb_tests::{skipped, small_release};
 use serde_json::Value;
 
-use super::{GROWN, made, or_logs, t29_backups};
+use super::{GROWN, backups, made, or_logs};
 use table::Step;
 
 /// How `qb` reports an answer that it cannot parse. If the text changes, the test only takes longer.
@@ -218,7 +218,7 @@ impl Runner<'_> {
                 while now() == taken {
                     std::thread::yield_now();
                 }
-                let (digest, bytes) = t29_backups::copy(self.site, node, cluster, taken.0)?;
+                let (digest, bytes) = backups::copy(self.site, node, cluster, taken.0)?;
                 fs::write(self.site.agent(node)?.state.join(format!("blobs/{digest}.qbb")), bytes)?;
             }
             "checkpoint" => eventually(GROWN, "the voters sign the newest record", || {

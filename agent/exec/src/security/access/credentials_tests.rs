@@ -100,7 +100,7 @@ fn asked(nonce: u8, signer: u8, request: Vec<u8>) -> CredentialRequest {
     }
 }
 
-/// Test S63: an hour, the asker's name, no group of Kubernetes, whatever the request says.
+/// An hour, the asker's name, no group of Kubernetes, whatever the request says.
 #[tokio::test]
 async fn s63_a_certificate_is_the_askers_for_an_hour_and_nobodys_master() {
     let machine = Machine::new().await;

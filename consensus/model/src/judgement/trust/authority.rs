@@ -1,5 +1,4 @@
-//! Whether these signers may order this action: role, class of key, number of owners (security rules
-//! 3.2, 1.1 of the portal set).
+//! Whether these signers may order this action: role, class of key, number of owners.
 
 use std::collections::BTreeSet;
 

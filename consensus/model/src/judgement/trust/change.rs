@@ -1,5 +1,4 @@
-//! What each action on trust changes, and the rules that hold after the change (security rules 3.1
-//! to 3.3).
+//! What each action on trust changes, and the rules that hold after the change.
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey, Version};
 use crate::basics::limits::{

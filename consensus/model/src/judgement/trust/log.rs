@@ -1,4 +1,4 @@
-//! The trust log: one entry per applied action on trust, chained by hashes (security rules 3.1).
+//! The trust log: one entry per applied action on trust, chained by hashes.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

@@ -1,6 +1,5 @@
 //! Who may do what: the trust state, and the log that it is derived from. What each action needs is in
-//! `orders/action/rights.rs`
-//! (security rules 3.1 to 3.4).
+//! `orders/action/rights.rs`.
 //!
 //! | file | what |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Recovery keys (security rules 3.3). They sign one thing, a `trust-recover`, which replaces the owners at
+//! Recovery keys. They sign one thing, a `trust-recover`, which replaces the owners at
 //! once. Owners may replace them, but the old ones stay valid for another 72 h, so that a stolen owner's key
 //! cannot lock a company out.
 

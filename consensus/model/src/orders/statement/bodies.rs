@@ -46,7 +46,7 @@ fn node_key(node: NodeId) -> Option<PublicKey> {
     Some(node.public_key())
 }
 
-/// A node asks a listener to be let in (security rules 4 step 3).
+/// A node asks a listener to be let in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Knock {
     /// 1.
@@ -128,7 +128,7 @@ pub struct TlsKeyRecord {
 
 statement!(TlsKeyRecord, TlsKey, 256, |r| node_key(r.node), |_| Ok(()));
 
-/// A node uses a join token (security rules 4). Signed by the token's key.
+/// A node uses a join token. Signed by the token's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenUse {
     /// 1.
@@ -222,7 +222,7 @@ pub struct Report {
 
 statement!(Report, Report, 256, |r| node_key(r.node), |_| Ok(()));
 
-/// A voter attests that it is not before a time (security rules 3.5).
+/// A voter attests that it is not before a time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clock {
     /// 1.
@@ -290,7 +290,7 @@ pub struct Checkpoint {
 
 statement!(Checkpoint, Checkpoint, 512, |_| None, |_| Ok(()));
 
-/// A node's word on what became of an intent, for the one who waits for it (security rules 5.4).
+/// A node's word on what became of an intent, for the one who waits for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// 1.
@@ -335,7 +335,7 @@ statement!(GossipBody, Gossip, GOSSIP_BYTES + 512, |g| node_key(g.node), |g| {
     rule((1..=GOSSIP_TOPIC_BYTES).contains(&g.topic.len()) && is_plain_text(&g.topic), "topic is not valid")
 });
 
-/// What a sealed secret is bound to (security rules 6.2).
+/// What a sealed secret is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealAad {
     /// The site.

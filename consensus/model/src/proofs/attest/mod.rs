@@ -1,5 +1,5 @@
 //! What voters signed of a site's state, verified from the charter alone: nobody between a voter and
-//! a reader can invent a view, turn it back or freeze it without being seen (security rules 3.9, 5.5).
+//! a reader can invent a view, turn it back or freeze it without being seen.
 //!
 //! ```text
 //!  charter ─> trust log ─> founding intent ─> set 0 ─link 1─> set 1 ─link 2─> set 2 ─> checkpoint

@@ -1,4 +1,4 @@
-//! How a replica stands to what a majority of the voters signed (security rules 3.9). A member that is fed by one
+//! How a replica stands to what a majority of the voters signed. A member that is fed by one
 //! voter alone could be fed another history.
 
 use crate::orders::statement::Checkpoint;

@@ -1,5 +1,5 @@
-//! Starts a new epoch: when a majority of the voters is lost, an owner names one member that continues the site alone
-//! (security rules 3.8). Its state is computed here, outside the log, and all other nodes get it as a snapshot.
+//! Starts a new epoch: when a majority of the voters is lost, an owner names one member that continues the site alone.
+//! Its state is computed here, outside the log, and all other nodes get it as a snapshot.
 
 use super::nodes::{NodePhase, NodeRecord};
 use super::{Seat, SiteState};

@@ -1,4 +1,4 @@
-//! Intents that wait for more admins to sign (security rules 3.7). The author's signature opens one. Others
+//! Intents that wait for more admins to sign. The author's signature opens one. Others
 //! add theirs in any order, each in an envelope of its own. Each intent is judged again with every signature, and
 //! whenever the set of admins who may sign changes.
 

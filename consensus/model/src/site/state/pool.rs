@@ -62,7 +62,7 @@ impl SiteState {
         cites: Citation,
     ) -> Result<Generation, Reason> {
         let lasting = !author.class.is_browser();
-        // Only owners decide who may vote (security rules 3.2), so that an operator's key cannot take a site over.
+        // Only owners decide who may vote, so that an operator's key cannot take a site over.
         let votes = lasting && author.owner;
         let mut fresh = Vec::new();
         for named in nodes {

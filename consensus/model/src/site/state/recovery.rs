@@ -1,4 +1,4 @@
-//! Recovery keys replace the owners (security rules 3.3).
+//! Recovery keys replace the owners.
 
 use super::SiteState;
 use super::apply::{Applied, StateEvent};

@@ -1,4 +1,4 @@
-//! The site's time. Ticks advance it; owners can set it if all clocks were wrong (security rules 3.5, 3.6). No clock
+//! The site's time. Ticks advance it; owners can set it if all clocks were wrong. No clock
 //! is read here.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +95,7 @@ impl SiteState {
     }
 
     /// How many seconds this command would put the site's time ahead of `own`, if a voter with a synchronized clock should
-    /// delay it (security rules 3.5). A time behind `own` is no problem, since a tick never moves the time back.
+    /// delay it. A time behind `own` is no problem, since a tick never moves the time back.
     pub fn runs_ahead(&self, command: &[u8], own: Millis) -> Option<u64> {
         let Ok(Command::Tick(body)) = Command::decode(command) else { return None };
         let clocks: Vec<Clock> = ticks::decode(&body)?.iter().filter_map(open).collect();

@@ -4,7 +4,7 @@ use anyhow::Result;
 use qb_tests::kubernetes::sham_folder;
 use qb_tests::site::Site;
 
-use super::t72_people::shell;
+use super::people::shell;
 use super::{fresh, or_logs, waiting};
 
 const SCRIPT: &str = r#"

@@ -5,10 +5,10 @@ use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::t40_relay::Linked;
+use super::through_relay::Linked;
 
 #[test]
-fn t41_an_owner_manages_org_sessions_and_the_relays_alerts() {
+fn an_owner_manages_org_sessions_and_the_relays_alerts() {
     let (linked, _) = Linked::founded(40, |_| ()).expect("a site with a relay");
     linked.or_logs(story(&linked));
 }

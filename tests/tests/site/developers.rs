@@ -20,7 +20,7 @@ use qb_tests::tunnel::Proxy;
 use qb_tests::wait::eventually;
 use serde_json::{Value, json};
 
-use super::t40_relay::Linked;
+use super::through_relay::Linked;
 use super::{SOON, cluster_is};
 
 /// Runs a command of the site's owner. `DIR` is the site's folder.
@@ -192,7 +192,7 @@ fn a_developer_sees_only_their_grants(linked: &mut Linked, provider: &Provider) 
 }
 
 #[test]
-fn t95_people_reach_only_the_clusters_of_their_groups() {
+fn people_reach_only_the_clusters_of_their_groups() {
     let (mut linked, _) = Linked::founded(165, |_| {}).expect("a site starts");
     let result = prepare(&mut linked).and_then(|provider| {
         an_operator_is_named_and_cut_off(&mut linked, &provider)?;

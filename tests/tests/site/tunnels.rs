@@ -1,5 +1,5 @@
 //! People reach an API server: through any door and through a relay, by `qb kubectl` and by a proxy. Who
-//! is removed is cut off, and a grant opens one thing once (tests S61, S62, S63).
+//! is removed is cut off, and a grant opens one thing once.
 
 use std::io::{ErrorKind, Read as _};
 use std::net::IpAddr;
@@ -24,7 +24,7 @@ use qb_tests::wait::eventually;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::t40_relay::Linked;
+use super::through_relay::Linked;
 use super::{Fixture, SOON, cluster_is, or_logs};
 
 const CLUSTER: &str = "clus100";
@@ -44,7 +44,7 @@ fn address(site: &Site, host: &str) -> Result<IpAddr> {
 }
 
 #[test]
-fn t65_kubectl_reaches_the_cluster_of_another_node() {
+fn kubectl_reaches_the_cluster_of_another_node() {
     let mut fixture = super::authorized(65).expect("a site starts");
     let result = by_another_door(&mut fixture);
     or_logs(&fixture, result);
@@ -124,7 +124,7 @@ fn kubectl_runs(site: &Site) -> Result<()> {
 }
 
 #[test]
-fn t66_a_tunnel_through_the_relay_falls_with_its_admin() {
+fn a_tunnel_through_the_relay_falls_with_its_admin() {
     let (mut linked, _) = Linked::founded(66, |_| {}).expect("a site starts");
     let result = through_the_relay(&mut linked);
     linked.or_logs(result);
@@ -260,7 +260,7 @@ fn refused(site: &mut Site, shown: &Shown, code: &str) -> Result<()> {
 }
 
 #[test]
-fn t67_a_grant_is_used_once_by_whom_it_names() {
+fn a_grant_is_used_once_by_whom_it_names() {
     let mut fixture = super::authorized(67).expect("a site starts");
     let result = grants_refused(&mut fixture);
     or_logs(&fixture, result);

@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::SOON;
-use super::t45_hostile::Taken;
+use super::hostile_relay::Taken;
 
 const ROLES: [(Role, &str); 3] =
     [(Role::Viewer, "viewer"), (Role::Operator, "operator"), (Role::Owner, "owner")];
@@ -322,16 +322,16 @@ fn check(net: u8, portal: Portal) {
 }
 
 #[test]
-fn t42_every_route_and_order_answers_every_caller_as_documented() {
+fn every_route_and_order_answers_every_caller_as_documented() {
     check(142, Portal::NeverTrusted);
 }
 
 #[test]
-fn t42_at_a_trusted_portal_only_the_passkeys_of_owners_gain_rights() {
+fn at_a_trusted_portal_only_the_passkeys_of_owners_gain_rights() {
     check(223, Portal::Trusted);
 }
 
 #[test]
-fn t42_a_lock_takes_those_rights_away_also_from_open_sessions() {
+fn a_lock_takes_those_rights_away_also_from_open_sessions() {
     check(224, Portal::LockedAgain);
 }

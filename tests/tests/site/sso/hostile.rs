@@ -10,7 +10,7 @@ use qb_tests::wait::eventually;
 
 use super::by_hand::{Holder, invalid, outcome, trusted};
 use crate::SOON;
-use crate::t45_hostile::Taken;
+use crate::hostile_relay::Taken;
 
 #[test]
 fn a_relay_can_make_up_nobody() {

@@ -1,5 +1,4 @@
-//! A site of one real agent, and a relay in the wrong hands whose key it trusts (security rules S27,
-//! S28, S33, S35): whatever the relay does with bytes, views and keys, the site changes by what its
+//! A site of one real agent, and a relay in the wrong hands whose key it trusts: whatever the relay does with bytes, views and keys, the site changes by what its
 //! admins signed, each once, and `qb` says whose word is whose.
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -23,7 +22,7 @@ use qb_tests::wait::eventually;
 use serde_json::{Value, json};
 
 use super::SOON;
-use super::t45_schedules::digest;
+use super::relay_schedules::digest;
 
 /// A view is stale when its signed time is older than this.
 const STALE_MS: u64 = 90_000;
@@ -110,7 +109,7 @@ fn done(ask: &Ask, digest: &Digest, receipt: Option<String>) -> Option<Answer> {
 }
 
 #[test]
-fn t46_done_without_a_receipt_of_the_site_is_the_relays_word() {
+fn done_without_a_receipt_of_the_site_is_the_relays_word() {
     let mut taken = Taken::founded(47).expect("a site starts");
     let result = no_receipt(&mut taken);
     taken.or_logs(result);
@@ -194,7 +193,7 @@ fn shows(relay: &Hostile, leaf: &'static str, document: Value) {
 }
 
 #[test]
-fn t47_a_second_history_is_a_split_view_and_nothing_is_signed_over_it() {
+fn a_second_history_is_a_split_view_and_nothing_is_signed_over_it() {
     let mut taken = Taken::founded(48).expect("a site starts");
     let result = two_heads(&mut taken);
     taken.or_logs(result);
@@ -242,7 +241,7 @@ fn two_heads(taken: &mut Taken) -> Result<()> {
 }
 
 #[test]
-fn t48_a_frozen_view_grows_old_by_its_signed_time() {
+fn a_frozen_view_grows_old_by_its_signed_time() {
     let mut taken = Taken::founded(49).expect("a site starts");
     let result = frozen(&mut taken);
     taken.or_logs(result);
@@ -275,7 +274,7 @@ fn frozen(taken: &mut Taken) -> Result<()> {
 }
 
 #[test]
-fn t49_a_relay_with_another_key_gets_no_link_and_no_login() {
+fn a_relay_with_another_key_gets_no_link_and_no_login() {
     let mut taken = Taken::founded(51).expect("a site starts");
     let result = other_key(&mut taken);
     taken.or_logs(result);

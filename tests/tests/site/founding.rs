@@ -5,7 +5,7 @@ use qb_model::action::Action;
 use qb_tests::kubernetes::sham_folder;
 use qb_tests::wait::eventually;
 
-use super::t72_people::shell;
+use super::people::shell;
 use super::{SOON, authorized, fresh, grown, made, or_logs, waiting};
 
 #[test]

@@ -134,7 +134,7 @@ fn labels(site: &mut Site, host: &str) -> Result<Vec<String>> {
 }
 
 #[test]
-fn t40_intents_pass_the_relay_and_the_site_lives_without_it() {
+fn intents_pass_the_relay_and_the_site_lives_without_it() {
     let (mut linked, door) = Linked::founded(41, |_| {}).expect("a site starts");
     let result = relay_killed(&mut linked, &door);
     linked.or_logs(result);
@@ -177,7 +177,7 @@ fn relay_killed(linked: &mut Linked, door: &Door) -> Result<()> {
 }
 
 #[test]
-fn t41_the_standby_takes_over_and_an_intent_is_applied_once() {
+fn the_standby_takes_over_and_an_intent_is_applied_once() {
     let (mut linked, door) = Linked::founded(42, |_| {}).expect("a site starts");
     let result = gateway_killed(&mut linked, &door);
     linked.or_logs(result);
@@ -218,7 +218,7 @@ fn gateway_killed(linked: &mut Linked, door: &Door) -> Result<()> {
 }
 
 #[test]
-fn t42_an_intent_for_a_site_that_is_away_waits_and_is_delivered_once() {
+fn an_intent_for_a_site_that_is_away_waits_and_is_delivered_once() {
     let (mut linked, door) = Linked::founded(43, |_| {}).expect("a site starts");
     let result = site_away(&mut linked, &door);
     linked.or_logs(result);
@@ -246,7 +246,7 @@ fn site_away(linked: &mut Linked, door: &Door) -> Result<()> {
 }
 
 #[test]
-fn t43_a_site_is_founded_and_grows_through_the_relay_alone() {
+fn a_site_is_founded_and_grows_through_the_relay_alone() {
     let mut linked = Linked::prepared(44, false).expect("a relay starts");
     let result = founded_through(&mut linked);
     linked.or_logs(result);
@@ -301,7 +301,7 @@ fn founded_through(linked: &mut Linked) -> Result<()> {
 }
 
 #[test]
-fn t44_a_node_without_a_way_to_the_relay_is_reached_through_its_neighbours() {
+fn a_node_without_a_way_to_the_relay_is_reached_through_its_neighbours() {
     // Nothing listens where its proxy is said to be.
     let without = |site: &mut Site| {
         for agent in &mut site.agents[..2] {
@@ -330,7 +330,7 @@ fn no_way(linked: &mut Linked, door: &Door) -> Result<()> {
 }
 
 #[test]
-fn t50_a_session_ends_everywhere_when_its_key_is_revoked() {
+fn a_session_ends_everywhere_when_its_key_is_revoked() {
     let (linked, door) = Linked::founded(52, |_| {}).expect("a site starts");
     let result = key_revoked(&linked, &door);
     linked.or_logs(result);

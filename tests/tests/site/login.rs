@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use qb_tests::oidc::Provider;
 use qb_tests::site::Site;
 
-use super::t72_people::shell;
+use super::people::shell;
 use super::{fresh, or_logs, waiting};
 
 /// `{issuer}` is the provider's URL. `as NAME` runs `qb` on the computer of that account.
@@ -101,7 +101,7 @@ fn story(site: &mut Site) -> Result<()> {
 }
 
 #[test]
-fn t96_people_log_in_without_a_browser_and_a_thiefs_group_is_reverted() {
+fn people_log_in_without_a_browser_and_a_thiefs_group_is_reverted() {
     let mut fixture = fresh(196).expect("a site starts");
     let result = story(&mut fixture.site);
     or_logs(&fixture, result);

@@ -6,7 +6,7 @@ use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 use serde_json::Value;
 
-use super::t40_relay::Linked;
+use super::through_relay::Linked;
 use super::{GROWN, SOON, grown};
 
 #[test]

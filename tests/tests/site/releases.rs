@@ -8,7 +8,7 @@ use qb_tests::publish::Publisher;
 use qb_tests::small_release::{VERSION, mark_tested, publish, publish_later, serve, unpin};
 use qb_tests::tls;
 
-use super::t40_relay::Linked;
+use super::through_relay::Linked;
 
 #[test]
 fn a_site_downloads_a_release_and_stores_what_its_publisher_signs() {

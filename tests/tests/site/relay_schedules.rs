@@ -1,5 +1,5 @@
 //! A relay in the wrong hands plays schedules against one real agent: it drops, delays, doubles, replays,
-//! cuts off, edits and forges. Only what an admin signed counts, each once (security rule S26).
+//! cuts off, edits and forges. Only what an admin signed counts, each once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use qb_tests::wait::eventually;
 use serde_json::Value;
 
 use super::SOON;
-use super::t45_hostile::Taken;
+use super::hostile_relay::Taken;
 
 /// Schedules that the relay plays.
 const SCHEDULES: usize = 300;
@@ -186,7 +186,7 @@ fn audit(site: &mut Site, after: u64) -> Result<Vec<Value>> {
 }
 
 #[test]
-fn t45_whatever_a_relay_does_with_a_real_agent_only_signed_intents_count_and_each_once() {
+fn whatever_a_relay_does_with_a_real_agent_only_signed_intents_count_and_each_once() {
     let mut taken = Taken::founded(46).expect("a site starts");
     let result = schedules(&mut taken);
     taken.or_logs(result);

@@ -1,4 +1,4 @@
-//! A majority of the voters is gone for good, or all state is: one signature, and the site goes on. S64, S65.
+//! A majority of the voters is gone for good, or all state is: one signature, and the site goes on.
 
 use anyhow::{Context as _, Result, ensure};
 use qb_model::action::Action;

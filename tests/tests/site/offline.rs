@@ -4,8 +4,8 @@ use anyhow::Result;
 use qb_tests::wait::eventually;
 
 use super::SOON;
-use super::t40_relay::Linked;
-use super::t72_people::shell;
+use super::people::shell;
+use super::through_relay::Linked;
 
 /// Runs a script in which `far` is `qb` at the relay, and `queued` expects that an order waits there.
 fn run(linked: &Linked, script: &str) -> Result<()> {
@@ -56,7 +56,7 @@ fn orders_wait(linked: &mut Linked) -> Result<()> {
 }
 
 #[test]
-fn t43_orders_wait_at_a_relay_that_lacks_the_last_records() {
+fn orders_wait_at_a_relay_that_lacks_the_last_records() {
     let (mut linked, _) = Linked::founded(197, |_| {}).expect("a site starts");
     let result = orders_wait(&mut linked);
     linked.or_logs(result);

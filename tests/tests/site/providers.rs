@@ -10,7 +10,7 @@ use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 use serde_json::json;
 
-use super::t96_login::{log_in, script};
+use super::login::{log_in, script};
 use super::{SOON, made, or_logs, started, waiting};
 
 const CLIENTS: &str = "--cli-client qb-cli --portal-client qb-portal --group ops:operator -y";
@@ -107,7 +107,7 @@ fn story(site: &mut Site) -> Result<()> {
 }
 
 #[test]
-fn t97_qb_and_the_portal_log_in_at_authentik_and_at_oktas_org_server() {
+fn qb_and_the_portal_log_in_at_authentik_and_at_oktas_org_server() {
     let mut fixture = made(194).expect("a site is made");
     fixture.site.agents.truncate(1);
     let mut fixture = started(fixture).expect("a site starts");

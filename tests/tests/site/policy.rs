@@ -1,4 +1,4 @@
-//! S19, S22, S23, S25 with real agents: several owners sign, recovery keys replace them.
+//! With real agents: several owners sign, recovery keys replace them.
 
 use anyhow::{Context as _, Result, ensure};
 use qb_tests::site::Site;

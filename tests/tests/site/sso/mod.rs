@@ -18,7 +18,7 @@ use qb_tests::wait::eventually;
 use serde_json::{Value, json};
 
 use self::by_hand::{Holder, invalid, outcome, trusted};
-use crate::t40_relay::Linked;
+use crate::through_relay::Linked;
 use crate::{GROWN, SOON, cluster_is, grown};
 
 /// The site, its provider, and the owner's session at the relay.

@@ -1,4 +1,4 @@
-//! S50 to S52: machines come in by a join token, without an administrator's hand.
+//! Machines come in by a join token, without an administrator's hand.
 
 use std::path::Path;
 

@@ -11,7 +11,7 @@ use qb_tests::binaries::Binaries;
 use qb_tests::kubernetes::sham_folder;
 use qb_tests::site::Site;
 
-use super::t72_people::shell;
+use super::people::shell;
 use super::{fresh, or_logs, waiting};
 
 /// A site with the cluster `prod` of Kubernetes 1.35.2, and bundles of newer versions.

@@ -12,8 +12,8 @@ use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 use serde_json::Value;
 
-use super::t40_relay::Linked;
-use super::t72_people::shell;
+use super::people::shell;
+use super::through_relay::Linked;
 use super::{SOON, fresh, or_logs, waiting};
 
 /// An owner configures the site. Then the key of `ana` is used for every kind of change.
@@ -111,7 +111,7 @@ fn stolen_key(site: &mut Site) -> Result<()> {
 }
 
 #[test]
-fn t92_the_changes_of_a_stolen_key_are_listed_and_reverted() {
+fn the_changes_of_a_stolen_key_are_listed_and_reverted() {
     let mut fixture = fresh(192).expect("a site starts");
     let result = stolen_key(&mut fixture.site);
     or_logs(&fixture, result);
@@ -171,7 +171,7 @@ fn offline_removal(linked: &mut Linked, door: &Door) -> Result<()> {
 }
 
 #[test]
-fn t93_admins_who_are_removed_while_the_site_is_offline_are_out() {
+fn admins_who_are_removed_while_the_site_is_offline_are_out() {
     let (mut linked, door) = Linked::founded(193, |_| {}).expect("a site starts");
     let result = offline_removal(&mut linked, &door);
     linked.or_logs(result);
