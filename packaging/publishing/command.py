@@ -33,6 +33,12 @@ def _file(text: str) -> Path:
     return _path(text)
 
 
+def _manual(text: str) -> Path:
+    if not Path(text, "index.html").is_file():
+        raise argparse.ArgumentTypeError(f"{text} has no index.html: `just manual` writes target/manual/site")
+    return _path(text)
+
+
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="just publish", description="Adds a release of qb to a signed folder that any web server can serve."
@@ -45,6 +51,7 @@ def _parse() -> argparse.Namespace:
     add("--program", type=_file, action="append", default=[], metavar="FILE", help="a qb for macOS or Windows")
     add("--notes", type=_file, metavar="FILE", help="release notes; default: the version's section of CHANGELOG.md")
     add("--sbom", type=_file, metavar="FILE", help="the SBOM, in CycloneDX JSON; default: made from this tree")
+    add("--manual", type=_manual, metavar="DIR", help="what `just manual` wrote; default: built with the packages")
     add("--catalogue", type=_path, default=ROOT / "packaging/catalogue", metavar="DIR", help="default: this tree's")
     add("--only-catalogue", action="store_true", help="publish the catalogue, and no release of qb")
     return parser.parse_args()
@@ -73,6 +80,19 @@ def _stage_installer(folder: Folder, url: str) -> None:
     script = template.replace(b"@URL@", url.encode()).replace(b"@KEY@", armored.strip())
     folder.stage("install.sh", script)
     folder.stage("install.sh.asc", folder.key.sign_detached(script))
+
+
+def _stage_manual(folder: Folder, manual: Path, version: str) -> None:
+    series = version.rpartition(".")[0]
+    for file in manual.rglob("*"):
+        if file.is_file():
+            folder.stage(f"manual/{series}/{file.relative_to(manual)}", file)
+
+
+def _build_manual() -> Path:
+    if subprocess.run(["just", "manual"], cwd=ROOT, check=False).returncode != 0:
+        raise PublishError("just manual failed; its messages are above")
+    return ROOT / "target/manual/site"
 
 
 def _build_packages(args: argparse.Namespace, key: Key) -> Path:
@@ -105,6 +125,8 @@ def _publish(args: argparse.Namespace) -> None:
     if args.only_catalogue:
         _publish_catalogue(args.out, key, files)
         return
+    # Packages that were built elsewhere may be of another version than this tree's manual.
+    manual = args.manual or (None if args.packages else _build_manual())
     packages = release.read_packages(args.packages or _build_packages(args, key))
     with Folder.open(args.out, key) as folder:
         url = args.url or _previous_url(folder)
@@ -114,6 +136,8 @@ def _publish(args: argparse.Namespace) -> None:
         renewed = catalogue.stage(folder, files)
         _stage_key(folder)
         _stage_installer(folder, url)
+        if manual:
+            _stage_manual(folder, manual, packages[0].version)
         folder.commit()
     line = f"{url}/install.sh | sudo sh" if url else "URL/install.sh | sudo sh -s -- --url URL"
     print(f"release      {packages[0].version}")

@@ -122,6 +122,18 @@ class Publish(unittest.TestCase):
             if path.startswith("releases/") or path.endswith((".rpm", "install.sh")):
                 self.assertEqual(before[path], after[path], path)
 
+    def test_each_minor_release_has_its_own_manual(self) -> None:
+        manual, first = self.dir / "site", self.packages("7.1.0")
+        (manual / "docs").mkdir(parents=True)
+        self.assertIn("has no index.html", self.run_with(self.arguments(first, "--manual", str(manual)), status=2))
+        for text, packages in [("old", first), ("other", self.packages("7.2.0")), ("mended", first)]:
+            for page in ("index.html", "docs/install.html"):
+                (manual / page).write_text(text)
+            self.publish(packages, "--manual", str(manual))
+        self.assertEqual(contents(self.out / "manual/7.1"), contents(manual))
+        self.assertEqual((self.out / "manual/7.2/docs/install.html").read_text(), "other")
+        self.assert_whole("7.1.0", "7.2.0")
+
     def test_a_published_version_never_gets_other_content(self) -> None:
         self.publish(self.packages("7.1.0"))
         self.refuses("published already, with other content", self.packages("7.1.0", "false"))
