@@ -30,6 +30,7 @@
 //! | `updates/` | updates of the system: reads what apt, dnf and zypper print, and judges what is left |
 //! | `catalogue.rs` | releases of Kubernetes, what belongs to each, and where its files are |
 //! | `bundle.rs` | the bundle format: manifest, assembly, verification |
+//! | `yaml.rs` | the reader of the YAML that people and charts write |
 //! | `hash.rs` | SHA-256 for large files |
 //! | `agent.rs` | bundles of the agent itself: its two programs, the oldest versions that may be installed |
 //! | `content.rs` | what the rehearsal's bundle holds |
@@ -66,6 +67,7 @@ mod rehearsal;
 mod step;
 pub mod successors;
 pub mod updates;
+pub mod yaml;
 
 pub use content::build_rehearsal_bundle;
 pub use path::{PathError, RelPath};

@@ -1,6 +1,7 @@
 //! Checks a file for `qb apply` that came in a request. Only the fields that are listed here pass, so a new field of the
 //! format cannot make the server read its own files or variables.
 
+use qb_drivers::yaml::{self, Dialect};
 use qb_portal::Answer;
 use qb_portal::view::Problem;
 use serde_json::Value;
@@ -102,9 +103,8 @@ fn check_value(rule: Rule, value: &Value, path: &str) -> Answer<()> {
 /// It is not YAML, or has a field that is not allowed. The error quotes no value.
 pub(super) fn check(text: &str) -> Answer<()> {
     let unreadable = |why: String| Problem::malformed("The body", why, "send the YAML file of qb apply");
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
-        unreadable(format!("line {} is not valid YAML", error.location().map_or(1, |at| at.line())))
-    })?;
+    let documents: Vec<Value> = yaml::documents(text, Dialect::Own)
+        .map_err(|error| unreadable(format!("line {} is not valid YAML", yaml::line(&error))))?;
     if documents.iter().any(|document| !document.is_object() && !document.is_null())
         || documents.iter().all(Value::is_null)
     {

@@ -78,9 +78,7 @@ impl Names {
 
 /// The documents of a text, read as Kubernetes reads them, by YAML 1.1: `0400` is a number to the base 8, `yes` is true.
 fn documents(text: &str) -> Result<Vec<Value>, String> {
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
-    let all: Result<Vec<Value>, _> =
-        serde_saphyr::from_multiple_with_options(text.trim_start_matches('\u{feff}'), options);
+    let all: Result<Vec<Value>, _> = crate::yaml::documents(text, crate::yaml::Dialect::Kubernetes);
     Ok(all.map_err(|e| e.without_snippet().to_string())?.into_iter().filter(|one| !one.is_null()).collect())
 }
 

@@ -1,11 +1,13 @@
 //! Parses a manifest as kubectl does, so that a file that is not a manifest, or holds a Secret, is never signed.
 
+use qb_model::action::AddonSecrets;
+use qb_model::strict::is_plain_text;
 use serde_json::Value;
-use serde_saphyr::options::DuplicateKeyPolicy;
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::Object;
 use super::secrets::SecretError;
+use crate::yaml::{self, Dialect};
 
 /// What only an unrendered chart of Helm has between `{{` and `}}`.
 const HELM_WORDS: [&str; 4] = [".Values.", ".Release.", ".Chart.", "include \""];
@@ -97,18 +99,9 @@ fn json_documents(text: &str) -> Option<Vec<(usize, Value)>> {
 }
 
 /// The documents of a text, each with its first line.
-fn documents(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Vec<(usize, Value)>, ManifestError> {
+fn documents(text: &str, dialect: Dialect) -> Result<Vec<(usize, Value)>, ManifestError> {
     let number = |line: u64| usize::try_from(line).unwrap_or(usize::MAX).max(1);
-    // The defaults suit a text of a few MiB. Aliases cannot expand beyond these either.
-    let scale = 1 + (text.len() >> 20);
-    let budget = serde_saphyr::budget! {
-        max_events: scale * 1_000_000,
-        max_nodes: scale * 250_000,
-        max_documents: scale * 10_000,
-    };
-    let options =
-        serde_saphyr::options! { legacy_octal_numbers: true, duplicate_keys: duplicate_keys, budget: budget };
-    let parsed: Result<Vec<Spanned<Value>>, _> = serde_saphyr::from_multiple_with_options(text, options);
+    let parsed: Result<Vec<Spanned<Value>>, _> = yaml::documents(text, dialect);
     let error = match parsed {
         Ok(all) => {
             return Ok(all.into_iter().map(|one| (number(one.referenced.line()), one.value)).collect());
@@ -119,13 +112,14 @@ fn documents(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Vec<(usiz
     if let Some(all) = json_documents(text).filter(|all| all.len() > 1) {
         return Ok(all);
     }
-    let line = error.location().map_or(1, |at| number(at.line()));
+    let line = yaml::line(&error);
     // A parser may notice a placeholder only in the line after it.
     let mut near = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
     Err(match near.find(|(_, text)| text.contains("{{")) {
         Some((at, _)) => ManifestError { line: at + 1, problem: Problem::Template },
         None => {
-            let why = error.without_snippet().render_with_formatter(&UserMessageFormatter);
+            let parsers = || error.without_snippet().render_with_formatter(&UserMessageFormatter);
+            let why = yaml::excess(&error).map_or_else(parsers, str::to_owned);
             ManifestError { line, problem: Problem::Syntax(why) }
         }
     })
@@ -134,13 +128,10 @@ fn documents(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Vec<(usiz
 /// The objects of a text, with lists replaced by their items. Of a repeated key the last value counts, as for kubectl:
 /// charts often repeat a label.
 pub(super) fn flattened(text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
-    flattened_with(text, DuplicateKeyPolicy::LastWins)
+    flattened_with(text, Dialect::Kubernetes)
 }
 
-fn flattened_with(
-    text: &str,
-    duplicate_keys: DuplicateKeyPolicy,
-) -> Result<Vec<(usize, Value)>, ManifestError> {
+fn flattened_with(text: &str, dialect: Dialect) -> Result<Vec<(usize, Value)>, ManifestError> {
     fn add(line: usize, mut value: Value, all: &mut Vec<(usize, Value)>) {
         let kind = value["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
         let api_version = value["apiVersion"].clone();
@@ -158,7 +149,7 @@ fn flattened_with(
         }
     }
     let mut all = Vec::new();
-    for (line, value) in documents(text, duplicate_keys)? {
+    for (line, value) in documents(text, dialect)? {
         add(line, value, &mut all);
     }
     Ok(all)
@@ -219,6 +210,17 @@ pub fn objects(text: &str) -> Option<Vec<Object>> {
     flattened(text).ok()?.iter().map(|(_, value)| Object::of(value).ok()).collect()
 }
 
+/// The lines of a manifest as an order can carry them. An order has no tabs or invisible characters, so a manifest with
+/// any is written as JSON, where they are escaped. Lines that cannot be parsed stay, for [`check`] to explain.
+pub fn signable(lines: &[String]) -> Vec<String> {
+    let (own, _) = AddonSecrets::split(lines);
+    let text = (!own.iter().all(|line| is_plain_text(line))).then(|| own.join("\n") + "\n");
+    let Some(all) = text.filter(|text| check(text).is_ok()).and_then(|text| flattened(&text).ok()) else {
+        return lines.to_vec();
+    };
+    [&yaml::to_lines(all.iter().map(|(_, value)| value)), &lines[own.len()..]].concat()
+}
+
 /// Checks that a text is a manifest that may be signed. Only a cluster can check kinds and their fields.
 ///
 /// # Errors
@@ -252,7 +254,7 @@ fn identify(line: usize, value: &Value) -> Result<Object, ManifestError> {
 
 /// Checks the first objects of a text, each with its line.
 pub(super) fn check_objects(text: &str, all: &[(usize, Value)]) -> Result<(), ManifestError> {
-    let by_first_keys = flattened_with(text, DuplicateKeyPolicy::FirstWins)?;
+    let by_first_keys = flattened_with(text, Dialect::FirstKeys)?;
     for (at, (line, value)) in all.iter().enumerate() {
         let fail = |problem| ManifestError { line: *line, problem };
         let object = identify(*line, value)?;
@@ -279,6 +281,17 @@ mod tests {
     #[track_caller]
     fn refused(text: &str, line: usize, problem: Problem) {
         assert_eq!(check(text), Err(ManifestError { line, problem }), "{text}");
+    }
+
+    #[test]
+    fn a_tab_stays_in_its_value_and_leaves_the_lines() {
+        let lines = |text: &str| Vec::from_iter(text.lines().map(str::to_owned));
+        let signed = signable(&lines(&format!("{MAP}data:\n  conf: |\n    a {{\n    \tb;\n")));
+        assert_eq!(qb_model::validate::manifest(&signed), Ok(()));
+        assert_eq!(flattened(&signed.join("\n")).unwrap()[0].1["data"]["conf"], "a {\n\tb;\n");
+        for kept in [format!("# a comment\n{MAP}"), format!("{MAP}\tdata: a")] {
+            assert_eq!(signable(&lines(&kept)), lines(&kept));
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Login, read_host, read_mirror};
+use crate::yaml::{self, Dialect};
 
 /// Patterns of `rewrite` whose first group is the whole name.
 const WHOLE_NAME: [&str; 9] =
@@ -96,9 +97,13 @@ pub fn read(text: &str, only: &[String]) -> Result<Imported, String> {
             |e: serde_json::Error| format!("line {}, column {} is not valid JSON", e.line(), e.column());
         reader.docker(&serde_json::from_str(text).map_err(wrong)?)?;
     } else {
-        reader.k3s(
-            serde_yaml_ng::from_str::<Option<K3s>>(text).map_err(|e| yaml_error(&e))?.unwrap_or_default(),
-        )?;
+        let mut documents = yaml::documents::<K3s>(text, Dialect::Kubernetes).map_err(|e| yaml_error(&e))?;
+        if documents.len() > 1 {
+            return Err(
+                "it has several documents, of which k3s reads only the first; remove the others".to_owned()
+            );
+        }
+        reader.k3s(documents.pop().unwrap_or_default())?;
     }
     if let Some(missing) = only.iter().find(|host| !reader.found.entries.contains_key(*host)) {
         return Err(format!("it sets nothing for {missing}; leave that host out"));
@@ -112,16 +117,16 @@ pub fn read(text: &str, only: &[String]) -> Result<Imported, String> {
 }
 
 /// The parser's own message may quote a password, so only the place and the name of a field are taken from it.
-fn yaml_error(error: &serde_yaml_ng::Error) -> String {
-    let (text, line) = (error.to_string(), error.location().map_or(1, |at| at.line()));
-    let field = text.split_once("unknown field `").and_then(|(_, rest)| rest.split_once('`'));
-    match field
-        .filter(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-".contains(&byte)))
-    {
-        Some((name, _)) => {
-            format!("line {line} has the key `{name}`, which k3s does not know there; correct it")
+fn yaml_error(error: &yaml::Error) -> String {
+    let line = yaml::line(error);
+    match (error.original_error(), yaml::excess(error)) {
+        (_, Some(why)) => format!("{why} at line {line}; check what wrote the file"),
+        (yaml::Error::SerdeUnknownField { field, .. }, _)
+            if field.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-".contains(&byte)) =>
+        {
+            format!("line {line} has the key `{field}`, which k3s does not know there; correct it")
         }
-        None => format!("line {line} is not as in a registries.yaml; check its indentation and its quotes"),
+        _ => format!("line {line} is not as in a registries.yaml; check its indentation and its quotes"),
     }
 }
 
@@ -296,5 +301,28 @@ impl Reader<'_> {
             self.found.notes.push("`HttpHeaders` is for docker's daemon: it is left out.".to_owned());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn yaml_1_1_is_read_as_k3s_reads_it() {
+        let text = "mirrors:\n  docker.io: &m\n    endpoint: [https://m.example]\n  quay.example:\n    <<: *m\n\
+                    configs:\n  m.example:\n    tls: {insecure_skip_verify: yes}\n    auth: {username: no, password: 0123}\n";
+        let entries = read(text, &[]).unwrap().entries;
+        assert!(entries["quay.example"].mirrors.is_some() && entries["quay.example"] == entries["docker.io"]);
+        assert_eq!(entries["m.example"].tls.as_ref().unwrap().insecure_skip_verify, Some(true));
+        let login = entries["m.example"].login.as_ref().unwrap();
+        assert_eq!((login.user.as_str(), login.password.as_str()), ("no", "0123"));
+    }
+
+    #[test]
+    fn aliases_cannot_take_all_memory() {
+        let list = format!("[&a {}{}]", "x".repeat(300_000), ", *a".repeat(20_000));
+        let why = read(&format!("mirrors:\n  a.example:\n    endpoint: {list}"), &[]).unwrap_err();
+        assert!(why.contains("too large with its aliases expanded"), "{why:.200}");
     }
 }

@@ -157,6 +157,9 @@ pub(super) struct AddonSpec {
     /// The manifest itself.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub manifest: String,
+    /// For a plan: the values of the manifest that a template has filled in, one line each.
+    #[serde(skip)]
+    pub filled: Vec<String>,
     /// Its version in the catalogue. Without one, the cluster keeps what it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -213,11 +216,25 @@ pub(super) struct AddonSpec {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct PolicySpec {
     /// How many owners must sign what only owners may order.
+    #[serde(deserialize_with = "number::<_, _, 255>")]
     pub owners_needed: Option<u8>,
     /// Further actions that need as many.
     pub cosigned: Option<Vec<String>>,
     /// The actions that a browser's key may sign.
     pub browser_actions: Option<Vec<String>>,
+}
+
+/// Reads a number of at most `MAX`, with or without quotes: programs that write YAML often add them.
+pub(super) fn number<'de, D: serde::Deserializer<'de>, T: std::str::FromStr, const MAX: u16>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    let read = |value: serde_json::Value| {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        text.trim()
+            .parse()
+            .map_err(|_| serde::de::Error::custom(format!("expected a number from 0 to {MAX}")))
+    };
+    Option::deserialize(from)?.map(read).transpose()
 }
 
 /// The JSON Schema of such a file, for editors.

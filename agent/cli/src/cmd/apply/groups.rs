@@ -27,7 +27,10 @@ pub(super) struct GroupSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
     /// Where the groups of a node disagree, the highest priority wins, and then the first name.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "super::file::number::<_, _, 65535>"
+    )]
     pub priority: Option<u16>,
     /// Labels of the nodes in Kubernetes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_saphyr::{Error, MessageFormatter as _, UserMessageFormatter};
+use qb_drivers::yaml::{self, Dialect, Error};
 
 use super::file::{AddonSpec, SiteFile};
 use super::origins::Origins;
@@ -40,15 +40,14 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, CliError> {
 
 /// Parses the documents of a file. A section with nothing below it, as when its entries are commented out, is empty.
 pub(super) fn documents<T: serde::de::DeserializeOwned>(text: &str) -> Result<Vec<T>, Error> {
-    serde_saphyr::from_multiple_with_options(text, serde_saphyr::options! { null_as_string: true })
+    yaml::documents(text, Dialect::Own)
 }
 
 /// Describes a parser error without the parser's option names and Rust types.
 fn yaml_error(path: &Path, error: &Error) -> CliError {
     let text = match error.original_error() {
         Error::DuplicateMappingKey { key: Some(key), .. } => format!("key `{key}` appears twice"),
-        Error::InvalidScalar { ty: "u8", .. } => "expected a number from 0 to 255".to_owned(),
-        other => UserMessageFormatter.format_message(other).into_owned(),
+        _ => yaml::describe(error),
     };
     let line = error.location().map(|at| format!(" line {}", at.line())).unwrap_or_default();
     invalid(&format!("{}{line}: {text}", path.display()))

@@ -1,5 +1,6 @@
 //! Compares a cluster with its options, groups and add-ons.
 
+use qb_drivers::addons::manifest::signable;
 use qb_drivers::options;
 use qb_model::action::Action;
 use qb_model::basics::driver::{KUBEADM, capabilities};
@@ -265,13 +266,16 @@ impl Comparison<'_> {
 
     fn manifest(&mut self, cluster: &Name, addon: Name, spec: &AddonSpec, now: Option<&Addon>) {
         // It was checked when its file was read.
-        let manifest = Vec::from_iter(spec.manifest.lines().map(str::to_owned));
+        let manifest = signable(&Vec::from_iter(spec.manifest.lines().map(str::to_owned)));
         if now.is_some_and(|now| now.has_lines(&manifest)) {
             return;
         }
         let old = Values::from_iter(now.map(|now| ("manifest".to_owned(), now.digest.clone())));
         let new = Changes::from([("manifest".to_owned(), Some(manifest_digest(&manifest)))]);
-        let difference = differing(&format!("cluster {cluster} add-on {addon}"), &old, new);
+        let mut difference = differing(&format!("cluster {cluster} add-on {addon}"), &old, new);
+        if let Some(line) = difference.1.last_mut() {
+            line.extend(spec.filled.iter().map(|value| format!("\n    {value}")));
+        }
         self.push(
             Request::Do(Action::ClusterAddonSet { cluster: cluster.clone(), addon, manifest }),
             difference,

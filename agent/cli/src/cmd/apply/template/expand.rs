@@ -6,11 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::manifest::{self, replace};
 use super::table::{Row, column_name, is_formula_error};
 use crate::cmd::apply::file::{ClusterSpec, SiteFile};
 
 /// The columns that have an effect without a placeholder.
 pub(super) const OWN_COLUMNS: [&str; 5] = ["site", "name", "labels", "machines", "addresses"];
+/// The number of keys in `clusters.NAME.addons.NAME.manifest`.
+const MANIFEST_DEPTH: usize = 5;
 
 /// The items of a cell that holds a list.
 fn items(cell: &str) -> Vec<String> {
@@ -59,43 +62,25 @@ impl Placeholders<'_> {
         }
     }
 
-    /// In a manifest only known names are replaced, since Kubernetes and shells use the same syntax.
-    fn text(&mut self, mut rest: &str, is_manifest: bool) -> Result<String, String> {
-        let mut out = String::new();
-        while let Some((before, after)) = rest.split_once("$(") {
-            out += before;
-            let found =
-                after.split_once(')').filter(|(name, _)| !is_manifest || self.values.contains_key(*name));
-            rest = after;
-            match found {
-                None => out += "$(",
-                Some(_) if before.ends_with('$') => out += "(",
-                Some((name, tail)) => {
-                    let value = self.value(&column_name(name))?;
-                    if is_manifest && value.contains(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']) {
-                        return Err(format!("`{name}` has a line break, which would change the manifest"));
-                    }
-                    out += value;
-                    rest = tail;
-                }
-            }
-        }
-        Ok(out + rest)
+    fn text(&mut self, text: &str) -> Result<String, String> {
+        replace(text, |_| true, |name| Ok(self.value(&column_name(name))?.to_owned()))
     }
 
-    /// A field that becomes empty is left out, and an item of a list can become several.
-    fn fill(&mut self, tree: Value, field: &str) -> Result<Value, String> {
+    /// A field that becomes empty is left out, and an item of a list can become several. `depth` counts the keys above `tree`.
+    fn fill(&mut self, tree: Value, field: &str, depth: usize) -> Result<Value, String> {
         Ok(match tree {
-            Value::String(text) => self.text(&text, field == "manifest")?.into(),
+            // Manifests are documents of their own.
+            Value::String(text) if (field, depth) == ("manifest", MANIFEST_DEPTH) => text.into(),
+            Value::String(text) => self.text(&text)?.into(),
             Value::Array(list) => {
-                let texts = list.iter().filter_map(Value::as_str).map(|text| self.text(text, false));
+                let texts = list.iter().filter_map(Value::as_str).map(|text| self.text(text));
                 items(&texts.collect::<Result<Vec<_>, _>>()?.join(" ")).into()
             }
             Value::Object(fields) => {
                 let mut filled = Map::new();
                 for (name, value) in fields {
                     let was_empty = value == "";
-                    let (name, value) = (self.text(&name, false)?, self.fill(value, &name)?);
+                    let (name, value) = (self.text(&name)?, self.fill(value, &name, depth + 1)?);
                     if !name.is_empty() && (was_empty || value != "") {
                         merge(filled.entry(name).or_insert(Value::Null), value);
                     }
@@ -160,17 +145,23 @@ pub(super) fn expand(
     let mut placeholders = Placeholders { values, used };
     let machines = if own.machines.is_empty() { &template.machines } else { &own.machines };
     if !machines.is_empty() {
-        let machines = placeholders.text(&machines.join(" "), false)?;
+        let machines = placeholders.text(&machines.join(" "))?;
         placeholders.values.insert("machines".to_owned(), Some(machines));
     }
     let mut origins = template.origins.clone();
     origins.extend(own.origins.clone());
     let (mut all, own) = (tree(template), tree(own));
     remove_overridden(&mut all, &own);
-    let mut all = placeholders.fill(all, "")?;
-    merge(&mut all, placeholders.fill(own, "")?);
+    let mut all = placeholders.fill(all, "", 0)?;
+    merge(&mut all, placeholders.fill(own, "", 0)?);
     let mut site: SiteFile = serde_json::from_value(all).map_err(|e| e.to_string())?;
     site.origins = origins;
+    let known = BTreeSet::from_iter(placeholders.values.keys().cloned());
+    for (name, addon) in site.clusters.values_mut().flat_map(|cluster| &mut cluster.addons) {
+        let value = |name: &str| Ok(placeholders.value(name)?.to_owned());
+        (addon.manifest, addon.filled) = manifest::fill(&addon.manifest, &known, value)
+            .map_err(|why| format!("in add-on {name}, {why}"))?;
+    }
     site.clusters.values_mut().for_each(ClusterSpec::add_pod_network);
     complete_machines(&mut site)?;
     Ok(site)

@@ -2,13 +2,14 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `read` `table` `expand` | from files and rows to the description of each site |
+//! | `read` `table` `expand` `manifest` | from files and rows to the description of each site |
 //! | `survey` `open_orders` | what the fleet knows of each site |
 //! | `plan` `settings` | from description and report to steps |
 //! | `boxes` | the files that the machines of a new site are shipped with |
 
 mod boxes;
 mod expand;
+mod manifest;
 mod open_orders;
 mod plan;
 mod read;

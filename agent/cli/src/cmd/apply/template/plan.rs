@@ -21,7 +21,7 @@ use crate::args::values;
 use crate::cmd::apply::compare::{Change, Work, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::fleet::plan_error;
-use crate::cmd::cluster::addon::manifest_lines;
+use crate::cmd::cluster::addon::signable_lines;
 use crate::error::{CliError, Exit};
 
 /// What the plans of all sites choose from.
@@ -140,7 +140,7 @@ fn check(wanted: &mut SiteFile) -> Result<(), CliError> {
             }
             if !own.manifest.is_empty() {
                 own.manifest =
-                    manifest_lines(&own.manifest, &format!("add-on {addon}")).map_err(at)?.join("\n") + "\n";
+                    signable_lines(&own.manifest, &format!("add-on {addon}")).map_err(at)?.join("\n") + "\n";
             }
         }
     }

@@ -53,7 +53,9 @@ fn cell(raw: &str) -> String {
     // After `, ` the reader takes quotes for a part of the value.
     let padded =
         text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|_| raw.starts_with(' '));
-    let marked = text.strip_prefix('\'').filter(|rest| !rest.contains('\''));
+    // Before a letter it is an apostrophe, as in 's-Hertogenbosch.
+    let marked =
+        text.strip_prefix('\'').filter(|rest| !rest.contains('\'') && !rest.starts_with(char::is_alphabetic));
     formula.or(padded).or(marked).unwrap_or(text).to_owned()
 }
 
@@ -146,7 +148,7 @@ mod tests {
     fn tables_are_read_as_spreadsheets_save_them() {
         let wide = "\u{feff}name\tshop town\r\nsete\tSète\r\n".encode_utf16().flat_map(u16::to_le_bytes);
         let wide = Vec::from_iter(wide);
-        let rows: [(&[u8], &str); 15] = [
+        let rows: [(&[u8], &str); 16] = [
             (b"name,shop-town\nlyon,\"a, b\"\nnice", "2 lyon=a, b|3 nice="),
             (b"\xef\xbb\xbfName;Shop_Town;;\r\n\r\nLyon;a,b,c;;\r\n;;;\r\n", "3 lyon=a,b,c"),
             (b"sep=;\rOur shops, 2026\r;site;shop town\r; lyon\xc2\xa0;=\"007\"\r", "4 lyon=007"),
@@ -155,6 +157,7 @@ mod tests {
             (b"name, shop town\nlyon, \"a\"\n# closed,b\nname, shop town\nnice,'1", "2 lyon=a|5 nice=1"),
             (b"no,name,site,shop town\n#12,Big Shop,lyon,a", "2 lyon=a"),
             (b"name,shop town\nlyon,\"a\r\nb\"\nnice,c", "2 lyon=a\nb|4 nice=c"),
+            (b"name,shop town\nlyon,'s-Hertogenbosch\nnice,'+33", "2 lyon='s-Hertogenbosch|3 nice=+33"),
             (b"name,shop town\n#REF!,a", "2 #ref!=a"),
             (b"name,shop town\nlyon,\"a\nnice,b\n", "line 2 opens a quote that is never closed"),
             (

@@ -102,6 +102,25 @@ fn values_fill_the_template_and_never_change_its_structure() {
 }
 
 #[test]
+fn the_plan_shows_what_a_cell_becomes_in_a_manifest() {
+    let manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: till}, data: {text: $(text)}}";
+    let template = yaml(&format!("clusters: {{shop: {{addons: {{info: {{manifest: '{manifest}'}}}}}}}}"));
+    let row = table::parse("Site,Text\nnice,Store #12").unwrap().remove(0);
+    let wanted = expand(&template, &file_of(row).unwrap(), &mut Default::default()).unwrap();
+    let changes = plan(&site(&wanted, Some(&report())), &software()).unwrap().changes;
+    assert!(changes[0].ends_with("\n    ConfigMap till data.text: \"Store #12\""), "{changes:?}");
+}
+
+#[test]
+fn a_number_may_have_quotes() {
+    let file = yaml("{policy: {owners_needed: '2'}, clusters: {c: {groups: {g: {priority: \"300\"}}}}}");
+    assert_eq!(
+        (file.policy.unwrap().owners_needed, file.clusters["c"].groups["g"].priority),
+        (Some(2), Some(300))
+    );
+}
+
+#[test]
 fn the_example_gives_a_new_site_everything_in_order() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples/shops");
     let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();

@@ -139,6 +139,15 @@ pub fn manifest_lines(text: &str, source: &str) -> Result<Vec<String>, CliError>
     Ok(lines)
 }
 
+/// As [`manifest_lines`], but a tab or an invisible character in a value is escaped.
+///
+/// # Errors
+/// See there.
+pub(in crate::cmd) fn signable_lines(text: &str, source: &str) -> Result<Vec<String>, CliError> {
+    let lines = manifest::signable(&Vec::from_iter(text.lines().map(str::to_owned)));
+    manifest_lines(&(lines.join("\n") + "\n"), source)
+}
+
 /// `qb cluster addon`.
 ///
 /// # Errors

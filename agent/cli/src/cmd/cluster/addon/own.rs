@@ -1,11 +1,10 @@
 //! A manifest of one's own. Its Secrets are taken out and sealed.
 
 use qb_drivers::addon_sets::Choice;
-use qb_drivers::addons::manifest::Problem;
+use qb_drivers::addons::manifest::{Problem, signable};
 use qb_drivers::addons::secrets::{self, Split};
 use qb_model::action::{AddonSecrets, ClusterSecret, SecretScope};
 use qb_model::limits::{ADDON_BYTES, ADDON_LINES};
-use qb_model::strict::is_plain_text;
 use qb_model::{Digest, Name};
 use serde_json::Value;
 
@@ -53,16 +52,7 @@ impl OwnManifest {
             return Err(CliError::usage(format!("{source} has both sealed Secrets and others."))
                 .remedy("replace the document of kind SealedSecrets with the Secrets that it names"));
         }
-        if !secrets.is_empty()
-            && let Some(at) = lines.iter().position(|line| !is_plain_text(line) && plain.contains(line))
-        {
-            return Err(CliError::usage(format!(
-                "{source}, line {}: there is a tab or another control character.",
-                at + 1
-            ))
-            .remedy("write spaces"));
-        }
-        Ok(Self { source: source.to_owned(), plain, secrets, sealed })
+        Ok(Self { source: source.to_owned(), plain: signable(&plain), secrets, sealed })
     }
 
     /// Whether it has Secrets that are not sealed yet.
@@ -92,7 +82,7 @@ impl OwnManifest {
     /// Checks that an order can carry it.
     ///
     /// # Errors
-    /// It is empty or too large, or has control characters.
+    /// It is empty or too large.
     pub(in crate::cmd) fn check_fits(&self) -> Result<(), CliError> {
         if !self.has_secrets() && self.sealed.is_none() {
             return manifest_lines(&(self.plain.join("\n") + "\n"), &self.source).map(drop);

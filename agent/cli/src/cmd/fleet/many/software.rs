@@ -16,8 +16,8 @@ use qb_model::{Name, PublicKey, SiteId};
 use crate::cmd::agent;
 use crate::cmd::bundle::fleet::{FleetBundle, resolve, stored};
 use crate::cmd::cluster::addon::application::{self, manifests};
-use crate::cmd::cluster::addon::manifest_lines;
 use crate::cmd::cluster::addon::set::AddonSetArgs;
+use crate::cmd::cluster::addon::signable_lines;
 use crate::cmd::fleet::addon_secrets::SiteSecrets;
 use crate::cmd::fleet::sign::member_report;
 use crate::error::{CliError, sentence};
@@ -133,7 +133,7 @@ pub(super) async fn set_application(
     if let Some((own, file)) = application::small_manifest(args, &files)?.zip(files.first()) {
         let (cluster, addon) = (args.cluster.clone(), args.addon.clone());
         if !own.has_secrets() {
-            let manifest = manifest_lines(&file.text, &file.source)?;
+            let manifest = signable_lines(&file.text, &file.source)?;
             return Ok((
                 vec![Step::Do(Action::ClusterAddonSet { cluster, addon, manifest })],
                 BTreeMap::new(),

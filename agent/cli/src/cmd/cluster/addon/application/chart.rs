@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
+use qb_drivers::yaml::{self, Dialect};
 use qb_model::{Name, Version};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -208,8 +209,10 @@ impl Chart {
             let text = || files::decode(&bytes).unwrap_or_default();
             self.uses_lookup |= path.contains("/templates/") && calls_lookup(&text());
             if path.split_once('/').is_some_and(|(_, name)| name == "Chart.yaml") {
-                self.metadata = serde_saphyr::from_str(&text())
-                    .map_err(|_| io::Error::other("its Chart.yaml has no name or no version"))?;
+                self.metadata = yaml::documents(&text(), Dialect::Kubernetes)
+                    .ok()
+                    .and_then(|all| all.into_iter().next())
+                    .ok_or_else(|| io::Error::other("its Chart.yaml has no name or no version"))?;
             }
             self.files.insert(path, Sha256::digest(&bytes).into());
         }

@@ -1,8 +1,7 @@
 //! The values of a chart. They are merged here and given to Helm on stdin, so secrets reach no file and no argument.
 
+use qb_drivers::yaml::{self, Dialect};
 use serde_json::{Map, Value};
-use serde_saphyr::UserMessageFormatter;
-use serde_saphyr::options::DuplicateKeyPolicy;
 
 use crate::error::CliError;
 use crate::local::files;
@@ -108,11 +107,9 @@ impl Values {
     }
 
     fn add(&mut self, text: &str) -> Result<(), String> {
-        let options = serde_saphyr::options! { legacy_octal_numbers: true, duplicate_keys: DuplicateKeyPolicy::LastWins };
-        let documents: Vec<serde_saphyr::Spanned<Value>> =
-            serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
-                let why = error.without_snippet().render_with_formatter(&UserMessageFormatter);
-                format!("line {}: this is not valid YAML: {why}", error.location().map_or(1, |at| at.line()))
+        let documents: Vec<serde_saphyr::Spanned<Value>> = yaml::documents(text, Dialect::Kubernetes)
+            .map_err(|error| {
+                format!("line {}: this is not valid YAML: {}", yaml::line(&error), yaml::describe(&error))
             })?;
         for document in documents {
             match document.value {
