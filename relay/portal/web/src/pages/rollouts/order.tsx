@@ -1,13 +1,13 @@
 // One order of a fleet: why it stands, its controls, its waves and its sites.
 
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import { durationText } from '../../dialogs/times.ts';
 import type { Rollout } from '../../signed/fleet/entry.ts';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
 import { pairs } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
-import { append, pageSigner } from '../../state/fleet/entries.ts';
+import { control, pageSigner } from '../../state/fleet/entries.ts';
 import { countsOf, isOpen, type Progress, type SiteProgress } from '../../state/fleet/progress.ts';
 import { age, plural, thousands } from '../../state/format.ts';
 import { type Control, useTask } from '../../state/tasks.ts';
@@ -49,10 +49,12 @@ function TerminalControls(order: Controlled) {
 }
 
 function PasskeyControls(order: Controlled) {
-  const work = useWork();
+  const [work, { log }] = [useWork(), order.fleet.snapshot];
+  // The log grows in place, so its head is noted with the state of the order that is shown.
+  const seen = useMemo(() => log.digests.length - 1, [order.logged]);
   const button: Button = (verb, look, text) => {
     const body = Object.fromEntries(Object.entries(verb).map(([name, rest]) => [name, { order: order.logged.seq, ...rest }]));
-    return <button type="button" class={`btn ${look}`} disabled={work.isBusy} onClick={() => work.start(() => append(order.fleet.snapshot.log.id, body))}>{text}</button>;
+    return <button type="button" class={`btn ${look}`} disabled={work.isBusy} onClick={() => work.start(() => control(log.id, body, seen))}>{text}</button>;
   };
   return <><Controls {...order} button={button} /><Failure work={work} /></>;
 }

@@ -4,11 +4,12 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { go } from '../../state/app.ts';
 import type { Draft, FleetBundle, RolloutRequest } from '../../state/fleet/draft.ts';
-import { append } from '../../state/fleet/entries.ts';
+import { append, mayTakeEffect } from '../../state/fleet/entries.ts';
 import { type PagePlan, planRollout } from '../../state/fleet/plan.ts';
 import type { SiteSummary } from '../../state/fleet/summary.ts';
 import { plural } from '../../state/format.ts';
 import { type Printed, useQuery, useTask } from '../../state/tasks.ts';
+import { Cmd } from '../../ui/parts.tsx';
 import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
 import { Failure, useWork } from '../trusted/parts.tsx';
 import { type Fleet, ordersPath } from './parts.tsx';
@@ -35,10 +36,11 @@ interface Plan extends Pick<PagePlan, 'sentence' | 'waves'> {
   body: { order: { parts: string } };
 }
 
-const PlanView = ({ sentence, warnings, waves, signers = 1 }: Pick<PagePlan, 'sentence' | 'waves' | 'warnings'> & { signers?: number }) => (
+const PlanView = ({ sentence, warnings, waves, remedies = [], signers = 1 }: Pick<PagePlan, 'sentence' | 'waves' | 'warnings'> & { remedies?: PagePlan['remedies']; signers?: number }) => (
   <>
     <p class="strong fld any">{sentence}</p>
     {warnings.map((warning) => <p key={warning} class="why act any">{warning}</p>)}
+    {remedies.map(({ why, command }) => <div key={command} class="fld"><p class="why act any">{why}</p><Cmd on="your computer">{command}</Cmd></div>)}
     {waves.map((names, at) => (
       <details key={names[0]} class="fld" open={names.length <= UNFOLDED}>
         <summary>Wave {at + 1}: {plural(names.length, 'site')}</summary>
@@ -102,7 +104,14 @@ export function PasskeyPlan({ fleet, draft, rollout, selected, bundle }: Planned
     setMade(null);
     if (typeof rollout !== 'string') setMade([draft, planRollout(log, selected, rollout, 'system' in rollout.change || 'option' in rollout.change ? undefined : bundle)]);
   });
-  const start = ({ body, parts }: PagePlan): void => work.start(async () => go(ordersPath(log, await append(log.id, body, parts)), true));
+  const start = ({ body, parts }: PagePlan): void => work.start(async () => {
+    try {
+      go(ordersPath(log, await append(log.id, body, parts)), true);
+    } catch (error) {
+      if (mayTakeEffect(error)) setMade(null);
+      throw error;
+    }
+  });
   return (
     <div class="cb">
       {plan ? <PlanView {...plan} /> : <NoPlan rollout={rollout} />}

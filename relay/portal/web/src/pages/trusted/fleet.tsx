@@ -1,4 +1,4 @@
-// The tab Manage of a fleet that trusts its portal, for an owner's passkey: adding sites, and the way to a lock.
+// The tab Manage of a fleet that trusts its portal, for an owner's passkey: adding sites, and the ways to a lock and to a repair.
 
 import { useMemo, useState } from 'preact/hooks';
 import type { LoginChallenge } from '../../api/schema.ts';
@@ -8,6 +8,7 @@ import type { FleetLog } from '../../signed/fleet/log.ts';
 import { keyWords } from '../../signed/keytext.ts';
 import { Resource, sites, useLive } from '../../state/data.ts';
 import { addSite, append } from '../../state/fleet/entries.ts';
+import { withFleet } from '../../state/fleet/summary.ts';
 import { Card } from '../../ui/card.tsx';
 import { Cmd, Loading } from '../../ui/parts.tsx';
 import { NewSiteLink } from '../../ui/setuplinks.tsx';
@@ -89,6 +90,14 @@ export const TrustedFleet = ({ log, admin }: { log: FleetLog; admin: string }) =
           <p>The passkeys of its owners may sign its orders. Whoever controls the relay's pages could become root on the machines of all its sites.</p>
           <p class="muted gap">People, bundles, alert channels and the removal of sites need qb. The first three steps of a lock set it up.</p>
           <HowToLock log={log} admin={admin} />
+        </div>
+      </Card>
+    </div>
+    <div class="gap">
+      <Card title="Repair the log">
+        <div class="cb">
+          <p class="muted bottom">If the relay was restored from a backup, qb sends it the signed entries that it lost. A browser keeps no copy of them.</p>
+          <Cmd on="a computer that has the entries">{withFleet('qb fleet repair', log)}</Cmd>
         </div>
       </Card>
     </div>

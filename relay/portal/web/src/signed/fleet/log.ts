@@ -1,8 +1,9 @@
 // A whole fleet log, verified from its first entry: see consensus/model/src/fleet/log.rs.
 
-import { utf8 } from '../bytes.ts';
+import { type Bytes, text, utf8 } from '../bytes.ts';
+import { parseEnvelope } from '../envelope.ts';
 import { call, Handle, loadModule } from '../module.ts';
-import type { ListedSite, Order } from './entry.ts';
+import type { Body, ListedSite, Order } from './entry.ts';
 import { People, type PeopleView } from './people.ts';
 
 /** An order, with what later entries have changed. */
@@ -38,6 +39,7 @@ export class FleetLog {
   removals: readonly { seq: number; text: string }[] = [];
   /** The log in the module; null before its first entry. */
   handle: Handle | null = null;
+  private readonly envelopes: Bytes[] = [];
 
   constructor(readonly id: string) {}
 
@@ -50,8 +52,14 @@ export class FleetLog {
         this.handle = new Handle(call('fleet.begin', [this.id], envelope));
         this.digests.push(this.id);
       }
+      this.envelopes.push(envelope);
     }
     if (this.handle && envelopes.length > 0) this.read(this.handle);
+  }
+
+  /** The entries that follow the one with this number. */
+  entriesAfter(seq: number): { seq: number; by: string; body: Body }[] {
+    return this.envelopes.slice(seq + 1).map((envelope) => JSON.parse(text(parseEnvelope(envelope).payload)));
   }
 
   private read(handle: Handle): void {

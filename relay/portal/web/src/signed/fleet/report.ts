@@ -56,6 +56,7 @@ export const readReport = struct({
   systems: map(number),
   systems_end_of_support: map(text),
   clusters: list(cluster),
+  publishers: list(text),
   alerts: list(struct({ rule: text, critical: Boolean, subject: text, text })),
 });
 
