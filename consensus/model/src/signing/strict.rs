@@ -1,4 +1,4 @@
-//! Strict JSON (security rules 2.3): what every implementation reads the same way, and nothing else.
+//! Strict JSON: what every implementation reads the same way, and nothing else.
 //!
 //! Two layers. [`check`] walks the bytes once and refuses duplicate members, depth, floats, large
 //! integers and unsafe characters. [`parse`] then reads the type and compares its own encoding with
@@ -97,7 +97,7 @@ pub(crate) fn parse_to_depth<T: DeserializeOwned + Serialize>(
 ) -> Result<T, StrictError> {
     check_to_depth(bytes, rules, max_depth)?;
     let json = |e: serde_json::Error| StrictError::Json(e.to_string());
-    let value: T = serde_json::from_slice(bytes).map_err(json)?;
+    let value: T = crate::basics::json::from_slice(bytes).map_err(json)?;
     let received: serde_json::Value = serde_json::from_slice(bytes).map_err(json)?;
     let expected = serde_json::to_value(&value).map_err(json)?;
     if received == expected { Ok(value) } else { Err(StrictError::Form(form)) }

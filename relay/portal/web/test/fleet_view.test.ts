@@ -69,7 +69,7 @@ test('a browser verifies each proof once, and notices what the relay takes back'
   const later = await visit(fleet);
   assert.deepEqual([fleet.proofsServed, later.lostEntry, ranked(later)[1]], [2, 2, 'nice unverified']);
   fleet.entries[1] = (await fleet.next({ sites: { set: [], remove: [] } }, [new Person('mira')], { seq: 1, parent: fleet.id })).envelope;
-  await assert.rejects(visit(fleet), /Entry 1 .* mira has not signed it/);
+  await assert.rejects(visit(fleet), /Entry 1 .* not signed with a current key of mira/);
 });
 
 test('a fleet with more sites than one request has proofs is verified whole', async () => {
@@ -124,5 +124,5 @@ test('the list of all sites links to those of the same name by id', () => {
   const ids = [1, 2, 3].map(() => new Person('site').key);
   sites.value.value = ['lyon', 'lyon', 'nice'].map((name, at) => ({ id: ids[at], name, counts: {}, waiting_on: [] }) as unknown as SiteView);
   route.value = { ...route.value, query: new URLSearchParams() };
-  assert.deepEqual(render(createElement(SitesPage, {})).match(/(?<=href=")[^"]*/g), ['/?setup=new', `/${ids[0]}`, `/${ids[1]}`, '/nice']);
+  assert.deepEqual(render(createElement(SitesPage, {})).match(/(?<=href=")[^"]*/g), ['/?setup=fleet', '/?setup=new', `/${ids[0]}`, `/${ids[1]}`, '/nice']);
 });

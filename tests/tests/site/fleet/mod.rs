@@ -1,13 +1,16 @@
 //! Fleets of real processes: a relay, some sites, and the laptop of their owner.
 
+mod addon_upgrades;
 mod bootstrap;
 mod bundles;
 mod charts;
 mod cli;
 mod orders;
 mod pipelines;
+mod portal;
 mod rest;
 mod rollouts;
+mod routes;
 mod secrets;
 mod ssh_agent;
 mod transfers;

@@ -6,6 +6,7 @@
 //! | `many` | turns a changing command with `--sites` into the steps of an order |
 //! | `addon_secrets` | seals the Secrets of an add-on for each site |
 //! | `sign` | the path of every change of a fleet: sites, plan, confirmation |
+//! | `destructive` | the steps that need a typed confirmation |
 //! | `lacking` | the sites that lack an order's cluster |
 //! | `waves` | which site is in which wave |
 //! | `progress` | what sites have signed about an entry |
@@ -16,12 +17,15 @@
 mod accounts;
 pub(super) mod addon_secrets;
 mod admin;
+mod ahead;
 mod approve;
 mod audit;
 mod channel;
+mod destructive;
 mod join;
 mod lacking;
 mod listing;
+mod lock;
 pub(super) mod many;
 mod membership;
 mod order;
@@ -133,6 +137,16 @@ Nothing is deleted on its machines or at backup targets. If a table has a row fo
     /// Manage recovery keys, which can replace all owners of the fleet
     #[command(subcommand)]
     Recovery(recovery::RecoveryCommand),
+    /// Stop trusting the portal: list what passkeys changed, end their rights, and replace the recovery keys
+    Lock(lock::LockArgs),
+    /// Trust the portal again: owners' passkeys may then sign entries, and the relay's pages could become root
+    #[command(after_help = "Examples:
+  qb fleet unlock --plan
+  qb fleet unlock
+  qb fleet unlock --confirm acme
+
+Only a fleet that was made in a browser can be unlocked. Its locked sites leave it.")]
+    Unlock,
     /// List the changes that wait for more signatures, or sign one
     Approve(approve::ApproveArgs),
     /// List, follow, pause, resume and withdraw orders and their rollouts
@@ -164,6 +178,7 @@ impl FleetCommand {
         match self {
             Self::Join(_) | Self::Leave(_) | Self::Limit(_) | Self::Label { .. } => true,
             Self::Policy { .. } | Self::Recovery(_) | Self::Rename { .. } | Self::Close { .. } => true,
+            Self::Lock(_) | Self::Unlock => true,
             Self::Admin(verb) => !matches!(verb, admin::AdminCommand::List),
             Self::Order(verb) => {
                 !matches!(verb, order::OrderCommand::List | order::OrderCommand::Show { .. })
@@ -197,6 +212,8 @@ pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
             admin::policy(&mut ctx.fleet().await?, owners_needed).await?;
         }
         FleetCommand::Recovery(verb) => recovery::run(ctx, verb).await?,
+        FleetCommand::Lock(args) => lock::lock(&mut ctx.fleet().await?, &args).await?,
+        FleetCommand::Unlock => lock::unlock(&mut ctx.fleet().await?).await?,
         FleetCommand::Approve(args) => approve::run(&mut ctx.fleet().await?, &args).await?,
         FleetCommand::Order(verb) => order::run(&mut ctx.fleet().await?, verb).await?,
         FleetCommand::Channel(verb) => channel::run(&mut ctx.fleet().await?, verb).await?,

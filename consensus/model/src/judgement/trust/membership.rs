@@ -118,6 +118,10 @@ impl TrustState {
         {
             return Err(FleetError::Conflict { head: fleet.joined.seq });
         }
+        // Otherwise a fork could carry the named entry as a proposal, and its people would count.
+        if signed.proposal() == fleet.joined_people && signed.digest() != fleet.joined_people {
+            return Err(FleetError::Conflict { head: fleet.joined.seq });
+        }
         let envelope = fleet.people.as_ref().unwrap_or(&people).without_padding(signed).to_bytes();
         let earlier: BTreeSet<PublicKey> =
             fleet.people.iter().flat_map(People::compromised_keys).copied().collect();
@@ -146,6 +150,7 @@ impl TrustState {
 
     /// Stores the site's own members and its fleet, and adds the fleet's people to the admins.
     pub(super) fn set_members(&mut self, mut members: Members, mut fleet: Option<Box<Membership>>) {
+        members.follow_or_leave(&mut fleet);
         if let Some(fleet) = &mut fleet {
             let mut admins: Vec<(Name, Admin)> = (fleet.active().into_iter().flat_map(People::admins))
                 .filter_map(|(id, person)| {
@@ -191,6 +196,9 @@ impl TrustState {
                 })));
             }
             (Action::FleetLeave { fleet }, Some(current)) if *fleet == current.fleet => return Ok(None),
+            (Action::PortalSet { trusted: false }, Some(current)) if current.trusts_portal() => {
+                return Ok(None);
+            }
             (Action::FleetLabel { set, remove }, Some(current)) => current.relabel(set, remove)?,
             (Action::FleetLimit { limits }, Some(current)) => current.limits = limits.clone(),
             (Action::FleetLeave { .. } | Action::FleetLabel { .. } | Action::FleetLimit { .. }, _) => {
