@@ -138,6 +138,8 @@ fn kubeconfig(f: &mut Fixture) -> Result<()> {
 }
 
 fn start_rollout(f: &Fixture, name: &str) -> Result<()> {
+    // After the last field, the button is under the page's header, and the driver does not scroll for that.
+    f.browser.js("scrollTo(0, 0)", &[])?;
     f.browser.click(SOON, "button", "Show the plan")?;
     f.browser.shows(SOON, "Wave 1: 1 site")?;
     screenshot_and_check(f, name)?;
