@@ -1,5 +1,7 @@
 //! A fleet that trusts its portal: what passkeys sign, who locks and unlocks it, and which sites can be in it.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use qb_model::action::NewKey;
 use qb_model::command::{Command, FleetCommand};
 use qb_model::fleet::derive::derive;

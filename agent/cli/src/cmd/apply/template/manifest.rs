@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 
 use qb_drivers::yaml::{self, Dialect};
+use qb_model::limits::{ADDON_BYTES, ADDON_LINES};
 use serde_json::{Map, Value};
 
 /// Fields of Kubernetes below which every value is text.
 const TEXT_SECTIONS: [&str; 7] =
     ["metadata", "selector", "matchLabels", "matchExpressions", "nodeSelector", "args", "command"];
 /// Fields in which Kubernetes or a shell expands `$(name)`.
-const EXPANDED_FIELDS: [&str; 3] = ["args", "command", "env"];
+const EXPANDED_FIELDS: [&str; 4] = ["args", "command", "env", "subPathExpr"];
 
 /// Replaces each `$(NAME)` whose name `is_known`, and turns `$$(NAME)` into `$(NAME)`.
 ///
@@ -44,6 +45,32 @@ fn typed(text: &str) -> Option<Value> {
     (value.is_boolean() || (value.is_number() && value.to_string().as_str() == text)).then_some(value)
 }
 
+/// Whether kubectl, which reads the signed lines, may take this text for something else if it has no quotes.
+fn needs_quotes(text: &str) -> bool {
+    let digits = text.replace('_', "").to_lowercase();
+    let digits = digits.trim_start_matches(['+', '-']);
+    let is_number =
+        digits.parse::<f64>().is_ok() || ["0x", "0o", "0b"].iter().any(|base| digits.starts_with(base));
+    is_number || ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "~", "<<"].contains(&digits)
+}
+
+/// The documents of a manifest. kubectl also reads several JSON objects in a row.
+fn read(text: &str) -> Result<Vec<Value>, yaml::Error> {
+    let json = || serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>();
+    yaml::documents(text, Dialect::Kubernetes).or_else(|error| json().map_err(|_| error))
+}
+
+/// The documents as JSON; each in one line if an order has no room for more.
+fn write(documents: &[Value]) -> String {
+    let lines = yaml::to_lines(documents);
+    if lines.len() <= ADDON_LINES && lines.iter().map(|line| line.len() + 1).sum::<usize>() <= ADDON_BYTES {
+        return lines.join("\n") + "\n";
+    }
+    let compact =
+        |document| String::from_iter(yaml::to_lines([document]).iter().skip(1).map(|line| line.trim_start()));
+    documents.iter().map(|document| format!("---\n{}\n", compact(document))).collect()
+}
+
 struct Filler<'a> {
     known: &'a BTreeSet<String>,
     /// Stands before and after the number of a placeholder.
@@ -54,6 +81,8 @@ struct Filler<'a> {
     unquoted: BTreeSet<String>,
     /// The kind and name of the present document.
     object: (String, String),
+    /// Whether a text [needs quotes](needs_quotes) and has none.
+    lacks_quotes: bool,
     /// The lines for a plan.
     shown: Vec<String>,
 }
@@ -91,7 +120,8 @@ impl Filler<'_> {
                 && !path.iter().any(|key| EXPANDED_FIELDS.contains(&key.as_str()))
             {
                 return Err(format!(
-                    "$({name}) names no column; add one, or a default under `values` in the template, and write its name in lower case"
+                    "$({name}) names no column; add one, or a default under `values` in the template. \
+                     To keep the text, add the default and write $$({name})"
                 ));
             }
             let note = format!("! $({name}) names no column, and stays as it is");
@@ -110,8 +140,15 @@ impl Filler<'_> {
                     return Ok(marked.into());
                 }
                 let text = self.text(&marked);
-                let may_be_typed = self.unquoted.contains(&marked) && !self.is_text(path);
-                let value = typed(&text).filter(|_| may_be_typed).unwrap_or_else(|| text.into());
+                let value = match typed(&text).filter(|_| !self.is_text(path)) {
+                    _ if !self.unquoted.contains(&marked) => text.into(),
+                    Some(value) => value,
+                    None if text.is_empty() => Value::Null,
+                    None => {
+                        self.lacks_quotes |= needs_quotes(&text);
+                        text.into()
+                    }
+                };
                 // Of a file in a ConfigMap, only the lines that differ by site.
                 let lines = marked.lines().filter(|line| line.contains(&self.marker));
                 let shown = match marked.contains('\n') {
@@ -122,11 +159,20 @@ impl Filler<'_> {
                 self.shown.extend(shown.iter().map(|one| format!("{kind} {name} {}: {one}", path.join("."))));
                 value
             }
-            Value::Array(all) => all.into_iter().map(|one| self.fill(one, path)).collect::<Result<_, _>>()?,
+            Value::Array(all) => {
+                let mut filled = Vec::new();
+                for one in all {
+                    let was_null = one.is_null();
+                    filled.extend(Some(self.fill(one, path)?).filter(|one| was_null || !one.is_null()));
+                }
+                filled.into()
+            }
             Value::Object(all) => {
                 let mut filled = Map::new();
-                for (key, value) in all {
-                    let key = self.text(&key);
+                for (marked, value) in all {
+                    let key = self.text(&marked);
+                    self.lacks_quotes |=
+                        key != marked && self.unquoted.contains(&marked) && needs_quotes(&key);
                     let value = self.fill(value, &[path, std::slice::from_ref(&key)].concat())?;
                     if filled.insert(key.clone(), value).is_some() {
                         return Err(format!("the key `{key}` appears twice with these values; change one"));
@@ -161,13 +207,19 @@ pub(super) fn fill(
         Ok(format!("{marker}{}{marker}", values.len() - 1))
     };
     let marked = replace(manifest, |name| known.contains(name), mark)?;
-    let read = |text: &str| yaml::documents::<Value>(text, Dialect::Kubernetes);
     let documents = read(&marked).map_err(|error| {
         format!("line {} is not valid YAML: {}", yaml::line(&error), yaml::describe(&error))
     })?;
     let unquoted = yaml::unquoted_values(&marked);
-    let mut filler =
-        Filler { known, marker, values, unquoted, object: Default::default(), shown: Vec::new() };
+    let mut filler = Filler {
+        known,
+        marker,
+        values,
+        unquoted,
+        object: Default::default(),
+        lacks_quotes: false,
+        shown: Vec::new(),
+    };
     let mut filled = Vec::new();
     for document in documents {
         let text = |value: &Value| filler.text(value.as_str().unwrap_or_default());
@@ -176,8 +228,10 @@ pub(super) fn fill(
     }
     // Where pasting gives the same, the manifest keeps its comments, and the digest under which sites have it.
     let pasted = filler.text(&marked);
-    let is_same = read(&pasted).is_ok_and(|all| all == filled);
-    Ok((if is_same { pasted } else { yaml::to_lines(&filled).join("\n") + "\n" }, filler.shown))
+    // These end a line for kubectl, but not for this reader.
+    let has_breaks = filler.values.iter().any(|value| value.contains(['\u{85}', '\u{2028}', '\u{2029}']));
+    let is_same = !has_breaks && !filler.lacks_quotes && read(&pasted).is_ok_and(|all| all == filled);
+    Ok((if is_same { pasted } else { write(&filled) }, filler.shown))
 }
 
 #[cfg(test)]
@@ -219,7 +273,6 @@ mod tests {
             "'s-H",
             "a: b",
             "a\nb: c",
-            "",
             "QB0QB",
             "$(text)",
         ];
@@ -253,6 +306,35 @@ mod tests {
         ] {
             assert_eq!(parsed(&format!("{POD}{spec}"), cell)["spec"], expected);
         }
+    }
+
+    #[test]
+    fn nothing_is_pasted_that_kubectl_reads_differently() {
+        for (written, cell) in [
+            ("$(text)", "08540"),
+            ("$(text)", "1__0"),
+            ("a\n  $(text): b", "NO"),
+            ("|\n    $(text)", "a\u{2028}immutable: true"),
+        ] {
+            let text = with(&format!("{MAP}{written}\n"), cell).unwrap().0;
+            assert!(text.starts_with("---\n{") && text.is_ascii(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_empty_value_without_quotes_is_left_out() {
+        let spec = "\n  replicas: $(text)\n  args: [a, $(text)]\n  class: '$(text)'";
+        assert_eq!(
+            parsed(&format!("{POD}{spec}"), "")["spec"],
+            json!({"replicas": null, "args": ["a"], "class": ""})
+        );
+    }
+
+    #[test]
+    fn a_manifest_that_fitted_into_an_order_still_does() {
+        let manifest = format!("{POD}{{a: $(text), b: [{}]}}", "{c: 1},".repeat(2_000));
+        assert!(with(&manifest, "NO").unwrap().0.len() < ADDON_BYTES);
+        assert_eq!(parsed(&manifest, "NO")["spec"]["a"], "NO");
     }
 
     #[test]

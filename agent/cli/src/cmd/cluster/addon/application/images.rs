@@ -22,6 +22,8 @@ pub(in crate::cmd) struct Images {
     pub carried: BTreeMap<String, String>,
     /// What nodes pull themselves.
     pub skipped: BTreeSet<String>,
+    /// What looks like an image inside a text, where only the application knows whether it is one.
+    pub mentioned: BTreeSet<String>,
 }
 
 /// A name without its tag and digest, the tag, and the digest.
@@ -120,6 +122,31 @@ fn visit(key: &str, value: &mut Value, found: Found<'_>) {
     }
 }
 
+/// Adds the words below a value that look like images, as in a list of versions or in a ConfigMap's file.
+fn find_mentions(key: &str, value: &Value, found: &mut BTreeSet<String>) {
+    match value {
+        Value::Array(all) => all.iter().for_each(|one| find_mentions(key, one, found)),
+        Value::Object(_) if ["annotations", "labels", "status"].contains(&key) => {}
+        Value::Object(fields) => {
+            let variable = fields.get("name").and_then(Value::as_str);
+            for (name, field) in fields {
+                find_mentions(variable.filter(|_| name == "value").unwrap_or(name), field, found);
+            }
+        }
+        Value::String(text) => {
+            let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"./:@_-".contains(c));
+            let mut before = "";
+            for word in words.filter(|word| word.contains(char::is_alphanumeric)) {
+                if word.contains('/') && (is_image(key, word) || is_image(before, word)) {
+                    found.insert(word.to_owned());
+                }
+                before = word;
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Whether a text matches a pattern in which `*` stands for anything.
 fn matches(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
@@ -139,16 +166,27 @@ pub(super) fn collect<'a>(
     skip: &[String],
 ) -> Result<Images, CliError> {
     let mut images = Images::default();
-    for object in objects.into_iter().filter(|object| !PASSIVE.iter().any(|kind| object["kind"] == *kind)) {
+    let is_skipped = |image: &str| {
+        let source = names(image).map(|(_, source)| source);
+        let mut forms = std::iter::once(image).chain(source.as_deref());
+        forms.any(|form| skip.iter().any(|it| matches(it, form) || matches(it, split(form).0)))
+    };
+    for object in objects {
+        let is_passive = PASSIVE.iter().any(|kind| object["kind"] == *kind);
+        // A plan shows nothing of a Secret, and the examples in a CRD run nowhere.
+        if !is_passive || object["kind"] == "ConfigMap" {
+            find_mentions("", object, &mut images.mentioned);
+        }
+        if is_passive {
+            continue;
+        }
         let mut invalid = None;
         visit("", object, &mut |image| {
-            let names = names(image);
-            let mut forms = std::iter::once(image).chain(names.as_ref().map(|(_, source)| source.as_str()));
-            if forms.any(|form| skip.iter().any(|it| matches(it, form) || matches(it, split(form).0))) {
+            if is_skipped(image) {
                 images.skipped.insert(image.to_owned());
                 return None;
             }
-            let Some((on_node, source)) = names else {
+            let Some((on_node, source)) = names(image) else {
                 invalid = Some(image.to_owned());
                 return None;
             };
@@ -167,6 +205,9 @@ pub(super) fn collect<'a>(
         let pin = split(image).2.map(|digest| format!("@{digest}")).unwrap_or_default();
         images.carried.insert(name.to_string(), format!("{name}{pin}"));
     }
+    images.mentioned.retain(|image| {
+        !is_skipped(image) && names(image).is_some_and(|(on_node, _)| !images.carried.contains_key(&on_node))
+    });
     Ok(images)
 }
 
@@ -201,6 +242,23 @@ mod tests {
             objects[0].to_string().contains("IfNotPresent")
                 && !objects[1].to_string().contains("IfNotPresent")
         );
+    }
+
+    #[test]
+    fn what_looks_like_an_image_and_is_not_carried_is_named() {
+        let list = json!({"name": "WORKER_IMAGES", "value": "1.0=a.example/worker:1.0\n2.0=team/worker:2.0"});
+        let objects = [
+            pod(
+                &json!({"image": "a.example/operator:1", "env": [list], "args": ["--url=https://a.example/x:1"]}),
+            ),
+            json!({"kind": "ConfigMap", "data": {"a": "a.example/tool:2", "b": "- image: \"ci/agent:3\"\n  host: db/main:5432"}}),
+            json!({"kind": "Secret", "stringData": {"image": "a.example/invented:1"}}),
+        ];
+        let mentioned = |more: &[String], skip: &[String]| {
+            Vec::from_iter(collect(&mut objects.clone(), more, skip).unwrap().mentioned).join(" ")
+        };
+        assert_eq!(mentioned(&[], &[]), "a.example/tool:2 a.example/worker:1.0 ci/agent:3 team/worker:2.0");
+        assert_eq!(mentioned(&["ci/agent:3".into()], &["*/worker".into()]), "a.example/tool:2");
     }
 
     #[test]

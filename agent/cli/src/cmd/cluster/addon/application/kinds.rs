@@ -5,22 +5,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use qb_model::Version;
 use serde_json::Value;
 
-/// Kinds that charts ask for before they choose an API version, each with the first minor version that serves it. Helm
-/// itself knows only groups without a cluster, so such charts would choose versions that were removed long ago.
-const ASKED_FOR: [(&str, u32); 13] = [
-    ("admissionregistration.k8s.io/v1/MutatingWebhookConfiguration", 16),
-    ("admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy", 30),
-    ("admissionregistration.k8s.io/v1/ValidatingWebhookConfiguration", 16),
-    ("apiextensions.k8s.io/v1/CustomResourceDefinition", 16),
-    ("apiregistration.k8s.io/v1/APIService", 10),
-    ("apps/v1/Deployment", 9),
-    ("autoscaling/v2/HorizontalPodAutoscaler", 23),
-    ("batch/v1/CronJob", 21),
-    ("discovery.k8s.io/v1/EndpointSlice", 21),
-    ("networking.k8s.io/v1/Ingress", 19),
-    ("networking.k8s.io/v1/IngressClass", 19),
-    ("networking.k8s.io/v1/NetworkPolicy", 7),
-    ("policy/v1/PodDisruptionBudget", 21),
+/// The stable kinds of Kubernetes by group and version, with the first minor version that serves them; 0 for those of every
+/// version that qb runs. Helm itself knows only groups without a cluster, so charts would choose versions that were removed long ago.
+const BUILT_IN: [(&str, u32, &str); 23] = [
+    (
+        "v1",
+        0,
+        "Binding ComponentStatus ConfigMap Endpoints Event LimitRange Namespace Node PersistentVolume PersistentVolumeClaim Pod \
+         PodTemplate ReplicationController ResourceQuota Secret Service ServiceAccount",
+    ),
+    ("admissionregistration.k8s.io/v1", 0, "MutatingWebhookConfiguration ValidatingWebhookConfiguration"),
+    ("admissionregistration.k8s.io/v1", 30, "ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding"),
+    ("apiextensions.k8s.io/v1", 0, "CustomResourceDefinition"),
+    ("apiregistration.k8s.io/v1", 0, "APIService"),
+    ("apps/v1", 0, "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet"),
+    ("autoscaling/v1", 0, "HorizontalPodAutoscaler"),
+    ("autoscaling/v2", 23, "HorizontalPodAutoscaler"),
+    ("batch/v1", 21, "CronJob Job"),
+    ("certificates.k8s.io/v1", 0, "CertificateSigningRequest"),
+    ("coordination.k8s.io/v1", 0, "Lease"),
+    ("discovery.k8s.io/v1", 21, "EndpointSlice"),
+    ("events.k8s.io/v1", 0, "Event"),
+    ("flowcontrol.apiserver.k8s.io/v1", 29, "FlowSchema PriorityLevelConfiguration"),
+    ("networking.k8s.io/v1", 0, "Ingress IngressClass NetworkPolicy"),
+    ("networking.k8s.io/v1", 33, "IPAddress ServiceCIDR"),
+    ("node.k8s.io/v1", 0, "RuntimeClass"),
+    ("policy/v1", 21, "PodDisruptionBudget"),
+    ("rbac.authorization.k8s.io/v1", 0, "ClusterRole ClusterRoleBinding Role RoleBinding"),
+    ("resource.k8s.io/v1", 34, "DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice"),
+    ("scheduling.k8s.io/v1", 0, "PriorityClass"),
+    ("storage.k8s.io/v1", 0, "CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment"),
+    ("storage.k8s.io/v1", 34, "VolumeAttributesClass"),
 ];
 
 /// A kind as the API server lists it.
@@ -69,8 +84,8 @@ pub(super) fn minor(kubernetes: &Version) -> u32 {
 
 /// What a chart finds in `.Capabilities.APIVersions`: each version of a group, alone and with each of its kinds.
 pub(super) fn api_versions(served: &Served, kubernetes: &Version) -> BTreeSet<String> {
-    let known = ASKED_FOR.iter().filter(|(_, since)| served.is_empty() && *since <= minor(kubernetes));
-    let known = known.filter_map(|(name, _)| name.rsplit_once('/'));
+    let known = BUILT_IN.iter().filter(|(_, since, _)| served.is_empty() && *since <= minor(kubernetes));
+    let known = known.flat_map(|(version, _, kinds)| kinds.split(' ').map(move |kind| (*version, kind)));
     let all = served.keys().map(|(version, kind)| (version.as_str(), kind.as_str())).chain(known);
     all.flat_map(|(version, kind)| [version.to_owned(), format!("{version}/{kind}")]).collect()
 }
@@ -85,5 +100,9 @@ mod tests {
             api_versions(&Served::new(), &version.parse().unwrap()).contains("policy/v1/PodDisruptionBudget")
         };
         assert_eq!((has("1.20.3"), has("1.21.0")), (false, true));
+        assert!(
+            api_versions(&Served::new(), &"1.34.3".parse().unwrap())
+                .contains("scheduling.k8s.io/v1/PriorityClass")
+        );
     }
 }

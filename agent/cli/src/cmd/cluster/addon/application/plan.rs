@@ -35,6 +35,12 @@ fn details(input: &Input, rendered: &Rendered) -> Vec<String> {
     let hooks = rendered.contents.hooks_not_run.iter();
     lines.extend(hooks.map(|hook| format!("  ! {hook}: hooks for a removal or a rollback are not run")));
     lines.extend(images.skipped.iter().map(|image| format!("  image {image} is left out: nodes pull it")));
+    lines.extend(
+        images
+            .mentioned
+            .iter()
+            .map(|image| format!("  ! {image} looks like an image; to carry it, add --image {image}")),
+    );
     lines
 }
 
@@ -96,6 +102,7 @@ pub(super) fn show(
         return out.document(&json!({
             "v": 1, "addon": input.addon, "version": version, "values": input.describe(&rendered.fingerprint),
             "images": Vec::from_iter(images.carried.values()), "skipped_images": images.skipped,
+            "mentioned_images": images.mentioned,
             "objects": contents.objects, "secrets": secrets, "difference": difference,
             "changes": lines(input, rendered, earlier, true),
             "hooks_not_run": contents.hooks_not_run, "generated": {"kept": generated.kept, "new": generated.new},
