@@ -159,7 +159,7 @@ fn await_state(f: &Fixture, state: &str) -> Result<()> {
 
 fn control_a_rollout(f: &mut Fixture, page: &str) -> Result<()> {
     // The rollout waits for the site's window, which is half a day away.
-    let hour = (qb_tests::signing::now().0 / 3_600_000 + 12) % 23;
+    let hour = ((qb_tests::signing::now().0 / 3_600_000 + 12) % 24).min(22);
     let window = format!("{hour}-{} UTC", hour + 1);
     f.site.qb.ok(&["--site", "lyon", "node", "policy", "--window", &window, "-y"])?;
     f.browser.go(&format!("{page}&tab=orders&order=new"))?;
