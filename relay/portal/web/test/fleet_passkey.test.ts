@@ -72,7 +72,8 @@ class World {
     Object.defineProperty(globalThis, 'navigator', { value: { credentials }, configurable: true });
     const { handle, credential } = await create('mira');
     const key = await passkeyKey(credential, origin);
-    return (browserKey.value = { id: 'passkey', class: 'passkey', handle, candidates: [credential], public: key, made: NOW, fingerprint: '', words: [], kept: true });
+    browserKey.value = { id: 'passkey', class: 'passkey', handle, candidates: [credential], public: key, made: NOW, fingerprint: '', words: [], kept: true };
+    return browserKey.value;
   }
 
   keep(entry: string): Response {
@@ -89,7 +90,10 @@ class World {
   /** The signed entry that would follow now. The relay does not keep it. */
   async withheld(body: object): Promise<string> {
     let signed = '';
-    this.receive = (entry) => ((signed = entry), refusal(403));
+    this.receive = (entry) => {
+      signed = entry;
+      return refusal(403);
+    };
     await assert.rejects(append(this.fleet.id, body));
     [this.receive, this.prompts] = [(entry) => this.keep(entry), 0];
     return signed;
@@ -135,13 +139,17 @@ test('an entry that the log has is appended, whatever the relay answered', async
 test('an entry that the log lacks is not reported as appended, and may take effect unless it was refused or overtaken', async () => {
   const world = await World.make();
   const other = await world.withheld({ order: { ...ORDER.order, selector: 'a=b' } });
+  const keepAndVanish = (entry: string): Response => {
+    world.onRead = noConnection;
+    return world.keep(entry);
+  };
   for (const [receive, isOpen, detail] of [
     [() => new Response('{}'), true, /does not have/],
     [() => refusal(409), true, /does not have/],
     [noConnection, true, /does not have/],
     [() => refusal(403), false, /says no/],
     [() => world.keep(other), false, /Somebody else/],
-    [(entry: string) => ((world.onRead = noConnection), world.keep(entry)), true, /cannot be read/],
+    [keepAndVanish, true, /cannot be read/],
   ] as const) {
     world.receive = receive;
     const error = await errorOf(append(world.fleet.id, ORDER));

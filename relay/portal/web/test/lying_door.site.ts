@@ -168,9 +168,9 @@ test('no form, and no other way to a signature, is without a case', () => {
   // The upload of state/operations.ts calls the `send` of XMLHttpRequest, which signs nothing.
   const source = (file: string): string => readFileSync(`src/${file}`, 'utf8').replace('request.send(file)', '');
   const signing = files.filter((file) => /\b(signPayload|signAtTerminal|send|approve)\(|<SignDialog/.test(source(file)));
-  // These serve only sites whose owners have said that the door does not lie.
-  const forTrustedDoors = ['state/trusted/founding.ts', 'state/trusted/orders.ts'];
-  assert.deepEqual(signing.sort(), ['dialogs/formdialog.tsx', 'dialogs/sign.tsx', 'pages/lists.tsx', 'state/approve.ts', 'state/keys.ts', 'state/session.ts', 'state/sign.ts', ...forTrustedDoors]);
+  // These serve only sites and fleets whose owners have said that the door does not lie.
+  const forTrustedDoors = ['state/fleet/entries.ts', 'state/trusted/founding.ts', 'state/trusted/kubeconfig.ts', 'state/trusted/orders.ts'];
+  assert.deepEqual(signing.sort(), ['dialogs/formdialog.tsx', 'dialogs/sign.tsx', 'pages/lists.tsx', 'state/approve.ts', 'state/keys.ts', 'state/session.ts', 'state/sign.ts', ...forTrustedDoors].sort());
 });
 
 test('a lie changes nothing that is signed', async (t) => {
