@@ -76,6 +76,8 @@ fn people() -> Value {
     let reason = of_order("admin.remove", "/properties/reason");
     let add = json!({"admin": admin, "name": text("Their name."), "roles": roles, "keys": list("Their keys, sorted.", &key)});
     let revoke = json!({"admin": admin, "key": text("The public key."), "reason": reason});
+    let trusted =
+        json!({"type": "boolean", "description": "Whether the passkeys of owners may sign entries."});
     json!({"description": "A change of a fleet's people: an object with one field.", "oneOf": [
         variant("add", "Adds a person.", &add, &[]),
         variant("remove", "Removes a person and their keys.", &json!({"admin": admin, "reason": reason}), &[]),
@@ -84,6 +86,7 @@ fn people() -> Value {
         variant("key_revoke", "Revokes a key.", &revoke, &[]),
         variant("policy", "Sets how many owners must sign.", &json!({"owners_needed": integer("Their number.")}), &[]),
         variant("recovery", "Replaces the recovery keys.", &json!({"recovery": recovery()}), &[]),
+        variant("portal", "Locks or unlocks a fleet that was made in a portal.", &json!({"trusted": trusted}), &[]),
     ]})
 }
 

@@ -115,7 +115,7 @@ fn explain(reason: &Reason, trust: &TrustState, who: &Signatory, action: &Action
         }
         (Reason::KeyClass { .. }, KeyClass::Automation) => "An automation key",
         (Reason::KeyClass { .. }, _) if required(action).keys == KeyRule::NoPage => {
-            return "Only a key of qb may sign this.".to_owned();
+            return "Only a key for the command line may sign this.".to_owned();
         }
         (Reason::KeyClass { .. }, _) if trust.is_sso_name(&who.admin) => "A login in a browser",
         (Reason::KeyClass { .. }, KeyClass::Browser) => "A browser key",

@@ -22,7 +22,7 @@ impl AddonSpec {
     pub(super) fn is_application(&self) -> bool {
         let (file, manifest) = (self.file.clone(), self.manifest.clone());
         let (version, options) = (self.version.clone(), self.options.clone());
-        *self != Self { file, manifest, version, options, ..Self::default() }
+        *self != Self { file, manifest, version, options, filled: self.filled.clone(), ..Self::default() }
     }
 
     /// Whether it describes a signed application, whose inputs the site does not know.
