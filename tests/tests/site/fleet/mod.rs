@@ -16,6 +16,7 @@ mod ssh_agent;
 mod transfers;
 mod trust;
 mod view;
+mod yaml;
 
 use std::path::PathBuf;
 use std::process::Command;
