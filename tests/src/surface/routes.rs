@@ -23,9 +23,9 @@ const RELAY: [(&str, &str); 8] = [
 /// Where a reference leads.
 const SCHEMAS: &str = "#/components/schemas/";
 
-/// The schemas of a document.
+/// The schemas of a document, and the names of those that describe signed payloads.
 #[derive(Debug, Clone, Default)]
-pub struct Schemas(BTreeMap<String, Value>);
+pub struct Schemas(BTreeMap<String, Value>, BTreeSet<String>);
 
 impl Schemas {
     /// Those of an OpenAPI document.
@@ -35,11 +35,18 @@ impl Schemas {
     pub fn of(document: &Value) -> Result<Self> {
         let all = document.pointer("/components/schemas").and_then(Value::as_object);
         let all = all.context("this is no document of an API")?;
-        Ok(Self(all.iter().map(|(name, schema)| (name.clone(), schema.clone())).collect()))
+        let schemas =
+            Self(all.iter().map(|(name, schema)| (name.clone(), schema.clone())).collect(), BTreeSet::new());
+        let mut payloads = BTreeSet::new();
+        all.keys()
+            .filter(|name| name.ends_with("Payload"))
+            .for_each(|name| schemas.reach(name, &mut payloads));
+        Ok(Self(schemas.0, payloads))
     }
 
     /// The schema that an object looks like: it has every field that must be there, and no other than the
-    /// schema's. Of several, the one with the fewest fields that are missing.
+    /// schema's. Of several, the one with the fewest fields that are missing. Payloads do not count: releases
+    /// before 0.4 had no schemas for them, so their records name each field.
     pub fn name_of(&self, object: &serde_json::Map<String, Value>) -> Option<&str> {
         let looks_like = |schema: &Value| {
             let fields = schema["properties"].as_object()?;
@@ -48,7 +55,8 @@ impl Schemas {
                 && must.into_iter().all(|key| object.contains_key(key));
             fits.then(|| fields.len() - object.len())
         };
-        let fitting = self.0.iter().filter_map(|(name, schema)| Some((looks_like(schema)?, name)));
+        let answers = self.0.iter().filter(|(name, _)| !self.1.contains(*name));
+        let fitting = answers.filter_map(|(name, schema)| Some((looks_like(schema)?, name)));
         fitting.min().map(|(_, name)| name.as_str())
     }
 
