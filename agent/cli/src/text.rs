@@ -142,18 +142,23 @@ pub struct Clock {
     pub now: Millis,
     /// The time zone for output.
     pub zone: TimeZone,
+    /// Whether points in time have date, seconds and zone, for a file that is read later.
+    pub is_exact: bool,
 }
 
 impl Clock {
     /// From this computer's clock, in its time zone or in UTC.
     pub fn system(utc: bool) -> Self {
         let zone = if utc { TimeZone::UTC } else { TimeZone::system() };
-        Self { now: now(), zone }
+        Self { now: now(), zone, is_exact: false }
     }
 
-    /// A point in time: `17:20:41` today, else `yesterday 17:20` or `3 Mar 2026 17:20`.
+    /// A point in time: `17:20:41` today, else `yesterday 17:20` or `3 Mar 2026 17:20`; if exact, as in RFC 3339.
     pub fn moment(&self, at: Millis) -> String {
         let (Some(then), Some(now)) = (self.zoned(at), self.zoned(self.now)) else { return String::new() };
+        if self.is_exact {
+            return then.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string();
+        }
         if then.date() == now.date() {
             return then.strftime("%H:%M:%S").to_string();
         }

@@ -95,7 +95,7 @@ impl Out {
 
     /// The clock for printing times.
     pub fn clock(&self) -> Clock {
-        Clock::system(self.utc)
+        Clock { is_exact: self.format == Format::Csv, ..Clock::system(self.utc) }
     }
 
     /// Prints to stdout. If its reader has left, as `head` does, the text is dropped: the command still does all its work,

@@ -17,7 +17,7 @@ use qb_portal::view::*;
 use crate::made::{NOW, ago, waiting_node};
 
 fn clock() -> Clock {
-    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC }
+    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false }
 }
 
 fn node(

@@ -56,7 +56,7 @@ fn what_kubernetes_says_is_shown_with_its_age() {
     let shown = |kubernetes| {
         page(
             &ClusterView { kubernetes, ..three() },
-            &Clock { now: NOW, zone: jiff::tz::TimeZone::UTC },
+            &Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false },
             &Paint::PLAIN,
         )
     };
@@ -103,7 +103,7 @@ fn health(site: &[WaitingOn], alerts: &[AlertView], change: impl Fn(&mut Cluster
     let mut prod = well();
     change(&mut prod);
     let health = assess(&prod, site, alerts);
-    let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC };
+    let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false };
     (health.state, health::page(&health, &clock, &Paint::PLAIN))
 }
 

@@ -17,7 +17,7 @@ use qb_portal::view::{AddonState, AddonView};
 use crate::made::{NOW, ago, cluster, member, waiting_node};
 
 fn clock() -> Clock {
-    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC }
+    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false }
 }
 
 fn strings(words: &[&str]) -> Vec<String> {

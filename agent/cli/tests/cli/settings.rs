@@ -132,7 +132,7 @@ fn a_kubeconfig_goes_to_the_clusters_endpoint_when_asked() {
 
 #[test]
 fn it_is_shown_and_said() {
-    let clock = Clock { now: made::NOW, zone: jiff::tz::TimeZone::UTC };
+    let clock = Clock { now: made::NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false };
     let shown = page(&cluster(Some(chosen())), &clock, &Paint::PLAIN);
     assert!(shown.contains("\npods 10.244.0.0/16, services 10.96.0.0/16\n"), "{shown}");
     assert!(shown.contains("\nAPI at k8s.example.com:8443, 203.0.113.9\n"), "{shown}");

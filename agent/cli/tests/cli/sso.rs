@@ -178,7 +178,7 @@ keys              fetched by n1, n2, n3; 2 must agree
 first login       qb login https://relay.example --site qb1x
 "
     );
-    let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC };
+    let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false };
     let who = Identity { username: "ana\u{1b}@acme.example".into(), ..identity(NOW.plus(8 * HOUR - 1_500)) };
     assert_eq!(
         report::page(&who, "lyon", &clock),

@@ -19,7 +19,7 @@ use qb_portal::view::*;
 use crate::made::{NOW, advance, ago, cluster, intent, member, plan, preflight, site, waiting_node};
 
 fn clock() -> Clock {
-    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC }
+    Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false }
 }
 
 #[test]

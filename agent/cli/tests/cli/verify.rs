@@ -20,7 +20,7 @@ use crate::door::Lab;
 const LOOKED: Millis = Millis(1_800_000_006_000);
 
 fn clock() -> Clock {
-    Clock { now: LOOKED, zone: jiff::tz::TimeZone::UTC }
+    Clock { now: LOOKED, zone: jiff::tz::TimeZone::UTC, is_exact: false }
 }
 
 fn vector(name: &str) -> DoorState {

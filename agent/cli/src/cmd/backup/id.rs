@@ -175,7 +175,7 @@ mod tests {
     }
 
     fn clock() -> Clock {
-        Clock { now: at("2026-03-05T11:00:00Z"), zone: TimeZone::fixed(offset(1)) }
+        Clock { now: at("2026-03-05T11:00:00Z"), zone: TimeZone::fixed(offset(1)), is_exact: false }
     }
 
     fn backup(cluster: &str, taken: &str, snapshot: u8, copy: Option<u8>) -> Backup {
