@@ -100,7 +100,7 @@ async fn pass_on(near: impl AsyncRead + AsyncWrite, far: TcpStream, edit: Arc<At
 }
 
 #[tokio::test]
-async fn an_interceptor_that_the_machine_trusts_is_named_and_carries_the_link_only_if_told_to() {
+async fn a_trusted_tls_proxy_is_reported_and_used_only_if_allowed() {
     let mut world = World::new().await;
     let ca_key = rcgen::KeyPair::generate().unwrap();
     let mut ca = rcgen::CertificateParams::new(vec![]).unwrap();

@@ -42,7 +42,7 @@ impl Machine for Agent {
 
     /// The line needs root, so the agent is started with the enrolment file instead.
     fn install(&mut self, line: &str) -> Result<Id> {
-        ensure!(line.contains("sha256sum"), "this is no install line: {line}");
+        ensure!(line.contains("sha256sum"), "the install command lacks a checksum: {line}");
         self.site.start()?;
         self.observer.ok(&["site", "use", &self.site.enrolment.to_string_lossy()])?;
         eventually(SOON, "the machine waits", || {

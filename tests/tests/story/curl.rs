@@ -79,7 +79,10 @@ impl Curl {
 impl Way for Curl {
     fn install_line(&mut self) -> Result<String> {
         let answer = self.get("install-line")?;
-        Ok(answer["line"].as_str().with_context(|| format!("there is no line in {answer}"))?.to_owned())
+        Ok(answer["line"]
+            .as_str()
+            .with_context(|| format!("the answer lacks the install command: {answer}"))?
+            .to_owned())
     }
 
     fn authorize(&mut self, _: &str, id: &Id) -> Result<()> {

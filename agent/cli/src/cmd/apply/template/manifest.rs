@@ -8,6 +8,8 @@ use qb_drivers::yaml::{self, Dialect};
 use qb_model::limits::{ADDON_BYTES, ADDON_LINES};
 use serde_json::{Map, Value};
 
+use super::table::column_name;
+
 /// Fields of Kubernetes below which every value is text.
 const TEXT_SECTIONS: [&str; 7] =
     ["metadata", "selector", "matchLabels", "matchExpressions", "nodeSelector", "args", "command"];
@@ -119,6 +121,10 @@ impl Filler<'_> {
             if marked.len() == name.len() + 3
                 && !path.iter().any(|key| EXPANDED_FIELDS.contains(&key.as_str()))
             {
+                let column = column_name(name);
+                if column != name {
+                    return Err(format!("$({name}) names no column; in a manifest, write it as $({column})"));
+                }
                 return Err(format!(
                     "$({name}) names no column; add one, or a default under `values` in the template. \
                      To keep the text, add the default and write $$({name})"

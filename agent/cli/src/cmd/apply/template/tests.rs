@@ -112,6 +112,22 @@ fn the_plan_shows_what_a_cell_becomes_in_a_manifest() {
 }
 
 #[test]
+fn the_remedies_for_a_missing_column_work() {
+    let made = |defaults: &str, written: &str| {
+        let manifest = format!("{{kind: ConfigMap, data: {{a: {written}}}}}");
+        let template = format!(
+            "{{values: {{{defaults}}}, clusters: {{c: {{addons: {{a: {{manifest: '{manifest}'}}}}}}}}}}"
+        );
+        let site = expand(&yaml(&template), &yaml("site: lyon"), &mut Default::default());
+        site.map_or_else(|why| why, |site| site.clusters["c"].addons["a"].manifest.clone())
+    };
+    assert!(made("", "$(title)").ends_with("add the default and write $$(title)"));
+    assert!(made("Title: Shop", "$(Title)").ends_with("write it as $(title)"));
+    assert_eq!(made("Title: Shop", "$(title)"), "{kind: ConfigMap, data: {a: Shop}}");
+    assert_eq!(made("title: Shop", "$$(title)"), "{kind: ConfigMap, data: {a: $(title)}}");
+}
+
+#[test]
 fn a_number_may_have_quotes() {
     let file = yaml("{policy: {owners_needed: '2'}, clusters: {c: {groups: {g: {priority: \"300\"}}}}}");
     assert_eq!(

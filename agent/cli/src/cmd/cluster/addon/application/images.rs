@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_looks_like_an_image_and_is_not_carried_is_named() {
+    fn images_outside_the_bundle_are_listed_until_added_or_skipped() {
         let list = json!({"name": "WORKER_IMAGES", "value": "1.0=a.example/worker:1.0\n2.0=team/worker:2.0"});
         let objects = [
             pod(
