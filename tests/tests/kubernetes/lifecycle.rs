@@ -50,6 +50,11 @@ const CHECKS: &str = r#"kept() { sort $1 >/tmp/expected; test -s /tmp/expected; 
         test $(etcd member list | grep -c ' started, .* false$') = 3; etcd endpoint health --cluster; }
 "#;
 
+/// Every host reports this machine's disk as its own, so files that no test has written would make the cluster unhealthy.
+const DISK_ALERTS: &str = "qb alert threshold disk-nearly-full --warning 99 --critical 100 -y
+    qb alert threshold volume-nearly-full --warning 99 --critical 100 -y
+    qb alert threshold disk-fills-up --warning 1000000 -y";
+
 struct Cluster<'a> {
     lab: &'a Lab,
     hosts: &'a [Host],
@@ -213,6 +218,7 @@ fn restore(cluster: &Cluster<'_>) -> Result<()> {
 fn story(cluster: &Cluster<'_>) -> Result<()> {
     let (stages, begun) = (qb_tests::stages::chosen(&STAGES)?, Instant::now());
     up::with_pool(cluster.lab, cluster.hosts, &Packages::find()?)?;
+    cluster.run("the thresholds for disk space are raised", DISK_ALERTS)?;
     cluster.until("all machines are in the pool", "qb cluster attach main -n 2 --control-planes 1 --plan")?;
     cluster.run(
         "three control plane nodes",
