@@ -69,13 +69,13 @@ async fn sign_results(services: &Services, state: &SiteState) -> bool {
 }
 
 async fn plan(services: &Services, state: &SiteState) -> Option<Command> {
-    let mut missing = BTreeSet::new();
+    let mut present = BTreeSet::new();
     for bundle in state.fleet_bundles().into_keys() {
-        if remote::manifest(services.bundles.clone(), bundle).await.is_none() {
-            missing.insert(bundle);
+        if remote::manifest(services.bundles.clone(), bundle).await.is_some() {
+            present.insert(bundle);
         }
     }
-    let plan = fleet::next(state, services.clocks.next_log_time(state), &Leader { services, state, missing });
+    let plan = fleet::next(state, services.clocks.next_log_time(state), &Leader { services, state, present });
     let can_rise = |level: &u32| {
         !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
             && state.below_level(&services.node.board(), *level).is_empty()
@@ -86,8 +86,8 @@ async fn plan(services: &Services, state: &SiteState) -> Option<Command> {
 struct Leader<'a> {
     services: &'a Services,
     state: &'a SiteState,
-    /// The bundles that no node of the site has.
-    missing: BTreeSet<Digest>,
+    /// The bundles of open orders that a node of the site has.
+    present: BTreeSet<Digest>,
 }
 
 impl Leader<'_> {
@@ -118,7 +118,7 @@ impl Observer for Leader<'_> {
         if screening::disk_full(node) && !step.class().urgent {
             return Err(Obstacle::Wait(format!("waits, because the disk of {} is full", node.facts().host)));
         }
-        if let Some(bundle) = step.bundle().filter(|bundle| self.missing.contains(bundle)) {
+        if let Some(bundle) = step.bundle().filter(|bundle| !self.present.contains(bundle)) {
             let progress = self.services.bundles.download_progress(&bundle).map(|text| format!(": {text}"));
             return Err(Obstacle::Wait(format!(
                 "waits for bundle {}{}",

@@ -13,7 +13,7 @@ use qb_model::plan::cluster_upgrade::would_drain;
 use qb_model::plan::level::Rise;
 use qb_model::plan::permits;
 use qb_model::site::permit;
-use qb_model::state::SiteState;
+use qb_model::state::{BACKLOG_LEVEL, SiteState};
 
 use super::proposals::{Proposer, refused};
 use crate::context::node::Node;
@@ -63,14 +63,23 @@ impl Proposer {
     }
 
     /// Raises the feature level ahead of the log of a fleet that began with a trusted portal. The site's owners asked for
-    /// that by joining it.
+    /// that by joining it. Also raises it ahead of a long backlog of orders, if all agents support that.
     pub(super) async fn raise_for_offer(
         &self,
         offer: &Offer,
         deadline: Duration,
     ) -> Result<(), ProposeAnswer> {
         let state = self.node.site();
-        let Some(level) = state.level_for_offer(offer) else { return Ok(()) };
+        let Some(level) = state.level_for_offer(offer) else {
+            if !state.needs_backlog_level(offer) {
+                return Ok(());
+            }
+            if let Some(why) = undecided(&self.node, BACKLOG_LEVEL) {
+                return Err(ProposeAnswer::Unavailable(why));
+            }
+            let can_rise = state.below_level(&self.node.board(), BACKLOG_LEVEL).is_empty();
+            return if can_rise { self.raise_level(BACKLOG_LEVEL, deadline).await } else { Ok(()) };
+        };
         if let Some(why) = undecided(&self.node, level) {
             return Err(ProposeAnswer::Unavailable(why));
         }

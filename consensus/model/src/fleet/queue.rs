@@ -16,12 +16,14 @@ use crate::basics::words::count;
 use crate::judgement::trust::Membership;
 use crate::orders::statement::SignedBytes;
 
-/// The most open orders. Further ones fail, so that the site can always follow the log.
+/// The most open orders. Replaced ones make room; without any, further ones fail, so that the site can always follow the log.
 pub const MAX_OPEN: usize = 512;
 /// The most bytes of their entries and parts.
 pub const MAX_OPEN_BYTES: usize = 6 * 1024 * 1024;
 /// How many closed orders a site remembers.
 pub const MAX_CLOSED: usize = 64;
+/// How many of those may be skipped ones before these are forgotten first.
+const KEPT_SKIPPED: usize = 16;
 /// How many of its own results a site keeps for the relay.
 const MAX_RESULTS: usize = 64;
 /// How many heads of the log a site remembers, to tell an earlier head from that of a fork.
@@ -197,6 +199,16 @@ impl OpenOrder {
         by
     }
 
+    /// Whether nothing would be left to do of an `earlier` order after this one. A publisher that the earlier one accepts
+    /// may be needed by this one, so this one must accept it too.
+    pub(crate) fn covers(&self, earlier: &Self) -> bool {
+        let is_covered = |(_, step): (usize, &Footprint)| {
+            self.pending()
+                .any(|(_, own)| if step.is_preparation() { own == step } else { own.replaces(step) })
+        };
+        earlier.pending().next().is_some() && earlier.pending().all(is_covered)
+    }
+
     pub(crate) fn has_started(&self) -> bool {
         self.steps.iter().any(|(_, state)| matches!(state, StepState::Applied(_)))
     }
@@ -324,6 +336,18 @@ impl Queue {
                     *state = StepState::Replaced(seq);
                 }
             }
+        }
+    }
+
+    /// Makes room among the closed orders, so that hundreds of replaced ones do not push a failure out of the site's report.
+    pub(crate) fn forget_a_skipped_order(&mut self) {
+        let is_skipped = |status: &OrderStatus| status.progress == Progress::Skipped;
+        let are_many = self.closed.iter().filter(|status| is_skipped(status)).count() >= KEPT_SKIPPED;
+        if let Some(oldest) = self.closed.iter().position(is_skipped)
+            && are_many
+            && self.closed.len() >= MAX_CLOSED
+        {
+            self.closed.remove(oldest);
         }
     }
 

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::report::{OrderProgress, ReportedOrder, SiteReport};
+use super::step::Footprint;
 use crate::basics::ids::{Digest, Millis, Name, SiteId};
 
 /// What the summary needs of the verified fleet log.
@@ -20,7 +21,7 @@ pub struct LogFacts {
     pub digests: Vec<Digest>,
     /// Sequence number and description of each entry that takes rights away.
     pub removals: Vec<(u64, String)>,
-    /// The orders that are neither withdrawn nor expired.
+    /// The orders that are not withdrawn, oldest first.
     pub orders: Vec<OrderFacts>,
 }
 
@@ -37,6 +38,29 @@ pub struct OrderFacts {
     pub series: Option<Name>,
     /// The digest of the steps that all its sites have in common; none if there are none.
     pub steps: Option<Digest>,
+    /// What those steps change.
+    pub changes: Changes,
+    /// When it was signed.
+    pub signed: Millis,
+    /// When sites should have finished it.
+    pub due: Millis,
+    /// Whether no site starts it any more.
+    pub expired: bool,
+}
+
+/// What the common steps of an order change, apart from accepting a publisher.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Changes {
+    footprints: Vec<Footprint>,
+    /// Whether the order is known to have no other steps.
+    is_complete: bool,
+}
+
+impl Changes {
+    fn replace(&self, earlier: &Self) -> bool {
+        let is_replaced = |step: &Footprint| self.footprints.iter().any(|own| own.replaces(step));
+        earlier.is_complete && !earlier.footprints.is_empty() && earlier.footprints.iter().all(is_replaced)
+    }
 }
 
 /// What is known of a site that the fleet log lists.
@@ -175,15 +199,18 @@ pub struct Summary {
 }
 
 impl LogFacts {
-    /// Whether an order that failed at a site still matters: it is neither withdrawn nor expired, and the site has applied no
-    /// later one with the same steps or of the same series.
-    fn is_still_missed(&self, seq: u64, reported: &[ReportedOrder]) -> bool {
-        let facts = |seq: u64| self.orders.iter().find(|order| order.seq == seq);
-        let Some(failed) = facts(seq) else { return false };
-        let later = reported.iter().filter(|order| order.seq > seq && order.state == OrderProgress::Done);
-        !later.filter_map(|order| facts(order.seq)).any(|done| {
+    fn order(&self, seq: u64) -> Option<&OrderFacts> {
+        self.orders.get(self.orders.binary_search_by_key(&seq, |order| order.seq).ok()?)
+    }
+
+    /// Whether an order that failed at a site still matters: the site has applied no later one that replaces it, has the same
+    /// steps, or is of the same series.
+    fn is_still_missed(&self, failed: &OrderFacts, reported: &[ReportedOrder]) -> bool {
+        let later = reported.iter().filter(|it| it.seq > failed.seq && it.state == OrderProgress::Done);
+        !later.filter_map(|order| self.order(order.seq)).any(|done| {
             (done.series.is_some() && done.series == failed.series)
                 || (done.steps.is_some() && done.steps == failed.steps)
+                || done.changes.replace(&failed.changes)
         })
     }
 
@@ -258,7 +285,7 @@ fn orders(log: &LogFacts, sites: &[SiteSummary]) -> Vec<OrderSummary> {
     for order in positions.iter().flat_map(|at| &at.orders) {
         *counts.entry(order.seq).or_default().entry(order.state).or_default() += 1;
     }
-    let all = log.orders.iter().map(|order| OrderSummary {
+    let all = log.orders.iter().filter(|order| !order.expired).map(|order| OrderSummary {
         seq: order.seq,
         text: order.text.clone(),
         paused: order.paused,

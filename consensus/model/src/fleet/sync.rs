@@ -127,23 +127,24 @@ impl Offer {
         part: &mut dyn FnMut(&Digest) -> Option<PartProof>,
     ) -> Option<Self> {
         let mut offer = Self { results: results.wanted(log, want), ..Self::default() };
-        let (mut bytes, mut orders) = (0, want.parts.clone());
+        let mut proof = |seq: u64| Some((seq, part(&log.get(seq)?.order()?.parts?)?));
+        offer.parts = want.parts.iter().copied().filter_map(&mut proof).take(MAX_PARTS).collect();
+        let mut bytes = 0;
         for entry in log.missing(want.people, want.head.seq) {
-            if bytes >= ENTRY_BYTES {
+            // Without its part, a site cannot tell what an order replaces. Orders that came ahead of theirs would fill its queue.
+            if bytes >= ENTRY_BYTES || offer.parts.len() == MAX_PARTS {
                 offer.more = true;
                 break;
             }
             let envelope = entry.to_bytes();
             bytes += envelope.len();
             offer.entries.push(envelope);
-            orders.push(entry.head().seq);
+            offer.parts.extend(proof(entry.head().seq));
             // The results were chosen for the old limit on failures. Others may halt the site under the new one.
             if let Body::Resume { order, max_failures: Some(_) } = &entry.entry().body {
                 offer.more |= want.rollouts.contains_key(order);
             }
         }
-        let proof = |seq: u64| Some((seq, part(&log.get(seq)?.order()?.parts?)?));
-        offer.parts = orders.into_iter().filter_map(proof).take(MAX_PARTS).collect();
         // The site can ask for the results of a rollout only once it has its part, and they may halt it.
         offer.more |= offer.parts.len() == MAX_PARTS
             || offer.parts.iter().any(|(seq, _)| results.tally(*seq).is_some());

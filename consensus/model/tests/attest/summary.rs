@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use qb_model::fleet::report::{
     FleetPosition, OrderProgress, REPORT_STALE_MS, ReportedAlert, ReportedOrder, SiteReport,
 };
-use qb_model::fleet::summary::{LogFacts, Now, OrderFacts, SiteInput, SiteSummary, Summary};
+use qb_model::fleet::summary::{Changes, LogFacts, Now, OrderFacts, SiteInput, SiteSummary, Summary};
 use qb_model::ids::{Digest, Millis};
 
 use crate::support::site::Site;
@@ -82,7 +82,17 @@ fn the_worst_site_comes_first_and_unconfirmed_removals_are_named() {
     let log = LogFacts {
         digests: (0..3).map(digest).collect(),
         removals: vec![(1, "remove ann".into())],
-        orders: vec![OrderFacts { seq: 2, text: "upgrade".into(), paused: false, series: None, steps: None }],
+        orders: vec![OrderFacts {
+            seq: 2,
+            text: "upgrade".into(),
+            paused: false,
+            series: None,
+            steps: None,
+            changes: Changes::default(),
+            signed: Millis(NOW),
+            due: Millis(NOW + HOUR),
+            expired: false,
+        }],
     };
     let orders = vec![ReportedOrder { seq: 2, state: OrderProgress::Done, detail: String::new() }];
     let at = FleetPosition {

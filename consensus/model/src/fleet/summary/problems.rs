@@ -1,6 +1,6 @@
 //! Decides why one site needs attention.
 
-use super::{Health, LogFacts, Now, Problem, SiteInput, SiteSummary, components};
+use super::{Health, LogFacts, Now, OrderFacts, Problem, SiteInput, SiteSummary, components};
 use crate::basics::words::{listed, span};
 use crate::fleet::report::{OrderProgress, REPORT_STALE_MS, SiteReport};
 
@@ -19,7 +19,10 @@ impl SiteSummary {
         let stale = !problems.is_empty();
         let report = input.report.ok().flatten();
         if let Some(report) = &report {
-            problems.extend(position(log, report, site));
+            let position = position(log, report, site);
+            // An offline site is late with everything, and one on a fork has other orders.
+            let is_comparable = !stale && position.as_ref().is_none_or(|it| it.code == "fleet-removal");
+            problems.extend(position.into_iter().chain(late(log, report, now).filter(|_| is_comparable)));
             let mut reported = reported(log, report, site, now);
             if stale {
                 reported.iter_mut().for_each(|old| old.text.insert_str(0, "last known: "));
@@ -87,6 +90,31 @@ fn position(log: &LogFacts, report: &SiteReport, site: &str) -> Option<Problem> 
     }
 }
 
+/// The oldest order that the site should have received or finished by now.
+fn late(log: &LogFacts, report: &SiteReport, now: Now<'_>) -> Option<Problem> {
+    let position = report.fleet.as_ref()?;
+    let late = |order: &OrderFacts, what: &str, detail: &str| {
+        let (seq, age) = (order.seq, span(now.time.since(order.signed)));
+        let text = format!(
+            "has not {what} order {seq}, signed {age} ago{}{detail}",
+            if detail.is_empty() { "" } else { ": " }
+        );
+        problem(Health::Warning, "fleet-late", text, format!("qb fleet order show {seq}"))
+    };
+    let next = log.orders.get(log.orders.partition_point(|order| order.seq <= position.seq));
+    if let Some(order) = next.filter(|order| now.time.since(order.signed) > REPORT_STALE_MS) {
+        return Some(late(order, "received", ""));
+    }
+    let mut open = position
+        .orders
+        .iter()
+        .filter(|it| matches!(it.state, OrderProgress::Waiting | OrderProgress::Running));
+    open.find_map(|reported| {
+        let order = log.order(reported.seq).filter(|order| !order.paused && now.time > order.due)?;
+        Some(late(order, "finished", &reported.detail))
+    })
+}
+
 /// The problems that the site itself reports. Old backups and expiring certificates are among its alerts.
 fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Vec<Problem> {
     let mut all = Vec::new();
@@ -97,14 +125,11 @@ fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Ve
     }
     let orders = report.fleet.as_ref().map_or(&[][..], |at| &at.orders);
     for order in orders {
-        if order.state == OrderProgress::Failed && log.is_still_missed(order.seq, orders) {
+        let facts = log.order(order.seq).filter(|_| order.state == OrderProgress::Failed);
+        if let Some(failed) = facts.filter(|failed| log.is_still_missed(failed, orders)) {
+            let health = if failed.expired { Health::Warning } else { Health::Critical };
             let text = format!("order {} failed: {}", order.seq, order.detail);
-            all.push(problem(
-                Health::Critical,
-                "fleet-order",
-                text,
-                format!("qb fleet order show {}", order.seq),
-            ));
+            all.push(problem(health, "fleet-order", text, format!("qb fleet order show {}", order.seq)));
         }
     }
     // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.

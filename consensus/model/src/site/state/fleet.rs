@@ -1,20 +1,22 @@
 //! The site as a member of a fleet. docs/design/rollouts.md has the rules.
 //!
 //! `receive` verifies what the relay offers, `run` decides whose turn it is, and `steps` turns a step into an intent.
+//! `backlog` drops what later orders have replaced.
 
+mod backlog;
 mod receive;
 mod run;
 mod steps;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use backlog::BACKLOG_LEVEL;
 pub(crate) use run::Turn;
 pub(crate) use steps::Decision;
 
 use super::SiteState;
 use super::apply::StateEvent;
-use crate::basics::ids::{Digest, Millis, NodeId};
+use crate::basics::ids::{Millis, NodeId};
 use crate::fleet::bootstrap::FOUNDER;
 use crate::fleet::queue::{OpenOrder, OrderStatus, Progress, Queue};
 use crate::fleet::rollout::SiteResult;
@@ -75,12 +77,6 @@ impl SiteState {
         let mut all = Vec::from_iter(self.open_orders().map(status).chain(closed));
         all.sort_by_key(|status| status.seq);
         all
-    }
-
-    /// The bundles that open orders name, each with the bandwidth limit of the newest such order, in kbit/s.
-    pub fn fleet_bundles(&self) -> BTreeMap<Digest, Option<u32>> {
-        let all = self.open_orders();
-        all.flat_map(|order| order.bundles.iter().map(|bundle| (*bundle, order.bandwidth_kbit))).collect()
     }
 
     /// The site's signed results of rollouts that have not expired.
@@ -169,6 +165,9 @@ impl SiteState {
         why: &str,
         events: &mut Vec<StateEvent>,
     ) -> Result<(), String> {
+        if self.feature_level >= BACKLOG_LEVEL {
+            self.queue_mut()?.forget_a_skipped_order();
+        }
         self.queue_mut()?.close(seq, progress, why);
         let why = crate::fleet::queue::stored(why);
         let text = match progress {

@@ -64,6 +64,7 @@ pub use apply::{Applied, ApplyError, StateEvent};
 pub use cluster::{Attach, Cluster, ClusterPhase, SecretOffer, StageTimes};
 pub use cluster_upgrade::{ClusterUpgrade, MemberUpgrade};
 pub use epoch::EpochError;
+pub use fleet::BACKLOG_LEVEL;
 pub(crate) use fleet::{Decision, Turn};
 pub use healing::{HealingNode, HealingStep, Remedy};
 pub use held::HeldSetting;

@@ -1,5 +1,6 @@
 //! A site that follows a fleet: its queue, the steps that it completes, and rollouts.
 
+mod backlog;
 mod completion;
 mod queue;
 mod settings;
@@ -132,7 +133,7 @@ impl Fleet {
 
     /// The leader proposes until the planner has nothing left.
     fn run(&mut self) {
-        for _ in 0..100 {
+        for _ in 0..1_000 {
             let Some(command) = fleet::next(&self.site.state, self.site.now, self).command else { return };
             assert_eq!(self.site.apply(&Command::Fleet(command.clone())), Applied::Done, "{command:?}");
         }

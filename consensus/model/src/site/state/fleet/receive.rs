@@ -113,7 +113,7 @@ impl SiteState {
     }
 
     /// Whether this order is open, and a person may pause, resume and withdraw it.
-    fn may_control(&self, by: &Name, seq: u64) -> bool {
+    pub(super) fn may_control(&self, by: &Name, seq: u64) -> bool {
         let entry = self.open_order(seq).ok().and_then(|order| SignedEntry::parse(&order.envelope).ok());
         let people = self.trust.fleet().and_then(|membership| membership.active());
         people.zip(entry).is_some_and(|(people, order)| people.may_control(by, order.entry()))
@@ -165,15 +165,7 @@ impl SiteState {
             }
         }
         self.queue_mut()?.open.insert(seq, Arc::new(new));
-        self.fail_if_overfull(seq, events)
-    }
-
-    fn fail_if_overfull(&mut self, seq: u64, events: &mut Vec<StateEvent>) -> Result<(), String> {
-        if !self.queue_mut()?.is_overfull() {
-            return Ok(());
-        }
-        let why = "the site has too many open fleet orders; withdraw some, then sign this one again";
-        self.close_order(seq, Progress::Failed, why, events)
+        self.make_room(seq, events)
     }
 
     /// Returns none unless the part is valid and new.
@@ -199,7 +191,7 @@ impl SiteState {
         open.bytes += postcard::to_stdvec(proof).ok()?.len();
         open.part = Some(proof.clone());
         open.fill(order, Some(&part));
-        self.fail_if_overfull(seq, events).ok()
+        self.make_room(seq, events).ok()
     }
 
     /// Returns none unless the result is valid, new and of use to this site.

@@ -1,6 +1,6 @@
 //! Decides what an open order may do next. The planner and every replica use the same rules.
 
-use super::Decision;
+use super::{BACKLOG_LEVEL, Decision};
 use crate::basics::ids::Millis;
 use crate::basics::words::span;
 use crate::fleet::queue::{Observed, OpenOrder, Progress, Soak, StepState, stored, until_healthy};
@@ -66,6 +66,11 @@ impl SiteState {
                 None if order.has_started() => skip("the site's labels no longer match".into()),
                 None => Turn::Forget,
             };
+        }
+        let is_missed = || order.obstacle().is_none() && self.replacements(order).next().is_none();
+        if now > order.expires && self.feature_level >= BACKLOG_LEVEL && is_missed() {
+            let why = "it expired before this site had finished it; sign it again, or withdraw it";
+            return Turn::Close(Progress::Failed, why.into());
         }
         if !is_current(order) {
             return skip(if now > order.expires {
