@@ -82,7 +82,7 @@ impl FleetBundles for RelayDoor {
                 format!(
                     "The bundle would exceed the quota of the org {org}: {mib} MiB in at most {BUNDLES_ORG} bundles."
                 ),
-                "delete old ones with `qb fleet bundle remove`, or ask the relay's operator to raise bundle_mib",
+                "find unused ones with `qb fleet bundle list` and delete them with `qb fleet bundle remove`, or ask the relay's operator to raise bundle_mib",
             )),
         }
     }

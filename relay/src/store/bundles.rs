@@ -7,7 +7,7 @@ use super::sql::{Db, values};
 use super::{Store, StoreError};
 
 /// Most bundles of an org, which bounds the size of a list.
-pub(crate) const BUNDLES_ORG: u64 = 100;
+pub(crate) const BUNDLES_ORG: u64 = 500;
 
 /// A bundle, complete or not. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]

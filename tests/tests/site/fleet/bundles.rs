@@ -7,8 +7,8 @@ use qb_tests::wait::eventually;
 use super::{Fleet, SOON};
 
 /// Builds `k8s.qbb` of about so many MiB, and returns its digest.
-fn build(fleet: &Fleet, mib: usize) -> Result<String> {
-    sham_folder(&fleet.dir.join("files"), mib << 20)?;
+pub(super) fn build(fleet: &Fleet, mib: usize) -> Result<String> {
+    sham_folder(&fleet.dir.join("files"), (mib << 20).max(1_000))?;
     fleet.shell(
         "qb --site lyon bundle build --driver kubeadm --version 1.36.2 --from files -o k8s.qbb >digest",
     )?;

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
-use qb_drivers::bundle::{BundleError, Manifest, claimed_keys, packed, peek, signed_by};
+use qb_drivers::addon_sets::application::OBJECTS;
+use qb_drivers::bundle::{ArtifactKind, BundleError, Manifest, claimed_keys, packed, peek, signed_by};
+use qb_model::fleet::report::ReportedCluster;
 use qb_model::{Digest, Name, PublicKey, Version};
 use qb_orders::{Bundle, Missing};
 use qb_portal::fleet_bundles::{FleetBundleView, PIECE_BYTES, UploadView};
@@ -15,6 +17,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::same_files::{self, Places};
+use super::usage::Usage;
 use super::{push, tree};
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
@@ -22,7 +25,7 @@ use crate::fleet::FleetSession;
 use crate::follow::watch::{Listing, print_once};
 use crate::out::byte_bar::ByteBar;
 use crate::out::table::{Cell, Column, Table};
-use crate::text::{SHORT_ID_DIGITS, begins, bytes, clean};
+use crate::text::{SHORT_ID_DIGITS, age, begins, bytes, clean, now, plural};
 
 /// The verbs of `qb fleet bundle`.
 #[derive(Debug, clap::Subcommand)]
@@ -40,7 +43,7 @@ pub enum FleetBundleCommand {
         /// The bundle's file
         file: PathBuf,
     },
-    /// List the fleet's bundles at the relay
+    /// List the fleet's bundles at the relay, with their age and what uses them
     #[command(after_help = "Examples:
   qb fleet bundle list
   qb fleet bundle list -o json
@@ -89,6 +92,18 @@ impl FleetBundle {
     /// None unless the relay's entry has the signed manifest of its digest.
     fn of_view(view: &FleetBundleView) -> Option<Self> {
         Self::of_head(&STANDARD.decode(&view.head).ok()?).ok().filter(|bundle| bundle.digest == view.digest)
+    }
+
+    /// Whether a cluster runs it. One that reports no bundle, as before 0.4.0, may run any of its version.
+    pub(super) fn is_run_by(&self, cluster: &ReportedCluster) -> bool {
+        let has_version = (&cluster.driver, &cluster.version) == (&self.name, &self.version);
+        cluster.bundle.map_or(has_version, |bundle| bundle == self.digest)
+    }
+
+    /// Whether `qb` built it for an application, and would build it again.
+    fn is_application(&self) -> bool {
+        let first = self.manifest.artifacts.first().map(|artifact| &artifact.kind);
+        matches!(first, Some(ArtifactKind::File(place)) if place.path.as_str() == OBJECTS)
     }
 }
 
@@ -217,7 +232,14 @@ async fn send(
     let path = fleet.path(&format!("/bundles/{}?size={size}&sha256={sha256}", bundle.digest));
     let mut bar = ByteBar::new(&fleet.ctx.out, format!("{} {}", bundle.name, bundle.version), size);
     // The first request has no bytes, and only asks where to continue.
-    let mut offset = put(fleet, format!("{path}&offset=0"), Vec::new(), size).await?.received;
+    let begin = async || put(fleet, format!("{path}&offset=0"), Vec::new(), size).await;
+    let mut begun = begin().await;
+    let is_refused =
+        |error: &CliError| error.problem.as_ref().is_some_and(|problem| problem.code == "bundle");
+    if begun.as_ref().is_err_and(is_refused) && Box::pin(make_room(fleet, &bundle.digest)).await? {
+        begun = begin().await;
+    }
+    let mut offset = begun?.received;
     if (1..size).contains(&offset) {
         fleet.ctx.out.hint(&format!("Continuing an earlier upload after {}.", bytes(offset)));
     }
@@ -254,6 +276,33 @@ async fn send(
     Ok(bundle)
 }
 
+/// Deletes the bundles of applications that nothing needs any more, after the relay has refused the `new` one. Returns
+/// whether there were any. Bundles that somebody has pushed are never deleted.
+async fn make_room(fleet: &FleetSession<'_>, new: &Digest) -> Result<bool, CliError> {
+    let views = views(fleet).await?;
+    // Then the relay has refused it for another reason than its quota.
+    if views.iter().any(|view| view.digest == *new) {
+        return Ok(false);
+    }
+    let mut all = Vec::from_iter(views.iter().filter_map(FleetBundle::of_view));
+    let usage = Usage::read(fleet, &all).await?;
+    all.retain(|it| it.is_application() && usage.is_obsolete(&it.digest, it.manifest.created_ms, now()));
+    for bundle in &all {
+        remove(fleet, &bundle.digest).await?;
+    }
+    if !all.is_empty() {
+        fleet.ctx.out.hint(&format!(
+            "The relay was full. Deleted {} of applications that no site runs or waits for.",
+            plural(all.len(), "old bundle")
+        ));
+    }
+    Ok(!all.is_empty())
+}
+
+async fn remove(fleet: &FleetSession<'_>, digest: &Digest) -> Result<(), CliError> {
+    fleet.client.change(Method::DELETE, &fleet.path(&format!("/bundles/{digest}")), &()).await.map(drop)
+}
+
 /// Sends one request of the upload of a file with `size` bytes. The answer names no more than that.
 async fn put(
     fleet: &FleetSession<'_>,
@@ -286,24 +335,39 @@ async fn list(fleet: &FleetSession<'_>) -> Result<(), CliError> {
         Column::number("SIZE", 3),
         Column::new("STATE"),
         Column::new("ID"),
+        Column::new("AGE"),
+        Column::new("USED BY"),
         Column::cut("PUBLISHER", 4),
     ]);
-    let mut items = Vec::new();
-    for view in views(fleet).await? {
-        let bundle = FleetBundle::of_view(&view);
+    let (mut items, views) = (Vec::new(), views(fleet).await?);
+    let valid = Vec::from_iter(views.iter().filter_map(FleetBundle::of_view));
+    let usage = Box::pin(Usage::read(fleet, &valid)).await?;
+    for view in views {
+        let bundle = valid.iter().find(|bundle| bundle.digest == view.digest);
         let state = match &bundle {
             _ if view.received < view.size => "incomplete",
             Some(_) => "complete",
             None => "invalid",
         };
+        let created = bundle.as_ref().map(|it| it.manifest.created_ms);
+        let (age, (clusters, order)) = (created.map(|at| age(now().since(at))), usage.of(&view.digest));
         let texts = bundle.map(|b| [b.name.to_string(), b.version.to_string(), b.publisher.to_string()]);
         let [name, version, publisher] = texts.unwrap_or_default();
         let item = serde_json::json!({ "digest": view.digest, "name": name, "version": version, "publisher": publisher,
-            "size": view.size, "received": view.received, "state": state });
+            "size": view.size, "received": view.received, "state": state, "created_ms": created, "clusters": clusters, "order": order });
         items.push((view.digest.to_string(), item));
         table.row(
-            [name, version, bytes(view.size), state.to_owned(), view.digest.short(), publisher]
-                .map(Cell::from),
+            [
+                name,
+                version,
+                bytes(view.size),
+                state.to_owned(),
+                view.digest.short(),
+                age.unwrap_or_default(),
+                usage.describe(&view.digest),
+                publisher,
+            ]
+            .map(Cell::from),
         );
     }
     let footer =
@@ -333,7 +397,7 @@ pub async fn run(ctx: &Ctx, verb: FleetBundleCommand) -> Result<(), CliError> {
         }
         FleetBundleCommand::Remove { bundle } => {
             let digest = select(views(&fleet).await?.iter().map(|view| view.digest), &bundle)?;
-            fleet.client.change(Method::DELETE, &fleet.path(&format!("/bundles/{digest}")), &()).await?;
+            remove(&fleet, &digest).await?;
             if ctx.out.documents() {
                 return ctx.out.document(&serde_json::json!({ "v": 1, "digest": digest }));
             }

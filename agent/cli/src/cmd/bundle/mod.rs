@@ -21,6 +21,7 @@ mod same_files;
 pub(super) mod signed;
 pub mod tree;
 pub mod trust;
+mod usage;
 pub mod verify;
 
 use std::path::{Path, PathBuf};
