@@ -266,6 +266,7 @@ impl Agent {
                 .into_iter()
                 .chain([copies, parts.targets.measure(), parts.channels.measure()])
                 .chain(parts.sso_keys.measure())
+                .chain(crate::site::attestation::measures(&parts.attestor))
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };

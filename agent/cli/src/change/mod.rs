@@ -200,6 +200,7 @@ impl Session<'_> {
         if let Some(warning) = backups::warning_after(&self.ctx.paths, &site.trust, action) {
             out.print_err(warning);
         }
+        backups::retired_keys_warning(&site.trust, action).iter().for_each(|warning| out.print_err(warning));
         Ok(())
     }
 

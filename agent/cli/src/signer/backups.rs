@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use qb_model::PublicKey;
-use qb_model::action::{Action, Role};
+use qb_model::action::{Action, KeyClass, Role};
 use qb_model::trust::TrustState;
 
 use crate::error::CliError;
@@ -47,6 +47,27 @@ pub fn warning_after(paths: &Paths, trust: &TrustState, action: &Action) -> Opti
     let mut keys = Vec::from_iter(live.map(|(key, _)| *key));
     keys.retain(|one| !matches!(action, Action::KeyRevoke { key, .. } if key == one));
     warning(paths, &keys)
+}
+
+/// A warning if an action retires keys to which the site has encrypted its backups so far.
+pub fn retired_keys_warning(trust: &TrustState, action: &Action) -> Option<String> {
+    let recovery = trust.recovery(now()).or(trust.fleet_recovery(now()));
+    let is_owner = |admin| trust.admins().get(admin).is_some_and(|it| it.role == Role::Owner);
+    let whose = match (action, recovery) {
+        (Action::RecoverySet { recovery: new }, Some(old)) => {
+            let is_kept = |key| new.as_ref().is_some_and(|new| new.keys.contains(key));
+            (!old.keys.iter().any(is_kept)).then(|| "the present recovery keys".to_owned())?
+        }
+        (Action::AdminRemove { admin, .. }, None) if is_owner(admin) => format!("the keys of {admin}"),
+        (Action::KeyRevoke { admin, key, .. }, None) if is_owner(admin) => {
+            let class = trust.admins().get(admin)?.keys.get(key)?.class;
+            (class == KeyClass::Cli).then(|| format!("this key of {admin}"))?
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "Warning: Backups taken so far may open only with {whose}; `qb backup show FILE` names the keys. Keep a copy for as long as you need those backups, and take new ones: qb cluster backup CLUSTER"
+    ))
 }
 
 /// Whether this computer has one of these keys in ssh-agent.

@@ -9,8 +9,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use qb_model::NodeId;
+use qb_model::alerts::Metric;
 use qb_model::attest::{Ballot, CitedEnvelope, KeySignature, SignedBody, VoterSet};
+use qb_model::board::Measure;
 use qb_model::dsse::Purpose;
+use qb_model::limits::VOTER_LINKS;
 use qb_model::state::SiteState;
 use qb_model::statement::Statement as _;
 use tokio::time::Instant;
@@ -94,6 +97,18 @@ pub async fn run(attestor: Arc<Attestor>) {
             () = attestor.node.cancel.cancelled() => return,
         }
     }
+}
+
+/// The leader's values for the alerts about proofs; none on other nodes.
+pub fn measures(attestor: &Attestor) -> Vec<Measure> {
+    if !attestor.node.raft().is_leader() {
+        return Vec::new();
+    }
+    let used = attestor
+        .store
+        .set()
+        .and_then(|set| Metric::VoterHistoryUsed.percent(set.seq, VOTER_LINKS as u64, ""));
+    used.into_iter().chain(attestor.store.why().map(|why| Metric::ProofsFail.at(1, why))).collect()
 }
 
 /// Signs a new voter set and a checkpoint, if they are due.

@@ -42,7 +42,7 @@ use crate::context::node::Node;
 pub use captures::Captures;
 pub use coverage::{compare, wait_until_signed};
 pub use document::{document, prove};
-pub use leader::run;
+pub use leader::{measures, run};
 pub use store::{AttestationStore, FILE, ProvedState, read};
 pub use voter::{fetch_proof, sign_link, sign_state};
 

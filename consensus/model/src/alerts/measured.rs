@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::metrics::{Metric, Scope};
 use super::rules::{Reading, failing};
-use super::{About, AlertInput, AlertList, Key, Rule, Severity, text};
+use super::{About, AlertInput, AlertList, Key, Rule, Severity, lifetime, text};
 use crate::basics::ids::Millis;
 use crate::basics::words::{count, span};
 use crate::orders::standing::Thresholds;
@@ -146,7 +146,8 @@ fn of_site(input: &AlertInput<'_>, now: Millis) -> Vec<(About, Measure)> {
     let state = input.state;
     let reports =
         || input.board.iter().map(|heard| &heard.report).filter(|r| input.board.answers(&r.node, now));
-    let mut all = Vec::new();
+    let mut all =
+        Vec::from_iter(lifetime::measures(state.trust(), now).map(|measure| (About::Site, measure)));
     if let (3.., voters @ ..3) = (state.nodes().len(), input.voters.len()) {
         let on_probation = state.nodes().values().filter(|node| node.probation);
         let mut hosts = Vec::from_iter(on_probation.map(|node| node.host.as_str()));

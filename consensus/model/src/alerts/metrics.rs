@@ -224,6 +224,22 @@ table! {
         "has trouble with fencing: DETAIL",
         "The option fencing is on. If this machine is lost, its pods with the label qb.io/fence=on may stay there until you run `qb node declare-off`.",
         "qb node logs NAME qb-fence";
+    KeyExpires "key-expires", Qb, Site, from 1, critical Some(28), hold 0, "days elapsed of the last 30 of a pipeline's key",
+        "needs a new key for a pipeline: the key of DETAIL",
+        "The last key of an administrator is of class `automation` and expires, so its pipeline will fail. Add a new one with `qb admin add-key`, or remove the administrator. The alert ends a week after the key has expired.",
+        "qb admin list";
+    TrustLogUsed "trust-log-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the trust log in use",
+        "has used VALUE % of the room in its trust log for DETAIL",
+        "A full log takes only removals and recoveries, and cannot be shortened. Keys that machines fetch from an identity provider may fill half of it; after that an owner has to sign each new set. To keep using qb beyond the limit, release the clusters and adopt them in a new site.",
+        "qb audit list";
+    VoterHistoryUsed "voter-history-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the 512 changes of voters that a proof can hold",
+        "has used VALUE % of the changes of voters that its proofs can hold",
+        "Beyond the limit the site cannot be verified or backed up. To start the count again, stop the agents of all voters but the leader, run `qb site recover --force`, and start them again. Clusters keep running. In a fleet, sign unfinished orders again afterwards.",
+        "qb site status";
+    ProofsFail "proofs-failing", Qb, Site, from 1, critical None, hold 600, "failures to have the voters sign the site's state",
+        "cannot prove its state: DETAIL",
+        "Backups of the site and verification through a relay need the voters' signatures. Start the voters that are named. If former voters cannot sign any more, start a new chain of voters as for `voter-history-nearly-full`.",
+        "qb site verify";
 }
 
 impl Metric {

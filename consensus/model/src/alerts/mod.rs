@@ -11,6 +11,7 @@
 mod authority;
 mod backups;
 mod commands;
+mod lifetime;
 mod measured;
 mod memory;
 mod metrics;
@@ -30,6 +31,7 @@ use crate::reports::history::History;
 use crate::site::state::SiteState;
 
 pub use commands::with_site;
+pub use lifetime::expiring_keys;
 pub use measured::{noteworthy, try_rule};
 pub use memory::{AlertChange, AlertList, AlertListVersion};
 pub use metrics::Metric;

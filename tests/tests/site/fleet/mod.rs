@@ -5,6 +5,8 @@ mod bootstrap;
 mod bundles;
 mod charts;
 mod cli;
+mod history;
+mod lifetime;
 mod orders;
 mod pipelines;
 mod portal;

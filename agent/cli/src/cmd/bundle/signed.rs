@@ -49,7 +49,7 @@ impl Wanted<'_> {
 }
 
 /// The beginnings of the site's files, by the digests of their manifests. Doors before 0.3.0 do not list them.
-async fn heads(session: &Session<'_>) -> Result<BTreeMap<Digest, Vec<u8>>, CliError> {
+pub(super) async fn heads(session: &Session<'_>) -> Result<BTreeMap<Digest, Vec<u8>>, CliError> {
     let path = paths::manifests(&session.site.config.id.to_string());
     let listed: Vec<ManifestView> = session.api.client.get(&path).await?;
     let heads = listed.iter().filter_map(|view| STANDARD.decode(&view.head).ok());

@@ -80,6 +80,9 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             "This removes only the sites' own accounts. To remove the fleet's person, too: qb fleet admin remove {admin}"
         ));
     }
+    if let Command::Bundle(crate::cmd::bundle::BundleCommand::Distrust { key }) = command {
+        Box::pin(crate::cmd::bundle::trust::warn_of_use_in_fleet(&fleet, key)).await?;
+    }
     let confirm = destroyed(steps.iter().chain(parts.values().flatten()))
         .map_or(Confirm::YesNo, |name| Confirm::Type(format!("{}/{name}", fleet.config.name)));
     match fleet.order(OrderDraft { parts, confirm, notes, ..OrderDraft::new(selector, steps) }).await? {

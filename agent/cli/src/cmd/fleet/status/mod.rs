@@ -131,6 +131,9 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
         Format::Csv => out.print(&out.render(&tables::sites(&summary, out)))?,
         Format::Table | Format::Wide => out.print(&tables::page(name, trusts_portal, &summary, out))?,
     }
+    for (name, _, clause) in qb_model::alerts::expiring_keys(fleet.log.people().admins(), clock.now) {
+        out.print_err(&format!("The key of {name} {clause}. To add a new one: qb fleet admin add-key {name} KEY --class automation --expires 90d"));
+    }
     if let Some(hint) = compared.filter(|_| !out.documents()).and_then(|it| it.hint(args.behind)) {
         out.hint(&hint);
     }
