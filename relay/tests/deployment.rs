@@ -37,7 +37,8 @@ use client::{Client, eventually, soon};
 use program::{Program, write_certificate};
 use site::OLGA;
 
-const MANUAL: &str = include_str!("../../docs/relay.md");
+const MANUAL: &str =
+    concat!(include_str!("../../docs/relay.md"), include_str!("../../docs/reference/relay.md"));
 
 /// The first code block below a heading of the manual, with `localhost` and `dir` for the reader's name and files.
 fn sample(heading: &str, dir: &Path) -> String {

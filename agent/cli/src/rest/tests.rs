@@ -210,7 +210,7 @@ fn a_file_for_apply_names_nothing_on_the_server() {
 
 #[test]
 fn the_manual_lists_every_route_with_its_fields() {
-    let (all, path) = (endpoints(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rest.md"));
+    let (all, path) = (endpoints(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/rest.md"));
     assert_eq!(BTreeSet::from_iter(all.iter().map(|one| one.route.id)).len(), all.len());
     let head = "| route | command | fields |\n|---|---|---|\n";
     let row = |Endpoint { route, fields, .. }: &Endpoint| {
@@ -228,7 +228,10 @@ fn the_manual_lists_every_route_with_its_fields() {
     if std::env::var_os("QB_BLESS").is_some() {
         std::fs::write(path, &fresh).unwrap();
     }
-    assert!(std::fs::read_to_string(path).unwrap() == fresh, "docs/rest.md is not current: just generate");
+    assert!(
+        std::fs::read_to_string(path).unwrap() == fresh,
+        "docs/reference/rest.md is not current: just generate"
+    );
 }
 
 /// A shell script stands in for `qb`, and ignores the further arguments.
