@@ -20,6 +20,7 @@ ASYNC = ["tokio*", "mio", "socket2", "async-io", "smol", "futures*"]
 SYSTEM = ["rustix*", "libc", "nix", "getrandom", "rand", "tempfile"]
 NETWORK = ["libp2p*", "axum*", "hyper*", "rustls*", "reqwest"]
 RAFT = ["openraft*"]
+TERMINAL = ["clap*", "console", "crossterm", "termion", "terminal_size", "indicatif", "dialoguer", "rpassword"]
 PURE = ASYNC + SYSTEM + NETWORK + RAFT
 
 NEVER = {
@@ -46,9 +47,10 @@ NEVER = {
     "qb-backup": ASYNC + NETWORK + RAFT + ["rustix*", "tempfile", "qb-drivers", "qb-exec", "qb-portal"],
     "qb-release": RAFT + ["libp2p*", "axum*", "qb-mesh", "qb-consensus", "qb-queue", "qb-exec", "qb-portal", "qb-link"],
     "qb-exec": RAFT + ["libp2p*", "qb-mesh", "qb-consensus", "qb-queue", "qb-portal"],
+    "qb-client": RAFT + TERMINAL + ["libp2p*", "qb-mesh", "qb-consensus", "qb-queue", "qb-exec", "qb-agent", "qb-relay", "qb-cli"],
     "qb-cli": RAFT + ["libp2p*", "qb-mesh", "qb-consensus", "qb-queue", "qb-exec", "qb-agent"]
     + ["qb-relay"],
-    "qb-agent": ["qb-relay", "qb-cli"],
+    "qb-agent": ["qb-relay", "qb-cli", "qb-client"],
     "qb-tests": RAFT + ["libp2p*"],
 }
 
@@ -65,6 +67,8 @@ PLACES = [
     ("a pure crate draws no random numbers", "agent/drivers/src", r"\bgetrandom\b|\bring::(?!digest::)", set()),
     ("a pure crate touches no system", "agent/drivers/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
     ("a pure crate touches no system", "agent/orders/src", r"\bstd::(fs|env|process|thread|os)\b", set()),
+    ("the client library has no terminal, arguments or signals", "agent/client/src",
+     r"\be?print(ln)?!|\b(stdin|stdout|stderr)\(|\bIsTerminal\b|\bsignal::|\bprocess::exit\b|\benv::args", set()),
     ("the package builder touches no system outside its program", "packaging/src",
      r"\bstd::(fs|env|process|thread|os|net|time)\b", {"bin/qb-package.rs"}),
     (
@@ -104,7 +108,7 @@ PLACES = [
 
 
 # Crates in which no circle of imports leads out of a folder: what is used does not know who uses it.
-NO_CIRCLES = ["agent/src", "agent/cli/src", "agent/exec/src", "consensus/model/src", "relay/src", "relay/portal/src"]
+NO_CIRCLES = ["agent/src", "agent/cli/src", "agent/client/src", "agent/exec/src", "consensus/model/src", "relay/src", "relay/portal/src"]
 
 # `use a::{b, c::D}`, and paths in the code.
 USE = re.compile(r"(?ms)^[ \t]*(?:pub(?:\([\w: ]+\))? )?use ([^;]+);")

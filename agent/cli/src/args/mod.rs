@@ -3,6 +3,7 @@
 pub mod drain;
 pub mod filter;
 pub mod rollout;
+pub mod typed;
 pub mod values;
 
 use std::path::PathBuf;

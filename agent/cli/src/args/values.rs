@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use qb_client::local::keyfile::Kind;
 use qb_model::Version;
 use qb_model::preflight::Severity;
 use qb_model::units::{self, Unit};
@@ -10,6 +12,18 @@ pub use qb_orders::ReleaseVersion;
 /// An oldest version on the command line; `None` removes the limit.
 #[derive(Debug, Clone)]
 pub struct Oldest(pub Option<Version>);
+
+/// Reads what a key is for.
+pub(crate) fn key_kind() -> impl TypedValueParser<Value = Kind> {
+    const KINDS: [(Kind, &str); 3] = [
+        (Kind::Admin, "Signs orders to a site"),
+        (Kind::Publisher, "Signs bundles"),
+        (Kind::Recovery, "Replaces all owners in an emergency"),
+    ];
+    PossibleValuesParser::new(KINDS.map(|(kind, help)| PossibleValue::new(kind.word()).help(help))).try_map(
+        |word| KINDS.into_iter().map(|(kind, _)| kind).find(|kind| kind.word() == word).ok_or("unknown kind"),
+    )
+}
 
 /// Reads the code of a finding that may be ignored.
 pub(crate) fn finding_code(text: &str) -> Result<String, String> {

@@ -1,36 +1,32 @@
-//! The path of every change of a site:
+//! What a command does around the library's steps of a change:
 //!
 //! ```text
-//!  verified site > author > form, draft > plan (--plan ends here) > confirm > submit, or relay > outcome
+//!  prepare > plan (--plan ends here) > check > confirm > sign > send
 //! ```
 
-pub mod author;
+mod accepted;
 pub mod confirm;
-pub mod draft;
-mod form;
-pub mod outcome;
 pub mod plan;
 mod proposal;
 pub mod proposer;
-mod queue;
-pub mod relay;
 pub mod review;
-pub mod submit;
 
+use qb_client::change::{Draft, queue};
+pub use qb_client::change::{author, outcome};
 use qb_model::action::Action;
-use qb_model::intent::ObjectRef;
+use qb_model::intent::{Intent, ObjectRef};
 use qb_model::site::permit::Operation;
 use qb_model::trust::{required, revocation};
 use qb_model::words::span;
-use qb_portal::view::{IntentView, PlanView};
+use qb_portal::view::{Head, IntentView, PlanView};
 
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
-use crate::proof::attestation;
 use crate::proof::verified::Snapshot;
 use crate::sentence::{self, Hosts};
 use crate::signer::backups;
 
+use author::Author;
 use confirm::Confirm;
 
 /// A change that a command makes.
@@ -89,20 +85,6 @@ impl Change {
     }
 }
 
-/// The code with which the site refused something; empty for other errors.
-fn code(error: &CliError) -> &str {
-    error
-        .reason
-        .as_deref()
-        .or(error.problem.as_ref().map(|problem| problem.code.as_str()))
-        .unwrap_or_default()
-}
-
-/// Whether the site refused a change because somebody else changed the object in the meantime.
-fn is_conflict(error: &CliError) -> bool {
-    matches!(code(error), "stale_generation" | "conflict")
-}
-
 impl Session<'_> {
     /// Makes a change: confirms, signs and sends it. With `--plan` it prints the plan and returns `None`.
     ///
@@ -113,10 +95,9 @@ impl Session<'_> {
             return Err(Box::pin(self.propose(change)).await?);
         }
         let change = &self.with_queue_flag(change);
-        let author = self.author().await?;
-        let site = self.verified().await?;
-        site.check_complete_for(&change.action)?;
-        let intent = self.intent_for(change, &author, &site).await?;
+        let wanted = self.for_library(change);
+        let mut draft = self.prepare(wanted).await?;
+        let (intent, site) = (draft.intent().clone(), self.verified().await?);
         let may_wait = qb_model::orders::queue::of(&intent).is_some();
         if let Some(mode) = self.ctx.globals.plan {
             let plan = self.plan(&intent).await?;
@@ -151,10 +132,7 @@ impl Session<'_> {
         }
         let mut hosts = change.hosts.clone();
         hosts.extend(site.hosts());
-        attestation::check_before_signing(self).await?;
-        site.level_warning(&intent.action).into_iter().for_each(|warning| self.ctx.out.hint(&warning));
-        self.warn_of_undelivered(&intent, &site);
-        self.source().confirm_holders(&site, &change.action).await?;
+        self.check(&mut draft).await?;
         if change.confirm != Confirm::Done {
             self.print_difference(&change.action).await?;
         }
@@ -163,13 +141,47 @@ impl Session<'_> {
         } else {
             String::new()
         };
-        self.confirm(&author, &format!("{}{when}", sentence::of(&change.action, &hosts)), &change.confirm)?;
-        match self.send_change(intent.clone(), change, &author, &site).await {
-            Err(error) if is_conflict(&error) => {
-                Err(self.explain_conflict(error, &intent, &change.command).await)
-            }
-            sent => sent.map(Some).map_err(|error| queue::advise(error, &intent, &site)),
+        self.confirm(
+            draft.author(),
+            &format!("{}{when}", sentence::of(&change.action, &hosts)),
+            &change.confirm,
+        )?;
+        self.sign_and_send(draft).await.map(Some)
+    }
+
+    async fn sign_and_send(&mut self, draft: Draft) -> Result<IntentView, CliError> {
+        let signed = self.sign(draft).await?;
+        Box::pin(self.send(signed)).await
+    }
+
+    /// The change with what `--queue` and `--expect` say.
+    fn for_library(&self, change: &Change) -> qb_client::Change {
+        qb_client::Change {
+            may_queue: self.ctx.globals.queue,
+            is_plan_fixed: self.ctx.globals.expect.is_some(),
+            // The user should see the new plan first.
+            conflict_remedy: Some(format!("{} --plan", change.command)),
+            ..qb_client::Change::new(change.action.clone(), change.expect.clone())
         }
+    }
+
+    /// The change with `--queue` in its command, if that was typed: the plan's digest depends on it.
+    fn with_queue_flag(&self, change: &Change) -> Change {
+        let mut change = change.clone();
+        let is_missing = change.command.split(' ').all(|word| word != "--queue");
+        if self.ctx.globals.queue && qb_model::orders::queue::subject(&change.action).is_some() && is_missing
+        {
+            change.command.push_str(" --queue");
+        }
+        change
+    }
+
+    /// The intent of a change that expects no generations.
+    ///
+    /// # Errors
+    /// The change exceeds a limit of the format.
+    pub fn draft(&self, change: &Change, author: &Author, head: &Head) -> Result<Intent, CliError> {
+        self.plain_intent(&change.action, author, head)
     }
 
     /// The plan of a change that is not complete yet, such as an attach whose nodes the site is to propose.
@@ -178,7 +190,7 @@ impl Session<'_> {
     /// The site would refuse it, or cannot be reached.
     pub async fn plan_draft(&mut self, draft: &Change, site: &Snapshot) -> Result<PlanView, CliError> {
         let author = self.author().await?;
-        let intent = self.queueable(self.draft(draft, &author, &site.anchor())?);
+        let intent = self.for_library(draft).queueable(self.draft(draft, &author, &site.anchor())?);
         let plan = self.plan(&intent).await?;
         match &plan.rejected {
             Some(problem) => Err(queue::advise(CliError::from_problem(problem.clone()), &intent, site)),
@@ -189,7 +201,7 @@ impl Session<'_> {
     /// Prints on stderr what an action changes, old and new. Whoever is asked sees it even with `--quiet`.
     ///
     /// # Errors
-    /// See [`Self::verified`].
+    /// See [`qb_client::Session::verified`].
     pub async fn print_difference(&self, action: &Action) -> Result<(), CliError> {
         let (out, globals) = (&self.ctx.out, &self.ctx.globals);
         let asks = self.ctx.can_prompt() && !globals.yes && globals.plan.is_none();

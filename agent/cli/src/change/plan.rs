@@ -1,7 +1,5 @@
 //! `--plan` and `--expect`: what a change would do.
 
-use qb_model::ids::Generation;
-use qb_model::intent::{Expect, Intent, ObjectRef};
 use qb_portal::view::PlanView;
 
 use crate::args::{Format, PlanMode};
@@ -18,54 +16,6 @@ pub(super) fn before_signing(plan: &PlanView) -> impl Iterator<Item = &String> {
 }
 
 impl Session<'_> {
-    /// Requests the plan of an intent.
-    ///
-    /// # Errors
-    /// The site cannot be reached.
-    pub async fn plan(&self, intent: &Intent) -> Result<PlanView, CliError> {
-        let plan = self.request_plan(intent).await?;
-        if plan.rejected.as_ref().is_some_and(|no| no.code == "stale_generation")
-            && let Some(refused) = self.plan_of_leaving_cluster(intent).await
-        {
-            return Ok(refused);
-        }
-        Ok(plan)
-    }
-
-    /// The plan with the real cause, if an intent was refused as stale because its cluster is being deleted or released.
-    ///
-    /// The verified site no longer has such a cluster, so the intent expects generation 0. The intent without that expectation
-    /// is never signed. Returns `None` if the site would accept it, or if the door makes no plan.
-    async fn plan_of_leaving_cluster(&self, intent: &Intent) -> Option<PlanView> {
-        let at = intent.expect.iter().position(|expect| {
-            matches!(expect, Expect::Generation { object: ObjectRef::Cluster(_), generation: Generation(0) })
-        })?;
-        let mut unguarded = intent.clone();
-        unguarded.expect.remove(at);
-        self.request_plan(&unguarded).await.ok().filter(|plan| plan.rejected.is_some())
-    }
-
-    /// Adds what to do to the `error` of an intent that was refused as outdated, or replaces it with the real cause.
-    pub(super) async fn explain_conflict(&self, error: CliError, intent: &Intent, command: &str) -> CliError {
-        match self.plan_of_leaving_cluster(intent).await.and_then(|plan| plan.rejected) {
-            // The refusal of a signed intent has a reason, and no error document.
-            Some(cause) => CliError {
-                exit: error.exit,
-                reason: Some(cause.code.clone()),
-                problem: None,
-                ..CliError::from_problem(cause)
-            },
-            // The user should see the new plan first.
-            None => error.remedy(format!("{command} --plan")),
-        }
-    }
-
-    async fn request_plan(&self, intent: &Intent) -> Result<PlanView, CliError> {
-        let payload = String::from_utf8(intent.to_payload())
-            .map_err(|_| CliError::failed("Cannot encode the intent as text."))?;
-        self.api.plan(payload).await
-    }
-
     /// Prints a plan.
     ///
     /// # Errors

@@ -39,7 +39,7 @@ fn session(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn run(ctx: &Ctx, verb: SessionCommand) -> Result<(), CliError> {
-    let client = ctx.session().await?.api.client;
+    let client = ctx.session().await?.into_parts().1;
     if let SessionCommand::End { id } = verb {
         client.change(hyper::Method::DELETE, &format!("/v1/sessions/{id}"), &()).await?;
         ctx.out.hint(

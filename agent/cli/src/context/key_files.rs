@@ -1,4 +1,4 @@
-//! Finds key files: in the folder of keys, or [elsewhere](crate::local::external).
+//! The keys that `--key` and the environment choose.
 
 use qb_model::Name;
 use zeroize::Zeroizing;
@@ -7,7 +7,7 @@ use super::Ctx;
 use crate::args::KeyArg;
 use crate::error::CliError;
 use crate::local::external::{self, ExternalKeys};
-use crate::local::keyfile::{self, KeyFile, Kind, Listed};
+use crate::local::keyfile::{self, KeyFile, Kind};
 
 /// The external keys, and the name of the key that `--key` or they choose for orders. A file wins over the variable.
 pub(super) fn chosen(
@@ -38,28 +38,6 @@ pub(super) fn chosen(
 }
 
 impl Ctx {
-    /// Whether this run has a key file of this name.
-    pub fn has_key(&self, name: &Name) -> bool {
-        self.external.get(name).is_some() || self.paths.key(name.as_str()).exists()
-    }
-
-    /// Reads the key file of this name.
-    ///
-    /// # Errors
-    /// See [`KeyFile::load`].
-    pub fn key_file(&self, name: &Name) -> Result<KeyFile, CliError> {
-        self.external.get(name).cloned().map_or_else(|| KeyFile::load(&self.paths.key(name.as_str())), Ok)
-    }
-
-    /// The external keys, then those in the folder of keys.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
-    pub fn key_files(&self) -> Result<Vec<Listed>, CliError> {
-        let external = self.external.all().iter().map(|(name, file)| (name.clone(), Ok(file.clone())));
-        Ok(external.chain(keyfile::list(&self.paths.keys())?).collect())
-    }
-
     /// The key that was typed after `--key`. One from a variable is a default for one shell, and is not stored.
     pub fn typed_key(&self) -> Option<&Name> {
         let default = std::env::var("QB_KEY").ok().and_then(|text| text.parse::<KeyArg>().ok());

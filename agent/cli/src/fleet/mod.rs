@@ -1,10 +1,6 @@
-//! A connection to a fleet: its verified log, new entries, the reports of its sites, and the way to each site.
+//! A connection to a fleet, and its orders, as commands use them.
 
-mod append;
-mod conflict;
-pub mod reports;
-mod session;
-pub mod sites;
+mod wrapper;
 
 use std::collections::BTreeMap;
 
@@ -12,8 +8,8 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::{Name, SiteId};
 
-pub use append::{Appended, refused};
-pub use session::{FleetSession, relay_client};
+pub use qb_client::fleet::{Appended, refused, reports, sites};
+pub use wrapper::{FleetSession, relay_client};
 
 use crate::change::confirm::Confirm;
 

@@ -1,6 +1,6 @@
 //! Shared by commands that keep printing while something changes.
 
-pub mod deadline;
 pub mod poll;
-pub mod reconnect;
 pub mod watch;
+
+pub use qb_client::follow::{deadline, reconnect};

@@ -1,29 +1,17 @@
-//! Waits for a change that the site has accepted, by asking again and again.
+//! Waits for a change that the site has accepted, unless `--no-wait` or Ctrl-C says otherwise.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use qb_client::follow::poll;
 
-use super::deadline::Deadline;
-use super::reconnect::reconnect;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::interrupt::interrupted;
-use crate::text::{clean, span};
 
-/// Longest pause between two questions, and the shortest.
-const PAUSE: Duration = Duration::from_secs(1);
-const SHORT_PAUSE: Duration = Duration::from_millis(250);
-/// Between the two, the pause is so many times as long as the answer took: a distant or large site is asked less often.
-const TIMES_THE_ANSWER: u32 = 20;
-
-/// Asks until nothing is left to wait for, as long as `--wait` says, or else until nothing is new for `usual`. `observe`
-/// returns lines that say what goes on, each of which is printed once, and whether all is done.
-/// `later` is the command that shows it afterwards.
+/// See [`poll::until_done`].
 ///
 /// # Errors
-/// That of `observe`; the time is over, or the user interrupts.
+/// As there, or the user interrupts.
 pub async fn until_done(
     session: &mut Session<'_>,
     usual: Duration,
@@ -34,46 +22,8 @@ pub async fn until_done(
         session.ctx.out.hint(&format!("The change continues. To watch it: {later} --watch"));
         return Ok(());
     }
-    let limit = session.ctx.globals.wait.unwrap_or(usual);
-    let deadline = Mutex::new(Deadline::new(session.ctx.globals.wait, usual, Instant::now()));
-    // Nothing panics while the lock is held.
-    let deadline = || deadline.lock().unwrap_or_else(PoisonError::into_inner);
-    let follow = async {
-        let (mut printed, mut answered) = (Vec::new(), Instant::now());
-        loop {
-            let asked = Instant::now();
-            match observe(session).await {
-                Ok((lines, is_done)) => {
-                    lines
-                        .iter()
-                        .filter(|line| !printed.contains(*line))
-                        .for_each(|line| session.ctx.out.hint(&clean(line)));
-                    lines.iter().for_each(|line| deadline().observe(line.clone()));
-                    (printed, answered) = (lines, Instant::now());
-                    if is_done {
-                        return Ok(());
-                    }
-                }
-                // The machine with this door may be the one that restarts.
-                Err(error) => reconnect(session, error, answered, limit).await?,
-            }
-            tokio::time::sleep((asked.elapsed() * TIMES_THE_ANSWER).clamp(SHORT_PAUSE, PAUSE)).await;
-        }
-    };
-    let unfinished = |waited: Duration| {
-        let after = span(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-        CliError::still_going(format!("Not finished after {after}, but it continues.")).remedy(later)
-    };
-    // This runs beside the requests, since one of them may hang.
-    let expire = async {
-        loop {
-            tokio::time::sleep(PAUSE).await;
-            deadline().check(unfinished)?;
-        }
-    };
     tokio::select! {
-        done = follow => done,
-        expired = expire => expired,
+        done = poll::until_done(session, usual, later, observe) => done,
         () = interrupted() => Err(CliError::interrupted("Interrupted. The accepted change continues.").remedy(later)),
     }
 }

@@ -5,15 +5,18 @@ pub mod filter;
 pub mod findings;
 pub mod intent;
 pub mod marks;
+mod observer;
 pub mod paint;
 pub mod plan;
 pub mod progress;
+pub mod proof;
 pub mod redraw;
 pub mod scope;
 pub mod status_line;
 pub mod table;
 pub mod transcript;
-pub mod waiting;
+
+pub use qb_client::waiting;
 
 pub use crate::text;
 

@@ -1,6 +1,6 @@
 //! The progress of a change of a cluster: a block of lines for terminals, single lines for pipes.
 
-use qb_model::preflight::Severity;
+pub use qb_client::follow::cluster::errors;
 use qb_portal::view::{ClusterUpgradeState, ClusterView, MemberView, StageView};
 
 use crate::text::{Clock, clean, elapsed, plural, span};
@@ -161,9 +161,4 @@ fn member_change(before: Option<&ClusterView>, member: &MemberView, clock: &Cloc
     }
     let printed = was.is_some_and(|w| w.stage == work.stage);
     (!printed && work.state != "done").then(|| format!("{at} {stage} {host} started"))
-}
-
-/// The number of preflight errors, which stop the change.
-pub fn errors(cluster: &ClusterView) -> usize {
-    cluster.findings.iter().filter(|f| f.severity == Severity::Error).count()
 }

@@ -48,7 +48,7 @@ impl Site {
             let text = format!("The fleet has given the name {} to another site.", self.name);
             return Err(CliError::refused(text).remedy("restart qb portal"));
         }
-        let source = Source { ctx: &ctx, site: &site, client: &client };
+        let source = Source { ctx: &ctx.library(), site: &site, client: &client };
         let verified = source.load(Need::Latest).await?;
         if let Some(action) = action {
             verified.check_complete_for(action)?;

@@ -127,6 +127,6 @@ impl Upstream {
         let (copy, paths) = (config.clone(), self.ctx.paths.clone());
         let log = tokio::task::spawn_blocking(move || copy.load_log(&paths)).await;
         let log = log.map_err(|e| CliError::failed(format!("Cannot read the fleet's log: {e}.")))??;
-        Ok(FleetSession { ctx: &self.ctx, config: config.clone(), client, log, key: self.key.clone()? })
+        Ok(FleetSession::new(&self.ctx, config.clone(), client, log, self.key.clone()?))
     }
 }

@@ -1,6 +1,7 @@
 //! Questions on the terminal, and names that come from stdin.
 
 pub mod passphrase;
+pub mod stdin;
 
 use crate::error::CliError;
 
@@ -34,6 +35,6 @@ pub fn names_or_stdin(given: Vec<String>) -> Result<Vec<String>, CliError> {
     if given != ["-"] {
         return Ok(given);
     }
-    let text = crate::local::files::read_stdin(NAMES_BYTES)?;
+    let text = stdin::read_stdin(NAMES_BYTES)?;
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }

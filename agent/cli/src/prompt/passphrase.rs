@@ -21,6 +21,12 @@ pub struct Passphrases {
     pub no_input: bool,
 }
 
+impl qb_client::context::Passphrase for Passphrases {
+    fn of_key(&self, name: &qb_model::Name) -> Result<Zeroizing<String>, CliError> {
+        self.for_existing(&format!("key {name}"))
+    }
+}
+
 impl Passphrases {
     fn in_file(&self) -> Option<Result<Zeroizing<String>, CliError>> {
         let path = self.file.as_ref().filter(|f| !f.is_empty())?;

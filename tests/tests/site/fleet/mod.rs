@@ -5,6 +5,7 @@ mod bootstrap;
 mod bundles;
 mod charts;
 mod cli;
+mod library;
 mod orders;
 mod pipelines;
 mod portal;

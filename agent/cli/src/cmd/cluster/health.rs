@@ -1,5 +1,6 @@
 //! `qb cluster health`: one sentence, then what is wrong, the most harmful first.
 
+use qb_client::follow::cluster::is_starting;
 use qb_model::action::NodeRole;
 use qb_model::waiting::WaitingOn;
 use qb_model::{Millis, Name};
@@ -118,11 +119,6 @@ pub struct Counts {
     pub pods_ready: u32,
     /// All pods.
     pub pods: u32,
-}
-
-/// Whether Kubernetes was not yet seen to work after a change.
-pub(super) fn is_starting(cluster: &ClusterView) -> bool {
-    cluster.waiting_on.as_ref().is_some_and(|waits| waits.code == qb_model::plan::why::STARTING)
 }
 
 fn is_silent(member: &MemberView) -> bool {

@@ -1,8 +1,8 @@
 //! `qb cluster replace-etcd`.
 
+pub(super) use qb_client::follow::cluster::etcd;
+use qb_model::Name;
 use qb_model::action::{Action, EtcdMember};
-use qb_model::{Digest, Name};
-use qb_portal::view::{ClusterView, EtcdView, MemberView, ReplacementView};
 
 use super::follow::{Goal, follow};
 use crate::change::Change;
@@ -25,16 +25,6 @@ pub struct ReplaceEtcdArgs {
     pub cluster: Name,
     /// The control plane node
     pub node: String,
-}
-
-/// A node's etcd member; none for a worker, and while the node does not report.
-pub(super) fn etcd(member: &MemberView) -> Option<&EtcdView> {
-    member.upkeep.as_ref()?.etcd.as_ref()
-}
-
-/// The progress of an order; none until its node has reported any.
-pub(super) fn replacement<'a>(cluster: &'a ClusterView, order: &Digest) -> Option<&'a ReplacementView> {
-    cluster.members.iter().filter_map(|it| etcd(it)?.replacement.as_ref()).find(|it| it.intent == *order)
 }
 
 pub(super) async fn run(session: &mut Session<'_>, args: &ReplaceEtcdArgs) -> Result<(), CliError> {

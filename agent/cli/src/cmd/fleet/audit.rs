@@ -44,7 +44,7 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
         Some(path) => (BTreeMap::new(), read(path)?),
         None => {
             let fleet = ctx.fleet().await?;
-            (fleet.newest_order_names().await?, fleet.log)
+            (fleet.newest_order_names().await?, fleet.log.clone())
         }
     };
     if let Some(path) = &args.export {

@@ -9,7 +9,7 @@
 //! | `destructive` | the steps that need a typed confirmation |
 //! | `lacking` | the sites that lack an order's cluster |
 //! | `waves` | which site is in which wave |
-//! | `progress` | what sites have signed about an entry |
+//! | `follow` | prints what sites have signed about an entry |
 //! | `accounts` | the sites' own admins that a removal leaves |
 //!
 //! The other files are verbs.
@@ -17,11 +17,11 @@
 mod accounts;
 pub(super) mod addon_secrets;
 mod admin;
-mod ahead;
 mod approve;
 mod audit;
 mod channel;
 mod destructive;
+mod follow;
 mod join;
 mod lacking;
 mod listing;
@@ -29,7 +29,6 @@ mod lock;
 pub(super) mod many;
 mod membership;
 mod order;
-mod progress;
 mod recovery;
 mod retry;
 pub(super) mod scope;
@@ -38,6 +37,7 @@ pub(super) mod sign;
 pub mod status;
 pub(super) mod waves;
 
+use qb_client::fleet::progress;
 use qb_model::Name;
 use serde_json::Value;
 

@@ -182,7 +182,7 @@ pub(super) async fn create(ctx: &Ctx, args: CreateArgs) -> Result<(), CliError> 
     };
     config.save_log(&ctx.paths, &log)?;
     config.save_as_current(&ctx.paths)?;
-    show(&FleetSession { ctx, config, client, log, key })?;
+    show(&FleetSession::new(ctx, config, client, log, key))?;
     ctx.out.hint("Only your key controls this fleet: add a second owner (qb fleet admin add) or a recovery key (qb fleet recovery set).");
     ctx.out.hint("Next: qb fleet join SITE, or for new sites: qb apply -f FOLDER");
     Ok(())
@@ -258,9 +258,9 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
     let config =
         FleetConfig { name, id, relay: url.clone(), relay_key, org: view.org, key: key_name, publisher_key };
     config.save_log(&ctx.paths, &log)?;
-    let mut fleet = FleetSession { ctx, config, client, log, key };
+    let mut fleet = FleetSession::new(ctx, config, client, log, key);
     fleet.refresh().await?;
-    Ok(fleet.config)
+    Ok(fleet.config.clone())
 }
 
 pub(super) fn list(ctx: &Ctx) -> Result<(), CliError> {

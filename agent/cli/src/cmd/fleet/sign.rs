@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use qb_model::action::{Action, Label, Role};
+use qb_client::fleet::NewOrder;
+pub(super) use qb_client::fleet::ORDER_LIFE_MS;
+pub(in crate::cmd) use qb_client::fleet::select::{is_fresh, is_open, labels, member_report, site_list};
+use qb_model::action::Action;
 use qb_model::care::SITE_WINDOW;
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
-use qb_model::fleet::report::{OrderProgress, REPORT_STALE_MS, SiteReport};
-use qb_model::fleet::selector::Selector;
-use qb_model::fleet::step::{Order, Part, Step};
-use qb_model::fleet::summary::SiteInput;
-use qb_model::limits::DAY_MS;
+use qb_model::fleet::step::Step;
 use qb_model::words::{fingerprint, span};
-use qb_model::{Digest, Millis, Name, SiteId};
+use qb_model::{Digest, Millis, SiteId};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -23,11 +22,9 @@ use crate::args::PlanMode;
 use crate::change::confirm::Confirm;
 use crate::change::review;
 use crate::error::CliError;
-use crate::fleet::{Appended, FleetSession, OrderDraft, refused};
-use crate::text::{begins, clean, names, now, plural, typed_command};
+use crate::fleet::{Appended, FleetSession, OrderDraft};
+use crate::text::{begins, clean, plural, typed_command};
 
-/// For how long sites that were offline still carry out an order, in milliseconds.
-pub(super) const ORDER_LIFE_MS: u64 = 180 * DAY_MS;
 /// How many different steps of single sites a short plan lists.
 const SHOWN_STEPS: usize = 10;
 
@@ -35,59 +32,8 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A site's verified report, if it says that the site is in this fleet.
-pub(in crate::cmd) fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
-    site.report.iter().flatten().find(|report| report.fleet.as_ref().is_some_and(|at| at.id == log.id()))
-}
-
-/// Whether a report is recent enough to say how its site is now.
-pub(in crate::cmd) fn is_fresh(report: &SiteReport) -> bool {
-    now().since(report.at) <= REPORT_STALE_MS
-}
-
-/// Whether a site has yet to receive or finish the order with this number, as far as its report shows.
-pub(in crate::cmd) fn is_open(report: Option<&SiteReport>, seq: u64) -> bool {
-    let state = report.and_then(|report| report.order(seq)).map(|order| order.state);
-    matches!(state, Some(OrderProgress::Waiting | OrderProgress::Running))
-        || report.and_then(|report| report.fleet.as_ref()).is_none_or(|position| position.seq < seq)
-}
-
-/// The labels that a site has signed, else those in the fleet's list.
-pub(in crate::cmd) fn labels(log: &FleetLog, site: &SiteInput) -> Vec<Label> {
-    match member_report(log, site).and_then(|report| report.fleet.as_ref()) {
-        Some(at) => at.labels.clone().into_iter().map(|(key, value)| Label { key, value }).collect(),
-        None => log.sites().get(&site.id).map(|listed| listed.labels.clone()).unwrap_or_default(),
-    }
-}
-
-/// Whether an order of this person is meant for a site. If the fleet's list has newer labels than the site's report, either
-/// counts: otherwise a relay could keep a site out of the plan with an old report, and still deliver the order.
-pub(super) fn is_selected(log: &FleetLog, site: &SiteInput, selector: &Selector, by: &Name) -> bool {
-    let matches = |labels: &[Label]| {
-        selector.matches(labels) && log.people().role_at(by, labels) >= Some(Role::Operator)
-    };
-    matches(&labels(log, site))
-        || (log.sites().get(&site.id).is_some_and(|listed| matches(&listed.labels))
-            && is_listed_since_report(log, site))
-}
-
-/// Whether an entry that the site's report does not cover has listed the site.
-fn is_listed_since_report(log: &FleetLog, site: &SiteInput) -> bool {
-    let Some(at) = member_report(log, site).and_then(|report| report.fleet.as_ref()) else { return false };
-    let entries = log.entries().iter().rev().map(|signed| signed.entry());
-    entries.take_while(|entry| entry.seq > at.seq).any(|entry| {
-        matches!(&entry.body, Body::Sites { set, .. } if set.iter().any(|listed| listed.site == site.id))
-    })
-}
-
 fn site_name(log: &FleetLog, site: &SiteId) -> String {
     log.sites().get(site).map_or_else(|| site.short(), |listed| listed.name.to_string())
-}
-
-pub(in crate::cmd) fn site_list<T: AsRef<str>>(sites: &[T], is_full: bool) -> String {
-    let mut all: Vec<&str> = sites.iter().map(AsRef::as_ref).collect();
-    all.sort_unstable();
-    format!("{} ({})", plural(all.len(), "site"), if is_full { all.join(", ") } else { names(&all) })
 }
 
 /// The names of a rollout's sites, by the number of their wave from 0.
@@ -177,60 +123,29 @@ fn planned_command() -> String {
 }
 
 impl FleetSession<'_> {
-    /// The sites that a selector means and that the signer may change, by name.
-    ///
-    /// # Errors
-    /// There are none, or the relay cannot be reached.
-    pub(super) async fn targets(&self, selector: &Selector) -> Result<Vec<SiteInput>, CliError> {
-        self.select(self.reports().await?, selector)
-    }
-
-    fn select(&self, mut sites: Vec<SiteInput>, selector: &Selector) -> Result<Vec<SiteInput>, CliError> {
-        let by = self.author()?;
-        sites.retain(|site| is_selected(&self.log, site, selector, &by));
-        if sites.is_empty() {
-            let with = if selector.is_all() { String::new() } else { format!(" with the labels {selector}") };
-            return Err(CliError::usage(format!(
-                "Fleet {} has no site{with} that {by} may change.",
-                self.config.name
-            ))
-            .remedy("qb fleet status -o wide; to name one site, give --site NAME"));
-        }
-        Ok(sites)
-    }
-
     /// Signs an order, in waves if `--waves` says so. With `--plan` it prints the plan and returns `None`.
     ///
     /// # Errors
-    /// No site is selected, the user declines, or see [`Self::append`].
+    /// No site is selected, the user declines, or see [`qb_client::FleetSession::append`].
     pub async fn order(&mut self, draft: OrderDraft) -> Result<Option<Appended>, CliError> {
         let (ctx, has_parts) = (self.ctx, !draft.parts.is_empty());
-        let mut order = Order::new(draft.selector, now().plus(ORDER_LIFE_MS), draft.steps);
+        let mut new = self
+            .prepare_order(draft.selector, draft.steps, draft.parts, ctx.globals.confirm.as_deref())
+            .await?;
+        let NewOrder { order, parts, sites, .. } = &mut new;
         (order.series, order.bandwidth_kbit) = (draft.series, ctx.globals.rollout.bandwidth);
-        let part = |(site, steps): (SiteId, Vec<Step>)| (site, Part { steps, wave: None });
-        let mut parts: BTreeMap<SiteId, Part> = draft.parts.into_iter().map(part).collect();
-        let all = self.reports().await?;
-        self.check_not_behind(&all).await?;
-        let mut sites = if has_parts { all } else { self.select(all, &order.selector)? };
-        sites.retain(|site| !has_parts || parts.contains_key(&site.id));
-        for (site, part) in sites.iter().filter_map(|site| Some((site, parts.get(&site.id)?))) {
-            let located =
-                |error: CliError| CliError { text: format!("Site {}: {}", site.name, error.text), ..error };
-            self.check_steps(&part.steps, &labels(&self.log, site)).map_err(located)?;
-        }
         let mut notes = draft.notes;
         // A rollout leaves such sites out.
         if !has_parts && ctx.globals.rollout.waves.is_none() {
-            notes.extend(Box::pin(super::lacking::notes(self, &order, &sites)).await?);
+            notes.extend(Box::pin(super::lacking::notes(self, order, sites)).await?);
         }
         if let Some(sizes) = &ctx.globals.rollout.waves {
-            order.rollout = Some(waves::plan(self, &order.steps, &sites, sizes, &mut parts)?);
+            order.rollout = Some(waves::plan(self, &order.steps, sites, sizes, parts)?);
             sites.retain(|site| parts.contains_key(&site.id));
         }
-        let parts = (!parts.is_empty()).then(|| Parts::new(&parts)).transpose().map_err(refused)?;
-        order.parts = parts.as_ref().map(Parts::root);
-        let sites = Vec::from_iter(sites.iter().map(|site| site.name.as_str()));
-        self.submit(&Body::Order(Box::new(order)), parts.as_ref(), &sites, &notes, &draft.confirm).await
+        let (body, parts) = new.entry()?;
+        let sites = Vec::from_iter(new.sites.iter().map(|site| site.name.as_str()));
+        self.submit(&body, parts.as_ref(), &sites, &notes, &draft.confirm).await
     }
 
     /// Confirms, signs and follows an entry that is not an order.
@@ -317,48 +232,5 @@ impl FleetSession<'_> {
             self.confirm(&what, confirm)?;
         }
         Ok(true)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use qb_model::Nonce16;
-    use qb_model::action::{KeyClass, NewKey};
-    use qb_model::charter::Founder;
-    use qb_model::dsse::{SecretKey, Signer as _};
-    use qb_model::fleet::entry::{Entry, Founding, ListedSite};
-
-    use super::*;
-
-    #[test]
-    fn an_old_report_keeps_no_site_with_new_labels_out_of_a_plan() -> anyhow::Result<()> {
-        let (key, id) = (SecretKey::from_bytes(&[2; 32]), SiteId(Digest([1; 32])));
-        let (mira, name) = ("mira".parse::<Name>()?, "lyon".parse::<Name>()?);
-        let keys = vec![NewKey { key: key.public_key(), class: KeyClass::Cli, expires_ms: None }];
-        let founders = vec![Founder { admin: mira.clone(), name: "Mira".into(), keys }];
-        let founding = Founding { name: "acme".parse()?, nonce: Nonce16([1; 16]), founders, recovery: None };
-        let mut log = FleetLog::new(&Entry::first(mira.clone(), now(), founding).sign(&[&key])?.to_bytes())?;
-        let labels = vec![Label { key: "region".into(), value: "south".into() }];
-        let set = vec![ListedSite { site: id, name: name.clone(), labels }];
-        let entry = log.next(mira.clone(), now(), Body::Sites { set, remove: Vec::new() }).sign(&[&key])?;
-        log.append(&entry.to_bytes())?;
-        for (seq, selector, expected) in [
-            (0, "region=south", true),
-            (0, "region=north", true),
-            (0, "region=east", false),
-            (1, "region=south", false),
-        ] {
-            let report: SiteReport = serde_json::from_value(json!({
-                "v": 1, "site": id, "at": 500, "epoch": 0, "index": 7, "level": 3, "node_count": 1, "nodes_down": 0,
-                "fleet": {"id": log.id(), "seq": seq, "head": log.id(), "people": log.id(), "labels": {"region": "north"}},
-            }))?;
-            let site = SiteInput { id, name: name.clone(), connected: true, report: Ok(Some(report)) };
-            assert_eq!(
-                is_selected(&log, &site, &selector.parse().unwrap(), &mira),
-                expected,
-                "{selector} at {seq}"
-            );
-        }
-        Ok(())
     }
 }

@@ -48,7 +48,7 @@ pub enum KeyCommand {
         /// A name for the key on this computer
         name: Name,
         /// What the key is for
-        #[arg(long, value_enum, default_value_t)]
+        #[arg(long, value_parser = crate::args::values::key_kind(), default_value = "admin")]
         kind: Kind,
         /// Store the key unencrypted, for demos and tests
         #[arg(long)]

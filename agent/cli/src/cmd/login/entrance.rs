@@ -174,7 +174,8 @@ fn identity(view: LoginView) -> Option<Identity> {
 
 /// A site's provider by its trust log as it was last verified, or else by the last login.
 pub(super) fn known_provider(ctx: &Ctx, site: &CurrentSite) -> Option<ProviderClient> {
-    let verified = cached_trust(ctx, site).and_then(|trust| ProviderClient::of(&trust.sso()?.provider));
+    let verified =
+        cached_trust(&ctx.library(), site).and_then(|trust| ProviderClient::of(&trust.sso()?.provider));
     verified.or_else(|| Some(store::of_site(&ctx.paths, site.config.id).ok()??.provider))
 }
 

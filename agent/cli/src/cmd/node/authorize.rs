@@ -331,7 +331,7 @@ async fn send_founding(
 ) -> Result<qb_portal::view::IntentView, CliError> {
     let change = Change::new(action, "qb node authorize");
     let intent = session.draft(&change, author, &session.verified().await?.anchor())?;
-    session.sign_and_send(&intent).await
+    session.start_site(&intent).await
 }
 
 async fn wait_founded(session: &Session<'_>) -> Result<(), CliError> {

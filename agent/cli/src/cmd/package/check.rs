@@ -43,7 +43,7 @@ pub(super) async fn check(
 
 /// The relays that the site trusts now, according to its log.
 async fn trusted_relays(ctx: &Ctx) -> Result<Vec<CharterRelay>, CliError> {
-    let trust = audit::trust_state(&ctx.session().await?).await?;
+    let trust = audit::trust_state(&*ctx.session().await?).await?;
     let relay = |(key, relay): (&qb_model::PublicKey, &qb_model::trust::Relay)| CharterRelay {
         url: relay.url.clone(),
         key: *key,

@@ -171,7 +171,7 @@ pub(super) async fn run(ctx: &Ctx, verb: OrgCommand) -> Result<(), CliError> {
 /// Logs in at the relay that `--door` or `--site` names, else at that of the current fleet or site.
 async fn connect(ctx: &Ctx) -> Result<Client, CliError> {
     if ctx.has_fleet() && ctx.globals.site.is_none() && ctx.globals.door.is_none() {
-        return Ok(ctx.fleet_as_known().await?.client);
+        return Ok(ctx.fleet_as_known().await?.client.with_same_login());
     }
     let current = ctx.current_site()?;
     let mut doors = ctx.doors(&current);
@@ -182,7 +182,7 @@ async fn connect(ctx: &Ctx) -> Result<Client, CliError> {
         )
         .remedy("name one: --door relay:https://HOST"));
     }
-    Ok(ctx.session_at(current, doors).await?.api.client)
+    Ok(ctx.session_at(current, doors).await?.into_parts().1)
 }
 
 /// Replaces a site's short id by its full id, which relays of every release accept. Other text is returned unchanged.

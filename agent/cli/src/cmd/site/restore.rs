@@ -105,7 +105,7 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     let what =
         format!("{} (machine key {key}, epoch {})", sentence::of(&change.action, &change.hosts), view.epoch);
     session.confirm(&author, &what, &change.confirm)?;
-    let done = session.sign_and_send(&intent).await?;
+    let done = session.start_site(&intent).await?;
     session.finish(&done, &format!("{} continues the site in epoch {}", view.host, view.epoch), None)?;
     ctx.out.hint("The site is paused and changes no machine yet. Check the restored state: qb site status, qb node list, qb cluster list\nThen resume it: qb site resume");
     Ok(())

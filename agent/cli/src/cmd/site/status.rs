@@ -6,15 +6,15 @@ use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::paint::{Paint, Tone};
+use crate::out::proof::status_line;
 use crate::out::waiting;
-use crate::proof::attestation;
 use crate::text::{Clock, clean, count, names, plural, short_hash};
 
 pub(super) async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     let ctx = session.ctx;
     print_or_watch(session, false, async |session| {
         let mut site = session.api.site().await?;
-        let (tone, proof) = attestation::status_line(session, &mut site).await?;
+        let (tone, proof) = status_line(session, &mut site).await?;
         ctx.out.set_stale(waiting::stale(&site).cloned());
         let tone = if tone == Tone::Good && ctx.out.stale().is_some() { Tone::Unknown } else { tone };
         let text = page(&site, &ctx.out.clock(), &ctx.out.paint)

@@ -8,8 +8,9 @@ use crate::context::Ctx;
 use crate::error::{CliError, Exit};
 use crate::local::memory::Memory;
 use crate::out::paint::{Paint, Tone};
+use crate::out::proof::tone;
 use crate::out::table::{Cell, Column, Table};
-use crate::proof::attestation::{DoorRow, DoorState, check_all, overall, read, remember, tone, words};
+use crate::proof::attestation::{DoorRow, DoorState, check_all, overall, read, remember, words};
 use crate::text::{Clock, clean, count, short_hash};
 
 /// The table of doors.

@@ -43,7 +43,9 @@ async fn connect(session: &mut Session<'_>) -> Result<Vec<(RelayView, Result<Api
     for (key, relay) in trust.relays() {
         let client = match relay.url.parse::<RelayUrl>() {
             Ok(url) if session.api.client.door().relay() == Some(&url) => continue,
-            Ok(url) => session.ctx.client(&session.site, vec![Door::Relay(url)], &mut session.key).await,
+            Ok(url) => {
+                session.ctx.client(&session.site.clone(), vec![Door::Relay(url)], &mut session.key).await
+            }
             Err(_) => Err(CliError::failed("Its address is not valid.")),
         };
         let view = RelayView { url: relay.url.clone(), key: *key, links: Vec::new() };

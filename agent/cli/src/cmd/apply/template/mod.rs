@@ -155,7 +155,7 @@ async fn run(
     // The session must not print a second document.
     let mut inner = ctx.clone();
     (inner.out.format, inner.out.quiet) = (Format::Table, ctx.out.quiet || ctx.out.documents());
-    let mut fleet = FleetSession { ctx: &inner, ..fleet };
+    let mut fleet = fleet.with_ctx(&inner);
     let order = send(&mut fleet, series, &sites).await?;
     if ctx.out.documents() {
         ctx.out.document(&document(&sites, &digest, order))?;

@@ -1,4 +1,4 @@
-// How far an order has come, from verified reports, as `qb fleet order show` says it: see agent/cli/src/cmd/fleet/progress.rs.
+// How far an order has come, from verified reports, as `qb fleet order show` says it: see agent/client/src/fleet/progress.rs.
 
 import type { FleetLog, LoggedOrder } from '../../signed/fleet/log.ts';
 import { parseSelector } from '../../signed/fleet/selector.ts';

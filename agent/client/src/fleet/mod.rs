@@ -1,0 +1,15 @@
+//! A connection to a fleet: its verified log, new entries, the reports of its sites, and the way to each site.
+
+mod ahead;
+mod append;
+mod conflict;
+mod order;
+pub mod progress;
+pub mod reports;
+pub mod select;
+mod session;
+pub mod sites;
+
+pub use append::{Appended, refused};
+pub use order::{NewOrder, ORDER_LIFE_MS};
+pub use session::{FleetSession, relay_client};
