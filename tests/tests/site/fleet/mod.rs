@@ -6,6 +6,7 @@ mod bundles;
 mod charts;
 mod cli;
 mod history;
+mod library;
 mod lifetime;
 mod orders;
 mod pipelines;
