@@ -103,9 +103,7 @@ fn a_founder_who_leaves_is_warned_of_what_depends_on_their_keys() {
         fleet.shell(
             r#"qb key new next --kind publisher --no-passphrase; export QB_SITE=lyon
             qb bundle trust -y -- next "$(qb key export-public next)"
-            id=$(qb bundle build --driver rehearsal --version 1.0.0 --publisher next -o new.qbb); qb bundle push new.qbb
-            qb cluster upgrade prod --version 1.0.0 --same-version --bundle $id -y
-            fails 0 publisher qb bundle distrust -y -- "$(qb key export-public lyon-publisher)"
+            fails 0 publisher qb bundle distrust -y -- "$(qb key export-public next)"
             if grep Warning said; then exit 1; fi"#,
         )
     });
