@@ -13,6 +13,7 @@ use qb_model::intent::Intent;
 use qb_model::judgement::proposals::Status;
 use qb_model::outcome::Outcome;
 use qb_model::plan::why;
+use qb_model::sso::{Credential, LoginError};
 use qb_model::state::{Applied, Pending, SiteState};
 use qb_model::{Digest, Millis, sentence};
 use qb_portal::view::{ApprovalsView, IntentState, IntentView, Problem};
@@ -71,6 +72,8 @@ pub async fn submit(with: &Services, bytes: Vec<u8>, wait: Duration) -> Result<I
     let mut revocation = matches!(action, Ok(Action::NodeRevoke { .. })).then(|| bytes.clone());
     let recovers = parsed.purpose() == Purpose::TrustRecover;
     let what = if recovers { Propose::Recover(bytes) } else { Propose::Intent(bytes) };
+    // An order waits for the provider's new key only once.
+    let mut before = Some(node.site());
     loop {
         if let Some(envelope) = &revocation
             && crate::cluster::successors::before_revocation(node, envelope).await
@@ -85,8 +88,12 @@ pub async fn submit(with: &Services, bytes: Vec<u8>, wait: Duration) -> Result<I
             }
             ProposeAnswer::Held(_) => tokio::time::sleep(HELD_PAUSE).await,
             ProposeAnswer::Refused { code, text, remedy } => {
-                if code == qb_model::sso::LoginError::UnknownKey.code() {
-                    with.sso_keys.report_unknown_key();
+                if code == LoginError::UnknownKey.code()
+                    && let (Some(credential), Some(before)) = (Credential::of(&parsed), before.take())
+                    && with.sso_keys.await_key(&credential, &before).await
+                {
+                    until = until.max(Instant::now() + MIN_WAIT);
+                    continue;
                 }
                 return Err(refused(code, text, remedy));
             }

@@ -392,7 +392,7 @@ impl Site for AgentSite {
     }
 
     async fn verify_login(&self, envelope: Bytes, expected: LoginExpected) -> Answer<LoginOk> {
-        self.log_in(&envelope, &expected)
+        self.log_in(&envelope, &expected).await
     }
 
     fn session_alive(&self, login: &LoginOk) -> bool {

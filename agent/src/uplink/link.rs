@@ -88,9 +88,14 @@ impl Link {
         });
         let door = DoorConfig { access: Access::Link, server_key: node.id().public_key() };
         let ended = stop.clone();
+        let keys = uplink.services.sso_keys.clone();
+        let refresh = axum::routing::post(move || {
+            keys.report_unknown_key();
+            std::future::ready(axum::http::StatusCode::NO_CONTENT)
+        });
         node.tasks.spawn(qb_portal::serve(
             requests,
-            qb_portal::api(site, door),
+            qb_portal::api(site, door).route(qb_portal::sso::REFRESH_PATH, refresh),
             ended.clone().cancelled_owned(),
         ));
         // When too many requests wait, a new one is dropped and the relay repeats it.

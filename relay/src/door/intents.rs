@@ -9,12 +9,12 @@ use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judge::{LoggedError, Refusal, kept_signatures, signers_of, verify_author, verify_logged};
 use qb_model::outcome::Reason;
-use qb_model::sso::{Credential, person_id};
+use qb_model::sso::{Credential, LoginError, person_id};
 use qb_model::trust::revocation;
 use qb_portal::view::{IntentState, IntentView, Problem};
 use qb_portal::{Answer, IntentKey, paths};
 
-use super::{not_available, reads};
+use super::{not_available, reads, sso_refresh};
 use crate::clock::now;
 use crate::counters::Limit;
 use crate::limits::{ASK, CLOSING_WAIT, LIST};
@@ -36,7 +36,13 @@ pub(super) async fn submit(
     envelope: Bytes,
     wait: Duration,
 ) -> Answer<IntentView> {
-    let (intent, parsed) = check_signatures(site, &envelope)?;
+    let (intent, parsed) = match check_signatures(site, &envelope) {
+        Err(problem) if problem.code == LoginError::UnknownKey.code() => {
+            sso_refresh::for_order(relay, site, &envelope).await;
+            check_signatures(site, &envelope)?
+        }
+        checked => checked?,
+    };
     let digest = parsed.digest();
     let new = NewItem {
         digest,

@@ -6,6 +6,7 @@
 //! | `observe` | the outermost layer: client address, request id, rate of an address, log, counts |
 //! | `api` | the implementation of [`qb_portal::Site`] |
 //! | `login` `sso_login` | verifies logins: by keys, and by single sign-on |
+//! | `sso_refresh` | has sites fetch a provider's new key, and waits for it |
 //! | `rights` | which sites a session may see, and who it is there |
 //! | `orgs` | keys and invitations of an org; removal of a site |
 //! | `invitations` | how a key joins an org |
@@ -39,6 +40,7 @@ mod register;
 pub(crate) mod repository;
 mod rights;
 mod sso_login;
+mod sso_refresh;
 mod tunnel;
 
 use std::sync::Arc;

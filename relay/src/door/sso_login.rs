@@ -11,6 +11,7 @@ use qb_model::sso::{Credential, LoginError, Person};
 use qb_portal::view::{Problem, SsoLogin};
 use qb_portal::{Answer, LoginOk, sso};
 
+use super::sso_refresh::{self, Wait};
 use crate::config::Signup;
 use crate::limits::SSO_PROVIDERS;
 use crate::relay::Relay;
@@ -25,11 +26,30 @@ struct Candidate {
     seniority: Option<OrgSeniority>,
 }
 
-/// Logs in the holder of a credential, who has proved possession of its key.
+/// Logs in the holder of a credential, who has proved possession of its key. If no site has the key of the token, this waits
+/// for it.
+pub(super) async fn log_in(relay: &Relay, credential: Credential) -> Answer<LoginOk> {
+    let mut result = try_log_in(relay, credential.clone()).await?;
+    let mut wait = None;
+    if matches!(result, Err(LoginError::UnknownKey)) {
+        wait = Wait::for_key(relay, &credential).await;
+        if wait.is_some() {
+            result = try_log_in(relay, credential).await?;
+        }
+    }
+    match (&result, wait) {
+        (Ok(LoginOk { sso: Some(session), .. }), wait) => sso_refresh::spread(relay, session, wait).await,
+        (Err(LoginError::UnknownKey), Some(wait)) => wait.run_out().await,
+        _ => {}
+    }
+    result.map_err(|error| refusal(&error))
+}
+
+/// Checks a credential against the keys that the sites have now.
 ///
 /// The session belongs to the org that accepts the credential and has trusted its client longest. So an org that copies
 /// another's provider cannot change who that org's people are. A first login would prove nothing: any site can pin a key of its own.
-pub(super) async fn log_in(relay: &Relay, credential: Credential) -> Answer<LoginOk> {
+async fn try_log_in(relay: &Relay, credential: Credential) -> Answer<Result<LoginOk, LoginError>> {
     let client = client_of(&credential);
     let mut by_org = BTreeMap::<Name, Vec<Arc<LiveSite>>>::new();
     for site in relay.sso_candidates(&credential) {
@@ -42,11 +62,11 @@ pub(super) async fn log_in(relay: &Relay, credential: Credential) -> Answer<Logi
         one.seniority.map_or((u64::MAX, u64::MAX), |org| (org.trusts_since.unwrap_or(u64::MAX), org.made))
     });
     let verify = move || {
-        let (org, person) = choose_org(orgs, &credential).map_err(|error| refusal(&error))?;
-        Ok(LoginOk::of_person(credential, &person, Some(org)))
+        let chosen = choose_org(orgs, &credential);
+        chosen.map(|(org, person)| LoginOk::of_person(credential, &person, Some(org)))
     };
     let verified = tokio::task::spawn_blocking(verify).await;
-    verified.map_err(|_| Problem::internal("Verifying the ID token"))?
+    verified.map_err(|_| Problem::internal("Verifying the ID token"))
 }
 
 /// The first org that accepts a credential, with the person at the site where their role is highest. Otherwise, the most

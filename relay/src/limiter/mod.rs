@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use qb_model::{Digest, Name};
+use qb_model::{Digest, Name, SiteId};
 use qb_portal::serve::counted_address;
 use qb_portal::view::Problem;
 
@@ -37,6 +37,12 @@ pub(crate) struct Limiters {
     pub(crate) org_event_streams: Slots<Name>,
     /// Tunnels through which nodes download releases.
     pub(crate) org_downloads: Slots<Name>,
+    /// Logins that wait for a provider's new key.
+    pub(crate) sso_logins: Slots<()>,
+    /// Orders that do.
+    pub(crate) sso_orders: Slots<SiteId>,
+    /// Requests to fetch a provider's keys for which nobody waits.
+    pub(crate) sso_refreshes: RateLimiter<SiteId>,
 }
 
 /// The address under which a client is limited. None for the relay's own machine: a proxy there that is not in

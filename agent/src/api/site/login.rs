@@ -13,16 +13,19 @@ use super::AgentSite;
 
 impl AgentSite {
     /// Verifies a signed `login.v1`.
-    pub(super) fn log_in(&self, envelope: &[u8], expected: &LoginExpected) -> Answer<LoginOk> {
+    pub(super) async fn log_in(&self, envelope: &[u8], expected: &LoginExpected) -> Answer<LoginOk> {
         let no = |why: String| {
             Problem::refused("login", why, "qb key list shows your keys, qb admin list the site's")
         };
         let parsed = Envelope::parse(envelope).map_err(|e| no(e.to_string()))?;
         if let Some(credential) = Credential::of(&parsed) {
             sso::check_challenge(envelope, &credential, expected)?;
-            let person = self.person(&credential);
-            if person == Err(LoginError::UnknownKey) {
-                self.with.sso_keys.report_unknown_key();
+            let before = self.with.node.site();
+            let mut person = self.person(&credential);
+            if person == Err(LoginError::UnknownKey)
+                && self.with.sso_keys.await_key(&credential, &before).await
+            {
+                person = self.person(&credential);
             }
             let person = person.map_err(|error| sso::refusal(&error))?;
             return Ok(LoginOk::of_person(credential, &person, None));

@@ -30,10 +30,11 @@ use qb_model::envelope::Envelope;
 use qb_model::intent::{Anchor, Intent};
 use qb_model::key::{KeyId, KeyKind};
 use qb_model::outcome::{Outcome, Reason};
+use qb_model::sso::{Credential, LoginError};
 use qb_model::state::{Applied, SiteState};
 use qb_model::trust::Sso;
-use tokio::sync::Notify;
-use tokio::time::Instant;
+use qb_portal::sso::{KEY_WAIT, may_have_new_key};
+use tokio::sync::{Notify, Semaphore};
 
 use self::decision::Known;
 use self::schedule::{Failures, Fault};
@@ -50,6 +51,10 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 const SIGN_DEADLINE: Duration = fetch::DEADLINE.saturating_add(Duration::from_secs(10));
 /// Deadline for the outcome of an update.
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(20);
+/// Shortest time between two reports of an unknown key.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
+/// Requests that may wait for a new key at a time. Anybody can send such a login, and a door has 512 connections.
+const WAITING: usize = 16;
 
 /// This node's part in refreshing the provider's keys.
 pub struct SsoKeys {
@@ -57,8 +62,10 @@ pub struct SsoKeys {
     proposer: Arc<Proposer>,
     /// Wakes the loop before its time.
     wanted: Notify,
-    /// When this node last reported an unknown key to the machines.
-    last_report: Mutex<Option<Instant>>,
+    /// Wakes the task that reports an unknown key to the machines.
+    unknown_key: Notify,
+    /// Places for requests that wait for a new key.
+    waiting: Semaphore,
     failures: Mutex<Option<Failures>>,
 }
 
@@ -70,7 +77,8 @@ impl SsoKeys {
             node,
             proposer,
             wanted: Notify::new(),
-            last_report: Mutex::default(),
+            unknown_key: Notify::new(),
+            waiting: Semaphore::new(WAITING),
             failures: Mutex::default(),
         }
     }
@@ -90,7 +98,11 @@ impl SsoKeys {
                 }
             }
         };
-        self.node.cancel.run_until_cancelled(follow).await;
+        tokio::select! {
+            () = follow => {}
+            () = self.send_reports() => {}
+            () = self.node.cancel.cancelled() => {}
+        }
     }
 
     /// Repeats rounds for one provider and set of keys. It never returns.
@@ -197,27 +209,46 @@ impl SsoKeys {
         self.wanted.notify_one();
     }
 
-    /// Asks the named machines to fetch the keys soon, because this node's door has refused a token with an unknown key.
+    /// Asks the named machines to fetch the keys soon, because a door or a relay has met a token with an unknown key.
     pub fn report_unknown_key(&self) {
-        let state = self.node.site();
-        let Some(sso) = state.trust().sso() else { return };
-        {
-            let mut last = self.last_report.lock();
-            if last.is_some_and(|at| at.elapsed() < schedule::EARLY) {
-                return;
+        self.unknown_key.notify_one();
+    }
+
+    /// Passes such reports on. One that comes during the pause waits for its end, since the key may be newer than the last
+    /// fetch. The machines limit how often they fetch.
+    async fn send_reports(&self) {
+        loop {
+            self.unknown_key.notified().await;
+            self.fetch_soon();
+            let state = self.node.site();
+            let machines = state.trust().sso().into_iter().flat_map(|sso| &sso.provider.machines);
+            for &machine in machines.filter(|machine| **machine != self.node.id()) {
+                let node = self.node.clone();
+                self.node.tasks.spawn(async move {
+                    // A machine that misses this fetches within minutes anyway.
+                    if let Err(e) = node.request::<_, ()>(machine, kind::SSO_REFRESH, &(), CATCH_UP).await {
+                        tracing::debug!(%machine, "cannot ask for new keys of the identity provider: {e}");
+                    }
+                });
             }
-            *last = Some(Instant::now());
+            tokio::time::sleep(REPORT_PAUSE).await;
         }
-        self.fetch_soon();
-        for &machine in sso.provider.machines.iter().filter(|machine| **machine != self.node.id()) {
-            let node = self.node.clone();
-            self.node.tasks.spawn(async move {
-                // A machine that misses this fetches within minutes anyway.
-                if let Err(e) = node.request::<_, ()>(machine, kind::SSO_REFRESH, &(), CATCH_UP).await {
-                    tracing::debug!(%machine, "cannot ask for new keys of the identity provider: {e}");
-                }
-            });
-        }
+    }
+
+    /// Reports a token that no key in the state `before` verifies, and waits until the site has its key. Returns false after
+    /// [`KEY_WAIT`], or at once if waiting cannot help or too many requests wait.
+    pub async fn await_key(&self, credential: &Credential, before: &SiteState) -> bool {
+        self.report_unknown_key();
+        let now = self.node.site_now();
+        let may_help =
+            |sso: &&Sso| !sso.provider.machines.is_empty() && may_have_new_key(credential, &sso.keys, now);
+        let Some(old) = before.trust().sso().filter(may_help) else { return false };
+        let Ok(_place) = self.waiting.try_acquire() else { return false };
+        let has_key = |state: &SiteState| {
+            state.trust().sso().is_none_or(|sso| sso.keys != old.keys)
+                && state.trust().sso_person(credential, now) != Err(LoginError::UnknownKey)
+        };
+        self.node.wait_state(KEY_WAIT, has_key).await
     }
 }
 

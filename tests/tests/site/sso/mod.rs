@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod hostile;
+mod rotation;
 
 use std::fs;
 
@@ -137,15 +138,21 @@ impl Company<'_> {
     }
 
     fn invalid_logins_are_refused(&mut self) -> Result<()> {
+        let mut logins = Vec::new();
         for (case, holder, code) in invalid(&self.provider, self.linked.id)? {
             let order = self.label(&holder, "invalid")?;
             self.ends_as(&order, code).context(case)?;
             let answer = self.at_relay.post("/v1/sites/lyon/intents?wait=10s", &order)?;
             ensure!(answer.status == 422, "{case}, at the relay: {}", answer.json());
             for (door, origin) in self.doors() {
-                let answer = door.post("/v1/login", &holder.login(&door, &origin)?)?;
-                ensure!(matches!(answer.status, 401 | 403 | 422), "{case}, at {origin}: {}", answer.json());
+                // Side by side, since a relay refuses an unknown key only after it has waited for it.
+                let login = holder.login(&door, &origin)?;
+                logins.push((case, origin, std::thread::spawn(move || door.post("/v1/login", &login))));
             }
+        }
+        for (case, origin, login) in logins {
+            let answer = login.join().ok().context("the login panicked")??;
+            ensure!(matches!(answer.status, 401 | 403 | 422), "{case}, at {origin}: {}", answer.json());
         }
         self.label_is("vic")
     }
@@ -233,7 +240,7 @@ impl Company<'_> {
         self.provider.rotate()?;
         self.provider.drop_old_keys()?;
         let order = self.label(&self.olga()?, "rotated")?;
-        // Each refusal asks the machines to fetch. By themselves, they would take longer than this waits.
+        // The order asks the machines to fetch. By themselves, they would take longer than this waits.
         eventually(GROWN, "a token of the new key counts", || self.ends_as(&order, "done"))?;
         self.await_keys()?;
         let order = self.label(&old, "old")?;
