@@ -148,7 +148,7 @@ impl Agent {
         tasks.spawn(roster::run(node.clone(), self.duplicates.clone()));
         tasks.spawn(duplicates::run(node.clone(), self.duplicates.clone(), services.proposer.clone()));
         tasks.spawn(entry::run(node.clone(), services.proposer.clone(), token));
-        tasks.spawn(knock::client::check_membership(node.clone()));
+        tasks.spawn(knock::member::check_membership(services.attestor.clone()));
 
         // The site's state.
         tasks.spawn(node_commands::announce(node.clone(), self.commands.clone()));

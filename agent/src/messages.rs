@@ -18,7 +18,7 @@ use crate::software::store::bitmap::Bitmap;
 pub use attest::{
     AttestAnswer, AttestRequest, LinkAnswer, LinkRequest, ProofAnswer, ProofRequest, VoterChain,
 };
-pub use knock::{Admit, Challenge, KnockAnswer, TokenRefused, Waiting};
+pub use knock::{Admit, Challenge, KnockAnswer, KnockQuestion, TokenRefused, Waiting};
 pub use members::{Addresses, DirectoryVersion, Members};
 pub use preflight::{OpenAnswer, OpenPorts, ProbeRequest, SurveyHost, Target};
 #[cfg(test)]

@@ -104,6 +104,11 @@ impl Site for AgentSite {
         let elsewhere = self.with.node.admission.founded_elsewhere().is_some();
         let mut view = self.with_data(true, |data| data.site(door)).await;
         view.founded |= elsewhere;
+        if let Some(waits) = view.waiting_on.iter_mut().find(|waits| waits.code == "site.leader")
+            && let Some(found) = crate::membership::search::finding(&self.with.node)
+        {
+            found.explain(waits, view.door.host.as_str());
+        }
         view.waiting_on.extend(self.with.uplinks.waiting_on());
         view.waiting_on.extend(self.state_differs());
         view.waiting_on.extend(state.observing().map(|since| why::restored(state.name().as_str(), since)));

@@ -30,6 +30,7 @@ use super::identity::Identity;
 use super::snapshots::Snapshots;
 use super::transport::MeshSlot;
 use crate::host::clock::{Known, SiteClock};
+use crate::membership::search::Search;
 
 pub use request::RequestError;
 
@@ -67,6 +68,8 @@ pub struct Node {
     pub admission: Admission,
     /// The site's epoch that the node is in.
     pub epochs: Epochs,
+    /// What the node has found of its site while it had no leader.
+    pub search: Search,
     /// The mesh; empty until it is started.
     pub mesh: MeshSlot,
     /// Consensus; empty until it is started.
@@ -124,6 +127,7 @@ impl Node {
             enrolment,
             admission,
             epochs,
+            search: Search::default(),
             mesh: MeshSlot::default(),
             consensus: OnceLock::new(),
             exec: OnceLock::new(),
@@ -254,12 +258,12 @@ impl Node {
         *self.facts.lock() = facts;
     }
 
-    /// All members that this node knows of: those in the replicated state or, while it has none, those that
-    /// its admission named.
+    /// All members that this node knows of: those in the replicated state, and verified voters that it lacks. While
+    /// the node has no state, those that its admission named.
     pub fn members(&self) -> BTreeSet<NodeId> {
         let state = self.site();
         if state.founded() {
-            state.nodes().keys().copied().collect()
+            state.nodes().keys().copied().chain(self.search.successors(&state)).collect()
         } else {
             let record = self.admission.record();
             let named = record.admit.iter().flat_map(|a| a.members.iter().map(|(n, _)| *n));
@@ -274,7 +278,7 @@ impl Node {
         let record = self.admission.record();
         let more =
             view.voters.values().copied().chain(self.epochs.founder()).chain(record.voters.iter().copied());
-        for node in more {
+        for node in self.search.successors(&self.site()).into_iter().chain(more) {
             if !voters.contains(&node) {
                 voters.push(node);
             }

@@ -26,6 +26,7 @@ pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>) {
     let mut raft = consensus.metrics();
     let mut admitted = node.admission.admitted.subscribe();
     let mut duplicates_changed = duplicates.watch();
+    let mut found = node.search.watch();
     loop {
         apply(&node, &duplicates);
         if let Some(tomb) = node.site().tombstones().get(&node.id()) {
@@ -37,6 +38,7 @@ pub async fn run(node: Arc<Node>, duplicates: Arc<Duplicates>) {
             changed = raft.changed() => if changed.is_err() { return },
             changed = admitted.changed() => if changed.is_err() { return },
             changed = duplicates_changed.changed() => if changed.is_err() { return },
+            changed = found.changed() => if changed.is_err() { return },
             () = node.cancel.cancelled() => return,
         }
     }
@@ -97,7 +99,8 @@ impl Node {
             // What runs on the machine continues, but the node is cut off from the site.
             RevokeMode::Isolate => {
                 tracing::error!(
-                    "this node was revoked: it accepts no more orders; workloads on it continue to run"
+                    "this node was revoked: it accepts no more orders; workloads on it continue to run; \
+                    `qb-agent identity reset` makes this machine a new node"
                 );
                 self.mesh().map(disconnect);
             }

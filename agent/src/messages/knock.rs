@@ -60,6 +60,13 @@ pub enum KnockAnswer {
     Quarantined([String; 2]),
 }
 
+/// What a member may ask after [`KnockAnswer::Admit`]. Listeners before 0.4 close the stream instead of answering.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum KnockQuestion {
+    /// Who votes, answered by a [`qb_model::attest::Attestation`] in JSON.
+    Voters,
+}
+
 /// Why a join token was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRefused {

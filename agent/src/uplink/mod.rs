@@ -42,6 +42,7 @@ use table::{MAX_RELAYS, Uplinks};
 
 use crate::context::node::Node;
 use crate::membership::roster::SMALL_SITE;
+use crate::membership::search;
 use holders::View;
 use link::Link;
 
@@ -155,13 +156,11 @@ impl LinkManager {
     fn search(&mut self, role: Role, relays: &BTreeMap<PublicKey, String>) {
         let node = &self.uplink.node;
         let members = u32::try_from(node.site().nodes().len()).unwrap_or(u32::MAX);
-        if role != Role::Member
-            || members < 2
-            || node.raft().leader.is_some_and(|leader| leader != node.id() || !node.connected().is_empty())
-        {
+        if role != Role::Member || members < 2 || (search::is_led(node) && !node.connected().is_empty()) {
             self.searched = Instant::now();
         } else if self.searched.elapsed() >= SEARCH_EVERY + SEARCH_PER_MEMBER * members {
             self.searched = Instant::now();
+            node.search.record_relays_asked();
             for (key, url) in relays {
                 if let Err(why) = link::search(&self.uplink, (*key, url)) {
                     tracing::warn!(relay = %url, "cannot ask the relay for the addresses of members: {why}");

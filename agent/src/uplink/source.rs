@@ -2,6 +2,7 @@
 //! a link.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use qb_link::{Admission, Hints, RosterEntry, Source};
@@ -13,6 +14,7 @@ use qb_model::{Digest, Millis, NodeId, Nonce, PublicKey};
 use crate::context::node::Node;
 use crate::membership::knock::client::{accept_admission, signed_knock};
 use crate::membership::record::{RevocationClaim, parse_addresses, verify_admit, verify_revoked};
+use crate::membership::succession::is_stranger;
 use crate::messages::Admit;
 
 /// Provides a link with data from this node's own copy of the state.
@@ -102,6 +104,7 @@ impl Source for OwnState {
                 Ok(Ok(mode)) => node.handle_revocation(mode),
                 Ok(Err(why)) => {
                     tracing::warn!("ignoring a relay's message that this node was revoked: {why}");
+                    node.search.record_relay_revocation();
                 }
                 // This happens only when the process ends.
                 Err(_) => {}
@@ -137,8 +140,13 @@ async fn apply_admission(
     let is_member = node.admission.is_admitted() && node.site().node(&node.id()).is_some();
     if let Some(mesh) = node.mesh().filter(|_| is_member) {
         // A member only looks for the others. Addresses are hints, which a handshake proves.
-        let members = node.members();
-        for (peer, addresses) in parse_addresses(&admission.hints.bounded().members) {
+        let (members, state, hints) = (node.members(), node.site(), admission.hints.bounded());
+        let named = parse_addresses(&hints.members);
+        let strangers = hints.voters.iter().filter(|voter| is_stranger(&state, voter));
+        node.search.record_relay_answer(
+            strangers.filter_map(|voter| named.get(voter)).flatten().map(SocketAddr::ip),
+        );
+        for (peer, addresses) in named {
             if peer != node.id() && members.contains(&peer) {
                 mesh.learn_addresses(peer, addresses);
             }

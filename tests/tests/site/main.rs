@@ -36,6 +36,7 @@ mod service;
 mod settings;
 mod settings_file;
 mod siem;
+mod spares;
 mod sso;
 mod story;
 mod theft;

@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use qb_mesh::KnockStream;
 use qb_model::dsse::Purpose;
 use qb_model::statement::{Knock, SignedBytes, Statement as _};
@@ -22,16 +21,21 @@ use crate::messages::{Admit, Challenge, KnockAnswer, TokenRefused};
 
 /// Pause between two knocks at the same address. A listener accepts some knocks a second from an address, behind which
 /// a whole rack may be.
-const PAUSE: Duration = Duration::from_millis(1_100);
+pub(super) const PAUSE: Duration = Duration::from_millis(1_100);
 /// Pause after a knock that failed.
 const PAUSE_FAILED: Duration = Duration::from_millis(1_500);
 
 /// How long knocks at an address go without the join token after it was refused there.
 const TOKEN_RETRY_PAUSE: Duration = Duration::from_secs(20);
 
+/// How often a machine that waits reads [`PEERS_FILE`].
+const PEERS_INTERVAL: Duration = Duration::from_secs(2);
+/// How long it knocks before it logs that no member answers.
+const UNANSWERED_AFTER: Duration = Duration::from_secs(10);
+
 /// Why a knock failed or was refused.
 #[derive(Debug, thiserror::Error)]
-enum KnockError {
+pub(super) enum KnockError {
     #[error("{0}")]
     Exchange(String),
     #[error(
@@ -47,9 +51,11 @@ enum KnockError {
     Quarantined(String, String),
     #[error("the join token was refused: {}", .0.text)]
     Token(TokenRefused),
+    #[error("the answer cannot be verified: {0}")]
+    Unverified(String),
 }
 
-/// Knocks at all seed addresses, and at those that mDNS finds, until the node is a member. Also returns when
+/// Knocks at all seeds, at listed peers, and at the addresses that mDNS finds, until the node is a member. Also returns when
 /// the node founds the site itself.
 pub async fn run(node: Arc<Node>, token: Option<JoinToken>) {
     let token = Arc::new(token);
@@ -58,8 +64,20 @@ pub async fn run(node: Arc<Node>, token: Option<JoinToken>) {
     node.wait_seal_key().await;
     let mut admitted = node.admission.admitted.subscribe();
     let (mut tasks, mut by_place) = (JoinSet::new(), BTreeMap::new());
+    let (began, mut logged) = (Instant::now(), String::new());
     loop {
-        let places = targets(&node, &found.borrow_and_update());
+        let mut places = targets(&node, &found.borrow_and_update());
+        let listed = listed_peers(&node);
+        places.extend(
+            listed.iter().flatten().take(MAX_LISTED).map(|ip| SocketAddr::new(*ip, node.config.knock_port)),
+        );
+        places.remove(&node.config.knock());
+        let trouble =
+            listed.err().or_else(|| unanswered(&node).filter(|_| began.elapsed() >= UNANSWERED_AFTER));
+        if let Some(text) = trouble.filter(|text| *text != logged) {
+            tracing::warn!("{text}");
+            logged = text;
+        }
         by_place.retain(|place, task: &mut AbortHandle| {
             let current = places.contains(place);
             if !current {
@@ -77,136 +95,47 @@ pub async fn run(node: Arc<Node>, token: Option<JoinToken>) {
             _ = admitted.wait_for(|a| *a) => return,
             () = node.cancel.cancelled() => return,
             changed = found.changed() => if changed.is_err() { return },
+            () = node.next_round(PEERS_INTERVAL) => {}
         }
     }
 }
+
+/// The message for a machine that has reached neither a member nor a relay that knows one. Its seeds may be years old.
+fn unanswered(node: &Node) -> Option<String> {
+    let is_heard =
+        node.admission.founded_elsewhere().is_some() || node.admission.relay_knows_members() == Some(true);
+    (!is_heard).then(|| {
+        format!(
+            "no member of the site answers at the seeds of the enrolment file, by multicast or through a relay; if the site \
+            is founded already, name one of its machines: echo ADDRESS >>{}",
+            node.config.state.join(PEERS_FILE).display()
+        )
+    })
+}
+
+/// Number of listed peers that a machine tries while it waits.
+const MAX_LISTED: usize = 8;
 
 /// Number of addresses from mDNS that are tried at a time. Anybody on the network can announce addresses.
 const MAX_MDNS: usize = 8;
 
 /// The addresses to knock at: all seeds, and some that mDNS found.
-fn targets(node: &Node, found: &[SocketAddr]) -> BTreeSet<SocketAddr> {
+pub(super) fn targets(node: &Node, found: &[SocketAddr]) -> BTreeSet<SocketAddr> {
     let seeds = &node.enrolment.seeds;
     let found = found.iter().filter(|place| !seeds.contains(place)).take(MAX_MDNS);
     seeds.iter().chain(found).filter(|place| **place != node.config.knock()).copied().collect()
 }
 
-/// How long a member may have no connection before it asks whether it was revoked.
-const LONELY_AFTER: Duration = Duration::from_secs(4);
-/// How long a member with connections may be without a leader before it looks for the other members.
-const LEADERLESS_AFTER: Duration = Duration::from_secs(15);
-/// Added to that for each member. All members ask the same ones, and each answer lists the whole site.
-const LEADERLESS_PER_MEMBER: Duration = Duration::from_millis(100);
-/// Most addresses at which it asks then.
-const LEADERLESS_KNOCKS: usize = 32;
-/// Knocks at a time. One at an outdated address takes seconds to fail.
-const PARALLEL_KNOCKS: usize = 8;
 /// A file in the state directory in which an administrator lists IP addresses of members, one on each line.
 pub const PEERS_FILE: &str = "peers";
 const PEERS_BYTES: u64 = 64 * 1024;
-/// How often it checks its connections.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Finds out whether this node was revoked while it was offline. Other members then refuse its connections
-/// without giving a reason. So a member without connections, or with refused ones, asks at the knock ports.
-/// The answers have the members' addresses, so this also finds them again after those have changed.
-pub async fn check_membership(node: Arc<Node>) {
-    let Some(mesh) = node.mesh() else { return };
-    let (peers, mut refusals) = (mesh.watch_peers(), mesh.watch_refusals());
-    let mut alone = Duration::ZERO;
-    let mut last_asked: Option<Instant> = None;
-    let mut reported = String::new();
-    loop {
-        let refused = tokio::select! {
-            () = node.next_round(CHECK_INTERVAL) => None,
-            changed = refusals.changed() => {
-                if changed.is_err() { return }
-                *refusals.borrow_and_update()
-            }
-            () = node.cancel.cancelled() => return,
-        };
-        if *node.revoked.borrow() {
-            return;
-        }
-        if !*node.admission.admitted.borrow() {
-            continue;
-        }
-        if let Some((who, at)) = refused {
-            if last_asked.is_none_or(|at| at.elapsed() >= PAUSE) {
-                last_asked = Some(Instant::now());
-                let place = SocketAddr::new(at.ip(), node.config.knock_port);
-                tracing::debug!(%who, %place, "a member refuses this node's connection: asking it for the reason");
-                is_final(place, knock(&node, place, None).await, &mut reported);
-            }
-            continue;
-        }
-        // A member that refuses this node closes the connection right after the handshake, so young ones do
-        // not count.
-        let connected = peers.borrow().values().any(|p| p.connected_since.elapsed() > CHECK_INTERVAL);
-        if (connected && node.raft().leader.is_some()) || node.members().len() < 2 {
-            alone = Duration::ZERO;
-            continue;
-        }
-        alone += CHECK_INTERVAL;
-        let members = u32::try_from(node.members().len()).unwrap_or(u32::MAX);
-        let limit = if connected { LEADERLESS_AFTER + LEADERLESS_PER_MEMBER * members } else { LONELY_AFTER };
-        if alone >= limit {
-            check_everywhere(&node, connected, &mut reported).await;
-            alone = Duration::ZERO;
-        }
-    }
-}
 
 /// The addresses in [`PEERS_FILE`], the newest first.
-fn listed_peers(node: &Node) -> Result<Vec<IpAddr>, String> {
+pub(super) fn listed_peers(node: &Node) -> Result<Vec<IpAddr>, String> {
     let path = node.config.state.join(PEERS_FILE);
     let text = files::read_text(&path, PEERS_BYTES).map_err(|e| e.to_string())?.unwrap_or_default();
     let wrong = |word| format!("{word:?} is not an IP address: remove it from {}", path.display());
     text.split_whitespace().rev().map(|word| word.parse().map_err(|_| wrong(word))).collect()
-}
-
-/// Knocks at listed peers and seeds, then at the last known addresses of members, until one gives a final answer. A node
-/// that is `connected` goes on after that, since the members that answer first may be cut off with it.
-async fn check_everywhere(node: &Arc<Node>, connected: bool, reported: &mut String) {
-    let Some(mesh) = node.mesh() else { return };
-    let at = |ip| SocketAddr::new(ip, node.config.knock_port);
-    let listed = listed_peers(node).inspect_err(|why| tracing::warn!("{why}")).unwrap_or_default();
-    let mut places = Vec::from_iter(listed.into_iter().map(at));
-    places.extend(targets(node, &mesh.watch_found().borrow()));
-    // After a swap, another member has this node's former address.
-    places.extend(node.site().node(&node.id()).and_then(|own| own.address.as_ref()?.parse().ok()).map(at));
-    places.extend(mesh.addresses().values().flatten().map(|known| at(known.ip())));
-    let mut seen = BTreeSet::from([node.config.knock()]);
-    places.retain(|place| seen.insert(*place));
-    if connected {
-        places.truncate(LEADERLESS_KNOCKS);
-    }
-    let ask = |place: SocketAddr| async move { (place, knock(node, place, None).await) };
-    let mut answers = futures::stream::iter(places).map(ask).buffer_unordered(PARALLEL_KNOCKS);
-    while let Some((place, answer)) = answers.next().await {
-        if is_final(place, answer, reported) && (!connected || *node.revoked.borrow()) {
-            return;
-        }
-    }
-}
-
-/// Whether the answer to a knock was final. A quarantine is logged, but only once: `reported` holds the last logged text.
-fn is_final(place: SocketAddr, answer: Result<Option<()>, KnockError>, reported: &mut String) -> bool {
-    match answer {
-        Ok(decision) => decision.is_some(),
-        Err(failed @ KnockError::Quarantined(..)) => {
-            let text = failed.to_string();
-            if text != *reported {
-                tracing::error!("{text}");
-                *reported = text;
-            }
-            false
-        }
-        Err(failed) => {
-            tracing::debug!(%place, "asking whether this node is a member: {failed}");
-            false
-        }
-    }
 }
 
 /// Knocks at one address until this node is admitted or revoked.
@@ -255,7 +184,20 @@ async fn knock(
     seed: SocketAddr,
     token: Option<&JoinToken>,
 ) -> Result<Option<()>, KnockError> {
-    let failed = |e: &dyn std::fmt::Display| KnockError::Exchange(e.to_string());
+    let (_, answer, _) = exchange(node, seed, token).await?;
+    act_on(node, seed, answer)
+}
+
+fn failed(why: &dyn std::fmt::Display) -> KnockError {
+    KnockError::Exchange(why.to_string())
+}
+
+/// Sends a knock. Returns who listens, its answer, which is not verified, and the open stream.
+pub(super) async fn exchange(
+    node: &Node,
+    seed: SocketAddr,
+    token: Option<&JoinToken>,
+) -> Result<(NodeId, KnockAnswer, KnockStream), KnockError> {
     let mesh = node.mesh().ok_or_else(|| KnockError::Exchange("the mesh is not running yet".into()))?;
     let (listener, mut stream) = mesh.knock(seed, None).await.map_err(|e| failed(&e))?;
     let challenge: Challenge = receive(&mut stream).await?;
@@ -267,7 +209,16 @@ async fn knock(
     let knock = knock_with(node, listener, nonce, used)
         .ok_or_else(|| KnockError::Exchange("the executor has not sent its key yet".into()))?;
     stream.send(knock.to_bytes().into()).await.map_err(|e| failed(&e))?;
-    match receive(&mut stream).await? {
+    Ok((listener, receive(&mut stream).await?, stream))
+}
+
+/// Verifies the answer of the listener at `seed`, and obeys it. Returns `Some` if the node was admitted or revoked.
+pub(super) fn act_on(
+    node: &Arc<Node>,
+    seed: SocketAddr,
+    answer: KnockAnswer,
+) -> Result<Option<()>, KnockError> {
+    match answer {
         KnockAnswer::Waiting { founded, token } => {
             if founded {
                 node.admission.record_founded(seed);

@@ -1,8 +1,9 @@
 //! The member that answers a knock.
 
 use crate::membership::knock::table::KnockTable;
+use crate::site::attestation::{self, Attestor};
 use crate::site::proposals::Proposer;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use qb_model::statement::{Knock, SealKeyRecord, Signed, SignedBytes, Statement a
 use qb_model::{NodeId, Nonce, wire};
 
 use crate::context::node::Node;
-use crate::messages::{Admit, Challenge, KnockAnswer, Waiting};
+use crate::messages::{Admit, Challenge, KnockAnswer, KnockQuestion, Waiting};
 
 /// Answers machines that ask to be admitted.
 pub struct KnockListener {
@@ -23,13 +24,14 @@ pub struct KnockListener {
     pub node: Arc<Node>,
     /// Submits uses of join tokens to the log.
     pub proposer: Arc<Proposer>,
+    attestor: Arc<Attestor>,
     knocks: Mutex<KnockTable>,
 }
 
 impl KnockListener {
     /// A listener at which nobody has knocked yet.
-    pub fn new(node: Arc<Node>, proposer: Arc<Proposer>) -> Self {
-        Self { node, proposer, knocks: Mutex::default() }
+    pub fn new(node: Arc<Node>, proposer: Arc<Proposer>, attestor: Arc<Attestor>) -> Self {
+        Self { node, proposer, attestor, knocks: Mutex::default() }
     }
 
     /// Locks and returns the table of machines that knock here.
@@ -60,6 +62,13 @@ pub async fn handle(
         Err(why) => KnockAnswer::Refused(why),
     };
     send(&mut stream, &answer).await?;
+    if matches!(answer, KnockAnswer::Admit(_)) {
+        // Most members ask nothing more, and end the stream.
+        let Ok(question) = stream.recv().await else { return Ok(()) };
+        let KnockQuestion::Voters = wire::decode::<KnockQuestion>(&question).map_err(|e| e.to_string())?;
+        let proof = serde_json::to_vec(&attestation::document(&listener.attestor).await);
+        stream.send(proof.map_err(|e| e.to_string())?.into()).await.map_err(|e| e.to_string())?;
+    }
     stream.close().await.map_err(|e| e.to_string())
 }
 
@@ -122,6 +131,9 @@ async fn decide(
     }
     listener.knocks().record(waiting.clone(), address);
     listener.announce(&waiting);
+    if let Some(claimed) = waiting.mesh.first().and_then(|text| text.parse::<SocketAddr>().ok()) {
+        listener.node.search.record_knocker(claimed.ip());
+    }
     let mut hold = HOLD;
     if knock.value().token_use.is_some() && *listener.node.admission.admitted.borrow() {
         match super::token::submit_use(listener, knock, address).await {

@@ -43,7 +43,7 @@ pub use captures::Captures;
 pub use coverage::{compare, wait_until_signed};
 pub use document::{document, prove};
 pub use leader::run;
-pub use store::{AttestationStore, FILE, ProvedState, read};
+pub use store::{AttestationStore, FILE, ProvedState, VerifiedChain, read};
 pub use voter::{fetch_proof, sign_link, sign_state};
 
 /// Signs what this node has agreed to, and collects the signatures of others.

@@ -150,7 +150,8 @@ async fn adopt(manager: &Arc<EpochManager>, log: &[TrustEntry]) -> Result<(), En
         return Err(refused("this node has agreed to another recovery for that epoch".into()));
     }
     let before = manager.node.site();
-    under_own_trust(&before, &trust)?;
+    under_own_trust(&before, &trust)
+        .map_err(|why| refused(format!("{why}; let another owner run `qb site recover`")))?;
     let consensus =
         manager.node.consensus.get().ok_or_else(|| refused("consensus is not running yet".into()))?;
     manager.node.epochs.set_halted(true);
@@ -189,20 +190,16 @@ fn stranded(stored: u64, to: u64, why: &EnterError) -> Option<String> {
 
 /// Checks that the owner who began an epoch still had the right to do so, by everything that this node knows.
 /// Otherwise an owner who was removed could use an old trust log that ends before the removal.
-fn under_own_trust(known: &SiteState, new: &TrustState) -> Result<(), EnterError> {
+pub(crate) fn under_own_trust(known: &SiteState, new: &TrustState) -> Result<(), String> {
     if new.log().starts_with(known.trust().log()) {
         return Ok(());
     }
     let root = new.root().map(|root| root.digest);
     let entry = new.log().iter().find(|entry| Some(entry.digest) == root);
-    let entry = entry.ok_or_else(|| {
-        EnterError::Refused("its trust log does not contain the intent that began it".into())
-    })?;
-    verify_logged(known.trust(), &entry.envelope, entry.log_time).map(drop).map_err(|why| {
-        EnterError::Refused(format!(
-            "the owner who began it was no longer authorized: {why}; let another owner run `qb site recover`"
-        ))
-    })
+    let entry = entry.ok_or("its trust log does not contain the intent that began it")?;
+    verify_logged(known.trust(), &entry.envelope, entry.log_time)
+        .map(drop)
+        .map_err(|why| format!("the owner who began it was no longer authorized: {why}"))
 }
 
 /// Enters an epoch. Its directory is complete on the node that began it, and empty on others, which copy the

@@ -45,6 +45,7 @@ use super::state_machine::StateMachineFactory;
 use crate::context::node::Node;
 
 pub use choice::{Choice, NotRecoverable, Respondent, choose};
+pub(crate) use exchange::under_own_trust;
 pub use exchange::{EpochAnswer, answer, exchange, run};
 pub use recovery::{RecoveryRequest, accept, lead, recover, resume};
 pub use restore::{StagedBackup, restore, stage_backup};

@@ -33,6 +33,7 @@ use super::standing::{gather, member_status, respondents};
 use crate::context::epochs::AcceptedRecovery;
 use crate::context::events;
 use crate::context::node::Node;
+use crate::membership::search;
 use crate::messages::kind;
 
 /// Deadline of a survivor's agreement. The survivor stops consensus and writes its state first.
@@ -85,12 +86,13 @@ fn intent_of(envelope: &[u8]) -> Result<(Intent, qb_model::Digest), Problem> {
 /// Why the site was not recovered. Nothing has changed then.
 pub async fn recover(manager: &Arc<EpochManager>, envelope: &[u8]) -> Result<(), Problem> {
     let (intent, _) = intent_of(envelope)?;
-    let Action::SiteRecover { node: named, epoch, .. } = intent.action else {
+    let Action::SiteRecover { node: named, epoch, force, .. } = intent.action else {
         return Err(problem("malformed", "the intent is not a recovery", RETRY));
     };
     if named == manager.node.id() {
         return lead(manager, envelope).await;
     }
+    check_alone(&manager.node, force)?;
     let question = envelope.to_vec();
     let asked = manager.node.request_on::<_, Result<(), Problem>>(
         Lane::Control,
@@ -129,6 +131,7 @@ pub async fn lead(manager: &Arc<EpochManager>, envelope: &[u8]) -> Result<(), Pr
         NotRecoverable::NoState => problem("nobody", refusal.to_string(), "qb site restore FILE"),
     })?;
     check_unchanged(&choice, survivors, fenced)?;
+    check_alone(&manager.node, *force)?;
     if !force && let Some((who, ago)) = choice.recently_heard.iter().next() {
         let host = manager.node.site().node(who).map_or_else(|| who.to_string(), |n| n.host.to_string());
         let text =
@@ -186,6 +189,18 @@ async fn prepare(
     join_all(others.iter().map(|to| ask(RecoveryRequest::Cancel, *to))).await;
     let text = format!("only {agree} of {} surviving members agree: {}", survivors.len(), reasons.join("; "));
     Err(problem("survivors", text, RETRY))
+}
+
+/// Checks that nothing suggests that the site runs on machines which this node does not know.
+fn check_alone(node: &Node, force: bool) -> Result<(), Problem> {
+    let Some(found) = search::finding(node) else { return Ok(()) };
+    found.instead_of_recovery(force).map_or(Ok(()), |remedy| {
+        Err(problem(
+            "outdated",
+            format!("a recovery could split the site, because {}", found.cause()),
+            &remedy,
+        ))
+    })
 }
 
 /// Checks that the situation is still the one for which the owner signed.

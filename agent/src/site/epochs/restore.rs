@@ -19,6 +19,7 @@ use super::recovery::{begin_alone, of_epoch};
 use super::standing::{MemberStatus, gather, respondents};
 use super::transfer::{StateRequest, fetch};
 use crate::context::node::Node;
+use crate::membership::search::{self, Finding, Sighting};
 
 /// An uploaded backup that waits for an owner's signature.
 #[derive(Clone)]
@@ -54,6 +55,10 @@ pub async fn stage_backup(manager: &Arc<EpochManager>, bytes: Vec<u8>) -> Result
     let all = gather(manager).await;
     if let Err(refusal @ NotRecoverable::Majority { .. }) = choose(&respondents(&all)) {
         return Err(problem("majority", refusal.to_string(), "qb site status"));
+    }
+    if let Some(found @ Finding::Seen(Sighting::Newer { .. })) = search::finding(&manager.node) {
+        let text = format!("a restore could split the site, because {}", found.cause());
+        return Err(problem("outdated", text, &found.instead_of_recovery(true).unwrap_or_default()));
     }
     let (newest, held_by) = newest(&manager.node, &all).await;
     let merged = SiteState::over_backup(&state, newest.as_ref()).map_err(|e| of_epoch(&e))?;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::choice::{Respondent, choose};
 use crate::context::epochs::EpochId;
+use crate::membership::search;
 use crate::messages::kind;
 
 /// Deadline of a member's answer.
@@ -136,6 +137,10 @@ pub async fn view(manager: &Arc<EpochManager>) -> RecoveryView {
         .collect();
     members.sort_by_key(|m| std::cmp::Reverse((m.carries, m.votes, m.term, m.index)));
     let fenced = choice.map(|c| &c.fenced[..]).unwrap_or_default();
+    let outdated = search::finding(&manager.node).and_then(|found| {
+        let remedy = found.instead_of_recovery(true)?;
+        Some(format!("{}; {remedy}", found.cause()))
+    });
     RecoveryView {
         v: 1,
         epoch: all.iter().map(|(_, status)| status.highest_epoch).max().unwrap_or(0) + 1,
@@ -150,6 +155,6 @@ pub async fn view(manager: &Arc<EpochManager>) -> RecoveryView {
             })
             .collect(),
         missing: choice.map_or(0, |c| known.saturating_sub(c.last.index)),
-        refused: chosen.err().map(|refusal| refusal.to_string()),
+        refused: chosen.err().map(|refusal| refusal.to_string()).or(outdated),
     }
 }
