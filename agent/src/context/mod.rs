@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `node` | the node: identity, site, connections, its copy of the replicated state; requests to other members |
+//! | `search` | what a member without a leader has found of its site, and whether it may be recovered there |
 //! | `snapshots` | reads that state without holding a lock |
 //! | `config` | options and configuration file; `config/resolved` fills in the defaults |
 //! | `identity` `enrolment` `admission` `epochs` `door_certificate` | the agent's own files: its key, its site, how it was admitted, the site's epoch |
@@ -22,6 +23,7 @@ pub mod files;
 pub mod identity;
 pub mod node;
 pub mod outbound;
+pub mod search;
 pub mod snapshots;
 pub mod text;
 pub mod transport;

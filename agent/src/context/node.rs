@@ -27,10 +27,10 @@ use super::epochs::Epochs;
 use super::events::{self, Events};
 use super::executor::Executor;
 use super::identity::Identity;
+use super::search::Search;
 use super::snapshots::Snapshots;
 use super::transport::MeshSlot;
 use crate::host::clock::{Known, SiteClock};
-use crate::membership::search::Search;
 
 pub use request::RequestError;
 

@@ -8,7 +8,6 @@
 //! | `knock` | the request of a machine to be admitted, and the answer of members; join tokens |
 //! | `record` | the stored admission; verifies admissions and revocations |
 //! | `roster` | which members the mesh connects to; what happens when this node is revoked |
-//! | `search` | what a member without a leader has found of its site, and whether it may be recovered there |
 //! | `succession` | verifies voters that this node's copy of the state does not have yet |
 //! | `duplicates` | nodes whose key is used by two machines |
 //! | `directory` | addresses of members and the list of voters, which voters send to all nodes |
@@ -25,6 +24,5 @@ pub mod knock;
 pub mod record;
 pub mod reset;
 pub mod roster;
-pub mod search;
 pub mod show;
 pub mod succession;

@@ -8,22 +8,9 @@ use qb_model::NodeId;
 use qb_model::attest::{Attestation, Unverified, chain, reach, verify_checkpoint, verify_trust};
 use qb_model::state::SiteState;
 
+use crate::context::search::{Successors, position};
 use crate::site::attestation::VerifiedChain;
 use crate::site::epochs::under_own_trust;
-
-/// Voters that have signed a newer state than this node has.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Successors {
-    /// Epoch and log index of that state.
-    pub position: (u64, u64),
-    /// The voters.
-    pub voters: Vec<NodeId>,
-}
-
-/// Epoch and log index of a state.
-pub fn position(state: &SiteState) -> (u64, u64) {
-    (state.epoch(), state.applied())
-}
 
 /// Whether a state has this node neither as a member nor as a former one.
 pub fn is_stranger(state: &SiteState, node: &NodeId) -> bool {

@@ -41,8 +41,8 @@ pub use route::{RelayRoute, RouteError};
 use table::{MAX_RELAYS, Uplinks};
 
 use crate::context::node::Node;
+use crate::context::search;
 use crate::membership::roster::SMALL_SITE;
-use crate::membership::search;
 use holders::View;
 use link::Link;
 

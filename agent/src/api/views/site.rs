@@ -8,8 +8,8 @@ use qb_portal::view::{Counts, DoorView, LinkView, RelayView, SiteView, VoterView
 use super::SiteData;
 use crate::api::upgrades;
 use crate::context::config::STATE;
+use crate::context::search::PEERS_FILE;
 use crate::context::text::words_of;
-use crate::membership::knock::client::PEERS_FILE;
 
 /// Maximum age of a report whose links to relays count, in milliseconds: three reports.
 const LINK_MS: u64 = 3_000;

@@ -16,6 +16,7 @@ use super::token::JoinToken;
 use crate::context::executor::seal_record;
 use crate::context::files;
 use crate::context::node::Node;
+use crate::context::search::PEERS_FILE;
 use crate::membership::record::{RevocationClaim, parse_addresses, verify_admit, verify_revoked};
 use crate::messages::{Admit, Challenge, KnockAnswer, TokenRefused};
 
@@ -126,8 +127,6 @@ pub(super) fn targets(node: &Node, found: &[SocketAddr]) -> BTreeSet<SocketAddr>
     seeds.iter().chain(found).filter(|place| **place != node.config.knock()).copied().collect()
 }
 
-/// A file in the state directory in which an administrator lists IP addresses of members, one on each line.
-pub const PEERS_FILE: &str = "peers";
 const PEERS_BYTES: u64 = 64 * 1024;
 
 /// The addresses in [`PEERS_FILE`], the newest first.

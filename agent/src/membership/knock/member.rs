@@ -12,8 +12,8 @@ use qb_model::wire;
 use tokio::time::Instant;
 
 use super::client::{KnockError, PAUSE, act_on, exchange, listed_peers, targets};
+use crate::context::search::{self, Sighting};
 use crate::context::text::clean_line;
-use crate::membership::search::{self, Sighting};
 use crate::membership::succession::{self, is_stranger};
 use crate::messages::{KnockAnswer, KnockQuestion};
 use crate::site::attestation::Attestor;

@@ -33,7 +33,7 @@ use super::standing::{gather, member_status, respondents};
 use crate::context::epochs::AcceptedRecovery;
 use crate::context::events;
 use crate::context::node::Node;
-use crate::membership::search;
+use crate::context::search;
 use crate::messages::kind;
 
 /// Deadline of a survivor's agreement. The survivor stops consensus and writes its state first.

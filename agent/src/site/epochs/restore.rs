@@ -19,7 +19,7 @@ use super::recovery::{begin_alone, of_epoch};
 use super::standing::{MemberStatus, gather, respondents};
 use super::transfer::{StateRequest, fetch};
 use crate::context::node::Node;
-use crate::membership::search::{self, Finding, Sighting};
+use crate::context::search::{self, Finding, Sighting};
 
 /// An uploaded backup that waits for an owner's signature.
 #[derive(Clone)]

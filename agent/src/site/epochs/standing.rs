@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::choice::{Respondent, choose};
 use crate::context::epochs::EpochId;
-use crate::membership::search;
+use crate::context::search;
 use crate::messages::kind;
 
 /// Deadline of a member's answer.

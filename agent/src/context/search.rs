@@ -1,7 +1,7 @@
 //! What a member without a leader has found out about the rest of its site, and what follows for people.
 //!
 //! A member that was off for long may know none of the site's machines any more. To itself, it looks like the survivor of a
-//! lost majority, but a recovery there would split the site. So it first looks for the others (`knock::member`).
+//! lost majority, but a recovery there would split the site. So it first looks for the others (`membership::knock::member`).
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -14,17 +14,31 @@ use qb_model::state::SiteState;
 use qb_model::waiting::WaitingOn;
 use tokio::sync::watch;
 
-use super::knock::client::PEERS_FILE;
-use super::succession::{Successors, position};
-use crate::context::config::STATE;
-use crate::context::node::Node;
+use super::config::STATE;
+use super::node::Node;
 
+/// A file in the state directory in which an administrator lists IP addresses of members, one on each line.
+pub const PEERS_FILE: &str = "peers";
 /// Most addresses that are kept from relays, and as many from machines that knock here.
 const MAX_HINTS: usize = 8;
 /// How long relays get to answer before a search counts as complete.
 const RELAY_ANSWER: Duration = Duration::from_secs(5);
 /// The command that makes a machine a new node.
 const RESET: &str = "systemctl stop qb-agent qb-exec && qb-agent identity reset && systemctl start qb-agent";
+
+/// Voters that have signed a newer state than this node has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Successors {
+    /// Epoch and log index of that state.
+    pub position: (u64, u64),
+    /// The voters.
+    pub voters: Vec<NodeId>,
+}
+
+/// Epoch and log index of a state.
+pub fn position(state: &SiteState) -> (u64, u64) {
+    (state.epoch(), state.applied())
+}
 
 /// A machine that this node does not know, and that says it belongs to this site. The stronger evidence sorts last.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
