@@ -8,6 +8,7 @@
 //! | `knock` | the request of a machine to be admitted, and the answer of members; join tokens |
 //! | `record` | the stored admission; verifies admissions and revocations |
 //! | `roster` | which members the mesh connects to; what happens when this node is revoked |
+//! | `succession` | verifies voters that this node's copy of the state does not have yet |
 //! | `duplicates` | nodes whose key is used by two machines |
 //! | `directory` | addresses of members and the list of voters, which voters send to all nodes |
 //! | `join` | the command `qb-agent join`, which takes an invitation |
@@ -24,3 +25,4 @@ pub mod record;
 pub mod reset;
 pub mod roster;
 pub mod show;
+pub mod succession;
