@@ -152,9 +152,10 @@ impl PeerRequests {
                 if let (AlertsAnswer::List(_, list), Ok(wire::Form::First)) = (&mut list, wire::form(body)) {
                     list.for_first_release();
                 }
-                let is_current = node.board().get(&from).is_some_and(|heard| heard.report.level >= 3);
-                if let (AlertsAnswer::List(_, list), false) = (&mut list, is_current) {
-                    list.for_second_release();
+                match (&mut list, node.board().get(&from).map_or(0, |heard| heard.report.level)) {
+                    (AlertsAnswer::List(_, list), ..3) => list.for_second_release(),
+                    (AlertsAnswer::List(_, list), 3) => list.for_third_release(),
+                    _ => {}
                 }
                 answer(body, &list)
             }

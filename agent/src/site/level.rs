@@ -77,7 +77,8 @@ impl Proposer {
             if let Some(why) = undecided(&self.node, BACKLOG_LEVEL) {
                 return Err(ProposeAnswer::Unavailable(why));
             }
-            let can_rise = state.below_level(&self.node.board(), BACKLOG_LEVEL).is_empty();
+            let can_rise = !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
+                && state.below_level(&self.node.board(), BACKLOG_LEVEL).is_empty();
             return if can_rise { self.raise_level(BACKLOG_LEVEL, deadline).await } else { Ok(()) };
         };
         if let Some(why) = undecided(&self.node, level) {

@@ -112,6 +112,14 @@ impl AlertList {
         self.resolved.retain(|alert| alert.rule <= last);
     }
 
+    /// Leaves out the alerts that agents of release 0.3.0 cannot read.
+    pub fn for_third_release(&mut self) {
+        let is_known =
+            |rule: &Rule| !matches!(rule, Rule::Measured(metric) if *metric > Metric::RegistriesStale);
+        self.firing.retain(|(rule, _), _| is_known(rule));
+        self.resolved.retain(|alert| is_known(&alert.rule));
+    }
+
     /// A copy that fits into one answer. Texts are abridged only if hundreds of alerts have long ones.
     #[must_use]
     pub fn for_sending(&self) -> Self {

@@ -246,6 +246,10 @@ impl OpenOrder {
                 .any(|(own, _)| own.is_long_running() && later.is_long_running() && later.depends_on(own))
     }
 
+    pub(crate) fn blocks_any_step_of(&self, later: &Self) -> bool {
+        later.pending().any(|(_, step)| self.blocks(step))
+    }
+
     /// Whether it may still change the site's labels.
     pub(crate) fn may_relabel(&self) -> bool {
         self.lacks_part || self.pending().any(|(_, step)| step.relabels())

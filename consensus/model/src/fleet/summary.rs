@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::report::{OrderProgress, ReportedOrder, SiteReport};
-use super::step::Footprint;
 use crate::basics::ids::{Digest, Millis, Name, SiteId};
 
 /// What the summary needs of the verified fleet log.
@@ -36,31 +35,16 @@ pub struct OrderFacts {
     pub paused: bool,
     /// Its series, which the orders of templates have.
     pub series: Option<Name>,
-    /// The digest of the steps that all its sites have in common; none if there are none.
-    pub steps: Option<Digest>,
-    /// What those steps change.
-    pub changes: Changes,
-    /// When it was signed.
+    /// The digest of what its common steps change; none without any. Of two orders with the same, the later makes up for the earlier.
+    pub changes: Option<Digest>,
+    /// Whether a site that skips it ends up different: all its steps are known, and no later order replaces them.
+    pub is_wanted: bool,
+    /// When it was signed, or last resumed.
     pub signed: Millis,
     /// When sites should have finished it.
     pub due: Millis,
     /// Whether no site starts it any more.
     pub expired: bool,
-}
-
-/// What the common steps of an order change, apart from accepting a publisher.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Changes {
-    footprints: Vec<Footprint>,
-    /// Whether the order is known to have no other steps.
-    is_complete: bool,
-}
-
-impl Changes {
-    fn replace(&self, earlier: &Self) -> bool {
-        let is_replaced = |step: &Footprint| self.footprints.iter().any(|own| own.replaces(step));
-        earlier.is_complete && !earlier.footprints.is_empty() && earlier.footprints.iter().all(is_replaced)
-    }
 }
 
 /// What is known of a site that the fleet log lists.
@@ -203,14 +187,13 @@ impl LogFacts {
         self.orders.get(self.orders.binary_search_by_key(&seq, |order| order.seq).ok()?)
     }
 
-    /// Whether an order that failed at a site still matters: the site has applied no later one that replaces it, has the same
-    /// steps, or is of the same series.
+    /// Whether an order that failed at a site still matters: the site has applied no later one that changes the same,
+    /// or is of the same series.
     fn is_still_missed(&self, failed: &OrderFacts, reported: &[ReportedOrder]) -> bool {
         let later = reported.iter().filter(|it| it.seq > failed.seq && it.state == OrderProgress::Done);
         !later.filter_map(|order| self.order(order.seq)).any(|done| {
             (done.series.is_some() && done.series == failed.series)
-                || (done.steps.is_some() && done.steps == failed.steps)
-                || done.changes.replace(&failed.changes)
+                || (done.changes.is_some() && done.changes == failed.changes)
         })
     }
 

@@ -45,6 +45,14 @@ fn what_several_nodes_measure_is_one_alert_that_outlasts_their_restart() {
 }
 
 #[test]
+fn agents_of_0_3_get_only_the_alerts_that_they_can_decode() {
+    let mut watch = Watch::new();
+    assert_eq!(measured(&mut watch, 1, [store(96), Some(vec![Metric::VoterHistoryUsed.at(90, "")])]).len(), 2);
+    watch.kept.for_third_release();
+    assert_eq!(watch.kept.list().len(), 1);
+}
+
+#[test]
 fn a_signed_threshold_counts_until_it_is_reset() {
     let mut watch = Watch::new();
     watch.site.propose(Command::Level(2));

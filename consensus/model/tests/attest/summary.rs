@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use qb_model::fleet::report::{
     FleetPosition, OrderProgress, REPORT_STALE_MS, ReportedAlert, ReportedOrder, SiteReport,
 };
-use qb_model::fleet::summary::{Changes, LogFacts, Now, OrderFacts, SiteInput, SiteSummary, Summary};
+use qb_model::fleet::summary::{LogFacts, Now, OrderFacts, SiteInput, SiteSummary, Summary};
 use qb_model::ids::{Digest, Millis};
 
 use crate::support::site::Site;
@@ -72,6 +72,7 @@ const CASES: &[Case] = &[
         "warning fleet-support",
     ),
     ("silenced", |s| report(s).nodes_down = 1, "warning fleet-nodes"),
+    ("skipping", |s| position(s).orders[0].state = OrderProgress::Skipped, "warning fleet-order"),
     ("waiting", |s| report(s).has_waiting = true, "warning fleet-waiting"),
     ("new", |s| s.report = Ok(None), "pending fleet-no-report"),
     ("fine", |_| {}, "ok"),
@@ -87,8 +88,8 @@ fn the_worst_site_comes_first_and_unconfirmed_removals_are_named() {
             text: "upgrade".into(),
             paused: false,
             series: None,
-            steps: None,
-            changes: Changes::default(),
+            changes: None,
+            is_wanted: true,
             signed: Millis(NOW),
             due: Millis(NOW + HOUR),
             expired: false,

@@ -21,13 +21,7 @@ use crate::sentence;
 pub(super) async fn run(ctx: &Ctx, change: Change) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
     if let Action::PublisherRemove { key } = &change.action {
-        // A stolen key must be distrusted even at a site that is offline, and cannot list its bundles.
-        match used_at_site(&session, key).await {
-            Ok(users) => warn_of_use(ctx, &users),
-            Err(error) => ctx
-                .out
-                .print_err(&format!("Cannot find out what uses this publisher's bundles: {}", error.text)),
-        }
+        warn_of_use(ctx, used_at_site(&session, key).await);
     }
     let what = sentence::of(&change.action, &change.hosts);
     if let Some(view) = session.change(&change).await? {
@@ -52,13 +46,11 @@ async fn used_at_site(session: &Session<'_>, key: &PublicKey) -> Result<Vec<Stri
 }
 
 /// Warns of the clusters and add-ons at a fleet's sites whose bundles at the relay this key has signed.
-///
-/// # Errors
-/// The relay cannot be reached.
-pub(in crate::cmd) async fn warn_of_use_in_fleet(
-    fleet: &FleetSession<'_>,
-    key: &PublicKey,
-) -> Result<(), CliError> {
+pub(in crate::cmd) async fn warn_of_use_in_fleet(fleet: &FleetSession<'_>, key: &PublicKey) {
+    warn_of_use(fleet.ctx, used_in_fleet(fleet, key).await);
+}
+
+async fn used_in_fleet(fleet: &FleetSession<'_>, key: &PublicKey) -> Result<Vec<String>, CliError> {
     let mut bundles = super::fleet::stored(fleet).await?;
     bundles.retain(|bundle| bundle.publisher == *key);
     let is_signed = |used: Option<Digest>| bundles.iter().any(|it| Some(it.digest) == used);
@@ -75,18 +67,26 @@ pub(in crate::cmd) async fn warn_of_use_in_fleet(
         }
     }
     let users = sites_of.iter().map(|(user, sites)| format!("{user} at {}", site_list(sites, false)));
-    warn_of_use(fleet.ctx, &Vec::from_iter(users));
-    Ok(())
+    Ok(users.collect())
 }
 
-fn warn_of_use(ctx: &Ctx, users: &[String]) {
-    if users.is_empty() {
-        return;
-    }
+fn warn_of_use(ctx: &Ctx, users: Result<Vec<String>, CliError>) {
+    let users = match users {
+        Ok(users) if users.is_empty() => return,
+        Ok(users) => users,
+        // A stolen key must be distrusted even while a site is offline, and cannot list its bundles.
+        Err(error) => {
+            return ctx
+                .out
+                .print_err(&format!("Cannot find out what uses this publisher's bundles: {}", error.text));
+        }
+    };
     ctx.out.print_err(&format!(
         "Warning: this publisher signed the bundles of {}. They keep running, but no machine can install them any more, so none can join such a cluster.
 Unless the key was stolen, first switch to bundles of another publisher:
-  qb bundle build --version VERSION -o new.qbb
+  qb key new next --kind publisher
+  qb bundle trust -- next $(qb key export-public next)
+  qb bundle build --version VERSION --publisher next -o new.qbb
   qb bundle push new.qbb
   qb cluster upgrade CLUSTER --version VERSION --same-version --bundle ID
   qb cluster addon set CLUSTER ADDON --bundle ID",

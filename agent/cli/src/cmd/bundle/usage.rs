@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use qb_client::fleet::select::is_selected;
 use qb_model::fields::ObjectId;
 use qb_model::fleet::log::OrderState;
-use qb_model::fleet::report::ReportedCluster;
+use qb_model::fleet::report::{OrderProgress, ReportedCluster};
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::limits::DAY_MS;
@@ -33,7 +34,7 @@ pub(super) struct Usage {
     ordered: BTreeSet<Digest>,
     /// How many of the orders so far change each add-on at each site.
     versions: BTreeMap<(SiteId, ObjectId), usize>,
-    /// Whether the relay withholds the steps of an unfinished order, which may name any bundle.
+    /// Whether the relay withholds a report or the steps of an unfinished order, which may name any bundle.
     is_incomplete: bool,
 }
 
@@ -44,6 +45,10 @@ impl Usage {
     /// The relay cannot be reached, or sends other parts than an order names.
     pub(super) async fn read(fleet: &FleetSession<'_>, stored: &[FleetBundle]) -> Result<Self, CliError> {
         let (log, sites, mut usage) = (&fleet.log, fleet.reports().await?, Self::default());
+        // The relay shows only the sites at which the signer has a role.
+        let author = fleet.author()?;
+        usage.is_incomplete =
+            sites.iter().any(|site| log.people().role_at(&author, &labels(log, site)).is_none());
         let reports = sites.iter().filter_map(|site| member_report(log, site));
         reports.flat_map(|report| &report.clusters).for_each(|cluster| usage.add_cluster(cluster, stored));
         for (&seq, &state) in log.orders().iter().rev() {
@@ -52,7 +57,12 @@ impl Usage {
             };
             usage.ordered.extend(order.steps.iter().filter_map(Step::bundle));
             let is_unfinished = |site: &&SiteInput| {
-                is_open(member_report(log, site), seq) && order.selector.matches(&labels(log, site))
+                let report = member_report(log, site);
+                // `qb fleet order retry` names the same bundle.
+                let has_failed =
+                    report.and_then(|it| it.order(seq)).is_some_and(|it| it.state == OrderProgress::Failed);
+                (has_failed || is_open(report, seq))
+                    && is_selected(log, site, &order.selector, &entry.entry().by)
             };
             let is_live = state != OrderState::Withdrawn && order.expires_ms > now();
             let open = Vec::from_iter(sites.iter().filter(|site| is_live && is_unfinished(site)));

@@ -1,8 +1,10 @@
 //! Reads what the summary needs from a verified fleet log.
 
+use std::collections::BTreeSet;
+
 use sha2::{Digest as _, Sha256};
 
-use super::{Changes, LogFacts, OrderFacts};
+use super::{LogFacts, OrderFacts};
 use crate::basics::ids::{Digest, Millis};
 use crate::basics::limits::DAY_MS;
 use crate::fleet::entry::{Body, Change};
@@ -12,7 +14,7 @@ use crate::fleet::step::{Footprint, Order, Step};
 impl LogFacts {
     /// The facts of a log at the time `now`. Every change of roles counts as a removal, since it may lower one.
     pub fn new(log: &FleetLog, now: Millis) -> Self {
-        let mut facts = Self::default();
+        let (mut facts, mut steps) = (Self::default(), Vec::new());
         for signed in log.entries() {
             facts.digests.push(signed.digest());
             let (seq, body) = (signed.entry().seq, &signed.entry().body);
@@ -24,46 +26,67 @@ impl LogFacts {
                     facts.removals.push((seq, body.sentence()));
                 }
                 Body::Order(order) if state != Some(&OrderState::Withdrawn) => {
-                    let steps = serde_json::to_vec(&order.steps).ok().filter(|_| !order.steps.is_empty());
-                    let (changes, signed) = (Changes::of(order), signed.entry().issued_ms);
+                    let (signed, footprints) = (signed.entry().issued_ms, footprints(order));
                     facts.orders.push(OrderFacts {
                         seq,
                         text: body.sentence(),
                         paused: state == Some(&OrderState::Paused),
                         series: order.series.clone(),
-                        steps: steps.map(|bytes| Digest(Sha256::digest(bytes).into())),
-                        due: signed.plus(usual_ms(order, &changes)),
-                        changes,
+                        changes: changes(order, &footprints),
+                        is_wanted: has_only_common_steps(order),
                         signed,
+                        due: signed.plus(usual_ms(order, &footprints)),
                         expired: now >= order.expires_ms,
                     });
+                    steps.push(footprints);
+                }
+                Body::Resume { order, .. } => {
+                    if let Some(order) = facts.orders.iter_mut().rfind(|it| it.seq == *order) {
+                        let resumed = signed.entry().issued_ms;
+                        (order.signed, order.due) = (resumed, resumed.plus(order.due.since(order.signed)));
+                    }
                 }
                 _ => {}
             }
+        }
+        let (mut later, mut repeated) = (Vec::<Footprint>::new(), BTreeSet::new());
+        for (order, own) in facts.orders.iter_mut().zip(steps).rev() {
+            let is_last = repeated.insert(order.changes);
+            order.is_wanted &=
+                is_last && !own.iter().all(|step| later.iter().any(|other| other.replaces(step)));
+            later.extend(Vec::from_iter(own.into_iter().filter(|step| !later.contains(step))));
         }
         facts
     }
 }
 
-impl Changes {
-    fn of(order: &Order) -> Self {
-        let footprints =
-            order.steps.iter().map(Footprint::of).filter(|step| !step.is_preparation()).collect();
-        // Parts of a rollout name its waves. They have steps only to prepare the common ones, or in the order of a template.
-        Self {
-            footprints,
-            is_complete: order.series.is_none() && (order.parts.is_none() || order.rollout.is_some()),
-        }
-    }
+/// What the common steps of an order change, apart from accepting a publisher.
+fn footprints(order: &Order) -> Vec<Footprint> {
+    order.steps.iter().map(Footprint::of).filter(|step| !step.is_preparation()).collect()
+}
+
+/// The parts of a rollout name its waves. They have steps only to prepare the common ones, or in the order of a template.
+fn has_only_common_steps(order: &Order) -> bool {
+    order.series.is_none() && (order.parts.is_none() || order.rollout.is_some())
+}
+
+/// Steps that set the same fields have the same digest, such as two versions of an add-on. Others must be equal.
+fn changes(order: &Order, footprints: &[Footprint]) -> Option<Digest> {
+    let are_replaceable = !footprints.is_empty() && footprints.iter().all(|step| step.replaces(step));
+    let bytes = match are_replaceable && has_only_common_steps(order) {
+        true => postcard::to_stdvec(footprints).ok(),
+        false => serde_json::to_vec(&order.steps).ok().filter(|_| !order.steps.is_empty()),
+    };
+    bytes.map(|bytes| Digest(Sha256::digest(bytes).into()))
 }
 
 /// How long a site may take for an order before that is a problem, in milliseconds.
-fn usual_ms(order: &Order, changes: &Changes) -> u64 {
+fn usual_ms(order: &Order, footprints: &[Footprint]) -> u64 {
     let days = |step: &Step| if let Step::Maintain(it) = step { u64::from(it.days) } else { 0 };
     let usual = match order.rollout {
         // Maintenance windows open at least once a week.
         Some(_) => 8 * DAY_MS,
-        None if order.parts.is_some() || changes.footprints.iter().any(Footprint::is_long_running) => DAY_MS,
+        None if order.parts.is_some() || footprints.iter().any(Footprint::is_long_running) => DAY_MS,
         None => DAY_MS / 24,
     };
     usual + order.steps.iter().map(days).max().unwrap_or(0) * DAY_MS

@@ -125,12 +125,16 @@ fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Ve
     }
     let orders = report.fleet.as_ref().map_or(&[][..], |at| &at.orders);
     for order in orders {
-        let facts = log.order(order.seq).filter(|_| order.state == OrderProgress::Failed);
-        if let Some(failed) = facts.filter(|failed| log.is_still_missed(failed, orders)) {
-            let health = if failed.expired { Health::Warning } else { Health::Critical };
-            let text = format!("order {} failed: {}", order.seq, order.detail);
-            all.push(problem(health, "fleet-order", text, format!("qb fleet order show {}", order.seq)));
-        }
+        let Some(facts) = log.order(order.seq) else { continue };
+        let (health, what) = match order.state {
+            OrderProgress::Failed if !log.is_still_missed(facts, orders) => continue,
+            OrderProgress::Failed if facts.expired => (Health::Warning, "failed"),
+            OrderProgress::Failed => (Health::Critical, "failed"),
+            OrderProgress::Skipped if facts.is_wanted => (Health::Warning, "was skipped"),
+            _ => continue,
+        };
+        let text = format!("order {} {what}: {}", order.seq, order.detail);
+        all.push(problem(health, "fleet-order", text, format!("qb fleet order show {}", order.seq)));
     }
     // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
     let explains = |rule: &str| matches!(rule, "node-silent" | "site-leader" | "cluster-degraded");

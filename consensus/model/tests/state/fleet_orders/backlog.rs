@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use qb_model::action::Action;
+use qb_model::action::{Action, RevokeReason};
 use qb_model::command::Command;
 use qb_model::dsse::Signer as _;
-use qb_model::fleet::entry::Body;
+use qb_model::fleet::entry::{Body, Change};
 use qb_model::fleet::queue::Progress::{Done, Failed, Skipped};
 use qb_model::fleet::queue::{MAX_CLOSED, MAX_OPEN};
 use qb_model::fleet::report::SiteReport;
@@ -16,7 +16,7 @@ use qb_model::ids::Digest;
 use qb_model::state::BACKLOG_LEVEL;
 
 use super::{ANN, BOB, DAY, Fleet, addon};
-use crate::support::site::set_addon;
+use crate::support::site::{attach_explicit, set_addon, upgrade_cluster};
 use crate::support::{HOUR, key, name};
 
 /// How the lines of an add-on with a bundle begin.
@@ -133,4 +133,35 @@ fn only_the_bundles_of_the_newest_versions_are_downloaded() {
         Vec::from_iter(f.site.state.fleet_bundles().into_keys()),
         [2, 3, 4, 5].map(|n| Digest([n; 32]))
     );
+}
+
+#[test]
+fn an_order_keeps_its_bundle_while_those_that_replace_it_wait_for_it() {
+    let mut f = Fleet::new();
+    let upgrade = |f: &mut Fleet, patch: u8| {
+        let mut action = upgrade_cluster("blue", &format!("1.37.{patch}"), 1);
+        let Action::ClusterUpgrade { bundle, .. } = &mut action else { panic!("{action:?}") };
+        *bundle = Digest([patch; 32]);
+        f.order(Step::UpgradeCluster(action))
+    };
+    upgrade(&mut f, 1);
+    f.order(Step::Do(attach_explicit("blue", &[], &[104])));
+    for patch in 2..=4 {
+        upgrade(&mut f, patch);
+    }
+    f.deliver(Offer { more: true, ..f.offer().unwrap() });
+    assert!(f.site.state.fleet_bundles().contains_key(&Digest([1; 32])));
+}
+
+#[test]
+fn a_site_that_skips_the_last_version_is_not_ok_at_level_3() {
+    let mut f = Fleet::new();
+    f.order(addon("till", "one"));
+    f.append(BOB, Body::Order(Box::new(f.draft(vec![addon("till", "two")]))));
+    f.append(ANN, Body::People(Change::Remove { admin: name(BOB.0), reason: RevokeReason::Retired }));
+    f.sync();
+    assert_eq!(f.summary(), ["warning fleet-order"]);
+    f.order(addon("till", "three"));
+    f.sync();
+    assert!(f.summary().is_empty());
 }

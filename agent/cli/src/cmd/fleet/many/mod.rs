@@ -81,7 +81,7 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
         ));
     }
     if let Command::Bundle(crate::cmd::bundle::BundleCommand::Distrust { key }) = command {
-        Box::pin(crate::cmd::bundle::trust::warn_of_use_in_fleet(&fleet, key)).await?;
+        Box::pin(crate::cmd::bundle::trust::warn_of_use_in_fleet(&fleet, key)).await;
     }
     let confirm = destroyed(steps.iter().chain(parts.values().flatten()))
         .map_or(Confirm::YesNo, |name| Confirm::Type(format!("{}/{name}", fleet.config.name)));

@@ -58,6 +58,9 @@ impl SiteState {
         for signed in &offer.results {
             has_changed |= self.receive_result(signed).is_some();
         }
+        if has_changed {
+            self.make_room(events)?;
+        }
         let (queue, is_behind) = (self.queue_mut()?, offer.more || refusal.is_some());
         if has_changed || (queue.is_behind && !is_behind) {
             queue.is_behind = is_behind;
@@ -113,7 +116,7 @@ impl SiteState {
     }
 
     /// Whether this order is open, and a person may pause, resume and withdraw it.
-    pub(super) fn may_control(&self, by: &Name, seq: u64) -> bool {
+    fn may_control(&self, by: &Name, seq: u64) -> bool {
         let entry = self.open_order(seq).ok().and_then(|order| SignedEntry::parse(&order.envelope).ok());
         let people = self.trust.fleet().and_then(|membership| membership.active());
         people.zip(entry).is_some_and(|(people, order)| people.may_control(by, order.entry()))
@@ -165,7 +168,7 @@ impl SiteState {
             }
         }
         self.queue_mut()?.open.insert(seq, Arc::new(new));
-        self.make_room(seq, events)
+        self.fail_if_overfull(seq, events)
     }
 
     /// Returns none unless the part is valid and new.
@@ -191,7 +194,7 @@ impl SiteState {
         open.bytes += postcard::to_stdvec(proof).ok()?.len();
         open.part = Some(proof.clone());
         open.fill(order, Some(&part));
-        self.make_room(seq, events).ok()
+        self.fail_if_overfull(seq, events).ok()
     }
 
     /// Returns none unless the result is valid, new and of use to this site.
