@@ -12,24 +12,27 @@
 //! | `request.rs` | what can be asked for |
 //! | `site.rs`, `software.rs`, `version.rs` | what is known: from a verified log or a signed report; bundles and the catalogue |
 //! | `plan.rs`, `many.rs` | the plan for one site, and for many |
-//! | `cluster.rs`, `addon.rs`, `nodes.rs` | the rules for each kind of request |
+//! | `cluster.rs`, `addon.rs`, `nodes.rs`, `maintenance.rs`, `upgrades.rs`, `alerts.rs` | the rules for each kind of request, and who gets a secret |
 //! | `intent.rs` | anchor, expectations and lifetime of an intent |
 //!
 //! Rules:
-//! - It is pure. Callers download, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
-//! - Without the feature `addons`, every add-on counts as a plain manifest, and requests about add-ons are refused.
+//! - It is pure. Callers download, seal, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
+//! - Without the feature `addons`, every add-on counts as a plain manifest, and requests that the pages do not make are refused.
 //! - Every value in an order was typed, or comes from a signed document.
 
 pub mod addon;
+pub mod alerts;
 mod cluster;
 mod error;
 mod intent;
+mod maintenance;
 mod many;
 mod nodes;
 mod plan;
 pub mod request;
 pub mod site;
 mod software;
+mod upgrades;
 mod version;
 
 pub use cluster::read_options;

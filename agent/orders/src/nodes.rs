@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use qb_model::action::{Action, Label, NodeRole, PlacedNode, Placement};
+use qb_model::action::{Action, Label, MAX_HOLDERS, NodeRole, PlacedNode, Placement};
 use qb_model::fields::Changes;
 use qb_model::fleet::step::{Choice, Step};
 use qb_model::intent::ObjectRef;
-use qb_model::{HostName, NodeId};
+use qb_model::{HostName, Name, NodeId};
 
 use crate::error::Error;
 use crate::plan::Order;
@@ -28,6 +28,30 @@ fn find(site: &Site, text: &str) -> Result<(HostName, Option<NodeId>), Error> {
         }
     };
     Ok((name.parse().map_err(Error::invalid)?, id))
+}
+
+/// The sorted keys of those of these nodes that are known.
+pub(crate) fn keys(site: &Site, texts: &[String]) -> Result<Vec<NodeId>, Error> {
+    let known = find_all(site, texts, &[])?.into_iter().filter_map(|(_, id)| id);
+    Ok(Vec::from_iter(BTreeSet::from_iter(known)))
+}
+
+impl Site {
+    /// The machines that get the secret of a backup target or an alert channel, sorted: the named ones, or else the voters.
+    /// In a fleet, each site takes the names that exactly one of its members has.
+    ///
+    /// # Errors
+    /// A name is invalid, or the site's log has no single member for it.
+    pub fn holders(&self, names: &[String]) -> Result<Vec<NodeId>, Error> {
+        let voters = self.nodes.iter().map(|node| node.id).filter(|id| self.voters.contains(id));
+        if names.is_empty() { Ok(Vec::from_iter(BTreeSet::from_iter(voters))) } else { keys(self, names) }
+    }
+
+    /// The nodes that get the secrets of a cluster, sorted: its control plane.
+    pub fn control_plane(&self, cluster: &Name) -> Vec<NodeId> {
+        let all = self.members(cluster).filter(|node| node.role == Some(NodeRole::ControlPlane));
+        BTreeSet::from_iter(all.map(|node| node.id)).into_iter().take(MAX_HOLDERS).collect()
+    }
 }
 
 fn for_node(node: &str, site: &Site, step: impl FnOnce(HostName) -> Step) -> Result<Order, Error> {

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::site::Site;
 use crate::software::Software;
-use crate::{addon, cluster, nodes};
+use crate::{addon, alerts, cluster, maintenance, nodes, upgrades};
 
 /// One change, in the two forms in which it can be signed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -82,16 +82,19 @@ pub fn plan(request: &Request, site: &Site, software: Software<'_>) -> Result<Pl
 }
 
 fn without_addons() -> Error {
-    Error::usage("This program was built without the rules for add-ons.").remedy("qb cluster addon set")
+    Error::usage("This program was built without the rules for this request.").remedy("use qb for it")
 }
 
 fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {
     Ok(match request {
-        Request::Do(action) => Order::exactly(action.clone()).into(),
+        Request::Do(action) => {
+            if cfg!(feature = "addons") {
+                alerts::check_silence(action, site)?;
+            }
+            Order::exactly(action.clone()).into()
+        }
         Request::CreateCluster(new) => cluster::create(new, software)?.into(),
         Request::UpgradeCluster(upgrade) => cluster::upgrade(upgrade, site, software)?,
-        Request::SetAddon(_) if !cfg!(feature = "addons") => return Err(without_addons()),
-        Request::SetAddon(wanted) => addon::check(wanted, site, software)?.order()?.into(),
         // `expand` has replaced it.
         Request::UpgradeAddons { .. } => Plan::default(),
         Request::SetOptions { cluster, options, rotate_key } => {
@@ -104,5 +107,13 @@ fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<P
             let choice = Choice { policy: site.policy.clone(), ..Choice::default() };
             Order::new(Step::SetPolicy(changes.clone()), choice).into()
         }
+        _ if !cfg!(feature = "addons") => return Err(without_addons()),
+        Request::SetAddon(wanted) => addon::check(wanted, site, software)?.order()?.into(),
+        Request::Maintain(wanted) => maintenance::order(wanted, site)?.into(),
+        Request::UpgradeAgents { bundle, first, batch } => {
+            upgrades::agents((bundle.as_ref(), first, *batch), site, software)?.into()
+        }
+        Request::StopUpgrade(cluster) => upgrades::stop(cluster.as_ref(), site)?.into(),
+        Request::SetThresholds(wanted) => alerts::set_thresholds(wanted, site)?.into(),
     })
 }

@@ -1,11 +1,12 @@
 //! What can be asked for. Requests are not signed, so they may name things loosely: a minor version, a machine by its name.
 
 use qb_model::action::Action;
+use qb_model::care::Task;
 use qb_model::drain::DrainChoices;
 use qb_model::fields::Changes;
 use qb_model::fleet::step::PolicyChanges;
 use qb_model::settings::ChosenSettings;
-use qb_model::{Digest, Name, Version};
+use qb_model::{Digest, Millis, Name, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::version::ReleaseVersion;
@@ -58,6 +59,63 @@ pub enum Request {
     },
     /// Changes settings of the security policy, and keeps the others.
     SetPolicy(PolicyChanges),
+    /// Cordons, drains, reboots or updates machines in turn.
+    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    Maintain(Maintain),
+    /// Upgrades the agents.
+    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    UpgradeAgents {
+        /// The bundle; by default the newest.
+        bundle: Option<Digest>,
+        /// The nodes that go first. A site of a fleet chooses its own instead.
+        first: Vec<String>,
+        /// How many nodes are upgraded at a time.
+        batch: u16,
+    },
+    /// Stops the upgrade of this cluster, or else that of the agents.
+    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    StopUpgrade(Option<Name>),
+    /// Changes the thresholds of an alert.
+    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    SetThresholds(SetThresholds),
+}
+
+/// Maintenance of machines: the named ones, those of a cluster, or else all.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Maintain {
+    /// What is done.
+    pub task: Task,
+    /// The machines. A fleet cannot name any.
+    pub nodes: Vec<String>,
+    /// The cluster whose members are meant.
+    pub cluster: Option<Name>,
+    /// How many at a time.
+    pub batch: u16,
+    /// When machines may begin, as in the order.
+    pub window: String,
+    /// The time from which it lasts. At a site of a fleet, it lasts from its turn there.
+    pub start: Millis,
+    /// For how long machines may begin; see [`Self::duration_ms`]. A fleet rounds it up to days.
+    pub lasts_ms: Option<u64>,
+    /// Days of a round; 0 to run once.
+    pub every_days: u16,
+    /// Choices for the drains.
+    pub drain: DrainChoices,
+    /// The order's name; by default it follows from task and cluster.
+    pub name: Option<Name>,
+}
+
+/// New thresholds of an alert. Without either, both are reset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetThresholds {
+    /// The alert's code.
+    pub rule: Name,
+    /// The threshold for a warning.
+    pub warning: Option<u32>,
+    /// The critical one; 0 disables it.
+    pub critical: Option<u32>,
 }
 
 /// A new cluster.
@@ -170,8 +228,21 @@ impl Request {
             | Self::UpgradeAddons { cluster, .. }
             | Self::SetOptions { cluster, .. }
             | Self::Attach(Attach { cluster, .. }) => Some(cluster),
-            Self::Do(_) | Self::LabelNode { .. } | Self::SetNtp { .. } | Self::SetPolicy(_) => None,
+            _ => None,
         }
+    }
+
+    /// The same request with this bundle, if it takes one.
+    #[must_use]
+    pub fn with_bundle(mut self, digest: Option<Digest>) -> Self {
+        if let Self::CreateCluster(CreateCluster { bundle, .. })
+        | Self::UpgradeCluster(UpgradeCluster { bundle, .. })
+        | Self::SetAddon(SetAddon { bundle, .. })
+        | Self::UpgradeAgents { bundle, .. } = &mut self
+        {
+            *bundle = digest.or(*bundle);
+        }
+        self
     }
 
     /// Whether it cannot be planned without knowing what its cluster runs.

@@ -1,6 +1,6 @@
 //! What is known of a site, in one form: from its verified log, or from the report that it signed for its fleet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use qb_drivers::addon_sets::{Choice, Minors};
 use qb_model::action::{Action, Label, NodeRole, Placement, Policy, Standing};
@@ -30,12 +30,16 @@ pub struct Site {
     pub source: Source,
     /// The members.
     pub nodes: Vec<Node>,
+    /// Those that vote. The log does not show them; whoever has the site's checkpoint sets them.
+    pub voters: BTreeSet<NodeId>,
     /// The clusters.
     pub clusters: BTreeMap<Name, Cluster>,
     /// The [values](setting_values) of its settings by key, such as `backup schedule`, without those on hold.
     pub settings: BTreeMap<String, Values>,
     /// The security policy. Reports do not have it.
     pub policy: Policy,
+    /// The intent of the upgrade of the agents that is under way. Whoever has asked the site sets it.
+    pub agent_upgrade: Option<Digest>,
     /// Whether it has agents of 0.3, which begin a step without waiting for the add-on or upgrade before it.
     pub has_old_agents: bool,
 }
@@ -68,6 +72,8 @@ pub struct Cluster {
     pub upgrading_to: Option<Version>,
     /// The bundle of its last upgrade, whatever became of it. Reports do not have it.
     pub upgrade_bundle: Option<Digest>,
+    /// The intent of that upgrade.
+    pub upgrade: Option<Digest>,
     /// Whether it was adopted. Whoever has asked the site sets it.
     pub is_adopted: bool,
     /// Its networks and endpoints.
@@ -167,6 +173,7 @@ impl Cluster {
             bundle: None,
             upgrading_to: None,
             upgrade_bundle: None,
+            upgrade: None,
             is_adopted: false,
             settings,
             options: Values::new(),
@@ -198,6 +205,7 @@ impl Site {
             let cluster = Cluster {
                 bundle: Some(signed.bundle),
                 upgrade_bundle: signed.upgrade.as_ref().map(|upgrade| upgrade.bundle),
+                upgrade: signed.upgrade.as_ref().map(|upgrade| upgrade.origin.cites.digest),
                 options: values(site.options(name)),
                 addons: addons.collect(),
                 ..Cluster::new(&signed.driver, &signed.version, settings)
@@ -216,7 +224,7 @@ impl Site {
             clusters,
             settings: settings.collect(),
             policy: site.trust.policy().clone(),
-            has_old_agents: false,
+            ..Self::default()
         })
     }
 
@@ -246,6 +254,7 @@ impl Site {
         Self {
             nodes: nodes.collect(),
             clusters: clusters.collect(),
+            voters: report.nodes.iter().filter(|node| node.voter).map(|node| node.id).collect(),
             settings: report.settings.clone(),
             has_old_agents: report.agents.keys().any(|version| version.starts_with("0.3.")),
             ..Self::default()

@@ -1,11 +1,10 @@
 //! Seals secrets to the control plane of a cluster. Its other members get the key from there.
 
-use std::collections::BTreeSet;
-
 use qb_backup::DataKey;
 use qb_drivers::addons::secrets;
-use qb_model::action::{AddonSecrets, ClusterSecret, MAX_HOLDERS, NodeRole, SecretScope};
-use qb_model::{Digest, Name, NodeId};
+use qb_model::action::{AddonSecrets, ClusterSecret, SecretScope};
+use qb_model::{Digest, Name, NodeId, SiteId};
+use qb_orders::Site;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
@@ -58,11 +57,8 @@ fn new_key() -> Result<DataKey, CliError> {
 }
 
 /// The control plane nodes that the signed log shows.
-async fn recipients(session: &Session<'_>, cluster: &Name) -> Result<BTreeSet<NodeId>, CliError> {
-    let site = session.verified_exact().await?;
-    let members = site.members(cluster).into_iter();
-    let control_plane = members.filter(|node| node.role == Some(NodeRole::ControlPlane));
-    Ok(control_plane.map(|node| node.id).take(MAX_HOLDERS).collect())
+async fn recipients(session: &Session<'_>, cluster: &Name) -> Result<Vec<NodeId>, CliError> {
+    Ok(Site::verified(&*session.verified_exact().await?)?.control_plane(cluster))
 }
 
 /// The value of [`ClusterSecret::check`] for this data on this computer.
@@ -92,17 +88,55 @@ pub(in crate::cmd) async fn has_holder(
     Ok(signed.holders.iter().any(|holder| present.contains(&holder.node)))
 }
 
-/// Encrypts data with a new key. The secret has no data yet: that is returned beside it.
-async fn encrypt(
-    session: &Session<'_>,
-    scope: &SecretScope,
-    data: &[u8],
-) -> Result<(ClusterSecret, Vec<u8>), CliError> {
-    let (cluster, nodes) = (&scope.cluster, recipients(session, &scope.cluster).await?);
-    let site = session.verified().await?;
+/// Data that is encrypted with a new key, which can be sealed to the nodes of any number of sites.
+pub(in crate::cmd) struct Encrypted {
+    key: DataKey,
+    scope: SecretScope,
+    check: Digest,
+    pub(in crate::cmd) data: Vec<u8>,
+}
+
+fn cannot_seal(scope: &SecretScope, why: impl std::fmt::Display) -> CliError {
+    CliError::failed(format!("Cannot seal the secret of {}: {why}.", scope.purpose))
+}
+
+impl Encrypted {
+    pub(in crate::cmd) fn new(ctx: &Ctx, scope: SecretScope, plain: &[u8]) -> Result<Self, CliError> {
+        let (key, check) = (new_key()?, check(ctx, &scope, plain)?);
+        let data = key.encrypt(&scope, plain).map_err(|why| cannot_seal(&scope, why))?;
+        Ok(Self { key, scope, check, data })
+    }
+
+    /// The secret without holders. Unless it `is_inline`, its data travels in a bundle.
+    pub(in crate::cmd) fn secret(&self, is_inline: bool) -> ClusterSecret {
+        let data = if is_inline { qb_backup::data_lines(&self.data) } else { Vec::new() };
+        ClusterSecret { key: self.key.id(&self.scope), check: self.check, data, holders: Vec::new() }
+    }
+
+    /// The same for these nodes of a site.
+    pub(in crate::cmd) fn sealed_to(
+        &self,
+        site: SiteId,
+        nodes: &[NodeId],
+        is_inline: bool,
+    ) -> Result<ClusterSecret, CliError> {
+        let holders = nodes.iter().map(|node| self.key.seal_to(site, &self.scope, *node));
+        let holders = holders.collect::<Result<_, _>>().map_err(|why| cannot_seal(&self.scope, why))?;
+        Ok(ClusterSecret { holders, ..self.secret(is_inline) })
+    }
+}
+
+/// The verified site, after checking that a secret can be sealed to the control plane of its cluster.
+///
+/// # Errors
+/// The cluster has no control plane node, or the signed log does not prove its members.
+pub(in crate::cmd) async fn site_for(session: &Session<'_>, scope: &SecretScope) -> Result<Site, CliError> {
+    let (cluster, verified) = (&scope.cluster, session.verified_exact().await?);
+    let site = Site::verified(&verified)?;
     if !site.clusters.contains_key(cluster) {
         return Err(CliError::usage(format!("The site has no cluster {cluster}.")).remedy("qb cluster list"));
     }
+    let nodes = site.control_plane(cluster);
     if nodes.is_empty() {
         return Err(CliError::refused(format!(
             "The secret of {} cannot be sealed, because {cluster} has no control plane node yet.",
@@ -111,35 +145,8 @@ async fn encrypt(
         .remedy("attach one first: qb cluster attach --help"));
     }
     // Here already, since a plan shows the order to the door, too.
-    session.source().confirm_nodes(&site, &nodes).await?;
-    let key = new_key()?;
-    let holders = nodes.iter().map(|node| key.seal_to(session.site.config.id, scope, *node));
-    let secret = ClusterSecret {
-        key: key.id(scope),
-        check: check(session.ctx, scope, data)?,
-        data: Vec::new(),
-        holders: holders.collect::<Result<_, _>>().map_err(|e| CliError::failed(e.to_string()))?,
-    };
-    Ok((secret, key.encrypt(scope, data).map_err(|e| CliError::failed(e.to_string()))?))
-}
-
-/// Seals data for an order. Returns the `signed` secret instead if that [`is_current`].
-///
-/// # Errors
-/// The cluster has no control plane node, or the signed log does not prove its members.
-pub(in crate::cmd) async fn seal(
-    session: &Session<'_>,
-    scope: &SecretScope,
-    data: &[u8],
-    signed: Option<&ClusterSecret>,
-) -> Result<ClusterSecret, CliError> {
-    if let Some(signed) = signed.filter(|signed| !signed.data.is_empty())
-        && is_current(session, scope, signed, data).await?
-    {
-        return Ok(signed.clone());
-    }
-    let (secret, encrypted) = encrypt(session, scope, data).await?;
-    Ok(ClusterSecret { data: qb_backup::data_lines(&encrypted), ..secret })
+    session.source().confirm_nodes(&verified, &nodes.into_iter().collect()).await?;
+    Ok(site)
 }
 
 /// The sealed Secrets of an add-on.
@@ -170,7 +177,7 @@ pub(in crate::cmd) async fn signed_secrets(
 /// that is signed now.
 ///
 /// # Errors
-/// A Secret is not valid; or as [`seal`].
+/// A Secret is not valid; or as [`site_for`].
 pub(in crate::cmd) async fn seal_objects(
     session: &Session<'_>,
     (cluster, addon): (&Name, &Name),
@@ -180,13 +187,19 @@ pub(in crate::cmd) async fn seal_objects(
         return Ok(None);
     }
     let (scope, data) = (SecretScope::addon(cluster, addon), secret_data(objects)?);
-    let (sealed, file) = if data.len() > INLINE_BYTES {
-        let (sealed, file) = encrypt(session, &scope, &data).await?;
-        (sealed, Some(file))
-    } else {
-        let signed = signed_secrets(session, (cluster, addon)).await?;
-        (seal(session, &scope, &data, signed.as_ref().map(|signed| &signed.sealed)).await?, None)
-    };
-    let names = objects.iter().map(secrets::name).collect();
-    Ok(Some(SealedObjects { secrets: AddonSecrets { names, sealed }, file }))
+    let (is_inline, names) = (data.len() <= INLINE_BYTES, objects.iter().map(secrets::name).collect());
+    if let Some(AddonSecrets { sealed, .. }) = signed_secrets(session, (cluster, addon)).await?
+        && is_inline
+        && !sealed.data.is_empty()
+        && is_current(session, &scope, &sealed, &data).await?
+    {
+        return Ok(Some(SealedObjects { secrets: AddonSecrets { names, sealed }, file: None }));
+    }
+    let nodes = site_for(session, &scope).await?.control_plane(cluster);
+    let encrypted = Encrypted::new(session.ctx, scope, &data)?;
+    let sealed = encrypted.sealed_to(session.site.config.id, &nodes, is_inline)?;
+    Ok(Some(SealedObjects {
+        secrets: AddonSecrets { names, sealed },
+        file: (!is_inline).then_some(encrypted.data),
+    }))
 }

@@ -5,12 +5,13 @@ use qb_model::care::HealingPolicy;
 use qb_portal::view::HealingView;
 
 use crate::args::values;
-use crate::change::Change;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{Source, Work};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::table::{Column, Table};
-use crate::text::{clean, plural, span, typed_command};
+use crate::text::{clean, plural, span};
 
 /// The verbs of `qb heal`.
 #[derive(Debug, clap::Subcommand)]
@@ -74,21 +75,23 @@ impl HealArgs {
 /// # Errors
 /// The site cannot be reached or refuses.
 pub(super) async fn run(session: &mut Session<'_>, verb: HealCommand) -> Result<(), CliError> {
-    let Some((action, done)) = action(&verb) else { return status(session).await };
-    session.set(&Change::new(action, typed_command()), done).await.map(drop)
+    match verb {
+        HealCommand::Status => status(session).await,
+        other => other.request()?.carry_out(session, &Source::default()).await,
+    }
 }
 
-/// The action of a verb that changes something, and the text for when it is accepted.
-pub(super) fn action(verb: &HealCommand) -> Option<(Action, &'static str)> {
-    Some(match verb {
-        HealCommand::Status => return None,
-        HealCommand::Set(args) => (Action::HealSet(args.policy()), "the healing policy is set"),
-        HealCommand::Etcd { choice } => {
-            (Action::HealEtcd { allowed: choice == "on" }, "the healing of etcd is set")
-        }
-        HealCommand::Pause => (Action::HealPause { paused: true }, "healing is paused"),
-        HealCommand::Resume => (Action::HealPause { paused: false }, "healing is resumed"),
-    })
+impl HealCommand {
+    /// What a verb that changes something asks for.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        Ok(Work::from(match self {
+            Self::Status => return Err(one_site_only()),
+            Self::Set(args) => Action::HealSet(args.policy()),
+            Self::Etcd { choice } => Action::HealEtcd { allowed: choice == "on" },
+            Self::Pause => Action::HealPause { paused: true },
+            Self::Resume => Action::HealPause { paused: false },
+        }))
+    }
 }
 
 fn summary(view: &HealingView) -> String {

@@ -44,6 +44,7 @@ pub mod sso;
 mod support;
 pub mod token;
 pub mod up;
+mod work;
 
 use std::path::PathBuf;
 
@@ -59,6 +60,7 @@ use cluster::ClusterCommand;
 use recovery::RecoveryCommand;
 use site::SiteCommand;
 use token::TokenCommand;
+use work::Work;
 
 /// Install and run Kubernetes on your own machines, by orders that administrators sign.
 #[derive(Debug, clap::Parser)]
@@ -227,6 +229,28 @@ impl Command {
             Self::Backup(c) => c.changes(),
             Self::Heal(c) => !matches!(c, heal::HealCommand::Status),
             _ => false,
+        }
+    }
+
+    /// What it asks of many sites. One site gets the same from the same function of its noun.
+    ///
+    /// # Errors
+    /// An argument is wrong, or the command is for one site only.
+    async fn request(&self, ctx: &Ctx) -> Result<Work, CliError> {
+        match self {
+            Self::Node(verb) => verb.request(ctx),
+            Self::Cluster(verb) => verb.request(ctx),
+            Self::Admin(verb) => verb.request(),
+            Self::Sso(verb) => verb.request(ctx, None).await,
+            Self::Policy(verb) => verb.request(None),
+            Self::Recovery(verb) => verb.request(ctx),
+            Self::Bundle(verb) => verb.request(),
+            Self::Relay(verb) => verb.action(None).map(Work::from),
+            Self::Agent(verb) => verb.request(),
+            Self::Alert(verb) => verb.request(),
+            Self::Backup(verb) => verb.request(),
+            Self::Heal(verb) => verb.request(),
+            _ => Err(fleet::scope::one_site_only()),
         }
     }
 

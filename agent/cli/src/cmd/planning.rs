@@ -15,7 +15,8 @@ use crate::text::clean;
 
 /// The verified site.
 pub(super) async fn site(session: &Session<'_>) -> Result<Site, CliError> {
-    Ok(Site::verified(&*session.verified().await?)?)
+    let verified = session.verified().await?;
+    Ok(Site { voters: verified.voters.clone(), ..Site::verified(&verified)? })
 }
 
 /// The verified site with what the door has observed of one cluster, and the [checked](checked::cluster) view of that.
@@ -44,6 +45,11 @@ pub(super) fn sets(known: &BTreeMap<Name, Known>) -> Catalogue {
 /// The plan of a request that needs no bundle.
 pub(super) fn plan(request: &Request, site: &Site) -> Result<Plan, CliError> {
     Ok(qb_orders::plan(request, site, Software { catalogue: &Catalogue::new(), bundles: &[] })?)
+}
+
+/// The order of a request that needs no bundle and has exactly one.
+pub(super) fn order(request: &Request, site: &Site) -> Result<Order, CliError> {
+    only(plan(request, site)?)
 }
 
 /// The order of a plan that has exactly one.

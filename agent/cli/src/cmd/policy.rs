@@ -2,21 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use qb_model::NodeId;
 use qb_model::action::{Eligible, Policy};
 use qb_model::fields::ObjectId;
 use qb_model::fleet::step::PolicyChanges;
 use qb_orders::{Request, Site};
+use qb_portal::view::NodeView;
 
 use crate::args::values;
 use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::proof::audit;
-use crate::text::{clean, names, span};
+use crate::text::{clean, names, span, typed_command};
 
+use super::fleet::scope::one_site_only;
 use super::node::find::find_member;
-use super::{planning, setting};
+use super::work::{Source, Work};
+use super::{checked, planning, setting};
 
 /// The verbs of `qb policy`.
 #[derive(Debug, clap::Subcommand)]
@@ -65,6 +67,12 @@ impl PolicyCommand {
     pub fn changes(&self) -> bool {
         !matches!(self, Self::Show)
     }
+
+    /// What `set` asks for. Only one site has `nodes` to name.
+    pub(super) fn request(&self, nodes: Option<&[NodeView]>) -> Result<Work, CliError> {
+        let Self::Set(args) = self else { return Err(one_site_only()) };
+        args.request(nodes).map(Work::from)
+    }
 }
 
 /// Runs the command. The policy is derived from the signed log on this computer, not taken from the site's API.
@@ -74,80 +82,56 @@ impl PolicyCommand {
 pub async fn run(session: &mut Session<'_>, verb: PolicyCommand) -> Result<(), CliError> {
     let ctx = session.ctx;
     let policy = audit::trust_state(session).await?.policy().clone();
-    if !verb.changes() {
-        session.warn_if_stale().await?;
+    if verb.changes() {
+        let work = verb.request(Some(&checked::nodes(session).await?))?;
+        return work.carry_out(session, &Source::default()).await;
     }
-    match verb {
-        PolicyCommand::Show if ctx.out.documents() => ctx.out.document(&policy),
-        PolicyCommand::Show => ctx.out.print(&policy_page(&policy)),
-        PolicyCommand::Set(args) => set(session, &args).await,
-    }
+    session.warn_if_stale().await?;
+    if ctx.out.documents() { ctx.out.document(&policy) } else { ctx.out.print(&policy_page(&policy)) }
 }
 
 /// Signs the whole policy. If somebody changes only other settings meanwhile, it is signed again on top of those.
-async fn set(session: &mut Session<'_>, args: &PolicySetArgs) -> Result<(), CliError> {
+pub(super) async fn set(session: &mut Session<'_>, changes: PolicyChanges) -> Result<(), CliError> {
     loop {
-        let (before, nodes) = (session.verified().await?, super::checked::nodes(session).await?);
-        let old = before.trust.policy();
-        let request = args.request(|name| find_member(&nodes, name).map(|node| node.id))?;
-        let order = planning::only(planning::plan(&request, &Site::verified(&before)?)?)?;
-        let error = match session.change(&Change::of(order, command_line(args))).await {
+        let before = session.verified().await?;
+        let order = planning::order(&Request::SetPolicy(changes.clone()), &Site::verified(&before)?)?;
+        let error = match session.change(&Change::of(order, typed_command())).await {
             Ok(Some(view)) => return session.finish(&view, "the policy is set", Some("qb policy show")),
             Ok(None) => return Ok(()),
             Err(error) => error,
         };
         let after = setting::after_conflict(session, &before, &ObjectId::Policy, &error).await?;
-        if differs_in_typed(old, after.trust.policy(), args) {
+        if differs_in_named(before.trust.policy(), after.trust.policy(), &changes) {
             return Err(error);
         }
     }
 }
 
-/// Whether two policies differ in a setting of the command line.
-fn differs_in_typed(old: &Policy, new: &Policy, args: &PolicySetArgs) -> bool {
-    (args.owners_needed.is_some() && old.owners_needed != new.owners_needed)
-        || (args.anchor_max_age.is_some() && old.anchor_max_age_ms != new.anchor_max_age_ms)
-        || (!args.voters.is_empty() && old.voters != new.voters)
-        || (!args.browser_actions.is_empty() && old.browser_actions != new.browser_actions)
-        || (!args.cosigned.is_empty() && old.cosigned != new.cosigned)
-}
-
-/// The command line that makes the same change.
-pub fn command_line(args: &PolicySetArgs) -> String {
-    let mut out = "qb policy set".to_owned();
-    if let Some(owners) = args.owners_needed {
-        out.push_str(&format!(" --owners-needed {owners}"));
-    }
-    if !args.cosigned.is_empty() {
-        out.push_str(&format!(" --cosigned {}", args.cosigned.join(",")));
-    }
-    if let Some(age) = args.anchor_max_age {
-        out.push_str(&format!(" --anchor-max-age {}", values::time_text(age)));
-    }
-    if !args.voters.is_empty() {
-        out.push_str(&format!(" --voters {}", args.voters.join(",")));
-    }
-    if !args.browser_actions.is_empty() {
-        out.push_str(&format!(" --browser-actions {}", args.browser_actions.join(",")));
-    }
-    out
+/// Whether two policies differ in a setting that the changes name.
+fn differs_in_named(old: &Policy, new: &Policy, changes: &PolicyChanges) -> bool {
+    (changes.owners_needed.is_some() && old.owners_needed != new.owners_needed)
+        || (changes.anchor_max_age_ms.is_some() && old.anchor_max_age_ms != new.anchor_max_age_ms)
+        || (changes.voters.is_some() && old.voters != new.voters)
+        || (changes.browser_actions.is_some() && old.browser_actions != new.browser_actions)
+        || (changes.cosigned.is_some() && old.cosigned != new.cosigned)
 }
 
 impl PolicySetArgs {
-    /// Their request. `node` finds the key of a named voter.
+    /// Their request.
     ///
     /// # Errors
-    /// Those of `node`.
-    pub(super) fn request(
-        &self,
-        node: impl Fn(&str) -> Result<NodeId, CliError>,
-    ) -> Result<Request, CliError> {
-        let voters = match self.voters.as_slice() {
-            [] => None,
-            [all] if all == "all" => Some(Eligible::All),
-            names => {
-                let nodes: BTreeSet<_> = names.iter().map(|name| node(name)).collect::<Result<_, _>>()?;
-                Some(Eligible::Nodes { nodes: Vec::from_iter(nodes) })
+    /// A named voter is not among the `nodes`.
+    pub(super) fn request(&self, nodes: Option<&[NodeView]>) -> Result<Request, CliError> {
+        let voters = match (self.voters.as_slice(), nodes) {
+            ([], _) => None,
+            ([all], _) if all == "all" => Some(Eligible::All),
+            (names, Some(nodes)) => {
+                let keys = names.iter().map(|name| find_member(nodes, name).map(|node| node.id));
+                Some(Eligible::Nodes { nodes: Vec::from_iter(keys.collect::<Result<BTreeSet<_>, _>>()?) })
+            }
+            (_, None) => {
+                return Err(CliError::usage("For many sites, --voters takes only `all`.")
+                    .remedy("to name nodes, give --site NAME"));
             }
         };
         Ok(Request::SetPolicy(PolicyChanges {

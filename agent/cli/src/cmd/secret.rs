@@ -2,14 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use qb_model::NodeId;
-use qb_model::standing::Holder;
+use qb_model::action::Action;
+use qb_model::{NodeId, SiteId};
+use zeroize::Zeroizing;
 
-use super::checked;
 use super::node::find::find_member;
+use super::work::Work;
+use super::{checked, planning};
+use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::sentence::Hosts;
+use crate::text::typed_command;
 
 /// How long to wait for a checkpoint, which a site lacks for a moment after its voters have started.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(15);
@@ -42,8 +45,8 @@ pub(super) fn read(
     }
 }
 
-/// The members that are voters according to the site's checkpoint.
-async fn voters(session: &Session<'_>) -> Result<Hosts, CliError> {
+/// Waits until the door has a checkpoint, which proves who the voters are.
+async fn await_voters(session: &Session<'_>) -> Result<(), CliError> {
     let (mut site, started) = (session.verified().await?, Instant::now());
     while site.voters.is_empty() {
         if started.elapsed() > CHECKPOINT_WAIT {
@@ -55,62 +58,73 @@ async fn voters(session: &Session<'_>) -> Result<Hosts, CliError> {
         tokio::time::sleep(PAUSE).await;
         site = session.refresh_verified().await?;
     }
-    Ok(site.voters.iter().filter_map(|id| Some((*id, site.nodes.get(id)?.name.clone()))).collect())
-}
-
-/// Seals the secret for an address to the named machines, or to the voters. Returns them with their names.
-///
-/// # Errors
-/// A name means no machine, or the signed log does not prove one: a relay could name a key of its own.
-pub(super) async fn seal(
-    session: &Session<'_>,
-    to: &[String],
-    address: &str,
-    secret: &str,
-) -> Result<(Vec<Holder>, Hosts), CliError> {
-    let hosts: Hosts = if to.is_empty() {
-        voters(session).await?
-    } else {
-        let nodes = checked::nodes(session).await?;
-        to.iter()
-            .map(|name| find_member(&nodes, name.trim()).map(|node| (node.id, node.name.clone())))
-            .collect::<Result<_, _>>()?
-    };
-    let site = session.verified().await?;
-    if let Some((_, host)) = hosts.iter().find(|(node, _)| !site.nodes.contains_key(*node)) {
-        return Err(CliError::refused(format!(
-            "The site's signed log does not prove that {host} is a member."
-        ))
-        .remedy("name other machines with --from; to check this door: qb site verify"));
-    }
-    let seal = |node: &NodeId| {
-        qb_backup::seal_secret(session.site.config.id, address, *node, secret)
-            .map_err(|e| CliError::failed(e.to_string()))
-    };
-    Ok((hosts.keys().map(seal).collect::<Result<_, _>>()?, hosts))
-}
-
-/// Seals the secret to the relays that the signed log names, too.
-///
-/// # Errors
-/// The site trusts none.
-pub(super) async fn seal_to_relays(
-    session: &Session<'_>,
-    address: &str,
-    secret: &str,
-    (holders, hosts): (&mut Vec<Holder>, &mut Hosts),
-) -> Result<(), CliError> {
-    let trust = crate::proof::audit::trust_state(session).await?;
-    if trust.relays().is_empty() {
-        return Err(
-            CliError::usage("The site trusts no relay.").remedy("leave out --relay, or: qb relay add URL")
-        );
-    }
-    for relay in trust.relays().keys().map(|key| NodeId(key.0)) {
-        let sealed = qb_backup::seal_secret(session.site.config.id, address, relay, secret);
-        holders.push(sealed.map_err(|e| CliError::failed(e.to_string()))?);
-        hosts.insert(relay, format!("relay-{}", qb_model::words::fingerprint(&relay.0)).parse()?);
-    }
-    holders.sort_by_key(|holder| holder.node);
     Ok(())
+}
+
+/// A backup target or an alert channel whose secret is not sealed yet.
+#[derive(Clone)]
+pub(super) struct WithSecret {
+    /// The action that sets it, without holders.
+    pub action: Action,
+    pub secret: Zeroizing<String>,
+    /// The machines that get the secret; empty for the voters.
+    pub from: Vec<String>,
+    /// Whether the site's relays get it, too.
+    pub relay: bool,
+}
+
+impl From<WithSecret> for Work {
+    fn from(wanted: WithSecret) -> Self {
+        Self::WithSecret(Box::new(wanted))
+    }
+}
+
+impl WithSecret {
+    pub(super) fn new(action: Action, secret: Zeroizing<String>, from: &[String]) -> Self {
+        Self { action, secret, from: from.iter().map(|name| name.trim().to_owned()).collect(), relay: false }
+    }
+
+    /// The action with the secret sealed to these keys of a site.
+    pub(super) fn sealed_to(&self, site: SiteId, mut keys: Vec<NodeId>) -> Result<Action, CliError> {
+        let mut action = self.action.clone();
+        let (address, holders) = match &mut action {
+            Action::BackupTargetSet(target) => (&target.url, &mut target.writers),
+            Action::AlertChannelSet(channel) => (&channel.url, &mut channel.senders),
+            _ => return Ok(action),
+        };
+        keys.sort_unstable();
+        for key in keys {
+            let sealed = qb_backup::seal_secret(site, address, key, &self.secret);
+            holders.push(sealed.map_err(|e| CliError::failed(format!("Cannot seal the secret: {e}.")))?);
+        }
+        Ok(action)
+    }
+
+    /// The change for one site. Only keys of its signed log get the secret: a relay could name one of its own.
+    ///
+    /// # Errors
+    /// A name means no member, or the site trusts no relay.
+    pub(super) async fn change(&self, session: &Session<'_>) -> Result<Change, CliError> {
+        let from = if self.from.is_empty() {
+            await_voters(session).await.map(|()| Vec::new())?
+        } else {
+            let nodes = checked::nodes(session).await?;
+            let key = |name: &String| find_member(&nodes, name).map(|node| node.id.to_string());
+            self.from.iter().map(key).collect::<Result<_, _>>()?
+        };
+        let (mut keys, mut hosts) =
+            (planning::site(session).await?.holders(&from)?, session.verified().await?.hosts());
+        if self.relay {
+            let trust = crate::proof::audit::trust_state(session).await?;
+            if trust.relays().is_empty() {
+                return Err(CliError::usage("The site trusts no relay.")
+                    .remedy("leave out --relay, or: qb relay add URL"));
+            }
+            for relay in trust.relays().keys().map(|key| NodeId(key.0)) {
+                keys.push(relay);
+                hosts.insert(relay, format!("relay-{}", qb_model::words::fingerprint(&relay.0)).parse()?);
+            }
+        }
+        Ok(Change { hosts, ..Change::new(self.sealed_to(session.site.config.id, keys)?, typed_command()) })
+    }
 }

@@ -41,7 +41,8 @@ fn the_driver_that_nobody_named() {
     let able = [machine(NodeState::Pool, None), machine(NodeState::Attached, Some("0.2.0"))];
     let unable = [machine(NodeState::Pool, None), machine(NodeState::Waiting, Some("0.2.0"))];
     let of = |words: &[&str], held: &str, nodes: &[NodeView], can_ask: bool| {
-        driver(&args(words), &[bundle(held)], nodes, can_ask).to_owned()
+        let args = args(words);
+        driver((&args.request().unwrap(), args.bundle.as_deref()), &[bundle(held)], nodes, can_ask).to_owned()
     };
     assert_eq!(of(&[], "kubeadm", &able, true), "kubeadm");
     assert_eq!(of(&[], "rehearsal", &able, true), "kubeadm", "its bundle is offered");

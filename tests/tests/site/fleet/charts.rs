@@ -220,6 +220,12 @@ fn a_chart_reaches_many_sites() {
         fleet.soon(&format!(r#"{tools}bundle=$(has nice); test "$bundle" = "$(has lyon)""#))?;
         fleet.shell("test $(qb fleet bundle list | grep -c addon-shop) = 1")?;
 
+        // As at one site, an application stays one when it shrinks to a small manifest.
+        fleet.shell(
+            "echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: m}}' >small.yaml
+            fails 0 '+ ConfigMap default/m' qb cluster addon set prod shop -f small.yaml --sites first=yes --plan",
+        )?;
+
         // An order that no site has reported yet is repeated with the same bundle.
         fleet.site("lyon")?.kill();
         fleet.shell(&format!(

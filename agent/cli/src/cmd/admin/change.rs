@@ -42,6 +42,10 @@ pub(in crate::cmd) fn reason(compromised: bool) -> RevokeReason {
     if compromised { RevokeReason::Compromised } else { RevokeReason::Retired }
 }
 
+pub(super) fn removal(admin: &Name, compromised: bool) -> Action {
+    Action::AdminRemove { admin: admin.clone(), reason: reason(compromised) }
+}
+
 /// The fingerprint and words to compare before a key is added, since the key may have been exchanged on its way.
 pub fn key_to_compare(verb: &AdminCommand) -> Option<String> {
     let (key, chosen) = match verb {
@@ -132,7 +136,7 @@ pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Chan
         }
         AdminCommand::Remove { admin, compromised } => {
             known(admins, &admin)?;
-            let action = Action::AdminRemove { admin: admin.clone(), reason: reason(compromised) };
+            let action = removal(&admin, compromised);
             let mut change = Change::new(action, format!("qb admin remove {admin}{}", flag(compromised)));
             change.confirm = Confirm::Type(admin.to_string());
             change

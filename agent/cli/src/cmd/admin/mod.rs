@@ -10,6 +10,8 @@ use qb_model::Name;
 
 use crate::args::values;
 use crate::change::confirm::Confirm;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::Work;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::sentence;
@@ -163,6 +165,14 @@ impl AdminCommand {
         match self {
             Self::Join(verb) => matches!(verb, join::JoinCommand::Confirm(_)),
             other => !matches!(other, Self::List | Self::Review(_)),
+        }
+    }
+
+    /// What the verb asks for that also works for many sites.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        match self {
+            Self::Remove { admin, compromised } => Ok(change::removal(admin, *compromised).into()),
+            _ => Err(one_site_only().remedy("for the people of all sites: qb fleet admin --help")),
         }
     }
 }

@@ -4,12 +4,16 @@ pub mod follow;
 pub mod list;
 pub mod upgrade;
 
+use qb_orders::Request;
+
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{self, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::follow::watch::print_or_watch;
 
 use list::listed;
-use upgrade::{UpgradeArgs, stop, upgrade};
+use upgrade::{UpgradeArgs, upgrade};
 
 /// The verbs of `qb agent`.
 #[derive(Debug, clap::Subcommand)]
@@ -33,6 +37,19 @@ impl AgentCommand {
     pub fn changes(&self) -> bool {
         !matches!(self, Self::List)
     }
+
+    /// What a verb asks for. One site resolves the first nodes of an upgrade before it builds the same request.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        match self {
+            Self::Upgrade(args) if args.names_first() => Err(CliError::usage(
+                "For many sites, leave out --first and --first-zone: each site chooses its first node.",
+            )
+            .remedy("to choose the first sites, give --waves and --canary")),
+            Self::Upgrade(args) => Ok(args.request(&[]).into()),
+            Self::Stop => Ok(Request::StopUpgrade(None).into()),
+            Self::List => Err(one_site_only()),
+        }
+    }
 }
 
 /// Runs the command.
@@ -48,10 +65,10 @@ pub async fn run(ctx: &Ctx, verb: AgentCommand) -> Result<(), CliError> {
             })
             .await
         }
-        AgentCommand::Upgrade(args) if args.first.is_empty() && args.first_zone.is_none() => {
+        AgentCommand::Upgrade(args) if !args.names_first() => {
             Err(CliError::usage("Name the nodes that go first: --first NODE,NODE or --first-zone ZONE."))
         }
         AgentCommand::Upgrade(args) => upgrade(&mut ctx.session().await?, &args).await,
-        AgentCommand::Stop => stop(&mut ctx.session().await?).await,
+        other => work::run(ctx, other.request()?).await,
     }
 }

@@ -2,15 +2,15 @@
 
 use qb_drivers::agent::check_form;
 use qb_drivers::bundle::{Manifest, peek};
-use qb_model::action::Action;
-use qb_model::{Digest, Name, NodeId, Version};
+use qb_model::{Name, NodeId};
+use qb_orders::{Bundle, Catalogue, Request, Site, Software};
 use qb_portal::view::{AgentUpgradeState, BundleView, NodeView};
 
 use crate::change::Change;
 use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{find, push};
-use crate::cmd::checked;
 use crate::cmd::node::find::find;
+use crate::cmd::{checked, planning};
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::local::files;
@@ -47,24 +47,34 @@ pub struct UpgradeArgs {
     pub batch: u16,
 }
 
-/// The bundle to upgrade to, and its file if the site may not have it yet.
-struct Chosen {
-    digest: Digest,
-    version: Version,
-    file: Option<(Vec<u8>, Manifest)>,
+impl UpgradeArgs {
+    pub(super) fn names_first(&self) -> bool {
+        !self.first.is_empty() || self.first_zone.is_some()
+    }
+
+    /// Their request without its bundle, with the keys of the first nodes.
+    pub(in crate::cmd) fn request(&self, first: &[NodeId]) -> Request {
+        let first = first.iter().map(NodeId::to_string).collect();
+        Request::UpgradeAgents { bundle: None, first, batch: self.batch }
+    }
 }
 
-async fn choose(session: &Session<'_>, text: &str) -> Result<Chosen, CliError> {
+/// The bundle to upgrade to, and its file if the site may not have it yet.
+async fn choose(
+    session: &Session<'_>,
+    text: &str,
+) -> Result<(Bundle, Option<(Vec<u8>, Manifest)>), CliError> {
     let path = std::path::Path::new(text);
     if path.is_file() {
         let bytes = files::read(path, AGENT_BYTES)?;
         let (digest, manifest) = peek(&bytes).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
         check_form(&manifest).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
-        return Ok(Chosen { digest, version: manifest.version.clone(), file: Some((bytes, manifest)) });
+        let bundle = Bundle { digest, name: manifest.name.clone(), version: manifest.version.clone() };
+        return Ok((bundle, Some((bytes, manifest))));
     }
     let wanted = Wanted { id: Some(text), ..Wanted::default() };
     let bundle = find_bundle(&signed::bundles(session, wanted).await?, text)?;
-    Ok(Chosen { digest: bundle.digest, version: bundle.version, file: None })
+    Ok((Bundle { digest: bundle.digest, name: bundle.name, version: bundle.version }, None))
 }
 
 /// Finds a bundle of the agent by the beginning of its digest.
@@ -135,11 +145,11 @@ pub fn check_architecture(manifest: &Manifest, nodes: &[NodeView]) -> Result<(),
 pub(super) async fn upgrade(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
     let nodes = members(checked::nodes(session).await?);
     let first = first_wave(args, &nodes)?;
-    let chosen = choose(session, &args.bundle).await?;
-    if let Some((_, manifest)) = &chosen.file {
+    let (chosen, file) = choose(session, &args.bundle).await?;
+    if let Some((_, manifest)) = &file {
         check_architecture(manifest, &nodes)?;
     }
-    if let (Some((bytes, _)), None) = (chosen.file, session.ctx.globals.plan) {
+    if let (Some((bytes, _)), None) = (file, session.ctx.globals.plan) {
         let view = push::push_bytes(session, bytes).await?;
         session.ctx.out.hint(&format!("Sent agent {} ({}) to the site.", view.version, view.digest.short()));
     }
@@ -151,27 +161,24 @@ pub(super) async fn upgrade(session: &mut Session<'_>, args: &UpgradeArgs) -> Re
         let source = if is_labelled(zone, &nodes) { "by their labels" } else { "as reported, not verified" };
         checked::show_selection(session, &format!("Nodes in zone {} ({source})", clean(zone)), names);
     }
-    let (bundle, version, batch) = (chosen.digest, chosen.version, args.batch);
-    let mut change = Change::new(Action::AgentUpgrade { bundle, version, first, batch }, command);
-    change.hosts = hosts;
+    let (request, site) =
+        (args.request(&first).with_bundle(Some(chosen.digest)), planning::site(session).await?);
+    let plan =
+        qb_orders::plan(&request, &site, Software { catalogue: &Catalogue::new(), bundles: &[chosen] })?;
+    let change = Change { hosts, ..Change::of(planning::only(plan)?, command) };
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     let what = sentence(&sentence::of(&change.action, &change.hosts));
     session.print_accepted(&view, what.trim_end_matches('.'));
     follow(session, &view).await
 }
 
-pub(super) async fn stop(session: &mut Session<'_>) -> Result<(), CliError> {
-    let site = session.api.site().await?;
-    let is_rolling = site.agent_upgrade.is_some_and(|u| u.state == AgentUpgradeState::Rolling);
-    let running = session.verified().await?.agent_upgrade.clone().filter(|_| is_rolling);
-    let Some(running) = running else {
-        return Err(CliError::failed("No upgrade of agents is running.").remedy("qb agent list"));
-    };
-    let change =
-        Change::new(Action::AgentUpgradeStop { upgrade: running.origin.cites.digest }, "qb agent stop");
-    if let Some(view) = session.change(&change).await? {
-        let what = format!("the upgrade to {} is stopped", running.version);
-        session.finish(&view, &what, Some("qb agent list"))?;
-    }
-    Ok(())
+pub(in crate::cmd) async fn stop(session: &mut Session<'_>) -> Result<(), CliError> {
+    let is_rolling =
+        session.api.site().await?.agent_upgrade.is_some_and(|u| u.state == AgentUpgradeState::Rolling);
+    let verified = session.verified().await?;
+    let running = verified.agent_upgrade.as_ref().filter(|_| is_rolling);
+    let site = Site { agent_upgrade: running.map(|it| it.origin.cites.digest), ..Site::verified(&verified)? };
+    let change = Change::of(planning::order(&Request::StopUpgrade(None), &site)?, "qb agent stop");
+    let Some((view, running)) = session.change(&change).await?.zip(running) else { return Ok(()) };
+    session.finish(&view, &format!("the upgrade to {} is stopped", running.version), Some("qb agent list"))
 }

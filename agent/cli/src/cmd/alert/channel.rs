@@ -17,13 +17,13 @@ use zeroize::Zeroizing;
 use self::relayed::{ChannelReader, ChannelState};
 use crate::args::values;
 use crate::change::Change;
-use crate::cmd::secret;
+use crate::cmd::secret::{self, WithSecret};
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::follow::watch::{Listing, print_once};
 use crate::local::files;
 use crate::out::paint::Tone;
-use crate::text::{clean, names, typed_command};
+use crate::text::{clean, names};
 
 /// Longest file with a secret or with certificates, in bytes.
 const FILE_BYTES: u64 = 12 * 1024;
@@ -124,35 +124,21 @@ pub struct ChannelArgs {
     pub relay: bool,
 }
 
-pub(in crate::cmd) async fn run(session: &mut Session<'_>, verb: ChannelCommand) -> Result<(), CliError> {
-    let (name, change) = match verb {
-        ChannelCommand::List => return list(session).await,
-        ChannelCommand::Remove { name } => {
-            let done = format!("channel {name} is removed");
-            return session
-                .set(&Change::new(Action::AlertChannelRemove { name }, typed_command()), &done)
-                .await
-                .map(drop);
+impl ChannelArgs {
+    /// The channel with its secret.
+    pub(in crate::cmd) fn request(&self) -> Result<WithSecret, CliError> {
+        if self.from.iter().any(|name| name.contains('@')) {
+            return Err(CliError::usage("--from names the machines that send.")
+                .remedy("the sender of mails is --sender ADDRESS"));
         }
-        ChannelCommand::Test { name } => {
-            (name.clone(), Change::new(Action::AlertChannelTest { name }, typed_command()))
-        }
-        ChannelCommand::Add(args) => (args.name.clone(), add(session, *args).await?),
-    };
-    if session.set(&change, &format!("sending a test message to {name}")).await?
-        && !session.ctx.globals.no_wait
-    {
-        await_test(session, &name).await?;
+        let secret = read_secret(self)?;
+        let channel = settings(self.clone(), &secret)?;
+        Sender::open(&channel, &secret).map_err(|e| wrong(&e))?;
+        Ok(WithSecret {
+            relay: self.relay,
+            ..WithSecret::new(Action::AlertChannelSet(channel), secret, &self.from)
+        })
     }
-    Ok(())
-}
-
-/// The checked channel without senders, and its secret.
-pub(in crate::cmd) fn describe(args: ChannelArgs) -> Result<(Channel, Zeroizing<String>), CliError> {
-    let password = read_secret(&args)?;
-    let channel = settings(args, &password)?;
-    Sender::open(&channel, &password).map_err(|e| wrong(&e))?;
-    Ok((channel, password))
 }
 
 /// The secret of the file or the variable; empty if neither is named.
@@ -202,29 +188,32 @@ pub(in crate::cmd) fn settings(args: ChannelArgs, password: &str) -> Result<Chan
     })
 }
 
-async fn add(session: &Session<'_>, args: ChannelArgs) -> Result<Change, CliError> {
-    if args.from.iter().any(|name| name.contains('@')) {
-        return Err(CliError::usage("--from names the machines that send.")
-            .remedy("the sender of mails is --sender ADDRESS"));
-    }
-    for cluster in &args.clusters {
+pub(in crate::cmd) async fn add(session: &mut Session<'_>, wanted: &WithSecret) -> Result<(), CliError> {
+    let Action::AlertChannelSet(channel) = &wanted.action else { return Ok(()) };
+    for cluster in &channel.clusters {
         session.api.cluster(cluster).await?;
     }
-    let (mut channel, password) = describe(args.clone())?;
-    let (mut senders, mut hosts) = secret::seal(session, &args.from, &channel.url, &password).await?;
-    if args.relay {
-        secret::seal_to_relays(session, &channel.url, &password, (&mut senders, &mut hosts)).await?;
-    } else if !session.api.site().await?.relays.is_empty() {
+    let change = wanted.change(session).await?;
+    if !wanted.relay && !session.api.site().await?.relays.is_empty() {
         session
             .ctx
             .out
             .hint("A site cannot report its own outage. Add --relay to have its relays report it.");
     }
-    channel.senders = senders;
-    Ok(Change { hosts, ..Change::new(Action::AlertChannelSet(channel), typed_command()) })
+    send_test(session, &channel.name, &change).await
 }
 
-async fn await_test(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
+/// Signs a change after which the site sends a test message, and waits for that.
+pub(super) async fn send_test(
+    session: &mut Session<'_>,
+    name: &Name,
+    change: &Change,
+) -> Result<(), CliError> {
+    if !session.set(change, &format!("sending a test message to {name}")).await?
+        || session.ctx.globals.no_wait
+    {
+        return Ok(());
+    }
     let until = Instant::now() + session.ctx.globals.wait.unwrap_or(TEST);
     let mut reader = ChannelReader::default();
     while Instant::now() < until {
@@ -278,7 +267,7 @@ fn terms(channel: &ChannelView) -> String {
     clean(&parts.join(", "))
 }
 
-async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
+pub(super) async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     let (channels, out) = (ChannelReader::default().read(session).await?, &session.ctx.out);
     let mut text = String::new();
     for ChannelState { view: channel, unconfirmed } in &channels {

@@ -9,9 +9,17 @@ pub use list::{alert_line, alert_table};
 
 use std::time::Duration;
 
+use qb_model::action::Action;
+use qb_model::standing::Silence;
+use qb_orders::Request;
+
 use crate::args::values;
+use crate::change::Change;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{self, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
+use crate::text::{now, typed_command};
 
 use channel::ChannelCommand;
 use rules::ThresholdArgs;
@@ -101,6 +109,30 @@ impl AlertCommand {
     pub fn changes(&self) -> bool {
         !matches!(self, Self::List | Self::Rules | Self::Channel(ChannelCommand::List) | Self::Test { .. })
     }
+
+    /// What a verb asks for that works for one site and for many.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        Ok(match self {
+            Self::Silence { which, time, reason } => {
+                let ((rule, subject), until_ms) = (which.names()?, now().plus(time.as_millis() as u64));
+                Action::AlertSilence(Silence { rule, subject, until_ms, reason: reason.trim().to_owned() })
+                    .into()
+            }
+            Self::Unsilence(which) => {
+                which.names().map(|(rule, subject)| Action::AlertUnsilence { rule, subject })?.into()
+            }
+            Self::Threshold { rule, values, .. } => Request::SetThresholds(values.request(rule)?).into(),
+            Self::Channel(ChannelCommand::Remove { name }) => {
+                Action::AlertChannelRemove { name: name.clone() }.into()
+            }
+            Self::Channel(_) => {
+                return Err(
+                    one_site_only().remedy("for one channel that serves all sites: qb fleet channel --help")
+                );
+            }
+            _ => return Err(one_site_only()),
+        })
+    }
 }
 
 /// Runs the command.
@@ -110,18 +142,17 @@ impl AlertCommand {
 pub async fn run(ctx: &Ctx, verb: AlertCommand) -> Result<(), CliError> {
     match verb {
         AlertCommand::List => list::alerts(ctx).await,
-        AlertCommand::Channel(verb) => channel::run(&mut ctx.session().await?, verb).await,
+        AlertCommand::Channel(ChannelCommand::List) => channel::list(&mut ctx.session().await?).await,
+        AlertCommand::Channel(ChannelCommand::Add(args)) => work::run(ctx, args.request()?.into()).await,
+        AlertCommand::Channel(ChannelCommand::Test { name }) => {
+            let change = Change::new(Action::AlertChannelTest { name: name.clone() }, typed_command());
+            channel::send_test(&mut ctx.session().await?, &name, &change).await
+        }
         AlertCommand::Rules => rules::list(&ctx.session().await?).await,
         AlertCommand::Ack(which) => silence::acknowledge(&mut ctx.session().await?, &which).await,
-        AlertCommand::Silence { which, time, reason } => {
-            silence::begin(&mut ctx.session().await?, &which, time, &reason).await
-        }
-        AlertCommand::Unsilence(which) => silence::end(&mut ctx.session().await?, &which).await,
-        AlertCommand::Threshold { rule, values, reset } => {
-            rules::set(&mut ctx.session().await?, &rule, (!reset).then_some(&values)).await
-        }
         AlertCommand::Test { rule, series, every, values } => {
             rules::test(ctx, &rule, &series, every, &values)
         }
+        other => work::run(ctx, other.request()?).await,
     }
 }

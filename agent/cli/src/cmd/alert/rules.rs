@@ -1,23 +1,24 @@
 //! `qb alert rules`, `threshold` and `test`.
 
+use std::str::FromStr;
 use std::time::Duration;
 
-use qb_model::Name;
-use qb_model::action::Action;
 use qb_model::alerts::{Rule, Severity, try_rule};
 use qb_model::fields::ObjectId;
-use qb_model::proofs::verified::VerifiedSite;
 use qb_model::standing::Thresholds;
 use qb_model::words::span;
+use qb_orders::alerts::in_force;
+use qb_orders::request::SetThresholds;
+use qb_orders::{Request, Site};
 use serde_json::json;
 
 use crate::change::Change;
-use crate::cmd::setting;
+use crate::cmd::{planning, setting};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::table::{Column, Table};
-use crate::text::{clean, nearest};
+use crate::text::{clean, nearest, typed_command};
 
 /// Thresholds, in the unit of a rule.
 #[derive(Debug, clap::Args)]
@@ -30,6 +31,20 @@ pub struct ThresholdArgs {
     pub critical: Option<u32>,
 }
 
+impl ThresholdArgs {
+    /// Their request for a rule.
+    pub(in crate::cmd) fn request(&self, rule: &str) -> Result<SetThresholds, CliError> {
+        let rule = read_name("alert", rule, "qb alert rules")?;
+        Ok(SetThresholds { rule, warning: self.warning, critical: self.critical })
+    }
+}
+
+/// Reads a code or a name that was typed in whichever case. `list` is the command that shows all.
+pub(super) fn read_name<T: FromStr>(kind: &str, typed: &str, list: &str) -> Result<T, CliError> {
+    let unknown = |_| CliError::usage(format!("There is no {kind} {}.", clean(typed))).remedy(list);
+    typed.trim().to_ascii_lowercase().parse().map_err(unknown)
+}
+
 pub(super) fn value(text: &str) -> Result<u32, &'static str> {
     text.trim_end_matches('%')
         .trim()
@@ -38,7 +53,7 @@ pub(super) fn value(text: &str) -> Result<u32, &'static str> {
 }
 
 /// The one of `known` that was typed, in whichever case. `list` is the command that shows all.
-pub(in crate::cmd) fn choose<'a>(
+pub(super) fn choose<'a>(
     kind: &str,
     typed: &str,
     known: &[&'a str],
@@ -49,11 +64,6 @@ pub(in crate::cmd) fn choose<'a>(
             nearest(typed, known).map(|near| format!(" Did you mean {}?", clean(near))).unwrap_or_default();
         CliError::usage(format!("There is no {kind} {}.{near}", clean(typed))).remedy(list)
     })
-}
-
-fn changed(before: Thresholds, values: &ThresholdArgs) -> Thresholds {
-    let critical = values.critical.or(before.critical).filter(|critical| *critical > 0);
-    Thresholds { warning: values.warning.unwrap_or(before.warning), critical }
 }
 
 pub(super) async fn list(session: &Session<'_>) -> Result<(), CliError> {
@@ -76,71 +86,29 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), CliError> {
     out.print(&if table.is_empty() { text } else { format!("{text}\n{}", out.render(&table)) })
 }
 
-/// The signed thresholds of a rule, or else its defaults; none if this program does not know those.
-fn in_force(site: &VerifiedSite, rule: &Name) -> Option<Thresholds> {
-    let object = ObjectId::of(&Action::AlertThreshold { rule: rule.clone(), thresholds: None })?;
-    let is_held = setting::origin(site, &object).is_some_and(|last| site.is_held(last));
-    match site.value(&object) {
-        Some(Action::AlertThreshold { thresholds, .. }) if !is_held => *thresholds,
-        _ => Some(Rule::all().find(|known| known.word() == rule.as_str())?.entry().thresholds?.0),
-    }
-}
-
-/// The thresholds to sign: those that were typed, and the verified one for the other.
-fn wanted(site: &VerifiedSite, rule: &Name, values: &ThresholdArgs) -> Result<Thresholds, CliError> {
-    let typed =
-        values.warning.zip(values.critical).map(|(warning, _)| Thresholds { warning, critical: None });
-    let before = in_force(site, rule).or(typed).ok_or_else(|| {
-        CliError::usage(format!("This version of qb does not know the default thresholds of {rule}."))
-            .remedy("give both --warning and --critical")
-    })?;
-    Ok(changed(before, values))
-}
-
-/// The action that sets a rule's thresholds whatever a site has now: one that is not in `values` gets its default.
-/// Without `values`, it resets both.
-pub(in crate::cmd) fn action(rule: &str, values: Option<&ThresholdArgs>) -> Result<Action, CliError> {
-    let code = choose("alert", rule, &Vec::from_iter(Rule::all().map(Rule::word)), "qb alert rules")?;
-    let defaults = Rule::all().find(|rule| rule.word() == code).and_then(|rule| rule.entry().thresholds);
-    let (defaults, _) = defaults.ok_or_else(|| CliError::usage(format!("{code} has no thresholds.")))?;
-    Ok(Action::AlertThreshold {
-        rule: code.parse()?,
-        thresholds: values.map(|values| changed(defaults, values)),
-    })
-}
-
-/// Sets the thresholds of a rule, or without `values` resets them.
-pub(in crate::cmd) async fn set(
-    session: &mut Session<'_>,
-    rule: &str,
-    values: Option<&ThresholdArgs>,
-) -> Result<(), CliError> {
+pub(in crate::cmd) async fn set(session: &mut Session<'_>, wanted: SetThresholds) -> Result<(), CliError> {
     let rules = session.api.alert_rules().await?.rules;
-    let code = choose(
-        "alert",
-        rule,
-        &rules.iter().map(|rule| rule.rule.as_str()).collect::<Vec<_>>(),
-        "qb alert rules",
-    )?;
+    let codes = Vec::from_iter(rules.iter().map(|rule| rule.rule.as_str()));
+    let code = choose("alert", wanted.rule.as_str(), &codes, "qb alert rules")?;
     if !rules.iter().any(|rule| rule.rule == code && rule.warning.is_some()) {
         return Err(CliError::usage(format!("{code} has no thresholds."))
             .remedy(format!("qb alert silence {code} --for 7d --reason TEXT")));
     }
-    let (rule, done): (Name, _) = (code.parse()?, format!("the thresholds of {code} are changed"));
     loop {
         let before = session.verified().await?;
-        let thresholds = values.map(|values| wanted(&before, &rule, values)).transpose()?;
-        let change = Change::new(
-            Action::AlertThreshold { rule: rule.clone(), thresholds },
-            crate::text::typed_command(),
-        );
-        let Err(error) = session.set(&change, &done).await else { return Ok(()) };
-        let Some((values, object)) = values.zip(ObjectId::of(&change.action)) else { return Err(error) };
+        let site = Site::verified(&before)?;
+        let change =
+            Change::of(planning::order(&Request::SetThresholds(wanted.clone()), &site)?, typed_command());
+        let Err(error) = session.set(&change, &format!("the thresholds of {code} are changed")).await else {
+            return Ok(());
+        };
+        let object = ObjectId::of(&change.action).filter(|_| wanted.warning.or(wanted.critical).is_some());
+        let Some(object) = object else { return Err(error) };
         // Both thresholds are signed together. If only the other one was changed meanwhile, sign again on top of that.
         let after = setting::after_conflict(session, &before, &object, &error).await?;
-        let (old, new) = (in_force(&before, &rule), in_force(&after, &rule));
+        let (old, new) = (in_force(&site, &wanted.rule), in_force(&Site::verified(&after)?, &wanted.rule));
         let typed =
-            |all: Thresholds| (values.warning.map(|_| all.warning), values.critical.map(|_| all.critical));
+            |all: Thresholds| (wanted.warning.map(|_| all.warning), wanted.critical.map(|_| all.critical));
         if old == new || old.map(typed) != new.map(typed) {
             return Err(error);
         }
@@ -160,7 +128,9 @@ pub(super) fn test(
         return Err(CliError::usage(format!("{code} cannot be tested with a series of values."))
             .remedy("qb alert test store-slow 20 150 150"));
     };
-    let (thresholds, step_ms) = (changed(usual, values), every.as_millis() as u64);
+    let critical = values.critical.or(usual.critical).filter(|critical| *critical > 0);
+    let thresholds = Thresholds { warning: values.warning.unwrap_or(usual.warning), critical };
+    let step_ms = every.as_millis() as u64;
     let steps =
         (0_u64..).map(|step| step * step_ms).zip(series).zip(try_rule(metric, thresholds, series, step_ms));
     if ctx.out.documents() {

@@ -1,17 +1,19 @@
 //! `qb alert ack`, `silence` and `unsilence`.
 
-use std::time::Duration;
-
 use qb_model::action::Action;
-use qb_model::standing::{Acknowledgement, Silence};
+use qb_model::standing::Acknowledgement;
 use qb_model::{HostName, Name};
+use qb_orders::alerts::SITE_DARK;
 
 use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{clean, now, typed_command};
+use crate::text::clean;
 
-use super::rules::choose;
+use super::rules::{choose, read_name};
+
+/// What to do about a code that is not known.
+const RULES: &str = "qb alert rules; a node or cluster follows --on";
 
 /// Chooses alerts.
 #[derive(Debug, clap::Args)]
@@ -23,14 +25,22 @@ pub struct AlertSelector {
     pub on: Option<String>,
 }
 
-/// Code and subject as the site knows them: a silence with a typing error would cover nothing, without a word.
-async fn resolve(
+impl AlertSelector {
+    /// Code and subject as they are signed.
+    pub(super) fn names(&self) -> Result<(Option<Name>, Option<HostName>), CliError> {
+        let rule = self.rule.as_ref().map(|rule| read_name("alert", rule, RULES)).transpose()?;
+        Ok((rule, self.on.as_ref().map(|on| read_name("node or cluster", on, "qb node list")).transpose()?))
+    }
+}
+
+/// Checks that the site knows code and subject: a silence with a typing error would cover nothing, without a word.
+pub(in crate::cmd) async fn check(
     session: &Session<'_>,
-    which: &AlertSelector,
-) -> Result<(Option<Name>, Option<HostName>), CliError> {
+    (rule, subject): (&Option<Name>, &Option<HostName>),
+) -> Result<(), CliError> {
     let (rules, nodes, clusters) =
         (session.api.alert_rules().await?, session.api.nodes().await?, session.api.clusters().await?);
-    let codes: Vec<&str> = rules.rules.iter().map(|rule| rule.rule.as_str()).chain(["site-dark"]).collect();
+    let codes: Vec<&str> = rules.rules.iter().map(|rule| rule.rule.as_str()).chain([SITE_DARK]).collect();
     let mut subjects = vec![session.site.name.as_str()];
     subjects.extend(
         nodes
@@ -39,41 +49,15 @@ async fn resolve(
             .chain(clusters.iter().map(|cluster| cluster.name.as_str())),
     );
     subjects.extend(rules.silences.iter().filter_map(|silence| silence.subject.as_deref()));
-    let rule = which
-        .rule
-        .as_ref()
-        .map(|rule| choose("alert", rule, &codes, "qb alert rules; a node or cluster follows --on"))
-        .transpose()?;
-    let subject =
-        which.on.as_ref().map(|on| choose("node or cluster", on, &subjects, "qb node list")).transpose()?;
-    Ok((rule.map(str::parse).transpose()?, subject.map(str::parse).transpose()?))
-}
-
-pub(super) async fn begin(
-    session: &mut Session<'_>,
-    which: &AlertSelector,
-    time: Duration,
-    reason: &str,
-) -> Result<(), CliError> {
-    let (rule, subject) = resolve(session, which).await?;
-    let until_ms = now().plus(time.as_millis() as u64);
-    let command = typed_command();
-    let change = Change::new(
-        Action::AlertSilence(Silence { rule, subject, until_ms, reason: reason.trim().to_owned() }),
-        command,
-    );
-    let done = format!("silenced until {}", session.ctx.out.clock().moment(until_ms));
-    session.set(&change, &done).await.map(drop)
-}
-
-pub(super) async fn end(session: &mut Session<'_>, which: &AlertSelector) -> Result<(), CliError> {
-    let (rule, subject) = resolve(session, which).await?;
-    let change = Change::new(Action::AlertUnsilence { rule, subject }, typed_command());
-    session.set(&change, "the silence has ended").await.map(drop)
+    rule.iter().try_for_each(|rule| choose("alert", rule.as_str(), &codes, RULES).map(drop))?;
+    subject
+        .iter()
+        .try_for_each(|on| choose("node or cluster", on.as_str(), &subjects, "qb node list").map(drop))
 }
 
 pub(super) async fn acknowledge(session: &mut Session<'_>, which: &AlertSelector) -> Result<(), CliError> {
-    let (rule, subject) = resolve(session, which).await?;
+    let (rule, subject) = which.names()?;
+    check(session, (&rule, &subject)).await?;
     let mut firing = session.api.alerts().await?;
     firing.retain(|alert| {
         alert.resolved.is_none()

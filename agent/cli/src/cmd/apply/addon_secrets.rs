@@ -4,26 +4,19 @@
 use std::collections::BTreeMap;
 
 use qb_model::Name;
+use qb_model::action::Action;
+use qb_orders::Request;
 
 use super::difference::Step;
 use super::file::SiteFile;
 use crate::cmd::cluster::addon::own::OwnManifest;
+use crate::cmd::work::Work;
 use crate::context::session::Session;
 use crate::error::CliError;
 
 /// The manifests with Secrets, by cluster and add-on.
 #[derive(Default)]
 pub(super) struct Unsealed(BTreeMap<(Name, Name), OwnManifest>);
-
-/// The cluster and the add-on whose manifest a step sets.
-fn addon_of(step: &Step) -> Option<(Name, Name)> {
-    match Vec::from_iter(step.arguments.iter().map(String::as_str))[..] {
-        ["cluster", "addon", "set", cluster, addon, ..] if !step.manifest.is_empty() => {
-            cluster.parse().ok().zip(addon.parse().ok())
-        }
-        _ => None,
-    }
-}
 
 impl Unsealed {
     /// Replaces each manifest that has Secrets with [`OwnManifest::planned`].
@@ -42,25 +35,20 @@ impl Unsealed {
         Ok(all)
     }
 
-    /// Moves the steps that seal Secrets behind the last step that attaches nodes to their cluster.
-    pub(super) fn after_attaches(&self, steps: &mut [Step]) {
+    /// Gives the steps their Secrets, and moves them behind the last step that attaches nodes to their cluster.
+    pub(super) fn put_back(mut self, steps: &mut [Step]) {
         for at in (0..steps.len()).rev() {
-            let Some((cluster, _)) = addon_of(&steps[at]).filter(|key| self.0.contains_key(key)) else {
+            let Some(Request::Do(Action::ClusterAddonSet { cluster, addon, .. })) = steps[at].work.request()
+            else {
                 continue;
             };
-            let attaches =
-                |step: &Step| step.arguments.iter().take(3).eq(["cluster", "attach", cluster.as_str()]);
-            if let Some(last) = steps.iter().rposition(attaches).filter(|last| *last > at) {
-                steps[at..=last].rotate_left(1);
-            }
-        }
-    }
-
-    /// The lines that a step signs.
-    pub(super) async fn manifest(&self, session: &Session<'_>, step: &Step) -> Result<Vec<String>, CliError> {
-        match addon_of(step).and_then(|key| self.0.get_key_value(&key)) {
-            Some(((cluster, addon), own)) => own.lines(session, (cluster, addon)).await,
-            None => Ok(step.manifest.clone()),
+            let Some(((cluster, addon), own)) = self.0.remove_entry(&(cluster.clone(), addon.clone())) else {
+                continue;
+            };
+            let attaches = |step: &Step| matches!(step.work.request(), Some(Request::Attach(it)) if it.cluster == cluster);
+            let last = steps.iter().rposition(attaches).unwrap_or(at).max(at);
+            steps[at].work = Work::Manifest(cluster, addon, Box::new(own));
+            steps[at..=last].rotate_left(1);
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::cmd::bundle::release;
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
 use crate::cmd::cluster::addon::application::{self, Input, is_application, manifests};
+use crate::cmd::work::Work;
 use crate::cmd::{Command, help};
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -94,20 +95,9 @@ impl AddonSpec {
     }
 }
 
-/// An application that differs from the signed one.
-struct Planned {
-    arguments: Vec<String>,
-    input: Input,
-    /// What it changes.
-    lines: Vec<String>,
-}
-
-/// The applications of one site.
+/// The applications of one site, each after its cluster and its name.
 #[derive(Default)]
-pub(super) struct Applications {
-    wanted: Vec<(String, String, AddonSpec)>,
-    planned: Vec<Planned>,
-}
+pub(super) struct Applications(Vec<(String, String, AddonSpec)>);
 
 impl Applications {
     /// Takes them out of a site's description.
@@ -117,7 +107,7 @@ impl Applications {
             let (own, others): (BTreeMap<_, _>, _) =
                 std::mem::take(&mut spec.addons).into_iter().partition(|(_, addon)| addon.is_application());
             spec.addons = others;
-            all.wanted.extend(own.into_iter().map(|(addon, spec)| (cluster.clone(), addon, spec)));
+            all.0.extend(own.into_iter().map(|(addon, spec)| (cluster.clone(), addon, spec)));
         }
         all
     }
@@ -128,12 +118,12 @@ impl Applications {
     /// # Errors
     /// A field is wrong, or an application cannot be read or rendered.
     pub(super) async fn plan(
-        &mut self,
+        self,
         session: &mut Session<'_>,
         (is, wanted): (&SiteFile, &SiteFile),
         steps: &mut Vec<Step>,
     ) -> Result<(), CliError> {
-        for (cluster, addon, spec) in std::mem::take(&mut self.wanted) {
+        for (cluster, addon, spec) in self.0 {
             let command = ["cluster", "addon", "set", &cluster, &addon].map(str::to_owned);
             let arguments = Vec::from_iter(command.into_iter().chain(spec.flags()));
             let invalid = |why: &str| {
@@ -164,27 +154,11 @@ impl Applications {
             let is_of_cluster = |step: &Step| step.arguments.first().is_some_and(|noun| noun == "cluster");
             let at = steps.iter().rposition(is_of_cluster).map_or(0, |last| last + 1);
             // The fingerprint makes the plan's digest depend on the files.
-            steps.insert(
-                at,
-                Step { arguments: arguments.clone(), manifest: vec![format!("inputs: {fingerprint}")] },
-            );
-            self.planned.push(Planned { arguments, input, lines });
+            let (manifest, work) =
+                (vec![format!("inputs: {fingerprint}")], Work::Application(Box::new(input)));
+            steps.insert(at, Step { arguments, manifest, work, details: lines });
         }
         Ok(())
-    }
-
-    fn of(&self, step: &Step) -> Option<&Planned> {
-        self.planned.iter().find(|planned| planned.arguments == step.arguments)
-    }
-
-    /// What a step changes, if it sets an application.
-    pub(super) fn details(&self, step: &Step) -> Option<Vec<String>> {
-        self.of(step).map(|planned| planned.lines.clone())
-    }
-
-    /// The application that a step sets.
-    pub(super) fn input(&self, step: &Step) -> Option<&Input> {
-        self.of(step).map(|planned| &planned.input)
     }
 }
 

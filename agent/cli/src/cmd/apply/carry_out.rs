@@ -1,14 +1,11 @@
-//! Runs the confirmed commands of `qb apply` at one site.
+//! Carries out the confirmed steps of `qb apply` at one site.
 
-use super::addon_secrets::Unsealed;
-use super::applications::Applications;
+use qb_orders::Request;
+
 use super::difference::Step;
 use super::export;
 use super::file::SiteFile;
-use crate::cmd::cluster::ClusterCommand;
-use crate::cmd::cluster::addon::AddonCommand;
-use crate::cmd::node::NodeCommand;
-use crate::cmd::{Command, cluster, node, policy};
+use crate::cmd::work::Source;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -18,14 +15,13 @@ use crate::text::plural;
 pub(super) async fn carry_out_all(
     ctx: &Ctx,
     session: &mut Session<'_>,
-    steps: Vec<(Step, Option<Command>)>,
+    steps: Vec<Step>,
     mut is: SiteFile,
-    (unsealed, applications): (&Unsealed, &Applications),
 ) -> Result<(), CliError> {
     let changes = plural(steps.len(), "change");
     // The cluster whose add-ons the previous step may have set, such as its pod network.
     let mut with_addons = None;
-    for (done, (step, command)) in steps.into_iter().enumerate() {
+    for (done, step) in steps.into_iter().enumerate() {
         let stopped = |_: &CliError| {
             ctx.out
                 .hint(&format!("Stopped after {done} of {changes}. Run the same command again to continue."));
@@ -33,17 +29,9 @@ pub(super) async fn carry_out_all(
         if done > 0 {
             check_unchanged(session, &step, &mut is, with_addons).await.inspect_err(stopped)?;
         }
-        with_addons = match &command {
-            Some(Command::Cluster(ClusterCommand::Create(args))) => Some(args.cluster.clone()),
-            Some(Command::Cluster(ClusterCommand::Upgrade(args))) => Some(args.cluster.clone()),
-            _ => None,
-        };
-        if let Some(input) = applications.input(&step) {
-            Box::pin(input.set(session)).await.inspect_err(stopped)?;
-            continue;
-        }
-        let manifest = unsealed.manifest(session, &step).await.inspect_err(stopped)?;
-        carry_out(session, command, manifest).await.inspect_err(stopped)?;
+        let installs = |it: &&Request| matches!(it, Request::CreateCluster(_) | Request::UpgradeCluster(_));
+        with_addons = step.work.request().filter(installs).and_then(Request::cluster).cloned();
+        step.work.carry_out(session, &Source::default()).await.inspect_err(stopped)?;
     }
     Ok(())
 }
@@ -82,40 +70,4 @@ async fn check_unchanged(
     );
     let error = CliError::refused(text).remedy("to see the new difference, repeat the command with --plan");
     Err(CliError { reason: Some("conflict".to_owned()), ..error })
-}
-
-async fn carry_out(
-    session: &mut Session<'_>,
-    command: Option<Command>,
-    manifest: Vec<String>,
-) -> Result<(), CliError> {
-    match command {
-        Some(Command::Node(NodeCommand::Label { node, labels })) => {
-            node::label::label(session, &node, &labels).await
-        }
-        Some(Command::Cluster(ClusterCommand::Create(args))) => cluster::create::create(session, args).await,
-        Some(Command::Cluster(ClusterCommand::Upgrade(args))) => cluster::upgrade::run(session, &args).await,
-        Some(Command::Cluster(ClusterCommand::Attach(args))) => cluster::attach::run(session, args).await,
-        Some(Command::Cluster(ClusterCommand::Adopt(args))) => {
-            Box::pin(cluster::adopt::adopt(session, args)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Manage(args))) => {
-            Box::pin(cluster::adopt::manage(session, &args)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args)))) => {
-            match args.is_of_catalogue() {
-                false => cluster::addon::set_manifest(session, &args, manifest).await,
-                true => cluster::addon::set::run(session, &args).await,
-            }
-        }
-        Some(Command::Cluster(ClusterCommand::Set(args))) => cluster::options::set(session, &args).await,
-        Some(Command::Cluster(ClusterCommand::Group(verb))) => {
-            Box::pin(cluster::group::run(session, &verb)).await
-        }
-        Some(Command::Cluster(ClusterCommand::Registry(verb))) => {
-            Box::pin(cluster::registry::run(session, &verb)).await
-        }
-        Some(Command::Policy(verb)) => policy::run(session, verb).await,
-        other => Box::pin(super::setting_steps::carry_out(session, other)).await,
-    }
 }

@@ -1,4 +1,4 @@
-//! The differences of one site as the commands that remove them. Pure.
+//! The differences of one site as the work that removes them, each with the command that would do the same. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,44 @@ use qb_model::fields::Changes;
 use qb_orders::{Request, Site, Software};
 use qb_portal::view::AdoptionState;
 
-use super::compare::{Change, Work, compare};
+use super::compare::{Change, compare};
 use super::file::{PolicySpec, SiteFile};
+use super::settings::parse_flags;
 use crate::cmd::cluster::create;
+use crate::cmd::policy::PolicySetArgs;
+use crate::cmd::work::Work;
+use crate::cmd::{planning, setting};
 use crate::error::CliError;
 use crate::text::{clean, quoted};
 
 /// One change.
-#[derive(Debug, serde::Serialize)]
+#[derive(serde::Serialize)]
 pub(super) struct Step {
-    /// The arguments of the `qb` command that makes it.
+    /// The arguments of the `qb` command that would make it. They are shown and compared, and never run.
     pub arguments: Vec<String>,
     /// The lines that an add-on gets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub manifest: Vec<String>,
+    /// What is carried out.
+    #[serde(skip)]
+    pub work: Work,
+    /// Its old and new values, as indented lines.
+    #[serde(skip)]
+    pub details: Vec<String>,
+}
+
+/// The arguments of a command.
+pub(super) fn line(command: &[&str], more: impl IntoIterator<Item = String>) -> Vec<String> {
+    command.iter().map(|&word| word.to_owned()).chain(more).collect()
 }
 
 impl Step {
-    pub(super) fn new(command: &[&str], more: impl IntoIterator<Item = String>) -> Self {
-        Self {
-            arguments: command.iter().map(|&word| word.to_owned()).chain(more).collect(),
-            manifest: Vec::new(),
-        }
+    pub(super) fn new(arguments: Vec<String>, work: Work) -> Self {
+        let manifest = match work.request() {
+            Some(Request::Do(Action::ClusterAddonSet { manifest, .. })) => manifest.clone(),
+            _ => Vec::new(),
+        };
+        Self { arguments, manifest, work, details: Vec::new() }
     }
 
     /// The values that it replaces in the site as it `is`, old and new, as indented lines. Manifests are not included.
@@ -59,24 +75,15 @@ impl Step {
                 (now.map(|now| now.options.clone().into_iter().chain(version(&now.version)).collect()), rest)
             }
             ["policy", "set", ref rest @ ..] => {
-                let now = is.policy.as_ref().and_then(|now| policy(&PolicySpec::default(), now));
-                (now.map(|all| all.arguments.iter().map(|word| assignment(word)).collect()), rest)
+                let value = |(flag, value): (&str, String)| (flag.to_owned(), Some(value));
+                (is.policy.as_ref().map(|now| policy_flags(now).into_iter().map(value).collect()), rest)
             }
             _ => return Vec::new(),
         };
         let old = old.unwrap_or_default();
         let line = |word: &&str| {
             let (field, new) = assignment(word);
-            let old = old.get(&field).cloned().flatten();
-            let mark = if old.is_none() {
-                '+'
-            } else if new.is_none() {
-                '-'
-            } else {
-                '~'
-            };
-            let [old, new] = [old, new].map(|value| value.unwrap_or_else(|| "(unset)".to_owned()));
-            format!("  {mark} {}", clean(&format!("{field}: {old} -> {new}")))
+            difference_line(&field, old.get(&field).and_then(Option::as_ref), new.as_ref(), str::to_owned)
         };
         changes.iter().filter(|word| !word.starts_with("--ignore=")).map(line).collect()
     }
@@ -106,6 +113,18 @@ impl Step {
     }
 }
 
+/// The indented line for a field that changes. `shown` gives the text for a value.
+pub(super) fn difference_line(
+    field: &str,
+    old: Option<&String>,
+    new: Option<&String>,
+    shown: fn(&str) -> String,
+) -> String {
+    let mark = old.map_or('+', |_| new.map_or('-', |_| '~'));
+    let [old, new] = [old, new].map(|value| value.map_or_else(|| "(unset)".to_owned(), |text| shown(text)));
+    format!("  {mark} {}", clean(&format!("{field}: {old} -> {new}")))
+}
+
 /// The field and value of `NAME=VALUE`, `--NAME=VALUE` or `NAME-`.
 fn assignment(word: &str) -> (String, Option<String>) {
     let (field, value) = word.split_once('=').map_or((word, None), |(field, value)| (field, Some(value)));
@@ -121,23 +140,19 @@ fn ignoring(codes: &[String]) -> impl Iterator<Item = String> {
     codes.iter().map(|code| format!("--ignore={code}"))
 }
 
-/// The command that makes a change.
-fn step(change: &Change) -> Option<Step> {
-    let request = match &change.work {
-        Work::Adopt(cluster, nodes) => {
-            return Some(Step::new(&["cluster", "adopt", cluster.as_str()], nodes.clone()));
-        }
-        Work::Manage(cluster) => return Some(Step::new(&["cluster", "manage", cluster.as_str()], [])),
-        Work::Request(request) => &**request,
-    };
+/// The command that does the same as some work.
+fn arguments(work: &Work) -> Option<Vec<String>> {
+    if let Work::Adopt(cluster, nodes) = work {
+        return Some(line(&["cluster", "adopt", cluster.as_str()], nodes.clone()));
+    }
     let flag = |name: &str, value: Option<String>| value.map(|value| format!("--{name}={value}"));
-    Some(match request {
-        Request::LabelNode { node, labels } => Step::new(&["node", "label", node], words(labels)),
+    Some(match work.request()? {
+        Request::LabelNode { node, labels } => line(&["node", "label", node], words(labels)),
         Request::CreateCluster(new) => {
             let driver = flag("driver", new.driver.as_ref().map(ToString::to_string));
             let settings = create::flags(new).into_iter().map(|(name, value)| format!("--{name}={value}"));
             let version = flag("version", new.version.as_ref().map(ToString::to_string));
-            Step::new(
+            line(
                 &["cluster", "create", new.cluster.as_str()],
                 driver.into_iter().chain(settings).chain(version),
             )
@@ -147,17 +162,17 @@ fn step(change: &Change) -> Option<Step> {
                 flag("version", Some(it.version.to_string())),
                 flag("bundle", it.bundle.map(|it| it.to_string())),
             ];
-            Step::new(
+            line(
                 &["cluster", "upgrade", it.cluster.as_str()],
                 flags.into_iter().flatten().chain(ignoring(&it.ignore)),
             )
         }
         Request::SetOptions { cluster, options, .. } => {
-            Step::new(&["cluster", "set", cluster.as_str()], words(options))
+            line(&["cluster", "set", cluster.as_str()], words(options))
         }
         Request::SetAddon(it) => {
             let version = flag("version", it.version.as_ref().map(ToString::to_string));
-            Step::new(
+            line(
                 &["cluster", "addon", "set", it.cluster.as_str(), it.addon.as_str()],
                 words(&it.options).chain(version),
             )
@@ -166,19 +181,37 @@ fn step(change: &Change) -> Option<Step> {
             let named =
                 flag("control-plane", Some(it.control_plane.join(",")).filter(|names| !names.is_empty()));
             let roles = named.or(flag("control-planes", it.control_planes.map(|count| count.to_string())));
-            Step::new(
+            line(
                 &["cluster", "attach", it.cluster.as_str()],
                 it.nodes.iter().cloned().chain(roles).chain(ignoring(&it.ignore)),
             )
         }
-        Request::Do(Action::ClusterAddonSet { cluster, addon, manifest }) => {
-            let command = ["cluster", "addon", "set", cluster.as_str(), addon.as_str(), "-f", "MANIFEST"];
-            Step { manifest: manifest.clone(), ..Step::new(&command, []) }
+        Request::Do(Action::ClusterAddonSet { cluster, addon, .. }) => {
+            line(&["cluster", "addon", "set", cluster.as_str(), addon.as_str(), "-f", "MANIFEST"], [])
         }
-        Request::Do(Action::ClusterGroupSet(group)) => super::groups::step(group),
-        Request::Do(action) => super::setting_steps::of(action, &change.fields)?,
-        Request::UpgradeAddons { .. } | Request::SetNtp { .. } | Request::SetPolicy(_) => return None,
+        Request::Do(Action::ClusterManage { cluster, .. }) => {
+            line(&["cluster", "manage", cluster.as_str()], [])
+        }
+        Request::Do(Action::ClusterGroupSet(group)) => super::groups::arguments(group),
+        Request::Do(action) => super::setting_steps::of(action)?,
+        _ => return None,
     })
+}
+
+/// The step of a change. Of a setting that changes field by field, it signs only the fields that differ.
+fn step(Change { mut work, fields, .. }: Change, site: &Site, wanted: &SiteFile) -> Result<Step, CliError> {
+    match work.request() {
+        Some(Request::Do(action)) if !action.named_fields().is_empty() => {
+            work = setting::action(action, &fields)?.into();
+        }
+        Some(request @ Request::LabelNode { node, .. }) => {
+            planning::plan(request, site).map_err(|error| wanted.origins.locate(&["nodes", node], error))?;
+        }
+        _ => {}
+    }
+    let arguments =
+        arguments(&work).ok_or_else(|| CliError::failed("This change cannot be applied from a file."))?;
+    Ok(Step::new(arguments, work))
 }
 
 /// The steps in their sequence, for the site as it `is`. The policy comes last, since it may ask more signatures of all
@@ -206,28 +239,34 @@ pub(super) fn steps(
     if let Some(conflict) = comparison.conflicts.into_iter().next() {
         return Err(conflict.into_error(wanted));
     }
-    let unknown = || CliError::failed("This change cannot be applied from a file.");
-    let all = comparison.changes.iter().map(|change| step(change).ok_or_else(unknown));
-    let last =
-        wanted.policy.as_ref().and_then(|wanted| policy(&is.policy.clone().unwrap_or_default(), wanted));
-    all.chain(last.map(Ok)).collect()
+    let last = policy(is, wanted).map_err(|error| wanted.origins.locate(&["policy"], error)).transpose();
+    comparison.changes.into_iter().map(|change| step(change, site, wanted)).chain(last).collect()
 }
 
-fn policy(is: &PolicySpec, wanted: &PolicySpec) -> Option<Step> {
-    let flags = |policy: &PolicySpec| {
-        let list = |flag: &str, all: &Vec<String>| {
-            let sorted = Vec::from_iter(BTreeSet::from_iter(all.iter().map(String::as_str)));
-            format!("--{flag}={}", if all.is_empty() { "none".to_owned() } else { sorted.join(",") })
-        };
-        [
-            policy.owners_needed.map(|count| format!("--owners-needed={count}")),
-            policy.cosigned.as_ref().map(|all| list("cosigned", all)),
-            policy.browser_actions.as_ref().map(|all| list("browser-actions", all)),
-        ]
+/// The settings of a policy as the flags of `qb policy set`.
+fn policy_flags(policy: &PolicySpec) -> Vec<(&'static str, String)> {
+    let list = |all: &Vec<String>| match Vec::from_iter(BTreeSet::from_iter(all.iter().map(String::as_str))) {
+        sorted if sorted.is_empty() => "none".to_owned(),
+        sorted => sorted.join(","),
     };
-    let words: Vec<_> =
-        flags(wanted).into_iter().filter(|flag| !flags(is).contains(flag)).flatten().collect();
-    (!words.is_empty()).then(|| Step::new(&["policy", "set"], words))
+    let all = [
+        ("owners-needed", policy.owners_needed.map(|count| count.to_string())),
+        ("cosigned", policy.cosigned.as_ref().map(list)),
+        ("browser-actions", policy.browser_actions.as_ref().map(list)),
+    ];
+    all.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect()
+}
+
+/// The step for those settings of the policy that differ.
+fn policy(is: &SiteFile, wanted: &SiteFile) -> Result<Option<Step>, CliError> {
+    let [old, mut new] = [is, wanted].map(|file| file.policy.as_ref().map(policy_flags).unwrap_or_default());
+    new.retain(|flag| !old.contains(flag));
+    if new.is_empty() {
+        return Ok(None);
+    }
+    let args: PolicySetArgs = parse_flags("policy", new.iter().map(|(flag, value)| (*flag, value)), &[])?;
+    let flags = new.iter().map(|(flag, value)| format!("--{flag}={value}"));
+    Ok(Some(Step::new(line(&["policy", "set"], flags), args.request(None)?.into())))
 }
 
 #[cfg(test)]

@@ -111,6 +111,14 @@ fn only_what_differs_is_ordered_and_nothing_is_taken_away() {
             "qb cluster attach prod c --ignore=HOST-CORES",
         ),
         (
+            "clusters: {prod: {nodes: [c], ignore: [host-cores]}}",
+            "qb cluster attach prod c --ignore=HOST-CORES",
+        ),
+        (
+            "clusters: {prod: {nodes: [c], ignore: [CORES]}}",
+            "Cannot ignore CORES: there is no such code; `qb preflight explain` lists all.",
+        ),
+        (
             "clusters: {prod: {version: 1.36.0}}",
             "Cannot apply this: cluster prod version: 1.34.3 cannot change to 1.36.0; upgrades go forward, one minor version at a time.",
         ),
@@ -147,6 +155,16 @@ fn only_what_differs_is_ordered_and_nothing_is_taken_away() {
         let said =
             made.map_or_else(|e| e.text, |all| all.iter().map(Step::text).collect::<Vec<_>>().join("; "));
         assert_eq!(said.replace('\'', ""), expected, "{wanted}");
+    }
+}
+
+#[test]
+fn values_are_checked_before_anything_is_signed() {
+    for wanted in
+        ["nodes: {b: {labels: {-a: b}}}", "nodes: {b: {labels: {'a=b': c}}}", "policy: {owners_needed: 9}"]
+    {
+        let [is, wanted] = [IS, wanted].map(|text| serde_saphyr::from_str(text).unwrap());
+        assert!(between(&is, &wanted).is_err(), "{wanted:?}");
     }
 }
 

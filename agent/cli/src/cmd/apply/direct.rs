@@ -1,10 +1,9 @@
-//! Applies files without a template, site by site. The difference is a list of ordinary commands, so it is checked, signed
+//! Applies files without a template, site by site. The difference is the work of ordinary commands, so it is checked, signed
 //! and audited as if somebody had typed them.
 
 use qb_model::Name;
-use qb_model::action::Action;
 use qb_model::basics::driver::KUBEADM;
-use qb_orders::{Bundle, Site, Software};
+use qb_orders::{Bundle, Request, Site, Software};
 use qb_portal::view::NodeView;
 use serde_json::json;
 
@@ -17,9 +16,7 @@ use super::{compare, export, grouping, plan_digest, review};
 use crate::args::{Globals, PlanMode};
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::signed::{self, Wanted};
-use crate::cmd::cluster::ClusterCommand;
-use crate::cmd::cluster::addon::AddonCommand;
-use crate::cmd::{Command, help, node, planning};
+use crate::cmd::{node, planning};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
@@ -30,11 +27,7 @@ use crate::text::{clean, plural};
 struct SitePlan<'a> {
     session: Session<'a>,
     is: SiteFile,
-    steps: Vec<(Step, Option<Command>)>,
-    /// The old and new values of each step.
-    details: Vec<Vec<String>>,
-    unsealed: Unsealed,
-    applications: Applications,
+    steps: Vec<Step>,
 }
 
 /// The context for the site that a file names. `--site` wins, and the file is then refused at any other site.
@@ -95,7 +88,7 @@ async fn bundles(session: &Session<'_>, is: &SiteFile, wanted: &SiteFile) -> Res
 }
 
 async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError> {
-    let (mut session, mut applications) = (ctx.session().await?, Applications::take(&mut wanted));
+    let (mut session, applications) = (ctx.session().await?, Applications::take(&mut wanted));
     let unsealed = Unsealed::take(&session, &mut wanted).await?;
     let places_nodes = wanted.clusters.values().any(|cluster| {
         !(cluster.control_plane.is_empty() && cluster.nodes.is_empty() && cluster.selector.is_empty())
@@ -118,51 +111,28 @@ async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError>
     let software = Software { catalogue: &catalogue, bundles: &bundles };
     compare::resolve(&mut wanted, &site, software)?;
     let mut steps = difference::steps(&is, &site, software, &wanted)?;
-    unsealed.after_attaches(&mut steps);
+    for step in &mut steps {
+        if let Some(Request::Do(action)) = step.work.request().filter(|_| !step.manifest.is_empty()) {
+            step.details = verified.difference_lines(action);
+        }
+    }
+    unsealed.put_back(&mut steps);
     Box::pin(applications.plan(&mut session, (&is, &wanted), &mut steps)).await?;
     Box::pin(super::registries::add(&session, (&is, &wanted), &mut steps)).await?;
     super::setting_steps::add(&mut steps, (&is, &wanted), &nodes, |who| verified.trust.can_be_granted(who))?;
-    let commands = steps.iter().map(|step| parse(step).map_err(|error| locate(&wanted, step, error)));
-    let commands = commands.collect::<Result<Vec<_>, _>>()?;
-    let mut details = Vec::new();
-    for (step, command) in steps.iter().zip(&commands) {
-        if let Some(lines) = applications.details(step) {
-            details.push(lines);
-            continue;
+    for step in steps.iter_mut().filter(|step| step.manifest.is_empty()) {
+        step.details = step.differences(&is);
+        if let Some(request @ Request::SetOptions { .. }) = step.work.request() {
+            let warning = verified.level_warning(&planning::order(request, &Site::default())?.action);
+            step.details.extend(warning.map(|text| format!("  {text}")));
         }
-        let lines = match command {
-            Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))))
-                if !args.is_of_catalogue() =>
-            {
-                let (cluster, addon) = (args.cluster.clone(), args.addon.clone());
-                verified.difference_lines(&Action::ClusterAddonSet {
-                    cluster,
-                    addon,
-                    manifest: step.manifest.clone(),
-                })
-            }
-            Some(Command::Cluster(ClusterCommand::Set(args))) => {
-                let action = planning::only(planning::plan(&args.request()?, &Site::default())?)?.action;
-                let warning = verified.level_warning(&action).map(|text| format!("  {text}"));
-                step.differences(&is).into_iter().chain(warning).collect()
-            }
-            _ => step.differences(&is),
-        };
-        details.push(lines);
     }
-    Ok(SitePlan {
-        session,
-        is,
-        steps: steps.into_iter().zip(commands).collect(),
-        details,
-        unsealed,
-        applications,
-    })
+    Ok(SitePlan { session, is, steps })
 }
 
 /// Prints the plan, and returns its digest.
 fn show(ctx: &Ctx, plans: &[SitePlan<'_>]) -> Result<String, CliError> {
-    let steps = |plan: &SitePlan<'_>| json!(Vec::from_iter(plan.steps.iter().map(|(step, _)| step)));
+    let steps = |plan: &SitePlan<'_>| json!(plan.steps);
     if let [plan] = plans {
         let digest = plan_digest(&json!([plan.session.site.config.id, steps(plan)]));
         if ctx.out.documents() {
@@ -171,11 +141,11 @@ fn show(ctx: &Ctx, plans: &[SitePlan<'_>]) -> Result<String, CliError> {
                 .document(&json!({"v": 1, "digest": digest, "steps": steps(plan)}))
                 .map(|()| digest);
         }
-        for ((step, _), lines) in plan.steps.iter().zip(&plan.details) {
+        for step in &plan.steps {
             ctx.out.print(&plan.session.ctx.out.with_site(&step.text()))?;
             // With --yes, each step prints them when it is signed.
             if !ctx.globals.yes || ctx.globals.plan.is_some() {
-                lines.iter().for_each(|line| ctx.out.hint(line));
+                step.details.iter().for_each(|line| ctx.out.hint(line));
             }
         }
         return Ok(digest);
@@ -187,8 +157,7 @@ fn show(ctx: &Ctx, plans: &[SitePlan<'_>]) -> Result<String, CliError> {
         return ctx.out.document(&json!({"v": 1, "digest": digest, "sites": sites})).map(|()| digest);
     }
     let texts = plans.iter().map(|plan| {
-        let steps = plan.steps.iter().zip(&plan.details);
-        let texts = steps.map(|((step, _), lines)| format!("{}\n{}", step.text(), lines.join("\n")));
+        let texts = plan.steps.iter().map(|step| format!("{}\n{}", step.text(), step.details.join("\n")));
         (plan.session.site.name.to_string(), texts.collect())
     });
     ctx.out.print(&grouping::render(&Vec::from_iter(texts), ctx.globals.plan == Some(PlanMode::Full)))?;
@@ -240,9 +209,9 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
     {
         return Err(CliError::failed("Nothing was signed or sent.").remedy("--yes signs without asking"));
     }
-    for SitePlan { mut session, is, steps, unsealed, applications, .. } in plans {
+    for SitePlan { mut session, is, steps } in plans {
         let name = is.name();
-        let done = carry_out_all(ctx, &mut session, steps, is, (&unsealed, &applications)).await;
+        let done = carry_out_all(ctx, &mut session, steps, is).await;
         done.map_err(|error| at(name)(session.ctx.out.error_with_site(error)))?;
     }
     Ok(Exit::Done)
@@ -271,37 +240,5 @@ fn resolve_names(site: &mut SiteFile, nodes: &[NodeView]) -> Result<(), CliError
             }
         }
     }
-    // It would be read as a flag.
-    match site
-        .nodes
-        .values()
-        .flat_map(|node| node.labels.keys())
-        .find(|key| key.starts_with('-') || key.contains('='))
-    {
-        Some(key) => {
-            Err(CliError::failed(format!("The key of label {key:?} must not begin with - or contain =.")))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Names the file and line that a step comes from.
-fn locate(wanted: &SiteFile, step: &Step, error: CliError) -> CliError {
-    let keys = match Vec::from_iter(step.arguments.iter().map(String::as_str))[..] {
-        ["node", "label", node, ..] => vec!["nodes", node],
-        ["cluster", "addon", _, cluster, addon, ..] => vec!["clusters", cluster, "addons", addon],
-        ["cluster", "create" | "upgrade" | "attach" | "set", cluster, ..] => vec!["clusters", cluster],
-        ["policy", ..] => vec!["policy"],
-        _ => return error,
-    };
-    wanted.origins.locate(&keys, error)
-}
-
-/// Checks a step's values, before anything is signed.
-fn parse(step: &Step) -> Result<Option<Command>, CliError> {
-    let words = std::iter::once("qb").chain(step.arguments.iter().map(String::as_str));
-    help::parse(words).map(|cli| cli.command).map_err(|error| {
-        let why = clean(error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "));
-        CliError::failed(format!("{}: {why}.", step.text())).remedy("correct the file")
-    })
+    Ok(())
 }

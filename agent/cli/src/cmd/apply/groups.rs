@@ -10,7 +10,7 @@ use qb_model::proofs::verified::VerifiedSite;
 use qb_portal::utoipa::{self, ToSchema};
 use serde::{Deserialize, Serialize};
 
-use super::difference::Step;
+use super::difference::line;
 use super::file::SiteFile;
 use crate::cmd::cluster::group::{self, SetArgs};
 use crate::error::CliError;
@@ -111,10 +111,10 @@ pub(super) fn describe(file: &mut SiteFile, site: &VerifiedSite) {
     }
 }
 
-/// The step that sets a group.
-pub(super) fn step(group: &NodeGroup) -> Step {
+/// The command that sets a group.
+pub(super) fn arguments(group: &NodeGroup) -> Vec<String> {
     let command = ["cluster", "group", "set", group.cluster.as_str(), group.name.as_str()];
-    Step::new(&command, GroupSpec::of(group).arguments())
+    line(&command, GroupSpec::of(group).arguments())
 }
 
 /// What a step takes out of a group and adds to it, as indented lines; none for any other step.
@@ -131,6 +131,7 @@ pub(super) fn differences(words: &[&str], is: &SiteFile) -> Option<Vec<String>> 
 
 #[cfg(test)]
 mod tests {
+    use super::super::difference::Step;
     use super::*;
 
     #[test]

@@ -11,14 +11,14 @@ use qb_model::proofs::verified::VerifiedSite;
 use qb_portal::utoipa::{self, ToSchema};
 use serde::{Deserialize, Serialize};
 
-use super::difference::Step;
+use super::difference::{Step, difference_line, line};
 use super::file::SiteFile;
 use super::settings::parse_flags;
 use crate::cmd::cluster::registry::wanted::{self, Part};
 use crate::cmd::cluster::registry::{RegistrySetArgs, sign};
+use crate::cmd::work::Work;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::clean;
 
 /// By host; null removes a host's settings and its login.
 pub(super) type Registries = BTreeMap<String, Option<RegistrySpec>>;
@@ -162,27 +162,24 @@ fn entries(file: &SiteFile) -> Result<Vec<Entry<'_>>, CliError> {
 }
 
 impl Entry<'_> {
-    fn step(&self, verb: &str, fields: Values) -> Step {
+    fn command(&self, verb: &str, fields: Values) -> Vec<String> {
         let flag = |(name, value): (String, String)| match value.as_str() {
             "" => format!("--{name}"),
             _ => format!("--{name}={value}"),
         };
-        Step::new(
-            &["cluster", "registry", verb, self.cluster.as_str(), &self.host],
-            fields.into_iter().map(flag),
-        )
+        line(&["cluster", "registry", verb, self.cluster.as_str(), &self.host], fields.into_iter().map(flag))
     }
 
-    /// Its parts, each with the step that signs it. This reads its secrets.
-    fn parts(&self) -> Result<Vec<(Part, Step)>, CliError> {
-        let remove = |what: &str| self.step("remove", Values::from([(what.to_owned(), String::new())]));
+    /// Its parts, each with the command that would sign it. This reads its secrets.
+    fn parts(&self) -> Result<Vec<(Part, Vec<String>)>, CliError> {
+        let remove = |what: &str| self.command("remove", Values::from([(what.to_owned(), String::new())]));
         let mut all = Vec::from_iter(self.settings.iter().map(|set| {
-            let step = if set.is_empty() {
+            let command = if set.is_empty() {
                 remove("settings")
             } else {
-                self.step("set", RegistrySpec::of(set).settings())
+                self.command("set", RegistrySpec::of(set).settings())
             };
-            (Part::settings(set.clone()), step)
+            (Part::settings(set.clone()), command)
         }));
         let Some(login) = self.spec.map(RegistrySpec::login) else {
             all.push((Part::no_login(&self.cluster, &self.host), remove("login")));
@@ -191,7 +188,7 @@ impl Entry<'_> {
         let flags = login.iter().map(|(name, value)| (name.as_str(), value));
         let args: RegistrySetArgs =
             parse_flags(&format!("registry {}", self.host), flags, &[self.cluster.as_str(), &self.host])?;
-        all.extend(wanted::login(&args)?.map(|part| (part, self.step("set", login))));
+        all.extend(wanted::login(&args)?.map(|part| (part, self.command("set", login))));
         Ok(all)
     }
 }
@@ -208,14 +205,14 @@ pub(super) async fn add(
 ) -> Result<(), CliError> {
     let mut due = Vec::new();
     for entry in entries(file)? {
-        for (part, step) in entry.parts().map_err(|error| file.origins.locate(&entry.keys, error))? {
+        for (part, command) in entry.parts().map_err(|error| file.origins.locate(&entry.keys, error))? {
             if sign::differs(session, &part).await? {
-                due.push((entry.cluster.to_string(), part, step));
+                due.push((entry.cluster.to_string(), part, command));
             }
         }
     }
     due.sort_by_key(|(_, part, _)| part.has_mirrors());
-    for (cluster, part, step) in due.into_iter().rev() {
+    for (cluster, part, command) in due.into_iter().rev() {
         let after = |verb: &str| {
             steps
                 .iter()
@@ -223,7 +220,7 @@ pub(super) async fn add(
                 .map(|at| at + 1)
         };
         let is_empty = is.clusters.get(&cluster).is_none_or(|now| now.control_plane.is_empty());
-        let at = match part {
+        let at = match &part {
             Part::Login(_, host, _) if is_empty => after("attach").ok_or_else(|| {
                 CliError::failed(format!(
                     "The login for {host} cannot be sealed, because {cluster} has no nodes."
@@ -232,7 +229,7 @@ pub(super) async fn add(
             })?,
             _ => after("create").unwrap_or(0),
         };
-        steps.insert(at, step);
+        steps.insert(at, Step::new(command, Work::Registries(vec![part])));
     }
     Ok(())
 }
@@ -251,18 +248,14 @@ pub(super) fn differences(words: &[&str], is: &SiteFile) -> Option<Vec<String>> 
     }
     let old = is.clusters.get(cluster).and_then(|now| now.registries.get(host)?.as_ref());
     let old = old.map(RegistrySpec::settings).unwrap_or_default();
-    let shown = |value: Option<&String>| match value.map(String::as_str) {
-        None => "(unset)".to_owned(),
-        Some("") => "on".to_owned(),
-        Some(text) if wanted::is_pem(text) => format!("(text {})", manifest_digest(&[text.to_owned()])),
-        Some(text) => text.to_owned(),
+    let shown = |text: &str| match text {
+        "" => "on".to_owned(),
+        _ if wanted::is_pem(text) => format!("(text {})", manifest_digest(&[text.to_owned()])),
+        _ => text.to_owned(),
     };
-    let line = |name: &String| {
-        let (old, new) = (old.get(name), new.get(name));
-        let mark = old.map_or('+', |_| new.map_or('-', |_| '~'));
-        (old != new).then(|| clean(&format!("  {mark} {name}: {} -> {}", shown(old), shown(new))))
-    };
-    Some(BTreeSet::from_iter(old.keys().chain(new.keys())).into_iter().filter_map(line).collect())
+    let mut names = BTreeSet::from_iter(old.keys().chain(new.keys()));
+    names.retain(|name| old.get(*name) != new.get(*name));
+    Some(names.into_iter().map(|name| difference_line(name, old.get(name), new.get(name), shown)).collect())
 }
 
 /// The orders for the settings that a template gives to a site with this report.
@@ -305,7 +298,8 @@ mod tests {
             file("{index.docker.io: {mirrors: [M.example/v2/hub/], mirrors_only: true}, old.example: null}")
                 .unwrap();
         let parts = entries(&wanted).unwrap().into_iter().flat_map(|entry| entry.parts().unwrap());
-        let steps = Vec::from_iter(parts.map(|(_, step)| step));
+        let steps =
+            Vec::from_iter(parts.map(|(part, command)| Step::new(command, Work::Registries(vec![part]))));
         let commands = [
             "set prod docker.io --mirror=https://m.example/v2/hub --mirrors-only",
             "remove prod old.example --settings",

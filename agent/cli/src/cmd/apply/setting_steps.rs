@@ -1,37 +1,31 @@
-//! From the settings of a file to the commands that give them to one site. A secret is read only for an entry that changes.
+//! From the settings of a file to the steps that give them to one site. A secret is read only for an entry that changes.
 
 use qb_model::Name;
 use qb_model::action::Action;
-use qb_model::fields::{Changes, Values};
+use qb_model::fields::Values;
 use qb_portal::view::NodeView;
 
-use super::difference::Step;
+use super::difference::{Step, difference_line, line};
 use super::file::SiteFile;
 use super::settings::{self, arguments};
 use super::{plan_digest, signed_settings as signed};
 use crate::cmd::alert::channel::{self, ChannelArgs};
-use crate::cmd::alert::{AlertCommand, rules};
-use crate::cmd::backup::BackupCommand;
-use crate::cmd::backup::target::TargetCommand;
 use crate::cmd::backup::target::{self, TargetArgs};
-use crate::cmd::cluster::{ClusterCommand, grant};
 use crate::cmd::node::find::name_in_file;
-use crate::cmd::node::{NodeCommand, policy};
-use crate::cmd::{Command, heal};
-use crate::context::session::Session;
+use crate::cmd::secret::WithSecret;
 use crate::error::CliError;
 use crate::text::clean;
 
 /// The fields that say where a secret is.
 const SECRET: [&str; 2] = ["secret_file", "secret_env"];
 
-/// The step of a command with these fields as its flags.
-fn step(command: &[&str], fields: Values) -> Step {
+/// A command with these fields as its flags.
+fn with_flags(command: &[&str], fields: Values) -> Vec<String> {
     let flag = |(field, value): (String, String)| match field.as_str() {
         "relay" => "--relay".to_owned(),
         _ => format!("--{}={value}", field.replace('_', "-")),
     };
-    Step::new(command, fields.into_iter().map(flag))
+    line(command, fields.into_iter().map(flag))
 }
 
 /// The fields with `_` in their names, where the file may have `-`.
@@ -76,46 +70,40 @@ pub(super) fn differences(words: &[&str], is: &SiteFile) -> Option<Vec<String>> 
         new.insert(if noun == "alert" { "kind" } else { "address" }.to_owned(), second.to_owned());
     }
     let [old, new] = [old, new].map(|fields| without(fields, &[SECRET[0], SECRET[1], "namespace"]));
-    let shown = |value: Option<&String>| match value {
-        None => "(unset)".to_owned(),
-        Some(text) if text.contains('\n') => format!("(text {})", plan_digest(&text.as_str().into())),
-        Some(text) => text.clone(),
+    let shown = |text: &str| {
+        if text.contains('\n') { format!("(text {})", plan_digest(&text.into())) } else { text.to_owned() }
     };
     let names = std::collections::BTreeSet::from_iter(new.keys().chain(old.keys().filter(|_| is_whole)));
-    let line = |field: &String| {
-        let (old, new) = (old.get(field), new.get(field));
-        let mark = old.map_or('+', |_| new.map_or('-', |_| '~'));
-        (old != new)
-            .then(|| format!("  {mark} {}", clean(&format!("{field}: {} -> {}", shown(old), shown(new)))))
-    };
-    let mut lines = Vec::from_iter(names.into_iter().filter_map(line));
+    let changed = names.into_iter().filter(|field| old.get(*field) != new.get(*field));
+    let mut lines =
+        Vec::from_iter(changed.map(|field| difference_line(field, old.get(field), new.get(field), shown)));
     if words.starts_with(&["backup", "schedule"]) && old.is_empty() {
         lines.push("  Targets then delete the backups that this schedule does not keep.".to_owned());
     }
     Some(lines)
 }
 
-/// The step for a setting without a secret. Of one that changes field by field, it has only the `changed` ones.
-pub(super) fn of(action: &Action, changed: &Changes) -> Option<Step> {
+/// The command for a setting without a secret.
+pub(super) fn of(action: &Action) -> Option<Vec<String>> {
     // The name of a signed field can end with its unit.
     let some = |command: &[&str], mut fields: Values| {
         fields.retain(|flag, _| {
-            changed.keys().any(|field| field == flag || field.starts_with(&format!("{flag}_")))
+            action.named_fields().iter().any(|field| field == flag || field.starts_with(&format!("{flag}_")))
         });
-        step(command, fields)
+        with_flags(command, fields)
     };
     Some(match action.inner() {
         Action::MaintenanceSet(it) => some(&["node", "policy"], signed::maintenance(it)),
         Action::DrainSet(it) => some(&["node", "drain-policy"], signed::drains(it)),
         Action::BackupSchedule(it) => some(&["backup", "schedule"], signed::schedule(it)),
-        Action::HealSet(it) => step(&["heal", "set"], signed::healing(it)),
+        Action::HealSet(it) => with_flags(&["heal", "set"], signed::healing(it)),
         Action::AlertThreshold { rule, thresholds } => {
-            step(&["alert", "threshold", rule.as_str()], signed::thresholds(thresholds.as_ref()?))
+            with_flags(&["alert", "threshold", rule.as_str()], signed::thresholds(thresholds.as_ref()?))
         }
         Action::ClusterGrant(it) => {
             let flags = it.namespace.iter().map(|namespace| format!("--namespace={namespace}"));
             let command = ["cluster", "grant", it.cluster.as_str(), it.admin.as_str()];
-            Step::new(&command, flags.chain([format!("--role={}", it.role)]))
+            line(&command, flags.chain([format!("--role={}", it.role)]))
         }
         _ => return None,
     })
@@ -127,8 +115,6 @@ struct Sealed<'a> {
     command: [&'a str; 4],
     /// The field that is the command's next argument.
     second: &'static str,
-    /// Its fields in their signed form. The secret is read and checked only if the last argument says so.
-    normal: fn(&Self, &Values, bool) -> Result<Values, CliError>,
 }
 
 impl Sealed<'_> {
@@ -149,16 +135,20 @@ impl Sealed<'_> {
         arguments(&self.subject(), &flags, &[self.command[3], second])
     }
 
-    fn target(&self, fields: &Values, with_secret: bool) -> Result<Values, CliError> {
-        let args: TargetArgs = self.arguments(fields)?;
-        let target = if with_secret { target::describe(&args)?.0 } else { target::settings(&args)? };
-        Ok(signed::target(&target))
+    /// Its fields in their signed form. Its secret is not read.
+    fn normal(&self, fields: &Values) -> Result<Values, CliError> {
+        Ok(match self.second {
+            "kind" => signed::channel(&channel::settings(self.arguments(fields)?, "")?),
+            _ => signed::target(&target::settings(&self.arguments(fields)?)?),
+        })
     }
 
-    fn channel(&self, fields: &Values, with_secret: bool) -> Result<Values, CliError> {
-        let args: ChannelArgs = self.arguments(fields)?;
-        let channel = if with_secret { channel::describe(args)?.0 } else { channel::settings(args, "")? };
-        Ok(signed::channel(&channel))
+    /// Reads and checks its secret.
+    fn request(&self, fields: &Values) -> Result<WithSecret, CliError> {
+        match self.second {
+            "kind" => self.arguments::<ChannelArgs>(fields)?.request(),
+            _ => self.arguments::<TargetArgs>(fields)?.request(),
+        }
     }
 
     /// Who holds the secret: as the file says, and else as before.
@@ -186,7 +176,7 @@ impl Sealed<'_> {
     fn step(&self, fields: &Values, is: &SiteFile, nodes: &[NodeView]) -> Result<Option<Step>, CliError> {
         let (fields, (old, _)) = (spelled(fields), current(&self.command, is).unwrap_or_default());
         let holders = self.holders(&fields, &old, nodes)?;
-        let mut new = (self.normal)(self, &fields, false)?;
+        let mut new = self.normal(&fields)?;
         // A chat's server follows from its secret.
         if let Some(url) = old.get("url").filter(|_| !new.contains_key("url")) {
             new.insert("url".to_owned(), url.clone());
@@ -202,10 +192,15 @@ impl Sealed<'_> {
             return Err(CliError::failed(format!("{} changes, and would lose its secret.", self.subject()))
                 .remedy("name the secret with `secret_file` or `secret_env`"));
         }
-        let mut new = (self.normal)(self, &fields, true)?;
+        let mut work = self.request(&fields)?;
+        work.from = holders.get("from").iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
+        work.relay = holders.contains_key("relay");
+        if let Action::AlertChannelSet(channel) = &work.action {
+            new.extend(signed::channel(channel));
+        }
         let second = new.remove(self.second).unwrap_or_default();
-        new.extend(holders.into_iter().chain(secret));
-        Ok(Some(step(&[&self.command[..], &[second.as_str()]].concat(), new)))
+        new.extend(secret);
+        Ok(Some(Step::new(with_flags(&[&self.command[..], &[second.as_str()]].concat(), new), work.into())))
     }
 }
 
@@ -235,42 +230,18 @@ pub(super) fn add(
     }
     let mut later = Vec::new();
     for (name, fields) in wanted.backups.iter().flat_map(|backups| &backups.targets) {
-        let entry =
-            Sealed { command: ["backup", "target", "add", name], second: "address", normal: Sealed::target };
+        let entry = Sealed { command: ["backup", "target", "add", name], second: "address" };
         let step = entry.step(fields, is, nodes);
         later.extend(step.map_err(|error| wanted.origins.locate(&["backups", "targets", name], error))?);
     }
     for (name, fields) in wanted.alerts.iter().flat_map(|alerts| &alerts.channels) {
-        let entry =
-            Sealed { command: ["alert", "channel", "add", name], second: "kind", normal: Sealed::channel };
+        let entry = Sealed { command: ["alert", "channel", "add", name], second: "kind" };
         let step = entry.step(fields, is, nodes);
         later.extend(step.map_err(|error| wanted.origins.locate(&["alerts", "channels", name], error))?);
     }
     let at = steps.iter().position(|step| step.arguments[0] == "policy").unwrap_or(steps.len());
     steps.splice(at..at, later);
     Ok(())
-}
-
-/// Runs the command of a step that changes a setting.
-///
-/// # Errors
-/// The site refuses, or the command is none of these.
-pub(super) async fn carry_out(session: &mut Session<'_>, command: Option<Command>) -> Result<(), CliError> {
-    match command {
-        Some(Command::Node(NodeCommand::Policy(args))) => policy::run(session, &args).await,
-        Some(Command::Node(NodeCommand::DrainPolicy(args))) => policy::drains(session, &args).await,
-        Some(Command::Heal(verb)) => heal::run(session, verb).await,
-        Some(Command::Cluster(ClusterCommand::Grant(args))) => grant::grant(session, args).await,
-        Some(Command::Backup(BackupCommand::Schedule(args))) => target::schedule(session, &args).await,
-        Some(Command::Backup(BackupCommand::Target(TargetCommand::Add(args)))) => {
-            target::add(session, &args).await
-        }
-        Some(Command::Alert(AlertCommand::Channel(verb))) => channel::run(session, verb).await,
-        Some(Command::Alert(AlertCommand::Threshold { rule, values, .. })) => {
-            rules::set(session, &rule, Some(&values)).await
-        }
-        _ => Err(CliError::failed("This change cannot be applied from a file.")),
-    }
 }
 
 #[cfg(test)]

@@ -3,14 +3,15 @@
 
 use qb_model::action::Action;
 use qb_model::fields::Values;
+use qb_orders::{Request, Site};
 
 use super::file::SiteFile;
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
-use crate::cmd::alert::rules;
+use crate::cmd::alert::rules::ThresholdArgs;
 use crate::cmd::backup::target;
-use crate::cmd::cluster::grant;
-use crate::cmd::heal;
+use crate::cmd::cluster::grant::GrantArgs;
 use crate::cmd::node::policy;
+use crate::cmd::{heal, planning};
 use crate::error::CliError;
 use crate::text::clean;
 
@@ -58,7 +59,7 @@ fn grant(cluster: &str, key: &str, role: Option<&String>) -> Result<Action, CliE
     let mut fields = Values::from([("role".to_owned(), role.clone())]);
     fields.extend(namespace.map(|namespace| ("namespace".to_owned(), namespace.to_owned())));
     let who = who.trim().to_lowercase();
-    Ok(grant::grant_action(&arguments(&format!("grant for {key}"), &fields, &[cluster, &who])?)?.0)
+    arguments::<GrantArgs>(&format!("grant for {key}"), &fields, &[cluster, &who])?.action()
 }
 
 /// The orders that these sections stand for, whatever the site has now.
@@ -97,8 +98,10 @@ pub(super) fn actions(file: &SiteFile) -> Result<Vec<Action>, CliError> {
     for (rule, fields) in
         file.alerts.iter().flat_map(|it| &it.thresholds).filter(|(_, fields)| !fields.is_empty())
     {
-        let args = arguments(rule, fields, &[]);
-        add(&["alerts", "thresholds", rule], args.and_then(|args| rules::action(rule, Some(&args))))?;
+        // A threshold that the entry lacks gets its default.
+        let request = arguments::<ThresholdArgs>(rule, fields, &[]).and_then(|args| args.request(rule));
+        let order = request.and_then(|it| planning::order(&Request::SetThresholds(it), &Site::default()));
+        add(&["alerts", "thresholds", rule], order.map(|order| order.action))?;
     }
     if !file.healing.is_empty() {
         let args = arguments::<heal::HealArgs>("healing", &file.healing, &[]);

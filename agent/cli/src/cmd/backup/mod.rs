@@ -15,7 +15,10 @@ pub(super) mod target;
 use std::path::PathBuf;
 
 use qb_model::Name;
+use qb_model::action::Action;
 
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{self, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -134,6 +137,22 @@ impl BackupCommand {
                 | Self::Target(TargetCommand::Add(_) | TargetCommand::Remove { .. })
         )
     }
+
+    /// What a verb asks for that works for one site and for many.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        Ok(match self {
+            Self::Schedule(args) if *args == ScheduleArgs::default() => {
+                return Err(CliError::usage("For many sites, give --every, --hourly, --daily or --monthly.")
+                    .remedy("to show the schedule of one site: qb backup schedule --site NAME"));
+            }
+            Self::Schedule(args) => target::schedule_action(args)?.into(),
+            Self::Target(TargetCommand::Add(args)) => args.request()?.into(),
+            Self::Target(TargetCommand::Remove { name }) => {
+                Action::BackupTargetRemove { name: name.clone() }.into()
+            }
+            _ => return Err(one_site_only()),
+        })
+    }
 }
 
 /// Runs the command.
@@ -151,17 +170,14 @@ pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
         }
         BackupCommand::Show { file } => show::show(ctx, &file),
         BackupCommand::Adopt(args) => adopt::adopt(ctx, &args),
-        BackupCommand::Schedule(args) => target::schedule(&mut ctx.session().await?, &args).await,
+        BackupCommand::Schedule(args) if args == ScheduleArgs::default() => {
+            target::show_schedule(&ctx.session().await?).await
+        }
         BackupCommand::Target(TargetCommand::List) => target::list(&ctx.session().await?).await,
-        BackupCommand::Target(TargetCommand::Add(args)) => {
-            target::add(&mut ctx.session().await?, &args).await
-        }
-        BackupCommand::Target(TargetCommand::Remove { name }) => {
-            target::remove(&mut ctx.session().await?, name).await
-        }
         BackupCommand::Fetch { place, backup, cluster, version_id } => {
             fetch::run(ctx, &place, backup.as_deref(), (cluster.as_ref(), version_id.as_deref())).await
         }
         BackupCommand::Drill { backup, etcdutl } => drill::run(ctx, &backup, etcdutl),
+        other => work::run(ctx, other.request()?).await,
     }
 }

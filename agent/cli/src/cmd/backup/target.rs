@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use qb_model::Name;
 use qb_model::action::Action;
-use qb_model::fields::ObjectId;
+use qb_model::fields::{self, ObjectId};
 use qb_model::standing::{Schedule, Target};
-use zeroize::Zeroizing;
 
 use crate::args::values;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::{secret, setting};
+use crate::cmd::secret::WithSecret;
+use crate::cmd::setting;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_once};
@@ -127,36 +127,41 @@ pub(in crate::cmd) fn schedule_action(args: &ScheduleArgs) -> Result<Action, Cli
     setting::action(&Action::BackupSchedule(Schedule::default()), &changes)
 }
 
-pub(in crate::cmd) async fn schedule(session: &mut Session<'_>, args: &ScheduleArgs) -> Result<(), CliError> {
-    let text = |Schedule { every_minutes, hourly, daily, monthly }| {
-        format!(
-            "backups are taken every {every_minutes} min; targets keep {hourly} hourly, {daily} daily and {monthly} monthly ones"
-        )
-    };
-    if *args == ScheduleArgs::default() {
-        let (signed, out) = (session.api.backup_targets().await?.schedule, &session.ctx.out);
-        let old = signed.map(|s| Schedule {
-            every_minutes: s.every_minutes,
-            hourly: s.hourly,
-            daily: s.daily,
-            monthly: s.monthly,
-        });
-        return match out.documents() {
-            true => out.document(&serde_json::json!({"v": 1, "schedule": signed})),
-            false => out.print(&old.map_or(
-                "backups are taken once a day; targets keep all until an owner signs a schedule".to_owned(),
-                text,
-            )),
-        };
+fn text(Schedule { every_minutes, hourly, daily, monthly }: Schedule) -> String {
+    format!(
+        "backups are taken every {every_minutes} min; targets keep {hourly} hourly, {daily} daily and {monthly} monthly ones"
+    )
+}
+
+pub(super) async fn show_schedule(session: &Session<'_>) -> Result<(), CliError> {
+    let (signed, out) = (session.api.backup_targets().await?.schedule, &session.ctx.out);
+    let old = signed.map(|s| Schedule {
+        every_minutes: s.every_minutes,
+        hourly: s.hourly,
+        daily: s.daily,
+        monthly: s.monthly,
+    });
+    match out.documents() {
+        true => out.document(&serde_json::json!({"v": 1, "schedule": signed})),
+        false => out.print(&old.map_or(
+            "backups are taken once a day; targets keep all until an owner signs a schedule".to_owned(),
+            text,
+        )),
     }
+}
+
+/// Signs a change of the schedule. One that keeps fewer backups is confirmed by name.
+pub(in crate::cmd) async fn set_schedule(session: &mut Session<'_>, action: Action) -> Result<(), CliError> {
     let site = session.verified().await?;
     let before = match site.value(&ObjectId::backup_schedule()) {
         Some(Action::BackupSchedule(signed)) => *signed,
         _ => Schedule::default(),
     };
-    let mut change = Change::new(schedule_action(args)?, typed_command());
-    let counts = [(args.hourly, before.hourly), (args.daily, before.daily), (args.monthly, before.monthly)];
-    if counts.iter().any(|(new, old)| new.is_some_and(|new| new < *old)) {
+    let mut change = Change::new(action, typed_command());
+    if let Some(Action::BackupSchedule(new)) =
+        fields::merge(Some(&Action::BackupSchedule(before)), &change.action)
+        && (new.hourly < before.hourly || new.daily < before.daily || new.monthly < before.monthly)
+    {
         change.confirm = Confirm::Type(session.site.name.to_string());
     }
     let Some(view) = session.change(&change).await? else { return Ok(()) };
@@ -175,19 +180,18 @@ pub(in crate::cmd) fn settings(args: &TargetArgs) -> Result<Target, CliError> {
     Ok(Target { kib_per_s, lock_days, ..fetch::target(args.name.clone(), &args.place)? })
 }
 
-/// The checked target without writers, and its secret.
-pub(in crate::cmd) fn describe(args: &TargetArgs) -> Result<(Target, Zeroizing<String>), CliError> {
-    let (target, password) = (settings(args)?, super::secret::for_target(&args.place)?);
-    fetch::open(&target, &password)?;
-    Ok((target, password))
+impl TargetArgs {
+    /// The checked target with its secret.
+    pub(in crate::cmd) fn request(&self) -> Result<WithSecret, CliError> {
+        let (target, password) = (settings(self)?, super::secret::for_target(&self.place)?);
+        fetch::open(&target, &password)?;
+        Ok(WithSecret::new(Action::BackupTargetSet(target), password, &self.from))
+    }
 }
 
-pub(in crate::cmd) async fn add(session: &mut Session<'_>, args: &TargetArgs) -> Result<(), CliError> {
-    let (ctx, name) = (session.ctx, &args.name);
-    let (mut target, password) = describe(args)?;
-    let (writers, hosts) = secret::seal(session, &args.from, &target.url, &password).await?;
-    target.writers = writers;
-    let change = Change { hosts, ..Change::new(Action::BackupTargetSet(target), typed_command()) };
+pub(in crate::cmd) async fn add(session: &mut Session<'_>, wanted: &WithSecret) -> Result<(), CliError> {
+    let Action::BackupTargetSet(Target { name, .. }) = &wanted.action else { return Ok(()) };
+    let (ctx, change) = (session.ctx, wanted.change(session).await?);
     if !session.set(&change, &format!("{name} is a target for backups")).await? || ctx.globals.no_wait {
         return Ok(());
     }
@@ -217,11 +221,6 @@ pub(in crate::cmd) async fn add(session: &mut Session<'_>, args: &TargetArgs) ->
         exit: Exit::StillGoing,
         ..CliError::failed("The first copies are still on their way.").remedy("qb backup target list")
     })
-}
-
-pub(super) async fn remove(session: &mut Session<'_>, name: Name) -> Result<(), CliError> {
-    let done = format!("target {name} is removed; its existing backups are kept");
-    session.set(&Change::new(Action::BackupTargetRemove { name }, typed_command()), &done).await.map(drop)
 }
 
 pub(super) async fn list(session: &Session<'_>) -> Result<(), CliError> {

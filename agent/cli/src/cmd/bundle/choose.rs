@@ -4,12 +4,13 @@
 use qb_model::action::Action;
 use qb_model::basics::driver::{KUBEADM, REHEARSAL, capabilities};
 use qb_model::{Digest, Name, PublicKey, Version};
+use qb_orders::request::CreateCluster;
 use qb_portal::view::{BundleView, NodeState, NodeView};
 
 use crate::args::values::ReleaseVersion;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::cluster::create::CreateArgs;
+use crate::cmd::work::Source;
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::local::keyfile::Kind;
@@ -33,12 +34,12 @@ pub struct Chosen {
 /// Without `--driver`, a script gets a rehearsal, as in every release. Whoever can be asked gets Kubernetes if a machine
 /// can run it.
 pub fn driver<'a>(
-    args: &'a CreateArgs,
+    (args, id): (&'a CreateCluster, Option<&str>),
     bundles: &'a [BundleView],
     nodes: &[NodeView],
     can_ask: bool,
 ) -> &'a str {
-    let named = args.bundle.as_ref().and_then(|id| bundles.iter().find(|bundle| begins(&bundle.digest, id)));
+    let named = id.and_then(|id| bundles.iter().find(|bundle| begins(&bundle.digest, id)));
     match (&args.driver, named) {
         (Some(driver), _) => driver.as_str(),
         (None, Some(bundle)) => bundle.name.as_str(),
@@ -57,21 +58,21 @@ pub(in crate::cmd) fn runs_kubernetes(node: &NodeView) -> bool {
 ///
 /// # Errors
 /// The site has no suitable bundle.
-pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chosen, CliError> {
-    let ctx = session.ctx;
+pub(in crate::cmd) async fn choose(
+    session: &mut Session<'_>,
+    args: &CreateCluster,
+    source: &Source,
+) -> Result<Chosen, CliError> {
+    let (ctx, id) = (session.ctx, source.bundle.as_deref());
     let can_ask = ctx.can_prompt() && !ctx.globals.yes;
     let nodes = if can_ask { session.api.nodes().await? } else { Vec::new() };
-    let name = Some(driver(args, &[], &nodes, can_ask));
-    let wanted = Wanted {
-        name,
-        id: args.bundle.as_deref(),
-        version: args.version.as_ref().and_then(ReleaseVersion::exact),
-    };
+    let name = Some(driver((args, id), &[], &nodes, can_ask));
+    let wanted = Wanted { name, id, version: args.version.as_ref().and_then(ReleaseVersion::exact) };
     let bundles = signed::bundles(session, wanted).await?;
-    let digest = args.bundle.as_deref().map(|id| resolve(&bundles, id)).transpose()?;
-    let driver: Name = driver(args, &bundles, &nodes, can_ask).parse()?;
+    let digest = id.map(|id| resolve(&bundles, id)).transpose()?;
+    let driver: Name = driver((args, id), &bundles, &nodes, can_ask).parse()?;
     let can = capabilities(driver.as_str());
-    if args.driver.is_none() && args.bundle.is_none() && can.simulated {
+    if args.driver.is_none() && id.is_none() && can.simulated {
         ctx.out.hint(&format!(
             "Cluster {} is a rehearsal: its nodes run stand-ins instead of Kubernetes.{}",
             args.cluster,
@@ -85,7 +86,7 @@ pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chos
     if let Some(bundle) = newest_match(&bundles, &driver, digest, args.version.as_ref()) {
         return Ok(Chosen { bundle: bundle.clone(), confirm: Confirm::YesNo });
     }
-    if args.bundle.is_some() || !(can.simulated || can.kubernetes && can_ask) {
+    if id.is_some() || !(can.simulated || can.kubernetes && can_ask) {
         return Err(CliError::failed(format!("The site has no such bundle for driver {driver}."))
             .remedy("qb bundle list shows its bundles; to send one: qb bundle push FILE"));
     }
@@ -94,7 +95,10 @@ pub async fn choose(session: &mut Session<'_>, args: &CreateArgs) -> Result<Chos
         return Err(CliError::failed(text).remedy("leave out --plan: then a bundle is built and sent"));
     }
     if can.kubernetes {
-        return Ok(Chosen { bundle: offer::offer(session, args, &nodes).await?, confirm: Confirm::Done });
+        return Ok(Chosen {
+            bundle: offer::offer(session, (args, &source.mirror), &nodes).await?,
+            confirm: Confirm::Done,
+        });
     }
     let version = match &args.version {
         Some(ReleaseVersion::Exact(version)) => version.clone(),

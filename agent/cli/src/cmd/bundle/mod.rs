@@ -26,10 +26,11 @@ pub mod verify;
 use std::path::{Path, PathBuf};
 
 use qb_model::action::Action;
-use qb_model::{Digest, Name, PublicKey, Version};
+use qb_model::{Digest, Name, PublicKey};
 
 use crate::args::values::{self, Oldest};
-use crate::change::Change;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{self, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -169,6 +170,20 @@ impl BundleCommand {
     pub fn changes(&self) -> bool {
         matches!(self, Self::Trust { .. } | Self::Distrust { .. } | Self::Floor { driver: Some(_), .. })
     }
+
+    /// What a verb that changes the site asks for.
+    pub(super) fn request(&self) -> Result<Work, CliError> {
+        Ok(Work::from(match self {
+            Self::Trust { publisher, key } => {
+                Action::PublisherAdd { publisher: publisher.clone(), key: *key }
+            }
+            Self::Distrust { key } => Action::PublisherRemove { key: *key },
+            Self::Floor { driver: Some(driver), version: Some(Oldest(oldest)) } => {
+                Action::BundleFloor { driver: driver.clone(), version: oldest.clone() }
+            }
+            _ => return Err(one_site_only()),
+        }))
+    }
 }
 
 /// Runs the command.
@@ -187,22 +202,10 @@ pub async fn run(ctx: &Ctx, verb: BundleCommand) -> Result<(), CliError> {
         }
         BundleCommand::Verify { file, publisher } => verify(ctx, &file, publisher),
         BundleCommand::Export { bundle } => export(&ctx.session().await?, &bundle).await,
-        BundleCommand::Trust { publisher, key } => {
-            let command = format!("qb bundle trust {publisher} {key}");
-            trust::run(ctx, Change::new(Action::PublisherAdd { publisher, key }, command)).await
-        }
-        BundleCommand::Distrust { key } => {
-            let command = format!("qb bundle distrust {key}");
-            trust::run(ctx, Change::new(Action::PublisherRemove { key }, command)).await
-        }
-        BundleCommand::Floor { driver: Some(driver), version: Some(Oldest(oldest)) } => {
-            let version = oldest.as_ref().map_or("none", Version::as_str);
-            let command = format!("qb bundle floor {driver} {version}");
-            trust::run(ctx, Change::new(Action::BundleFloor { driver, version: oldest }, command)).await
-        }
-        BundleCommand::Floor { .. } => floors(ctx).await,
+        BundleCommand::Floor { driver: None, .. } => floors(ctx).await,
         BundleCommand::Merge { one, other, publisher } => merge::run(ctx, &one, &other, publisher),
         BundleCommand::Build(args) => build::run(ctx, *args).await,
+        other => work::run(ctx, other.request()?).await,
     }
 }
 

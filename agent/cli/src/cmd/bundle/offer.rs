@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use qb_model::basics::driver::KUBEADM;
 use qb_model::{Digest, Version};
+use qb_orders::request::CreateCluster;
 use qb_portal::view::{BundleView, NodeView};
 
 use crate::args::values::ReleaseVersion;
 use crate::change::confirm::Confirm;
-use crate::cmd::cluster::create::CreateArgs;
 use crate::context::Key;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -40,13 +40,13 @@ pub(super) fn architectures(nodes: &[NodeView]) -> Vec<&'static str> {
 /// The user declines, the release is unknown, or a download or the site fails.
 pub(super) async fn offer(
     session: &mut Session<'_>,
-    args: &CreateArgs,
+    (args, mirror): (&CreateCluster, &MirrorArgs),
     nodes: &[NodeView],
 ) -> Result<BundleView, CliError> {
     let (ctx, site) = (session.ctx, session.site.clone());
-    let catalogue = release::catalogue(args.mirror.catalogue.as_deref())?;
+    let catalogue = release::catalogue(mirror.catalogue.as_deref())?;
     let version = release::find(&catalogue, args.version.as_ref())?.version.clone();
-    release::check_tested(&args.mirror, &version)?;
+    release::check_tested(mirror, &version)?;
     let arches = architectures(nodes);
     let Some(arch) = arches.first() else {
         return Err(CliError::failed(
@@ -74,9 +74,9 @@ pub(super) async fn offer(
         accept(session, &name, key.public, Confirm::Done).await?;
     }
     if by_site {
-        return on_site::build(session, &key, &version, arch, args.mirror.allow_unverified_images).await;
+        return on_site::build(session, &key, &version, arch, mirror.allow_unverified_images).await;
     }
-    download_and_push(session, &key, &args.mirror, version, &arches).await
+    download_and_push(session, &key, mirror, version, &arches).await
 }
 
 /// A release that a site is to get.

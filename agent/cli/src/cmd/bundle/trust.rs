@@ -1,20 +1,9 @@
-//! `qb bundle trust`, `distrust` and `floor`: whose bundles a site accepts, and from which version on.
+//! `qb bundle floor` without arguments: from which version on a site accepts bundles.
 
-use crate::change::Change;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::out::table::{Column, Table};
 use crate::proof::audit;
-use crate::sentence;
-
-pub(super) async fn run(ctx: &Ctx, change: Change) -> Result<(), CliError> {
-    let mut session = ctx.session().await?;
-    let what = sentence::of(&change.action, &change.hosts);
-    if let Some(view) = session.change(&change).await? {
-        session.finish(&view, &what, Some("qb bundle list"))?;
-    }
-    Ok(())
-}
 
 /// Prints the oldest allowed versions, derived from the signed log on this computer.
 pub(super) async fn floors(ctx: &Ctx) -> Result<(), CliError> {

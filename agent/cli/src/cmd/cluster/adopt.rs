@@ -5,7 +5,6 @@ use qb_model::basics::driver::KUBEADM;
 use qb_model::{Digest, Name, NodeId, Version};
 use qb_portal::view::{AdoptableView, NodeView};
 
-use super::expectation;
 use super::follow::{Goal, follow};
 use crate::change::Change;
 use crate::cmd::bundle::choose::newest_match;
@@ -133,14 +132,13 @@ pub(in crate::cmd) async fn adopt(session: &mut Session<'_>, mut args: AdoptArgs
     follow(session, &view, name, Goal::Adopted).await
 }
 
-pub(in crate::cmd) async fn manage(session: &mut Session<'_>, args: &ManageArgs) -> Result<(), CliError> {
-    let (all, name) = (checked::nodes(session).await?, &args.cluster);
-    let nodes: Vec<NodeId> = named(&all, &args.nodes)?.iter().map(|node| node.id).collect();
-    let action = Action::ClusterManage { cluster: name.clone(), nodes: (!nodes.is_empty()).then_some(nodes) };
-    let mut change =
-        Change::new(action, format!("qb cluster manage {name} {}", args.nodes.join(" ")).trim_end());
-    change.expect.push(expectation(name));
-    let Some(view) = session.change(&change).await? else { return Ok(()) };
-    session.print_accepted(&view, &format!("the nodes of {name} are taken over one by one"));
-    follow(session, &view, name, Goal::Managed).await
+impl ManageArgs {
+    /// Their action. The named nodes are among `all`.
+    pub(super) fn action(&self, all: &[NodeView]) -> Result<Action, CliError> {
+        let nodes: Vec<NodeId> = named(all, &self.nodes)?.iter().map(|node| node.id).collect();
+        Ok(Action::ClusterManage {
+            cluster: self.cluster.clone(),
+            nodes: (!nodes.is_empty()).then_some(nodes),
+        })
+    }
 }

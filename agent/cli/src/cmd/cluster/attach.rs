@@ -52,22 +52,19 @@ pub struct AttachArgs {
 }
 
 impl AttachArgs {
-    /// Their request. `node` says how it names a typed node.
+    /// Their request.
     ///
     /// # Errors
-    /// Those of `node`.
-    pub(in crate::cmd) fn request(
-        &self,
-        node: impl Fn(&String) -> Result<String, CliError>,
-    ) -> Result<Request, CliError> {
-        Ok(Request::Attach(Attach {
+    /// The names cannot be read from stdin.
+    pub(super) fn request(&self) -> Result<Attach, CliError> {
+        Ok(Attach {
             cluster: self.cluster.clone(),
-            control_plane: self.control_plane.iter().map(&node).collect::<Result<_, _>>()?,
-            nodes: self.nodes.iter().map(&node).collect::<Result<_, _>>()?,
+            control_plane: self.control_plane.clone(),
+            nodes: names_or_stdin(self.nodes.clone())?,
             count: self.count,
             control_planes: self.control_planes,
             ignore: self.ignore.clone(),
-        }))
+        })
     }
 }
 
@@ -84,7 +81,7 @@ fn control_plane_count(text: &str) -> Result<u8, String> {
 }
 
 /// The command line that makes the same change.
-pub fn command_line(args: &AttachArgs) -> String {
+fn command_line(args: &Attach, auto: bool) -> String {
     let mut out = format!("qb cluster attach {}", args.cluster);
     for node in &args.nodes {
         out.push_str(&format!(" {node}"));
@@ -92,7 +89,7 @@ pub fn command_line(args: &AttachArgs) -> String {
     if let Some(count) = args.count {
         out.push_str(&format!(" -n {count}"));
     }
-    if args.auto {
+    if auto {
         out.push_str(" --auto");
     }
     if !args.control_plane.is_empty() {
@@ -164,7 +161,7 @@ fn check_candidates(site: &VerifiedSite, proposed: &Placement) -> Result<(), Cli
 fn check_roles(
     site: &VerifiedSite,
     nodes: &[NodeView],
-    args: &AttachArgs,
+    args: &Attach,
     proposed: &Placement,
 ) -> Result<(), CliError> {
     let Placement::Explicit { nodes: placed } = proposed else { return Ok(()) };
@@ -245,26 +242,32 @@ pub fn check_pool_size(requested: &Placement, nodes: &[NodeView]) -> Result<(), 
     })
 }
 
-/// Runs the command.
+/// Carries out a request. With `auto`, the site chooses the nodes after the signature.
 ///
 /// # Errors
 /// The site cannot be reached or refuses, or an argument is wrong.
-pub async fn run(session: &mut Session<'_>, mut args: AttachArgs) -> Result<(), CliError> {
-    args.nodes = names_or_stdin(args.nodes)?;
+pub(in crate::cmd) async fn run(
+    session: &mut Session<'_>,
+    mut args: Attach,
+    auto: bool,
+) -> Result<(), CliError> {
+    let command = command_line(&args, auto);
     let (site, nodes) = (session.verified().await?, checked::nodes(session).await?);
     session.api.cluster(&args.cluster).await?;
-    let request = args.request(|text| in_pool(&args.cluster, text, &nodes))?;
-    let order = planning::only(planning::plan(&request, &Site::verified(&site)?)?)?;
+    for text in args.control_plane.iter_mut().chain(&mut args.nodes) {
+        *text = in_pool(&args.cluster, text, &nodes)?;
+    }
+    let order = planning::order(&Request::Attach(args.clone()), &Site::verified(&site)?)?;
     let Action::ClusterAttach { cluster, placement: requested, ignore } = order.action.clone() else {
         return Ok(());
     };
     let hosts: Hosts = nodes.iter().map(|n| (n.id, n.name.clone())).collect();
     let change_of = |placement: Placement| {
         let action = Action::ClusterAttach { cluster: cluster.clone(), placement, ignore: ignore.clone() };
-        Change { action, hosts: hosts.clone(), ..Change::of(order.clone(), command_line(&args)) }
+        Change { action, hosts: hosts.clone(), ..Change::of(order.clone(), &command) }
     };
     let open = matches!(requested, Placement::Auto { .. } | Placement::Named { .. });
-    let change = if open && !args.auto {
+    let change = if open && !auto {
         check_pool_size(&requested, &nodes)?;
         let plan = session.plan_draft(&change_of(requested.clone()), &site).await?;
         let proposed = resolved(&plan, &nodes, &requested)?;

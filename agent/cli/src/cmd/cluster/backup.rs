@@ -1,4 +1,4 @@
-//! `qb cluster backup` and `qb cluster restore`: the data of a cluster, that is, its etcd.
+//! `qb cluster restore`: the data of a cluster, that is, its etcd.
 
 use qb_model::action::{Action, NodeRole};
 use qb_model::proofs::verified::VerifiedSite;
@@ -37,20 +37,6 @@ pub struct RestoreArgs {
     /// The control plane node that restores the backup, if several have it
     #[arg(long, value_name = "NODE")]
     pub on: Option<String>,
-}
-
-/// `qb cluster backup`.
-///
-/// # Errors
-/// The site cannot be reached or refuses, or an argument is wrong.
-pub async fn run(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    session.api.cluster(name).await?;
-    let action = Action::ClusterBackup { cluster: name.clone() };
-    let mut change = Change::new(action, format!("qb cluster backup {name}"));
-    change.expect.push(expectation(name));
-    let Some(view) = session.change(&change).await? else { return Ok(()) };
-    session.print_accepted(&view, &format!("the control plane nodes of {name} back up its data"));
-    follow(session, &view, name, Goal::BackedUp(view.digest)).await
 }
 
 /// Finds the backup that a text names, and the control plane node that has it. With the site's `copies`, their digests

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use clap::builder::ArgPredicate;
 use qb_drivers::addon_sets::{CATALOGUE, Set};
+use qb_model::Name;
 use qb_model::settings::{self, ChosenSettings, Cni, Settings, Subnet};
-use qb_model::{Digest, Name};
 use qb_orders::request::{CreateCluster, SetAddon};
 use qb_orders::{Bundle, Catalogue, Request, Site, Software};
 use qb_portal::view::BundleView;
@@ -14,6 +14,7 @@ use crate::args::values::{self, ReleaseVersion};
 use crate::change::Change;
 use crate::cmd::bundle::{MirrorArgs, choose};
 use crate::cmd::planning;
+use crate::cmd::work::Source;
 use crate::context::session::Session;
 use crate::error::CliError;
 
@@ -134,16 +135,16 @@ pub fn chosen_settings(args: &CreateArgs) -> Result<Option<ChosenSettings>, CliE
 }
 
 impl CreateArgs {
-    /// Their request, with the digest of the chosen bundle.
+    /// Their request, without its bundle.
     ///
     /// # Errors
     /// A setting is invalid.
-    pub(in crate::cmd) fn request(&self, bundle: Option<Digest>) -> Result<CreateCluster, CliError> {
+    pub fn request(&self) -> Result<CreateCluster, CliError> {
         Ok(CreateCluster {
             cluster: self.cluster.clone(),
             driver: self.driver.clone(),
             version: self.version.clone(),
-            bundle,
+            bundle: None,
             settings: chosen_settings(self)?,
             pod_network: self.cni.as_ref().and_then(|network| network.addon.clone()),
         })
@@ -165,9 +166,13 @@ pub(in crate::cmd) fn flags(new: &CreateCluster) -> Vec<(&'static str, String)> 
     all
 }
 
-pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) -> Result<(), CliError> {
-    let (ctx, name, typed) = (session.ctx, &args.cluster, args.request(None)?);
-    let chosen = choose::choose(session, &args).await?;
+pub(in crate::cmd) async fn create(
+    session: &mut Session<'_>,
+    typed: CreateCluster,
+    source: &Source,
+) -> Result<(), CliError> {
+    let (ctx, name) = (session.ctx, &typed.cluster.clone());
+    let chosen = choose::choose(session, &typed, source).await?;
     let BundleView { name: driver, digest, version, .. } = chosen.bundle;
     let words = String::from_iter(flags(&typed).iter().map(|(flag, value)| format!(" --{flag} {value}")));
     let command = format!("qb cluster create {name} --driver {driver} --bundle {digest}{words}");
@@ -177,7 +182,7 @@ pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) 
     let (mut change, mut network) = (None, None);
     for part in qb_orders::expand(&request, &site, software)? {
         if let Request::SetAddon(wanted) = &part {
-            network = Some(pod_network(session, &site, wanted, &args.mirror).await?);
+            network = Some(pod_network(session, &site, wanted, &source.mirror).await?);
         } else {
             let order = planning::only(qb_orders::plan(&part, &site, software)?)?;
             site.assume(&order.action);
@@ -196,7 +201,7 @@ pub(in crate::cmd) async fn create(session: &mut Session<'_>, args: CreateArgs) 
         return Ok(());
     }
     let again = format!("the cluster has no pod network yet: qb cluster addon set {name} {addon}");
-    prepared.sign(session, &target, &args.mirror).await.map_err(|error| error.remedy(again))
+    prepared.sign(session, &target, &source.mirror).await.map_err(|error| error.remedy(again))
 }
 
 /// The add-on that `--cni` names, for the `site` as it will be. Its bundle is sent first, so that no cluster is made whose

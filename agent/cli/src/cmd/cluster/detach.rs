@@ -1,4 +1,4 @@
-//! `qb cluster detach` and `qb cluster delete`: nodes return to the pool.
+//! `qb cluster detach`: nodes return to the pool.
 
 use qb_model::action::{Action, NodeRole};
 use qb_model::drain::DrainChoices;
@@ -80,15 +80,4 @@ pub(super) async fn detach(
     let leave = if ids.len() == 1 { "leaves" } else { "leave" };
     session.print_accepted(&view, &format!("{} {leave} {name}", plural(ids.len(), "node")));
     follow(session, &view, name, Goal::Left(ids)).await
-}
-
-pub(super) async fn delete(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    session.api.cluster(name).await?;
-    let mut change =
-        Change::new(Action::ClusterDelete { cluster: name.clone() }, format!("qb cluster delete {name}"));
-    change.expect.push(expectation(name));
-    change.confirm = Confirm::Type(name.to_string());
-    let Some(view) = session.change(&change).await? else { return Ok(()) };
-    session.print_accepted(&view, &format!("{name} is being deleted"));
-    follow(session, &view, name, Goal::Gone).await
 }

@@ -144,8 +144,8 @@ async fn change(session: &mut Session<'_>, args: &EndpointArgs, is_added: bool) 
         value if value.is_empty() => format!("{EXTRA_ENDPOINTS}-"),
         value => format!("{EXTRA_ENDPOINTS}={value}"),
     };
-    options::set(session, &SetArgs { cluster: name.clone(), options: vec![option], rotate_key: false })
-        .await?;
+    let request = SetArgs { cluster: name.clone(), options: vec![option], rotate_key: false }.request()?;
+    options::set(session, name, &request).await?;
     let globals = &session.ctx.globals;
     if !is_added || cluster.members.is_empty() || globals.plan.is_some() || globals.no_wait {
         return Ok(());

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use qb_model::Name;
 use qb_model::action::Action;
-use qb_model::care::{RoleGrant, scope};
+use qb_model::care::RoleGrant;
 use qb_model::sso::group_subject;
 
 use crate::args::values;
-use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{now, typed_command};
+use crate::text::now;
 
 /// Whose rights, and where.
 #[derive(Debug, clap::Args)]
@@ -30,20 +29,26 @@ pub struct GranteeArgs {
 }
 
 impl GranteeArgs {
-    /// The name in the order, and the one in messages.
-    fn grantee(&self) -> Result<(Name, String), CliError> {
+    /// The name in the order.
+    fn grantee(&self) -> Result<Name, CliError> {
         match (&self.admin, &self.group) {
-            (Some(admin), None) => Ok((admin.clone(), admin.to_string())),
+            (Some(admin), None) => Ok(admin.clone()),
             (None, Some(group)) if group_subject(group) == *group => {
                 Err(CliError::usage(format!("{group} is too long for the name of a group."))
                     .remedy("qb sso show"))
             }
-            (None, Some(group)) => Ok((group_subject(group), format!("group {group}"))),
+            (None, Some(group)) => Ok(group_subject(group)),
             _ => {
                 Err(CliError::usage("Name either an administrator or a group.")
                     .remedy("qb cluster grant --help"))
             }
         }
+    }
+
+    /// The action of `qb cluster ungrant`.
+    pub(super) fn removal(&self) -> Result<Action, CliError> {
+        let (cluster, namespace) = (self.cluster.clone(), self.namespace.as_deref().map(normal));
+        Ok(Action::ClusterUngrant { cluster, admin: self.grantee()?, namespace })
     }
 }
 
@@ -70,32 +75,26 @@ fn normal(name: &str) -> String {
     name.trim().to_ascii_lowercase()
 }
 
-/// The action of `qb cluster grant`, and the text for when it is accepted.
-///
-/// # Errors
-/// The arguments name nobody.
-pub(in crate::cmd) fn grant_action(args: &GrantArgs) -> Result<(Action, String), CliError> {
-    let (cluster, (admin, who)) = (args.to.cluster.clone(), args.to.grantee()?);
-    let (namespace, role) = (args.to.namespace.as_deref().map(normal), normal(&args.role));
-    let until_ms = args.lasts.map(|lasts| now().plus(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)));
-    let done = format!("{who} gets the role {role} in {}", scope(&cluster, namespace.as_deref()));
-    Ok((Action::ClusterGrant(RoleGrant { cluster, admin, namespace, role, until_ms }), done))
+impl GrantArgs {
+    /// Their action.
+    ///
+    /// # Errors
+    /// They name nobody.
+    pub(in crate::cmd) fn action(&self) -> Result<Action, CliError> {
+        let (cluster, admin) = (self.to.cluster.clone(), self.to.grantee()?);
+        let (namespace, role) = (self.to.namespace.as_deref().map(normal), normal(&self.role));
+        let until_ms =
+            self.lasts.map(|lasts| now().plus(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)));
+        Ok(Action::ClusterGrant(RoleGrant { cluster, admin, namespace, role, until_ms }))
+    }
 }
 
-/// The same for `qb cluster ungrant`.
-pub(in crate::cmd) fn ungrant_action(args: &GranteeArgs) -> Result<(Action, String), CliError> {
-    let (cluster, (admin, who)) = (args.cluster.clone(), args.grantee()?);
-    let namespace = args.namespace.as_deref().map(normal);
-    let done = format!("the role of {who} in {} is revoked", scope(&cluster, namespace.as_deref()));
-    Ok((Action::ClusterUngrant { cluster, admin, namespace }, done))
-}
-
-pub(in crate::cmd) async fn grant(session: &mut Session<'_>, args: GrantArgs) -> Result<(), CliError> {
-    let (action, done) = grant_action(&args)?;
-    let cluster = &args.to.cluster;
+/// Warns of a grant for one namespace that gives more than that.
+pub(in crate::cmd) async fn warn(session: &Session<'_>, grant: &RoleGrant) {
+    let cluster = &grant.cluster;
     // The change itself reports a site that cannot be verified.
-    if args.to.namespace.is_some()
-        && normal(&args.role) != "view"
+    if grant.namespace.is_some()
+        && grant.role != "view"
         && let Ok(site) = session.verified().await
         && site.clusters.contains_key(cluster)
         && !site.options(cluster).iter().any(|it| it.key == "pod-security" && it.value != "privileged")
@@ -104,10 +103,4 @@ pub(in crate::cmd) async fn grant(session: &mut Session<'_>, args: GrantArgs) ->
             "Warning: whoever may create pods in one namespace can become root on the nodes. To prevent that: qb cluster set {cluster} pod-security=baseline"
         ));
     }
-    session.set(&Change::new(action, typed_command()), &done).await.map(drop)
-}
-
-pub(super) async fn ungrant(session: &mut Session<'_>, args: GranteeArgs) -> Result<(), CliError> {
-    let (action, done) = ungrant_action(&args)?;
-    session.set(&Change::new(action, typed_command()), &done).await.map(drop)
 }

@@ -158,20 +158,6 @@ pub(in crate::cmd) fn group(args: &SetArgs) -> Result<NodeGroup, CliError> {
     Ok(group)
 }
 
-/// The order of a verb; none if it only reads.
-///
-/// # Errors
-/// An argument is invalid.
-pub(in crate::cmd) fn action(verb: &GroupCommand) -> Result<Option<Action>, CliError> {
-    Ok(match verb {
-        GroupCommand::Set(args) => Some(Action::ClusterGroupSet(group(args)?)),
-        GroupCommand::Remove { cluster, name } => {
-            Some(Action::ClusterGroupRemove { cluster: cluster.clone(), name: name.clone() })
-        }
-        GroupCommand::List { .. } | GroupCommand::Settings => None,
-    })
-}
-
 /// A group as views show it.
 pub(in crate::cmd) fn shown(group: &NodeGroup) -> NodeGroupView {
     let words = |values: Values| values.iter().map(|(field, value)| typed(field, value)).collect();
@@ -185,38 +171,25 @@ pub(in crate::cmd) fn shown(group: &NodeGroup) -> NodeGroupView {
     }
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The site cannot be reached or refuses, an argument is wrong, or a node cannot apply the group.
-pub async fn run(session: &mut Session<'_>, verb: &GroupCommand) -> Result<(), CliError> {
-    match verb {
-        GroupCommand::Set(args) => change(session, (&args.cluster, &args.name), Some(group(args)?)).await,
-        GroupCommand::Remove { cluster, name } => change(session, (cluster, name), None).await,
-        GroupCommand::List { cluster } => list(session, cluster).await,
-        GroupCommand::Settings => settings(session.ctx),
-    }
-}
-
 fn has(node: &GroupNodeView, name: &str) -> bool {
     node.groups.iter().any(|group| group == name)
 }
 
 /// Sets or removes a group, and waits for the nodes that have it or had it.
-async fn change(
+pub(in crate::cmd) async fn change(
     session: &mut Session<'_>,
     (cluster, name): (&Name, &Name),
-    new: Option<NodeGroup>,
+    action: Action,
 ) -> Result<(), CliError> {
     let before = session.api.cluster(cluster).await?.groups.unwrap_or_default();
     let (site, object) = (session.verified().await?, ObjectId::Setting(group_key(cluster, name)));
-    let (wanted, value) = (new.as_ref().map(shown), new.map(Action::ClusterGroupSet));
+    let wanted = if let Action::ClusterGroupSet(group) = &action { Some(shown(group)) } else { None };
+    let value = wanted.is_some().then(|| action.clone());
     let mut accepted_at = site.head.index;
     if value.is_some() && site.value(&object) == value.as_ref() && setting::is_settled(&site, &object) {
         session.ctx.out.hint("This group is set already.");
     } else {
-        let removal = Action::ClusterGroupRemove { cluster: cluster.clone(), name: name.clone() };
-        let change = Change::new(value.clone().unwrap_or(removal), typed_command());
+        let change = Change::new(action, typed_command());
         let Some(view) = session.change(&change).await? else { return Ok(()) };
         session.finish(&view, &object.to_string(), None)?;
         accepted_at = view.index.unwrap_or(u64::MAX);
@@ -271,7 +244,7 @@ fn cell(words: &[String]) -> String {
     if words.is_empty() { "-".to_owned() } else { clean(&words.join(" ")) }
 }
 
-async fn list(session: &mut Session<'_>, cluster: &Name) -> Result<(), CliError> {
+pub(super) async fn list(session: &mut Session<'_>, cluster: &Name) -> Result<(), CliError> {
     print_or_watch(session, true, async |session| {
         let GroupsView { groups, nodes } = session.api.cluster(cluster).await?.groups.unwrap_or_default();
         let mut table = Table::new(

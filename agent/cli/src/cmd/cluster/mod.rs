@@ -10,7 +10,6 @@ pub mod endpoint;
 pub mod follow;
 pub(super) mod grant;
 pub mod group;
-mod hand_back;
 pub mod health;
 pub mod kubeconfig;
 pub mod label;
@@ -23,25 +22,33 @@ pub mod replace_etcd;
 pub mod rotate;
 pub mod show;
 pub mod upgrade;
+pub(super) mod whole;
 pub mod workloads;
 
 use qb_model::Name;
+use qb_model::action::Action;
 use qb_model::intent::ObjectRef;
+use qb_orders::Request;
 
 use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
+use crate::cmd::checked;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{Source, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 
 use addon::AddonCommand;
 use attach::AttachArgs;
 use backup::RestoreArgs;
-use create::{CreateArgs, create};
-use detach::{delete, detach};
+use create::CreateArgs;
+use detach::detach;
+use group::GroupCommand;
 use kubeconfig::KubeconfigArgs;
 use label::LabelArgs;
 use list::list;
 use proxy::ProxyArgs;
+use registry::RegistryCommand;
 use show::show_one;
 use upgrade::UpgradeArgs;
 
@@ -179,13 +186,13 @@ as they are.")]
     Set(options::SetArgs),
     /// Manage the registries that nodes pull images from: mirrors, certificate authorities and logins
     #[command(subcommand)]
-    Registry(registry::RegistryCommand),
+    Registry(RegistryCommand),
     /// Manage the names and addresses at which your load balancer serves the API
     #[command(subcommand)]
     Endpoint(endpoint::EndpointCommand),
     /// Manage groups of nodes: labels, taints, kubelet settings and the runtime, by a selector over machines
     #[command(subcommand)]
-    Group(group::GroupCommand),
+    Group(GroupCommand),
     /// Give a person or a group a role in a cluster or in one of its namespaces
     Grant(grant::GrantArgs),
     /// Revoke a role that `qb cluster grant` gave
@@ -240,9 +247,9 @@ impl ClusterCommand {
                 | Self::Health { .. }
                 | Self::Workloads { .. }
                 | Self::Options { .. }
-                | Self::Group(group::GroupCommand::List { .. })
+                | Self::Group(GroupCommand::List { .. })
                 | Self::Endpoint(endpoint::EndpointCommand::List { .. })
-                | Self::Registry(registry::RegistryCommand::List { .. })
+                | Self::Registry(RegistryCommand::List { .. })
                 | Self::Addon(AddonCommand::List { .. })
         )
     }
@@ -253,11 +260,57 @@ impl ClusterCommand {
             && !matches!(
                 self,
                 Self::Addon(AddonCommand::Catalogue { .. })
-                    | Self::Group(group::GroupCommand::Settings)
+                    | Self::Group(GroupCommand::Settings)
                     | Self::Kubeconfig(_)
                     | Self::Credential { .. }
                     | Self::Proxy(_)
             )
+    }
+
+    /// What a verb asks for that works for one site and for many. Its bundle is in [`Self::source`].
+    pub(super) fn request(&self, ctx: &Ctx) -> Result<Work, CliError> {
+        Ok(match self {
+            Self::Create(args) => Request::CreateCluster(args.request()?).into(),
+            Self::Attach(args) => Request::Attach(args.request()?).into(),
+            Self::Upgrade(args) => Request::UpgradeCluster(args.request()).into(),
+            Self::Halt { cluster } => Request::StopUpgrade(Some(cluster.clone())).into(),
+            Self::Set(args) => args.request()?.into(),
+            Self::Backup { cluster } => Action::ClusterBackup { cluster: cluster.clone() }.into(),
+            Self::RotateCa(args) => args.action().into(),
+            Self::Manage(args) if args.nodes.is_empty() => args.action(&[])?.into(),
+            Self::Release { cluster } => Action::ClusterRelease { cluster: cluster.clone() }.into(),
+            Self::Delete { cluster } => Action::ClusterDelete { cluster: cluster.clone() }.into(),
+            Self::Grant(args) => args.action()?.into(),
+            Self::Ungrant(args) => args.removal()?.into(),
+            Self::Group(GroupCommand::Set(args)) => Action::ClusterGroupSet(group::group(args)?).into(),
+            Self::Group(GroupCommand::Remove { cluster, name }) => {
+                Action::ClusterGroupRemove { cluster: cluster.clone(), name: name.clone() }.into()
+            }
+            Self::Registry(verb) => Work::Registries(registry::wanted::of_command(ctx, verb)?),
+            Self::Addon(AddonCommand::Set(args)) if args.is_of_catalogue() => {
+                Request::SetAddon(args.request()?).into()
+            }
+            Self::Addon(AddonCommand::Upgrade { cluster, addons, .. }) => {
+                Request::UpgradeAddons { cluster: cluster.clone(), addons: addons.clone() }.into()
+            }
+            Self::Addon(AddonCommand::Remove { cluster, addon, delete }) => {
+                let removal = Action::ClusterAddonRemove { cluster: cluster.clone(), addon: addon.clone() };
+                removal.with_deletion(delete.clone()).into()
+            }
+            _ => return Err(one_site_only()),
+        })
+    }
+
+    /// Where its software comes from; none if it installs nothing.
+    pub(super) fn source(&self) -> Option<Source> {
+        let (bundle, mirror) = match self {
+            Self::Create(CreateArgs { bundle, mirror, .. })
+            | Self::Upgrade(UpgradeArgs { bundle, mirror, .. }) => (bundle, mirror),
+            Self::Addon(AddonCommand::Set(args)) => (&args.bundle, &args.mirror),
+            Self::Addon(AddonCommand::Upgrade { mirror, .. }) => (&None, mirror),
+            _ => return None,
+        };
+        Some(Source { bundle: bundle.clone(), mirror: mirror.clone() })
     }
 }
 
@@ -273,45 +326,48 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Addon(AddonCommand::Catalogue { addon, catalogue }) => {
             return addon::catalogue::run(ctx, addon.as_ref(), catalogue.as_deref());
         }
-        ClusterCommand::Group(group::GroupCommand::Settings) => return group::settings(ctx),
+        ClusterCommand::Group(GroupCommand::Settings) => return group::settings(ctx),
         ClusterCommand::Proxy(args) => return proxy::run(ctx, args).await,
         _ => {}
     }
     let mut session = ctx.session().await?;
     match verb {
-        ClusterCommand::Create(args) => create(&mut session, args).await,
         ClusterCommand::Adopt(args) => Box::pin(adopt::adopt(&mut session, args)).await,
-        ClusterCommand::Manage(args) => Box::pin(adopt::manage(&mut session, &args)).await,
+        ClusterCommand::Manage(args) => {
+            let action = args.action(&checked::nodes(&session).await?)?;
+            Box::pin(whole::run(&mut session, &args.cluster, action)).await
+        }
         ClusterCommand::List(rows) => list(&mut session, &rows).await,
         ClusterCommand::Show { cluster } => show_one(&mut session, &cluster).await,
         ClusterCommand::Workloads { cluster } => workloads::run(&mut session, &cluster).await,
         ClusterCommand::Health { cluster } => health::health(&mut session, &cluster).await,
-        ClusterCommand::Attach(args) => attach::run(&mut session, args).await,
+        ClusterCommand::Attach(args) => attach::run(&mut session, args.request()?, args.auto).await,
         ClusterCommand::Detach { cluster, nodes, drain } => {
             detach(&mut session, &cluster, nodes, drain.choices()).await
         }
-        ClusterCommand::Upgrade(args) => upgrade::run(&mut session, &args).await,
-        ClusterCommand::Halt { cluster } => upgrade::halt(&mut session, &cluster).await,
-        ClusterCommand::Backup { cluster } => backup::run(&mut session, &cluster).await,
         ClusterCommand::Restore(args) => backup::restore(&mut session, &args).await,
         ClusterCommand::ReplaceEtcd(args) => Box::pin(replace_etcd::run(&mut session, &args)).await,
         ClusterCommand::Recover(args) => Box::pin(recover::run(&mut session, &args)).await,
-        ClusterCommand::RotateCa(args) => Box::pin(rotate::run(&mut session, &args)).await,
         ClusterCommand::Label(args) => label::run(&mut session, &args, false).await,
         ClusterCommand::Taint(args) => label::run(&mut session, &args, true).await,
-        ClusterCommand::Addon(verb) => addon::run(&mut session, &verb).await,
+        ClusterCommand::Addon(AddonCommand::List { cluster }) => addon::list(&mut session, &cluster).await,
+        ClusterCommand::Addon(AddonCommand::Set(args)) if !args.is_of_catalogue() => {
+            Box::pin(addon::application::run(&mut session, &args)).await
+        }
         ClusterCommand::Options { cluster } => options::list(&mut session, &cluster).await,
-        ClusterCommand::Set(args) => options::set(&mut session, &args).await,
-        ClusterCommand::Registry(verb) => Box::pin(registry::run(&mut session, &verb)).await,
+        ClusterCommand::Registry(RegistryCommand::List { cluster }) => {
+            registry::list::run(&mut session, &cluster).await
+        }
         ClusterCommand::Endpoint(verb) => Box::pin(endpoint::run(&mut session, &verb)).await,
-        ClusterCommand::Group(verb) => Box::pin(group::run(&mut session, &verb)).await,
-        ClusterCommand::Grant(args) => grant::grant(&mut session, args).await,
-        ClusterCommand::Ungrant(args) => grant::ungrant(&mut session, args).await,
-        ClusterCommand::Release { cluster } => hand_back::run(&mut session, &cluster).await,
-        ClusterCommand::Delete { cluster } => delete(&mut session, &cluster).await,
-        // Handled above.
-        ClusterCommand::Kubeconfig(_) | ClusterCommand::Credential { .. } | ClusterCommand::Proxy(_) => {
-            Ok(())
+        ClusterCommand::Group(GroupCommand::List { cluster }) => group::list(&mut session, &cluster).await,
+        other => {
+            let work = other.request(ctx)?;
+            if let (ClusterCommand::Registry(RegistryCommand::Remove(args)), Work::Registries(parts)) =
+                (&other, &work)
+            {
+                registry::sign::check_exists(&session, args, parts).await?;
+            }
+            work.carry_out(&mut session, &other.source().unwrap_or_default()).await
         }
     }
 }

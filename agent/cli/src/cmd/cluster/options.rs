@@ -53,11 +53,14 @@ impl SetArgs {
     }
 }
 
-pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
-    let (site, (known, cluster)) =
-        (session.verified().await?, planning::site_with(session, &args.cluster).await?);
-    let (object, list) = (ObjectId::options(&args.cluster), format!("qb cluster options {}", cluster.name));
-    let plan = planning::plan(&args.request()?, &known)?;
+pub(in crate::cmd) async fn set(
+    session: &mut Session<'_>,
+    name: &Name,
+    request: &Request,
+) -> Result<(), CliError> {
+    let (site, (known, cluster)) = (session.verified().await?, planning::site_with(session, name).await?);
+    let (object, list) = (ObjectId::options(name), format!("qb cluster options {}", cluster.name));
+    let plan = planning::plan(request, &known)?;
     let (notes, order) = (plan.notes.clone(), planning::only(plan)?);
     let (new, named) = (fields::values(&order.action), order.action.named_fields());
     let changes = Changes::from_iter(named.iter().map(|name| (name.clone(), new.get(name).cloned())));
@@ -74,7 +77,7 @@ pub(in crate::cmd) async fn set(session: &mut Session<'_>, args: &SetArgs) -> Re
         return Ok(());
     }
     let observe = async |session: &Session<'_>| {
-        let now = session.api.cluster(&args.cluster).await?;
+        let now = session.api.cluster(name).await?;
         let is_set = setting::includes(&current(&now), &changes);
         if !is_set {
             // The door lags behind, or somebody has changed one of these options again.

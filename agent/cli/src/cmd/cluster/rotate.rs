@@ -9,6 +9,7 @@ use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::text::typed_command;
 
 /// The arguments of `qb cluster rotate-ca`.
 #[derive(Debug, clap::Args)]
@@ -40,10 +41,15 @@ impl RotateArgs {
     }
 }
 
-pub(super) async fn run(session: &mut Session<'_>, args: &RotateArgs) -> Result<(), CliError> {
-    let name = &args.cluster;
+pub(in crate::cmd) async fn run(
+    session: &mut Session<'_>,
+    name: &Name,
+    action: Action,
+) -> Result<(), CliError> {
     let running = session.api.cluster(name).await?.rotation.filter(|rotation| rotation.step != "done");
-    let is_new = args.set_pause.is_some() || session.ctx.globals.plan.is_some() || session.ctx.globals.queue;
+    let is_new = matches!(action, Action::ClusterRotationPause { .. })
+        || session.ctx.globals.plan.is_some()
+        || session.ctx.globals.queue;
     if let Some(running) = running.filter(|_| !is_new) {
         session.ctx.out.hint(&format!(
             "{name} is rotating already, with a pause of {} min. To change that: qb cluster rotate-ca {name} --set-pause 30m",
@@ -52,10 +58,7 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RotateArgs) -> Result<
         let view = session.api.intent(&running.intent, std::time::Duration::ZERO).await?;
         return follow(session, &view, name, Goal::Rotated).await;
     }
-    let pause =
-        args.set_pause.map_or_else(|| format!("--pause {}m", args.pause), |m| format!("--set-pause {m}m"));
-    let mut change = Change::new(args.action(), [format!("qb cluster rotate-ca {name}"), pause].join(" "));
-    change.confirm = Confirm::Type(name.to_string());
+    let change = Change { confirm: Confirm::Type(name.to_string()), ..Change::new(action, typed_command()) };
     let Some(view) = session.change(&change).await? else { return Ok(()) };
     session.print_accepted(&view, &format!("{name} rotates its certificate authorities"));
     follow(session, &view, name, Goal::Rotated).await

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use qb_model::action::Action;
 use qb_model::basics::driver::capabilities;
 use qb_model::{Digest, Name, Version};
 use qb_orders::request::UpgradeCluster;
 use qb_orders::{Bundle, Request, Software};
-use qb_portal::view::{BundleView, ClusterUpgradeState, ClusterView};
+use qb_portal::view::{BundleView, ClusterView};
 
 use crate::args::drain::DrainArgs;
 use crate::args::values::{self, ReleaseVersion};
@@ -15,7 +14,8 @@ use crate::change::Change;
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::bundle::{MirrorArgs, find, push, release};
-use crate::cmd::{checked, planning};
+use crate::cmd::planning;
+use crate::cmd::work::Source;
 use crate::context::session::Session;
 use crate::error::CliError;
 
@@ -57,17 +57,17 @@ pub struct UpgradeArgs {
 }
 
 impl UpgradeArgs {
-    /// Their request, with the digest that `--bundle` stands for.
-    pub fn request(&self, bundle: Option<Digest>) -> Request {
-        Request::UpgradeCluster(UpgradeCluster {
+    /// Their request, without its bundle.
+    pub fn request(&self) -> UpgradeCluster {
+        UpgradeCluster {
             cluster: self.cluster.clone(),
             version: self.version.clone(),
-            bundle,
+            bundle: None,
             same_version: self.same_version,
             batch: self.batch,
             ignore: self.ignore.clone(),
             drain: self.drain.choices(),
-        })
+        }
     }
 }
 
@@ -87,15 +87,14 @@ pub fn find_for(bundles: &[BundleView], text: &str, cluster: &ClusterView) -> Re
 /// The bundles to choose from, and the digest that `--bundle` stands for.
 async fn bundles(
     session: &Session<'_>,
-    args: &UpgradeArgs,
+    (typed, version): (Option<&str>, &ReleaseVersion),
     cluster: &ClusterView,
 ) -> Result<(Vec<Bundle>, Option<Digest>), CliError> {
-    let typed = args.bundle.as_deref();
     if let Some(path) = typed.map(Path::new).filter(|path| path.is_file()) {
         let (digest, manifest) = push::peek_file(path)?;
         return Ok((vec![Bundle { digest, name: manifest.driver, version: manifest.version }], Some(digest)));
     }
-    let wanted = Wanted { name: Some(cluster.driver.as_str()), id: typed, version: args.version.exact() };
+    let wanted = Wanted { name: Some(cluster.driver.as_str()), id: typed, version: version.exact() };
     let stored = signed::bundles(session, wanted).await?;
     let named = typed.map(|id| find_for(&stored, id, cluster)).transpose()?;
     Ok((planning::accepted(&stored), named.map(|bundle| bundle.digest)))
@@ -116,17 +115,22 @@ fn command_line(upgrade: &UpgradeCluster) -> String {
 ///
 /// # Errors
 /// The site refuses, or the upgrade stopped since a node failed.
-pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), CliError> {
-    let (ctx, name) = (session.ctx, &args.cluster);
+pub(in crate::cmd) async fn run(
+    session: &mut Session<'_>,
+    wanted: UpgradeCluster,
+    source: &Source,
+) -> Result<(), CliError> {
+    let (ctx, name) = (session.ctx, &wanted.cluster.clone());
+    let typed = source.bundle.clone().or(wanted.bundle.map(|digest| digest.to_string()));
     let (mut site, cluster) = planning::site_with(session, name).await?;
-    let (bundles, named) = bundles(session, args, &cluster).await?;
-    let catalogue = planning::sets(&catalogue(args.mirror.catalogue.as_deref())?);
+    let (bundles, named) = bundles(session, (typed.as_deref(), &wanted.version), &cluster).await?;
+    let catalogue = planning::sets(&catalogue(source.mirror.catalogue.as_deref())?);
     let software = Software { catalogue: &catalogue, bundles: &bundles };
-    let mut addons = qb_orders::expand(&args.request(named), &site, software)?;
+    let mut addons = qb_orders::expand(&Request::UpgradeCluster(wanted).with_bundle(named), &site, software)?;
     let Some(Request::UpgradeCluster(upgrade)) = addons.pop() else { return Ok(()) };
     let version: Version = upgrade.version.to_string().parse()?;
     if let Some(path) =
-        args.bundle.as_deref().map(Path::new).filter(|it| it.is_file() && ctx.globals.plan.is_none())
+        typed.as_deref().map(Path::new).filter(|it| it.is_file() && ctx.globals.plan.is_none())
     {
         let view = push::push(session, path).await?;
         ctx.out.hint(&format!(
@@ -137,10 +141,10 @@ pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), Cl
         ));
     }
     if capabilities(cluster.driver.as_str()).kubernetes {
-        release::untested(&args.mirror, &version)?.into_iter().for_each(|text| ctx.out.hint(&text));
+        release::untested(&source.mirror, &version)?.into_iter().for_each(|text| ctx.out.hint(&text));
     }
     if !addons.is_empty() {
-        take(session, &addons, &args.mirror).await?;
+        take(session, &addons, &source.mirror).await?;
         if ctx.globals.plan.is_some() {
             ctx.out.hint("The upgrade of the nodes can be planned once these add-ons run.");
             return Ok(());
@@ -161,18 +165,11 @@ pub async fn run(session: &mut Session<'_>, args: &UpgradeArgs) -> Result<(), Cl
 ///
 /// # Errors
 /// The site refuses, or no upgrade is running.
-pub async fn halt(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
-    let cluster = checked::cluster(session, name).await?;
-    let rolling = cluster.upgrade.as_ref().filter(|u| u.state == ClusterUpgradeState::Rolling);
-    let Some(upgrade) = rolling else {
-        return Err(CliError::failed(format!("No upgrade of {name} is running."))
-            .remedy(format!("qb cluster show {name}")));
-    };
-    let action = Action::ClusterUpgradeStop { cluster: name.clone(), upgrade: upgrade.intent };
-    let change = Change::new(action, format!("qb cluster halt {name}"));
-    if let Some(view) = session.change(&change).await? {
-        let what = format!("the upgrade of {name} to {} is stopped", upgrade.version);
-        session.finish(&view, &what, Some(&format!("qb cluster show {name}")))?;
-    }
-    Ok(())
+pub(in crate::cmd) async fn halt(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
+    let (site, cluster) = planning::site_with(session, name).await?;
+    let order = planning::order(&Request::StopUpgrade(Some(name.clone())), &site)?;
+    let signed = session.change(&Change::of(order, format!("qb cluster halt {name}"))).await?;
+    let Some((view, upgrade)) = signed.zip(cluster.upgrade) else { return Ok(()) };
+    let what = format!("the upgrade of {name} to {} is stopped", upgrade.version);
+    session.finish(&view, &what, Some(&format!("qb cluster show {name}")))
 }

@@ -1,21 +1,21 @@
 //! Seals the Secrets of an add-on for many sites. All get the same data, so it is encrypted once, and only the key is
 //! sealed to each site's control plane.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use qb_backup::DataKey;
 use qb_drivers::addons::secrets;
-use qb_model::action::{Action, AddonSecrets, ClusterSecret, Holder, MAX_HOLDERS, NodeRole, SecretScope};
+use qb_model::action::{Action, AddonSecrets, Holder, SecretScope};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::REPORT_STALE_MS;
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Name, NodeId, SiteId};
+use qb_orders::{Catalogue, Site};
 use serde_json::Value;
 
 use super::sign::{is_fresh, member_report, site_list};
 use crate::args::PlanMode;
-use crate::cmd::cluster_secret::{self, INLINE_BYTES};
+use crate::cmd::cluster_secret::{self, Encrypted, INLINE_BYTES};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::text::{bytes, clean, names, plural};
@@ -29,13 +29,16 @@ const PART_BYTES: usize = 3 * 1024;
 /// Bytes of the key that is sealed to one node, at most.
 const HOLDER_BYTES: usize = 400;
 
-/// The nodes to which a secret of this cluster is sealed at a site. None without a recent report, since an older one could
-/// name a machine that was revoked since.
+/// A site as it is known for sealing. Nothing is without a recent report, since an older one could name a machine that was
+/// revoked since.
+pub(super) fn recent(log: &FleetLog, site: &SiteInput) -> Site {
+    let report = member_report(log, site).filter(|it| is_fresh(it));
+    report.map(|report| Site::reported(report, &Catalogue::new())).unwrap_or_default()
+}
+
+/// The nodes to which a secret of this cluster is sealed at a site.
 pub(in crate::cmd) fn control_plane(log: &FleetLog, site: &SiteInput, cluster: &Name) -> Vec<NodeId> {
-    let nodes = member_report(log, site).filter(|it| is_fresh(it)).into_iter().flat_map(|it| &it.nodes);
-    let members = nodes.filter(|node| node.cluster.as_ref() == Some(cluster));
-    let ids = members.filter(|node| node.role == Some(NodeRole::ControlPlane)).map(|node| node.id);
-    BTreeSet::from_iter(ids).into_iter().take(MAX_HOLDERS).collect()
+    recent(log, site).control_plane(cluster)
 }
 
 /// The control plane of each site that has reported one. The other sites are named on stderr.
@@ -116,34 +119,25 @@ impl SiteSecrets {
         objects: &[Value],
         manifest: Option<&[String]>,
     ) -> Result<Self, CliError> {
-        let failed = |why: String| CliError::failed(format!("Cannot seal the Secrets of {addon}: {why}."));
         let (scope, data) = (SecretScope::addon(cluster, addon), cluster_secret::secret_data(objects)?);
         let nodes = recipients(fleet, sites, (cluster, addon))?;
-        let key = DataKey::generate().map_err(|e| failed(e.to_string()))?;
-        let encrypted = key.encrypt(&scope, &data).map_err(|e| failed(e.to_string()))?;
+        let encrypted = Encrypted::new(fleet.ctx, scope, &data)?;
         let is_inline =
             manifest.is_some() || (data.len() <= INLINE_BYTES && data.len() * nodes.len() <= REPEATED_BYTES);
-        let sealed = ClusterSecret {
-            key: key.id(&scope),
-            check: cluster_secret::check(fleet.ctx, &scope, &data)?,
-            data: if is_inline { qb_backup::data_lines(&encrypted) } else { Vec::new() },
-            holders: Vec::new(),
-        };
+        let sealed = encrypted.secret(is_inline);
         let common = AddonSecrets { names: objects.iter().map(secrets::name).collect(), sealed };
         let lines = Vec::from_iter(manifest.into_iter().flatten().cloned().chain(common.lines()));
         check_size(&lines, nodes.len(), nodes.values().map(Vec::len).sum())?;
         let mut holders = BTreeMap::new();
         for (site, ids) in nodes {
-            let all: Result<Vec<Holder>, _> =
-                ids.into_iter().map(|node| key.seal_to(site, &scope, node)).collect();
-            holders.insert(site, all.map_err(|e| failed(e.to_string()))?);
+            holders.insert(site, encrypted.sealed_to(site, &ids, false)?.holders);
         }
         let count = plural(holders.len(), "site");
         fleet
             .ctx
             .out
             .hint(&clean(&format!("Secrets of {addon}, sealed for {count}: {}", names(&common.names))));
-        let file = (!is_inline).then_some(encrypted);
+        let file = (!is_inline).then_some(encrypted.data);
         Ok(Self { cluster: cluster.clone(), addon: addon.clone(), common, holders, file })
     }
 

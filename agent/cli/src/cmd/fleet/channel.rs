@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use qb_model::action::Action;
 use qb_model::fleet::entry::Body;
 use qb_model::{Digest, Name, NodeId, SiteId};
 use qb_portal::view::RelayChannelView;
 use serde_json::json;
 
 use crate::change::confirm::Confirm;
-use crate::cmd::alert::channel::{ChannelArgs, describe};
+use crate::cmd::alert::channel::ChannelArgs;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::out::paint::Tone;
@@ -78,10 +79,10 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: ChannelCommand) -> R
             .remedy("the sender of mails is --sender ADDRESS"));
         }
         ChannelCommand::Add(args) => {
-            let (mut channel, secret) = describe(*args)?;
             let (owner, relay) = (SiteId(fleet.config.id), NodeId(fleet.config.relay_key.0));
-            let sealed = qb_backup::seal_secret(owner, &channel.url, relay, &secret);
-            channel.senders = vec![sealed.map_err(|e| CliError::failed(e.to_string()))?];
+            let Action::AlertChannelSet(channel) = args.request()?.sealed_to(owner, vec![relay])? else {
+                return Ok(());
+            };
             Body::ChannelSet(Box::new(channel))
         }
     };

@@ -30,7 +30,7 @@ pub(in crate::cmd) fn handles_selector(command: &Command) -> bool {
 }
 
 /// The error for a command that takes no selector.
-pub(super) fn one_site_only() -> CliError {
+pub(in crate::cmd) fn one_site_only() -> CliError {
     CliError::usage("This command takes neither --sites nor --all-sites.")
         .remedy("for one site, give --site NAME")
 }

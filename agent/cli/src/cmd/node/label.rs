@@ -7,9 +7,9 @@ use crate::change::Change;
 use crate::cmd::{checked, planning, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{assignments, clean};
+use crate::text::{assignments, clean, typed_command};
 
-use super::find::{find_member, name_of};
+use super::find::find_member;
 
 /// Parses changes of labels. The last one of each key counts.
 ///
@@ -37,17 +37,15 @@ pub fn label_changes(changes: &[String]) -> Result<Changes, CliError> {
 pub(in crate::cmd) async fn label(
     session: &mut Session<'_>,
     name: &str,
-    changes: &[String],
+    labels: Changes,
 ) -> Result<(), CliError> {
     let nodes = checked::nodes(session).await?;
     let node = find_member(&nodes, name)?;
-    let labels = label_changes(changes)?;
     let done = match setting::includes(&assignments(&node.labels), &labels) {
         true => format!("the labels of {} stay as they are", node.name),
         false => format!("the labels of {} are changed", node.name),
     };
     let request = Request::LabelNode { node: node.id.to_string(), labels };
-    let order = planning::only(planning::plan(&request, &planning::site(session).await?)?)?;
-    let command = format!("qb node label {} {}", name_of(node, &nodes), changes.join(" "));
-    session.set(&Change::of(order, command), &done).await.map(drop)
+    let order = planning::order(&request, &planning::site(session).await?)?;
+    session.set(&Change::of(order, typed_command()), &done).await.map(drop)
 }

@@ -6,17 +6,22 @@ use qb_model::action::{Action, Standing};
 use qb_model::care::{MAX_MAINTENANCE, Maintenance, SITE_WINDOW, Task};
 use qb_model::drain::DrainChoices;
 use qb_model::fields::ObjectId;
+use qb_model::fleet::step::SITE_WINDOW_IF_SET;
 use qb_model::limits::DAY_MS;
-use qb_model::proofs::verified::{VerifiedNode, VerifiedSite};
-use qb_model::{Digest, HostName, Millis, Name, NodeId};
+use qb_model::proofs::verified::VerifiedSite;
+use qb_model::{Digest, HostName, Millis, Name};
 use qb_notify::Window;
+use qb_orders::request::Maintain;
+use qb_orders::{Request, Site};
 use qb_portal::view::{IntentView, MaintenanceView, NodeView};
 use serde::Serialize;
 
+use crate::args::rollout::RolloutArgs;
 use crate::args::values;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::{checked, setting};
+use crate::cmd::work::Work;
+use crate::cmd::{checked, planning, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::poll::until_done;
@@ -63,25 +68,42 @@ fn days(text: &str) -> Result<u16, String> {
     days.ok_or_else(|| "give whole days such as 7d, at most 365d".to_owned())
 }
 
-fn choose(
-    site: &VerifiedSite,
-    all: &[NodeView],
-    task: Task,
-    args: &MaintainArgs,
-) -> Result<Vec<NodeId>, CliError> {
-    let is_meant = |node: &&VerifiedNode| match &args.cluster {
-        Some(cluster) => node.cluster.as_ref() == Some(cluster),
-        None => args.all && (node.cluster.is_some() || task.may_restart()),
-    };
-    let named = args.nodes.iter().map(|name| find_member(all, name).map(|node| node.id));
-    let mut chosen = named.collect::<Result<Vec<_>, _>>()?;
-    chosen.extend(site.nodes.values().filter(is_meant).map(|node| node.id));
-    chosen.sort_unstable();
-    chosen.dedup();
-    if chosen.is_empty() {
-        return Err(CliError::usage("No machine matches the selection.").remedy("qb node list"));
+fn read_window(text: &str) -> Result<Window, CliError> {
+    Window::parse(text).map_err(|e| CliError::usage(format!("--window: {e}.")))
+}
+
+impl MaintainArgs {
+    /// Their request. Only an order for many sites has a `rollout`.
+    pub(super) fn request(
+        &self,
+        task: Task,
+        drain: DrainChoices,
+        rollout: &RolloutArgs,
+    ) -> Result<Work, CliError> {
+        if rollout.waves.is_some() && self.every.is_some() {
+            let text = "--every cannot be combined with --waves, because each site repeats on its own.";
+            return Err(CliError::usage(text).remedy("leave out one of them"));
+        }
+        let window = match self.window.as_deref().unwrap_or_default().trim() {
+            // A rollout only starts in the window. Without this, the site's other machines would follow after it has closed.
+            "" if rollout.waves.is_some() && !rollout.ignore_windows => SITE_WINDOW_IF_SET,
+            SITE_WINDOW => SITE_WINDOW,
+            own => read_window(own).map(|_| own)?,
+        };
+        let wanted = Maintain {
+            task,
+            nodes: self.nodes.clone(),
+            cluster: self.cluster.clone(),
+            batch: self.batch,
+            window: window.to_owned(),
+            start: now(),
+            lasts_ms: self.lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)),
+            every_days: self.every.unwrap_or_default(),
+            drain,
+            name: None,
+        };
+        Ok(Request::Maintain(wanted).into())
     }
-    Ok(chosen)
 }
 
 /// The first of `m1`, `m2` and so on that no order has, or else that of one that is done everywhere.
@@ -109,17 +131,14 @@ fn free_name(site: &VerifiedSite, nodes: &[NodeView]) -> Result<Name, CliError> 
     })
 }
 
-/// The end of an order that repeats for about `lasts` milliseconds. Rounds are counted back from it, so it is chosen to
-/// let them begin while the window is closed, also after clocks were changed for the summer: one that began inside it
-/// would take the machines through twice.
-fn end_of_rounds(window: &Window, now: Millis, lasts: u64, days: u16) -> Millis {
+/// The start of the first round, at or before `now`. It is chosen to let rounds begin while the window is closed, also after
+/// clocks were changed for the summer: one that began inside it would take the machines through twice.
+fn start_of_rounds(window: &Window, now: Millis, days: u16) -> Millis {
     const HOUR_MS: u64 = 3_600_000;
-    let round = u64::from(days) * DAY_MS;
     let before = |hours: u64| Millis(now.0.saturating_sub(hours * HOUR_MS));
     let is_closed =
         |hours: &u64| window.opens(before(hours + 1), before(*hours).plus(HOUR_MS + 60_000)).is_none();
-    let first = (0..round / HOUR_MS).find(is_closed).map_or(now, before);
-    first.plus(lasts.div_ceil(round).max(1).saturating_mul(round))
+    (0..u64::from(days) * 24).find(is_closed).map_or(now, before)
 }
 
 /// Signs an order. If somebody else takes its name first, the order gets the next free one.
@@ -146,55 +165,36 @@ async fn sign(
     }
 }
 
-pub(super) async fn order(
-    session: &mut Session<'_>,
-    task: Task,
-    args: &MaintainArgs,
-    choices: DrainChoices,
-) -> Result<(), CliError> {
-    let selects_members = args.cluster.is_some() || (args.all && !task.may_restart());
+pub(in crate::cmd) async fn order(session: &mut Session<'_>, mut wanted: Maintain) -> Result<(), CliError> {
+    let selects_members = wanted.cluster.is_some() || (wanted.nodes.is_empty() && !wanted.task.may_restart());
     let site = if selects_members { session.verified_exact().await? } else { session.verified().await? };
-    let nodes = checked::nodes(session).await?;
-    let (chosen, begun) = (choose(&site, &nodes, task, args)?, now());
-    let window = args.window.as_deref().unwrap_or_default().trim();
-    let hours = match window {
-        SITE_WINDOW => match site.value(&ObjectId::maintenance_policy()) {
-            Some(Action::MaintenanceSet(policy)) => policy.window.clone(),
-            _ => String::new(),
-        },
-        own => own.to_owned(),
-    };
-    let hours = Window::parse(&hours).map_err(|e| CliError::usage(format!("--window: {e}.")))?;
-    let usual = match (args.every, window) {
-        (Some(_), _) => 3_650 * DAY_MS,
-        (None, "") => DAY_MS,
-        (None, _) => 30 * DAY_MS,
-    };
-    let lasts = args.lasts.map_or(usual, |lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
-    let until_ms = args.every.map_or(begun.plus(lasts), |days| end_of_rounds(&hours, begun, lasts, days));
-    let opens = hours.opens(begun, until_ms.min(begun.plus(366 * DAY_MS)));
-    let opens = opens.ok_or_else(|| {
+    let (nodes, begun, choices) = (checked::nodes(session).await?, now(), wanted.drain);
+    for name in &mut wanted.nodes {
+        *name = find_member(&nodes, name)?.id.to_string();
+    }
+    let hours = read_window(match (wanted.window.as_str(), site.value(&ObjectId::maintenance_policy())) {
+        (SITE_WINDOW, Some(Action::MaintenanceSet(policy))) => &policy.window,
+        (SITE_WINDOW, _) => "",
+        (own, _) => own,
+    })?;
+    (wanted.start, wanted.name) =
+        (start_of_rounds(&hours, begun, wanted.every_days), Some(free_name(&site, &nodes)?));
+    let planned = planning::order(&Request::Maintain(wanted), &Site::verified(&site)?)?;
+    let Action::NodeMaintain(mut order) = planned.action.inner().clone() else { return Ok(()) };
+    let opens = hours.opens(begun, order.until_ms.min(begun.plus(366 * DAY_MS))).ok_or_else(|| {
         CliError::usage("The maintenance window does not open before the order expires.")
             .remedy("give it more time with --for")
     })?;
-    let mut order = Maintenance {
-        name: free_name(&site, &nodes)?,
-        task,
-        nodes: chosen.clone(),
-        batch: args.batch,
-        window: window.to_owned(),
-        until_ms,
-        every_days: args.every.unwrap_or_default(),
-    };
     let Some(view) = sign(session, &mut order, choices, &nodes).await? else { return Ok(()) };
-    let (name, object) = (order.name.clone(), ObjectId::of(&Action::NodeMaintain(order)));
-    let what = format!("{name}, {} of {}", task.word(), plural(chosen.len(), "machine"));
+    let (name, count) = (order.name.clone(), order.nodes.len());
+    let what = format!("{name}, {} of {}", order.task.word(), plural(count, "machine"));
+    let object = ObjectId::of(&Action::NodeMaintain(order));
     if opens > begun {
         let begins = session.ctx.out.clock().moment(opens);
         return session.finish(&view, &format!("{what}, begins {begins}"), Some(LIST));
     }
     session.finish(&view, &what, None)?;
-    let limit = TIME_PER_NODE.saturating_mul(u32::try_from(chosen.len()).unwrap_or(u32::MAX));
+    let limit = TIME_PER_NODE.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
     let observe = async |session: &Session<'_>| {
         let nodes = session.api.nodes().await?;
         let has_order =
@@ -301,12 +301,6 @@ pub(super) async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     .await
 }
 
-pub(super) async fn halt(session: &mut Session<'_>, name: Name) -> Result<(), CliError> {
-    let done =
-        format!("{name} is stopped; a running drain is undone, and a running update or reboot completes");
-    session.set(&Change::new(Action::NodeMaintainStop { name }, typed_command()), &done).await.map(drop)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -316,6 +310,6 @@ mod tests {
         let window = Window::parse("thu 2-5 UTC").unwrap();
         // The first day of 1970 was a Thursday.
         let in_window = Millis(7 * DAY_MS + 3 * 3_600_000);
-        assert_eq!(end_of_rounds(&window, in_window, 10 * DAY_MS, 7), Millis(21 * DAY_MS));
+        assert_eq!(start_of_rounds(&window, in_window, 7), Millis(7 * DAY_MS));
     }
 }

@@ -16,17 +16,20 @@ mod shell;
 pub mod show;
 mod updates;
 
+use qb_model::action::Action;
 use qb_model::care::Task;
 use qb_model::drain::DrainChoices;
 use qb_model::question::Check;
+use qb_orders::Request;
 
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
 use crate::args::filter::FilterArgs;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{Source, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 
 use authorize::AuthorizeArgs;
-use label::label;
 use list::list;
 use logs::LogsArgs;
 use maintain::MaintainArgs;
@@ -220,6 +223,28 @@ impl NodeCommand {
             ),
         }
     }
+
+    /// What a verb asks for that works for one site and for many.
+    pub(super) fn request(&self, ctx: &Ctx) -> Result<Work, CliError> {
+        let maintain = |which: &MaintainArgs, task, drain| which.request(task, drain, &ctx.globals.rollout);
+        Ok(match self {
+            Self::Label { node, labels } => {
+                Request::LabelNode { node: node.clone(), labels: label::label_changes(labels)? }.into()
+            }
+            Self::SetNtp(args) => args.request()?.into(),
+            Self::Cordon(which) => maintain(which, Task::Cordon, DrainChoices::default())?,
+            Self::Uncordon(which) => maintain(which, Task::Uncordon, DrainChoices::default())?,
+            Self::Drain { which, drain } => maintain(which, Task::Drain, drain.choices())?,
+            Self::Reboot { which, drain } => maintain(which, Task::Reboot, drain.choices())?,
+            Self::Update { which, security, drain } => {
+                maintain(which, if *security { Task::SecurityUpdate } else { Task::Update }, drain.choices())?
+            }
+            Self::Halt { name } => Action::NodeMaintainStop { name: name.clone() }.into(),
+            Self::Policy(args) => policy::action(args)?.into(),
+            Self::DrainPolicy(args) => policy::drain_action(args)?.into(),
+            _ => return Err(one_site_only()),
+        })
+    }
 }
 
 /// Runs the command.
@@ -236,37 +261,14 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
         NodeCommand::Shell(args) => Box::pin(shell::run(&mut session, args)).await,
         NodeCommand::Cp(args) => Box::pin(shell::copy(&mut session, &args)).await,
         NodeCommand::ShellPolicy(args) => Box::pin(shell::policy(&mut session, &args)).await,
-        NodeCommand::Policy(args) => policy::run(&mut session, &args).await,
-        NodeCommand::DrainPolicy(args) => policy::drains(&mut session, &args).await,
+        NodeCommand::Policy(args) if !args.changes() => policy::show(&session).await,
+        NodeCommand::DrainPolicy(args) if !args.changes() => policy::show_drains(&session).await,
         NodeCommand::Authorize(args) => authorize::run(&mut session, args).await,
-        NodeCommand::Label { node, labels } => label(&mut session, &node, &labels).await,
         NodeCommand::Rename(args) => rename::run(&mut session, &args).await,
-        NodeCommand::SetNtp(args) => ntp::run(&mut session, &args).await,
-        NodeCommand::Cordon(which) => {
-            maintain::order(&mut session, Task::Cordon, &which, DrainChoices::default()).await
-        }
-        NodeCommand::Drain { which, drain } => {
-            maintain::order(&mut session, Task::Drain, &which, drain.choices()).await
-        }
-        NodeCommand::Uncordon(which) => {
-            maintain::order(&mut session, Task::Uncordon, &which, DrainChoices::default()).await
-        }
-        NodeCommand::Reboot { which, drain } => {
-            maintain::order(&mut session, Task::Reboot, &which, drain.choices()).await
-        }
-        NodeCommand::Update { which, security, drain } => {
-            maintain::order(
-                &mut session,
-                if security { Task::SecurityUpdate } else { Task::Update },
-                &which,
-                drain.choices(),
-            )
-            .await
-        }
         NodeCommand::DeclareOff(args) => declare_off::run(&mut session, &args).await,
         NodeCommand::Updates => updates::list(&mut session).await,
         NodeCommand::Maintenance => maintain::list(&mut session).await,
-        NodeCommand::Halt { name } => maintain::halt(&mut session, name).await,
         NodeCommand::Revoke { node, then } => revoke(&mut session, &node, then).await,
+        other => other.request(ctx)?.carry_out(&mut session, &Source::default()).await,
     }
 }

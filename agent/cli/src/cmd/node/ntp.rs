@@ -28,24 +28,29 @@ pub struct NtpArgs {
 }
 
 impl NtpArgs {
-    /// Their request for a node.
+    /// Their request.
     ///
     /// # Errors
     /// They name no server.
-    pub(in crate::cmd) fn request(&self, node: String) -> Result<Request, CliError> {
+    pub(super) fn request(&self) -> Result<Request, CliError> {
         let words = self.servers.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
         let servers = Vec::from_iter(words.map(str::to_owned));
         if servers.is_empty() && !self.reset {
             return Err(CliError::usage("No time server was given: name at least one, or use --reset."));
         }
-        Ok(Request::SetNtp { node, servers })
+        Ok(Request::SetNtp { node: self.node.clone(), servers })
     }
 }
 
-pub(super) async fn run(session: &mut Session<'_>, args: &NtpArgs) -> Result<(), CliError> {
+pub(in crate::cmd) async fn run(
+    session: &mut Session<'_>,
+    name: &str,
+    servers: Vec<String>,
+) -> Result<(), CliError> {
     let nodes = checked::nodes(session).await?;
-    let node = find_member(&nodes, &args.node)?;
-    let plan = planning::plan(&args.request(node.id.to_string())?, &planning::site(session).await?)?;
+    let node = find_member(&nodes, name)?;
+    let request = Request::SetNtp { node: node.id.to_string(), servers };
+    let order = planning::order(&request, &planning::site(session).await?)?;
     let done = format!("The site stored the setting; an alert fires if {} cannot apply it", node.name);
-    session.set(&Change::of(planning::only(plan)?, typed_command()), &done).await.map(drop)
+    session.set(&Change::of(order, typed_command()), &done).await.map(drop)
 }

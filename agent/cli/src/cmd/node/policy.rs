@@ -7,11 +7,10 @@ use qb_model::drain::{DrainChoices, DrainKind, DrainOptions};
 use qb_notify::Window;
 
 use crate::args::drain::DrainPolicyArgs;
-use crate::change::Change;
 use crate::cmd::setting;
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{clean, typed_command};
+use crate::text::clean;
 
 /// `qb node policy`.
 #[derive(Debug, clap::Args)]
@@ -67,17 +66,7 @@ pub(in crate::cmd) fn drain_action(args: &DrainPolicyArgs) -> Result<Action, Cli
     setting::action(&Action::DrainSet(DrainChoices::default()), &changes)
 }
 
-pub(in crate::cmd) async fn run(
-    session: &mut Session<'_>,
-    args: &MaintenancePolicyArgs,
-) -> Result<(), CliError> {
-    if args.changes() {
-        let action = action(args)?;
-        return session
-            .set(&Change::new(action, typed_command()), "the maintenance policy is set")
-            .await
-            .map(drop);
-    }
+pub(super) async fn show(session: &Session<'_>) -> Result<(), CliError> {
     let (set, out) = (session.api.operations().await?.maintenance, &session.ctx.out);
     if out.documents() {
         return out.document(&set);
@@ -92,16 +81,7 @@ pub(in crate::cmd) async fn run(
     out.print(&format!("window          {window}\nconsent         {consent}\ndrain-upgrades  {drains}"))
 }
 
-/// Shows the policy for drains, or changes the choices that were typed.
-pub(in crate::cmd) async fn drains(
-    session: &mut Session<'_>,
-    args: &DrainPolicyArgs,
-) -> Result<(), CliError> {
-    if args.changes() {
-        let action = drain_action(args)?;
-        let change = Change::new(action, typed_command());
-        return session.set(&change, "the drain policy is set").await.map(drop);
-    }
+pub(super) async fn show_drains(session: &Session<'_>) -> Result<(), CliError> {
     let (set, out) = (session.api.operations().await?.drains, &session.ctx.out);
     if out.documents() {
         return out.document(&set);

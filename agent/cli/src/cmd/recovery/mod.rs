@@ -4,6 +4,7 @@ pub(super) mod locking;
 pub mod replace;
 pub mod show;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use qb_model::action::Action;
@@ -11,9 +12,9 @@ use qb_model::charter::Recovery;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values;
-use crate::change::Change;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{Source, Work};
 use crate::context::Ctx;
-use crate::context::session::Session;
 use crate::error::CliError;
 use crate::proof::audit;
 use crate::signer::backups;
@@ -95,6 +96,22 @@ impl RecoveryCommand {
     pub fn changes(&self) -> bool {
         matches!(self, Self::Set(_) | Self::Remove)
     }
+
+    /// What a verb that changes the site asks for.
+    pub(super) fn request(&self, ctx: &Ctx) -> Result<Work, CliError> {
+        let recovery = match self {
+            Self::Set(SetArgs { keys: Keys(keys), threshold }) => {
+                backups::check_recovery_keys(&ctx.paths, keys)?;
+                Some(Recovery {
+                    threshold: *threshold,
+                    keys: Vec::from_iter(BTreeSet::from_iter(keys.clone())),
+                })
+            }
+            Self::Remove => None,
+            _ => return Err(one_site_only()),
+        };
+        Ok(Action::RecoverySet { recovery }.into())
+    }
 }
 
 /// Runs the command.
@@ -115,34 +132,8 @@ pub async fn run(ctx: &Ctx, verb: RecoveryCommand) -> Result<(), CliError> {
             session.warn_if_stale().await?;
             show(ctx, &trust, now)
         }
-        RecoveryCommand::Set(args) => {
-            backups::check_recovery_keys(&ctx.paths, &args.keys.0)?;
-            let command = command_line(&args);
-            let mut keys = args.keys.0;
-            keys.sort_unstable();
-            keys.dedup();
-            let recovery = Some(Recovery { threshold: args.threshold, keys });
-            order(&mut session, recovery, command).await
-        }
-        RecoveryCommand::Remove => order(&mut session, None, "qb recovery remove".to_owned()).await,
         RecoveryCommand::Use(args) => replace(&session, &args).await,
         RecoveryCommand::Sign { file, with } => sign(&session, &file, &with).await,
+        other => other.request(ctx)?.carry_out(&mut session, &Source::default()).await,
     }
-}
-
-fn command_line(args: &SetArgs) -> String {
-    let keys: Vec<String> = args.keys.0.iter().map(ToString::to_string).collect();
-    format!("qb recovery set {} --threshold {}", keys.join(","), args.threshold)
-}
-
-async fn order(
-    session: &mut Session<'_>,
-    recovery: Option<Recovery>,
-    command: String,
-) -> Result<(), CliError> {
-    let change = Change::new(Action::RecoverySet { recovery }, command);
-    if let Some(view) = session.change(&change).await? {
-        session.finish(&view, "the change of the recovery keys is accepted", Some("qb recovery show"))?;
-    }
-    Ok(())
 }

@@ -1,6 +1,5 @@
 //! `qb relay add`.
 
-use qb_model::action::Action;
 use qb_model::{Name, PublicKey};
 
 use crate::change::Change;
@@ -9,12 +8,14 @@ use crate::door::RelayUrl;
 use crate::error::CliError;
 use crate::proof::audit;
 
+use super::RelayCommand;
 use super::connect::{compare, connect_unverified, fetch_key};
 use super::doors::remember;
 use super::register::register_site;
 
 pub(super) async fn add(
     ctx: &Ctx,
+    verb: &RelayCommand,
     url: &RelayUrl,
     expected: Option<PublicKey>,
     org: Option<&Name>,
@@ -34,7 +35,7 @@ pub(super) async fn add(
         }
         None => {
             let command = format!("qb relay add {url} --relay-key {key}");
-            let change = Change::new(Action::RelayAdd { url: url.to_string(), key }, command);
+            let change = Change::new(verb.action(Some(key))?, command);
             let Some(view) = session.change(&change).await? else { return Ok(()) };
             let next = org.is_none().then(|| format!("qb relay register {url} --org ORG"));
             session.finish(&view, &format!("the site trusts relay {url}"), next.as_deref())?;

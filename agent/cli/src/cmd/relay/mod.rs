@@ -8,9 +8,11 @@ mod org;
 pub mod register;
 pub mod remove;
 
+use qb_model::action::Action;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values;
+use crate::cmd::fleet::scope::one_site_only;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;
@@ -78,6 +80,25 @@ impl RelayCommand {
     pub fn changes(&self) -> bool {
         !matches!(self, Self::List | Self::Org(_))
     }
+
+    /// The action of `add` or `remove`. One site has `found` the relay's key; for many, it is typed in full.
+    pub(super) fn action(&self, found: Option<PublicKey>) -> Result<Action, CliError> {
+        let untyped = |how: &str| CliError::usage(format!("For many sites, {how}."));
+        Ok(match self {
+            Self::Add { url, relay_key, .. } => {
+                let key =
+                    found.or(*relay_key).ok_or_else(|| untyped("give the relay's key with --relay-key"))?;
+                Action::RelayAdd { url: url.to_string(), key }
+            }
+            Self::Remove { relay } => {
+                let key = found.or(values::public_key(relay).ok()).ok_or_else(|| {
+                    untyped("name the relay by its whole key").remedy("qb relay list --all-sites -o json")
+                })?;
+                Action::RelayRemove { key }
+            }
+            _ => return Err(one_site_only()),
+        })
+    }
 }
 
 /// Runs the command.
@@ -86,10 +107,12 @@ impl RelayCommand {
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(ctx: &Ctx, verb: RelayCommand) -> Result<(), CliError> {
     match verb {
-        RelayCommand::Add { url, relay_key, org } => add(ctx, &url, relay_key, org.as_ref()).await,
+        RelayCommand::Add { ref url, relay_key, ref org } => {
+            add(ctx, &verb, url, relay_key, org.as_ref()).await
+        }
         RelayCommand::Register { url, org } => register(ctx, &url, &org).await,
         RelayCommand::Org(verb) => org::run(ctx, verb).await,
         RelayCommand::List => list(ctx).await,
-        RelayCommand::Remove { relay } => remove(ctx, &relay).await,
+        RelayCommand::Remove { ref relay } => remove(ctx, &verb, relay).await,
     }
 }

@@ -8,14 +8,17 @@ pub mod show;
 use std::path::PathBuf;
 
 use qb_model::Name;
-use qb_model::action::{Action, SsoKey, SsoProvider};
+use qb_model::action::{Action, SsoProvider};
 use qb_model::trust::{Sso, TrustState};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
+use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::{Source, Work};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::proof::verified::Snapshot;
 use crate::sso::provider::Provider;
 use crate::text::{clean, typed_command};
 
@@ -111,6 +114,55 @@ impl SsoCommand {
     pub fn changes(&self) -> bool {
         !matches!(self, Self::Show)
     }
+
+    /// What a verb asks for. The settings of many sites are not read, so without a `site` it has to name everything.
+    pub(super) async fn request(&self, ctx: &Ctx, site: Option<&Snapshot>) -> Result<Work, CliError> {
+        match self {
+            Self::Set(args) => Ok(Work::SingleSignOn(Box::new(set::request(&ctx.out, args, site).await?))),
+            _ => self.action(site).await.map(Work::from),
+        }
+    }
+
+    async fn action(&self, site: Option<&Snapshot>) -> Result<Action, CliError> {
+        let provider = |issuer: &Option<String>| match (site, issuer) {
+            (Some(site), _) => present(&site.trust, issuer.as_deref()).map(|sso| sso.provider.clone()),
+            (None, Some(issuer)) => Ok(settings::defaults(issuer, false)),
+            (None, None) => {
+                Err(CliError::usage("For many sites, name the provider.").remedy("add --issuer URL"))
+            }
+        };
+        Ok(match self {
+            Self::Keys { keys, issuer } => {
+                let it = provider(issuer)?;
+                let keys = match keys {
+                    Some(file) => set::read_keys(file)?,
+                    None => {
+                        Provider::discover(&it.issuer, it.clients().next(), &it.ca_certificates)
+                            .await?
+                            .keys()
+                            .await?
+                    }
+                };
+                Action::SsoKeys { issuer: it.issuer, keys }
+            }
+            Self::Remove { issuer } => Action::SsoRemove { issuer: provider(issuer)?.issuer },
+            // One site also finds people and their keys in its audit log.
+            Self::Revoke(args) => {
+                let person = args.name().filter(|_| !args.compromised).ok_or_else(|| {
+                    CliError::usage(
+                        "For many sites, give a name that begins with sso-, and leave out --compromised.",
+                    )
+                    .remedy("qb audit list shows the names; for --compromised, give --site NAME")
+                })?;
+                Action::SsoRevoke { person, compromised: Vec::new() }
+            }
+            _ => {
+                return Err(
+                    one_site_only().remedy("for many sites, give all settings and groups to: qb sso set")
+                );
+            }
+        })
+    }
 }
 
 /// Runs the command.
@@ -125,34 +177,32 @@ pub async fn run(ctx: &Ctx, verb: SsoCommand) -> Result<(), CliError> {
             session.warn_if_stale().await?;
             show::print(&session, &site)
         }
-        SsoCommand::Set(args) => set::run(&mut session, &args).await,
+        SsoCommand::Set(_) => {
+            verb.request(ctx, Some(&site)).await?.carry_out(&mut session, &Source::default()).await
+        }
         SsoCommand::Revoke(args) => revoke::run(&mut session, &args).await,
         SsoCommand::Group(verb) => {
             let provider = with_group(present(&site.trust, None)?.provider.clone(), verb)?;
-            replace(&mut session, provider, Vec::new()).await
+            replace(&mut session, Action::SsoSet { provider, keys: Vec::new() }).await
         }
-        SsoCommand::Keys { keys, issuer } => {
-            let Sso { provider, keys: old, .. } = present(&site.trust, issuer.as_deref())?;
-            let client = provider.clients().next();
-            let keys =
-                current_keys(&provider.issuer, client, &provider.ca_certificates, keys.as_ref()).await?;
-            if keys == *old {
+        SsoCommand::Keys { .. } => {
+            let action = verb.action(Some(&site)).await?;
+            let Sso { provider, keys: old, .. } = present(&site.trust, None)?;
+            if matches!(&action, Action::SsoKeys { keys, .. } if keys == old) {
                 ctx.out.hint("The site has these keys already. Nothing was signed.");
                 return Ok(());
             }
             if !provider.machines.is_empty() {
                 ctx.out.hint("The site's machines replace these keys if they fetch other ones. To end that: qb sso set --pin");
             }
-            let action = Action::SsoKeys { issuer: provider.issuer.clone(), keys };
             session
                 .set(&Change::new(action, typed_command()), "the provider's keys are replaced")
                 .await
                 .map(drop)
         }
-        SsoCommand::Remove { issuer } => {
-            let issuer = present(&site.trust, issuer.as_deref())?.provider.issuer.clone();
+        SsoCommand::Remove { .. } => {
             let confirm = Confirm::Type(session.site.name.to_string());
-            let change = Change { confirm, ..Change::new(Action::SsoRemove { issuer }, "qb sso remove") };
+            let change = Change { confirm, ..Change::new(verb.action(Some(&site)).await?, "qb sso remove") };
             session.set(&change, "single sign-on is off").await.map(drop)
         }
     }
@@ -168,19 +218,6 @@ fn present<'a>(trust: &'a TrustState, issuer: Option<&str>) -> Result<&'a Sso, C
             Err(CliError::usage(format!("The site does not trust {}.", clean(other))).remedy("qb sso show"))
         }
         None => Ok(sso),
-    }
-}
-
-/// The keys in a file, or else those that the provider publishes.
-pub(super) async fn current_keys(
-    issuer: &str,
-    client: Option<&str>,
-    authorities: &[String],
-    file: Option<&PathBuf>,
-) -> Result<Vec<SsoKey>, CliError> {
-    match file {
-        Some(file) => set::read_keys(file),
-        None => Provider::discover(issuer, client, authorities).await?.keys().await,
     }
 }
 
@@ -203,19 +240,16 @@ pub fn with_group(mut provider: SsoProvider, verb: GroupCommand) -> Result<SsoPr
 }
 
 /// Signs new settings, unless the site has them. Empty `keys` keep the present ones.
-async fn replace(
-    session: &mut Session<'_>,
-    provider: SsoProvider,
-    keys: Vec<SsoKey>,
-) -> Result<(), CliError> {
-    let site = session.verified().await?;
-    if site.trust.sso().is_some_and(|old| old.provider == provider && (keys.is_empty() || keys == old.keys)) {
+async fn replace(session: &mut Session<'_>, action: Action) -> Result<(), CliError> {
+    if let Action::SsoSet { provider, keys } = &action
+        && let Some(old) = session.verified().await?.trust.sso()
+        && old.provider == *provider
+        && (keys.is_empty() || *keys == old.keys)
+    {
         session.ctx.out.hint("The site has these settings already. Nothing was signed.");
         return Ok(());
     }
-    if let Some(view) =
-        session.change(&Change::new(Action::SsoSet { provider, keys }, typed_command())).await?
-    {
+    if let Some(view) = session.change(&Change::new(action, typed_command())).await? {
         session.finish(&view, "single sign-on is set", Some("qb sso show"))?;
     }
     Ok(())

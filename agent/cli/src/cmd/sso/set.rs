@@ -5,7 +5,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use qb_model::action::{SsoKey, SsoProvider};
+use qb_model::action::{Action, SsoKey, SsoProvider};
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::{HostName, NodeId};
 use rustls::pki_types::CertificateDer;
@@ -25,21 +25,59 @@ const FILE_BYTES: u64 = 1 << 20;
 /// Most machines that are chosen by default.
 const MACHINES: usize = 5;
 
-pub(super) async fn run(session: &mut Session<'_>, args: &SetArgs) -> Result<(), CliError> {
-    let (site, out) = (session.verified().await?, &session.ctx.out);
-    let old = site.trust.sso().map(|sso| &sso.provider);
+/// The settings and the keys to pin.
+pub(in crate::cmd) struct Settings {
+    provider: SsoProvider,
+    keys: Vec<SsoKey>,
+    /// Whether the machines that fetch the keys are still to be chosen.
+    lacks_machines: bool,
+}
+
+impl Settings {
+    /// Their action for a site with these voters; none if it needs machines and there are none.
+    pub(in crate::cmd) fn action(&self, voters: impl Iterator<Item = NodeId>) -> Option<Action> {
+        let mut provider = self.provider.clone();
+        if self.lacks_machines {
+            provider.machines = BTreeSet::from_iter(voters).into_iter().take(MACHINES).collect();
+            provider.machines.first()?;
+        }
+        Some(Action::SsoSet { provider, keys: self.keys.clone() })
+    }
+}
+
+/// The settings that the flags make of those of one `site`. For many sites, the flags replace them all.
+pub(super) async fn request(
+    out: &Out,
+    args: &SetArgs,
+    site: Option<&Snapshot>,
+) -> Result<Settings, CliError> {
+    let old = site.and_then(|site| site.trust.sso()).map(|sso| &sso.provider);
     let old = old.filter(|old| args.issuer.as_ref().is_none_or(|issuer| *issuer == old.issuer));
+    let lacks_machines = match args.machines.as_slice() {
+        [] => old.is_none() && !args.pin && args.keys.is_none(),
+        [only] => only.as_str() == "auto",
+        _ => false,
+    };
+    let names_machines = !lacks_machines && !args.machines.is_empty();
+    if site.is_none() && (args.issuer.is_none() || args.groups.is_empty() || names_machines) {
+        return Err(CliError::usage("For many sites, this replaces all settings, and cannot name nodes.")
+            .remedy("give --issuer, the clients and every --group"));
+    }
     let (mut provider, keys) = prepare(old, args).await?;
-    if wants_default_machines(args, old.is_none()) {
-        provider.machines = default_machines(eligible(&site));
-    } else if !args.machines.is_empty() || !keys.is_empty() {
-        provider.machines = named_machines(&site, args)?;
+    if let Some(site) = site.filter(|_| names_machines || !keys.is_empty() && !lacks_machines) {
+        provider.machines = named_machines(site, args)?;
     }
-    warn(out, &provider);
-    for line in shared_clients(&site, &provider) {
-        out.print_err(&line);
-    }
-    super::replace(session, provider, keys).await
+    settings::warnings(&provider).into_iter().for_each(|text| out.hint(&format!("Warning: {text}")));
+    Ok(Settings { provider, keys, lacks_machines })
+}
+
+pub(in crate::cmd) async fn run(session: &mut Session<'_>, settings: Settings) -> Result<(), CliError> {
+    let site = session.verified().await?;
+    shared_clients(&site, &settings.provider).iter().for_each(|line| session.ctx.out.print_err(line));
+    let action = settings.action(eligible(&site)).ok_or_else(|| {
+        CliError::refused("The site has no machine that may fetch the provider's keys.").remedy("add --pin")
+    })?;
+    super::replace(session, action).await
 }
 
 /// The settings without a change of machines, and the keys to pin. The provider is contacted only if the flags change how it
@@ -47,10 +85,7 @@ pub(super) async fn run(session: &mut Session<'_>, args: &SetArgs) -> Result<(),
 ///
 /// # Errors
 /// A flag is missing, a file cannot be used, or the provider cannot be reached.
-pub(in crate::cmd) async fn prepare(
-    old: Option<&SsoProvider>,
-    args: &SetArgs,
-) -> Result<(SsoProvider, Vec<SsoKey>), CliError> {
+async fn prepare(old: Option<&SsoProvider>, args: &SetArgs) -> Result<(SsoProvider, Vec<SsoKey>), CliError> {
     let issuer = args.issuer.as_ref().or(old.map(|old| &old.issuer)).ok_or_else(|| {
         CliError::usage("Name the provider: there are no settings to change.")
             .remedy("qb sso set --issuer URL --cli-client ID --portal-client ID --group ops:operator")
@@ -91,25 +126,6 @@ async fn check(wanted: &SsoProvider, authorities: &[String]) -> Result<(Provider
         }
     }
     Ok((provider, keys))
-}
-
-/// Prints what probably does not work.
-pub(in crate::cmd) fn warn(out: &Out, provider: &SsoProvider) {
-    settings::warnings(provider).into_iter().for_each(|text| out.hint(&format!("Warning: {text}")));
-}
-
-/// Whether the machines are chosen automatically.
-pub(in crate::cmd) fn wants_default_machines(args: &SetArgs, is_new: bool) -> bool {
-    match args.machines.as_slice() {
-        [] => is_new && !args.pin && args.keys.is_none(),
-        [only] => only.as_str() == "auto",
-        _ => false,
-    }
-}
-
-/// The first five of some machines, sorted.
-pub fn default_machines(candidates: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
-    BTreeSet::from_iter(candidates).into_iter().take(MACHINES).collect()
 }
 
 /// The voters, or all members if the door has no checkpoint. A majority of the chosen can make anybody an operator, so none

@@ -143,8 +143,8 @@ async fn consent_to_firewall(inner: &Ctx, args: &UpArgs) -> Result<(), CliError>
         return Ok(());
     }
     let options = vec![format!("{}=on", qb_model::settings::OPEN_FIREWALL)];
-    set(&mut inner.session().await?, &SetArgs { cluster: args.cluster.clone(), options, rotate_key: false })
-        .await
+    let request = SetArgs { cluster: args.cluster.clone(), options, rotate_key: false }.request()?;
+    set(&mut inner.session().await?, &args.cluster, &request).await
 }
 
 /// Creates a recovery key, and prints it as words for paper.

@@ -8,16 +8,18 @@ use qb_model::fields::{Changes, Values};
 use qb_model::fleet::report::manifest_digest;
 use qb_model::settings::Settings;
 use qb_model::{Name, Version};
-use qb_orders::request::{CreateCluster, SetAddon, UpgradeCluster};
+use qb_orders::request::{Attach, CreateCluster, SetAddon, UpgradeCluster};
 use qb_orders::site::{Addon, Cluster, changed};
 use qb_orders::{ReleaseVersion, Request, addon, minor};
 
-use super::{Comparison, differing};
+use super::{Change, Comparison, differing};
 use crate::args::values;
 use crate::cmd::apply::file::{AddonSpec, ClusterSpec, SiteFile};
 use crate::cmd::apply::settings::parse_flags;
 use crate::cmd::cluster::create::CreateArgs;
+use crate::cmd::work::Work;
 use crate::error::CliError;
+use crate::text::clean;
 
 /// What is chosen once for a cluster's life: each field with its value, if the description names it.
 fn fixed(spec: &ClusterSpec, driver: &Name, settings: &Settings) -> Changes {
@@ -52,7 +54,22 @@ fn creation(
     let flags = Vec::from_iter(flags.map(|(flag, value)| (flag, value.trim().to_lowercase())));
     let flags = flags.iter().map(|(flag, value)| (*flag, value));
     let args: CreateArgs = parse_flags(&format!("cluster {name}"), flags, &[name.as_str()])?;
-    Ok((driver.trim().to_lowercase().parse()?, args.request(None)?))
+    Ok((driver.trim().to_lowercase().parse()?, args.request()?))
+}
+
+/// Reads the codes that a change ignores as `--ignore` does.
+fn read_ignored(change: &mut Change) -> Result<(), CliError> {
+    if let Work::Request(request) = &mut change.work
+        && let Request::Attach(Attach { ignore, .. }) | Request::UpgradeCluster(UpgradeCluster { ignore, .. }) =
+            &mut **request
+    {
+        let read = |code| {
+            values::finding_code(code)
+                .map_err(|why| CliError::failed(clean(&format!("Cannot ignore {code}: {why}."))))
+        };
+        *ignore = ignore.iter().flat_map(|list| list.split(',')).map(read).collect::<Result<_, _>>()?;
+    }
+    Ok(())
 }
 
 impl Comparison<'_> {
@@ -68,6 +85,7 @@ impl Comparison<'_> {
         let (name, spec) =
             (key.parse::<Name>().map_err(|error| at(&[], error.into()))?, &wanted.clusters[key]);
         let (now, mut new) = (self.site.clusters.get(&name), self.newcomers(&name, spec, members));
+        let start = self.changes.len();
         let is_adopted = spec.adopted.is_some() || now.is_some_and(|now| now.is_adopted);
         if is_adopted {
             self.adopt(&name, spec, std::mem::take(&mut new)).map_err(|error| at(&[], error))?;
@@ -120,7 +138,7 @@ impl Comparison<'_> {
         }
         self.changes.extend(later);
         self.attach(&name, spec, new);
-        Ok(())
+        self.changes[start..].iter_mut().try_for_each(read_ignored).map_err(|error| at(&["ignore"], error))
     }
 
     /// Creates the cluster, or checks what cannot change. Returns the version to upgrade to.

@@ -1,14 +1,15 @@
 //! Compares the labels of machines, and their places in clusters.
 
 use qb_model::Name;
-use qb_model::action::NodeRole;
+use qb_model::action::{Action, NodeRole};
 use qb_orders::request::Attach;
 use qb_orders::site::{Node, changed};
 use qb_orders::{Request, Site};
 use qb_portal::view::AdoptionState;
 
-use super::{Change, Comparison, Work, differing};
+use super::{Change, Comparison, differing};
 use crate::cmd::apply::file::{ClusterSpec, SiteFile};
+use crate::cmd::work::Work;
 use crate::error::CliError;
 use crate::text::clean;
 
@@ -130,7 +131,7 @@ impl Comparison<'_> {
         }
         let is_watched = !new.is_empty() || self.watched.contains(cluster.as_str());
         let manage = (is_watched && spec.adopted == Some(AdoptionState::Managed))
-            .then(|| Work::Manage(cluster.clone()));
+            .then(|| Action::ClusterManage { cluster: cluster.clone(), nodes: None }.into());
         let all = (!new.is_empty()).then(|| Work::Adopt(cluster.clone(), new)).into_iter().chain(manage);
         let change = |work| Change {
             work,

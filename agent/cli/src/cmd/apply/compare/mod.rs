@@ -16,21 +16,11 @@ use qb_orders::{Request, Site, Software};
 pub(super) use self::resolve::resolve;
 use super::file::SiteFile;
 use super::settings;
+use crate::cmd::work::Work;
 use crate::error::CliError;
 use crate::text::clean;
 
-/// What removes a difference.
-#[derive(Debug)]
-pub(super) enum Work {
-    Request(Box<Request>),
-    /// Adopts these machines into a cluster of plain kubeadm.
-    Adopt(Name, Vec<String>),
-    /// Has qb manage an adopted cluster.
-    Manage(Name),
-}
-
 /// A difference that can be removed.
-#[derive(Debug)]
 pub(super) struct Change {
     pub work: Work,
     /// The cluster in the description that it comes from.
@@ -119,7 +109,7 @@ impl Comparison<'_> {
             Request::Do(Action::ClusterGroupSet(group)) => Some(group.cluster.clone()),
             other => other.cluster().cloned(),
         };
-        self.changes.push(Change { work: Work::Request(Box::new(request)), cluster, fields, lines });
+        self.changes.push(Change { work: request.into(), cluster, fields, lines });
     }
 
     fn conflict(&mut self, cluster: &Name, text: String, remedy: impl Into<String>) {

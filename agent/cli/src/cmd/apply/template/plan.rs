@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use qb_model::action::{Action, Channel, Label};
+use qb_model::action::{Action, Label};
 use qb_model::basics::driver::capabilities;
 use qb_model::fields::{Changes, ObjectId, Values};
 use qb_model::fleet::bootstrap::Keys;
@@ -14,14 +14,15 @@ use qb_model::{Digest, HostName, Name, PublicKey, SiteId, Version};
 use qb_orders::site::Addon;
 use qb_orders::{Bundle, Catalogue, ErrorKind, Order};
 use serde_json::json;
-use zeroize::Zeroizing;
 
 use super::settings::Secrets;
 use crate::args::values;
-use crate::cmd::apply::compare::{Change, Work, compare, differing, resolve};
+use crate::cmd::apply::compare::{Change, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::fleet::plan_error;
 use crate::cmd::cluster::addon::signable_lines;
+use crate::cmd::secret::WithSecret;
+use crate::cmd::work::Work;
 use crate::error::{CliError, Exit};
 
 /// What the plans of all sites choose from.
@@ -36,7 +37,7 @@ pub(super) struct Software {
 }
 
 /// Channels with their secrets, by name and fields.
-type CheckedChannels = BTreeMap<(String, Values), (Channel, Zeroizing<String>)>;
+type CheckedChannels = BTreeMap<(String, Values), WithSecret>;
 
 /// What is known of one site.
 pub(super) struct Site<'a> {
@@ -277,7 +278,7 @@ impl Planner<'_> {
                     Step::UpdateAddon { cluster, addon, .. } if !is_installed(cluster, addon) => {
                         Step::Do(action.clone())
                     }
-                    _ => self.sealed(step, secrets)?,
+                    _ => self.sealed(step, secrets, known)?,
                 };
                 after.assume(&action);
                 self.accept_publisher_of(&step);

@@ -1,23 +1,23 @@
 //! Plans the settings of a template that need a secret or another file: registries, backup targets and alert channels.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
 use qb_model::NodeId;
-use qb_model::action::{Action, Holder};
+use qb_model::action::Action;
 use qb_model::fields::{ObjectId, Values};
 use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::Step;
-use qb_orders::Request;
-use zeroize::Zeroizing;
+use qb_orders::{Request, Site};
 
 use super::plan::Planner;
-use crate::cmd::alert::channel;
-use crate::cmd::apply::compare::{Change, Comparison, Work, key};
+use crate::cmd::alert::channel::ChannelArgs;
+use crate::cmd::apply::compare::{Change, Comparison, key};
 use crate::cmd::apply::registries;
 use crate::cmd::apply::settings::parse_flags;
-use crate::cmd::backup::target;
+use crate::cmd::backup::target::TargetArgs;
 use crate::cmd::fleet::sign::is_fresh;
+use crate::cmd::secret::WithSecret;
 use crate::error::CliError;
 
 fn flags(fields: &Values) -> impl Iterator<Item = (&str, &String)> {
@@ -45,8 +45,7 @@ fn named<A: clap::Args + clap::FromArgMatches>(
 
 /// Whether the site's targets keep fewer backups after a change. Without a schedule, they keep every backup.
 fn deletes_backups(change: &Change, report: &SiteReport) -> bool {
-    let Work::Request(request) = &change.work else { return false };
-    let Request::Do(action) = &**request else { return false };
+    let Some(Request::Do(action)) = change.work.request() else { return false };
     let count = |value: Option<&String>| value?.parse::<u16>().ok();
     let keeps_fewer = |old: &Values| {
         let mut counts = change.fields.iter().filter(|(field, _)| *field != "every_minutes");
@@ -58,7 +57,7 @@ fn deletes_backups(change: &Change, report: &SiteReport) -> bool {
 }
 
 /// Secrets by the key of their setting.
-pub(super) type Secrets = BTreeMap<String, Zeroizing<String>>;
+pub(super) type Secrets = BTreeMap<String, WithSecret>;
 
 impl Planner<'_> {
     /// Compares registries, targets and channels, too. Returns the secrets of these.
@@ -70,26 +69,23 @@ impl Planner<'_> {
         let mut sealed = Vec::new();
         for (name, fields) in &backups.targets {
             let target =
-                named("backup target", name, "address", fields).and_then(|args| target::describe(&args));
-            let (target, secret) =
-                target.map_err(|e| wanted.origins.locate(&["backups", "targets", name], e))?;
-            sealed.push((Action::BackupTargetSet(target), secret));
+                named::<TargetArgs>("backup target", name, "address", fields).and_then(|it| it.request());
+            sealed.push(target.map_err(|e| wanted.origins.locate(&["backups", "targets", name], e))?);
         }
         for (name, fields) in &alerts.channels {
-            let (channel, secret) =
-                match self.software.channels.borrow_mut().entry((name.clone(), fields.clone())) {
-                    Entry::Occupied(known) => known.get().clone(),
-                    Entry::Vacant(new) => {
-                        let channel = named("channel", name, "kind", fields).and_then(channel::describe);
-                        let locate = |e| wanted.origins.locate(&["alerts", "channels", name], e);
-                        new.insert(channel.map_err(locate)?).clone()
-                    }
-                };
-            sealed.push((Action::AlertChannelSet(channel), secret));
+            sealed.push(match self.software.channels.borrow_mut().entry((name.clone(), fields.clone())) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => {
+                    let channel =
+                        named::<ChannelArgs>("channel", name, "kind", fields).and_then(|it| it.request());
+                    new.insert(channel.map_err(|e| wanted.origins.locate(&["alerts", "channels", name], e))?)
+                        .clone()
+                }
+            });
         }
-        for (action, secret) in sealed {
-            let (subject, before) = (key(&action), comparison.changes.len());
-            comparison.setting(action);
+        for secret in sealed {
+            let (subject, before) = (key(&secret.action), comparison.changes.len());
+            comparison.setting(secret.action.clone());
             // An old report could name a voter that was revoked since.
             if comparison.changes.len() > before && report.is_some_and(|report| !is_fresh(report)) {
                 comparison.changes.pop();
@@ -111,32 +107,15 @@ impl Planner<'_> {
         Ok(secrets)
     }
 
-    /// The step with its secret, if it has one.
-    pub(super) fn sealed(&self, step: Step, secrets: &Secrets) -> Result<Step, CliError> {
-        let Step::Do(mut action) = step else { return Ok(step) };
-        match (secrets.get(&key(&action)), &mut action) {
-            (Some(secret), Action::BackupTargetSet(target)) => {
-                target.writers = self.seal(&target.url, secret)?;
-            }
-            (Some(secret), Action::AlertChannelSet(channel)) => {
-                channel.senders = self.seal(&channel.url, secret)?;
-            }
-            _ => return Ok(Step::Do(action)),
-        }
-        Ok(if self.site.report.is_none() { Step::Reseal(action) } else { Step::Do(action) })
-    }
-
-    /// Seals a secret to the site's voters, or to its bootstrap key while it has none.
-    fn seal(&self, url: &str, secret: &str) -> Result<Vec<Holder>, CliError> {
-        let holders = match self.site.report {
-            Some(report) => {
-                BTreeSet::from_iter(report.nodes.iter().filter(|node| node.voter).map(|node| node.id))
-            }
-            None => BTreeSet::from_iter(self.site.keys.map(|keys| NodeId(keys.founder.0))),
-        };
-        let sealed = holders.into_iter().map(|node| qb_backup::seal_secret(self.site.id, url, node, secret));
-        sealed
-            .collect::<Result<_, _>>()
-            .map_err(|e| CliError::failed(format!("Cannot seal the secret: {e}.")))
+    /// The step with its secret, if it has one: sealed to the site's voters, or to its bootstrap key while it has none.
+    pub(super) fn sealed(&self, step: Step, secrets: &Secrets, site: &Site) -> Result<Step, CliError> {
+        let Step::Do(action) = &step else { return Ok(step) };
+        let Some(secret) = secrets.get(&key(action)) else { return Ok(step) };
+        Ok(if self.site.report.is_some() {
+            Step::Do(secret.sealed_to(self.site.id, site.holders(&[])?)?)
+        } else {
+            let founder = Vec::from_iter(self.site.keys.map(|keys| NodeId(keys.founder.0)));
+            Step::Reseal(secret.sealed_to(self.site.id, founder)?)
+        })
     }
 }

@@ -27,7 +27,7 @@ use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};
 use crate::out::paint::{Paint, Tone};
 use crate::out::table::{Cell, Column, Table};
-use crate::text::{Clock, clean};
+use crate::text::{Clock, clean, typed_command};
 
 use set::AddonSetArgs;
 
@@ -148,57 +148,14 @@ pub(in crate::cmd) fn signable_lines(text: &str, source: &str) -> Result<Vec<Str
     manifest_lines(&(lines.join("\n") + "\n"), source)
 }
 
-/// `qb cluster addon`.
-///
-/// # Errors
-/// The site cannot be reached or refuses, or an argument is wrong.
-pub async fn run(session: &mut Session<'_>, verb: &AddonCommand) -> Result<(), CliError> {
-    match verb {
-        AddonCommand::Set(args) if args.is_of_catalogue() => set::run(session, args).await,
-        AddonCommand::Set(args) => Box::pin(application::run(session, args)).await,
-        AddonCommand::Upgrade { cluster, addons, mirror } => {
-            upgrade::run(session, cluster, addons, mirror).await
-        }
-        AddonCommand::Catalogue { addon, catalogue } => {
-            catalogue::run(session.ctx, addon.as_ref(), catalogue.as_deref())
-        }
-        AddonCommand::List { cluster } => list(session, cluster).await,
-        AddonCommand::Remove { cluster, addon, delete } => remove(session, cluster, addon, delete).await,
-    }
-}
-
-/// Gives an add-on the lines that [`manifest_lines`] has checked.
-pub(in crate::cmd) async fn set_manifest(
+/// Signs the removal of an add-on. One that deletes data is confirmed by name.
+pub(in crate::cmd) async fn remove(
     session: &mut Session<'_>,
-    args: &AddonSetArgs,
-    manifest: Vec<String>,
+    (cluster, addon): (&Name, &Name),
+    action: Action,
 ) -> Result<(), CliError> {
-    let (cluster, addon) = (&args.cluster, &args.addon);
-    let command = format!(
-        "qb cluster addon set {cluster} {addon} -f {}",
-        args.files.first().cloned().unwrap_or_default().display()
-    );
-    let action = Action::ClusterAddonSet { cluster: cluster.clone(), addon: addon.clone(), manifest };
-    if let Some(view) = session.change(&Change::new(action, command)).await? {
-        let next = format!("qb cluster addon list {cluster}");
-        session.finish(&view, &format!("add-on {addon} of {cluster} is set"), Some(&next))?;
-    }
-    Ok(())
-}
-
-async fn remove(
-    session: &mut Session<'_>,
-    cluster: &Name,
-    addon: &Name,
-    delete: &[String],
-) -> Result<(), CliError> {
-    let action = Action::ClusterAddonRemove { cluster: cluster.clone(), addon: addon.clone() };
-    let mut change = Change::new(
-        action.with_deletion(delete.to_vec()),
-        format!("qb cluster addon remove {cluster} {addon}"),
-    );
-    if !delete.is_empty() {
-        change.command = format!("{} --delete {}", change.command, delete.join(","));
+    let mut change = Change::new(action, typed_command());
+    if !change.action.named_objects().is_empty() {
         change.confirm = Confirm::Type(addon.to_string());
     }
     let site = session.verified().await?;
@@ -257,7 +214,7 @@ pub fn table(addons: &[AddonView], clock: &Clock, paint: &Paint) -> Table {
     table
 }
 
-async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
+pub(super) async fn list(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
     let (ctx, known) = (session.ctx, sets(None)?);
     print_or_watch(session, true, async |session| {
         let cluster = session.api.cluster(name).await?;

@@ -3,9 +3,10 @@
 use qb_drivers::addon_sets::Choice;
 use qb_drivers::addons::manifest::{Problem, signable};
 use qb_drivers::addons::secrets::{self, Split};
-use qb_model::action::{AddonSecrets, ClusterSecret, SecretScope};
+use qb_model::action::{Action, AddonSecrets, ClusterSecret, SecretScope};
 use qb_model::limits::{ADDON_BYTES, ADDON_LINES};
 use qb_model::{Digest, Name};
+use qb_orders::Site;
 use serde_json::Value;
 
 use super::manifest_lines;
@@ -129,6 +130,36 @@ impl OwnManifest {
         })
     }
 
+    /// Its lines for a site, with the Secrets that are sealed already.
+    fn lines_for(&self, is_member: impl Fn(&qb_model::NodeId) -> bool) -> Result<Vec<String>, CliError> {
+        if self
+            .sealed
+            .as_ref()
+            .is_some_and(|it| !it.sealed.holders.iter().any(|holder| is_member(&holder.node)))
+        {
+            return Err(CliError::refused(format!(
+                "The Secrets in {} were sealed for another site.",
+                self.source
+            ))
+            .remedy("replace the document of kind SealedSecrets with the Secrets that it names"));
+        }
+        Ok(self.with(self.sealed.as_ref()))
+    }
+
+    /// Its action at a site. None if it has Secrets to seal, or sealed ones while the site's machines are not known.
+    pub(in crate::cmd) fn action(
+        &self,
+        (cluster, addon): (&Name, &Name),
+        site: &Site,
+    ) -> Result<Option<Action>, CliError> {
+        self.check_fits()?;
+        if self.has_secrets() || self.sealed.is_some() && site.nodes.is_empty() {
+            return Ok(None);
+        }
+        let manifest = self.lines_for(|key| site.nodes.iter().any(|node| node.id == *key))?;
+        Ok(Some(Action::ClusterAddonSet { cluster: cluster.clone(), addon: addon.clone(), manifest }))
+    }
+
     /// The lines that are signed.
     ///
     /// # Errors
@@ -139,19 +170,12 @@ impl OwnManifest {
         (cluster, addon): (&Name, &Name),
     ) -> Result<Vec<String>, CliError> {
         self.check_fits()?;
-        let Some(sealed) = &self.sealed else {
-            let sealed = cluster_secret::seal_objects(session, (cluster, addon), &self.secrets).await?;
-            return Ok(self.with(sealed.as_ref().map(|sealed| &sealed.secrets)));
-        };
-        let site = session.verified().await?;
-        let hosts = site.hosts();
-        if !sealed.sealed.holders.iter().any(|holder| hosts.contains_key(&holder.node)) {
-            return Err(CliError::refused(format!(
-                "The Secrets in {} were sealed for another site.",
-                self.source
-            ))
-            .remedy("replace the document of kind SealedSecrets with the Secrets that it names"));
+        match cluster_secret::seal_objects(session, (cluster, addon), &self.secrets).await? {
+            Some(sealed) => Ok(self.with(Some(&sealed.secrets))),
+            None => {
+                let hosts = session.verified().await?.hosts();
+                self.lines_for(|key| hosts.contains_key(key))
+            }
         }
-        Ok(self.with(Some(sealed)))
     }
 }

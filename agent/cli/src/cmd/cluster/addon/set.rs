@@ -6,7 +6,7 @@ use qb_drivers::addon_sets::{self, Values};
 use qb_model::fields::{Changes, ObjectId};
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::settings::Settings;
-use qb_model::{Digest, Name, Version};
+use qb_model::{Name, Version};
 use qb_orders::addon::Checked;
 use qb_orders::request::SetAddon;
 use qb_orders::{Site, Software};
@@ -119,17 +119,17 @@ impl AddonSetArgs {
         self.files.is_empty() && self.application.chart.is_none() && self.application.kustomize.is_none()
     }
 
-    /// The request for an add-on of the catalogue, with the digest that `--bundle` stands for.
+    /// The request for an add-on of the catalogue, without its bundle.
     ///
     /// # Errors
     /// The version or an option is malformed.
-    pub(in crate::cmd) fn request(&self, bundle: Option<Digest>) -> Result<SetAddon, CliError> {
+    pub(in crate::cmd) fn request(&self) -> Result<SetAddon, CliError> {
         let invalid = |e| CliError::usage(format!("--version is not valid: {e}."));
         let version = self.version.as_deref().map(values::version).transpose().map_err(invalid)?;
         let options =
             planning::assignments(&self.values, &format!("qb cluster addon catalogue {}", self.addon))?;
         let plain = SetAddon::new(&self.cluster, &self.addon, version);
-        Ok(SetAddon { bundle, options, any_kubernetes: self.any_kubernetes, ..plain })
+        Ok(SetAddon { options, any_kubernetes: self.any_kubernetes, ..plain })
     }
 }
 
@@ -178,16 +178,8 @@ pub(in crate::cmd) async fn prepare(
     Ok(Prepared { known, checked, bundle })
 }
 
-/// `qb cluster addon set` for an add-on of the catalogue.
-///
-/// # Errors
-/// See [`prepare`] and [`Prepared::sign`].
-pub(in crate::cmd) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) -> Result<(), CliError> {
-    set(session, &args.request(None)?, args.bundle.as_deref(), &args.mirror).await
-}
-
 /// Carries out a request. `id` is the value of `--bundle`.
-pub(super) async fn set(
+pub(in crate::cmd) async fn set(
     session: &mut Session<'_>,
     wanted: &SetAddon,
     id: Option<&str>,

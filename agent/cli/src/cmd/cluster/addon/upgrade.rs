@@ -40,7 +40,7 @@ pub(in crate::cmd) async fn take(
     Ok(())
 }
 
-pub(super) async fn run(
+pub(in crate::cmd) async fn run(
     session: &mut Session<'_>,
     name: &Name,
     addons: &[Name],

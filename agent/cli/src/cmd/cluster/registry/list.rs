@@ -39,7 +39,7 @@ fn trouble(node: &RegistryNodeView) -> String {
     clean(&format!("{}: {}{remedy}", node.host, node.text))
 }
 
-pub(super) async fn run(session: &mut Session<'_>, cluster: &Name) -> Result<(), CliError> {
+pub(in crate::cmd) async fn run(session: &mut Session<'_>, cluster: &Name) -> Result<(), CliError> {
     print_or_watch(session, true, async |session| {
         let view = session.api.cluster(cluster).await?.registries.unwrap_or_default();
         let mut notes = Vec::from_iter(view.nodes.iter().filter(|node| !node.applied).map(trouble));

@@ -6,16 +6,13 @@
 //! | `sign.rs` | signs what differs, and waits for the nodes |
 //! | `list.rs` | the registries, and what the nodes report |
 
-mod list;
+pub(super) mod list;
 pub(in crate::cmd) mod sign;
 pub(in crate::cmd) mod wanted;
 
 use std::path::PathBuf;
 
 use qb_model::Name;
-
-use crate::context::session::Session;
-use crate::error::CliError;
 
 /// The verbs of `qb cluster registry`.
 #[derive(Debug, clap::Subcommand)]
@@ -123,15 +120,4 @@ pub struct RegistryRemoveArgs {
     /// Only its mirrors and what verifies its certificate
     #[arg(long)]
     pub settings: bool,
-}
-
-pub(in crate::cmd) async fn run(session: &mut Session<'_>, verb: &RegistryCommand) -> Result<(), CliError> {
-    if let RegistryCommand::List { cluster } = verb {
-        return list::run(session, cluster).await;
-    }
-    let parts = wanted::of_command(session.ctx, verb)?;
-    if let RegistryCommand::Remove(args) = verb {
-        sign::check_exists(session, args, &parts).await?;
-    }
-    sign::all(session, &parts).await
 }

@@ -66,15 +66,14 @@ pub(in crate::cmd) async fn differs(session: &Session<'_>, part: &Part) -> Resul
     })
 }
 
-async fn action(session: &Session<'_>, part: &Part) -> Result<Action, CliError> {
-    let Part::Login(cluster, host, login) = part else { return Ok(like(part)) };
-    let scope = RegistryLogin::scope(cluster, host);
-    let secret = Some(cluster_secret::seal(session, &scope, &wanted::data(login)?, None).await?);
-    Ok(Action::ClusterRegistryLogin(RegistryLogin { cluster: cluster.clone(), host: host.clone(), secret }))
+async fn action(session: &Session<'_>, part: &Part) -> Result<Option<Action>, CliError> {
+    let Part::Login(cluster, host, _) = part else { return Ok(Some(like(part))) };
+    let site = cluster_secret::site_for(session, &RegistryLogin::scope(cluster, host)).await?;
+    part.action(session.ctx, session.site.config.id, &site)
 }
 
 /// Refuses to remove what is not there: the host is probably misspelled, and its login would stay.
-pub(super) async fn check_exists(
+pub(in crate::cmd) async fn check_exists(
     session: &Session<'_>,
     args: &RegistryRemoveArgs,
     parts: &[Part],
@@ -105,7 +104,7 @@ pub(in crate::cmd) async fn all(session: &mut Session<'_>, parts: &[Part]) -> Re
     let mut actions = Vec::new();
     for part in parts {
         if differs(session, part).await? {
-            actions.push(action(session, part).await?);
+            actions.extend(action(session, part).await?);
         }
     }
     if actions.len() > 1 && (session.ctx.globals.expect.is_some() || session.ctx.globals.propose) {

@@ -6,12 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use qb_drivers::registries::import::{self, Entry};
 use qb_drivers::registries::{LOGIN_BYTES, Login, lacks_api_root, read_host, read_mirror};
-use qb_model::Name;
 use qb_model::action::{Action, EVERY_REGISTRY, MAX_MIRRORS, MAX_REGISTRY_TRUST, Registry, RegistryLogin};
+use qb_model::{Name, SiteId};
+use qb_orders::Site;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zeroize::Zeroizing;
 
 use super::{RegistryCommand, RegistryImportArgs, RegistrySetArgs};
+use crate::cmd::cluster_secret::Encrypted;
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::local::files;
@@ -50,6 +52,26 @@ impl Part {
             .check()
             .map_err(|why| CliError::usage(format!("The login for {host} cannot be used: {why}.")))?;
         Ok(Self::Login(cluster.clone(), host.to_owned(), login))
+    }
+
+    /// Its action at a site. None for a login, if the site is not known to have a control plane to seal it to.
+    pub(in crate::cmd) fn action(
+        &self,
+        ctx: &Ctx,
+        id: SiteId,
+        site: &Site,
+    ) -> Result<Option<Action>, CliError> {
+        let (cluster, host, login) = match self {
+            Self::Plain(action) => return Ok(Some((**action).clone())),
+            Self::Login(cluster, host, login) => (cluster.clone(), host.clone(), login),
+        };
+        let nodes = site.control_plane(&cluster);
+        if nodes.is_empty() {
+            return Ok(None);
+        }
+        let encrypted = Encrypted::new(ctx, RegistryLogin::scope(&cluster, &host), &data(login)?)?;
+        let secret = Some(encrypted.sealed_to(id, &nodes, true)?);
+        Ok(Some(Action::ClusterRegistryLogin(RegistryLogin { cluster, host, secret })))
     }
 
     fn mirrors(&self) -> &[String] {
@@ -100,7 +122,7 @@ fn certificates(pem: &str, source: &str) -> Result<Vec<String>, CliError> {
     }
 }
 
-/// Whether a value is the text of certificates, which `qb apply` passes in place of a path.
+/// Whether a value is the text of certificates, which a file of `qb apply` may have in place of a path.
 pub(in crate::cmd) fn is_pem(value: &str) -> bool {
     value.contains(BEGIN)
 }

@@ -1,75 +1,59 @@
-//! Changing commands with `--sites` or `--all-sites`: each becomes one order in the fleet's log.
+//! Changing commands with `--sites` or `--all-sites`: the [`Work`] of each becomes one order in the fleet's log.
 
 mod planned;
-mod registries;
 mod relays;
 mod software;
-mod sso;
-mod typed;
+#[cfg(test)]
+mod tests;
 mod upgrade_notes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use qb_model::SiteId;
-use qb_model::action::Action;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
-use qb_model::standing::Target;
+use qb_model::{Digest, Name, SiteId};
+use qb_orders::Site;
 
+use super::addon_secrets::recent;
 use super::destructive::destroyed;
-use super::sign::{is_fresh, member_report, site_list};
+use super::sign::site_list;
 use crate::change::confirm::Confirm;
 use crate::cmd::Command;
 use crate::cmd::admin::AdminCommand;
 use crate::cmd::agent::AgentCommand;
-use crate::cmd::backup::BackupCommand;
-use crate::cmd::backup::target::{self, TargetArgs, TargetCommand};
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
 use crate::cmd::relay::RelayCommand;
+use crate::cmd::work::{Source, Work};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::fleet::{FleetSession, OrderDraft};
+use crate::text::clean;
 
 /// Signs the order of a command, and follows it.
 ///
 /// # Errors
 /// The command is for one site only, or see [`FleetSession::order`] and [`FleetSession::follow`].
 pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command) -> Result<(), CliError> {
-    let (mut fleet, mut parts, mut notes) = (ctx.fleet().await?, BTreeMap::new(), Vec::new());
-    let planned = Box::pin(planned::draft(&fleet, &selector, command)).await?;
-    let steps = match command {
-        _ if planned.is_some() => planned.map_or_else(Vec::new, |draft| {
-            (parts, notes) = (draft.parts, draft.notes);
-            draft.steps
-        }),
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) => {
-            let steps;
-            (steps, parts) = Box::pin(software::set_application(&fleet, &selector, args)).await?;
-            steps
+    let mut fleet = ctx.fleet().await?;
+    if let Command::Relay(verb) = command {
+        let action = relays::action(&fleet, verb)?;
+        if let RelayCommand::Add { url, relay_key: Some(key), org } = verb {
+            return Box::pin(relays::add(&mut fleet, selector, action, (url, *key), org.as_ref())).await;
         }
-        Command::Agent(AgentCommand::Upgrade(args)) => software::upgrade_agents(&fleet, args).await?,
-        Command::Backup(BackupCommand::Target(TargetCommand::Add(args))) => {
-            parts = sealed_targets(&fleet, &selector, args).await?;
-            Vec::new()
+    }
+    let draft = match command {
+        Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) if !args.is_of_catalogue() => {
+            Box::pin(software::set_application(&fleet, selector, args)).await?
         }
-        Command::Relay(RelayCommand::Add { url, relay_key, org }) => {
-            return Box::pin(relays::add(&mut fleet, selector, url, *relay_key, org.as_ref())).await;
-        }
-        Command::Relay(RelayCommand::Remove { relay }) => vec![relays::remove(&fleet, relay)?],
-        Command::Cluster(ClusterCommand::Registry(verb)) => {
-            let steps;
-            (steps, parts) = Box::pin(registries::steps(&fleet, &selector, verb)).await?;
-            steps
-        }
-        Command::Sso(verb) => {
-            let steps;
-            (steps, parts) = Box::pin(sso::steps(&fleet, &selector, verb)).await?;
-            steps
-        }
-        _ => vec![typed::step(command, &ctx.globals.rollout)?],
+        _ => match Box::pin(command.request(ctx)).await? {
+            Work::Request(request) => {
+                Box::pin(planned::draft(&fleet, selector, *request, source(command))).await?
+            }
+            work => sealed(&fleet, selector, &work).await?,
+        },
     };
-    if steps.is_empty() && parts.is_empty() {
+    if draft.steps.is_empty() && draft.parts.is_empty() {
         ctx.out.hint("The selected sites need no change.");
         return Ok(());
     }
@@ -80,57 +64,70 @@ pub(in crate::cmd) async fn run(ctx: &Ctx, selector: Selector, command: &Command
             "This removes only the sites' own accounts. To remove the fleet's person, too: qb fleet admin remove {admin}"
         ));
     }
-    let confirm = destroyed(steps.iter().chain(parts.values().flatten()))
+    let confirm = destroyed(draft.steps.iter().chain(draft.parts.values().flatten()))
         .map_or(Confirm::YesNo, |name| Confirm::Type(format!("{}/{name}", fleet.config.name)));
-    match fleet.order(OrderDraft { parts, confirm, notes, ..OrderDraft::new(selector, steps) }).await? {
+    match fleet.order(OrderDraft { confirm, ..draft }).await? {
         Some(order) => fleet.follow(&order).await,
         None => Ok(()),
     }
 }
 
-/// For each site, the step that sets a target whose secret is sealed to its machines. A stale report could name a
-/// machine that was revoked since, so such sites are left out.
-async fn sealed_targets(
-    fleet: &FleetSession<'_>,
-    selector: &Selector,
-    args: &TargetArgs,
-) -> Result<BTreeMap<SiteId, Vec<Step>>, CliError> {
-    let ((target, secret), mut parts, mut left_out) = (target::describe(args)?, BTreeMap::new(), Vec::new());
-    for site in fleet.targets(selector).await? {
-        let nodes =
-            member_report(&fleet.log, &site).filter(|it| is_fresh(it)).into_iter().flat_map(|it| &it.nodes);
-        let writers = nodes.filter(|node| match args.from.is_empty() {
-            true => node.voter,
-            false => args.from.iter().any(|name| name == node.name.as_str()),
-        });
-        let writers: Vec<_> = BTreeSet::from_iter(writers.map(|node| node.id))
-            .into_iter()
-            .map(|node| qb_backup::seal_secret(site.id, &target.url, node, &secret))
-            .collect::<Result<_, _>>()
-            .map_err(|e| CliError::failed(e.to_string()))?;
-        if writers.is_empty() {
-            left_out.push(site.name.to_string());
-        } else {
-            parts.insert(
-                site.id,
-                vec![Step::Do(Action::BackupTargetSet(Target { writers, ..target.clone() }))],
-            );
+/// Where the software of a command comes from; none if it installs nothing.
+fn source(command: &Command) -> Option<Source> {
+    match command {
+        Command::Cluster(verb) => verb.source(),
+        Command::Agent(AgentCommand::Upgrade(args)) => {
+            Some(Source { bundle: Some(args.bundle.clone()), ..Source::default() })
         }
+        _ => None,
     }
-    report_left_out(fleet, &left_out, parts.is_empty()).map(|()| parts)
 }
 
-/// Names the sites that an order leaves out for lack of a report. It is an error if `are_all`.
-fn report_left_out(fleet: &FleetSession<'_>, left_out: &[String], are_all: bool) -> Result<(), CliError> {
-    let text = format!("No recent report names the machines of {}.", site_list(left_out, false));
-    if are_all {
+/// The order for work that may have a secret: the same steps for all sites if it needs no machines, else each site's own.
+async fn sealed(fleet: &FleetSession<'_>, selector: Selector, work: &Work) -> Result<OrderDraft, CliError> {
+    if let Some(actions) = work.actions(fleet.ctx, SiteId(Digest([0; 32])), &Site::default())? {
+        return Ok(OrderDraft::new(selector, actions.into_iter().map(Step::Do).collect()));
+    }
+    let sites = fleet.targets(&selector).await?;
+    let sites =
+        Vec::from_iter(sites.iter().map(|site| (site.id, site.name.clone(), recent(&fleet.log, site))));
+    Ok(OrderDraft { parts: parts(fleet.ctx, work, &sites)?, ..OrderDraft::new(selector, Vec::new()) })
+}
+
+/// Each site's own steps. The sites that are not known to have the machines for them are named, and left out.
+///
+/// # Errors
+/// No site has them; or all have reported, and none has a machine that the work names.
+fn parts(
+    ctx: &Ctx,
+    work: &Work,
+    sites: &[(SiteId, Name, Site)],
+) -> Result<BTreeMap<SiteId, Vec<Step>>, CliError> {
+    let (mut parts, mut left_out) = (BTreeMap::new(), Vec::new());
+    for (id, name, site) in sites {
+        let located = |error: CliError| CliError { text: format!("Site {name}: {}", error.text), ..error };
+        match work.actions(ctx, *id, site).map_err(located)? {
+            Some(actions) => drop(parts.insert(*id, actions.into_iter().map(Step::Do).collect())),
+            None => left_out.push(name.as_str()),
+        }
+    }
+    let text = format!("No recent report names the machines of {}.", site_list(&left_out, false));
+    if parts.is_empty() {
         return Err(CliError::refused(text).remedy("qb fleet status"));
     }
-    if !left_out.is_empty() {
-        fleet
-            .ctx
-            .out
-            .print_err(&format!("{text} The order leaves them out: repeat it when they are online."));
+    let is_unknown = |name: &&String| {
+        sites
+            .iter()
+            .all(|(.., site)| !site.nodes.is_empty() && site.nodes.iter().all(|node| node.name != **name))
+    };
+    if let Work::WithSecret(wanted) = work
+        && let Some(name) = wanted.from.iter().find(is_unknown)
+    {
+        return Err(CliError::usage(format!("None of the selected sites has a node {}.", clean(name)))
+            .remedy("qb node list --all-sites"));
     }
-    Ok(())
+    if !left_out.is_empty() {
+        ctx.out.print_err(&format!("{text} The order leaves them out: repeat it when they are online."));
+    }
+    Ok(parts)
 }

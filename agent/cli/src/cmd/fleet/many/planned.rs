@@ -1,61 +1,41 @@
 //! Gathers what `qb-orders` needs to plan a request for many sites, and gets the bundles of add-ons that the plan lacks.
 
 use qb_drivers::addon_sets::bundle_name;
+use qb_drivers::agent::{AGENT, check_form};
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Digest, Name, SiteId};
+use qb_orders::request::CreateCluster;
 use qb_orders::{Catalogue, FleetPlan, Request, Site, Software, plan_many};
 
-use super::software::{is_known, named, publisher_step};
-use super::{typed, upgrade_notes};
-use crate::cmd::bundle::MirrorArgs;
+use super::software::{is_known, publisher_step};
+use super::upgrade_notes;
 use crate::cmd::bundle::addon::{catalogue, unknown};
-use crate::cmd::bundle::fleet::{FleetBundle, for_plan, plan_error, stored};
-use crate::cmd::cluster::ClusterCommand;
-use crate::cmd::cluster::addon::AddonCommand;
+use crate::cmd::bundle::fleet::{for_plan, plan_error, resolve, stored};
 use crate::cmd::fleet::lacking::settled;
 use crate::cmd::fleet::sign::{member_report, site_list};
-use crate::cmd::{Command, planning};
-use crate::error::CliError;
+use crate::cmd::planning;
+use crate::cmd::work::Source;
+use crate::error::{CliError, sentence};
 use crate::fleet::{FleetSession, OrderDraft};
 
-/// A request with the bundle that it names, and the source of downloads if it installs anything.
-type Wanted<'a> = (Request, Option<FleetBundle>, Option<&'a MirrorArgs>);
-
-async fn request<'a>(fleet: &FleetSession<'_>, command: &'a Command) -> Result<Option<Wanted<'a>>, CliError> {
-    let digest = |bundle: &Option<FleetBundle>| bundle.as_ref().map(|bundle| bundle.digest);
-    Ok(match command {
-        Command::Cluster(ClusterCommand::Create(args)) => {
-            // Where the cluster exists already, the add-on would replace its network.
-            if let Some(addon) = args.cni.as_ref().and_then(|network| network.addon.as_ref()) {
-                return Err(CliError::usage(format!(
-                    "For many sites, give --cni none and then set the add-on {addon}, or use a template."
-                )));
-            }
-            if args.version.is_none() && args.bundle.is_none() {
-                return Err(CliError::usage("For many sites, give --version or --bundle."));
-            }
-            let bundle = named(fleet, args.bundle.as_deref()).await?;
-            Some((Request::CreateCluster(args.request(digest(&bundle))?), bundle, Some(&args.mirror)))
+/// Refuses a request that only one site can complete.
+pub(super) fn check(request: &Request, has_bundle: bool) -> Result<(), CliError> {
+    let remedy = match request {
+        // Where the cluster exists already, the add-on would replace its network.
+        Request::CreateCluster(CreateCluster { pod_network: Some(addon), .. }) => {
+            format!("give --cni none and then set the add-on {addon}, or use a template")
         }
-        Command::Cluster(ClusterCommand::Upgrade(args)) => {
-            let bundle = named(fleet, args.bundle.as_deref()).await?;
-            Some((args.request(digest(&bundle)), bundle, Some(&args.mirror)))
+        Request::CreateCluster(new) if new.version.is_none() && !has_bundle => {
+            "give --version or --bundle".to_owned()
         }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(args))) if args.is_of_catalogue() => {
-            let all = catalogue(args.mirror.catalogue.as_deref())?;
-            all.get(&args.addon).ok_or_else(|| unknown(&all, &args.addon))?;
-            let bundle = named(fleet, args.bundle.as_deref()).await?;
-            Some((Request::SetAddon(args.request(digest(&bundle))?), bundle, Some(&args.mirror)))
+        Request::Attach(it) if it.control_planes.is_some() && it.count.is_none() => {
+            "give -n, or name the control plane nodes with --control-plane".to_owned()
         }
-        Command::Cluster(ClusterCommand::Addon(AddonCommand::Upgrade { cluster, addons, mirror })) => Some((
-            Request::UpgradeAddons { cluster: cluster.clone(), addons: addons.clone() },
-            None,
-            Some(mirror),
-        )),
-        other => typed::request(other)?.map(|request| (request, None, None)),
-    })
+        _ => return Ok(()),
+    };
+    Err(CliError::usage(format!("For many sites, {remedy}.")))
 }
 
 /// What is known of each site. Options are checked only against reports that no open order may outdate.
@@ -75,30 +55,39 @@ fn describe(
     sites.iter().map(|site| (site.id, site.name.clone(), known(site))).collect()
 }
 
-/// The order of a command that `qb-orders` plans; none for any other.
+/// The order of a request. It has a `source` if it installs anything.
 ///
 /// # Errors
-/// The command does not fit one of the sites, or a bundle cannot be had.
+/// The request does not fit one of the sites, or a bundle cannot be had.
 pub(super) async fn draft(
     fleet: &FleetSession<'_>,
-    selector: &Selector,
-    command: &Command,
-) -> Result<Option<OrderDraft>, CliError> {
-    let Some((request, typed, mirror)) = request(fleet, command).await? else { return Ok(None) };
-    let Some(cluster) = request.cluster() else {
+    selector: Selector,
+    request: Request,
+    source: Option<Source>,
+) -> Result<OrderDraft, CliError> {
+    let (id, mirror) =
+        (source.as_ref().and_then(|it| it.bundle.as_deref()), source.as_ref().map(|it| &it.mirror));
+    check(&request, id.is_some())?;
+    if request.cluster().is_none() && source.is_none() {
         let orders = planning::plan(&request, &Site::default())?.orders;
-        return Ok(Some(OrderDraft::new(selector.clone(), orders.into_iter().map(|it| it.step).collect())));
-    };
-    let (mut bundles, mut known) = Default::default();
-    if let Some(mirror) = mirror {
-        (bundles, known) = (stored(fleet).await?, catalogue(mirror.catalogue.as_deref())?);
+        return Ok(OrderDraft::new(selector, orders.into_iter().map(|it| it.step).collect()));
     }
+    let known = mirror.map(|it| catalogue(it.catalogue.as_deref())).transpose()?.unwrap_or_default();
+    if let Request::SetAddon(wanted) = &request {
+        known.get(&wanted.addon).ok_or_else(|| unknown(&known, &wanted.addon))?;
+    }
+    let typed = if let Some(id) = id { Some(resolve(fleet, id, is_known).await?) } else { None };
+    if let Some(agent) = typed.as_ref().filter(|it| it.name.as_str() == AGENT) {
+        check_form(&agent.manifest).map_err(|e| CliError::usage(sentence(&e.to_string())))?;
+    }
+    let request = request.with_bundle(typed.as_ref().map(|bundle| bundle.digest));
+    let mut bundles = if source.is_some() { stored(fleet).await? } else { Vec::new() };
     // A relay could add bundles of its own.
-    Vec::retain(&mut bundles, |it: &FleetBundle| {
+    bundles.retain(|it| {
         is_known(fleet, &it.publisher) && typed.as_ref().is_none_or(|own| own.digest != it.digest)
     });
     bundles.extend(typed);
-    let (selected, catalogue) = (fleet.targets(selector).await?, planning::sets(&known));
+    let (selected, catalogue) = (fleet.targets(&selector).await?, planning::sets(&known));
     let sites = describe(fleet, &request, &selected, &catalogue);
     let plan = loop {
         let error = match plan_many(
@@ -118,20 +107,19 @@ pub(super) async fn draft(
     };
     let find = |digest: Digest| bundles.iter().find(|bundle| bundle.digest == digest);
     let mut notes = Vec::new();
-    if let Command::Cluster(ClusterCommand::Upgrade(args)) = command
+    if let Request::UpgradeCluster(upgrade) = &request
         && let Some(bundle) = plan.steps().last().and_then(Step::bundle).and_then(find)
     {
-        notes = upgrade_notes::of(&fleet.log, &selected, args, bundle)?;
+        notes = upgrade_notes::of(&fleet.log, &selected, (upgrade, id), bundle)?;
     }
-    let absent = sites
-        .iter()
-        .filter(|(id, _, site)| !plan.parts.contains_key(id) && !site.clusters.contains_key(cluster));
-    let absent = Vec::from_iter(absent.map(|(_, name, _)| name.as_str()));
-    if !plan.parts.is_empty() && !absent.is_empty() {
-        notes.push(format!(
-            "! left out, because no report shows a cluster {cluster}: {}",
-            site_list(&absent, false)
-        ));
+    if let Some(cluster) = request.cluster().filter(|_| !plan.parts.is_empty()) {
+        let absent = sites
+            .iter()
+            .filter(|(id, _, site)| !plan.parts.contains_key(id) && !site.clusters.contains_key(cluster));
+        let absent = Vec::from_iter(absent.map(|(_, name, _)| name.as_str()));
+        notes.extend((!absent.is_empty()).then(|| {
+            format!("! left out, because no report shows a cluster {cluster}: {}", site_list(&absent, false))
+        }));
     }
     let mut first = Vec::new();
     for bundle in plan
@@ -151,5 +139,5 @@ pub(super) async fn draft(
     // A site runs its own steps before the common ones.
     let starts = if parts.is_empty() { vec![&mut common] } else { parts.values_mut().collect() };
     starts.into_iter().for_each(|steps| drop(steps.splice(..0, first.iter().cloned())));
-    Ok(Some(OrderDraft { parts, notes, ..OrderDraft::new(selector.clone(), common) }))
+    Ok(OrderDraft { parts, notes, ..OrderDraft::new(selector, common) })
 }

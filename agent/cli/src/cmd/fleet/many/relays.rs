@@ -5,8 +5,8 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::{Name, PublicKey};
 
-use crate::args::values;
 use crate::client::Client;
+use crate::cmd::relay::RelayCommand;
 use crate::cmd::relay::connect::{compare, connect_unverified, fetch_key};
 use crate::cmd::relay::register::{registration_of, send_registration};
 use crate::door::RelayUrl;
@@ -15,40 +15,32 @@ use crate::fleet::{FleetSession, OrderDraft};
 use crate::proof::audit;
 use crate::text::{clean, plural};
 
-/// The step that ends the trust in a relay.
-pub(super) fn remove(fleet: &FleetSession<'_>, typed: &str) -> Result<Step, CliError> {
-    let key = values::public_key(typed).map_err(|_| {
-        CliError::usage("For many sites, name the relay by its whole key.")
-            .remedy("qb relay list --all-sites -o json")
-    })?;
-    check_other(fleet, &key).map(|()| Step::Do(Action::RelayRemove { key }))
-}
-
-fn check_other(fleet: &FleetSession<'_>, key: &PublicKey) -> Result<(), CliError> {
-    if *key == fleet.config.relay_key {
+/// The action of a verb, unless it is about the fleet's own relay.
+pub(super) fn action(fleet: &FleetSession<'_>, verb: &RelayCommand) -> Result<Action, CliError> {
+    let action = verb.action(None)?;
+    if matches!(action, Action::RelayAdd { key, .. } | Action::RelayRemove { key } if key == fleet.config.relay_key)
+    {
         return Err(CliError::usage(
             "This is the fleet's own relay, which its sites need to receive orders.",
         )
         .remedy("to change it for one site, give --site NAME"));
     }
-    Ok(())
+    Ok(action)
 }
 
 /// Signs the order that makes sites trust a relay. With `org`, it then registers those that have applied the order.
 pub(super) async fn add(
     fleet: &mut FleetSession<'_>,
     selector: Selector,
-    url: &RelayUrl,
-    key: Option<PublicKey>,
+    action: Action,
+    (url, key): (&RelayUrl, PublicKey),
     org: Option<&Name>,
 ) -> Result<(), CliError> {
-    let key = key.ok_or_else(|| CliError::usage("For many sites, give the relay's key with --relay-key."))?;
-    check_other(fleet, &key)?;
     let sites = fleet.targets(&selector).await?;
     let first = sites.first().ok_or_else(|| CliError::usage("No site is selected."))?;
     let relay = connect_unverified(&fleet.site_ctx(&first.name).await?, url).await?;
     compare(url, &fetch_key(&relay, url).await?, Some(&key))?;
-    let mut steps = vec![Step::Do(Action::RelayAdd { url: url.to_string(), key })];
+    let mut steps = vec![Step::Do(action)];
     steps.extend(org.map(|org| Step::Do(Action::RelayRegister { org: org.clone(), key })));
     let Some(order) = fleet.order(OrderDraft::new(selector, steps)).await? else { return Ok(()) };
     let followed = fleet.follow(&order).await;

@@ -15,9 +15,9 @@ use qb_model::fleet::report::ReportedCluster;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::preflight::bundle::OLDER;
 use qb_model::{Digest, Version};
+use qb_orders::request::UpgradeCluster;
 
 use crate::cmd::bundle::fleet::FleetBundle;
-use crate::cmd::cluster::upgrade::UpgradeArgs;
 use crate::cmd::fleet::sign::{member_report, site_list};
 use crate::error::CliError;
 
@@ -84,20 +84,20 @@ fn of_cluster(cluster: &ReportedCluster, level: u32, target: &Target<'_>) -> Vec
     notes
 }
 
-/// The notes for these sites, each with the sites that it is about. The new versions are known only if the bundle is a file.
+/// The notes for these sites, each with the sites that it is about. The new versions are known only if the `typed` bundle is a file.
 ///
 /// # Errors
 /// That file cannot be read.
 pub(super) fn of(
     log: &FleetLog,
     sites: &[SiteInput],
-    args: &UpgradeArgs,
+    (args, typed): (&UpgradeCluster, Option<&str>),
     bundle: &FleetBundle,
 ) -> Result<Vec<String>, CliError> {
     if !capabilities(bundle.name.as_str()).kubernetes {
         return Ok(Vec::new());
     }
-    let record = match args.bundle.as_deref().map(Path::new).filter(|path| path.is_file()) {
+    let record = match typed.map(Path::new).filter(|path| path.is_file()) {
         Some(path) => origins(path, &bundle.manifest).map_err(|e| CliError::file("read", path, &e))?,
         None => Vec::new(),
     };

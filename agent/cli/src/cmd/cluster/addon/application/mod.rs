@@ -43,41 +43,44 @@ pub use values::Values as ChartValues;
 use super::FILE_BYTES;
 use super::own::OwnManifest;
 use super::set::{AddonSetArgs, signed_addon, values_of};
+use crate::cmd::work::{Source, Work};
 use crate::context::session::Session;
 use crate::error::CliError;
 use manifests::Manifest;
 
-/// The one manifest that `args` name, if the order itself can carry it and no flag asks for a bundle.
+/// The work for the one manifest that `args` name, if the order itself can carry it and no flag asks for a bundle. An add-on
+/// that `is_application` stays one when its manifest shrinks, and so keeps its namespace and its images.
 ///
 /// # Errors
 /// It is not a manifest.
 pub(in crate::cmd) fn small_manifest(
     args: &AddonSetArgs,
     files: &[Manifest],
-) -> Result<Option<OwnManifest>, CliError> {
-    match (files, &args.files[..]) {
-        ([file], [path])
-            if !path.is_dir() && !args.application.needs_bundle() && file.text.len() as u64 <= FILE_BYTES =>
-        {
-            Ok(Some(OwnManifest::read(&file.text, &file.source)?).filter(OwnManifest::fits))
-        }
-        _ => Ok(None),
+    is_application: bool,
+) -> Result<Option<Work>, CliError> {
+    let ([file], [path]) = (files, &args.files[..]) else { return Ok(None) };
+    if is_application
+        || path.is_dir()
+        || args.application.needs_bundle()
+        || file.text.len() as u64 > FILE_BYTES
+    {
+        return Ok(None);
     }
+    let own = Some(OwnManifest::read(&file.text, &file.source)?).filter(OwnManifest::fits);
+    Ok(own.map(|own| Work::Manifest(args.cluster.clone(), args.addon.clone(), Box::new(own))))
 }
 
 /// `qb cluster addon set` with a chart, a kustomize folder or manifests.
 ///
 /// # Errors
 /// See [`Input::load`] and [`Input::set`].
-pub(super) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) -> Result<(), CliError> {
+pub(in crate::cmd) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) -> Result<(), CliError> {
     let files = manifests::read(&args.files)?;
-    let small = small_manifest(args, &files)?;
     let now =
         signed_addon(&*session.verified().await?, &args.cluster, &args.addon).map(|now| values_of(&now));
-    // An application whose manifest shrinks keeps its namespace and its images.
-    if let Some(own) = small.filter(|_| !now.as_ref().is_some_and(is_application)) {
-        let lines = own.lines(session, (&args.cluster, &args.addon)).await?;
-        return super::set_manifest(session, args, lines).await;
-    }
-    Input::load(session.ctx, args, &files, now.as_ref()).await?.set(session).await
+    let work = match small_manifest(args, &files, now.as_ref().is_some_and(is_application))? {
+        Some(work) => work,
+        None => Work::Application(Box::new(Input::load(session.ctx, args, &files, now.as_ref()).await?)),
+    };
+    work.carry_out(session, &Source::default()).await
 }
