@@ -82,7 +82,8 @@ pub fn plan(request: &Request, site: &Site, software: Software<'_>) -> Result<Pl
 }
 
 fn without_addons() -> Error {
-    Error::usage("This program was built without the rules for this request.").remedy("use qb for it")
+    Error::usage("This program was built without the rules for this request.")
+        .remedy("make this change on the command line")
 }
 
 fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {

@@ -72,3 +72,8 @@ pub(super) fn assignments(words: &[String], list: &str) -> Result<Changes, CliEr
     };
     words.iter().map(read).collect()
 }
+
+/// `NAME=VALUE` for each value, and `NAME-` for each that is reset.
+pub(super) fn words(changes: &Changes) -> impl Iterator<Item = String> {
+    changes.iter().map(|(name, value)| value.as_ref().map_or(format!("{name}-"), |it| format!("{name}={it}")))
+}

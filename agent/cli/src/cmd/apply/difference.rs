@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qb_model::action::Action;
-use qb_model::fields::Changes;
 use qb_orders::{Request, Site, Software};
 use qb_portal::view::AdoptionState;
 
@@ -11,6 +10,7 @@ use super::compare::{Change, compare};
 use super::file::{PolicySpec, SiteFile};
 use super::settings::parse_flags;
 use crate::cmd::cluster::create;
+use crate::cmd::planning::words;
 use crate::cmd::policy::PolicySetArgs;
 use crate::cmd::work::Work;
 use crate::cmd::{planning, setting};
@@ -129,11 +129,6 @@ pub(super) fn difference_line(
 fn assignment(word: &str) -> (String, Option<String>) {
     let (field, value) = word.split_once('=').map_or((word, None), |(field, value)| (field, Some(value)));
     (field.trim_matches('-').to_owned(), value.map(str::to_owned))
-}
-
-/// `NAME=VALUE` for each value, and `NAME-` for each that is reset.
-fn words(changes: &Changes) -> impl Iterator<Item = String> {
-    changes.iter().map(|(name, value)| value.as_ref().map_or(format!("{name}-"), |it| format!("{name}={it}")))
 }
 
 fn ignoring(codes: &[String]) -> impl Iterator<Item = String> {

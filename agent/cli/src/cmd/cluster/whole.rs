@@ -19,7 +19,11 @@ pub(in crate::cmd) async fn run(
 ) -> Result<(), CliError> {
     let is_adopted =
         matches!(action, Action::ClusterManage { .. }) || session.api.cluster(name).await?.adopted.is_some();
-    let mut change = Change { expect: vec![expectation(name)], ..Change::new(action, typed_command()) };
+    let command = match action {
+        Action::ClusterManage { nodes: Some(_), .. } => typed_command(),
+        _ => format!("qb {} {name}", action.name().replace('.', " ")),
+    };
+    let mut change = Change { expect: vec![expectation(name)], ..Change::new(action, command) };
     if matches!(change.action, Action::ClusterDelete { .. } | Action::ClusterRelease { .. }) {
         change.confirm = Confirm::Type(name.to_string());
     }

@@ -7,9 +7,9 @@ use crate::change::Change;
 use crate::cmd::{checked, planning, setting};
 use crate::context::session::Session;
 use crate::error::CliError;
-use crate::text::{assignments, clean, typed_command};
+use crate::text::{assignments, clean};
 
-use super::find::find_member;
+use super::find::{find_member, name_of};
 
 /// Parses changes of labels. The last one of each key counts.
 ///
@@ -45,7 +45,9 @@ pub(in crate::cmd) async fn label(
         true => format!("the labels of {} stay as they are", node.name),
         false => format!("the labels of {} are changed", node.name),
     };
+    let words = Vec::from_iter(planning::words(&labels)).join(" ");
+    let command = format!("qb node label {} {words}", name_of(node, &nodes));
     let request = Request::LabelNode { node: node.id.to_string(), labels };
     let order = planning::order(&request, &planning::site(session).await?)?;
-    session.set(&Change::of(order, typed_command()), &done).await.map(drop)
+    session.set(&Change::of(order, command), &done).await.map(drop)
 }
