@@ -241,7 +241,7 @@ impl Command {
             Self::Node(verb) => verb.request(ctx),
             Self::Cluster(verb) => verb.request(ctx),
             Self::Admin(verb) => verb.request(),
-            Self::Sso(verb) => verb.request(ctx, None).await,
+            Self::Sso(verb) => verb.request(ctx).await,
             Self::Policy(verb) => verb.request(None),
             Self::Recovery(verb) => verb.request(ctx),
             Self::Bundle(verb) => verb.request(),

@@ -82,26 +82,13 @@ fn control_plane_count(text: &str) -> Result<u8, String> {
 
 /// The command line that makes the same change.
 fn command_line(args: &Attach, auto: bool) -> String {
-    let mut out = format!("qb cluster attach {}", args.cluster);
-    for node in &args.nodes {
-        out.push_str(&format!(" {node}"));
-    }
-    if let Some(count) = args.count {
-        out.push_str(&format!(" -n {count}"));
-    }
-    if auto {
-        out.push_str(" --auto");
-    }
-    if !args.control_plane.is_empty() {
-        out.push_str(&format!(" --control-plane {}", args.control_plane.join(",")));
-    }
-    if let Some(count) = args.control_planes {
-        out.push_str(&format!(" --control-planes {count}"));
-    }
-    if !args.ignore.is_empty() {
-        out.push_str(&format!(" --ignore {}", args.ignore.join(",")));
-    }
-    out
+    let list = |flag, all: &[String]| (!all.is_empty()).then(|| format!("{flag} {}", all.join(",")));
+    let mut words = [vec![format!("qb cluster attach {}", args.cluster)], args.nodes.clone()].concat();
+    words.extend(args.count.map(|count| format!("-n {count}{}", if auto { " --auto" } else { "" })));
+    words.extend(list("--control-plane", &args.control_plane));
+    words.extend(args.control_planes.map(|count| format!("--control-planes {count}")));
+    words.extend(list("--ignore", &args.ignore));
+    words.join(" ")
 }
 
 /// The explicit placement that the site proposes in a plan.

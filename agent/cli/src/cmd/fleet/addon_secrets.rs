@@ -31,14 +31,9 @@ const HOLDER_BYTES: usize = 400;
 
 /// A site as it is known for sealing. Nothing is without a recent report, since an older one could name a machine that was
 /// revoked since.
-pub(super) fn recent(log: &FleetLog, site: &SiteInput) -> Site {
+pub(in crate::cmd) fn recent(log: &FleetLog, site: &SiteInput) -> Site {
     let report = member_report(log, site).filter(|it| is_fresh(it));
     report.map(|report| Site::reported(report, &Catalogue::new())).unwrap_or_default()
-}
-
-/// The nodes to which a secret of this cluster is sealed at a site.
-pub(in crate::cmd) fn control_plane(log: &FleetLog, site: &SiteInput, cluster: &Name) -> Vec<NodeId> {
-    recent(log, site).control_plane(cluster)
 }
 
 /// The control plane of each site that has reported one. The other sites are named on stderr.
@@ -49,7 +44,7 @@ fn recipients(
 ) -> Result<BTreeMap<SiteId, Vec<NodeId>>, CliError> {
     let (mut found, mut left_out) = (BTreeMap::new(), Vec::new());
     for site in sites {
-        let nodes = control_plane(&fleet.log, site, cluster);
+        let nodes = recent(&fleet.log, site).control_plane(cluster);
         if nodes.is_empty() {
             left_out.push(site.name.as_str());
         } else {
@@ -147,7 +142,7 @@ impl SiteSecrets {
     }
 
     /// For each site, the step that sets the add-on to these lines and its Secrets.
-    pub(in crate::cmd) fn steps(&self, lines: &[String]) -> BTreeMap<SiteId, Step> {
+    pub(in crate::cmd) fn steps(&self, lines: &[String]) -> BTreeMap<SiteId, Vec<Step>> {
         let step = |holders: &[Holder]| {
             let mut own = self.common.clone();
             own.sealed.holders = holders.to_vec();
@@ -157,7 +152,7 @@ impl SiteSecrets {
                 manifest: lines.iter().cloned().chain(own.lines()).collect(),
             })
         };
-        self.holders.iter().map(|(site, holders)| (*site, step(holders.as_slice()))).collect()
+        self.holders.iter().map(|(site, holders)| (*site, vec![step(holders)])).collect()
     }
 }
 

@@ -14,7 +14,7 @@ use qb_model::trust::{Sso, TrustState};
 use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{Source, Work};
+use crate::cmd::work::Work;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -115,14 +115,15 @@ impl SsoCommand {
         !matches!(self, Self::Show)
     }
 
-    /// What a verb asks for. The settings of many sites are not read, so without a `site` it has to name everything.
-    pub(super) async fn request(&self, ctx: &Ctx, site: Option<&Snapshot>) -> Result<Work, CliError> {
+    /// What a verb asks of many sites.
+    pub(super) async fn request(&self, ctx: &Ctx) -> Result<Work, CliError> {
         match self {
-            Self::Set(args) => Ok(Work::SingleSignOn(Box::new(set::request(&ctx.out, args, site).await?))),
-            _ => self.action(site).await.map(Work::from),
+            Self::Set(args) => Ok(Work::SingleSignOn(Box::new(set::request(&ctx.out, args, None).await?))),
+            _ => self.action(None).await.map(Work::from),
         }
     }
 
+    /// The settings of many sites are not read, so without a `site` the verb has to name everything.
     async fn action(&self, site: Option<&Snapshot>) -> Result<Action, CliError> {
         let provider = |issuer: &Option<String>| match (site, issuer) {
             (Some(site), _) => present(&site.trust, issuer.as_deref()).map(|sso| sso.provider.clone()),
@@ -177,8 +178,8 @@ pub async fn run(ctx: &Ctx, verb: SsoCommand) -> Result<(), CliError> {
             session.warn_if_stale().await?;
             show::print(&session, &site)
         }
-        SsoCommand::Set(_) => {
-            verb.request(ctx, Some(&site)).await?.carry_out(&mut session, &Source::default()).await
+        SsoCommand::Set(args) => {
+            set::run(&mut session, set::request(&ctx.out, &args, Some(&site)).await?).await
         }
         SsoCommand::Revoke(args) => revoke::run(&mut session, &args).await,
         SsoCommand::Group(verb) => {

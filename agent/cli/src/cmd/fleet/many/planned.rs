@@ -9,7 +9,7 @@ use qb_model::{Digest, Name, SiteId};
 use qb_orders::request::CreateCluster;
 use qb_orders::{Catalogue, FleetPlan, Request, Site, Software, plan_many};
 
-use super::software::{is_known, publisher_step};
+use super::software::{is_known, with_publishers};
 use super::upgrade_notes;
 use crate::cmd::bundle::addon::{catalogue, unknown};
 use crate::cmd::bundle::fleet::{for_plan, plan_error, resolve, stored};
@@ -90,11 +90,8 @@ pub(super) async fn draft(
     let (selected, catalogue) = (fleet.targets(&selector).await?, planning::sets(&known));
     let sites = describe(fleet, &request, &selected, &catalogue);
     let plan = loop {
-        let error = match plan_many(
-            &request,
-            &sites,
-            Software { catalogue: &catalogue, bundles: &for_plan(&bundles) },
-        ) {
+        let software = Software { catalogue: &catalogue, bundles: &for_plan(&bundles) };
+        let error = match plan_many(&request, &sites, software) {
             Ok(plan) => break plan,
             Err(error) => error,
         };
@@ -121,23 +118,12 @@ pub(super) async fn draft(
             format!("! left out, because no report shows a cluster {cluster}: {}", site_list(&absent, false))
         }));
     }
-    let mut first = Vec::new();
-    for bundle in plan
-        .steps()
-        .filter_map(Step::bundle)
-        .collect::<std::collections::BTreeSet<_>>()
-        .into_iter()
-        .filter_map(find)
-    {
-        first.extend(publisher_step(fleet, bundle)?.filter(|step| !first.contains(step)));
-    }
-    let FleetPlan { mut common, mut parts, failing } = plan;
+    let used = std::collections::BTreeSet::from_iter(plan.steps().filter_map(Step::bundle));
+    let FleetPlan { common, parts, failing } = plan;
     for (why, names) in failing {
         let names = Vec::from_iter(names.iter().map(Name::as_str));
         notes.push(format!("! it will fail at {}. {why}", site_list(&names, false)));
     }
-    // A site runs its own steps before the common ones.
-    let starts = if parts.is_empty() { vec![&mut common] } else { parts.values_mut().collect() };
-    starts.into_iter().for_each(|steps| drop(steps.splice(..0, first.iter().cloned())));
-    Ok(OrderDraft { parts, notes, ..OrderDraft::new(selector, common) })
+    let draft = OrderDraft { parts, notes, ..OrderDraft::new(selector, common) };
+    with_publishers(fleet, draft, used.into_iter().filter_map(find))
 }

@@ -1,14 +1,12 @@
 //! Which publishers a fleet accepts, and the steps that install applications.
 
-use std::collections::BTreeMap;
-
 use qb_drivers::addon_sets;
 use qb_model::action::{Action, Role};
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::OrderState;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
-use qb_model::{Name, PublicKey, SiteId};
+use qb_model::{Name, PublicKey};
 
 use crate::cmd::bundle::fleet::{FleetBundle, stored};
 use crate::cmd::cluster::addon::application::{self, is_application, manifests};
@@ -41,10 +39,7 @@ fn last_decision(fleet: &FleetSession<'_>, publisher: &PublicKey) -> Option<(u64
 
 /// The step that accepts the bundle's publisher if that is a key of this computer which some sites may lack.
 /// Only owners get that step, and never for a key that the fleet has distrusted.
-pub(super) fn publisher_step(
-    fleet: &FleetSession<'_>,
-    bundle: &FleetBundle,
-) -> Result<Option<Step>, CliError> {
+fn publisher_step(fleet: &FleetSession<'_>, bundle: &FleetBundle) -> Result<Option<Step>, CliError> {
     let (log, key) = (&fleet.log, bundle.publisher);
     let reached_all = |seq: u64| {
         let order = log.get(seq).and_then(|signed| signed.order());
@@ -56,6 +51,22 @@ pub(super) fn publisher_step(
     let is_owner = log.people().roles(&fleet.author()?).iter().any(|binding| binding.role == Role::Owner);
     let publisher = own_publisher(fleet, &key).filter(|_| is_owner && !is_settled);
     Ok(publisher.map(|publisher| Step::Do(Action::PublisherAdd { publisher, key })))
+}
+
+/// The order with the [`publisher_step`] of each of its bundles first. A site runs its own steps before the common ones.
+pub(super) fn with_publishers<'a>(
+    fleet: &FleetSession<'_>,
+    mut draft: OrderDraft,
+    bundles: impl IntoIterator<Item = &'a FleetBundle>,
+) -> Result<OrderDraft, CliError> {
+    let mut first = Vec::new();
+    for bundle in bundles {
+        first.extend(publisher_step(fleet, bundle)?.filter(|step| !first.contains(step)));
+    }
+    let starts =
+        if draft.parts.is_empty() { vec![&mut draft.steps] } else { draft.parts.values_mut().collect() };
+    starts.into_iter().for_each(|steps| drop(steps.splice(..0, first.iter().cloned())));
+    Ok(draft)
 }
 
 /// Whether the fleet accepts a publisher, or has not decided about one whose key is on this computer.
@@ -75,13 +86,12 @@ pub(super) async fn set_application(
     let clusters = Vec::from_iter(reported.filter(|cluster| cluster.name == args.cluster).cloned());
     let has_application =
         clusters.iter().filter_map(|it| it.addons.get(&args.addon)).any(|it| is_application(&it.values));
-    let draft = |steps, parts| OrderDraft { parts, ..OrderDraft::new(selector.clone(), steps) };
     match application::small_manifest(args, &files, has_application)? {
         Some(Work::Manifest(cluster, addon, own)) if own.has_secrets() => {
             let (lines, secrets) = own.split();
             let sealed =
                 SiteSecrets::seal(fleet, &Vec::from_iter(&sites), (&cluster, &addon), secrets, Some(lines))?;
-            return Ok(draft(Vec::new(), parts(None, sealed.steps(lines))));
+            return Ok(OrderDraft { parts: sealed.steps(lines), ..OrderDraft::new(selector, Vec::new()) });
         }
         Some(work) => return super::sealed(fleet, selector, &work).await,
         None if clusters.is_empty() => {
@@ -95,20 +105,8 @@ pub(super) async fn set_application(
     }
     let (mut trusted, name) = (stored(fleet).await?, addon_sets::bundle_name(&args.addon));
     trusted.retain(|bundle| bundle.name.as_str() == name && is_known(fleet, &bundle.publisher));
-    let Some(steps) = application::fleet::order(fleet, (args, &files), (&sites, &clusters), trusted).await?
-    else {
-        return Ok(draft(Vec::new(), BTreeMap::new()));
-    };
-    // A site runs its own steps before the common ones, so with parts the publisher is accepted among those.
-    let first = publisher_step(fleet, &steps.bundle)?;
-    Ok(match steps.common {
-        Some(step) => draft(first.into_iter().chain([step]).collect(), BTreeMap::new()),
-        None => draft(Vec::new(), parts(first.as_ref(), steps.by_site)),
-    })
-}
-
-/// For each site, `first` and then its own step.
-fn parts(first: Option<&Step>, steps: BTreeMap<SiteId, Step>) -> BTreeMap<SiteId, Vec<Step>> {
-    let part = |step: Step| Vec::from_iter(first.cloned().into_iter().chain([step]));
-    steps.into_iter().map(|(site, step)| (site, part(step))).collect()
+    match application::fleet::order(fleet, (args, &files), (&selector, &sites, &clusters), trusted).await? {
+        Some((draft, bundle)) => with_publishers(fleet, draft, [&bundle]),
+        None => Ok(OrderDraft::new(selector, Vec::new())),
+    }
 }

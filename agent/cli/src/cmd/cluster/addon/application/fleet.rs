@@ -10,6 +10,7 @@ use qb_model::action::Action;
 use qb_model::fields::ObjectId;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::{REPORT_STALE_MS, ReportedAddon, ReportedCluster};
+use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Digest, SiteId};
@@ -23,18 +24,11 @@ use super::render::{Place, Rendered};
 use super::unfinished::{self, Unfinished};
 use crate::cmd::bundle::fleet::FleetBundle;
 use crate::cmd::cluster::addon::set::AddonSetArgs;
-use crate::cmd::fleet::addon_secrets::{SiteSecrets, control_plane};
+use crate::cmd::fleet::addon_secrets::{SiteSecrets, recent};
 use crate::cmd::fleet::sign::{is_fresh, member_report, site_list};
 use crate::context::Ctx;
 use crate::error::CliError;
-use crate::fleet::FleetSession;
-
-/// The steps that set an application: one for all sites, or one for each that is meant.
-pub(in crate::cmd) struct Steps {
-    pub common: Option<Step>,
-    pub by_site: BTreeMap<SiteId, Step>,
-    pub bundle: FleetBundle,
-}
+use crate::fleet::{FleetSession, OrderDraft};
 
 /// The add-on that `args` name, as a site has reported it.
 fn reported<'a>(log: &FleetLog, site: &'a SiteInput, args: &AddonSetArgs) -> Option<&'a ReportedAddon> {
@@ -127,7 +121,7 @@ fn warn_of_old_reports<'a>(fleet: &FleetSession<'_>, left_out: impl Iterator<Ite
     }
 }
 
-/// The steps for these sites and their clusters; none if all have it from the same inputs and all sites have reported.
+/// The order for these sites and their clusters, and its bundle; none if all have it from the same inputs and all sites have reported.
 /// `trusted` are the relay's bundles of known publishers. One of the same inputs is used again, so that clusters
 /// that have it run no hook twice.
 ///
@@ -136,9 +130,9 @@ fn warn_of_old_reports<'a>(fleet: &FleetSession<'_>, left_out: impl Iterator<Ite
 pub(in crate::cmd) async fn order(
     fleet: &FleetSession<'_>,
     (args, files): (&AddonSetArgs, &[Manifest]),
-    (sites, clusters): (&[SiteInput], &[ReportedCluster]),
+    (selector, sites, clusters): (&Selector, &[SiteInput], &[ReportedCluster]),
     trusted: Vec<FleetBundle>,
-) -> Result<Option<Steps>, CliError> {
+) -> Result<Option<(OrderDraft, FleetBundle)>, CliError> {
     let (ctx, log, cluster, addon) = (fleet.ctx, &fleet.log, args.cluster.clone(), args.addon.clone());
     let running = Vec::from_iter(sites.iter().filter_map(|site| reported(log, site, args)));
     let input = load(ctx, (args, files), &running).await?;
@@ -177,13 +171,9 @@ pub(in crate::cmd) async fn order(
     if is_done {
         return Ok(None);
     }
-    let is_upgrade = if has_secrets {
-        others
-            .iter()
-            .any(|site| reported(log, site, args).is_some() && !control_plane(log, site, &cluster).is_empty())
-    } else {
-        !running.is_empty()
-    };
+    let is_sealable = |site: &SiteInput| !recent(log, site).control_plane(&cluster).is_empty();
+    let has_older = |site: &&SiteInput| reported(log, site, args).is_some() && is_sealable(site);
+    let is_upgrade = if has_secrets { others.iter().any(has_older) } else { !running.is_empty() };
     let rendered = input.render(ctx, Place { kubernetes, is_upgrade, api: None }).await?;
     plan::show(ctx, &input, &rendered, &Earlier::default(), false)?;
     let sealed = (has_secrets || !rendered.contents.secrets.is_empty())
@@ -204,7 +194,7 @@ pub(in crate::cmd) async fn order(
         None => rendered.payload(&input, file).upload(fleet).await?,
     };
     let manifest = rendered.choice(&input, bundle.digest).lines();
-    let by_site = sealed.as_ref().map(|sealed| sealed.steps(&manifest)).unwrap_or_default();
+    let parts = sealed.as_ref().map(|sealed| sealed.steps(&manifest)).unwrap_or_default();
     let common = sealed.is_none().then_some(Step::Do(Action::ClusterAddonSet { cluster, addon, manifest }));
-    Ok(Some(Steps { common, by_site, bundle }))
+    Ok(Some((OrderDraft { parts, ..OrderDraft::new(selector.clone(), Vec::from_iter(common)) }, bundle)))
 }
