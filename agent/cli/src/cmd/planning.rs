@@ -15,7 +15,8 @@ use crate::text::clean;
 
 /// The verified site.
 pub(super) async fn site(session: &Session<'_>) -> Result<Site, CliError> {
-    Ok(Site::verified(&*session.verified().await?)?)
+    let verified = session.verified().await?;
+    Ok(Site { voters: verified.voters.clone(), ..Site::verified(&verified)? })
 }
 
 /// The verified site with what the door has observed of one cluster, and the [checked](checked::cluster) view of that.
@@ -46,6 +47,11 @@ pub(super) fn plan(request: &Request, site: &Site) -> Result<Plan, CliError> {
     Ok(qb_orders::plan(request, site, Software { catalogue: &Catalogue::new(), bundles: &[] })?)
 }
 
+/// The order of a request that needs no bundle and has exactly one.
+pub(super) fn order(request: &Request, site: &Site) -> Result<Order, CliError> {
+    only(plan(request, site)?)
+}
+
 /// The order of a plan that has exactly one.
 pub(super) fn only(plan: Plan) -> Result<Order, CliError> {
     let [order] = <[Order; 1]>::try_from(plan.orders).map_err(|_| {
@@ -65,4 +71,9 @@ pub(super) fn assignments(words: &[String], list: &str) -> Result<Changes, CliEr
         }
     };
     words.iter().map(read).collect()
+}
+
+/// `NAME=VALUE` for each value, and `NAME-` for each that is reset.
+pub(super) fn words(changes: &Changes) -> impl Iterator<Item = String> {
+    changes.iter().map(|(name, value)| value.as_ref().map_or(format!("{name}-"), |it| format!("{name}={it}")))
 }

@@ -47,7 +47,10 @@ fn what_several_nodes_measure_is_one_alert_that_outlasts_their_restart() {
 #[test]
 fn agents_of_0_3_get_only_the_alerts_that_they_can_decode() {
     let mut watch = Watch::new();
-    assert_eq!(measured(&mut watch, 1, [store(96), Some(vec![Metric::VoterHistoryUsed.at(90, "")])]).len(), 2);
+    assert_eq!(
+        measured(&mut watch, 1, [store(96), Some(vec![Metric::VoterHistoryUsed.at(90, "")])]).len(),
+        2
+    );
     watch.kept.for_third_release();
     assert_eq!(watch.kept.list().len(), 1);
 }

@@ -1,13 +1,11 @@
-//! `qb bundle trust`, `distrust` and `floor`: whose bundles a site accepts, and from which version on.
+//! What uses a publisher's bundles, for `qb bundle distrust`; and from which version on a site accepts bundles.
 
 use std::collections::BTreeMap;
 
 use qb_drivers::bundle::signed_by;
-use qb_model::action::Action;
 use qb_model::{Digest, PublicKey};
 
 use super::signed;
-use crate::change::Change;
 use crate::cmd::checked;
 use crate::cmd::fleet::sign::{member_report, site_list};
 use crate::context::Ctx;
@@ -16,21 +14,12 @@ use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::out::table::{Column, Table};
 use crate::proof::audit;
-use crate::sentence;
 
-pub(super) async fn run(ctx: &Ctx, change: Change) -> Result<(), CliError> {
-    let mut session = ctx.session().await?;
-    if let Action::PublisherRemove { key } = &change.action {
-        warn_of_use(ctx, used_at_site(&session, key).await);
-    }
-    let what = sentence::of(&change.action, &change.hosts);
-    if let Some(view) = session.change(&change).await? {
-        session.finish(&view, &what, Some("qb bundle list"))?;
-    }
-    Ok(())
+/// Warns of the clusters and add-ons of a site whose bundles this key has signed.
+pub(in crate::cmd) async fn warn_of_use_at_site(session: &Session<'_>, key: &PublicKey) {
+    warn_of_use(session.ctx, used_at_site(session, key).await);
 }
 
-/// The clusters and add-ons of a site whose bundles this key has signed.
 async fn used_at_site(session: &Session<'_>, key: &PublicKey) -> Result<Vec<String>, CliError> {
     let (site, heads) = (session.verified().await?, signed::heads(session).await?);
     let is_signed = |bundle: &Digest| heads.get(bundle).is_some_and(|head| signed_by(head, &[*key]).is_ok());
