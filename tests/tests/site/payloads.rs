@@ -7,10 +7,15 @@ use std::collections::BTreeSet;
 
 use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
+use qb_model::fleet::parts::Parts;
+use qb_model::fleet::rollout::{self, Wave};
+use qb_model::fleet::step::{Part, Step};
+use qb_model::{Digest, NodeId, SiteId};
 use qb_tests::surface::root;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 type Names = BTreeSet<String>;
 /// Reads a payload as its type, and writes it again.
@@ -29,6 +34,29 @@ const PAYLOADS: [(Purpose, &str, Reader); 8] = [
     (Purpose::Bundle, "BundlePayload", read::<qb_drivers::bundle::Manifest>),
     (Purpose::Download, "DownloadPayload", read::<qb_model::document::Download>),
     (Purpose::FleetEntry, "FleetEntryPayload", read::<qb_model::fleet::entry::Entry>),
+];
+
+/// What only nodes and relays sign. Any other purpose needs a schema, whatever its encoding is.
+const NOT_BY_CLIENTS: [Purpose; 19] = [
+    Purpose::TokenUse,
+    Purpose::TokenEntry,
+    Purpose::Knock,
+    Purpose::Admit,
+    Purpose::LinkAgent,
+    Purpose::LinkRelay,
+    Purpose::TunnelAgent,
+    Purpose::Command,
+    Purpose::Report,
+    Purpose::Clock,
+    Purpose::Voters,
+    Purpose::Checkpoint,
+    Purpose::Receipt,
+    Purpose::SealKey,
+    Purpose::TlsKey,
+    Purpose::Gossip,
+    Purpose::FleetResult,
+    Purpose::SiteReport,
+    Purpose::Alive,
 ];
 
 fn file(path: &str) -> Value {
@@ -77,6 +105,27 @@ fn samples() -> Vec<(Purpose, Value)> {
     }
     added.push(with(Purpose::Bundle, "artifacts", &more["artifacts"]));
     [all, added].concat()
+}
+
+fn read_parts(value: &Value) -> Result<Value, String> {
+    let parts = Parts::parse(value.to_string().as_bytes()).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&parts.to_bytes()).map_err(|error| error.to_string())
+}
+
+/// The one wave of a rollout at three of four sites, the table of its parts, and their root.
+fn parts() -> (Wave, Value, Digest) {
+    let site = |number| SiteId(Digest([number; 32]));
+    let wave = Vec::from_iter((1..=3).map(|number| (site(number), vec![NodeId([number; 32])])));
+    let (waves, mut members) = rollout::waves(&[wave]).expect("a wave");
+    let steps = vec![Step::StopUpgrade { cluster: None }];
+    let all = (1..=4)
+        .map(|number| (site(number), Part { steps: steps.clone(), wave: members.remove(&site(number)) }));
+    let parts = Parts::new(&all.collect()).expect("parts");
+    (waves[0], serde_json::from_slice(&parts.to_bytes()).expect("JSON"), parts.root())
+}
+
+fn piece<'a>(table: &'a Value, index: &Value) -> Option<&'a str> {
+    table["pieces"][usize::try_from(index.as_u64()?).ok()?].as_str()
 }
 
 struct Document(Value);
@@ -154,11 +203,20 @@ fn the_schemas_of_signed_payloads_are_what_the_model_reads() {
     let signed =
         Purpose::ALL.iter().filter(|it| it.media_type().ends_with("+json") && **it != Purpose::SiteReport);
     assert_eq!(Vec::from_iter(signed.copied()), PAYLOADS.map(|(purpose, ..)| purpose));
+    let own =
+        |purpose| samples.iter().filter(move |(own, _)| *own == purpose).map(|(_, sample)| sample.clone());
+    let cases = PAYLOADS.map(|(purpose, name, read)| (name, read, Vec::from_iter(own(purpose))));
+    let table = parts().1;
+    let firsts =
+        table["leaves"].as_array().expect("leaves").iter().filter_map(|leaf| piece(&table, &leaf[1][0]));
+    let firsts = firsts.map(|text| serde_json::from_str(text).expect("JSON")).collect();
+    let of_parts: [(&str, Reader, Vec<Value>); 2] =
+        [("FleetPart", read::<Part>, firsts), ("FleetParts", read_parts, vec![table])];
     let mut wrong = Names::new();
-    for (purpose, name, read) in PAYLOADS {
+    for (name, read, samples) in cases.into_iter().chain(of_parts) {
         let schema = json!({"$ref": format!("#/components/schemas/{name}")});
         let (mut allowed, mut used) = (Names::new(), Names::new());
-        for (_, sample) in samples.iter().filter(|(own, _)| *own == purpose) {
+        for sample in &samples {
             if read(sample).as_ref() != Ok(sample) || !document.fits(&schema, sample) {
                 wrong.insert(format!("{name} does not fit {sample}: {:?}", read(sample).err()));
                 continue;
@@ -194,4 +252,46 @@ fn the_schemas_of_signed_payloads_are_what_the_model_reads() {
         wrong.extend(allowed.difference(&used).map(|one| format!("{name} has no sample with {one}")));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn whatever_clients_sign_has_a_schema() {
+    let document = file("relay/portal/openapi.json");
+    let schemas = document["components"]["schemas"].as_object().expect("schemas");
+    for purpose in Purpose::ALL.iter().filter(|purpose| !NOT_BY_CLIENTS.contains(purpose)) {
+        let about = format!("The payload of type `{purpose}`");
+        let is_its =
+            |schema: &Value| schema["description"].as_str().is_some_and(|text| text.starts_with(&about));
+        assert!(schemas.values().any(is_its), "{purpose} has no schema");
+    }
+    let parts = &document["components"]["schemas"]["FleetAppend"]["properties"]["parts"];
+    assert_eq!(parts["x-payload"]["$ref"], "#/components/schemas/FleetParts");
+}
+
+#[test]
+fn the_roots_of_parts_and_waves_follow_from_their_descriptions() {
+    let ((wave, table, root), schemas) =
+        (parts(), file("relay/portal/openapi.json")["components"]["schemas"].take());
+    let about = format!("{} {}", schemas["FleetParts"], schemas["FleetPart"]);
+    let hash = |label: &str, bytes: &[&[u8]]| -> [u8; 32] {
+        assert!(about.contains(&format!("`{label}`")), "{label}");
+        Sha256::digest([&[label.as_bytes(), &[0][..]][..], bytes].concat().concat()).into()
+    };
+    let leaves: Vec<(SiteId, Vec<Value>)> = serde_json::from_value(table["leaves"].clone()).expect("pairs");
+    assert!(about.contains(&leaves[0].0.to_string()));
+    let mut level = Vec::from_iter(leaves.iter().enumerate().map(|(at, (site, indexes))| {
+        let next = leaves.get(at + 1).map(|next| next.0.0.0);
+        let texts = indexes.iter().map(|index| piece(&table, index).expect("a piece"));
+        let pieces = Vec::from_iter(texts.flat_map(|text| hash("qb/part-piece/1", &[text.as_bytes()])));
+        hash("qb/part-leaf/1", &[&[u8::from(next.is_some())], &site.0.0, &next.unwrap_or_default(), &pieces])
+    }));
+    while level.len() > 1 {
+        let node = |a: [u8; 32], b: [u8; 32]| hash("qb/part-node/1", &[&a.min(b), &a.max(b)]);
+        level = level.chunks(2).filter_map(|pair| pair.iter().copied().reduce(node)).collect();
+    }
+    assert_eq!(level, [root.0]);
+
+    let [a, b, c] = [1_u8, 2, 3].map(|number| hash("qb/wave/leaf/1", &[&[number; 32], &[number; 32]]));
+    let node = |left: [u8; 32], right: [u8; 32]| hash("qb/wave/node/1", &[&left, &right]);
+    assert_eq!(node(node(a, b), node(c, [0; 32])), wave.root.0);
 }

@@ -1,4 +1,4 @@
-//! Schemas of charters, grants, recoveries, downloads and the manifests of bundles.
+//! Schemas of charters, grants, recoveries, downloads, the manifests of bundles, and signatures by single sign-on.
 
 use serde_json::{Value, json};
 
@@ -124,8 +124,17 @@ fn manifest() -> Value {
     object("The payload of type `application/vnd.qb.bundle.v2+json`. A publisher signs it.", &properties, &[])
 }
 
+fn sso_signature() -> Value {
+    text(
+        "The payload of type `application/vnd.qb.sso-signature.v1`, which the key of a login by single sign-on signs in place of a \
+         document. It has 64 bytes: SHA-256 of the document's DSSE encoding, and SHA-256 of the proof. The proof is the site's id \
+         or 32 zero bytes, and then the ID token. In the document's envelope, `keyid` is `sso:KEY`, and `sig` is the signature \
+         followed by the proof.",
+    )
+}
+
 /// The schemas by name.
-pub(super) fn schemas() -> [(&'static str, Value); 6] {
+pub(super) fn schemas() -> [(&'static str, Value); 7] {
     [
         ("Founder", founder()),
         ("CharterPayload", charter()),
@@ -133,5 +142,6 @@ pub(super) fn schemas() -> [(&'static str, Value); 6] {
         ("TrustRecoverPayload", trust_recover()),
         ("DownloadPayload", download()),
         ("BundlePayload", manifest()),
+        ("SsoSignaturePayload", sso_signature()),
     ]
 }

@@ -91,7 +91,7 @@ fn people() -> Value {
 }
 
 fn order() -> Value {
-    let wave = json!({"sites": integer("Their number."), "root": text("The Merkle root over them.")});
+    let wave = json!({"sites": integer("Their number."), "root": text("The Merkle root over them; see `FleetPart`.")});
     let rollout = json!({
         "waves": list("The waves, first to last.", &object("Sites that start together.", &wave, &[])),
         "soak_ms": integer("For how long a site must be healthy after the change."),
@@ -103,7 +103,7 @@ fn order() -> Value {
         "selector": selector(),
         "expires_ms": integer("No site starts a step after this time."),
         "steps": list("The steps of all sites. They follow those of a site's part.", &reference("FleetStep")),
-        "parts": text("The Merkle root of the parts. With it, only sites that have a part are meant."),
+        "parts": text("The Merkle root of the `FleetParts`. With it, only sites that have a part are meant."),
         "rollout": object("The waves. Each site's part says which one it is in.", &rollout, &[]),
         "series": text("The order replaces unfinished orders of the same series."),
         "bandwidth_kbit": integer("The limit for each site's downloads, in kbit/s."),
@@ -113,6 +113,43 @@ fn order() -> Value {
         &properties,
         &["parts", "rollout", "series", "bandwidth_kbit"],
     )
+}
+
+fn parts() -> Value {
+    let mut pieces = texts("JSON texts. Sites can share a piece.");
+    pieces["x-payload"] = json!({"oneOf": [reference("FleetPart"), reference("FleetStep")]});
+    let indexes = json!({"type": "array", "items": {"type": "integer", "minimum": 0}});
+    let leaf = json!({
+        "type": "array", "minItems": 2, "maxItems": 2, "prefixItems": [{"type": "string"}, indexes],
+        "items": {"anyOf": [{"type": "string"}, indexes]},
+    });
+    let leaves = format!(
+        "Pairs of a site's id and the indexes of its pieces: its `FleetPart`, then each of its steps. They are sorted by the \
+         32 bytes that an id has in base32 after `qb1`, and the first is `[\"{}\", []]`, whose bytes are zero.",
+        qb_model::SiteId(qb_model::Digest([0; 32]))
+    );
+    let about = "What an order holds for each site. It is sent beside the entry, which signs its Merkle root. All hashes are \
+        SHA-256, and each label ends with a zero byte. A piece: `qb/part-piece/1` and its text. A leaf: `qb/part-leaf/1`, a \
+        byte that is 0 for the last leaf and else 1, its id, the next leaf's id or 32 zero bytes, and the hashes of its pieces. \
+        A node: `qb/part-node/1` and the hashes of two neighbours, the lower one first. A last hash without a neighbour moves up unchanged.";
+    object(about, &json!({"pieces": pieces, "leaves": list(&leaves, &leaf)}), &[])
+}
+
+fn part() -> Value {
+    let member = json!({
+        "wave": integer("The wave, from 0."),
+        "index": integer("The position in that wave, from 0."),
+        "nodes": texts("The ids of 1 to 8 nodes that may sign the site's result."),
+        "path": texts("The hashes beside the way from the site's leaf to the wave's root."),
+    });
+    let place = "The site's place in a rollout. A wave's leaves are SHA-256 of `qb/wave/leaf/1`, a zero byte, the site's id and \
+        its `nodes`; leaves of 32 zero bytes fill them up to a power of two. A node is SHA-256 of `qb/wave/node/1`, a zero byte, \
+        and its left and right child.";
+    let properties = json!({
+        "steps": list("Empty: each step is a piece of its own.", &reference("FleetStep")),
+        "wave": object(place, &member, &[]),
+    });
+    object("The first piece of a site in `FleetParts`.", &properties, &["wave"])
 }
 
 fn step() -> Value {
@@ -157,12 +194,14 @@ fn step() -> Value {
 }
 
 /// The schemas by name.
-pub(super) fn schemas() -> [(&'static str, Value); 5] {
+pub(super) fn schemas() -> [(&'static str, Value); 7] {
     [
         ("FleetEntryPayload", entry()),
         ("FleetEntryBody", body()),
         ("FleetPeopleChange", people()),
         ("FleetOrder", order()),
         ("FleetStep", step()),
+        ("FleetParts", parts()),
+        ("FleetPart", part()),
     ]
 }

@@ -17,8 +17,8 @@ const ROUTES: [(&str, &str, &[&str]); 7] = [
     ("get", "/v1/sites/{site}/charter", &["CharterPayload"]),
     ("get", "/v1/sites/{site}/clusters/{name}/tunnel", &["GrantPayload"]),
 ];
-/// The fields of requests that hold an envelope or a payload as text, with the schema of that payload.
-const FIELDS: [(&str, &str, &str); 8] = [
+/// The fields that hold an envelope, a payload or the parts of an order as text, with the schema of that content.
+const FIELDS: [(&str, &str, &str); 12] = [
     ("Registration", "charter", "CharterPayload"),
     ("Registration", "intent", "IntentPayload"),
     ("PlanRequest", "payload", "IntentPayload"),
@@ -26,6 +26,10 @@ const FIELDS: [(&str, &str, &str); 8] = [
     ("DownloadRequest", "manifest", "BundlePayload"),
     ("FleetRegistration", "entry", "FleetEntryPayload"),
     ("FleetAppend", "entry", "FleetEntryPayload"),
+    ("FleetAppend", "parts", "FleetParts"),
+    ("FleetPartsView", "parts", "FleetParts"),
+    ("FleetPendingView", "entry", "FleetEntryPayload"),
+    ("FleetLogView", "entries", "FleetEntryPayload"),
     ("FleetCharters", "charters", "CharterPayload"),
 ];
 
@@ -127,6 +131,8 @@ pub(crate) fn add(document: &mut Value) {
     for (schema, field, payload) in FIELDS {
         document["components"]["schemas"][schema]["properties"][field]["x-payload"] = reference(payload);
     }
+    document["components"]["schemas"]["EnvelopeSignature"]["x-sso-payload"] =
+        reference("SsoSignaturePayload");
     for (method, path, payloads) in ROUTES {
         let operation = &mut document["paths"][path][method];
         let place = if method == "post" { &mut operation["requestBody"] } else { operation };

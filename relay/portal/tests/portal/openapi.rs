@@ -242,6 +242,7 @@ fn fields_that_are_always_sent_are_required() {
             "IntentPayload.",
             "DownloadPayload.",
             "FleetOrder.",
+            "FleetPart.",
         ]
         .iter()
         .any(|sent| field.starts_with(sent))

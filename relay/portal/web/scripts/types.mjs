@@ -17,9 +17,10 @@ function write(path, text) {
 
 // The pages use the schemas only, and have types of their own for what they sign.
 const api = { ...read('../../openapi.json'), paths: {} };
-const signed = /^(Action|Founder|Fleet(EntryBody|PeopleChange|Order|Step)|.*Payload)$/;
+const signed = /^(Action|Founder|Fleet(EntryBody|PeopleChange|Order|Parts?|Step)|.*Payload)$/;
 for (const [name, schema] of Object.entries(api.components.schemas)) {
   if (signed.test(name)) delete api.components.schemas[name];
+  delete schema['x-sso-payload'];
   for (const field of Object.values(schema.properties ?? {})) delete field['x-payload'];
 }
 const types = await openapiTS(api, { alphabetize: true, rootTypes: true, rootTypesNoSchemaPrefix: true });
