@@ -17,6 +17,7 @@ use crate::challenge::{self, Challenge};
 use crate::credentials::{Login, LoginFile, LoginSource};
 use crate::error::{FetchError, printable};
 use crate::helper;
+use crate::hosts::{self, HostPattern};
 use crate::mirror::{host, is_loopback};
 use crate::retry::Failure;
 
@@ -61,6 +62,7 @@ impl Auth {
     pub(crate) async fn authenticate(
         &self,
         client: &Client,
+        hosts: Option<&[HostPattern]>,
         url: &Url,
         headers: &HeaderMap,
         repository: &str,
@@ -85,6 +87,7 @@ impl Auth {
                 if !is_private(&from) && is_private(url) {
                     return Err(refused().into());
                 }
+                hosts::check(hosts, &from)?;
                 let login = self.login(url, repository).await;
                 token(client, url, &from, login).await?
             }

@@ -12,6 +12,7 @@ use crate::checksum::Checksum;
 use crate::credentials::read_files;
 use crate::download::{Wanted, download};
 use crate::error::{FetchError, printable};
+use crate::hosts::HostPattern;
 use crate::http::{Http, Pause, Request};
 use crate::image;
 use crate::manifest::architecture;
@@ -37,6 +38,8 @@ pub struct Options {
     pub store: PathBuf,
     /// What is asked in place of the publishers.
     pub mirrors: Mirrors,
+    /// The only hosts that are asked, also after a redirect and for a token; none for all.
+    pub hosts: Option<Vec<HostPattern>>,
     /// Files with certificates of issuers that are trusted besides those of this computer.
     pub roots: Vec<PathBuf>,
     /// The proxy, in place of those of the environment.
@@ -53,6 +56,7 @@ impl Options {
         Self {
             store: store.into(),
             mirrors: Mirrors::default(),
+            hosts: None,
             roots: Vec::new(),
             proxy: outbound::configured_proxy(),
             env: Box::new(|name| std::env::var(name).ok()),
@@ -196,9 +200,9 @@ impl Fetcher {
     /// # Errors
     /// One of them cannot be read, or the store's folder cannot be made.
     pub fn new(options: Options) -> Result<Self, FetchError> {
-        let Options { store, mirrors, roots, proxy, env, pause } = options;
+        let Options { store, mirrors, hosts, roots, proxy, env, pause } = options;
         let auth = Auth::new(read_files(&env)?, env("PATH"));
-        let http = Http::new(auth, &Proxies::choose(proxy, &env)?, &roots, pause)?;
+        let http = Http::new(auth, &Proxies::choose(proxy, &env)?, hosts, &roots, pause)?;
         let permits = Semaphore::new(SIDE_BY_SIDE);
         Ok(Self { http, store: Store::open(&store)?, mirrors, limit: LIMIT, permits })
     }

@@ -14,6 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use crate::answer::{connection_error, redirect};
 use crate::auth::{Auth, read};
 use crate::error::FetchError;
+use crate::hosts::{self, HostPattern};
 use crate::outbound;
 use crate::progress::{Change, Meter};
 use crate::proxy::Proxies;
@@ -33,6 +34,7 @@ pub type Pause = Arc<dyn Fn(Duration) -> BoxFuture<'static, ()> + Send + Sync>;
 pub(crate) struct Http {
     client: Client,
     auth: Auth,
+    hosts: Option<Vec<HostPattern>>,
     pause: Pause,
 }
 
@@ -53,6 +55,7 @@ impl Http {
     pub(crate) fn new(
         auth: Auth,
         proxies: &Proxies,
+        hosts: Option<Vec<HostPattern>>,
         roots: &[PathBuf],
         pause: Pause,
     ) -> Result<Self, FetchError> {
@@ -60,13 +63,15 @@ impl Http {
             |e: reqwest::Error| FetchError::usage("the HTTP client", e.to_string(), "check HTTPS_PROXY");
         let builder = builder(tls(RootCertStore::empty(), roots)?, proxies).map_err(fail)?;
         let client = builder.read_timeout(SILENCE).build().map_err(fail)?;
-        Ok(Self { client, auth, pause })
+        Ok(Self { client, auth, hosts, pause })
     }
 
     /// One try: the answer with the file or a part of it, from wherever the server redirects to.
     pub(crate) async fn get(&self, request: &Request<'_>) -> Result<Response, Failure> {
         let (mut url, mut redirects, mut authenticated) = (request.url.clone(), 0, false);
+        let hosts = self.hosts.as_deref();
         loop {
+            hosts::check(hosts, &url)?;
             let answer = self.send(request, &url).await.map_err(|e| connection_error(&url, &e))?;
             let (status, headers) = (answer.status(), answer.headers());
             match status {
@@ -84,7 +89,8 @@ impl Http {
                 }
                 StatusCode::UNAUTHORIZED if !authenticated => {
                     authenticated = true;
-                    if !self.auth.authenticate(&self.client, &url, headers, request.repository).await? {
+                    if !self.auth.authenticate(&self.client, hosts, &url, headers, request.repository).await?
+                    {
                         return Err(self.auth.refusal(&url, request.repository, status, None));
                     }
                 }

@@ -35,6 +35,8 @@
 //! | `mirror.rs`, `proxy.rs` | [`Mirrors`] in place of publishers; proxies of the environment |
 //! | `outbound.rs`, `outbound/proxy.rs` | the proxy and the certificate authorities of an agent, for all its connections |
 //! | `image.rs`, `reference.rs`, `manifest.rs`, `archive.rs` | one image: its name, its parts, the archive of it |
+//! | `chart.rs` | Helm charts in registries |
+//! | `hosts.rs` | [`HostPattern`]: the only hosts that are asked |
 //! | `archive_check.rs` | [`verify_archive`]: whether an archive still holds what its publisher published |
 //! | `signature.rs`, `signature/verify.rs` | who signed an image |
 //! | `signature/file.rs` | who signed a file |
@@ -47,6 +49,7 @@
 //!   [`Signature`] says that only the digest was compared. An image whose signature is invalid is not returned.
 //! - A login is sent to the server that it is for, over https or to this computer, and only after that server asked.
 //!   A redirect to another server takes nothing along.
+//! - With [`Options::hosts`], nothing is sent to another host, whoever names it.
 //! - No password, token or query of an address gets into an error, an event or an argument of a program.
 //! - Whatever is interrupted goes on with what is there, in the same run or the next.
 //! - Time passes in one place, [`Options::pause`].
@@ -62,12 +65,14 @@ mod archive;
 mod archive_check;
 mod auth;
 mod challenge;
+mod chart;
 mod checksum;
 mod credentials;
 mod download;
 mod error;
 mod fetcher;
 mod helper;
+mod hosts;
 mod http;
 mod image;
 mod manifest;
@@ -87,6 +92,7 @@ pub use archive_check::verify_archive;
 pub use checksum::{Checksum, ChecksumError};
 pub use error::{ErrorKind, FetchError};
 pub use fetcher::{Artifact, Environment, Fetched, Fetcher, Options, Signature};
+pub use hosts::HostPattern;
 pub use http::{Pause, client, failure, requested_pause, tls_config, with_remedy};
 pub use mirror::Mirrors;
 pub use progress::{Change, Event, Totals};

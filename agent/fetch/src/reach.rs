@@ -71,9 +71,9 @@ impl FirstRequest {
 /// The one that the download would end with: a server cannot be reached, is not trusted, wants a login or lacks the
 /// artifact; or proxies, logins or certificates cannot be read.
 pub async fn check_servers(options: Options, artifacts: &[Artifact]) -> Result<(), FetchError> {
-    let Options { store, mirrors, roots, proxy, env, pause } = options;
+    let Options { store, mirrors, hosts, roots, proxy, env, pause } = options;
     let auth = Auth::new(read_files(&env)?, env("PATH"));
-    let http = Http::new(auth, &Proxies::choose(proxy, &env)?, &roots, pause)?;
+    let http = Http::new(auth, &Proxies::choose(proxy, &env)?, hosts, &roots, pause)?;
     let mut requests = BTreeMap::new();
     for artifact in artifacts {
         let request = FirstRequest::of(artifact, &mirrors)?;

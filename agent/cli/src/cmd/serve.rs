@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use qb_fetch::HostPattern;
 use tokio::net::TcpListener;
 use zeroize::Zeroizing;
 
@@ -25,6 +26,7 @@ const TOKEN_CHARS: std::ops::RangeInclusive<usize> = 22..=512;
 #[command(after_help = "Examples:
   qb serve
   qb serve --listen 0.0.0.0:8490 --tls-certificate chain.pem --tls-key key.pem --key ci
+  qb serve --allow-host charts.example.com --allow-host '*.registry.example'
   qb serve --openapi
 
 Whoever has the token can make these changes at all sites of this computer, and nobody is asked.
@@ -42,8 +44,11 @@ pub struct ServeArgs {
     /// The certificate's private key in PEM form
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     tls_key: Option<PathBuf>,
+    /// A host from which requests may have charts and images downloaded: NAME[:PORT], *.DOMAIN or *; can be repeated [default: none]
+    #[arg(long = "allow-host", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<HostPattern>,
     /// Print the OpenAPI document instead of serving
-    #[arg(long, conflicts_with_all = ["listen", "token_file", "tls_certificate"])]
+    #[arg(long, conflicts_with_all = ["listen", "token_file", "tls_certificate", "hosts"])]
     openapi: bool,
 }
 
@@ -73,7 +78,7 @@ fn check_keys(ctx: &Ctx) -> Result<(), CliError> {
     Ok(())
 }
 
-fn program(ctx: &Ctx) -> Result<Program, CliError> {
+fn program(ctx: &Ctx, hosts: Vec<HostPattern>) -> Result<Program, CliError> {
     let path = std::env::current_exe()
         .map_err(|e| CliError::failed(format!("Cannot find the path of this program: {e}.")))?;
     let absolute = |path: &Path| std::path::absolute(path).map_err(|e| CliError::file("find", path, &e));
@@ -83,7 +88,7 @@ fn program(ctx: &Ctx) -> Result<Program, CliError> {
         Some(KeyArg::File(file)) => flags.extend(["--key".into(), absolute(file)?.into()]),
         Some(KeyArg::Content) | None => {}
     }
-    Ok(Program { path, flags, scratch: absolute(&ctx.paths.served().join("requests"))? })
+    Ok(Program { path, flags, hosts, scratch: absolute(&ctx.paths.served().join("requests"))? })
 }
 
 /// Runs the command until Ctrl-C.
@@ -111,8 +116,12 @@ pub async fn run(ctx: &Ctx, args: &ServeArgs) -> Result<(), CliError> {
     check_keys(ctx)?;
     let folder = ctx.paths.served();
     let token_file = args.token_file.clone().unwrap_or_else(|| folder.join("token"));
-    let router =
-        rest::router(help::command(), program(ctx)?, token(&token_file)?, folder.join("operations"))?;
+    let router = rest::router(
+        help::command(),
+        program(ctx, args.hosts.clone())?,
+        token(&token_file)?,
+        folder.join("operations"),
+    )?;
     let cannot_listen = |error: std::io::Error| {
         CliError::failed(format!("Cannot listen on {}: {error}.", args.listen))
             .remedy("choose another address with --listen")

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use axum::http::StatusCode;
+use qb_fetch::HostPattern;
 use qb_portal::error::code::NOT_FOUND;
 use qb_portal::view::Problem;
 use serde_json::Value;
@@ -33,6 +34,15 @@ const DEFAULTS: [&str; 10] = [
 /// Variables with paths, which may be relative to the server's working directory.
 const PATHS: [&str; 3] = ["QB_PASSPHRASE_FILE", "SSH_AUTH_SOCK", "SSL_CERT_FILE"];
 
+/// The variable that tells a command the hosts of its server. It ends with a comma, so it is never empty.
+const HOSTS: &str = "QB_SERVE_HOSTS";
+
+/// In a command that runs for a request: the only hosts from which it may download what the request names. Otherwise none.
+pub fn allowed_hosts() -> Option<Vec<HostPattern>> {
+    let list = std::env::var_os(HOSTS)?;
+    Some(list.to_string_lossy().split(',').filter_map(|host| host.parse().ok()).collect())
+}
+
 /// How `qb` is started.
 #[derive(Debug, Clone)]
 pub struct Program {
@@ -42,6 +52,8 @@ pub struct Program {
     pub flags: Vec<OsString>,
     /// Where the folders of its processes are made.
     pub scratch: PathBuf,
+    /// The hosts from which it may download the charts and images that requests name.
+    pub hosts: Vec<HostPattern>,
 }
 
 /// How a command ended.
@@ -151,6 +163,7 @@ impl Program {
         for name in DEFAULTS {
             command.env_remove(name);
         }
+        command.env(HOSTS, Vec::from_iter(self.hosts.iter().map(ToString::to_string)).join(",") + ",");
         for name in PATHS {
             if let Some(path) = std::env::var_os(name).filter(|path| !path.is_empty()) {
                 command.env(name, std::path::absolute(path)?);

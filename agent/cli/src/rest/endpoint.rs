@@ -286,6 +286,10 @@ impl Endpoint {
                 None => {}
             }
         }
+        let is_for_all = values.get("all_sites") == Some(&Value::Bool(true));
+        if find("sites", false).is_some() && values.contains_key("sites") == is_for_all {
+            return Err(invalid("sites", r#"or "all_sites" must be given, but not both"#));
+        }
         let text = |name: &str| values.get(name).and_then(Value::as_str);
         if let Some((field, why)) = sources::check_chart(text("chart"), text("repo")) {
             return Err(invalid(field, why));

@@ -38,7 +38,7 @@ use zeroize::Zeroizing;
 use crate::args::values;
 use crate::error::CliError;
 
-pub use child::Program;
+pub use child::{Program, allowed_hosts};
 use endpoint::{Endpoint, invalid};
 use operations::Operations;
 use routes::{Kind, Route};

@@ -51,6 +51,8 @@ fn a_request_becomes_a_command_line_or_an_error_that_names_its_field() {
             Ok("--site=lyon --all --force=false -- "),
         ),
         ("pauseOrder", "fleet=acme&order=7", "", json!({}), Ok("--fleet=acme -- 7")),
+        ("setFleetSchedule", "fleet=acme", "", json!({"every": "1h"}), Err(r#""sites" or "all_sites" must"#)),
+        ("setFleetSchedule", "fleet=acme", "", json!({"sites": "a=b", "all_sites": true}), Err("not both")),
         ("deleteCluster", shop, "", json!({}), Err(r#""confirm" is missing"#)),
         ("deleteCluster", shop, "", json!({"confirm": "shop"}), Err(r#""confirm" belongs in the query"#)),
         ("deleteCluster", shop, "confirm=shop&dryrun=true", json!({}), Err(r#""dryrun" is unknown"#)),
@@ -236,7 +238,8 @@ fn the_manual_lists_every_route_with_its_fields() {
 fn script(folder: &tempfile::TempDir, text: &str) -> (Program, (&'static Route, Call)) {
     let call = Call { command: vec!["-c".to_owned(), text.to_owned()], ..Call::default() };
     let route = routes::ROUTES.iter().find(|route| route.id == "attachNodes").unwrap();
-    (Program { path: "sh".into(), flags: Vec::new(), scratch: folder.path().join("requests") }, (route, call))
+    let scratch = folder.path().join("requests");
+    (Program { path: "sh".into(), flags: Vec::new(), scratch, hosts: Vec::new() }, (route, call))
 }
 
 #[cfg(unix)]

@@ -60,7 +60,9 @@ impl Payload<'_> {
                 error.remedy("accept what the registry sends with --allow-unverified-images, pin each with --image NAME:TAG@sha256:DIGEST, or have nodes pull them with --skip-image '*'")
             })?;
         }
-        let fetched = release::fetch(ctx, self.from, &cache(ctx), &parts).await.map_err(|error| {
+        let mut options = release::options(self.from, &cache(ctx))?;
+        options.hosts = crate::rest::allowed_hosts();
+        let fetched = release::fetch_with(ctx, self.from, options, &parts).await.map_err(|error| {
             let first = error.remedy.as_deref().map(|remedy| format!("{remedy}; or ")).unwrap_or_default();
             let text = format!("An image of {} for {arch} cannot be downloaded. {}", self.addon, error.text);
             CliError { text, ..error }.remedy(format!("{first}leave the image out with --skip-image NAME"))

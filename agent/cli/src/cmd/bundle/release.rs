@@ -152,8 +152,18 @@ pub(super) async fn fetch(
     cache: &Path,
     parts: &Parts,
 ) -> Result<Vec<Fetched>, CliError> {
+    fetch_with(ctx, from, options(from, cache)?, parts).await
+}
+
+/// Like [`fetch`], with these options.
+pub(super) async fn fetch_with(
+    ctx: &Ctx,
+    from: &MirrorArgs,
+    options: Options,
+    parts: &Parts,
+) -> Result<Vec<Fetched>, CliError> {
     allow_unverified(from, &qb_release::unverifiable(parts.artifacts()))?;
-    let fetcher = Fetcher::new(options(from, cache)?).map_err(fetch_error)?;
+    let fetcher = Fetcher::new(options).map_err(fetch_error)?;
     let progress = Progress::new(&ctx.out);
     let fetched =
         fetcher.fetch(parts.artifacts(), &|event| progress.update(event)).await.map_err(fetch_error)?;

@@ -18,10 +18,13 @@ use crate::cmd::bundle::MirrorArgs;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::local::{files, system};
+use crate::rest;
 use crate::text::clean;
 
 /// The oldest Helm whose `template` can read a cluster.
 const OLDEST_HELM: (u32, u32) = (3, 13);
+/// The oldest Helm that can ignore a chart's schema.
+const OLDEST_HELM_FOR_SERVER: (u32, u32) = (3, 16);
 /// How deep archives of charts may lie in each other.
 const DEPTH: u8 = 8;
 
@@ -57,7 +60,7 @@ pub(super) struct Release<'a> {
 }
 
 /// The program that the variable HELM names, else the one in the PATH. No setting of the user's can lead it to a cluster.
-fn helm(kubeconfig: &Path) -> Command {
+pub(super) fn helm(kubeconfig: &Path) -> Command {
     let mut command =
         Command::new(std::env::var_os("HELM").filter(|it| !it.is_empty()).unwrap_or("helm".into()));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HELM_KUBE")) {
@@ -68,7 +71,7 @@ fn helm(kubeconfig: &Path) -> Command {
     command
 }
 
-async fn run(command: &mut Command, input: &str) -> Result<Output, CliError> {
+pub(super) async fn run(command: &mut Command, input: &str) -> Result<Output, CliError> {
     programs::run(command, input.as_bytes()).await.map_err(|e| {
         CliError::failed(format!("A chart is rendered by helm on this computer, which cannot be run: {e}."))
             .remedy("install Helm 3.13 or newer, or set HELM=/path/to/helm; the site needs none")
@@ -78,13 +81,14 @@ async fn run(command: &mut Command, input: &str) -> Result<Output, CliError> {
 async fn helm_major(kubeconfig: &Path) -> Result<u32, CliError> {
     let printed = run(helm(kubeconfig).args(["version", "--template={{.Version}}"]), "").await?.stdout;
     let mut numbers = printed.trim().trim_start_matches('v').split('.').map(|number| number.parse().ok());
+    let oldest = if rest::allowed_hosts().is_some() { OLDEST_HELM_FOR_SERVER } else { OLDEST_HELM };
     match numbers.next().flatten().zip(numbers.next().flatten()) {
-        Some(version) if version >= OLDEST_HELM => Ok(version.0),
+        Some(version) if version >= oldest => Ok(version.0),
         _ => Err(CliError::failed(format!(
             "This computer's helm has version {:?}, which is too old.",
             clean(&printed)
         ))
-        .remedy("install Helm 3.13 or newer, or set HELM=/path/to/helm")),
+        .remedy(format!("install Helm {}.{} or newer, or set HELM=/path/to/helm", oldest.0, oldest.1))),
     }
 }
 
@@ -125,6 +129,10 @@ async fn download(
 ) -> Result<(), CliError> {
     let (path, mut command) = (Path::new(reference), helm(&folder.join("no-kubeconfig")));
     let (host, _) = (host_of(reference)?, args.repo.as_deref().map(host_of).transpose()?);
+    if let Some(hosts) = rest::allowed_hosts() {
+        return Box::pin(super::served::download(hosts, (reference, version), args.repo.as_deref(), folder))
+            .await;
+    }
     let is_local = args.repo.is_none() && (is_path(reference) || path.exists());
     if is_local && !path.is_dir() {
         return files::write(&folder.join("chart.tgz"), &files::read(path, OUTPUT_BYTES)?, 0o600, false);
@@ -187,6 +195,13 @@ impl Chart {
         let mut chart =
             Self { metadata, uses_lookup: false, files, values, flags, helm_major, archive, folder };
         let read = std::fs::File::open(&chart.archive).and_then(|mut file| chart.scan(&mut file, "", DEPTH));
+        if rest::allowed_hosts().is_some()
+            && chart.files.keys().any(|path| path.ends_with("/values.schema.json"))
+        {
+            ctx.out.print_err(
+                "The values are not checked against the chart's schema, which could name any host or file.",
+            );
+        }
         let why = match read {
             Ok(()) if !chart.metadata.name.is_empty() => return Ok(chart),
             Ok(()) => "it has no Chart.yaml".to_owned(),
@@ -236,6 +251,8 @@ impl Chart {
         let mut command = helm(kubeconfig.unwrap_or(&self.folder.path().join("no-kubeconfig")));
         command.args(["template", release.name.as_str()]).arg(&self.archive);
         command.args(["--include-crds", "--skip-tests", "--values=-"]).args(&self.flags);
+        // Helm follows a schema's references to any host or file.
+        command.args(rest::allowed_hosts().map(|_| "--skip-schema-validation"));
         command.arg(format!("--namespace={}", release.namespace));
         command
             .args(release.is_upgrade.then_some("--is-upgrade"))

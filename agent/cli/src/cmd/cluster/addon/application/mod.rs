@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `args.rs`, `input.rs` | what is given, and its fingerprint |
 //! | `chart.rs`, `values.rs`, `manifests.rs`, `programs.rs` | the sources; Helm and kustomize |
+//! | `served.rs` | charts for `qb serve`, from its allowed hosts |
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
 //! | `images.rs` | the images that objects name |
@@ -30,6 +31,7 @@ mod memory;
 mod plan;
 mod programs;
 mod render;
+mod served;
 mod site;
 mod unfinished;
 mod values;
