@@ -1,4 +1,5 @@
-//! Finds, before the signature, the sites at which an order would fail because they lack its cluster.
+//! Finds, before the signature, the sites at which an order would fail because they lack its cluster, and those that its plan
+//! does not know.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,13 +7,14 @@ use std::time::Duration;
 use qb_model::Name;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::{OrderProgress, SiteReport};
-use qb_model::fleet::step::{Order, needed_clusters};
+use qb_model::fleet::step::{Order, Step, needed_clusters};
 use qb_model::fleet::summary::SiteInput;
+use qb_orders::FleetPlan;
 
 use super::sign::{is_fresh, member_report, site_list};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
-use crate::text::names;
+use crate::text::{clean, names};
 
 /// A site compares its report every five seconds, so a cluster that was just created there is reported by then.
 const REPORTED_WITHIN: Duration = Duration::from_secs(7);
@@ -55,6 +57,37 @@ pub(super) async fn notes(
         }
     }
     Ok(notes)
+}
+
+/// Checks a plan that was made from the reports of `sites`. If a relay could hide one of them, that site would get the add-ons
+/// of the others, or be left out of a command that succeeds.
+///
+/// # Errors
+/// A report does not verify, unless all sites get just the upgrade that was typed.
+pub(super) fn check_unknown(
+    fleet: &FleetSession<'_>,
+    sites: &[SiteInput],
+    plan: &FleetPlan,
+) -> Result<(), CliError> {
+    let is_typed = |step: &Step| matches!(step, Step::UpgradeCluster(_));
+    if plan.parts.is_empty() && !plan.common.is_empty() && plan.common.iter().all(is_typed) {
+        return Ok(());
+    }
+    if let Some((name, why)) = sites.iter().find_map(|site| Some((&site.name, site.report.as_ref().err()?))) {
+        let text = format!("Cannot plan this, because the report of {name} does not verify: {why}.");
+        return Err(CliError::refused(clean(&text))
+            .remedy("repeat it when that site has reported again, or choose the others with --sites"));
+    }
+    let silent = sites.iter().filter(|site| matches!(site.report, Ok(None)));
+    let silent = Vec::from_iter(silent.map(|site| site.name.as_str()));
+    if !silent.is_empty() {
+        let sites = site_list(&silent, false);
+        fleet
+            .ctx
+            .out
+            .print_err(&format!("The relay has no report of {sites}, so the plan is that of the others."));
+    }
+    Ok(())
 }
 
 fn refuse_if_none_has(log: &FleetLog, sites: &[SiteInput], cluster: &Name) -> Result<(), CliError> {

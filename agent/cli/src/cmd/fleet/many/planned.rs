@@ -116,6 +116,9 @@ pub(super) async fn draft(
         let Some((addon, version, mirror)) = addon else { return Err(plan_error(error)) };
         bundles.push(addon.push_to_fleet(fleet, version, mirror).await?);
     };
+    if request.needs_cluster() {
+        crate::cmd::fleet::lacking::check_unknown(fleet, &selected, &plan)?;
+    }
     let find = |digest: Digest| bundles.iter().find(|bundle| bundle.digest == digest);
     let mut notes = Vec::new();
     if let Command::Cluster(ClusterCommand::Upgrade(args)) = command
