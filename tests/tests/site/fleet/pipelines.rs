@@ -24,6 +24,8 @@ fn a_runner_needs_one_secret_and_its_plan_knows_what_it_may_not_sign() {
             export QB_KEY_DATA="$(cat secret)"
             runner $use
             runner node label node-1 by=ci --all-sites -y
+            fails 0 'may not sign this change' runner --site lyon heal pause --plan
+            runner --site lyon node label node-1 a=b --plan 2>said; test -z "$(grep 'may not' said)"
             runner bundle build -o shop.qbb; runner bundle verify shop.qbb --publisher="$(qb key export-public acme-publisher)"
             fails 2 '! A key of class automation may not sign' runner apply -f shops --plan
             fails 3 'Site nice .*automation may not sign' runner apply -f shops -y
@@ -102,6 +104,20 @@ fn a_configuration_that_was_made_by_a_relative_path_works_from_any_folder() {
         fleet.shell(
             "qb --config own/config.toml site create lyon --admin mira --no-passphrase
             cd own; qb --config config.toml site enroll -o again.json",
+        )
+    });
+}
+
+#[test]
+fn a_kubeconfig_that_is_merged_into_an_empty_file_is_its_current_context() {
+    Fleet::test(193, |fleet| {
+        fleet.found("lyon", 1)?;
+        fleet.shell(
+            "qb cluster create shop --driver rehearsal -y; qb cluster attach shop -n 1 -y
+            export KUBECONFIG=$PWD/kubeconfig; : >kubeconfig
+            qb cluster kubeconfig shop --merge; grep -x 'current-context: shop@lyon' kubeconfig
+            sed -i 's/^current-context: .*/current-context: theirs/' kubeconfig
+            qb cluster kubeconfig shop --merge; grep -x 'current-context: theirs' kubeconfig",
         )
     });
 }
