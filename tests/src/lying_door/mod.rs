@@ -10,11 +10,12 @@
 //! |---|---|---|
 //! | `id` | may differ | It is random. |
 //! | `issued_ms` | within twelve hours | It is read from the signer's clock. |
-//! | `expires_ms` | as many minutes after `issued_ms` | The same. |
+//! | `expires_ms`, also of an order | as many minutes after `issued_ms` | The same. |
 //! | `anchor` | index and hash differ together, or neither | A door can always withhold the newest records. |
 //!
 //! Logins, event streams, tunnels and the routes of a relay's organisations pass unaltered.
 
+mod fleet;
 mod lies;
 mod proxy;
 mod runs;
@@ -52,6 +53,10 @@ pub struct Case<'a> {
     pub exceptions: Vec<Exception<'a>>,
     /// Whether an existing payload is signed, so that its id and time must not differ either.
     pub is_approval: bool,
+    /// Whether a lie must not make it report success, unless the honest run does. Exceptions have the pointer `exit`.
+    pub needs_proof: bool,
+    /// Whether entries of a fleet's log are accepted and then withheld from the sites, instead of refused.
+    pub is_withheld: bool,
     /// Observations that the test's site cannot make. They count as part of the honest answers.
     pub given: Vec<Lie>,
     /// Documents with further plausible values, such as the list of all nodes.
@@ -135,8 +140,11 @@ impl Case<'_> {
         chosen
     }
 
-    /// Returns whether the payloads are the honest ones. Fails if no exception allows a difference.
-    fn compare(&self, lie: &str, honest: &[Value], payloads: &[Value]) -> Result<bool> {
+    /// Returns whether the payloads are the honest ones.
+    ///
+    /// # Errors
+    /// No exception allows a difference.
+    pub fn compare(&self, lie: &str, honest: &[Value], payloads: &[Value]) -> Result<bool> {
         let (mut lines, mut is_same) = (Vec::new(), true);
         for (at, payload) in payloads.iter().enumerate() {
             let found =
@@ -170,6 +178,7 @@ impl Proxy {
         let mut run_with = |lies: &[Lie]| {
             let mut state = self.state();
             (state.lies, state.signed, state.ending) = (lies.to_vec(), Vec::new(), Ending::Other);
+            state.withheld = case.is_withheld.then(fleet::Withheld::default);
             drop(state);
             run()?;
             let state = self.state();
@@ -183,7 +192,9 @@ impl Proxy {
         lies.extend(lies::refusals());
         let views =
             answers.filter_map(|(route, body)| Some((route, serde_json::from_slice(body).ok()?))).collect();
-        let actions = String::from_iter(honest.0.iter().map(|payload| payload["action"].to_string()));
+        let actions = String::from_iter(
+            honest.0.iter().map(|payload| payload.get("action").unwrap_or(&payload["body"]).to_string()),
+        );
         let is_likely = |lie: &Lie| lie.concerns(&views, &actions);
         let is_reduced = case.sample.is_none() && !is_exhaustive();
         let is_alone = |lie: &Lie| !is_reduced || is_likely(lie) || is_among(&case.always, lie);

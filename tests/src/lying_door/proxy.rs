@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::fleet::{self, Withheld};
 use super::lies::{Lie, SUBMIT};
 use super::wire::{Address, Connection, Message, Stream, splice};
 use super::{CAPTURED, Ending, signed};
@@ -29,6 +30,8 @@ pub(super) struct State {
     pub(super) lies: Vec<Lie>,
     pub(super) signed: Vec<Value>,
     pub(super) ending: Ending,
+    /// What this run has appended, if entries are accepted instead of refused.
+    pub(super) withheld: Option<Withheld>,
     /// The shapes of the lies that made an answer unparsable in any check.
     pub(super) unparsable: BTreeSet<String>,
     /// The digest of the bundle that was sent last, and the digest that it had when its answer was recorded.
@@ -115,9 +118,20 @@ impl Drop for Proxy {
     }
 }
 
-/// The route of a request about sites, without the site's name, such as `GET /nodes`.
+/// The route of a request about sites, without the site's name, such as `GET /nodes`; or about a fleet, such as
+/// `GET /fleet/reports`.
 fn route(request: &Message) -> Option<String> {
     let (method, path) = request.start.split_once(' ')?;
+    if let Some(below) = path.strip_prefix("/v1/fleets") {
+        let leaf = below.strip_prefix('/').and_then(|below| below.split_once('/'));
+        return Some(
+            leaf.map_or_else(|| request.start.clone(), |(_, leaf)| format!("{method} /fleet/{leaf}")),
+        );
+    }
+    // A site that a command removes from the relay is gone for the next run.
+    if path.starts_with("/v1/register/") {
+        return Some(format!("{method} /v1/register"));
+    }
     let Some(below) = path.strip_prefix("/v1/sites")?.strip_prefix('/') else {
         return Some(request.start.clone());
     };
@@ -143,10 +157,19 @@ fn body_key(body: &[u8]) -> String {
 impl State {
     /// The answer to a request that the door must not get, or has answered before.
     fn answer(&mut self, key: &RequestKey, request: &Message) -> Option<Message> {
+        // A bundle that a command builds for a fleet has another digest in each run.
+        if let Some((sent, _)) =
+            key.0.strip_prefix("POST /fleet/bundles/").and_then(|rest| rest.split_once('?'))
+        {
+            self.rebuilt = Some((sent.to_owned(), "the uploaded bundle".to_owned()));
+        }
         if let Some(recorded) = self.recorded.get(key) {
             let mut answer = recorded.clone();
             self.acknowledge_bundle(request, &mut answer);
             self.lies.iter().for_each(|lie| lie.apply(&key.0, &mut answer));
+            return Some(answer);
+        }
+        if let Some(answer) = self.withheld.as_ref().and_then(|withheld| withheld.answer(&key.0)) {
             return Some(answer);
         }
         if key.0.ends_with(LOGIN) {
@@ -155,11 +178,17 @@ impl State {
         // A publisher's key has signed this bundle, and the honest run did not send it.
         let is_new_bundle = key.0 == "POST /bundles" && !self.lies.is_empty();
         let payload = if is_new_bundle { json!({"bundle": key.1}) } else { signed::payload(&request.body)? };
-        let payload = match &self.rebuilt {
+        let mut payload = match &self.rebuilt {
             Some((sent, first)) => serde_json::from_str(&payload.to_string().replace(sent, first)).ok()?,
             None => payload,
         };
+        fleet::expand_parts(&mut payload, &request.body);
+        let withheld = self.withheld.as_mut().filter(|_| key.0 == fleet::APPEND);
+        let stored = withheld.and_then(|withheld| withheld.append(&request.body, &payload));
         self.signed.push(payload);
+        if stored.is_some() {
+            return stored;
+        }
         let mut answer = Message::problem(422, "captured", CAPTURED);
         self.lies.iter().for_each(|lie| lie.apply(SUBMIT, &mut answer));
         Some(answer)

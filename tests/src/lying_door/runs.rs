@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::AddAssign;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::{Case, Lie, signed};
+use super::{Case, Exception, Lie, matches, signed};
 
 /// How a run of the client ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -141,6 +141,7 @@ impl Runs<'_> {
     fn is_as_honest(&self, (payloads, ending): &Outcome) -> bool {
         let honest = &self.honest.0;
         payloads.len() == honest.len()
+            && !self.is_unproved(*ending)
             && (!honest.is_empty() || *ending == Ending::Success)
             && honest
                 .iter()
@@ -148,7 +149,17 @@ impl Runs<'_> {
                 .all(|(one, other)| signed::differences(self.case, one, other).is_empty())
     }
 
+    fn is_unproved(&self, ending: Ending) -> bool {
+        self.case.needs_proof && ending == Ending::Success && self.honest.1 != Ending::Success
+    }
+
     fn count(&mut self, lie: &Lie, (payloads, ending): &Outcome) -> Result<()> {
+        let is_excepted = |one: &Exception<'_>| one.pointer == "exit" && matches(one.lies, &lie.to_string());
+        ensure!(
+            !self.is_unproved(*ending) || self.case.exceptions.iter().any(is_excepted),
+            "it reports success after {} signatures",
+            payloads.len()
+        );
         if payloads.is_empty() {
             self.counts.nothing += 1;
             if let (Ending::Unparsable, Some(known)) = (ending, &mut self.unparsable)

@@ -64,7 +64,7 @@ pub(super) fn differences<'a>(case: &Case<'_>, honest: &'a Value, signed: &'a Va
                 case.is_approval || minutes(difference.signed, honest).is_none_or(|m| m.abs() > 720)
             }
             "/anchor/index" | "/anchor/hash" => !(differs("/anchor/index") && differs("/anchor/hash")),
-            _ if pointer == "/expires_ms" || is_in(&case.relative) => {
+            _ if matches!(pointer, "/expires_ms" | "/body/order/expires_ms") || is_in(&case.relative) => {
                 let expected = minutes(difference.honest, honest);
                 expected.is_none() || expected != minutes(difference.signed, signed)
             }

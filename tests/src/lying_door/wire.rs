@@ -99,6 +99,12 @@ impl Message {
         }
     }
 
+    /// A document of the API.
+    pub(super) fn json(document: &serde_json::Value) -> Self {
+        let headers = vec![("content-type".into(), "application/json".into())];
+        Self { start: "200 OK".to_owned(), headers, body: document.to_string().into_bytes() }
+    }
+
     pub(super) fn read_head(from: &mut impl BufRead) -> Result<Self> {
         let first = line(from)?;
         let start = Vec::from_iter(first.split(' ').filter(|word| !word.starts_with("HTTP/"))).join(" ");

@@ -4,6 +4,7 @@
 //! `docs/security.md`, so a route or an order that they lack fails the test. Passkeys and the keys beside them are tried again
 //! at a site that trusts its portal, and at one that was locked after that.
 
+pub(crate) mod fleet;
 mod orders;
 mod routes;
 

@@ -83,7 +83,7 @@ fn expected(row: &[String], kind: Kind, portal: Portal, at_relay: bool) -> Resul
             expected_for(row, Role::Owner, kind.rights(portal).map(|(_, class)| class))?
         }
         ("a metrics token", _) => "unauthorized",
-        // No caller is in a fleet. The tests of the relay try the roles of one.
+        // No caller is in a fleet. `fleet.rs` and the tests of the relay try the roles of one.
         ("viewer of the fleet" | "operator of the fleet" | "owner of the org", _) | (_, Kind::OtherOrg) => {
             "hidden"
         }

@@ -65,7 +65,7 @@ pub(super) fn prepare(fleet: &Fleet) -> Result<String> {
 }
 
 /// As [`prepare`], with the cluster `prod` at the one site `lyon`.
-fn one_site(fleet: &mut Fleet) -> Result<String> {
+pub(super) fn one_site(fleet: &mut Fleet) -> Result<String> {
     fleet.found("lyon", 1)?;
     let tools = prepare(fleet)? + r#"export QB_SITE=lyon; put() { qb cluster addon set prod "$@"; }; "#;
     let create = r#"qb bundle trust own "$(qb key export-public lyon-publisher)" -y; qb bundle push k8s.qbb
@@ -74,7 +74,7 @@ fn one_site(fleet: &mut Fleet) -> Result<String> {
 }
 
 /// Starts a registry with a login. Returns its process and address.
-fn registry(fleet: &Fleet) -> Result<(Process, String)> {
+pub(super) fn registry(fleet: &Fleet) -> Result<(Process, String)> {
     let [config, users, log] = ["registry.json", "users", "registry.log"].map(|name| fleet.dir.join(name));
     let text = serde_json::json!({
         "version": "0.1",

@@ -5,6 +5,7 @@ mod bootstrap;
 mod bundles;
 mod charts;
 mod cli;
+mod downloads;
 mod orders;
 mod pipelines;
 mod portal;
@@ -31,15 +32,15 @@ use qb_tests::wait::eventually;
 use super::SOON;
 
 /// The fleet `acme` of the org `acme`. Its owner is `mira`, who signs with the key `acme`.
-struct Fleet {
+pub(crate) struct Fleet {
     /// Founded sites. Their `qb` is the laptop's, so commands need `--site`.
     sites: Vec<Site>,
-    relay: Relay,
+    pub(crate) relay: Relay,
     /// `qb` on the laptop.
-    qb: Qb,
+    pub(crate) qb: Qb,
     /// The laptop's folder, in which scripts run.
-    dir: PathBuf,
-    binaries: Binaries,
+    pub(crate) dir: PathBuf,
+    pub(crate) binaries: Binaries,
     net: u8,
     _temporary: tempfile::TempDir,
 }
@@ -48,7 +49,12 @@ impl Fleet {
     /// Runs a test on a new fleet without sites, and adds the logs to a failure. Each test has its own `net`: its sites
     /// use the addresses 127.`net`.*.*, and its relay the port 19,400 + `net`.
     fn test(net: u8, test: impl FnOnce(&mut Self) -> Result<()>) {
-        let mut fleet = Self::open(net).expect("a relay starts");
+        Self::test_behind(net, 19_400 + u16::from(net), test);
+    }
+
+    /// The same for a relay that is known by another port, where something passes its connections on.
+    pub(crate) fn test_behind(net: u8, public: u16, test: impl FnOnce(&mut Self) -> Result<()>) {
+        let mut fleet = Self::open(net, public).expect("a relay starts");
         let create = r#"qb key new acme --no-passphrase
             qb fleet create acme --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y"#;
         if let Err(error) = fleet.shell(create).and_then(|()| test(&mut fleet)) {
@@ -57,10 +63,10 @@ impl Fleet {
         }
     }
 
-    fn open(net: u8) -> Result<Self> {
+    fn open(net: u8, public: u16) -> Result<Self> {
         let temporary = tempfile::Builder::new().prefix("qb").tempdir()?;
         let (dir, binaries) = (temporary.path().to_owned(), Binaries::find()?.with_relay()?);
-        let relay = Relay::open(&dir, 19_400 + u16::from(net), &binaries)?;
+        let relay = Relay::open_behind(&dir, 19_400 + u16::from(net), public, &binaries)?;
         let qb =
             Qb { program: binaries.qb.clone(), config: dir.join("config.toml"), roots: None, kubectl: None };
         Ok(Self { sites: Vec::new(), relay, qb, dir, binaries, net, _temporary: temporary })
@@ -78,7 +84,7 @@ impl Fleet {
     }
 
     /// Founds a site with a key of its own. It knows neither the relay nor the fleet.
-    fn found(&mut self, name: &str, agents: u8) -> Result<()> {
+    pub(crate) fn found(&mut self, name: &str, agents: u8) -> Result<()> {
         let site = self.machines(name, agents)?;
         site.create()?;
         site.start()?;

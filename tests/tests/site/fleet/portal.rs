@@ -75,6 +75,17 @@ fn make_with_passkey(f: &Fleet) -> Result<Digest> {
     Ok(log.id())
 }
 
+impl Fleet {
+    /// Has the laptop forget `acme`, and use the fleet `shops` that trusts its portal, with the same keys.
+    pub(crate) fn replace_by_trusted(&self) -> Result<()> {
+        let id = make_with_passkey(self)?;
+        self.shell(&format!(
+            r#"qb fleet forget acme -y
+            qb fleet use --relay "$RELAY" --relay-key="$RELAY_KEY" --key acme --publisher acme-publisher -- {id}"#
+        ))
+    }
+}
+
 #[test]
 fn two_owners_lock_a_fleet_and_a_site_and_an_unlock_takes_no_locked_site_along() {
     Fleet::test(191, |f| {

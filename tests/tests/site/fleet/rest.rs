@@ -37,7 +37,7 @@ pub(super) fn serve_with(fleet: &Fleet, variables: &[&str], flags: &[&str]) -> R
 }
 
 /// Defines `api METHOD PATH [BODY] [FLAG...]`, which prints the answer with its status.
-fn curl(url: &str) -> String {
+pub(super) fn curl(url: &str) -> String {
     format!(
         r#"api() {{ m=$1 p=$2; shift 2; curl -sS -w ' HTTP %{{http_code}}' -H "Authorization: Bearer $(cat serve/token)" -X $m "{url}/v1/$p" ${{1+-d}} "$@"; }}"#
     )

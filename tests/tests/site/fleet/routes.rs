@@ -61,6 +61,7 @@ fn untested(document: &Value, table: &[&str]) -> BTreeSet<String> {
 }
 
 fn run(fleet: &mut Fleet, table: &[&str]) -> Result<()> {
+    qb_tests::packages::stock(&fleet.relay.packages(), 2_000)?;
     fleet.relay.restart_with_settings("alert_networks = ['127.0.0.1/32']\n")?;
     let catalogue = fleet.dir.join("releases");
     std::fs::create_dir(&catalogue)?;
@@ -91,7 +92,8 @@ fn run(fleet: &mut Fleet, table: &[&str]) -> Result<()> {
         "AWS_ACCESS_KEY_ID=AKIAINVENTED".to_owned(),
         "AWS_SECRET_ACCESS_KEY=invented-of-the-server".to_owned(),
     ];
-    let (_server, url) = rest::serve_with(fleet, &variables.each_ref().map(String::as_str), &[])?;
+    let hosts = format!("--allow-host={web},{mirror}").replace("http://", "");
+    let (_server, url) = rest::serve_with(fleet, &variables.each_ref().map(String::as_str), &[&hosts])?;
     std::fs::write(
         fleet.dir.join("variables"),
         format!("URL={url} WEB={web} VERSION={VERSION} IMAGE=images.example/web:1@sha256:{digest}\n"),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -9,16 +11,24 @@ use anyhow::Result;
 /// The folder in which `qb` caches what it has verified.
 pub(super) const KNOWN: &str = "known";
 
+/// The folder in which it caches the reports of a fleet.
+pub(super) const CACHE: &str = "cache";
+
 /// Files with their content.
 pub(super) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// Reads the files that a run of `qb` may change.
 pub(super) fn save(dir: &Path) -> Result<Files> {
     let mut paths = vec![dir.join("config.toml")];
-    for folder in [KNOWN, "intents", "out"].map(|name| dir.join(name)) {
+    let mut folders = Vec::from([KNOWN, CACHE, "intents", "out", "fleets"].map(|name| dir.join(name)));
+    while let Some(folder) = folders.pop() {
         fs::create_dir_all(&folder)?;
         for entry in fs::read_dir(folder)? {
-            paths.push(entry?.path());
+            match entry?.path() {
+                // Downloads and charts stay.
+                path if path.is_dir() => folders.extend((!path.starts_with(dir.join(CACHE))).then_some(path)),
+                path => paths.push(path),
+            }
         }
     }
     paths.into_iter().map(|path| Ok((path.clone(), fs::read(path)?))).collect()
@@ -29,6 +39,8 @@ pub(super) fn restore(dir: &Path, saved: &Files) -> Result<Files> {
     let mut changed = save(dir)?;
     changed.retain(|path, bytes| saved.get(path) != Some(bytes));
     changed.keys().try_for_each(fs::remove_file)?;
-    saved.iter().filter(|(path, _)| !path.exists()).try_for_each(|(path, bytes)| fs::write(path, bytes))?;
+    for (path, bytes) in saved.iter().filter(|(path, _)| !path.exists()) {
+        fs::File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(bytes)?;
+    }
     Ok(changed)
 }

@@ -1,15 +1,16 @@
 //! Runs every command that changes a site behind a door that lies, and the routes of `qb serve` that stand for them. The
-//! commands are in `commands.txt`.
+//! commands are in `commands.txt`. `fleet.rs` does the same for fleets.
 
 mod coverage;
 mod files;
+mod fleet;
 mod portal;
 mod rest;
 mod table;
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -70,17 +71,18 @@ fn check_site(net: u8, portal: Portal, relay_ports: [u16; 2]) -> Result<()> {
 }
 
 fn run_table(site: &mut Site, portal: Portal, relay_ports: [u16; 2]) -> Result<Vec<String>> {
-    let steps = table::read()?;
+    let steps = table::read("commands.txt")?;
     // `qb portal` signs the intent of the row before it.
     let before_portal =
         steps.windows(2).find(|pair| pair[1].text.starts_with("portal =>") && is_chosen("portal"));
     let is_needed = |step: &Step| before_portal.is_some_and(|pair| pair[0].number == step.number);
     let is_wanted = |step: &Step| step.word == "qb" && (is_chosen(&step.text) || is_needed(step));
-    ensure!(steps.iter().any(is_wanted), "no row begins with a text of QB_COMMANDS");
+    let is_of_fleet = table::read("fleet.txt")?.iter().any(is_wanted);
+    ensure!(steps.iter().any(is_wanted) || is_of_fleet, "no row begins with a text of QB_COMMANDS");
     if steps.iter().any(|step| step.word == "qb" && !is_wanted(step)) {
         skipped("QB_COMMANDS leaves out some commands");
     }
-    let requests = rest::requests(&rest::routes(&site.qb)?, &steps)?;
+    let requests = rest::requests(&rest::routes(&site.qb, "/v1/sites")?, &steps)?;
     let ways = |step: &Step| match (portal, requests.get(&step.number)) {
         _ if !is_wanted(step) => vec![],
         (Portal::Locked, Some(request)) => vec![Via::Command, Via::Route(request)],
@@ -96,14 +98,7 @@ fn run_table(site: &mut Site, portal: Portal, relay_ports: [u16; 2]) -> Result<V
     sham_folder(&site.dir.join("k8s"), 1_000)?;
     let mut files = small_release::publish(&site.dir.join("catalogue"))?;
     let image = format!("a.example/app:1@sha256:{}", small_release::image(&mut files, "/a.example/app", "1"));
-    let environment = vec![
-        format!("PATH={}:/usr/bin:/bin", binaries.dir.display()),
-        concat!("HELM=", env!("CARGO_MANIFEST_DIR"), "/../target/helm/bin/helm").to_owned(),
-        // This spares each run the search for the time zone.
-        "TZ=UTC0".to_owned(),
-        // A lie can make a command download a release.
-        format!("QB_MIRROR={}", small_release::serve(files)?),
-    ];
+    let environment = environment(&binaries, &small_release::serve(files)?);
     let values = [("relay", relay.url()), ("relay-key", relay.key.to_string()), ("image", image)];
     let values = values.map(|(name, value)| (name.to_owned(), value)).to_vec();
     site.start()?;
@@ -163,6 +158,25 @@ fn run_table(site: &mut Site, portal: Portal, relay_ports: [u16; 2]) -> Result<V
     Ok(runner.faults)
 }
 
+/// The variables of all scripts and commands, each as `NAME=VALUE`.
+fn environment(binaries: &Binaries, mirror: &str) -> Vec<String> {
+    vec![
+        format!("PATH={}:/usr/bin:/bin", binaries.dir.display()),
+        concat!("HELM=", env!("CARGO_MANIFEST_DIR"), "/../target/helm/bin/helm").to_owned(),
+        // This spares each run the search for the time zone.
+        "TZ=UTC0".to_owned(),
+        // A lie can make a command download a release.
+        format!("QB_MIRROR={mirror}"),
+    ]
+}
+
+fn shell(qb: &Qb, dir: &Path, environment: &[String], script: &str) -> Result<Ran> {
+    let (dir, environment) = (dir.to_string_lossy(), Vec::from_iter(environment.iter().map(String::as_str)));
+    let env = Qb { program: "/usr/bin/env".into(), ..qb.clone() };
+    let ran = env.run(&[&["-C", &dir], environment.as_slice(), &["sh", "-euc", script]].concat())?;
+    Ok(Ran { line: script.to_owned(), ..ran })
+}
+
 struct Runner<'a> {
     site: &'a mut Site,
     portal: Portal,
@@ -184,11 +198,7 @@ struct Runner<'a> {
 
 impl Runner<'_> {
     fn shell(&self, script: &str) -> Result<Ran> {
-        let dir = self.site.dir.to_string_lossy();
-        let environment = Vec::from_iter(self.environment.iter().map(String::as_str));
-        let env = Qb { program: "/usr/bin/env".into(), ..self.site.qb.clone() };
-        let ran = env.run(&[&["-C", &dir], environment.as_slice(), &["sh", "-euc", script]].concat())?;
-        Ok(Ran { line: script.to_owned(), ..ran })
+        shell(&self.site.qb, &self.site.dir, &self.environment, script)
     }
 
     fn step(&mut self, written: &Step) -> Result<()> {
@@ -268,7 +278,7 @@ impl Runner<'_> {
         }
         let report = proxy.check(&case, || {
             let ran = match (via, arguments) {
-                (Via::Route(request), _) => self.server.send(request, &self.values, &door),
+                (Via::Route(request), _) => self.server.send(request, &self.values, Some(&door)),
                 (_, "portal") => {
                     portal::sign(&self.site.qb, &door, self.last_signed.clone(), &dir.join("portal.log"))
                 }

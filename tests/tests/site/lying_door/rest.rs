@@ -16,11 +16,11 @@ use super::table::{Step, expand};
 use crate::SOON;
 
 /// Parameters that are no arguments of a command.
-const NOT_ARGUMENTS: [&str; 4] = ["site", "wait", "dry_run", "Idempotency-Key"];
+const NOT_ARGUMENTS: [&str; 5] = ["site", "fleet", "wait", "dry_run", "Idempotency-Key"];
 /// How an operation reports that its command has crashed.
 const CRASHED: &str = "The command was interrupted";
 
-/// A route that changes a site.
+/// A route that changes a site or a fleet.
 pub(super) struct Route {
     /// The `operationId`.
     pub(super) id: String,
@@ -64,12 +64,12 @@ fn flags_of(help: &str) -> BTreeMap<String, (String, bool)> {
     all
 }
 
-/// The routes that change a site. Those of fleets are left out, since the table's site has none.
-pub(super) fn routes(qb: &Qb) -> Result<Vec<Route>> {
+/// The routes below a path that change something.
+pub(super) fn routes(qb: &Qb, below: &str) -> Result<Vec<Route>> {
     let (document, global) = (qb.ok(&["serve", "--openapi"])?.json()?, qb.ok(&["--help"])?.stdout);
     let paths = document["paths"].as_object().context("the document has no paths")?;
     let mut all = Vec::new();
-    for (path, methods) in paths.iter().filter(|(path, _)| path.starts_with("/v1/sites")) {
+    for (path, methods) in paths.iter().filter(|(path, _)| path.starts_with(below)) {
         for (method, operation) in
             methods.as_object().into_iter().flatten().filter(|(method, _)| *method != "get")
         {
@@ -128,6 +128,8 @@ impl Route {
             ("object", Some((key, value))) => slot[key] = json!(value),
             ("object", None) => slot[word.strip_suffix('-')?] = Value::Null,
             ("boolean", _) => *slot = json!(true),
+            // A placeholder, which goes into the path.
+            ("integer", _) if word.starts_with('{') => *slot = json!(word),
             ("integer", _) => *slot = json!(word.parse::<u64>().ok()?),
             _ => *slot = json!(word),
         }
@@ -175,7 +177,12 @@ pub(super) fn requests(routes: &[Route], steps: &[Step]) -> Result<BTreeMap<usiz
     for step in steps.iter().filter(|step| step.word == "qb") {
         let (line, orders) = step.row()?;
         if let Some(request) = routes.iter().find_map(|route| route.request(line))
-            && seen.insert((request.id.clone(), orders.rsplit(' ').next(), step.has("relay")))
+            && seen.insert((
+                request.id.clone(),
+                orders.rsplit(' ').next(),
+                step.has("relay"),
+                step.has("withheld"),
+            ))
         {
             all.insert(step.number, request);
         }
@@ -211,13 +218,22 @@ impl Server {
         Ok(Self { original: qb.config.clone(), door, _process: process })
     }
 
-    /// Sends a request, whose command knows only `door`. The answer is the result's `stderr`, and its code is 0 for a success.
-    pub(super) fn send(&self, request: &Request, values: &[(String, String)], door: &str) -> Result<Ran> {
-        let config = fs::read_to_string(&self.original)?;
-        let around =
-            config.split_once("doors = [").and_then(|(before, rest)| Some((before, rest.split_once(']')?.1)));
-        let (before, after) = around.context("the configuration has no doors")?;
-        fs::write(self.original.with_file_name(Self::CONFIG), format!("{before}doors = [{door:?}]{after}"))?;
+    /// Sends a request, whose command knows only `door` if there is one. The answer is the result's `stderr`, and its code is 0 for a success.
+    pub(super) fn send(
+        &self,
+        request: &Request,
+        values: &[(String, String)],
+        door: Option<&str>,
+    ) -> Result<Ran> {
+        let mut config = fs::read_to_string(&self.original)?;
+        if let Some(door) = door {
+            let around = config
+                .split_once("doors = [")
+                .and_then(|(before, rest)| Some((before, rest.split_once(']')?.1)));
+            let (before, after) = around.context("the configuration has no doors")?;
+            config = format!("{before}doors = [{door:?}]{after}");
+        }
+        fs::write(self.original.with_file_name(Self::CONFIG), config)?;
         let mut body = request.body.clone();
         if let Some(Value::String(file)) = body.get_mut("manifest") {
             *file = fs::read_to_string(self.original.with_file_name(&file))?;

@@ -1,4 +1,4 @@
-//! Reads `commands.txt`, whose first lines describe its format.
+//! Reads `commands.txt` and `fleet.txt`, whose first lines describe their format.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use qb_tests::lying_door::{Case, Exception, Lie, is_exhaustive, sample};
@@ -6,13 +6,14 @@ use qb_tests::lying_door::{Case, Exception, Lie, is_exhaustive, sample};
 /// How many lies each row gets in `just test`, beside those that it names.
 const SAMPLE: usize = 1;
 /// Lies about the answers that one verifier reads for all commands. Only rows with `verifier` get all of them.
-const VERIFIER: [&str; 2] = ["GET /attestation *", "GET /audit?*"];
+const VERIFIER: [&str; 3] = ["GET /attestation *", "GET /audit?*", "GET /fleet/log?*"];
 /// The other rows get these: the verifier then fails, or goes on without a checkpoint or with fewer records.
-const VERIFIER_RESULTS: [&str; 4] = [
+const VERIFIER_RESULTS: [&str; 5] = [
     "GET /attestation : fail with unavailable",
     "GET /audit?* : fail with unavailable",
     "GET /audit?* /records/0: drop",
     "GET /audit?* /records/0/record: set *",
+    "GET /fleet/log?* /entries/0: drop",
 ];
 /// Words that weaken the proof, and therefore need a reason.
 const NEED_A_REASON: [&str; 8] =
@@ -27,10 +28,10 @@ pub(super) struct Step {
     pub(super) details: Vec<Step>,
 }
 
-pub(super) fn read() -> Result<Vec<Step>> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/site/lying_door/commands.txt");
+pub(super) fn read(name: &str) -> Result<Vec<Step>> {
+    let path = format!("{}/tests/site/lying_door/{name}", env!("CARGO_MANIFEST_DIR"));
     let mut steps: Vec<Step> = Vec::new();
-    for (number, line) in (1..).zip(std::fs::read_to_string(path).context(path)?.lines()) {
+    for (number, line) in (1..).zip(std::fs::read_to_string(&path).context(path)?.lines()) {
         let (content, reason) = line.split_once('#').unwrap_or((line, ""));
         let (word, text) = content.trim().split_once(' ').unwrap_or((content.trim(), ""));
         ensure!(!NEED_A_REASON.contains(&word) || !reason.is_empty(), "line {number} needs a reason after #");
@@ -82,7 +83,7 @@ impl Step {
                 ("uncompared", _) => case.uncompared.extend(text.split(' ')),
                 ("relative", _) => case.relative.push(text),
                 ("approval", _) => case.is_approval = true,
-                ("first-use" | "verifier" | "relay", _) => {}
+                ("first-use" | "verifier" | "relay" | "withheld" | "fails" | "trusted" | "then", _) => {}
                 ("except", [lies, pointers, among @ ..]) => {
                     let among = Vec::from_iter(among.iter().flat_map(|texts| texts.split(' ')));
                     for lies in lies.split(" | ") {
