@@ -104,9 +104,7 @@ impl Session<'_> {
             self.print_difference(&change.action).await?;
             self.show_plan(&plan, mode, &change.command)?;
             // The site plans for anybody, so that a viewer can review what another person will sign.
-            let signer = site.trust.signatory(&self.key()?.public, crate::text::now());
-            let rights = signer.map(|signer| qb_model::trust::authority(&site.trust, &intent, &[signer]));
-            if let Some(Err(qb_model::trust::Shortfall::Refused(why))) = rights {
+            if let Some(why) = self.why_not_allowed(&change.action).await? {
                 self.ctx.out.print_err(&format!("Warning: your key may not sign this change: {why}."));
             }
             return Ok(None);

@@ -2,6 +2,8 @@
 
 use qb_model::action::{Action, Role};
 use qb_model::intent::{Anchor, Intent, ObjectRef};
+use qb_model::outcome::Reason;
+use qb_model::trust::{Shortfall, authority};
 use qb_portal::view::Head;
 
 use crate::context::session::Session;
@@ -31,6 +33,23 @@ impl Session {
     pub fn plain_intent(&self, action: &Action, author: &Author, head: &Head) -> Result<Intent, Error> {
         let place = (self.site.config.id, Anchor { index: head.index, hash: head.hash }, head.trust);
         Ok(qb_orders::plain_intent(place, action, Vec::new(), &author.signing_now()?)?)
+    }
+
+    /// Why the role or the class of this session's key does not allow an action; none if they do, or if only the site can
+    /// tell, as for a login.
+    ///
+    /// # Errors
+    /// The key is not an administrator's, or the site cannot be verified.
+    pub async fn why_not_allowed(&mut self, action: &Action) -> Result<Option<Reason>, Error> {
+        let (author, site) = (self.author().await?, self.verified().await?);
+        let Some(signer) = site.trust.signatory(&self.key()?.public, crate::text::now()) else {
+            return Ok(None);
+        };
+        let intent = self.plain_intent(action, &author, &site.anchor())?;
+        Ok(match authority(&site.trust, &intent, &[signer]) {
+            Err(Shortfall::Refused(why)) => Some(why),
+            _ => None,
+        })
     }
 
     /// The intent with the anchor, the generations and the lifetime that follow from the verified site.

@@ -132,3 +132,19 @@ fn on_a_terminal_new_sites_get_the_fleets_keys() {
         )
     });
 }
+
+#[test]
+fn a_file_with_a_change_that_the_key_may_not_sign_is_refused_whole() {
+    Fleet::test(239, |fleet| {
+        fleet.found("lyon", 1)?;
+        fleet.shell(
+            r#"qb key new ci --no-passphrase
+            qb admin add ci --role operator --class automation --public-key="$(qb key export-public ci)" -y
+            printf 'nodes: {node-1: {labels: {shelf: a}}}\nbackups: {schedule: {every: 2h}}\n' >site.yaml
+            fails 2 'may not sign' qb apply -f site.yaml --key ci --plan
+            fails 3 'Nothing was signed' qb apply -f site.yaml --key ci -y
+            qb node show node-1 -o json >node; fails 1 ^0$ grep -c shelf node
+            qb apply -f site.yaml -y"#,
+        )
+    });
+}

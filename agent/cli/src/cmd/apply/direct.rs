@@ -16,6 +16,7 @@ use super::{compare, export, grouping, plan_digest, review};
 use crate::args::{Globals, PlanMode};
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::signed::{self, Wanted};
+use crate::cmd::work::Work;
 use crate::cmd::{node, planning};
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -28,6 +29,8 @@ struct SitePlan<'a> {
     session: Session<'a>,
     is: SiteFile,
     steps: Vec<Step>,
+    /// Why the site would refuse one of the steps.
+    refusal: Option<String>,
 }
 
 /// The context for the site that a file names. `--site` wins, and the file is then refused at any other site.
@@ -127,7 +130,37 @@ async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError>
             step.details.extend(warning.map(|text| format!("  {text}")));
         }
     }
-    Ok(SitePlan { session, is, steps })
+    let refusal = Box::pin(refusal(&mut session, &steps, &site, software)).await?;
+    Ok(SitePlan { session, is, steps, refusal })
+}
+
+/// The first step that the session's key may not sign, with the reason. Steps that depend on earlier ones are not judged.
+async fn refusal(
+    session: &mut Session<'_>,
+    steps: &[Step],
+    site: &Site,
+    software: Software<'_>,
+) -> Result<Option<String>, CliError> {
+    for step in steps {
+        let actions = match &step.work {
+            Work::Request(request) => {
+                let plan = |site| qb_orders::plan(request, site, software);
+                let unknown = Site::default();
+                let orders = plan(site).or_else(|_| plan(&unknown)).unwrap_or_default().orders;
+                orders.into_iter().map(|order| order.action).collect()
+            }
+            // What cannot be built yet is reported at its turn.
+            other => {
+                other.actions(session.ctx, session.site.config.id, site).ok().flatten().unwrap_or_default()
+            }
+        };
+        for action in actions {
+            if let Some(why) = session.why_not_allowed(&action).await? {
+                return Ok(Some(format!("Your key may not sign `{}`: {why}.", step.text())));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Prints the plan, and returns its digest.
@@ -201,6 +234,16 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
         all => plural(all.len(), "site"),
     };
     let changes = plural(plans.iter().map(|plan| plan.steps.len()).sum(), "change");
+    if let Some((plan, why)) = plans.iter().find_map(|plan| Some((plan, plan.refusal.as_ref()?))) {
+        let error = at(plan.is.name())(CliError::refused(clean(&format!("{why} Nothing was signed."))));
+        // A viewer may review what another person will sign.
+        if ctx.globals.plan.is_none() && !ctx.globals.propose {
+            return Err(
+                error.remedy("take that change out of the file, or apply it with an owner's key: --key NAME")
+            );
+        }
+        ctx.out.print_err(&error.text);
+    }
     if let Some(exit) = review(ctx, &format!("{changes} for {place}"), &digest)? {
         return Ok(exit);
     }
@@ -209,7 +252,7 @@ pub(super) async fn apply(ctx: &Ctx, mut sites: Vec<SiteFile>) -> Result<Exit, C
     {
         return Err(CliError::failed("Nothing was signed or sent.").remedy("--yes signs without asking"));
     }
-    for SitePlan { mut session, is, steps } in plans {
+    for SitePlan { mut session, is, steps, .. } in plans {
         let name = is.name();
         let done = carry_out_all(ctx, &mut session, steps, is).await;
         done.map_err(|error| at(name)(session.ctx.out.error_with_site(error)))?;
