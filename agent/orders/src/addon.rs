@@ -169,8 +169,9 @@ pub fn check(wanted: &SetAddon, site: &Site, software: Software<'_>) -> Result<C
     if let Some(set) = set {
         check_set(wanted, (set, &version, &values), cluster, software.catalogue)?;
     }
-    let stays_free =
-        now.is_some_and(|now| now.version.as_ref() == Some(&version) && now.kubernetes.is_none());
+    let stays_free = now.is_some_and(|now| {
+        now.version.as_ref() == Some(&version) && now.kubernetes.is_none() && !now.needs_review
+    });
     let kubernetes = minors.filter(|_| !wanted.any_kubernetes && !stays_free);
     if let Some(minors) = kubernetes.filter(|minors| !minors.hold(&cluster.version)) {
         return Err(Error::refused(format!(

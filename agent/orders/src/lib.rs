@@ -11,13 +11,13 @@
 //! |---|---|
 //! | `request.rs` | what can be asked for |
 //! | `site.rs`, `software.rs`, `version.rs` | what is known: from a verified log or a signed report; bundles and the catalogue |
+//! | `reports.rs` | which reports of a fleet's sites a plan relies on |
 //! | `plan.rs`, `many.rs` | the plan for one site, and for many |
 //! | `cluster.rs`, `addon.rs`, `nodes.rs` | the rules for each kind of request |
 //! | `intent.rs` | anchor, expectations and lifetime of an intent |
 //!
 //! Rules:
 //! - It is pure. Callers download, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
-//! - Without the feature `addons`, every add-on counts as a plain manifest, and requests about add-ons are refused.
 //! - Every value in an order was typed, or comes from a signed document.
 
 pub mod addon;
@@ -27,6 +27,7 @@ mod intent;
 mod many;
 mod nodes;
 mod plan;
+pub mod reports;
 pub mod request;
 pub mod site;
 mod software;

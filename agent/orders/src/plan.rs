@@ -60,7 +60,6 @@ pub fn expand(request: &Request, site: &Site, software: Software<'_>) -> Result<
     match request {
         Request::CreateCluster(new) => cluster::expand_creation(new, software),
         Request::UpgradeCluster(upgrade) => cluster::expand_upgrade(upgrade, site, software),
-        Request::UpgradeAddons { .. } if !cfg!(feature = "addons") => Err(without_addons()),
         Request::UpgradeAddons { cluster, addons } => addon::upgrades(cluster, addons, site, software),
         other => Ok(vec![other.clone()]),
     }
@@ -81,16 +80,11 @@ pub fn plan(request: &Request, site: &Site, software: Software<'_>) -> Result<Pl
     Ok(all)
 }
 
-fn without_addons() -> Error {
-    Error::usage("This program was built without the rules for add-ons.").remedy("qb cluster addon set")
-}
-
 fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {
     Ok(match request {
         Request::Do(action) => Order::exactly(action.clone()).into(),
         Request::CreateCluster(new) => cluster::create(new, software)?.into(),
         Request::UpgradeCluster(upgrade) => cluster::upgrade(upgrade, site, software)?,
-        Request::SetAddon(_) if !cfg!(feature = "addons") => return Err(without_addons()),
         Request::SetAddon(wanted) => addon::check(wanted, site, software)?.order()?.into(),
         // `expand` has replaced it.
         Request::UpgradeAddons { .. } => Plan::default(),

@@ -124,9 +124,6 @@ impl Addon {
     /// The add-on with these signed lines.
     pub fn of_lines(lines: &[String]) -> Self {
         let plain = Self { lines: lines.to_vec(), digest: manifest_digest(lines), ..Self::default() };
-        if !cfg!(feature = "addons") {
-            return plain;
-        }
         match Choice::read(lines) {
             Ok(Some(Choice { version, bundle, kubernetes, values, .. })) => {
                 Self { version: Some(version), bundle: Some(bundle), kubernetes, values, ..plain }

@@ -86,9 +86,7 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
         Ok(())
     })?;
     f.browser.go(url)?;
-    for (algorithm, cluster, elsewhere) in
-        [(EDDSA, "green", "only in the browser that created it"), (ES256, "blue", "Mira Okafor")]
-    {
+    for (algorithm, cluster) in [(EDDSA, "green"), (ES256, "blue")] {
         authenticator.reset(&f.browser)?;
         f.site.qb.ok(&["cluster", "create", cluster, "-y"])?;
         enrol(f, url, algorithm)?;
@@ -103,12 +101,7 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
         f.browser.go(url)?;
         f.browser.shows(SOON, "not logged in")?;
         ensure!(authenticator.signatures(&f.browser)? == before, "the page prompted by itself");
-
-        // The same passkey in a browser that has never seen it.
-        f.browser.js(CLEAR_STORAGE, &[])?;
-        f.browser.go(url)?;
-        f.browser.click(SOON, "button", "Log in with a passkey")?;
-        f.browser.shows(SOON, elsewhere)?;
+        log_in_elsewhere(f, url, algorithm)?;
     }
     f.browser.js(CLEAR_STORAGE, &[])?;
     authenticator.reset(&f.browser)?;
@@ -118,7 +111,27 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
     f.browser.shows(SOON, "uses RS256, so the site rises to feature level 4")?;
     f.browser.click(SOON, ".df button", "Sign and create")?;
     f.browser.shows(SOON, "Accepted by lyon")?;
+    f.browser.js("sessionStorage.clear()", &[])?;
+    f.browser.go(url)?;
+    log_in_elsewhere(f, url, RS256)?;
     f.site.qb.ok(&["audit", "verify"]).map(drop)
+}
+
+/// From the login page, uses the same passkey in a browser that has never seen it. All but ES256 need their link there.
+fn log_in_elsewhere(f: &mut Fixture, url: &str, algorithm: i32) -> Result<()> {
+    let b = &mut f.browser;
+    b.shows(SOON, "not logged in")?;
+    let link = b.js("return document.querySelector('a[href*=\"#passkey=\"]')?.href ?? null", &[])?;
+    ensure!(link.is_null() == (algorithm == ES256), "the link is {link}");
+    b.js(CLEAR_STORAGE, &[])?;
+    b.go(url)?;
+    b.click(SOON, "button", "Log in with a passkey")?;
+    if let Some(link) = link.as_str() {
+        b.shows(SOON, "needs its link in a new browser")?;
+        b.go(link)?;
+        b.click(SOON, "button", "Log in with a passkey")?;
+    }
+    b.shows(SOON, "Mira Okafor")
 }
 
 /// Creates a passkey, adds it with the command that the page shows, and logs in.

@@ -11,7 +11,7 @@ use qb_tests::{packages, small_release};
 use serde_json::json;
 
 use super::new_site::CATCH_DOWNLOAD;
-use super::{Fixture, SOON, access, pictures};
+use super::{Fixture, SOON, access};
 
 /// Gets the enrolment file that the relay's packages contain.
 const ENROLMENT: &str = "return fetch('/enroll/lyon', { headers: { Authorization: `Bearer ${sessionStorage.getItem('qb.token')}` } })
@@ -69,8 +69,7 @@ fn story(f: &mut Fixture, relay: &mut Relay) -> Result<()> {
 }
 
 pub(super) fn screenshot_and_check(f: &Fixture, name: &str) -> Result<()> {
-    f.browser.picture(&pictures().join(format!("trusted-{name}.png")))?;
-    access::check(f, name)
+    access::check_and_photograph(f, &format!("trusted-{name}"))
 }
 
 /// Returns the recovery words.

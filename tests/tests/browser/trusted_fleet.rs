@@ -1,5 +1,7 @@
 //! A fleet that is made in the browser: a site joins, a passkey runs rollouts and gets a kubeconfig, and `qb` locks it.
 
+mod remedies;
+
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -137,10 +139,14 @@ fn kubeconfig(f: &mut Fixture) -> Result<()> {
     })
 }
 
-fn start_rollout(f: &Fixture, name: &str) -> Result<()> {
+fn show_plan(f: &Fixture) -> Result<()> {
     // After the last field, the button is under the page's header, and the driver does not scroll for that.
     f.browser.js("scrollTo(0, 0)", &[])?;
-    f.browser.click(SOON, "button", "Show the plan")?;
+    f.browser.click(SOON, "button", "Show the plan")
+}
+
+fn start_rollout(f: &Fixture, name: &str) -> Result<()> {
+    show_plan(f)?;
     f.browser.shows(SOON, "Wave 1: 1 site")?;
     screenshot_and_check(f, name)?;
     f.browser.click(SOON, "button", "Start the rollout")?;
@@ -163,6 +169,8 @@ fn control_a_rollout(f: &mut Fixture, page: &str) -> Result<()> {
     let window = format!("{hour}-{} UTC", hour + 1);
     f.site.qb.ok(&["--site", "lyon", "node", "policy", "--window", &window, "-y"])?;
     f.browser.go(&format!("{page}&tab=orders&order=new"))?;
+    f.browser.shows(SOON, "Sizes of the waves")?;
+    screenshot_and_check(f, "fleet-form")?;
     f.browser.fill("Cluster", "shop")?;
     f.browser.fill("Version", "1.1.0")?;
     start_rollout(f, "fleet-plan")?;
@@ -195,7 +203,9 @@ fn set_an_option(f: &mut Fixture, page: &str) -> Result<()> {
     let status = f.site.qb.json(&["fleet", "status"])?;
     let main = &status["sites"][0]["report"]["clusters"][0];
     ensure!(main["name"] == "main" && main["options"]["audit-log"] == "on", "{main}");
-    Ok(())
+    f.browser.go(&format!("{page}&tab=orders"))?;
+    f.browser.shows(SOON, "audit-log=on")?;
+    screenshot_and_check(f, "fleet-orders")
 }
 
 fn lock(f: &mut Fixture, page: &str, words: &str) -> Result<()> {

@@ -1,7 +1,7 @@
 //! What the portal's forms know of options and add-ons, and the vectors that hold their checks to those of `qb`.
 
 use qb_cli::cmd::cluster::addon::manifest_lines;
-use qb_drivers::addon_sets::{CATALOGUE, Choice, Set, Values};
+use qb_drivers::addon_sets::{CATALOGUE, Choice, Release, Set, Values, bundle_name};
 use qb_drivers::options::{self, CIS_NEEDS, OPTIONS};
 use qb_model::action::Action;
 use qb_model::dsse::SecretKey;
@@ -9,7 +9,9 @@ use qb_model::preflight::{CODES, Severity};
 use qb_model::settings::Settings;
 use qb_model::standing::Schedule;
 use qb_model::statement::Observation;
-use qb_model::{Digest, Millis, SiteId, fields};
+use qb_model::{Digest, Millis, Name, SiteId, fields};
+use qb_orders::site::Cluster;
+use qb_orders::{Bundle, Site, Software};
 use serde_json::{Map, Value, json};
 
 const WEB: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../relay/portal/web");
@@ -92,6 +94,50 @@ fn fits(addon: &str, values: &Values) -> bool {
         .is_ok_and(|all| set.check(&all, &settings).is_ok() && set.lacks(&all, &Values::new()).is_none())
 }
 
+/// For every add-on and some versions of Kubernetes: the options that are given, and the signed lines or the refusal.
+fn addon_orders() -> Vec<Value> {
+    let (catalogue, mut bundles, mut rows) = (qb_orders::built_in_catalogue(), Vec::new(), Vec::new());
+    for (addon, set) in &catalogue {
+        let (digest, name) = (Digest([0; 32]), bundle_name(addon).parse::<Name>().unwrap());
+        let bundle = |it: &Release| Bundle { digest, name: name.clone(), version: it.version.clone() };
+        bundles.extend(set.releases.iter().map(bundle));
+    }
+    for (addon, set) in &catalogue {
+        let options = Map::from_iter(set.options.iter().filter_map(|option| {
+            let values = [option.default.as_deref().unwrap_or_default(), "10.1.0.0/28"];
+            // Switches are off, so that they need no option of the cluster.
+            let value =
+                ["off"].into_iter().chain(values).find(|it| set.read(&option.name, Some(it)).is_ok())?;
+            Some((option.name.clone(), value.into()))
+        }));
+        for kubernetes in ["1.24.0", "1.32.0", "1.36.0"] {
+            let cluster =
+                Cluster::new(&"kubeadm".parse().unwrap(), &kubernetes.parse().unwrap(), Settings::adopted());
+            let site = Site { clusters: [("shop".parse().unwrap(), cluster)].into(), ..Site::default() };
+            let request = json!({"set-addon": {"cluster": "shop", "addon": addon, "options": options}});
+            let software = Software { catalogue: &catalogue, bundles: &bundles };
+            let answer = match qb_orders::plan(&serde_json::from_value(request).unwrap(), &site, software) {
+                Ok(plan) => json!(plan.orders[0].action)["cluster.addon.set"]["manifest"].take(),
+                Err(error) => error.text.into(),
+            };
+            rows.push(json!([addon, kubernetes, options, answer]));
+        }
+    }
+    rows
+}
+
+/// `relay/portal/web/test/fleet_passkey.test.ts` keeps the file equal to what the fleet's pages show.
+#[test]
+fn the_commands_on_a_fleets_pages_are_valid_as_they_are() {
+    let file = std::fs::read_to_string(format!("{WEB}/test/fleet/commands.txt")).unwrap();
+    assert!(file.lines().count() > 10, "{file}");
+    for line in file.lines() {
+        if let Err(error) = qb_cli::cmd::help::parse(super::remedies::split(line)) {
+            assert_eq!(error.kind(), clap::error::ErrorKind::DisplayHelp, "{line}: {error}");
+        }
+    }
+}
+
 #[derive(serde::Deserialize)]
 struct Inputs {
     values: Vec<String>,
@@ -119,6 +165,7 @@ fn the_portals_vectors_have_the_answers_of_qb() {
             inputs.options.iter().map(|(minor, all)| json!(options::check(all, *minor).is_ok())).collect(),
         ),
         ("addons", inputs.addons.iter().map(|(addon, values)| json!(fits(addon, values))).collect()),
+        ("orders", addon_orders()),
         ("choices", inputs.choices.iter().map(|choice| json!(choice.lines())).collect()),
         ("manifests", inputs.manifests.iter().map(refusal).collect()),
         ("backups", vec![signed]),

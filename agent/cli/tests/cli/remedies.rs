@@ -112,7 +112,7 @@ fn commands(text: &str) -> Vec<String> {
 }
 
 /// Words as a shell takes them apart.
-fn split(text: &str) -> Vec<String> {
+pub(super) fn split(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     for c in text.chars().chain([' ']) {
         match (quote, c) {

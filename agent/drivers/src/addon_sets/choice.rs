@@ -6,7 +6,7 @@ use qb_model::ids::{Digest, Name, Version};
 use serde::{Deserialize, Serialize};
 
 use super::application::Application;
-use super::{Minors, Values};
+use super::{Minors, Values, flat};
 
 /// The first line, by which a choice is distinguished from a manifest. No API of Kubernetes has this group.
 const FIRST_LINE: &str = "apiVersion: addons.qb.io/v1";
@@ -45,7 +45,11 @@ impl Choice {
                 Err(format!("it has more than {} lines", Self::LINES))
             }
             Some((first, rest)) if first == FIRST_LINE => {
-                let choice: Self = serde_yaml_ng::from_str(&rest.join("\n")).map_err(|e| e.to_string())?;
+                let choice: Self = if cfg!(target_arch = "wasm32") {
+                    flat::read(rest).ok_or("it is not in the layout that qb writes")?
+                } else {
+                    serde_yaml_ng::from_str(&rest.join("\n")).map_err(|e| e.to_string())?
+                };
                 match secrets.is_some() && choice.application.is_none() {
                     true => Err("only an application can have Secrets".to_owned()),
                     false => Ok(Some(choice)),
@@ -57,6 +61,11 @@ impl Choice {
 
     /// The lines that are signed. Those of an application's [`AddonSecrets`] follow them.
     pub fn lines(&self) -> Vec<String> {
+        if cfg!(target_arch = "wasm32") {
+            let mut lines = flat::write(self);
+            lines.insert(0, FIRST_LINE.to_owned());
+            return lines;
+        }
         // A struct of texts can always be written as YAML.
         let text = serde_yaml_ng::to_string(self).unwrap_or_default();
         [FIRST_LINE].into_iter().chain(text.lines()).map(str::to_owned).collect()

@@ -13,6 +13,7 @@
 //! | `addresses.rs` | addresses that an add-on takes in the nodes' network |
 //! | `application/` | charts and manifests of users, which travel in such bundles, too |
 //! | `choice.rs` | [`Choice`]: what stands in an intent in place of a manifest |
+//! | `flat.rs` | its lines without a YAML library, for the pages |
 //! | `hosts.rs` | what each add-on needs of a host and leaves there |
 //! | `render.rs` | the objects of a release with some values |
 //! | `rollout.rs` | what applying them still waits for |
@@ -20,6 +21,7 @@
 pub mod addresses;
 pub mod application;
 mod choice;
+mod flat;
 pub mod hosts;
 mod render;
 pub mod rollout;
@@ -185,9 +187,12 @@ pub struct Set {
     /// Its options.
     #[serde(default, rename = "option")]
     pub options: Vec<SetOption>,
+    // The pages render nothing, and their module has no room for the readers of these two.
     #[serde(default)]
+    #[cfg_attr(target_arch = "wasm32", serde(skip))]
     objects: Vec<render::Objects>,
     #[serde(default, rename = "edit")]
+    #[cfg_attr(target_arch = "wasm32", serde(skip))]
     edits: Vec<render::Edit>,
 }
 

@@ -79,3 +79,20 @@ fn the_intent_is_what_a_site_of_a_fleet_makes_of_the_step() {
         assert_eq!(Addon::of_lines(manifest).values.get("replicas").map(String::as_str), kept);
     }
 }
+
+#[test]
+fn an_add_on_stays_free_of_its_versions_of_kubernetes_unless_a_compromised_key_freed_it() {
+    for needs_review in [false, true] {
+        let mut site = site(Source::Log, "1.35.0", &["traefik 3.6.12 any"]);
+        site.clusters
+            .values_mut()
+            .flat_map(|it| it.addons.values_mut())
+            .for_each(|it| it.needs_review = needs_review);
+        let order = plan(json!({"set-addon": {"cluster": "shop", "addon": "traefik"}}), &site)
+            .unwrap()
+            .orders
+            .remove(0);
+        let Action::ClusterAddonSet { manifest, .. } = &order.action else { panic!("{order:?}") };
+        assert_eq!(Addon::of_lines(manifest).kubernetes.is_some(), needs_review);
+    }
+}

@@ -12,14 +12,17 @@
 //! | `attest.rs` | the voters' checkpoint, and what a browser remembers of it |
 //! | `site.rs`, `site/view.rs` | the verified site, from the audit chain or a signed state |
 //! | `orders.rs` | requests and intents, by `qb-orders` |
+//! | `addons.rs` | versions and needs of add-ons, for their forms |
 //! | `chain.rs` | the audit chain, record by record |
 //! | `fleet.rs` | a fleet's log, parts and reports |
-//! | `fleet_entries.rs` | new entries and rollouts, for a passkey to sign |
+//! | `fleet_entries.rs` | new entries, for a passkey to sign |
+//! | `rollouts.rs` | the steps and waves of a new rollout |
 //! | `call.rs`, `exports.rs` | arguments, handles, errors; the three exported functions |
 //!
 //! Large state stays in the module, and the page holds a numbered handle for it. The module imports nothing: it has no
 //! clock, no randomness and no secret key. It adds no rule of its own to theirs.
 
+mod addons;
 mod attest;
 mod call;
 mod chain;
@@ -28,6 +31,7 @@ mod exports;
 mod fleet;
 mod fleet_entries;
 mod orders;
+mod rollouts;
 mod site;
 mod trust;
 
@@ -69,6 +73,10 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "site.name_to_type" => site::name_to_type(call),
         "orders.plan" => orders::plan(call),
         "orders.intent" => orders::intent(call),
+        "addon.read" => addons::read(call),
+        "addon.release" => addons::release(call),
+        "addon.lacks" => addons::lacks(call),
+        "addon.next" => addons::next(call),
         "chain.record" => chain::record(call),
         "chain.begin" => chain::begin(call),
         "chain.append" => chain::append(call),
@@ -78,7 +86,7 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "fleet.next" => fleet_entries::next(call),
         "fleet.check" => fleet_entries::check(call),
         "fleet.join" => fleet_entries::join(call),
-        "fleet.plan" => fleet_entries::plan(call),
+        "fleet.plan" => rollouts::plan(call),
         "fleet.view" => fleet::view(call),
         "fleet.role_at" => fleet::role_at(call),
         "fleet.recovery" => fleet::recovery(call),

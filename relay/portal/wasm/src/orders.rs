@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use crate::call::{Answer, Call};
 use crate::site::verified;
 
-/// `site`, `request`, `bundles`: its orders in their sequence. One that changes single fields comes with the `whole` set
-/// that has the same effect.
+/// `site`, `request`, `bundles`, `catalogue`: its orders in their sequence. One that changes single fields comes with the
+/// `whole` set that has the same effect.
 pub(crate) fn plan(call: &Call<'_>) -> Answer {
     let (site, bundles): (_, Vec<Bundle>) = (verified(call, 0)?, call.argument(2)?);
-    let software = Software { catalogue: &Catalogue::new(), bundles: &bundles };
-    let request = call.argument(1)?;
+    let (request, catalogue): (_, Catalogue) = (call.argument(1)?, call.argument(3)?);
+    let software = Software { catalogue: &catalogue, bundles: &bundles };
     let plan = Site::verified(site).and_then(|known| qb_orders::plan(&request, &known, software));
     let orders = plan.map_err(|error| error.text)?.orders.into_iter().map(|order| {
         let is_partial = !order.action.named_fields().is_empty();

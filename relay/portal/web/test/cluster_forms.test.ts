@@ -12,7 +12,7 @@ import { signedCopy } from '../src/signed/backups.ts';
 import { base64 } from '../src/signed/bytes.ts';
 import type { Action } from '../src/signed/intent.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
-import { type Choice, choiceLines, nextRelease } from '../src/state/cluster/addons.ts';
+import { type Choice, nextVersion } from '../src/state/cluster/addons.ts';
 import { type AddonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
 import { upgradeBlockers } from '../src/state/cluster/upgrade.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
@@ -39,12 +39,16 @@ const BUNDLES = [
   ...[1, 2, 3].map((n) => ({ name: 'addon-store', version: `1.${n}.0`, digest: id(30 + n) })),
 ];
 
-const setStore = (choice: Choice): Action => ({ 'cluster.addon.set': { cluster, addon: 'store', manifest: choiceLines(choice) } });
+function setStore({ version, bundle, kubernetes, values }: Choice): Action {
+  const own = values.size > 0 ? ['values:', ...[...values].map(([name, value]) => `  ${name}: '${value}'`)] : ['values: {}'];
+  const manifest = ['apiVersion: addons.qb.io/v1', `version: ${version}`, `bundle: ${bundle}`, `kubernetes: ${kubernetes}`, ...own];
+  return { 'cluster.addon.set': { cluster, addon: 'store', manifest } };
+}
 const viewWith = (more: object = {}) =>
   ({ version: '1.35.2', addons: [], upgrade: null, members: [{ node: id(11), host: 'h11', role: 'control-plane', unwell: [] }], ...more }) as unknown as ClusterView;
 
 function fill(site: VerifiedSite, input: ClusterInput, more: object | string = {}) {
-  const usual = { signed: site.fold.software[0], view: viewWith(), bundles: BUNDLES, siteName: 'lyon', choices: new Map([['store', INSTALLED]]) };
+  const usual = { signed: site.fold.software[0], view: viewWith(), bundles: BUNDLES, siteName: 'lyon' };
   const loaded = typeof more === 'string' ? more : { ...usual, ...more };
   const { change, blocked, warn } = fillForm(input, { site, loaded, bundles: [], observed: [], planned: [], opened: 0, edit: () => undefined });
   return { action: change?.action, whole: change?.whole, blocked: blocked ?? '', warning: render(createElement('div', null, warn)) };
@@ -71,8 +75,9 @@ test('what blocks an upgrade is named with its remedy', () => {
     [{ members: [{ host: 'h12', unwell: ['kubelet: failed'] }] }, '1.36.0', /unhealthy nodes: h12/],
   ] as const)
     assert.match(upgradeBlockers(viewWith(view), to).map(({ text }) => text).join(), expected);
-  assert.equal(nextRelease(STORE, '1.1.0', '1.35.2', '1.37.0'), undefined);
+  assert.equal(nextVersion(STORE, '1.1.0', '1.35.2', '1.37.0'), undefined);
   assert.equal(fill(siteAfter(...RUNNING), { kind: 'upgrade', cluster, bundle: id(22) }, { view: viewWith({ addons }) }).action, undefined);
+  assert.match(fill(siteAfter(...RUNNING, setStore(INSTALLED)), { kind: 'upgrade', cluster, bundle: id(22) }).blocked, /several orders/, 'the door hides the add-on');
 });
 
 test('an update keeps the values of an add-on, unless a compromised key signed them', () => {

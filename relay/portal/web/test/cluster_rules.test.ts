@@ -5,14 +5,14 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { listSigner } from '../src/signed/backups.ts';
 import { base64url } from '../src/signed/bytes.ts';
+import type { Actions } from '../src/signed/intent.ts';
 import { siteText } from '../src/signed/names.ts';
 import type { Values } from '../src/signed/objects.ts';
-import { changeFor } from '../src/signed/orders.ts';
-import { addonFault, choiceLines } from '../src/state/cluster/addons.ts';
-import { addonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
+import { changeFor, type SetAddon } from '../src/signed/orders.ts';
+import { bundleName, readChoice } from '../src/state/cluster/addons.ts';
+import { addonSets, addonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
 import { checkManifest } from '../src/state/cluster/manifest.ts';
 import { normalValue } from '../src/state/cluster/values.ts';
-import { readChoice } from '../src/state/cluster/yaml.ts';
 import answers from './cluster/answers.json';
 import inputs from './cluster/inputs.json';
 import { siteAfter } from './history.ts';
@@ -20,6 +20,16 @@ import { id } from './ids.ts';
 
 const asMap = (values: unknown): Map<string, string> => new Map(Object.entries(values as Record<string, string>));
 const specOf = (name: unknown) => addonSpec(String(name)) ?? assert.fail();
+
+/** A bundle for every release of the catalogue. They all have the digest of zeros. */
+const BUNDLES = CATALOGUE.addons.flatMap(({ name, releases }) => releases.map(({ version }) => ({ name: bundleName(name), version, digest: 'A'.repeat(43) })));
+
+/** The signed lines of an add-on for an empty cluster, or why there are none. */
+function setAddon(kubernetes: string, cni: string, request: Omit<SetAddon, 'cluster'>): string[] | string {
+  const site = siteAfter({ 'cluster.create': { cluster: 'shop', driver: 'kubeadm', version: kubernetes, bundle: id(9), ...(cni === 'none' && { settings: { cni } }) } });
+  const change = changeFor(site, { 'set-addon': { cluster: 'shop', ...request } }, BUNDLES, addonSets());
+  return typeof change === 'string' ? change : (change.action as Actions)['cluster.addon.set'].manifest;
+}
 
 test('every option takes the same values', () => {
   assert.ok(answers.values.length > CATALOGUE.options.length);
@@ -38,13 +48,18 @@ test('the same options and add-ons fit a cluster', () => {
     return typeof change !== 'string' && [...options].every(([key, value]) => JSON.stringify(change.action).includes(JSON.stringify({ key, value })));
   };
   assert.deepEqual(inputs.options.map(([minor, all]) => takes(minor, asMap(all))), answers.options);
-  assert.deepEqual(inputs.addons.map(([name, all]) => addonFault(specOf(name), asMap(all), {}, new Map()) === null), answers.addons);
+  const fits = (addon: unknown, options: unknown): boolean => typeof setAddon('1.35.0', 'qb', { addon: String(addon), options: options as Record<string, string> }) !== 'string';
+  assert.deepEqual(inputs.addons.map(([name, all]) => fits(name, all)), answers.addons);
 });
 
-test('an add-on of the catalogue has the same lines', () => {
-  const choices = inputs.choices.map((choice) => ({ ...choice, values: asMap(choice.values) }));
-  assert.deepEqual(choices.map(choiceLines), answers.choices);
-  assert.deepEqual(answers.choices.map(readChoice), choices);
+test('every add-on of the catalogue gets the same version and lines, or the same refusal', () => {
+  assert.deepEqual([...new Set(answers.orders.map(([addon]) => addon))], CATALOGUE.addons.map(({ name }) => name));
+  for (const [addon, kubernetes, options, expected] of answers.orders as [string, string, Record<string, string>, string[] | string][])
+    assert.deepEqual(setAddon(kubernetes, 'none', { addon, options }), expected);
+});
+
+test('the lines of an add-on are read as qb wrote them', () => {
+  assert.deepEqual(answers.choices.map(readChoice), inputs.choices.map((choice) => ({ ...choice, values: asMap(choice.values) })));
 });
 
 test('the same manifests are refused, for the same cause, and no value is quoted', () => {

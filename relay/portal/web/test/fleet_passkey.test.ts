@@ -3,31 +3,43 @@
 import './window.ts';
 import assert from 'node:assert/strict';
 import { sign as ecdsa, generateKeyPairSync } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
 import { ApiError } from '../src/api/client.ts';
+import { SignElsewhere } from '../src/pages/rollouts/parts.tsx';
 import { TrustedFleet } from '../src/pages/trusted/fleet.tsx';
-import { base64url, type Bytes, concat, sha256, utf8 } from '../src/signed/bytes.ts';
+import { EntryFailure } from '../src/pages/trusted/fork.tsx';
+import { base64url, type Bytes, concat, sha256, text, utf8 } from '../src/signed/bytes.ts';
 import { digestOf, FLEET_ENTRY } from '../src/signed/dsse.ts';
 import { parseEnvelope } from '../src/signed/envelope.ts';
 import type { Actions } from '../src/signed/intent.ts';
 import { call } from '../src/signed/module.ts';
 import { passkeyKey } from '../src/signed/passkey.ts';
+import type { Json } from '../src/signed/strict.ts';
 import { Trust } from '../src/signed/trust.ts';
-import { CATALOGUE } from '../src/state/cluster/catalogue.ts';
-import { BLANK, readDraft } from '../src/state/fleet/draft.ts';
+import { route } from '../src/state/app.ts';
+import { remedyParts } from '../src/state/commands.ts';
+import { BLANK, type Draft, type FleetBundle, readDraft } from '../src/state/fleet/draft.ts';
 import { append, checkJoined, control, mayTakeEffect, signFounding } from '../src/state/fleet/entries.ts';
+import { despite, WouldFork } from '../src/state/fleet/fork.ts';
 import { fleetData, type FleetSnapshot } from '../src/state/fleet/load.ts';
 import { type PagePlan, planRollout } from '../src/state/fleet/plan.ts';
 import { summarize } from '../src/state/fleet/summary.ts';
 import { type BrowserKey, browserKey } from '../src/state/keys.ts';
 import type { NewSite } from '../src/state/trusted/founding.ts';
 import { create } from '../src/state/webauthn.ts';
+import { keyFrom, publicOf } from './cluster/signed.ts';
 import { NOW, Person, TestFleet, TestSite, ZERO } from './fleet/documents.ts';
+import { id } from './ids.ts';
+import { liesIn } from './lying_door/lies.ts';
 
 const ORDER = { order: { selector: '', expires_ms: NOW + 3_600_000, steps: [{ 'rotate-key': { cluster: 'shop' } }] } };
-const PUBLISHER = new Person('maker').key;
+const PUBLISHER = publicOf(keyFrom(new Uint8Array(32)));
+/** Kubernetes, and the releases of an add-on that goes one minor version at a time. 1.17.18 does not run on 1.33. */
+const BUNDLES: FleetBundle[] = [['kubeadm', '1.33.0', ZERO], ['addon-cilium', '1.18.12', id(18)], ['addon-cilium', '1.19.6', id(19)]]
+  .map(([name = '', version = '', digest = '']) => ({ name, version, digest, state: 'complete', publisher: PUBLISHER }));
 
 /** A fleet with the site lyon, its relay, and its owner's passkey. */
 class World {
@@ -37,9 +49,11 @@ class World {
   receive = (entry: string): Response => this.keep(entry);
   /** Runs before the relay answers any other request. */
   onRead = (_path: string): void => undefined;
+  /** What the relay makes of its true answer to such a request. */
+  alter = (_path: string, answer: unknown): unknown => answer;
 
   static async make(): Promise<World> {
-    const [world, site] = [new World(), await new TestSite('lyon').found()];
+    const world = new World();
     const { fleet } = world;
     const first = await signFounding({ name: 'shops', admin: 'mira', person: 'Mira', recovery: new Person('paper').key } as NewSite, await world.plugIn());
     fleet.entries.push(first);
@@ -47,11 +61,9 @@ class World {
     globalThis.fetch = async (path, init) => {
       if (String(path).endsWith('/log')) return world.receive(JSON.parse(String(init?.body)).entry);
       world.onRead(String(path));
-      return new Response(JSON.stringify(fleet.answer(String(path), String(init?.body))));
+      return new Response(JSON.stringify(world.alter(String(path), fleet.answer(String(path), String(init?.body)))));
     };
-    fleet.sites.set('lyon', site);
-    await append(fleet.id, { sites: { set: [{ site: site.id, name: 'lyon', labels: [] }], remove: [] } });
-    fleet.head = (await world.load()).log.digests[1] as string;
+    await world.list('lyon');
     world.prompts = 0;
     return world;
   }
@@ -99,14 +111,26 @@ class World {
     return signed;
   }
 
-  /** The plan of an upgrade of Kubernetes, after lyon has reported these add-ons and publishers. */
-  async plan(version: string, addons: object, publishers: string[], from: string): Promise<PagePlan> {
-    const nodes = [{ id: this.fleet.site('lyon').node.key, name: 'h1', voter: true, probation: false }];
-    this.fleet.report('lyon', { nodes, publishers, clusters: [{ name: 'shop', driver: 'kubeadm', version: from, state: 'ready', addons }] });
+  /** Lets a site report the cluster `shop` with add-ons of these versions, and that it accepts these publishers. */
+  runs(name: string, version: string, addons: Record<string, string> = {}, publishers = [PUBLISHER]): void {
+    const nodes = [{ id: this.fleet.site(name).node.key, name: 'h1', voter: true, probation: false }];
+    const settings = { pods: '10.244.0.0/16', services: '10.96.0.0/16', endpoints: [], port: 6443, cni: 'none' };
+    const reported = Object.entries(addons).map(([addon, own]) => [addon, { version: own, digest: 'none', bundle: ZERO }]);
+    this.fleet.report(name, { nodes, publishers, agents: { '0.4.0': 1 }, clusters: [{ name: 'shop', driver: 'kubeadm', version, state: 'ready', settings, addons: Object.fromEntries(reported) }] });
+  }
+
+  async list(name: string): Promise<void> {
+    const site = await new TestSite(name).found();
+    this.fleet.sites.set(name, site);
+    const seq = await append(this.fleet.id, { sites: { set: [{ site: site.id, name, labels: [] }], remove: [] } });
+    this.fleet.head = (await this.load()).log.digests[seq] as string;
+  }
+
+  /** The plan of what is typed; by default of an upgrade to 1.33.0. */
+  async plan(typed: Partial<Draft> = {}, bundles = BUNDLES): Promise<PagePlan> {
     const { log, sites } = await this.load();
-    const bundle = { digest: ZERO, name: 'kubeadm', version, state: 'complete', publisher: PUBLISHER };
-    const request = readDraft({ ...BLANK, cluster: 'shop', bundle: ZERO, isForAll: false, selector: 'size!=small' }, [bundle]);
-    return typeof request === 'string' ? assert.fail(request) : planRollout(log, summarize(log, sites, NOW), request, bundle);
+    const request = readDraft({ ...BLANK, cluster: 'shop', bundle: ZERO, isForAll: false, selector: 'size!=small', ...typed }, bundles);
+    return typeof request === 'string' ? assert.fail(request) : planRollout(log, summarize(log, sites, NOW), request, bundles);
   }
 }
 
@@ -126,6 +150,19 @@ test('nothing is signed while a member has entries that the relay lacks', async 
   assert.equal(await append(world.fleet.id, ORDER), 3, 'the second reading has the entry');
   world.fleet.report('lyon', {}, { id: ZERO, seq: 9 });
   assert.equal(await append(world.fleet.id, ORDER), 4, 'a site of another fleet does not count');
+});
+
+test('a signer can give up lost entries, for one signature and for what the page has shown', async () => {
+  const world = await World.make();
+  const sign = () => append(world.fleet.id, ORDER);
+  world.fleet.report('lyon', {}, { seq: 7 });
+  const seen = await errorOf(sign());
+  assert.ok(seen instanceof WouldFork);
+  assert.equal(await despite(seen, sign), 2);
+  await assert.rejects(sign(), WouldFork);
+  world.fleet.report('lyon', {}, { seq: 8 });
+  await assert.rejects(despite(seen, sign), WouldFork);
+  assert.equal(world.prompts, 1);
 });
 
 test('an entry that the log has is appended, whatever the relay answered', async () => {
@@ -170,22 +207,111 @@ test('a pause that the page has not shown is not undone', async () => {
   assert.equal(await control(id, { resume: { order } }, pause), 6);
 });
 
-test('a plan names the add-ons that hold an upgrade back, and the command that updates them', async () => {
+/** For each site's name, the versions that its steps install. */
+function installed(world: World, { body, parts }: PagePlan): Record<string, string[]> {
+  const { pieces, leaves } = JSON.parse(parts) as { pieces: string[]; leaves: [string, number[]][] };
+  const common = (body as typeof ORDER).order.steps.map((step) => JSON.stringify(step));
+  const ofSite = (site: string) => [...(leaves.find(([own]) => own === site)?.[1].slice(1).map((at) => pieces[at]) ?? []), ...common];
+  return Object.fromEntries([...world.fleet.sites].map(([name, site]) => [name, ofSite(site.id).map((step) => /version\W+([\d.]+)/.exec(step ?? '')?.[1] ?? '')]));
+}
+
+test('an upgrade first updates the add-ons that hold it back, at the sites that have them', async () => {
   const world = await World.make();
-  const [name, release] = CATALOGUE.addons.flatMap(({ name, releases }) => releases.map((one) => [name, one] as const)).find(([, one]) => /^1\.\d+-1\.\d+$/.test(one.kubernetes)) ?? assert.fail();
-  const last = Number(release.kubernetes.split('.').at(-1));
-  const remedies = async (minor: number, version?: string) => (await world.plan(`1.${minor}.0`, { [name]: { version, digest: ZERO } }, [PUBLISHER], `1.${minor - 1}.0`)).remedies;
-  const [held] = await remedies(last + 1, release.version);
-  assert.ok(held?.why.includes('lyon') && held.why.includes(`${name} ${release.version}`));
-  const flags = "--sites 'size!=small' --waves 1,10%,rest --soak 10m --health-timeout 30m --max-failures 0 --fleet shops";
-  assert.equal(held?.command, `qb cluster upgrade shop --version 1.${last + 1}.0 --bundle=${ZERO} ${flags}`);
-  assert.equal((await remedies(last, '0.0.1')).length, 1, 'a release that this catalogue lacks');
-  assert.deepEqual([await remedies(last, release.version), await remedies(last + 1)], [[], []]);
+  await world.list('metz');
+  world.runs('lyon', '1.32.0', { cilium: '1.17.18', traefik: '3.6.12' });
+  world.runs('metz', '1.32.0', { cilium: '1.19.6' });
+  const plan = await world.plan();
+  assert.deepEqual(installed(world, plan), { lyon: ['1.18.12', '1.19.6', '1.33.0'], metz: ['1.33.0'] });
+  assert.deepEqual([plan.waves, plan.warnings, plan.remedies], [[['lyon'], ['metz']], [], []]);
+  assert.match(plan.first.join('\n'), /^.*cilium.*1\.18\.12.*: lyon\n.*cilium.*1\.19\.6.*: lyon$/);
+  assert.equal(await append(world.fleet.id, plan.body, plan.parts), 3);
 });
 
-test('a plan names the command that makes sites accept the publisher', async () => {
-  const { remedies } = await (await World.make()).plan('1.99.0', {}, [], '1.98.0');
-  assert.match(remedies.map(({ command }) => command).join(), new RegExp(`^qb bundle trust --all-sites --fleet shops -- publisher-[0-9a-f]{8} ${PUBLISHER}$`));
+test('an upgrade is not planned without the bundles of its add-ons, or with those of an unknown publisher', async () => {
+  const world = await World.make();
+  world.runs('lyon', '1.32.0', { cilium: '1.17.18' });
+  for (const changed of [{ state: 'incomplete' }, { publisher: id(7) }]) {
+    const { problem } = await errorOf(world.plan({}, BUNDLES.map((one) => (one.version === '1.19.6' ? { ...one, ...changed } : one))));
+    assert.match(problem.detail, /no bundle of addon-cilium 1.19.6/);
+    assert.match(problem.remedy ?? '', /^qb cluster upgrade shop --version 1.33.0 /);
+  }
+});
+
+test('an option is read and checked as by qb', async () => {
+  const world = await World.make();
+  world.runs('lyon', '1.32.0');
+  assert.match((await world.plan({ kind: 'option', option: 'cis', value: 'yes' })).sentence, /audit-log=on.*cis=on/);
+  assert.match((await errorOf(world.plan({ kind: 'option', option: 'kubelet.maxPods', value: '9' }))).message, /20 to 250/);
+  assert.match((await errorOf(world.plan({ kind: 'option', option: 'api-server.oidc-client-id', value: 'a' }))).message, /oidc-issuer-url/);
+});
+
+test('a relay that alters one field of an answer gets the same entry signed, or none, or a plan that names the sites that it left out', async (t) => {
+  const world = await World.make();
+  await world.list('metz');
+  const order = await append(world.fleet.id, ORDER);
+  world.fleet.head = (await world.load()).log.digests[order] as string;
+  for (const name of ['lyon', 'metz']) world.runs(name, '1.32.0', name === 'lyon' ? { cilium: '1.17.18' } : {});
+  const rollOut = (typed: Partial<Draft>) => async () => {
+    const { body, parts, warnings } = await world.plan(typed);
+    if (!warnings.some((warning) => warning.startsWith('Left out'))) await append(world.fleet.id, body, parts);
+  };
+  const flows = [
+    rollOut({}), rollOut({ kind: 'option', option: 'audit-log', value: 'on' }), rollOut({ kind: 'system' }),
+    () => control(world.fleet.id, { pause: { order } }, order), () => control(world.fleet.id, { withdraw: { order } }, order),
+  ];
+  /** What a browser that has never seen the fleet signs, without its times. */
+  const signedBy = async (flow: () => Promise<unknown>): Promise<string | null> => {
+    let signed: string | null = null;
+    world.receive = (entry) => {
+      signed = text(parseEnvelope(utf8(entry)).payload).replace(/"(issued|expires)_ms":\d+/g, '');
+      return refusal(403);
+    };
+    localStorage.clear();
+    fleetData(ZERO);
+    await flow().catch(() => undefined);
+    return signed;
+  };
+  const [answers, expected] = [new Map<string, unknown>(), [] as string[]];
+  world.alter = (path, answer) => answers.set(path, answers.get(path) ?? answer) && answer;
+  for (const flow of flows) expected.push((await signedBy(flow)) ?? assert.fail('an honest relay gets no signature'));
+  let tried = 0;
+  for (const [path, honest] of [...answers]) {
+    for (const lie of liesIn(honest as Json)) {
+      world.alter = (asked, answer) => (asked === path ? lie.answer() : answer);
+      for (const [at, flow] of flows.entries()) assert.ok([expected[at], null].includes(await signedBy(flow)), `flow ${at}: ${path} ${lie.name}`);
+      tried++;
+    }
+  }
+  t.diagnostic(`${tried} lies`);
+  assert.ok(tried > 40);
+});
+
+test("the commands on a fleet's pages are those that the tests of qb parse", async () => {
+  route.value = { ...route.value, site: null };
+  const [world, shown] = [await World.make(), [] as string[]];
+  const collect = (remedy: string | null) => shown.push(...remedyParts(remedy ?? '').flatMap((part) => (part.isCommand ? part.text : [])));
+  const draw = (html: string) => shown.push(...[...html.matchAll(/<code>(qb .*?)<\/code>/g)].map(([, command = '']) => command));
+  world.runs('lyon', '1.32.0', { cilium: '1.17.18' });
+  collect((await errorOf(world.plan({ canaries: 'lyon', ignoresWindows: true }, BUNDLES.slice(0, 1)))).problem.remedy);
+  world.runs('lyon', '1.32.0', {}, []);
+  for (const { command } of (await world.plan()).remedies) collect(command);
+  const clusters = [{ name: 'shop', driver: 'kubeadm', version: '1.20.0', state: 'degraded', end_of_support: '2022-02-28' }];
+  const order = await append(world.fleet.id, ORDER);
+  world.fleet.head = (await world.load()).log.digests[order] as string;
+  for (const [changed, position] of [
+    [{ clusters, nodes_down: 1, has_waiting: true, alerts: [{ rule: 'disk-slow', subject: 'h1', text: 'is slow' }] }, { orders: [{ seq: order, state: 'failed' }] }],
+    [{ at: NOW + 3_600_000 }, { head: ZERO }],
+    [{ at: NOW + 3_600_000 }, { seq: 9 }],
+  ]) {
+    world.fleet.report('lyon', changed, position);
+    const { log, sites } = await world.load();
+    for (const { command } of summarize(log, sites, NOW).flatMap(({ problems }) => problems)) collect(command);
+  }
+  const [error, { log }] = [await errorOf(append(world.fleet.id, ORDER)), await world.load()];
+  draw(render(createElement(EntryFailure, { shown: null, work: { isBusy: false, problem: error.problem, failed: { error, task: async () => null }, start: () => undefined } })));
+  draw(render(createElement(TrustedFleet, { log, admin: 'mira' })));
+  draw(render(createElement(SignElsewhere, { log })));
+  assert.deepEqual([...new Set(shown)].sort(), readFileSync('test/fleet/commands.txt', 'utf8').trimEnd().split('\n'));
 });
 
 test('the tab Manage of a passkey says how to repair the log', async () => {

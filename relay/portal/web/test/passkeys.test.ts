@@ -11,7 +11,7 @@ import { fromDer } from '../src/signed/es256.ts';
 import { toBytes } from '../src/signed/field.ts';
 import { N } from '../src/signed/p256.ts';
 import { verify } from '../src/signed/verify.ts';
-import { whyNoPasskey } from '../src/state/keys.ts';
+import { type BrowserKey, choosePasskey, passkeyLink, whyNoPasskey } from '../src/state/keys.ts';
 import { create, discover, sign } from '../src/state/webauthn.ts';
 
 const PAYLOAD = utf8('{}');
@@ -21,17 +21,18 @@ function answerWith(credentials: object): void {
   Object.defineProperty(globalThis, 'navigator', { value: { credentials }, configurable: true });
 }
 
-/** Plugs in an authenticator with a new ES256 key. */
-function plugIn({ flags = 5, extra = '' } = {}): void {
-  const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+/** Plugs in an authenticator with a new key, by default for ES256. */
+function plugIn({ flags = 5, extra = '', algorithm = -7 } = {}): void {
+  const { publicKey, privateKey } =
+    algorithm === -7 ? generateKeyPairSync('ec', { namedCurve: 'P-256' }) : algorithm === -8 ? generateKeyPairSync('ed25519') : generateKeyPairSync('rsa', { modulusLength: 2048 });
   const rawId = Uint8Array.of(1);
   Object.assign(globalThis, { location: new URL('https://relay.example') });
   answerWith({
-    create: async () => ({ rawId, response: { getPublicKeyAlgorithm: () => -7, getPublicKey: () => publicKey.export({ type: 'spki', format: 'der' }) } }),
+    create: async () => ({ rawId, response: { getPublicKeyAlgorithm: () => algorithm, getPublicKey: () => publicKey.export({ type: 'spki', format: 'der' }) } }),
     get: async ({ publicKey: { challenge } }: { publicKey: { challenge: Bytes } }) => {
       const clientDataJSON = utf8(JSON.stringify({ type: 'webauthn.get', challenge: base64url(challenge), origin: 'https://relay.example', extra }));
       const authenticatorData = concat(await sha256(utf8('relay.example')), Uint8Array.of(flags, 0, 0, 0, 0));
-      const signature = ecdsa('sha256', concat(authenticatorData, await sha256(clientDataJSON)), privateKey);
+      const signature = ecdsa(algorithm === -8 ? null : 'sha256', concat(authenticatorData, await sha256(clientDataJSON)), privateKey);
       return { rawId, response: { clientDataJSON, authenticatorData, signature } };
     },
   });
@@ -54,6 +55,23 @@ test('another browser finds the public key from two assertions', async () => {
   for (let round = 0; round < 16; round++) {
     plugIn();
     assert.deepEqual((await sign(await discover(), INTENT, PAYLOAD)).credential, (await create('mira')).credential);
+  }
+});
+
+test('another browser takes the public key of EdDSA and RS256 from a link, and only if the passkey fits it', async () => {
+  for (const algorithm of [-8, -257]) {
+    plugIn({ algorithm });
+    const { handle, credential } = await create('mira');
+    const link = passkeyLink({ id: 'passkey', handle, candidates: [credential] } as BrowserKey) ?? assert.fail();
+    const signAt = async (address: string) => {
+      Object.assign(globalThis, { location: new URL(address) });
+      return sign(await choosePasskey(), INTENT, PAYLOAD);
+    };
+    await assert.rejects(signAt('https://relay.example'), /needs its link/);
+    assert.deepEqual((await signAt(link)).credential, credential);
+    for (const cut of [1, 4, 30]) await assert.rejects(signAt(link.slice(0, -cut)), /link for this passkey is incomplete/);
+    plugIn({ algorithm });
+    await assert.rejects(signAt(link), /signature is not valid/);
   }
 });
 

@@ -6,13 +6,14 @@ import { asProblem } from '../api/client.ts';
 import type { Problem } from '../api/schema.ts';
 import { ADMIN_PREFIX } from '../signed/fleet/entry.ts';
 import { data } from '../state/data.ts';
-import { able, type BrowserKey, browserKey, createPasskey, forgetKey, isRecoverable, loadKey, makeKey, unread, whyNoPasskey } from '../state/keys.ts';
+import { able, type BrowserKey, browserKey, createPasskey, forgetKey, hasPasskeyLink, isRecoverable, loadKey, makeKey, unread, whyNoPasskey } from '../state/keys.ts';
 import { keyRights } from '../state/policy.ts';
 import { author, door, isLoginKey, logIn, logInWithPasskey, loginProblem, maybeAdded } from '../state/session.ts';
 import { ssoLogin } from '../state/sso/login.ts';
 import { type Signer, terminal } from '../state/terminal.ts';
 import { Lazy } from '../ui/lazy.tsx';
 import { Cmd, Ident, ProblemCard, Status, Time } from '../ui/parts.tsx';
+import { PasskeyLink } from './passkeylink.tsx';
 
 /** The properties of a button that runs `task`. Only one task runs at a time, since a browser shows one passkey prompt. */
 type Runs = (task: () => Promise<unknown>) => { disabled: boolean; onClick: () => void };
@@ -33,7 +34,7 @@ type Shown = 'main' | 'others' | 'all';
 function NoKey({ runs, shown, isStressed }: { runs: Runs; shown: Shown; isStressed: boolean }) {
   const obstacle = whyNoPasskey();
   const ways: [text: string, task: () => Promise<unknown>, note: string][] = [
-    ['Log in with a passkey', logInWithPasskey, 'Security keys work, too. The first login in a new browser asks for your passkey twice.'],
+    ['Log in with a passkey', logInWithPasskey, hasPasskeyLink() ? 'It is the passkey that this link names.' : 'Security keys work, too. The first login in a new browser asks for your passkey twice.'],
     ['Create a passkey', () => createPasskey(passkeyLabel()), 'A new passkey must be added to an administrator before it can log in.'],
     ['Make a key for this browser', makeKey, "A browser key stays in this browser's storage, and signs without a PIN or fingerprint."],
   ];
@@ -87,7 +88,7 @@ function Actions({ held, runs, shown }: { held: BrowserKey; runs: Runs; shown: S
   if (isForgetting)
     return (
       <p class="row wrap gap">
-        <span>{isRecoverable(held) ? 'The passkey stays on your device, and is valid until you revoke it.' : 'The key cannot be restored. Revoke it at the site, too.'}</span>
+        <span>{isRecoverable(held) ? 'The passkey stays on your device, and is valid until you revoke it.' : held.class === 'passkey' ? 'The passkey stays valid until you revoke it, and needs its link for the next login.' : 'The key cannot be restored. Revoke it at the site, too.'}</span>
         <button type="button" class="btn sm dz" {...runs(forgetKey)}>Forget the key of this browser</button>
         <button type="button" class="btn sm" onClick={() => setForgetting(false)}>Keep it</button>
       </p>
@@ -119,6 +120,7 @@ function HeldKey({ held, isInUse }: { held: BrowserKey; isInUse: boolean }) {
         </div>
       </div>
       <p class="muted gap">Its words: {held.words.join(' ')}</p>
+      <PasskeyLink />
       {isInUse ? <p class="muted gap">{held.class === 'passkey' && who?.admin.role === 'owner' && data.value?.proof.trust.value?.trustsPortal ? 'The site trusts this portal, so it signs every order.' : keyRights(who?.admin.role, data.value?.proof.policy.value)}{who?.expires ? <> It expires <Time at={who.expires} />.</> : null}</p> : null}
       {isInUse || (maybeAdded.value && !loginProblem.value) ? null : <HowToAdd held={held} />}
     </>

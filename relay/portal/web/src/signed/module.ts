@@ -35,6 +35,8 @@ export function useModule(instance: WebAssembly.Instance | null): void {
   loading = instance && Promise.resolve();
 }
 
+export const isModuleLoaded = (): boolean => loaded !== null;
+
 async function download(): Promise<void> {
   if (typeof WebAssembly === 'undefined') throw new NoModule('this browser has WebAssembly turned off, which the page needs to verify signatures; allow it for this address');
   try {

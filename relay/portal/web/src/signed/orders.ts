@@ -8,10 +8,25 @@ import type { VerifiedSite } from './site.ts';
 /** New values by name. Null resets or removes one. */
 export type Changes = Record<string, string | null>;
 
+/** A bundle whose manifest was verified. Its name is that of its driver, or `addon-NAME`. */
+export type Bundle = Record<'digest' | 'name' | 'version', string>;
+
+export const plainBundles = (all: readonly Bundle[]): Bundle[] => all.map(({ digest, name, version }) => ({ digest, name, version }));
+
+export interface SetAddon {
+  cluster: string;
+  addon: string;
+  version?: string | undefined;
+  bundle?: string | undefined;
+  options?: Changes;
+  any_kubernetes?: boolean;
+}
+
 /** See agent/orders/src/request.rs. Nodes are named by their ids. An order that has no request is signed as it is. */
 export type Request =
   | { 'create-cluster': { cluster: string; bundle: string; settings: ChosenSettings | undefined } }
   | { 'upgrade-cluster': { cluster: string; version: string; bundle: string; batch: number; ignore: string[]; drain: DrainChoices | undefined } }
+  | { 'set-addon': SetAddon }
   | { 'set-options': { cluster: string; options: Changes; rotate_key: boolean } }
   | { attach: { cluster: string; control_plane?: string[]; nodes?: string[]; count?: number; control_planes?: number; ignore?: string[] | undefined } }
   | { 'label-node': { node: string; labels: Changes } }
@@ -27,11 +42,13 @@ export interface Change {
   note?: string;
 }
 
-/** The order for a request, or a sentence that says why there is none. `bundles` must be verified; each is named like its driver. */
-export function changeFor(site: VerifiedSite, request: Request, bundles: readonly Record<'digest' | 'name' | 'version', string>[] = []): Change | string {
+/**
+ * The order for a request, or a sentence that says why there is none. Of `bundles` with one name and version, the last is preferred.
+ * Add-ons and upgrades need the `catalogue`.
+ */
+export function changeFor(site: VerifiedSite, request: Request, bundles: readonly Bundle[] = [], catalogue: object = {}): Change | string {
   try {
-    const known = bundles.map(({ digest, name, version }) => ({ digest, name, version }));
-    const [order, next] = call<{ action: Action; expect: string[]; whole: Action | null }[]>('orders.plan', [site.handle, request, known]);
+    const [order, next] = call<{ action: Action; expect: string[]; whole: Action | null }[]>('orders.plan', [site.handle, request, plainBundles(bundles), catalogue]);
     if (!order || next) return 'This takes several orders. Make this change with qb.';
     return { action: order.action, expect: order.expect, ...(order.whole && { whole: order.whole }) };
   } catch (e) {

@@ -68,12 +68,6 @@ function clusterNetworks({ pods = PODS, services = SERVICES }: Settings) {
   return [[pods, 'pod network'], [services, 'service network'], [free, 'network between hosts']] as const;
 }
 
-/** The reserved block or network of the cluster that holds an address; null if a host can have it. */
-export function reservedFor(address: number, s: Settings): string | null {
-  const found = [...NOT_UNICAST, ...clusterNetworks(s)].find(([block]) => overlap(known(block), { address, bits: 32 }));
-  return found ? `${found[1]} ${found[0]}` : null;
-}
-
 /** Why these cannot be the settings of a cluster, and what helps; null if they can. */
 export function settingsFault(s: Settings): string | null {
   const pods = s.pods ?? PODS;

@@ -115,6 +115,13 @@ async function select(stored: Stored): Promise<BrowserKey> {
 /** Whether the key can be used without this browser's storage, as an ES256 passkey can. */
 export const isRecoverable = (held: BrowserKey): boolean => held.id === 'passkey' && (held.candidates[0]?.[0] ?? 0) <= 3;
 
+/** The address at which another browser learns the public key of a passkey with EdDSA or RS256; null for other keys. */
+export const passkeyLink = (held: BrowserKey): string | null =>
+  held.id === 'passkey' && !isRecoverable(held) ? `${location.origin}/#passkey=${[held.handle, ...held.candidates].map(base64url).join('.')}` : null;
+
+/** Whether the page was opened by such a link. */
+export const hasPasskeyLink = (): boolean => location.hash.startsWith('#passkey=');
+
 /** Why passkeys cannot work on this page, or null. An untrusted certificate shows only when a prompt fails. */
 export function whyNoPasskey(): string | null {
   const { hostname, origin, protocol } = location;
@@ -138,8 +145,11 @@ export async function createPasskey(name: string): Promise<BrowserKey> {
   return rememberPasskey(handle, credential);
 }
 
-/** Prompts for an existing passkey. Pass it to `signPayload`, which finds out its key and remembers it. */
-export const choosePasskey = async (): Promise<Passkey> => (await webauthn()).discover();
+/** The passkey that the page's address names, or else prompts for one. Pass it to `signPayload`, which remembers it once it has signed. */
+export async function choosePasskey(): Promise<Passkey> {
+  const prompts = await webauthn();
+  return hasPasskeyLink() ? prompts.fromLink(location.hash) : prompts.discover();
+}
 
 /** Forgets the key in use. After a passkey, a stored browser key is used again. */
 export async function forgetKey(): Promise<void> {

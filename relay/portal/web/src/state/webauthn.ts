@@ -1,7 +1,7 @@
 // The browser's passkey prompts. Loaded on demand. Each function prompts once, and rejects with an `ApiError` that says why.
 
 import { ApiError } from '../api/client.ts';
-import { type Bytes, concat, sha256 } from '../signed/bytes.ts';
+import { type Bytes, concat, sha256, unbase64url } from '../signed/bytes.ts';
 import { digestOf } from '../signed/dsse.ts';
 import { compress, fromDer, recoverKeys } from '../signed/es256.ts';
 import { toNumber } from '../signed/field.ts';
@@ -10,6 +10,8 @@ import { verify } from '../signed/verify.ts';
 
 /** COSE numbers of the algorithms. */
 const [COSE_ES256, COSE_EDDSA, COSE_RS256] = [-7, -8, -257];
+/** Bytes of an RS256 modulus. */
+const RSA_BYTES = 256;
 /** Shorter than the life of a login challenge. */
 const PROMPT_MS = 100_000;
 
@@ -46,7 +48,7 @@ export async function create(name: string): Promise<{ handle: Bytes; credential:
     // With a repeated id, the authenticator would overwrite a passkey that sites may know.
     user: { id: random(), name, displayName: name },
     challenge: random(),
-    // ES256 comes first, because only its public key can be recovered in another browser.
+    // ES256 comes first, because only its public key can be computed in another browser. The others need a link there.
     pubKeyCredParams: [COSE_ES256, COSE_EDDSA, COSE_RS256].map((alg) => ({ type: 'public-key', alg })),
     authenticatorSelection: { residentKey: 'required', requireResidentKey: true, userVerification: 'required' },
   };
@@ -59,7 +61,7 @@ export async function create(name: string): Promise<{ handle: Bytes; credential:
   if (algorithm === COSE_ES256 && info.length === 91) return { handle, credential: compress(toNumber(info.slice(-64, -32)), toNumber(info.slice(-32))) };
   // With RSA it ends with the exponent, which must be 65,537.
   if (algorithm === COSE_RS256 && info.length === 294 && toNumber(info.slice(-3)) === 65_537n) {
-    const modulus = info.slice(33, 289);
+    const modulus = info.slice(33, 33 + RSA_BYTES);
     return { handle, credential: concat(Uint8Array.of(RS256), await sha256(modulus), modulus) };
   }
   throw failure('The browser returned no public key for ES256, EdDSA, or RS256 with 2,048 bits. Try another passkey provider or security key.');
@@ -82,8 +84,20 @@ async function assertion(challenge: Bytes, handles: Bytes[]): Promise<Record<'ha
 export async function discover(): Promise<Passkey> {
   const { handle, signature, authenticator, client } = await assertion(random(), []);
   const sig = fromDer(signature);
-  if (!sig) throw failure('This passkey does not use ES256, so it works only in the browser that created it. Create another passkey here.');
+  if (!sig) throw failure('This passkey needs its link in a new browser, because it does not use ES256. Open the link that you saved, or copy it from the login page of the browser that created the passkey.');
   return { handle, candidates: recoverKeys(sig, await sha256(authenticator, await sha256(client))) };
+}
+
+/** The passkey in the fragment of its link. A false link gains nothing: only a signature that fits its key makes it known here. */
+export function fromLink(fragment: string): Passkey {
+  const read = (part: string): Bytes => unbase64url(part, Math.floor((part.length * 3) / 4));
+  try {
+    const [handle, credential] = fragment.slice(fragment.indexOf('=') + 1).split('.').map(read);
+    if (handle?.length && credential?.length === (credential?.[0] === RS256 ? 33 + RSA_BYTES : 33)) return { handle, candidates: [credential as Bytes] };
+  } catch {
+    // It is not base64url.
+  }
+  throw failure('The link for this passkey is incomplete. Copy all of it again.');
 }
 
 /** Signs a document's digest, and verifies the result as a site will. `credential` is the candidate that signed. */

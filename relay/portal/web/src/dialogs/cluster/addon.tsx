@@ -1,62 +1,62 @@
 // Installing, configuring and updating an add-on of the catalogue.
 
+import type { Actions } from '../../signed/intent.ts';
 import { changedFields, type Values } from '../../signed/objects.ts';
+import { changeFor } from '../../signed/orders.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { sitePath } from '../../state/app.ts';
-import { addonFault, allowsStep, bundleName, type Choice, choiceLines, missingOption } from '../../state/cluster/addons.ts';
-import { type AddonSpec, addonSpec, CATALOGUE, described } from '../../state/cluster/catalogue.ts';
+import { bundleName, type Choice, missingOption, readChoice, releaseOf } from '../../state/cluster/addons.ts';
+import { type AddonSpec, addonSets, addonSpec, CATALOGUE, described } from '../../state/cluster/catalogue.ts';
 import { type LoadedCluster, loadCluster, loadNamedBundles, type NamedBundle } from '../../state/cluster/load.ts';
 import { optionsKey } from '../../state/cluster/options.ts';
 import { withTyped } from '../../state/cluster/values.ts';
-import { rangeText, supports } from '../../state/cluster/versions.ts';
+import { rangeText } from '../../state/cluster/versions.ts';
 import { shortId } from '../../state/format.ts';
 import { terminal } from '../../state/terminal.ts';
 import { Differences } from '../../ui/differences.tsx';
 import { Link } from '../../ui/parts.tsx';
 import { CheckField, SelectField } from '../controls.tsx';
-import { defineForm, type FormContext, type FormView, type InputOf } from '../form.ts';
+import { defineForm, type FormContext, type FormView, type InputOf, orBlocked } from '../form.ts';
 import { close } from '../frame.tsx';
 import { PAGE_FORMS } from '../orders/catalogue.ts';
 import { assignments, commandLine, driverFault, FormButton, Notice, OptionField } from './parts.tsx';
 
-interface Loaded extends LoadedCluster {
-  bundles: NamedBundle[];
-  /** The signed choices, by the name of the add-on. Null for a manifest. */
-  choices: Map<string, Choice | null>;
-}
+type Loaded = LoadedCluster & { bundles: NamedBundle[] };
 
-/** What the form stands for, with the defaults of `qb cluster addon set`. */
-function resolve(spec: AddonSpec, input: InputOf<'addon'>, site: VerifiedSite, { signed, view, bundles, choices }: Loaded) {
-  const now = choices.get(spec.name) ?? null;
-  // Nothing that a compromised key chose is carried into the new order.
-  const isHeld = site.isHeld(signed.addons.find(({ name }) => name === spec.name));
-  const kept = isHeld ? null : now;
-  const bundlesOf = (version: string) => bundles.filter((one) => one.name === bundleName(spec.name) && one.version === version);
-  const fitting = spec.releases.filter((one) => supports(one.kubernetes, view.version));
-  const version = input.version ?? kept?.version ?? (fitting.find((one) => bundlesOf(one.version).length > 0) ?? fitting[0])?.version ?? '';
-  // A door that hides the running bundle must not get it replaced.
-  const wanted = input.bundle ?? (kept?.version === version ? kept.bundle : undefined);
-  return {
-    now, kept, isHeld, version, bundlesOf,
-    release: spec.releases.find((one) => one.version === version),
-    bundle: bundlesOf(version).find(({ digest }) => wanted === undefined || digest === wanted),
-    values: withTyped(spec.options, kept?.values ?? new Map(), input.values ?? {}),
-    anyKubernetes: input.anyKubernetes ?? (kept?.version === version && kept.kubernetes === null),
+/** The signed lines of an add-on of the catalogue or of an application. Null for a manifest, and undefined if there is no such add-on. */
+const linesOf = ({ signed }: Loaded, addon: string) => signed.addons.find(({ name }) => name === addon)?.choice;
+
+/** The request that the form stands for, with the version and bundle that `qb cluster addon set` would choose. */
+function resolve(spec: AddonSpec, input: InputOf<'addon'>, site: VerifiedSite, loaded: Loaded) {
+  const [lines, target] = [linesOf(loaded, spec.name), { cluster: input.cluster, addon: spec.name }];
+  const now = lines ? readChoice(lines) : null;
+  // No option that a compromised key chose is carried into the new order.
+  const isHeld = site.isHeld(loaded.signed.addons.find(({ name }) => name === spec.name));
+  const values = withTyped(spec.options, (!isHeld && now?.values) || new Map(), input.values ?? {});
+  const names = [...new Set([...(now?.values.keys() ?? []), ...values.keys()])].sort();
+  // The list has the preferred bundle first.
+  const bundles = [...loaded.bundles].reverse();
+  const [version, preferred] = releaseOf(site, { ...target, version: input.version }, bundles) ?? [];
+  const isKept = !isHeld && now !== null && now.version === version;
+  const request = {
+    ...target, version,
+    // A door that hides the running bundle must not get it replaced.
+    bundle: input.bundle ?? (isKept ? now.bundle : (preferred ?? undefined)),
+    options: Object.fromEntries(names.map((name) => [name, values.get(name) ?? null])),
+    any_kubernetes: input.anyKubernetes ?? false,
   };
+  return { now, isHeld, values, names, request, staysFree: isKept && now.kubernetes === null, planned: changeFor(site, { 'set-addon': request }, bundles, addonSets()) };
 }
 
-function versionFault(spec: AddonSpec, resolved: ReturnType<typeof resolve>, { signed, view }: Loaded): string | null {
-  const { now, version, release, anyKubernetes } = resolved;
-  const rival = spec.isPodNetwork && signed.addons.find(({ name }) => name !== spec.name && addonSpec(name)?.isPodNetwork);
-  if (rival) return `${signed.cluster} already has the pod network ${rival.name}. To use ${spec.name}, create another cluster.`;
-  if (!release) return `The catalogue has no version ${version || `for Kubernetes ${view.version}`} of ${spec.name}. Choose one from the list.`;
-  if (now && !allowsStep(spec, now.version, version))
-    return `${spec.name} cannot change from ${now.version} to ${version}. It can only be upgraded, one minor version at a time.`;
+/** Why a valid order is not offered, by what the door shows; null if it is. */
+function pageFault(spec: AddonSpec, { now, isHeld, request }: ReturnType<typeof resolve>, lines: string[], loaded: Loaded): string | null {
+  const { members, addons } = loaded.view;
+  const state = addons.find(({ name }) => name === spec.name)?.state;
   // `qb cluster addon upgrade` waits between the steps, too. Otherwise a minor version would never run.
-  const isRollingOut = view.members.length > 0 && view.addons.some(({ name, state }) => name === spec.name && state === 'waits');
-  if (now && spec.isStepwise && now.version !== version && isRollingOut) return `${spec.name} ${now.version} is not ready yet. Wait for it before the next update.`;
-  if (anyKubernetes || supports(release.kubernetes, view.version)) return null;
-  return `${spec.name} ${version} is for Kubernetes ${rangeText(release.kubernetes)}, not ${view.version}. Choose another version.`;
+  if (now && spec.isStepwise && now.version !== request.version && members.length > 0 && state === 'waits')
+    return `${spec.name} ${now.version} is not ready yet. Wait for it before the next update.`;
+  // A failed add-on is signed again, so that the site retries at once.
+  return !isHeld && state !== 'failed' && linesOf(loaded, spec.name)?.join('\n') === lines.join('\n') ? `${spec.name} already has these settings.` : null;
 }
 
 function fieldsOf(choice: Choice | null): Values {
@@ -77,27 +77,23 @@ const MissingBundle = (wanted: { cluster: string; addon: string; version: string
 );
 
 function configure(spec: AddonSpec, input: InputOf<'addon'>, { site, loaded, edit }: FormContext<'addon', Loaded>): FormView {
-  const [{ cluster }, { name }, { signed, view }] = [input, spec, loaded];
+  const [{ cluster }, { name }] = [input, spec];
   const resolved = resolve(spec, input, site, loaded);
-  const { now, kept, isHeld, version, release, bundle, bundlesOf, values, anyKubernetes } = resolved;
-  const [ofCluster, offered] = [site.values(optionsKey(cluster)), bundlesOf(version)];
-  const choice = release && bundle ? { version, bundle: bundle.digest, kubernetes: anyKubernetes ? null : release.kubernetes, values } : null;
-  const [before, after] = [fieldsOf(now), fieldsOf(choice)];
-  // A failed add-on is signed again, so that the site retries at once.
-  const hasFailed = view.addons.some((one) => one.name === name && one.state === 'failed');
-  const isSame = kept && choice && !hasFailed && choiceLines(kept).join() === choiceLines(choice).join();
-  const lacksBundle = offered.length > 0 ? 'Choose a bundle.' : `The site has no bundle of ${name} ${version} from a trusted publisher.`;
-  const blocked =
-    driverFault(signed) ??
-    versionFault(spec, resolved, loaded) ??
-    (bundle ? addonFault(spec, values, signed.settings ?? {}, ofCluster) : lacksBundle) ??
-    (isSame ? `${name} already has these settings.` : null);
-  const needed = missingOption(spec, values, ofCluster);
-  const words = assignments([...new Set([...(now?.values.keys() ?? []), ...values.keys()])].sort(), values);
+  const { now, isHeld, values, names, request, staysFree } = resolved;
+  const { version = '', any_kubernetes: anyKubernetes } = request;
+  const bundlesOf = (wanted: string) => loaded.bundles.filter((one) => one.name === bundleName(name) && one.version === wanted);
+  const [release, offered] = [spec.releases.find((one) => one.version === version), bundlesOf(version)];
+  const bundle = offered.find(({ digest }) => digest === request.bundle);
+  const [change, fault] = orBlocked(resolved.planned);
+  const lines = change && (change.action as Actions)['cluster.addon.set'].manifest;
+  const [before, after] = [fieldsOf(now), fieldsOf(lines && readChoice(lines))];
+  const blocked = driverFault(loaded.signed) ?? (offered.length > 0 && !bundle ? 'Choose a bundle.' : lines ? pageFault(spec, resolved, lines, loaded) : fault);
+  const needed = missingOption(spec, values, site.values(optionsKey(cluster)));
+  const words = assignments(names, values);
   return {
     title: `${!now ? 'Install' : now.version === version ? 'Configure' : 'Update'} ${name} in ${cluster}`,
     icon: 'package-plus',
-    change: choice && !blocked ? { action: { 'cluster.addon.set': { cluster, addon: name, manifest: choiceLines(choice) } } } : null,
+    change: blocked ? null : change,
     blocked,
     command: commandLine(
       'qb', 'cluster', 'addon', 'set', cluster, name, ...words,
@@ -106,8 +102,8 @@ function configure(spec: AddonSpec, input: InputOf<'addon'>, { site, loaded, edi
     follow: [sitePath('clusters', cluster, 'addons'), 'See the add-ons'],
     warn: (
       <>
-        {isHeld ? <Notice tone="bad">A compromised key signed this add-on, so the form starts from the defaults.</Notice> : null}
-        {loaded.choices.get(name) === null ? <Notice>This replaces your own manifest named {name}.</Notice> : null}
+        {isHeld ? <Notice tone="bad">A compromised key signed this add-on, so its options start from their defaults. Check its version.</Notice> : null}
+        {linesOf(loaded, name) !== undefined && !now ? <Notice>This replaces your own manifest named {name}.</Notice> : null}
         {release && offered.length === 0 ? <MissingBundle cluster={cluster} addon={name} version={version} /> : null}
         {spec.hosts && !now ? <Notice>{spec.hosts}</Notice> : null}
         {needed ? <FormButton look="bottom" input={{ kind: 'options', cluster, values: { [needed]: 'on' } }}>Turn on {needed}</FormButton> : null}
@@ -140,7 +136,9 @@ function configure(spec: AddonSpec, input: InputOf<'addon'>, { site, loaded, edi
             set={(value) => edit({ values: { ...input.values, [option.name]: value } })}
           />
         ))}
-        <CheckField label="Allow on any Kubernetes version" value={anyKubernetes} set={(on) => edit({ anyKubernetes: on })} help="It then blocks no upgrade, and may stop working after one." />
+        {staysFree ? <p class="muted">It is allowed on any Kubernetes version, until its own version changes.</p> : (
+          <CheckField label="Allow on any Kubernetes version" value={anyKubernetes} set={(on) => edit({ anyKubernetes: on })} help="It then blocks no upgrade, and may stop working after one." />
+        )}
       </>
     ),
   };
@@ -150,15 +148,15 @@ export const addon = defineForm<'addon', Loaded>(
   {
     covers: { 'cluster.addon.set': { needs: 'cluster', open: ({ cluster = '', addon = '' }) => ({ kind: 'addon', cluster, addon }) } },
     load: async (d, site, input) => {
-      const [cluster, bundles, { readChoice }] = await Promise.all([loadCluster(d, site, input), loadNamedBundles(d, site), import('../../state/cluster/yaml.ts')]);
-      return { ...cluster, bundles, choices: new Map(cluster.signed.addons.map(({ name, choice }) => [name, choice && readChoice(choice)])) };
+      const [cluster, bundles] = await Promise.all([loadCluster(d, site, input), loadNamedBundles(d, site)]);
+      return { ...cluster, bundles };
     },
   },
   (input, context) => {
     const { cluster, addon: name = '' } = input;
     const spec = addonSpec(name);
     if (spec) return configure(spec, input, context);
-    const isCustom = Boolean(context.loaded.choices.get(name));
+    const isCustom = Boolean(linesOf(context.loaded, name));
     return {
       title: `Install an add-on in ${cluster}`,
       icon: 'package-plus',

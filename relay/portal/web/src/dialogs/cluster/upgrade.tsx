@@ -2,7 +2,7 @@
 
 import { changeFor } from '../../signed/orders.ts';
 import { sitePath } from '../../state/app.ts';
-import { CATALOGUE } from '../../state/cluster/catalogue.ts';
+import { addonSets, CATALOGUE } from '../../state/cluster/catalogue.ts';
 import { type LoadedCluster, loadCluster, loadNamedBundles, type NamedBundle } from '../../state/cluster/load.ts';
 import { upgradeBlockers } from '../../state/cluster/upgrade.ts';
 import { wholeNumber } from '../../state/cluster/values.ts';
@@ -47,7 +47,7 @@ function start(input: InputOf<'upgrade'>, { site, loaded: { signed, view, bundle
   const blockers = bundle ? upgradeBlockers(view, bundle.version) : [];
   const obstacle = fault ?? (blockers.some(({ isWarning }) => !isWarning) ? 'The upgrade is blocked. Resolve the problems above first.' : null);
   const request = bundle && batch ? { cluster, version: bundle.version, bundle: bundle.digest, batch, ignore, drain: drains.choices ?? undefined } : null;
-  const [change, blocked] = orBlocked(obstacle ?? (request && changeFor(site, { 'upgrade-cluster': request }, newer)));
+  const [change, blocked] = orBlocked(obstacle ?? (request && changeFor(site, { 'upgrade-cluster': request }, bundles, addonSets())));
   return {
     title: input.mode === 'resume' ? `Resume the upgrade of ${cluster}` : `Upgrade ${cluster} from ${view.version}`,
     icon: 'layers',

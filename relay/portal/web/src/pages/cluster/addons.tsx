@@ -3,11 +3,12 @@
 import type { AddonView, BundleView, ClusterView } from '../../api/schema.ts';
 import { FormButton } from '../../dialogs/cluster/parts.tsx';
 import { sitePath } from '../../state/app.ts';
-import { bundleName, nextRelease } from '../../state/cluster/addons.ts';
+import { bundleName, nextVersion } from '../../state/cluster/addons.ts';
 import { type AddonSpec, addonSpec, CATALOGUE, described } from '../../state/cluster/catalogue.ts';
 import { supports } from '../../state/cluster/versions.ts';
 import { data, useLive } from '../../state/data.ts';
 import { plural } from '../../state/format.ts';
+import { useHasModule } from '../../state/module.ts';
 import { Card } from '../../ui/card.tsx';
 import { Link, Loading, Observed, Remedy } from '../../ui/parts.tsx';
 
@@ -22,7 +23,7 @@ function Installed({ c, addon }: { c: ClusterView; addon: AddonView }) {
   // A chart or a large manifest is rendered by `qb`. It may have the name of an add-on of the catalogue.
   const isApplication = ['inputs=', 'namespace='].every((key) => addon.values?.some((word) => word.startsWith(key)));
   const isChart = addon.values?.some((word) => word.startsWith('chart='));
-  const next = !isApplication && spec && version && nextRelease(spec, version, c.version)?.version;
+  const next = useHasModule() && !isApplication && spec && version && nextVersion(spec, version, c.version);
   return (
     <li>
       <div>

@@ -7,6 +7,7 @@ import { upgradeBlockers } from '../../state/cluster/upgrade.ts';
 import { compareVersions } from '../../state/cluster/versions.ts';
 import { data, useLive } from '../../state/data.ts';
 import { plural } from '../../state/format.ts';
+import { useHasModule } from '../../state/module.ts';
 import { Card } from '../../ui/card.tsx';
 import { Findings, Link, Loading, Observed, Time, Why } from '../../ui/parts.tsx';
 
@@ -66,6 +67,7 @@ function Candidate({ c, version, isTrusted }: { c: ClusterView; version: string;
 export function Upgrade({ c }: { c: ClusterView }) {
   const resource = data.value?.bundles;
   const newer = useLive(resource)?.filter(({ name, version }) => name === c.driver && compareVersions(version, c.version) > 0);
+  const hasModule = useHasModule();
   const last = c.upgrade && <LastUpgrade c={c} upgrade={c.upgrade} />;
   if (c.upgrade?.state === 'rolling') return last;
   if (!newer) return <>{last}{resource && <Loading resource={resource} what="bundles" />}</>;
@@ -80,7 +82,9 @@ export function Upgrade({ c }: { c: ClusterView }) {
             : 'An upgrade runs preflight, takes a backup, and upgrades the control plane before the workers. Its plan shows which pods would block a drain.'}
         </p>
         <ul class="entries">
-          {versions.map((version) => <Candidate key={version} c={c} version={version} isTrusted={newer.some((b) => b.version === version && b.publisher)} />)}
+          {versions.map((version) => (hasModule
+            ? <Candidate key={version} c={c} version={version} isTrusted={newer.some((b) => b.version === version && b.publisher)} />
+            : <li key={version}><b>Kubernetes {version}</b></li>))}
         </ul>
       </Card>
       <p class="row wrap">

@@ -9,14 +9,16 @@ import { pairs } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
 import { control, pageSigner } from '../../state/fleet/entries.ts';
 import { countsOf, isOpen, type Progress, type SiteProgress } from '../../state/fleet/progress.ts';
+import { withFleet } from '../../state/fleet/summary.ts';
 import { age, plural, thousands } from '../../state/format.ts';
 import { type Control, useTask } from '../../state/tasks.ts';
 import { siteAt } from '../../state/terminal.ts';
 import { Card, Rows } from '../../ui/card.tsx';
 import { Filter, Segmented } from '../../ui/controls.tsx';
-import { Link, ProblemCard, Time } from '../../ui/parts.tsx';
+import { Cmd, Link, ProblemCard, Time } from '../../ui/parts.tsx';
 import { TaskButton, TaskOutcome } from '../../ui/task.tsx';
-import { Failure, useWork } from '../trusted/parts.tsx';
+import { EntryFailure } from '../trusted/fork.tsx';
+import { useWork } from '../trusted/parts.tsx';
 import { canSign, Counts, type Fleet, Reasons, SignElsewhere, State, useProgress } from './parts.tsx';
 
 /** How many more sites each click shows. */
@@ -29,12 +31,12 @@ function rulesText({ window, soak_ms: soak, deadline_ms: deadline }: Rollout, ma
 }
 
 /** Why no further site starts; null if nothing holds the order up. */
-function standstill({ state, lostWave, failures }: Progress, { seq, maxFailures }: LoggedOrder): string | null {
+function standstill({ state, lostWave, failures }: Progress, { maxFailures }: LoggedOrder): string | null {
   if (state === 'withdrawn') return 'Sites that have received the withdrawal start no further step. Nothing is undone.';
   if (state === 'paused') return 'Sites that have received the pause start no further step.';
   if (state === 'expired') return 'The order has expired. Sign a new one for the remaining sites.';
   if (state !== 'halted') return null;
-  if (lostWave !== null) return `Every site of wave ${lostWave} has failed, so the rollout cannot continue. Fix the cause, then run qb fleet order retry ${seq}.`;
+  if (lostWave !== null) return `Every site of wave ${lostWave} has failed, so the rollout cannot continue. Fix the cause. Then withdraw it and start a new one, or try it again with this command.`;
   return `${plural(failures, 'site has', 'sites have')} failed, and the limit is ${maxFailures}. Allow more failures, or withdraw the rollout.`;
 }
 
@@ -56,7 +58,7 @@ function PasskeyControls(order: Controlled) {
     const body = Object.fromEntries(Object.entries(verb).map(([name, rest]) => [name, { order: order.logged.seq, ...rest }]));
     return <button type="button" class={`btn ${look}`} disabled={work.isBusy} onClick={() => work.start(() => control(log.id, body, seen))}>{text}</button>;
   };
-  return <><Controls {...order} button={button} /><Failure work={work} /></>;
+  return <><Controls {...order} button={button} /><EntryFailure work={work} shown={order.logged.isPaused} /></>;
 }
 
 function Controls({ logged, progress, button }: Controlled & { button: Button }) {
@@ -142,6 +144,7 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
       <Card title={`Order ${logged.seq}`} note={<State of={state} isOld={fleet.isOld} />}>
         <div class="cb any">
           {why ? <p class={state === 'halted' ? 'why bad' : 'why'}>{why}</p> : null}
+          {state === 'halted' && progress.lostWave !== null ? <Cmd on="your computer">{withFleet(`qb fleet order retry ${logged.seq}`, log)}</Cmd> : null}
           <p class="strong">{progress.name}</p>
           <p class="muted">Signed by {logged.by}, <Time at={logged.issued} />. {rollout ? rulesText(rollout, logged.maxFailures) : 'All sites start at once.'}</p>
           {hidden > 0 ? <p class="t-act">Its state at {plural(hidden, 'further site')} is unknown: you have no role there, or no report of the fleet lists it.</p> : null}

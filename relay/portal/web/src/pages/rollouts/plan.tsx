@@ -11,7 +11,8 @@ import { plural } from '../../state/format.ts';
 import { type Printed, useQuery, useTask } from '../../state/tasks.ts';
 import { Cmd } from '../../ui/parts.tsx';
 import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
-import { Failure, useWork } from '../trusted/parts.tsx';
+import { EntryFailure } from '../trusted/fork.tsx';
+import { useWork } from '../trusted/parts.tsx';
 import { type Fleet, ordersPath } from './parts.tsx';
 
 /** A wave with more sites is folded. */
@@ -23,9 +24,9 @@ interface Planned {
   draft: Draft;
   /** The request, or what is missing for one. */
   rollout: RolloutRequest | string;
-  /** The sites that it selects, and the bundle that is chosen. */
+  /** The sites that it selects, and the bundles at the fleet's relay. */
   selected: SiteSummary[];
-  bundle: FleetBundle | undefined;
+  bundles: FleetBundle[];
 }
 
 /** What `--plan` prints. */
@@ -36,9 +37,15 @@ interface Plan extends Pick<PagePlan, 'sentence' | 'waves'> {
   body: { order: { parts: string } };
 }
 
-const PlanView = ({ sentence, warnings, waves, remedies = [], signers = 1 }: Pick<PagePlan, 'sentence' | 'waves' | 'warnings'> & { remedies?: PagePlan['remedies']; signers?: number }) => (
+const PlanView = ({ sentence, warnings, waves, first = [], remedies = [], signers = 1 }: Pick<PagePlan, 'sentence' | 'waves' | 'warnings'> & Partial<Pick<PagePlan, 'first' | 'remedies'>> & { signers?: number }) => (
   <>
     <p class="strong fld any">{sentence}</p>
+    {first.length > 0 ? (
+      <div class="fld any">
+        <p>Before that, each site updates the add-ons that do not run on the new version:</p>
+        <ul class="causes">{first.map((step) => <li key={step}>{step}</li>)}</ul>
+      </div>
+    ) : null}
     {warnings.map((warning) => <p key={warning} class="why act any">{warning}</p>)}
     {remedies.map(({ why, command }) => <div key={command} class="fld"><p class="why act any">{why}</p><Cmd on="your computer">{command}</Cmd></div>)}
     {waves.map((names, at) => (
@@ -95,14 +102,14 @@ export function TerminalPlan({ fleet, draft, rollout }: Planned) {
 }
 
 /** The passkey signs exactly the order that is shown here. */
-export function PasskeyPlan({ fleet, draft, rollout, selected, bundle }: Planned) {
+export function PasskeyPlan({ fleet, draft, rollout, selected, bundles }: Planned) {
   const { log } = fleet.snapshot;
   const [made, setMade] = useState<[Draft, PagePlan] | null>(null);
   const work = useWork();
   const plan = made?.[0] === draft ? made[1] : null;
   const showPlan = (): void => work.start(async () => {
     setMade(null);
-    if (typeof rollout !== 'string') setMade([draft, planRollout(log, selected, rollout, 'system' in rollout.change || 'option' in rollout.change ? undefined : bundle)]);
+    if (typeof rollout !== 'string') setMade([draft, planRollout(log, selected, rollout, bundles)]);
   });
   const start = ({ body, parts }: PagePlan): void => work.start(async () => {
     try {
@@ -118,7 +125,7 @@ export function PasskeyPlan({ fleet, draft, rollout, selected, bundle }: Planned
       <Buttons isPlanned={plan !== null} isDisabled={typeof rollout === 'string' || work.isBusy} plan={showPlan}>
         {plan ? <button type="button" class="btn p" disabled={work.isBusy} onClick={() => start(plan)}>Start the rollout</button> : null}
       </Buttons>
-      <Failure work={work} />
+      <EntryFailure work={work} shown={plan} />
     </div>
   );
 }

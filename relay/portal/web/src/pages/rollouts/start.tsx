@@ -122,7 +122,7 @@ export function StartRollout({ fleet }: { fleet: Fleet }) {
         </div>
       </Card>
       <Card title="Plan">
-        <Plan fleet={fleet} draft={draft} rollout={rollout} selected={selected} bundle={offered.find(({ digest }) => digest === draft.bundle)} />
+        <Plan fleet={fleet} draft={draft} rollout={rollout} selected={selected} bundles={bundles.value ?? []} />
       </Card>
     </div>
   );

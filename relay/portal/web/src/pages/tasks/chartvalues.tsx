@@ -4,6 +4,7 @@ import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hook
 import { asProblem, post } from '../../api/client.ts';
 import type { Problem } from '../../api/schema.ts';
 import type { Values } from '../../signed/objects.ts';
+import { readChoice } from '../../state/cluster/addons.ts';
 import type { ChartMemory } from '../../state/cluster/chart.ts';
 import { data, type SiteData } from '../../state/data.ts';
 import { upload } from '../../state/operations.ts';
@@ -26,7 +27,7 @@ export interface Present {
 }
 
 async function loadPresent(d: SiteData | null | undefined, cluster: string, addon: string): Promise<Present> {
-  const [yaml, { readChoice }, site] = await Promise.all([import('../../state/cluster/chart.ts'), import('../../state/cluster/yaml.ts'), d && addon ? loadVerified(d) : null]);
+  const [yaml, site] = await Promise.all([import('../../state/cluster/chart.ts'), d && addon ? loadVerified(d) : null]);
   const now = site?.fold.software.find((one) => one.cluster === cluster)?.addons.find(({ name }) => name === addon);
   const signed: Values = (now?.choice && !site?.isHeld(now) && readChoice(now.choice)?.values) || new Map();
   const inputs = signed.get('inputs');

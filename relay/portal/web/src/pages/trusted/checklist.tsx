@@ -18,6 +18,7 @@ import { Cmd, Link, Loading, PageHead } from '../../ui/parts.tsx';
 import { Attach } from '../newsite/cluster.tsx';
 import { Item, type ItemProps } from '../newsite/item.tsx';
 import { Authorize } from '../newsite/machines.tsx';
+import { PasskeyLink } from '../passkeylink.tsx';
 import { Downloading, Failure, useRelease, useWork } from './parts.tsx';
 
 function Install({ d, name }: { d: SiteData; name: string }) {
@@ -94,6 +95,7 @@ export function TrustedChecklist({ id, locked }: { id: string; locked: Component
       <PageHead title={`Set up ${site.name}`} sub={<>The site's words: <span class="mono">{site.words}</span></>}>
         {site.founded ? <Link to={`/${site.name}`} class="btn">Open the site</Link> : null}
       </PageHead>
+      <PasskeyLink />
       <ol class="checklist">
         <Item step="create" state="done" note="trusts this portal" />
         <Item {...item('install')} note={nodes.length > 0 ? plural(nodes.length, 'machine') : 'no machine answers yet'} staysOpen={!site.founded}>

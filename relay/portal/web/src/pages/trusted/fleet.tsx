@@ -13,7 +13,8 @@ import { Card } from '../../ui/card.tsx';
 import { Cmd, Loading } from '../../ui/parts.tsx';
 import { NewSiteLink } from '../../ui/setuplinks.tsx';
 import { isKey, KEY_RULE } from '../tasks/fleetpeople.tsx';
-import { Failure, useWork } from './parts.tsx';
+import { EntryFailure } from './fork.tsx';
+import { useWork } from './parts.tsx';
 
 /** Labels sorted by key; null unless each word is KEY=VALUE. The model checks the rest before anything is signed. */
 function readLabels(typed: string): Label[] | null {
@@ -45,7 +46,7 @@ function AddSites({ log }: { log: FleetLog }) {
         </>
       )}
       {locked.length > 0 ? <p class="muted gap">Locked sites cannot join while the fleet trusts the portal: {locked.map(({ name }) => name).join(', ')}.</p> : null}
-      <Failure work={work} />
+      <EntryFailure work={work} shown={typed} />
     </div>
   );
 }
@@ -67,14 +68,14 @@ function HowToLock({ log, admin }: { log: FleetLog; admin: string }) {
             help={isKey(key) ? `Its words are ${keyWords(key).join(' ')}.` : 'Add the one that this command prints to your account.'}
           />
           {isAdded ? <p role="status">The fleet has this key.</p> : <button type="button" class="btn sm" disabled={work.isBusy || !isKey(key)} onClick={add}>Add the key</button>}
-          <Failure work={work} />
+          <EntryFailure work={work} shown={typed} />
         </li>
         <li>
           Let qb know the fleet.
           {/* An id can begin with a hyphen. */}
           {relay ? <Cmd on="your computer">{`qb fleet use --relay ${location.origin} --relay-key=${relay.server_key} --key ${name} -- ${log.id}`}</Cmd> : null}
         </li>
-        <li>Check what it lists, and confirm. Then lock each site.<Cmd on="your computer">qb fleet lock</Cmd></li>
+        <li>Check what it lists, and confirm. Then lock each site.<Cmd on="your computer">{withFleet('qb fleet lock', log)}</Cmd></li>
       </ol>
     </details>
   );

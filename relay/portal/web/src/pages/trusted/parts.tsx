@@ -13,6 +13,8 @@ import { ProblemCard } from '../../ui/parts.tsx';
 export interface Work {
   isBusy: boolean;
   problem: Problem | null;
+  /** The task behind `problem`, and what it threw. */
+  failed: { task(): Promise<unknown>; error: unknown } | null;
   /** Runs `task` unless one is running, since a browser shows one passkey prompt at a time. */
   start(task: () => Promise<unknown>): void;
 }
@@ -20,14 +22,14 @@ export interface Work {
 /** The state of what a button starts. */
 export function useWork(): Work {
   const [isBusy, setBusy] = useState(false);
-  const [problem, setProblem] = useState<Problem | null>(null);
+  const [failed, setFailed] = useState<Work['failed']>(null);
   const start = (task: () => Promise<unknown>): void => {
     if (isBusy) return;
-    setProblem(null);
+    setFailed(null);
     setBusy(true);
-    task().catch((error: unknown) => setProblem(asProblem(error))).finally(() => setBusy(false));
+    task().catch((error: unknown) => setFailed({ task, error })).finally(() => setBusy(false));
   };
-  return { isBusy, problem, start };
+  return { isBusy, problem: failed && asProblem(failed.error), failed, start };
 }
 
 export const Failure = ({ work }: { work: Work }) => (work.problem ? <div class="gap"><ProblemCard problem={work.problem} /></div> : null);

@@ -1,11 +1,10 @@
-// Add-ons of the catalogue: the lines that are signed, the checks of `qb cluster addon set`, and updates.
+// What forms and pages ask about add-ons of the catalogue. agent/orders has the rules, so all of it needs the module.
 
+import { call, Refusal } from '../../signed/module.ts';
 import type { Values } from '../../signed/objects.ts';
-import { addressText, reservedFor, type Settings } from '../../signed/settings.ts';
-import { CHOICE_HEADER } from '../../signed/software.ts';
-import type { AddonSpec, Release } from './catalogue.ts';
-import { asLabels, readRanges, valuesFault } from './values.ts';
-import { compareVersions, isSingleStep, supports } from './versions.ts';
+import { type Bundle, plainBundles, type SetAddon } from '../../signed/orders.ts';
+import type { VerifiedSite } from '../../signed/site.ts';
+import { type AddonSpec, addonSets, setOf } from './catalogue.ts';
 
 /** A release of an add-on with its values. */
 export interface Choice {
@@ -18,62 +17,28 @@ export interface Choice {
 
 export const bundleName = (addon: string): string => `addon-${addon}`;
 
-/** The lines of `cluster.addon.set`, as `qb` writes them. Values must have passed `addonFault`. */
-export function choiceLines({ version, bundle, kubernetes, values }: Choice): string[] {
-  const isPlain = (text: string): boolean => /^[\w/.,-]+$/.test(text) && Number.isNaN(Number(text)) && !/^(---|(true|false|null)$)/i.test(text);
-  const scalar = (text: string): string => (isPlain(text) ? text : `'${text.replaceAll("'", "''")}'`);
-  return [
-    CHOICE_HEADER,
-    `version: ${version}`,
-    `bundle: ${scalar(bundle)}`,
-    `kubernetes: ${kubernetes}`,
-    values.size > 0 ? 'values:' : 'values: {}',
-    ...asLabels(values).map(({ key, value }) => `  ${key}: ${scalar(value)}`),
-  ];
+/** The choice in the signed lines of an add-on; null for a manifest, and for lines that `qb` would not write. */
+export function readChoice(lines: readonly string[]): Choice | null {
+  const found = call<[string, string, string | null, Record<string, string>] | null>('addon.read', [lines]);
+  return found && { version: found[0], bundle: found[1], kubernetes: found[2], values: new Map(Object.entries(found[3])) };
 }
+
+function unlessRefused<T>(name: string, args: unknown[]): T | undefined {
+  try {
+    return call<T | null>(name, args) ?? undefined;
+  } catch (e) {
+    if (e instanceof Refusal) return undefined;
+    throw e;
+  }
+}
+
+/** The version and bundle that a request means. Undefined if there is no version; the request's plan then says why. */
+export const releaseOf = (site: VerifiedSite, request: SetAddon, bundles: readonly Bundle[]) =>
+  unlessRefused<[version: string, bundle: string | null]>('addon.release', [site.handle, request, plainBundles(bundles), addonSets()]);
 
 /** An option of the cluster that the add-on needs with these values, and that is not on. */
-export function missingOption(spec: AddonSpec, values: Values, ofCluster: Values): string | null {
-  const active = spec.options.filter((option) => (values.get(option.name) ?? option.default) === 'on');
-  return [spec, ...active].find(({ needs }) => needs && ofCluster.get(needs) !== 'on')?.needs ?? null;
-}
+export const missingOption = (spec: AddonSpec, values: Values, ofCluster: Values) =>
+  unlessRefused<string>('addon.lacks', [setOf(spec), Object.fromEntries(values), Object.fromEntries(ofCluster)]);
 
-function addressFault(spec: AddonSpec, values: Values, settings: Settings): string | null {
-  const seen = new Set<number>();
-  for (const { name, form } of spec.options) {
-    const value = values.get(name);
-    if (!value || (form !== 'addresses' && form !== 'endpoint')) continue;
-    if (form === 'endpoint' && !settings.endpoints?.includes(value))
-      return `The API's certificates lack ${value}. Add it to the cluster's option extra-endpoints first.`;
-    for (const [first, last] of readRanges(value) ?? [])
-      for (let address = first; address <= last; address++) {
-        const reserved = reservedFor(address, settings);
-        if (reserved) return `${addressText(address)} belongs to the ${reserved}. Choose free addresses in the network of the nodes.`;
-        if (seen.has(address)) return `${addressText(address)} is named twice. Name each address once.`;
-        seen.add(address);
-      }
-  }
-  return null;
-}
-
-/** Why a cluster with these settings and options cannot have the add-on with these values; null if it can. */
-export function addonFault(spec: AddonSpec, values: Values, settings: Settings, ofCluster: Values): string | null {
-  if (spec.isPodNetwork && settings.cni !== 'none')
-    return `This cluster has qb's own pod network, which cannot be replaced. To use ${spec.name}, create a cluster without it.`;
-  const required = spec.options.find((option) => option.default === undefined && !values.has(option.name));
-  if (required) return `Fill in ${required.name}: ${required.meaning}.`;
-  const needed = missingOption(spec, values, ofCluster);
-  const added = ofCluster.get('extra-endpoints')?.split(',').map((endpoint) => endpoint.replace(/:\d+$/, '')) ?? [];
-  const endpoints = [...(settings.endpoints ?? []), ...added];
-  const fault = valuesFault(spec.options, values) ?? addressFault(spec, values, { ...settings, endpoints });
-  return fault ?? (needed && `${spec.name} needs the cluster option ${needed}. Turn it on first.`);
-}
-
-export const allowsStep = (spec: AddonSpec, from: string, to: string): boolean => !spec.isStepwise || isSingleStep(from, to);
-
-/** The next release on the way to the newest one that supports both versions of Kubernetes; none if there is no way. */
-export function nextRelease(spec: AddonSpec, from: string, running: string, coming = running): Release | undefined {
-  const newer = spec.releases.filter((one) => compareVersions(one.version, from) > 0 && supports(one.kubernetes, running));
-  const leadsThere = (one: Release) => supports(one.kubernetes, coming) || nextRelease(spec, one.version, running, coming);
-  return newer.find((one) => allowsStep(spec, from, one.version) && leadsThere(one));
-}
+/** The next version on the way to the newest one that supports both versions of Kubernetes; none if there is no way. */
+export const nextVersion = (spec: AddonSpec, from: string, running: string, coming = running) => unlessRefused<string>('addon.next', [setOf(spec), from, running, coming]);

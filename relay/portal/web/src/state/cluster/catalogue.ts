@@ -59,5 +59,15 @@ export const CATALOGUE = generated as unknown as Catalogue;
 
 export const addonSpec = (name: string): AddonSpec | undefined => CATALOGUE.addons.find((spec) => spec.name === name);
 
+/** An add-on as agent/drivers reads its file, without what is needed to render it. */
+export const setOf = ({ meaning, needs, isPodNetwork, isStepwise, releases, options }: AddonSpec): object => ({
+  meaning, needs, 'pod-network': isPodNetwork, stepwise: isStepwise,
+  release: releases.map((release) => ({ ...release, images: [] })),
+  option: options.map((option) => ({ ...option, takes: undefined })),
+});
+
+/** The catalogue that agent/orders plans with. */
+export const addonSets = (): Record<string, object> => Object.fromEntries(CATALOGUE.addons.map((spec) => [spec.name, setOf(spec)]));
+
 /** A `meaning` as a sentence. */
 export const described = ({ meaning }: { meaning: string }): string => `${meaning.charAt(0).toUpperCase()}${meaning.slice(1)}.`;

@@ -1,7 +1,7 @@
 // What stands in the way of a cluster's upgrade. It reads a door's view, so it may refuse an order but adds nothing to one.
 
 import type { ClusterView } from '../../api/schema.ts';
-import { nextRelease } from './addons.ts';
+import { nextVersion } from './addons.ts';
 import { addonSpec } from './catalogue.ts';
 import { compareVersions, isSingleStep, minorOf, rangeText, supports } from './versions.ts';
 
@@ -17,7 +17,7 @@ function addonBlockers(c: ClusterView, to: string): Blocker[] {
   return c.addons.flatMap(({ name, version, kubernetes, removed }) => {
     if (removed || !version || !kubernetes || supports(kubernetes, to)) return [];
     const spec = addonSpec(name);
-    const next = spec && nextRelease(spec, version, c.version, to)?.version;
+    const next = spec && nextVersion(spec, version, c.version, to);
     const remedy = next ? `Update it to ${next} first.` : `The catalogue has no version for both ${c.version} and ${to}. Remove it, or allow it on any version.`;
     return [{ text: `The add-on ${name} ${version} is for Kubernetes ${rangeText(kubernetes)}. ${remedy}`, addon: { name, version: next } }];
   });
@@ -25,7 +25,7 @@ function addonBlockers(c: ClusterView, to: string): Blocker[] {
 
 const someOf = (names: string[]): string => names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '');
 
-/** Everything that the view shows against an upgrade to `to`. Only a plan knows which pods would block a drain. */
+/** Everything that the view shows against an upgrade to `to`. It needs the module. Only a plan knows which pods would block a drain. */
 export function upgradeBlockers(c: ClusterView, to: string): Blocker[] {
   if (compareVersions(to, c.version) <= 0) return [{ text: `The cluster runs ${c.version}. Choose a newer version.` }];
   if (!isSingleStep(c.version, to)) return [{ text: `Minor versions cannot be skipped. Upgrade to 1.${minorOf(c.version) + 1} first.` }];

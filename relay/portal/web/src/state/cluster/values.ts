@@ -1,8 +1,6 @@
 // Reads the values of options as `qb` does. test/cluster_rules.test.ts compares both.
 
-import type { Label } from '../../signed/actions.ts';
 import type { Values } from '../../signed/objects.ts';
-import { byText, sorted } from '../../signed/schema.ts';
 import { addressNumber, addressText, isAddress, isEndpoint, parseNetwork } from '../../signed/settings.ts';
 import { readSwitch, readUnit, type Unit } from '../units.ts';
 import { described, type OptionSpec, type ValueForm } from './catalogue.ts';
@@ -32,7 +30,7 @@ function readRange(text: string): Range | null {
 }
 
 /** A sorted list of address ranges; null if one is invalid, or if they hold no address or too many. */
-export function readRanges(text: string): Range[] | null {
+function readRanges(text: string): Range[] | null {
   const ranges = text.split(/[,;]/).map((part) => part.trim()).filter(Boolean).map(readRange);
   if (!ranges.every((range) => range !== null)) return null;
   const count = ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
@@ -96,7 +94,7 @@ export function normalValue(form: ValueForm, typed: string): string | null {
   }
 }
 
-/** The values after what was typed. An invalid one is kept as typed, for `valuesFault` to report. */
+/** The values after what was typed. An invalid one is kept as typed, for the plan to refuse. */
 export function withTyped(specs: readonly OptionSpec[], before: Values, typed: Typed): Map<string, string> {
   const values = new Map(before);
   for (const [name, text] of Object.entries(typed)) {
@@ -106,16 +104,3 @@ export function withTyped(specs: readonly OptionSpec[], before: Values, typed: T
   }
   return values;
 }
-
-/** Why the first unknown option or invalid value cannot be signed; null if there is none. */
-export function valuesFault(specs: readonly OptionSpec[], values: Values): string | null {
-  for (const [name, value] of values) {
-    const spec = specs.find((each) => each.name === name);
-    if (!spec) return `The option ${name} is unknown to this page. Open the portal of a newer release.`;
-    if (normalValue(spec.form, value) !== value) return `The value of ${name} is invalid. Allowed: ${spec.takes}.`;
-  }
-  return null;
-}
-
-/** Values as the sorted list that orders hold. */
-export const asLabels = (values: Values): Label[] => sorted([...values].map(([key, value]) => ({ key, value })), byText('key'));

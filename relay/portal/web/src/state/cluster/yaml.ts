@@ -1,7 +1,6 @@
 // Reads YAML and JSON as kubectl does. The parser is large, so this file is only reached by `import()`.
 
 import { type Document, isScalar, parseAllDocuments, visit } from 'yaml';
-import type { Choice } from './addons.ts';
 
 export type Mapping = { [key in 'apiVersion' | 'items' | 'kind' | 'labels' | 'metadata' | 'name' | 'namespace']?: unknown };
 export const isMapping = (value: unknown): value is Mapping => typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -69,17 +68,3 @@ function located(text: string, document: Document.Parsed, wins: 'first' | 'last'
 /** The documents of a text. `wins` says which value of a repeated key counts. Throws `InvalidYaml`. */
 export const documents = (text: string, wins: 'first' | 'last'): Located[] =>
   jsonSequence(text) ?? parseAllDocuments(text, { merge: true, uniqueKeys: false, logLevel: 'silent' }).map((one) => located(text, one, wins));
-
-/** The choice in the signed lines of an add-on of the catalogue; null if they are malformed. */
-export function readChoice(lines: readonly string[]): Choice | null {
-  const [document] = parseAllDocuments(lines.join('\n'), { schema: 'failsafe', logLevel: 'silent' });
-  if (!document || document.errors.length > 0) return null;
-  const { version, bundle, kubernetes, values } = document.toJS() as Record<string, unknown>;
-  if (typeof version !== 'string' || typeof bundle !== 'string') return null;
-  return {
-    version,
-    bundle,
-    kubernetes: typeof kubernetes === 'string' && kubernetes.startsWith('1.') ? kubernetes : null,
-    values: new Map(Object.entries(isMapping(values) ? values : {}).map(([name, value]) => [name, String(value)])),
-  };
-}

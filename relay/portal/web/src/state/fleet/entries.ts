@@ -11,7 +11,6 @@ import type { FleetLog } from '../../signed/fleet/log.ts';
 import type { Action, Actions } from '../../signed/intent.ts';
 import { signatory } from '../../signed/members.ts';
 import { call, loadModule } from '../../signed/module.ts';
-import { list } from '../../signed/sentence.ts';
 import { type Cited, Trust } from '../../signed/trust.ts';
 import { SiteData } from '../data.ts';
 import { plural } from '../format.ts';
@@ -20,6 +19,7 @@ import { terminal } from '../terminal.ts';
 import type { NewSite } from '../trusted/founding.ts';
 import { failure, order } from '../trusted/orders.ts';
 import { loadVerified } from '../verified.ts';
+import { sitesAhead, WouldFork } from './fork.ts';
 import { fleetData, type FleetSnapshot } from './load.ts';
 import { withFleet } from './summary.ts';
 
@@ -54,19 +54,16 @@ async function reload(id: string): Promise<FleetSnapshot> {
   return snapshot;
 }
 
-/** The names of the sites whose verified reports name an entry beyond the end of the log. */
-const sitesAhead = ({ log, sites }: FleetSnapshot): string[] =>
-  sites.filter(({ report }) => report?.fleet?.id === log.id && report.fleet.seq >= log.digests.length).map(({ name }) => name);
-
 /** The log that a new entry may follow. Rejects if the relay has lost entries, which a new browser notices only by the sites' reports. */
 async function freshLog(id: string): Promise<FleetLog> {
   const first = await reload(id);
   // Another instance of the relay may only have been behind for a moment.
   const snapshot = sitesAhead(first).length > 0 ? await reload(id) : first;
-  const [ahead, repair] = [sitesAhead(snapshot), withFleet('qb fleet repair', snapshot.log)];
-  if (snapshot.lostEntry !== null) throw failure("The relay's log lacks an entry that this browser saw before. Repair or accept the log first.", repair);
-  if (ahead.length === 0) return snapshot.log;
-  throw failure(`The relay lacks entries of the fleet log that ${list(ahead)} received, so a new entry would fork the log. Nothing was signed. Repair the log on a computer that has them.`, repair);
+  const { log, lostEntry } = snapshot;
+  if (lostEntry !== null) throw failure("The relay's log lacks an entry that this browser saw before. Repair or accept the log first.", withFleet('qb fleet repair', log));
+  const ahead = sitesAhead(snapshot);
+  if (ahead.length > 0) throw new WouldFork(log, ahead);
+  return log;
 }
 
 const [PENDING, UNKNOWN] = ['pending', 'outcome-unknown'];

@@ -8,12 +8,11 @@ import { base64url, text, unbase64, unbase64url } from '../../signed/bytes.ts';
 import { BUNDLE, digestOf } from '../../signed/dsse.ts';
 import { parseEnvelope } from '../../signed/envelope.ts';
 import type { FleetLog } from '../../signed/fleet/log.ts';
-import { call } from '../../signed/module.ts';
+import { call, Refusal } from '../../signed/module.ts';
+import { plainBundles, type Request } from '../../signed/orders.ts';
 import { list } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
-import { addonSpec, CATALOGUE } from '../cluster/catalogue.ts';
-import { asLabels, valuesFault, withTyped } from '../cluster/values.ts';
-import { minorOf, supports } from '../cluster/versions.ts';
+import { addonSets } from '../cluster/catalogue.ts';
 import { failure } from '../trusted/orders.ts';
 import type { FleetBundle, RolloutRequest } from './draft.ts';
 import { fleetData } from './load.ts';
@@ -33,6 +32,8 @@ export interface PagePlan {
   sentence: string;
   /** The names of each wave's sites. */
   waves: string[][];
+  /** What sites do before the step that `sentence` names, each with its sites. */
+  first: string[];
   warnings: string[];
   remedies: Remedy[];
   /** What is signed, and what goes to the relay with it. */
@@ -56,22 +57,19 @@ export async function loadBundles(fleet: string): Promise<FleetBundle[]> {
   return (await Promise.all(views.map((view) => readBundle(view).catch(() => null)))).filter((bundle) => bundle !== null);
 }
 
-function optionStep(cluster: string, name: string, value: string | null): object {
-  const typed = { ...Object.fromEntries(name === 'cis' && value === 'on' ? CATALOGUE.cisNeeds : []), [name]: value ?? '' };
-  const values = withTyped(CATALOGUE.options, new Map(), typed);
-  const fault = valuesFault(CATALOGUE.options, values);
-  if (fault) throw failure(fault);
-  return { do: { 'with.fields': { order: { 'cluster.configure': { cluster, options: asLabels(values) } }, fields: Object.keys(typed).sort() } } };
+/** The request for agent/orders; null if that has none for this change. */
+function requestOf({ change }: RolloutRequest): Request | null {
+  if ('option' in change) return { 'set-options': { cluster: change.option.cluster, options: { [change.option.name]: change.option.value }, rotate_key: false } };
+  return 'kubernetes' in change ? { 'upgrade-cluster': { ...change.kubernetes, batch: 1, ignore: [], drain: undefined } } : null;
 }
 
-/** The step for a request. Before an upgrade of Kubernetes, `qb` also updates add-ons, which a page cannot: see `addonRemedies`. */
-function stepOf({ change, ignore_windows: isAnyTime }: RolloutRequest, bundle: FleetBundle | undefined): object {
-  if ('option' in change) return optionStep(change.option.cluster, change.option.name, change.option.value);
-  if ('agents' in change) return { 'upgrade-agents': { bundle: bundle?.digest, version: bundle?.version, batch: 1 } };
-  if ('kubernetes' in change) return { 'upgrade-cluster': { 'cluster.upgrade': { ...change.kubernetes, driver: bundle?.name, batch: 1 } } };
+/** The steps of a change that has no request. */
+function stepsOf({ change, ignore_windows: isAnyTime }: RolloutRequest, bundles: readonly FleetBundle[]): object[] {
+  if ('agents' in change) return [{ 'upgrade-agents': { ...change.agents, version: bundles.find(({ digest }) => digest === change.agents.bundle)?.version, batch: 1 } }];
+  if (!('system' in change)) return [];
   const task = change.system.security ? 'security-update' : 'update';
   const [window, days] = isAnyTime ? ['', 1] : ['site-if-set', 30];
-  return { maintain: { name: `fleet-${task}`, task, labels: [], batch: 1, window, days, every_days: 0, drain: NO_DRAIN_CHOICES } };
+  return [{ maintain: { name: `fleet-${task}`, task, labels: [], batch: 1, window, days, every_days: 0, drain: NO_DRAIN_CHOICES } }];
 }
 
 /** The flags with which `qb` rolls an order out like this request. */
@@ -83,47 +81,78 @@ const rolloutFlags = ({ sites, waves, canaries, soak, health_timeout: timeout, m
   ...(isAnyTime ? ['--ignore-windows'] : []),
 ].join(' ');
 
-/** Names the add-ons of the catalogue that are not known to run on the new Kubernetes. One that is allowed on any version is among them, as the page cannot tell. */
-function addonRemedies(log: FleetLog, sites: readonly SiteSummary[], request: RolloutRequest): Remedy[] {
-  if (!('kubernetes' in request.change)) return [];
-  const { cluster, version, bundle } = request.change.kubernetes;
-  const found = sites.flatMap(({ name: site, report }) => {
-    const own = report?.clusters.find(({ name }) => name === cluster);
-    return (own && minorOf(own.version) < minorOf(version) ? own.addons : []).flatMap(({ key, value }) => {
-      const release = addonSpec(key)?.releases.find((one) => one.version === value.version);
-      return value.version === null || (release && supports(release.kubernetes, version)) ? [] : [{ site, addon: `${key} ${value.version}` }];
-    });
-  });
-  if (found.length === 0) return [];
-  const [addons, names] = [new Set(found.map(({ addon }) => addon)), new Set(found.map(({ site }) => site))];
-  return [{
-    why: `The upgrade may be refused at ${list([...names])}, because these add-ons are not known to run on Kubernetes ${version}: ${list([...addons])}. This page does not update add-ons. Start the rollout with qb instead, which updates them first.`,
-    command: withFleet(`qb cluster upgrade ${cluster} --version ${quoted(version)} --bundle=${bundle} ${rolloutFlags(request)}`, log),
-  }];
+const accepts = ({ report }: SiteSummary, { publisher }: FleetBundle): boolean => Boolean(publisher && report?.publishers.includes(publisher));
+
+/**
+ * The bundles that a plan chooses from, last those that most sites accept. A relay could add bundles of its own, so apart from the
+ * chosen one, each needs a publisher that one of the sites names in its report.
+ */
+function usable(all: readonly FleetBundle[], sites: readonly SiteSummary[], { change }: RolloutRequest): FleetBundle[] {
+  const chosen = 'kubernetes' in change ? change.kubernetes.bundle : 'agents' in change ? change.agents.bundle : null;
+  const counted = all.map((bundle) => ({ bundle, count: sites.filter((site) => accepts(site, bundle)).length }));
+  return counted.filter(({ bundle, count }) => bundle.state === 'complete' && (count > 0 || bundle.digest === chosen)).sort((a, b) => a.count - b.count).map(({ bundle }) => bundle);
 }
 
-/** The command that makes the sites accept a publisher, if one of them does not. Its name is made of its key, so that it is no other's. */
-function publisherRemedies(log: FleetLog, sites: readonly SiteSummary[], key: string | null): Remedy[] {
-  if (key === null || sites.every(({ report }) => report?.publishers.includes(key))) return [];
+/** The command that makes the sites accept a publisher. Its name is made of its key, so that it is no other's. */
+function publisherRemedy(log: FleetLog, key: string, sites: string[]): Remedy {
   const name = `publisher-${Array.from(unbase64url(key, 32).subarray(0, 4), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
-  return [{
-    why: "To accept all bundles of this publisher, check with them that the key below is theirs, since only the relay names it. Then run the command, and plan again.",
+  return {
+    why: `It will fail at ${list(sites)}, where a bundle's publisher is not accepted. To accept all its bundles, check with the publisher that the key below is theirs, since only the relay names it. Then run the command, and plan again.`,
     // A key can begin with a hyphen.
     command: `${withFleet('qb bundle trust --all-sites', log)} -- ${name} ${key}`,
-  }];
+  };
 }
 
-/** Plans a request for the `sites` that it selects. `bundle` is the one that it names. Throws what is wrong with it. */
-export function planRollout(log: FleetLog, sites: readonly SiteSummary[], request: RolloutRequest, bundle: FleetBundle | undefined): PagePlan {
+/** What the module has refused, with the way on. */
+function refused(error: unknown, log: FleetLog, request: RolloutRequest): unknown {
+  if (!(error instanceof Refusal)) return error;
+  if (error.code === 'misfit') return failure(`${error.message} Change that on the pages of the site, or leave the site out by its labels.`);
+  if (error.code !== 'missing-bundle' || !('kubernetes' in request.change)) return failure(error.message);
+  const { cluster, version, bundle } = request.change.kubernetes;
+  const command = withFleet(`qb cluster upgrade ${cluster} --version ${quoted(version)} --bundle=${bundle} ${rolloutFlags(request)}`, log);
+  return failure(`${error.message} That add-on has to be updated before Kubernetes. Start the rollout with qb, which downloads the add-on and sends it to the relay.`, command);
+}
+
+/** What `fleet.plan` answers. */
+interface Planned extends Pick<PagePlan, 'sentence' | 'waves' | 'body' | 'parts'> {
+  /** For each site's name, its steps in their sequence. */
+  steps: [site: string, steps: [sentence: string, bundle: string | null][]][];
+  warnings: [text: string, sites: string[]][];
+}
+
+/** The sites that have each value, in the order in which the values first appear. */
+function sitesBy(pairs: [value: string, site: string][]): [string, string[]][] {
+  const groups = new Map<string, Set<string>>();
+  for (const [value, site] of pairs) groups.set(value, (groups.get(value) ?? new Set<string>()).add(site));
+  return [...groups].map(([value, sites]) => [value, [...sites]]);
+}
+
+/** Plans a request for the `sites` that it selects, with the bundles at the fleet's relay. Throws what is wrong with it. */
+export function planRollout(log: FleetLog, sites: readonly SiteSummary[], request: RolloutRequest, stored: readonly FleetBundle[]): PagePlan {
   const [soak, timeout, now] = [parseDuration(request.soak), parseDuration(request.health_timeout), Date.now()];
   if (soak === null || timeout === null) throw failure('Give the soak time and the health timeout as times, such as 10m.');
-  const order = { selector: request.sites ?? '', expires_ms: now + ORDER_LIFE_MS, steps: [stepOf(request, bundle)] };
-  const byName = [...sites].sort((a, b) => (a.name < b.name ? -1 : 1));
-  const reported = byName.map(({ site, name, report, refusal }) => [site, name, report && fleetData(log.id).signedReport(site), refusal]);
+  const bundles = usable(stored, sites, request);
+  const order = { selector: request.sites ?? '', expires_ms: now + ORDER_LIFE_MS, steps: stepsOf(request, bundles) };
+  const byName = new Map([...sites].sort((a, b) => (a.name < b.name ? -1 : 1)).map((site) => [site.name, site]));
+  const reported = [...byName.values()].map(({ site, name, isConnected, report, refusal }) => [site, name, isConnected, report && fleetData(log.id).signedReport(site), refusal]);
   const rules = [request.waves, request.canaries, soak, timeout, request.max_failures, !request.ignore_windows];
-  const plan = call<Omit<PagePlan, 'warnings' | 'remedies'> & { warnings: [string, string[]][] }>('fleet.plan', [log.handle, now, order, reported, ...rules, bundle?.publisher ?? null]);
-  const names = new Set(plan.waves.flat());
-  const included = byName.filter(({ name }) => names.has(name));
-  const remedies = [...publisherRemedies(log, included, bundle?.publisher ?? null), ...addonRemedies(log, included, request)];
-  return { ...plan, remedies, sentence: visible(plan.sentence), warnings: plan.warnings.map(([what, names]) => `${what}: ${list(names)}.`) };
+  let planned: Planned;
+  try {
+    planned = call('fleet.plan', [log.handle, now, order, reported, ...rules, requestOf(request), plainBundles(bundles), addonSets()]);
+  } catch (error) {
+    throw refused(error, log, request);
+  }
+  const { steps, sentence, warnings, ...rest } = planned;
+  const unaccepted = steps.flatMap(([name, own]) => own.flatMap(([, digest]): [string, string][] => {
+    const [site, bundle] = [byName.get(name), bundles.find((one) => one.digest === digest)];
+    return site && bundle?.publisher && !accepts(site, bundle) ? [[bundle.publisher, name]] : [];
+  }));
+  const earlier = steps.flatMap(([name, own]) => own.slice(0, -1).map(([step]): [string, string] => [step, name]));
+  return {
+    ...rest,
+    sentence: visible(sentence),
+    first: sitesBy(earlier).map(([step, names]) => `${visible(step)}: ${list(names)}`),
+    warnings: warnings.map(([what, names]) => `${visible(what)}: ${list(names)}.`),
+    remedies: sitesBy(unaccepted).map(([key, names]) => publisherRemedy(log, key, names)),
+  };
 }
