@@ -10,7 +10,7 @@ use crate::site::Site;
 use crate::software::Catalogue;
 
 /// A site's verified report, if it says that the site is in this fleet.
-pub fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
+fn member_report<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
     site.report.iter().flatten().find(|report| report.fleet.as_ref().is_some_and(|at| at.id == log.id()))
 }
 

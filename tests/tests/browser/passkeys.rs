@@ -87,6 +87,8 @@ fn story(f: &mut Fixture, url: &str) -> Result<()> {
     })?;
     f.browser.go(url)?;
     for (algorithm, cluster) in [(EDDSA, "green"), (ES256, "blue")] {
+        f.browser.js(CLEAR_STORAGE, &[])?;
+        f.browser.go(url)?;
         authenticator.reset(&f.browser)?;
         f.site.qb.ok(&["cluster", "create", cluster, "-y"])?;
         enrol(f, url, algorithm)?;

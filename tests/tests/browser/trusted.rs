@@ -69,6 +69,7 @@ fn story(f: &mut Fixture, relay: &mut Relay) -> Result<()> {
 }
 
 pub(super) fn screenshot_and_check(f: &Fixture, name: &str) -> Result<()> {
+    f.browser.js("scrollTo(0, 0)", &[])?;
     access::check_and_photograph(f, &format!("trusted-{name}"))
 }
 

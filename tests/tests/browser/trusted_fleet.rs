@@ -63,6 +63,7 @@ fn add_site(f: &mut Fixture, page: &str) -> Result<()> {
     f.browser.click(SOON, "summary", "Lock the fleet")?;
     screenshot_and_check(f, "fleet-manage")?;
     f.browser.click(SOON, "button", "Add lyon")?;
+    f.browser.shows(SOON, "lyon has joined the fleet")?;
     f.browser.shows(SOON, "No site that trusts this portal is left to add")?;
     f.browser.go(page)?;
     f.browser.find(SOON * 2, "td", "trusted")?;

@@ -13,7 +13,7 @@ use qb_model::fleet::step::{Order, Part};
 use qb_model::fleet::summary::SiteInput;
 use qb_model::fleet::waves::{Ranking, Waves};
 use qb_model::{Millis, Name, SiteId};
-use qb_orders::{Bundle, Catalogue, Error, ErrorKind, FleetPlan, Request, Software, plan_many, reports};
+use qb_orders::{Bundle, Catalogue, Error, ErrorKind, Request, Software, plan_many, reports};
 use serde_json::{Value, json};
 
 use crate::call::{Answer, Call, Failure, ensure};
@@ -40,9 +40,9 @@ fn failure(error: Error) -> Failure {
     Failure { code: Some("missing-bundle"), text }
 }
 
-/// `log`, `time`, an `order` without parts, the `sites` that it selects, the `sizes` of the waves, the `canaries`, `soak` and
-/// `deadline` in milliseconds, `failures`, whether sites `wait` for their windows, the `request` (null if the order has its steps
-/// already), `bundles`, `catalogue`: the body and the parts of the rollout, and what its plan shows.
+/// `log`, `time`, an `order` without steps, the `sites` that it selects, the `sizes` of the waves, the `canaries`, `soak` and
+/// `deadline` in milliseconds, `failures`, whether sites `wait` for their windows, the `request`, `bundles`, `catalogue`: the
+/// body and the parts of the rollout, and what its plan shows.
 pub(crate) fn plan(call: &Call<'_>) -> Answer {
     let (log, now, mut order): (_, Millis, Order) = (log(call)?, call.argument(1)?, call.argument(2)?);
     let mut sites = Vec::new();
@@ -50,14 +50,12 @@ pub(crate) fn plan(call: &Call<'_>) -> Answer {
         sites.push(input(reported)?);
     }
     let sizes: Waves = call.argument::<String>(4)?.parse().map_err(|why| format!("For the waves, {why}."))?;
-    let (canaries, mut planned): (Vec<Name>, _) = (call.argument(5)?, FleetPlan::default());
-    if let Some(request) = call.argument::<Option<Request>>(10)? {
-        let (bundles, catalogue): (Vec<Bundle>, Catalogue) = (call.argument(11)?, call.argument(12)?);
-        let known = reports::describe(log, &request, &sites, &catalogue, now);
-        let software = Software { catalogue: &catalogue, bundles: &bundles };
-        planned = plan_many(&request, &known, software).map_err(failure)?;
-        order.steps = planned.common;
-    }
+    let (canaries, request): (Vec<Name>, Request) = (call.argument(5)?, call.argument(10)?);
+    let (bundles, catalogue): (Vec<Bundle>, Catalogue) = (call.argument(11)?, call.argument(12)?);
+    let known = reports::describe(log, &request, &sites, &catalogue, now);
+    let software = Software { catalogue: &catalogue, bundles: &bundles };
+    let planned = plan_many(&request, &known, software).map_err(failure)?;
+    order.steps = planned.common;
     let addon_version = |lines: &[String]| Choice::read(lines).ok().flatten().map(|choice| choice.version);
     let mut ranking = Ranking::new(log.id(), &sites, &order.steps, &canaries, now, addon_version)?;
     // With steps of their own, the order is meant only for the sites that have a part.
@@ -68,14 +66,14 @@ pub(crate) fn plan(call: &Call<'_>) -> Answer {
         return Err(format!("The first site {name} is not among the rollout's sites.").into());
     }
     let ((waves, members), mut parts) = (ranking.waves(&sizes)?, BTreeMap::new());
-    let mut steps = Vec::new();
+    let mut installed = Vec::new();
     for (name, report) in &ranking.sites {
         let part = Part {
             steps: planned.parts.get(&report.site).cloned().unwrap_or_default(),
             wave: members.get(&report.site).cloned(),
         };
-        let own = order.steps_with(Some(&part)).map(|step| json!([step.sentence(), step.bundle()]));
-        steps.push(json!([name, Value::from_iter(own)]));
+        let own = order.steps_with(Some(&part)).map(|step| json!(step.bundle()));
+        installed.push(json!([name, Value::from_iter(own)]));
         parts.insert(report.site, part);
     }
     let parts = Parts::new(&parts)?;
@@ -87,7 +85,7 @@ pub(crate) fn plan(call: &Call<'_>) -> Answer {
     let names = |wave: &[(&Name, _)]| Value::from_iter(wave.iter().map(|(name, _)| name.as_str()));
     Ok(json!({
         "sentence": order.sentence(),
-        "steps": Value::Array(steps),
+        "installed": Value::Array(installed),
         "waves": Value::from_iter(sizes.split(&ranking.sites).into_iter().map(names)),
         "warnings": warnings(&ranking, &sizes, now, &planned.failing),
         "body": Body::Order(Box::new(order)),

@@ -21,7 +21,7 @@ import type { Json } from '../src/signed/strict.ts';
 import { Trust } from '../src/signed/trust.ts';
 import { route } from '../src/state/app.ts';
 import { remedyParts } from '../src/state/commands.ts';
-import { BLANK, type Draft, type FleetBundle, readDraft } from '../src/state/fleet/draft.ts';
+import { BLANK, type Draft, type FleetBundle, readDraft, usualBundle, usualCluster } from '../src/state/fleet/draft.ts';
 import { append, checkJoined, control, mayTakeEffect, signFounding } from '../src/state/fleet/entries.ts';
 import { despite, WouldFork } from '../src/state/fleet/fork.ts';
 import { fleetData, type FleetSnapshot } from '../src/state/fleet/load.ts';
@@ -223,7 +223,7 @@ test('an upgrade first updates the add-ons that hold it back, at the sites that 
   const plan = await world.plan();
   assert.deepEqual(installed(world, plan), { lyon: ['1.18.12', '1.19.6', '1.33.0'], metz: ['1.33.0'] });
   assert.deepEqual([plan.waves, plan.warnings, plan.remedies], [[['lyon'], ['metz']], [], []]);
-  assert.match(plan.first.join('\n'), /^.*cilium.*1\.18\.12.*: lyon\n.*cilium.*1\.19\.6.*: lyon$/);
+  assert.deepEqual(plan.first, ['cilium to 1.18.12, at lyon', 'cilium to 1.19.6, at lyon']);
   assert.equal(await append(world.fleet.id, plan.body, plan.parts), 3);
 });
 
@@ -235,6 +235,27 @@ test('an upgrade is not planned without the bundles of its add-ons, or with thos
     assert.match(problem.detail, /no bundle of addon-cilium 1.19.6/);
     assert.match(problem.remedy ?? '', /^qb cluster upgrade shop --version 1.33.0 /);
   }
+});
+
+test('agents and systems get the steps of qb', async () => {
+  const world = await World.make();
+  world.runs('lyon', '1.32.0');
+  const steps = async (typed: Partial<Draft>, bundles = BUNDLES) => ((await world.plan(typed, bundles)).body as typeof ORDER).order.steps as object[];
+  const agent = { name: 'agent', version: '0.4.1', digest: ZERO, state: 'complete', publisher: PUBLISHER };
+  assert.deepEqual(await steps({ kind: 'agents' }, [agent]), [{ 'upgrade-agents': { bundle: ZERO, version: '0.4.1', batch: 1 } }]);
+  await assert.rejects(steps({ kind: 'agents' }), /bundle of kubeadm, not of agent/);
+  for (const [ignoresWindows, window, days] of [[false, 'site-if-set', 30], [true, '', 1]] as const) {
+    const [{ maintain }] = (await steps({ kind: 'system', isSecurityOnly: true, ignoresWindows })) as [{ maintain: Record<'name' | 'window' | 'days', unknown> }];
+    assert.deepEqual([maintain.name, maintain.window, maintain.days], ['fleet-security-update', window, days]);
+  }
+});
+
+test('the form opens with the usual cluster, and a version that all its sites can take', () => {
+  const at = (name: string, version: string, driver = 'kubeadm') => ({ name, version, driver });
+  assert.equal(usualCluster([at('a', '1.0.0', 'rehearsal'), at('a', '1.0.0', 'rehearsal'), at('b', '1.32.0'), at('c', '1.32.0'), at('c', '1.32.0')]), 'c');
+  const offered = ['1.34.0', '1.33.2', '1.32.0'].map((version) => ({ name: 'kubeadm', version, digest: version, state: 'complete' }));
+  const chosen = (...versions: string[]) => usualBundle(versions.map((version) => at('c', version)), offered);
+  assert.deepEqual([chosen('1.32.0', '1.33.2'), chosen('1.33.2'), chosen('1.34.0'), chosen('1.30.0')], ['1.33.2', '1.34.0', '', '']);
 });
 
 test('an option is read and checked as by qb', async () => {

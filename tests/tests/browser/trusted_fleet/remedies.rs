@@ -109,7 +109,11 @@ fn upgrade(f: &mut Fixture, page: &str) -> Result<()> {
     let mut by_qb = run(f, &["--plan", "-o", "json"], &command)?.json()?["body"].take();
 
     fill_upgrade(f, page, "prod")?;
-    start_rollout(f, "fleet-upgrade-plan")?;
+    show_plan(f)?;
+    f.browser.shows(SOON, &format!("calico to {new}, at lyon"))?;
+    screenshot_and_check(f, "fleet-upgrade-plan")?;
+    f.browser.click(SOON, "button", "Start the rollout")?;
+    f.browser.shows(SOON, "Signed by mira")?;
     let mut by_page = f.browser.js(LAST_BODY, &[])?;
     for body in [&mut by_qb, &mut by_page] {
         body["order"]["expires_ms"] = Value::Null;
@@ -119,7 +123,7 @@ fn upgrade(f: &mut Fixture, page: &str) -> Result<()> {
     let addons = f.get("/clusters/prod")?["addons"].take();
     ensure!(addons[0]["version"] == new, "the cluster has {addons}");
     let retry = shown(f, "order retry")?;
-    screenshot_and_check(f, "fleet-halted")?;
+    screenshot_and_check(f, "fleet-failed")?;
     run(f, &["--plan"], &retry)?;
     f.browser.go(page)?;
     f.browser.click(SOON, "summary", "failed")?;

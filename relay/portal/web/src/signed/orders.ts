@@ -26,6 +26,8 @@ export interface SetAddon {
 export type Request =
   | { 'create-cluster': { cluster: string; bundle: string; settings: ChosenSettings | undefined } }
   | { 'upgrade-cluster': { cluster: string; version: string; bundle: string; batch: number; ignore: string[]; drain: DrainChoices | undefined } }
+  | { 'upgrade-agents': { bundle: string; first: string[]; batch: number } }
+  | { maintain: { task: string; nodes: string[]; batch: number; window: string; start: number; every_days: number; drain: DrainChoices } }
   | { 'set-addon': SetAddon }
   | { 'set-options': { cluster: string; options: Changes; rotate_key: boolean } }
   | { attach: { cluster: string; control_plane?: string[]; nodes?: string[]; count?: number; control_planes?: number; ignore?: string[] | undefined } }

@@ -10,7 +10,7 @@ import { visible } from '../../signed/strict.ts';
 import { control, pageSigner } from '../../state/fleet/entries.ts';
 import { countsOf, isOpen, type Progress, type SiteProgress } from '../../state/fleet/progress.ts';
 import { withFleet } from '../../state/fleet/summary.ts';
-import { age, plural, thousands } from '../../state/format.ts';
+import { age, capitalized, plural, thousands } from '../../state/format.ts';
 import { type Control, useTask } from '../../state/tasks.ts';
 import { siteAt } from '../../state/terminal.ts';
 import { Card, Rows } from '../../ui/card.tsx';
@@ -36,7 +36,7 @@ function standstill({ state, lostWave, failures }: Progress, { maxFailures }: Lo
   if (state === 'paused') return 'Sites that have received the pause start no further step.';
   if (state === 'expired') return 'The order has expired. Sign a new one for the remaining sites.';
   if (state !== 'halted') return null;
-  if (lostWave !== null) return `Every site of wave ${lostWave} has failed, so the rollout cannot continue. Fix the cause. Then withdraw it and start a new one, or try it again with this command.`;
+  if (lostWave !== null) return `Every site of wave ${lostWave} has failed, so the rollout cannot continue.`;
   return `${plural(failures, 'site has', 'sites have')} failed, and the limit is ${maxFailures}. Allow more failures, or withdraw the rollout.`;
 }
 
@@ -144,10 +144,15 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
       <Card title={`Order ${logged.seq}`} note={<State of={state} isOld={fleet.isOld} />}>
         <div class="cb any">
           {why ? <p class={state === 'halted' ? 'why bad' : 'why'}>{why}</p> : null}
-          {state === 'halted' && progress.lostWave !== null ? <Cmd on="your computer">{withFleet(`qb fleet order retry ${logged.seq}`, log)}</Cmd> : null}
-          <p class="strong">{progress.name}</p>
+          <p class="strong">{capitalized(progress.name)}</p>
           <p class="muted">Signed by {logged.by}, <Time at={logged.issued} />. {rollout ? rulesText(rollout, logged.maxFailures) : 'All sites start at once.'}</p>
           {hidden > 0 ? <p class="t-act">Its state at {plural(hidden, 'further site')} is unknown: you have no role there, or no report of the fleet lists it.</p> : null}
+          {state === 'failed' || (state === 'halted' && progress.failures > 0) ? (
+            <div class="gap">
+              <p>Once the cause is fixed, start a new rollout, or repeat this one for the sites that have failed:</p>
+              <Cmd on="your computer">{withFleet(`qb fleet order retry ${logged.seq}`, log)}</Cmd>
+            </div>
+          ) : null}
           {isControllable && Signer ? <Signer fleet={fleet} logged={logged} progress={progress} /> : null}
         </div>
       </Card>

@@ -7,7 +7,7 @@ import type { Draft, FleetBundle, RolloutRequest } from '../../state/fleet/draft
 import { append, mayTakeEffect } from '../../state/fleet/entries.ts';
 import { type PagePlan, planRollout } from '../../state/fleet/plan.ts';
 import type { SiteSummary } from '../../state/fleet/summary.ts';
-import { plural } from '../../state/format.ts';
+import { capitalized, plural } from '../../state/format.ts';
 import { type Printed, useQuery, useTask } from '../../state/tasks.ts';
 import { Cmd } from '../../ui/parts.tsx';
 import { TaskButton, TaskOutcome, Unanswered } from '../../ui/task.tsx';
@@ -39,10 +39,10 @@ interface Plan extends Pick<PagePlan, 'sentence' | 'waves'> {
 
 const PlanView = ({ sentence, warnings, waves, first = [], remedies = [], signers = 1 }: Pick<PagePlan, 'sentence' | 'waves' | 'warnings'> & Partial<Pick<PagePlan, 'first' | 'remedies'>> & { signers?: number }) => (
   <>
-    <p class="strong fld any">{sentence}</p>
+    <p class="strong fld any">{capitalized(sentence)}</p>
     {first.length > 0 ? (
       <div class="fld any">
-        <p>Before that, each site updates the add-ons that do not run on the new version:</p>
+        <p>Add-ons that do not run on the new Kubernetes are updated first:</p>
         <ul class="causes">{first.map((step) => <li key={step}>{step}</li>)}</ul>
       </div>
     ) : null}

@@ -1,13 +1,13 @@
 // The form for a new rollout. `plan.tsx` shows its plan, and starts it.
 
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { asProblem } from '../../api/client.ts';
 import { CheckField, SelectField, TextField } from '../../dialogs/controls.tsx';
 import { capabilities } from '../../signed/drivers.ts';
 import { parseSelector } from '../../signed/fleet/selector.ts';
 import { list } from '../../signed/sentence.ts';
 import { CATALOGUE, described } from '../../state/cluster/catalogue.ts';
-import { BLANK, type Draft, type FleetBundle, readDraft } from '../../state/fleet/draft.ts';
+import { BLANK, type Draft, type FleetBundle, readDraft, usualBundle, usualCluster } from '../../state/fleet/draft.ts';
 import { loadBundles } from '../../state/fleet/plan.ts';
 import { plural, shortId } from '../../state/format.ts';
 import { type Answer, type Printed, useQuery } from '../../state/tasks.ts';
@@ -45,7 +45,7 @@ function VersionField({ bind, answer, offered, fleet }: { bind: Bind; answer: An
   if (options.length > 0) return <SelectField label="Version" {...bind('bundle')} options={options} help="From the bundles at the fleet's relay." />;
   return (
     <div class="fld">
-      <p class="muted">The relay has no bundle for this.</p>
+      <p class="muted">The relay has no bundle for this. Upload one first.</p>
       {terminal.value ? null : <Cmd on="your computer">qb fleet bundle push --help</Cmd>}
       <p class="gap row wrap">
         {terminal.value ? <Link to={`/?fleet=${fleet}&tab=manage`} class="btn sm">Upload a bundle</Link> : null}
@@ -80,21 +80,24 @@ function useBundles(fleet: string): Answer<FleetBundle[]> {
 
 export function StartRollout({ fleet }: { fleet: Fleet }) {
   const { log } = fleet.snapshot;
-  const [draft, setDraft] = useState(BLANK);
-  const bind: Bind = (name) => ({ value: draft[name], set: (value) => setDraft((before) => ({ ...before, [name]: value })) });
-  const { kind } = draft;
-  const selects = parseSelector(draft.isForAll ? '' : draft.selector.trim());
+  const [typed, setTyped] = useState(BLANK);
+  const { kind } = typed;
+  const selects = parseSelector(typed.isForAll ? '' : typed.selector.trim());
   const selected = fleet.sites.filter(({ labels }) => selects?.(labels));
   const clusters = fleet.sites.flatMap(({ report }) => report?.clusters ?? []);
   const names = [...new Set(clusters.map(({ name }) => name))].sort();
-  const named = clusters.filter(({ name }) => name === draft.cluster);
+  const cluster = typed.cluster || usualCluster(clusters);
+  const named = clusters.filter(({ name }) => name === cluster);
   const running = named.length > 0 && `${plural(named.length, 'site has', 'sites have')} it, at ${list([...new Set(named.map(({ version }) => version))])}.`;
-  const rehearsals = selected.filter(({ report }) => report?.clusters.some(({ name, driver }) => name === draft.cluster && capabilities(driver).simulated));
+  const rehearsals = selected.filter(({ report }) => report?.clusters.some(({ name, driver }) => name === cluster && capabilities(driver).simulated));
   const bundles = useBundles(log.id);
   const fitting = new Set(kind === 'agents' ? ['agent'] : named.map(({ driver }) => driver));
   const offered = (bundles.value ?? [])
     .filter(({ name, state }) => state === 'complete' && fitting.has(name))
     .sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }));
+  const bundle = offered.some(({ digest }) => digest === typed.bundle) ? typed.bundle : kind === 'agents' ? (offered[0]?.digest ?? '') : usualBundle(named, offered);
+  const draft = useMemo(() => ({ ...typed, cluster, bundle }), [typed, cluster, bundle]);
+  const bind: Bind = (name) => ({ value: draft[name], set: (value) => setTyped((before) => ({ ...before, [name]: value })) });
   const rollout = readDraft(draft, offered);
   const Plan = terminal.value ? TerminalPlan : PasskeyPlan;
   return (

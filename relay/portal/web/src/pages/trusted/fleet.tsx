@@ -25,12 +25,14 @@ function readLabels(typed: string): Label[] | null {
 
 function AddSites({ log }: { log: FleetLog }) {
   const [typed, setTyped] = useState('');
+  const [added, setAdded] = useState<string | null>(null);
   const [all, work, labels] = [useLive(sites), useWork(), readLabels(typed)];
   if (!all) return <Loading resource={sites} what="sites" />;
   const others = all.filter(({ id, founded }) => founded && !log.sites.has(id));
   const [trusting, locked] = [others.filter((site) => site.trusts_portal), others.filter((site) => !site.trusts_portal)];
   return (
     <div class="cb">
+      {added ? <p class="strong bottom" role="status">{added} has joined the fleet.</p> : null}
       {trusting.length === 0 ? <p class="row wrap"><span class="muted">No site that trusts this portal is left to add.</span><NewSiteLink /></p> : (
         <>
           <TextField
@@ -39,7 +41,7 @@ function AddSites({ log }: { log: FleetLog }) {
           />
           <p class="row wrap">
             {trusting.map(({ id, name }) => (
-              <button key={id} type="button" class="btn" disabled={work.isBusy || !labels} onClick={() => labels && work.start(() => addSite(log.id, id, labels))}>Add {name}</button>
+              <button key={id} type="button" class={trusting.length === 1 ? 'btn p' : 'btn'} disabled={work.isBusy || !labels} onClick={() => labels && work.start(() => addSite(log.id, id, labels).then(() => setAdded(name)))}>Add {name}</button>
             ))}
           </p>
           <p class="faint gap">The fleet's people become administrators of the site. Your browser asks for your passkey twice: for the site, and for the fleet.</p>
@@ -59,23 +61,24 @@ function HowToLock({ log, admin }: { log: FleetLog; admin: string }) {
   const add = () => work.start(() => append(log.id, { people: { key_add: { admin, key: { key, class: 'cli', expires_ms: null } } } }));
   return (
     <details class="gap">
-      <summary>Lock the fleet</summary>
+      <summary>Lock the fleet, or set up qb</summary>
       <ol class="causes">
         <li>Install qb on your computer, and make a key.<Cmd on="your computer">{`qb key new ${name}`}</Cmd></li>
         <li>
+          <p class="bottom">Add the public key that it prints to your account.</p>
           <TextField
             label="Public key" value={typed} set={setTyped} error={key && !isKey(key) ? KEY_RULE : null}
-            help={isKey(key) ? `Its words are ${keyWords(key).join(' ')}.` : 'Add the one that this command prints to your account.'}
+            help={isKey(key) ? `Its words are ${keyWords(key).join(' ')}.` : null}
           />
           {isAdded ? <p role="status">The fleet has this key.</p> : <button type="button" class="btn sm" disabled={work.isBusy || !isKey(key)} onClick={add}>Add the key</button>}
           <EntryFailure work={work} shown={typed} />
         </li>
         <li>
-          Let qb know the fleet.
+          Connect qb to the fleet.
           {/* An id can begin with a hyphen. */}
           {relay ? <Cmd on="your computer">{`qb fleet use --relay ${location.origin} --relay-key=${relay.server_key} --key ${name} -- ${log.id}`}</Cmd> : null}
         </li>
-        <li>Check what it lists, and confirm. Then lock each site.<Cmd on="your computer">{withFleet('qb fleet lock', log)}</Cmd></li>
+        <li>Stop here if you only want to use qb. This locks the fleet, after it has listed what to check. Then lock each site.<Cmd on="your computer">{withFleet('qb fleet lock', log)}</Cmd></li>
       </ol>
     </details>
   );
@@ -83,13 +86,13 @@ function HowToLock({ log, admin }: { log: FleetLog; admin: string }) {
 
 /** `admin` is the owner whose passkey this page has. */
 export const TrustedFleet = ({ log, admin }: { log: FleetLog; admin: string }) => (
-  <>
+  <div class="fleet-manage">
     <Card title="Add a site"><AddSites log={log} /></Card>
     <div class="gap">
       <Card title="The fleet trusts its portal">
         <div class="cb">
           <p>The passkeys of its owners may sign its orders. Whoever controls the relay's pages could become root on the machines of all its sites.</p>
-          <p class="muted gap">People, bundles, alert channels and the removal of sites need qb. The first three steps of a lock set it up.</p>
+          <p class="muted gap">People, bundles, alert channels and the removal of sites need the program qb on your computer.</p>
           <HowToLock log={log} admin={admin} />
         </div>
       </Card>
@@ -102,5 +105,5 @@ export const TrustedFleet = ({ log, admin }: { log: FleetLog; admin: string }) =
         </div>
       </Card>
     </div>
-  </>
+  </div>
 );

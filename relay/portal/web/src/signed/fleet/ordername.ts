@@ -28,6 +28,8 @@ function ownSentence(own: OwnSteps): string {
 /** What an order changes, and where. One without common steps is named by `own`, the steps of its verified parts. */
 export function orderSentence({ steps, selector, parts, rollout, series }: Order, own: OwnSteps = new Map()): string {
   const what = steps.map((step) => pieceSentence(JSON.stringify(step))).join('; ') || ownSentence(own) || (series ? 'apply a template' : 'make changes that differ by site');
-  const waves = rollout ? `, in waves of ${rollout.waves.map(({ sites }) => sites).join(', ')}` : '';
-  return `${what}, at ${parts && !selector ? 'the listed sites' : sitesText(selector)}${waves}`;
+  const sizes = rollout?.waves.map(({ sites }) => sites) ?? [];
+  const count = sizes.reduce((sum, size) => sum + size, 0);
+  const listed = rollout ? `${count} ${count === 1 ? 'site' : 'sites'}` : 'the listed sites';
+  return `${what}, at ${parts && !selector ? listed : sitesText(selector)}${sizes.length > 1 ? `, in waves of ${sizes.join(', ')}` : ''}`;
 }

@@ -1,7 +1,9 @@
 // From what is typed for a rollout to the request that the terminal or `plan.ts` plans. Both check all values again.
 
+import { capabilities } from '../../signed/drivers.ts';
 import { parseSelector } from '../../signed/fleet/selector.ts';
 import { isName } from '../../signed/names.ts';
+import { compareVersions, isSingleStep } from '../cluster/versions.ts';
 
 /** A bundle at the fleet's relay, as `qb fleet bundle list` prints it. */
 export interface FleetBundle {
@@ -50,6 +52,19 @@ export const BLANK = {
 };
 
 export type Draft = typeof BLANK;
+
+type Reported = Record<'name' | 'driver' | 'version', string>;
+
+/** The name that most of the sites' clusters of Kubernetes have; empty if there is none. */
+export function usualCluster(clusters: readonly Reported[]): string {
+  const counts = new Map<string, number>();
+  for (const { name, driver } of clusters) if (capabilities(driver).kubernetes) counts.set(name, (counts.get(name) ?? 0) + 1);
+  return [...counts].sort(([a, m], [b, n]) => n - m || (a < b ? -1 : 1))[0]?.[0] ?? '';
+}
+
+/** The first of the `offered` bundles that is newer for one of these clusters, and that all can take; empty if there is none. */
+export const usualBundle = (clusters: readonly Reported[], offered: readonly FleetBundle[]): string =>
+  offered.find(({ version: to }) => clusters.every(({ version }) => isSingleStep(version, to)) && clusters.some(({ version }) => compareVersions(to, version) > 0))?.digest ?? '';
 
 function changeOf(draft: Draft, offered: readonly FleetBundle[]): Change | string {
   const { kind, cluster, option } = draft;

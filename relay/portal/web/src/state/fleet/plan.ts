@@ -12,6 +12,7 @@ import { call, Refusal } from '../../signed/module.ts';
 import { plainBundles, type Request } from '../../signed/orders.ts';
 import { list } from '../../signed/sentence.ts';
 import { visible } from '../../signed/strict.ts';
+import { bundleName } from '../cluster/addons.ts';
 import { addonSets } from '../cluster/catalogue.ts';
 import { failure } from '../trusted/orders.ts';
 import type { FleetBundle, RolloutRequest } from './draft.ts';
@@ -20,6 +21,7 @@ import { type SiteSummary, withFleet } from './summary.ts';
 
 /** For how long sites that were offline still carry out an order, in milliseconds, as for one of `qb`. */
 const ORDER_LIFE_MS = 180 * 86_400_000;
+const ADDON = bundleName('');
 const NO_DRAIN_CHOICES = { delete_emptydir_data: null, force: null, timeout_s: null, on_timeout: null };
 
 /** What the rollout needs, and only `qb` can do. */
@@ -32,7 +34,7 @@ export interface PagePlan {
   sentence: string;
   /** The names of each wave's sites. */
   waves: string[][];
-  /** What sites do before the step that `sentence` names, each with its sites. */
+  /** The add-ons that are updated first, each with its new version and its sites. */
   first: string[];
   warnings: string[];
   remedies: Remedy[];
@@ -57,19 +59,14 @@ export async function loadBundles(fleet: string): Promise<FleetBundle[]> {
   return (await Promise.all(views.map((view) => readBundle(view).catch(() => null)))).filter((bundle) => bundle !== null);
 }
 
-/** The request for agent/orders; null if that has none for this change. */
-function requestOf({ change }: RolloutRequest): Request | null {
+/** The request for agent/orders. */
+function requestOf({ change, ignore_windows: isAnyTime }: RolloutRequest, now: number): Request {
   if ('option' in change) return { 'set-options': { cluster: change.option.cluster, options: { [change.option.name]: change.option.value }, rotate_key: false } };
-  return 'kubernetes' in change ? { 'upgrade-cluster': { ...change.kubernetes, batch: 1, ignore: [], drain: undefined } } : null;
-}
-
-/** The steps of a change that has no request. */
-function stepsOf({ change, ignore_windows: isAnyTime }: RolloutRequest, bundles: readonly FleetBundle[]): object[] {
-  if ('agents' in change) return [{ 'upgrade-agents': { ...change.agents, version: bundles.find(({ digest }) => digest === change.agents.bundle)?.version, batch: 1 } }];
-  if (!('system' in change)) return [];
-  const task = change.system.security ? 'security-update' : 'update';
-  const [window, days] = isAnyTime ? ['', 1] : ['site-if-set', 30];
-  return [{ maintain: { name: `fleet-${task}`, task, labels: [], batch: 1, window, days, every_days: 0, drain: NO_DRAIN_CHOICES } }];
+  if ('kubernetes' in change) return { 'upgrade-cluster': { ...change.kubernetes, batch: 1, ignore: [], drain: undefined } };
+  if ('agents' in change) return { 'upgrade-agents': { ...change.agents, first: [], batch: 1 } };
+  // A rollout only starts in a site's window. Without this one, the site's other machines would follow after it has closed.
+  const [task, window] = [change.system.security ? 'security-update' : 'update', isAnyTime ? '' : 'site-if-set'];
+  return { maintain: { task, nodes: [], batch: 1, window, start: now, every_days: 0, drain: NO_DRAIN_CHOICES } };
 }
 
 /** The flags with which `qb` rolls an order out like this request. */
@@ -81,7 +78,7 @@ const rolloutFlags = ({ sites, waves, canaries, soak, health_timeout: timeout, m
   ...(isAnyTime ? ['--ignore-windows'] : []),
 ].join(' ');
 
-const accepts = ({ report }: SiteSummary, { publisher }: FleetBundle): boolean => Boolean(publisher && report?.publishers.includes(publisher));
+const accepts = (site: SiteSummary | undefined, { publisher }: FleetBundle): boolean => Boolean(publisher && site?.report?.publishers.includes(publisher));
 
 /**
  * The bundles that a plan chooses from, last those that most sites accept. A relay could add bundles of its own, so apart from the
@@ -97,7 +94,7 @@ function usable(all: readonly FleetBundle[], sites: readonly SiteSummary[], { ch
 function publisherRemedy(log: FleetLog, key: string, sites: string[]): Remedy {
   const name = `publisher-${Array.from(unbase64url(key, 32).subarray(0, 4), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
   return {
-    why: `It will fail at ${list(sites)}, where a bundle's publisher is not accepted. To accept all its bundles, check with the publisher that the key below is theirs, since only the relay names it. Then run the command, and plan again.`,
+    why: `It will fail at ${list(sites)}, where the bundle's publisher is not accepted. Only the relay names the key below, so ask the publisher whether it is theirs. Then accept all their bundles with this command, and plan again.`,
     // A key can begin with a hyphen.
     command: `${withFleet('qb bundle trust --all-sites', log)} -- ${name} ${key}`,
   };
@@ -115,8 +112,8 @@ function refused(error: unknown, log: FleetLog, request: RolloutRequest): unknow
 
 /** What `fleet.plan` answers. */
 interface Planned extends Pick<PagePlan, 'sentence' | 'waves' | 'body' | 'parts'> {
-  /** For each site's name, its steps in their sequence. */
-  steps: [site: string, steps: [sentence: string, bundle: string | null][]][];
+  /** For each site's name, the bundle of each of its steps. */
+  installed: [site: string, bundles: (string | null)[]][];
   warnings: [text: string, sites: string[]][];
 }
 
@@ -132,26 +129,24 @@ export function planRollout(log: FleetLog, sites: readonly SiteSummary[], reques
   const [soak, timeout, now] = [parseDuration(request.soak), parseDuration(request.health_timeout), Date.now()];
   if (soak === null || timeout === null) throw failure('Give the soak time and the health timeout as times, such as 10m.');
   const bundles = usable(stored, sites, request);
-  const order = { selector: request.sites ?? '', expires_ms: now + ORDER_LIFE_MS, steps: stepsOf(request, bundles) };
+  const order = { selector: request.sites ?? '', expires_ms: now + ORDER_LIFE_MS, steps: [] };
   const byName = new Map([...sites].sort((a, b) => (a.name < b.name ? -1 : 1)).map((site) => [site.name, site]));
   const reported = [...byName.values()].map(({ site, name, isConnected, report, refusal }) => [site, name, isConnected, report && fleetData(log.id).signedReport(site), refusal]);
   const rules = [request.waves, request.canaries, soak, timeout, request.max_failures, !request.ignore_windows];
   let planned: Planned;
   try {
-    planned = call('fleet.plan', [log.handle, now, order, reported, ...rules, requestOf(request), plainBundles(bundles), addonSets()]);
+    planned = call('fleet.plan', [log.handle, now, order, reported, ...rules, requestOf(request, now), plainBundles(bundles), addonSets()]);
   } catch (error) {
     throw refused(error, log, request);
   }
-  const { steps, sentence, warnings, ...rest } = planned;
-  const unaccepted = steps.flatMap(([name, own]) => own.flatMap(([, digest]): [string, string][] => {
-    const [site, bundle] = [byName.get(name), bundles.find((one) => one.digest === digest)];
-    return site && bundle?.publisher && !accepts(site, bundle) ? [[bundle.publisher, name]] : [];
-  }));
-  const earlier = steps.flatMap(([name, own]) => own.slice(0, -1).map(([step]): [string, string] => [step, name]));
+  const { installed, sentence, warnings, ...rest } = planned;
+  const installs = installed.flatMap(([name, own]) => own.flatMap((digest) => bundles.filter((one) => one.digest === digest)).map((bundle) => ({ name, bundle })));
+  const unaccepted = installs.flatMap(({ name, bundle }): [string, string][] => (bundle.publisher && !accepts(byName.get(name), bundle) ? [[bundle.publisher, name]] : []));
+  const addons = installs.flatMap(({ name, bundle }): [string, string][] => (bundle.name.startsWith(ADDON) ? [[`${bundle.name.slice(ADDON.length)} to ${bundle.version}`, name]] : []));
   return {
     ...rest,
     sentence: visible(sentence),
-    first: sitesBy(earlier).map(([step, names]) => `${visible(step)}: ${list(names)}`),
+    first: sitesBy(addons).map(([what, names]) => `${what}, at ${list(names)}`),
     warnings: warnings.map(([what, names]) => `${visible(what)}: ${list(names)}.`),
     remedies: sitesBy(unaccepted).map(([key, names]) => publisherRemedy(log, key, names)),
   };
