@@ -128,8 +128,8 @@ fn upgrade(f: &mut Fixture, page: &str) -> Result<()> {
     f.browser.go(page)?;
     f.browser.click(SOON, "summary", "failed")?;
     let show = shown(f, "order show")?;
-    screenshot_and_check(f, "fleet-failed-site")?;
     ensure!(run(f, &[], &show)?.stdout.contains("nothing to upgrade"), "{show} does not say why");
+    at_lyon(f, "node list --fleet shops")?;
     f.browser.click(SOON, "a", "Show the order")?;
     f.browser.click(SOON, "button", "Withdraw")?;
     await_state(f, "withdrawn")
