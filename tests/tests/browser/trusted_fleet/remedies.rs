@@ -180,14 +180,18 @@ fn lose_an_entry(f: &mut Fixture, relay: &mut Relay, page: &str) -> Result<()> {
     start_rollout(f, "fleet-option")?;
     await_state(f, "done")?;
     be_refused(f, relay, page)?;
-    run_shown(f, "fleet repair", &[])?;
-    await_state(f, "done")?;
+    // Only the relay had the waves of the page's rollout.
+    let repair = shown(f, "fleet repair")?;
+    let said = f.site.qb.run(&Vec::from_iter(repair.split(' ').skip(1)))?.ended(1)?.stderr;
+    ensure!(said.contains("6 by mira") && said.contains("qb fleet order withdraw"), "{said}");
+    f.site.qb.ok(&["fleet", "order", "withdraw", "6", "-y"])?;
+    run(f, &[], &repair)?;
 
     be_refused(f, relay, page)?;
     f.browser.click(SOON, "summary", "If no computer has these entries")?;
     let join = shown(f, "--again")?;
-    let button = f.browser.find(SOON, "button", "Sign anyway")?;
-    ensure!(f.browser.js_of(&button, "return arguments[0].disabled")? == true, "it needs no confirmation");
+    let is_disabled = f.browser.js("return document.querySelector('details[open] .dz').disabled", &[])?;
+    ensure!(is_disabled == true, "it needs no confirmation");
     f.browser.fill("Type shops/fork", "shops/fork")?;
     screenshot_and_check(f, "fleet-fork")?;
     f.browser.click(SOON, "button", "Sign anyway")?;

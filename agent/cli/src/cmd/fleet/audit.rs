@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::parts::Parts;
 use qb_portal::paths;
 use qb_portal::view::{FleetLogView, FleetRegistration, FleetView};
@@ -107,7 +107,7 @@ pub(super) async fn repair(ctx: &Ctx, saved: Option<&Path>) -> Result<(), CliErr
             continue;
         }
         let file = root.map(|root| fleet.config.parts_file(&ctx.paths, &root)).filter(|file| file.exists());
-        if root.is_some() && file.is_none() {
+        if root.is_some() && file.is_none() && fleet.log.orders().get(&seq) != Some(&OrderState::Withdrawn) {
             incomplete.push(format!("{seq} by {by}"));
         }
         let parts = file
@@ -123,7 +123,7 @@ pub(super) async fn repair(ctx: &Ctx, saved: Option<&Path>) -> Result<(), CliErr
             "The relay has the log, but lacks what these orders hold for single sites: {}.",
             incomplete.join(", ")
         );
-        return Err(CliError::failed(text).remedy("on the computers that signed them: qb fleet repair"));
+        return Err(CliError::failed(text).remedy("on the computers that signed them: qb fleet repair\na browser keeps no copy, so give such an order up: qb fleet order withdraw N"));
     }
     ctx.out.hint(&format!(
         "The relay has all that this computer has of the log; {} had to be sent.",

@@ -138,7 +138,7 @@ export function OrderPage({ fleet, logged }: { fleet: Fleet; logged: LoggedOrder
   const why = standstill(progress, logged);
   const isControllable = !['withdrawn', 'expired', 'done', 'ended'].includes(state);
   const Signer = canSign(log) ? TerminalControls : pageSigner(log) === null ? null : PasskeyControls;
-  const detail = problem?.status === 404 ? 'The relay lists them only for people with a role at all of its sites.' : problem?.detail;
+  const detail = problem?.status === 404 ? 'The relay lists them only for people with a role at all of its sites. If you have one, it has lost them in a restore.' : problem?.detail;
   return (
     <>
       <Card title={`Order ${logged.seq}`} note={<State of={state} isOld={fleet.isOld} />}>
