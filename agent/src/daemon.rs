@@ -148,7 +148,7 @@ impl Agent {
         tasks.spawn(roster::run(node.clone(), self.duplicates.clone()));
         tasks.spawn(duplicates::run(node.clone(), self.duplicates.clone(), services.proposer.clone()));
         tasks.spawn(entry::run(node.clone(), services.proposer.clone(), token));
-        tasks.spawn(knock::client::check_membership(node.clone()));
+        tasks.spawn(knock::member::check_membership(services.attestor.clone()));
 
         // The site's state.
         tasks.spawn(node_commands::announce(node.clone(), self.commands.clone()));
@@ -266,6 +266,7 @@ impl Agent {
                 .into_iter()
                 .chain([copies, parts.targets.measure(), parts.channels.measure()])
                 .chain(parts.sso_keys.measure())
+                .chain(crate::site::attestation::measures(&parts.attestor))
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };

@@ -15,7 +15,7 @@ use super::cluster::addon::application::Input;
 use super::cluster::addon::own::OwnManifest;
 use super::cluster::registry::wanted::Part;
 use super::secret::WithSecret;
-use super::{agent, alert, backup, cluster, node, planning, policy, sso};
+use super::{agent, alert, backup, bundle, cluster, node, planning, policy, sso};
 use crate::change::Change;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -181,7 +181,11 @@ async fn action_at(session: &mut Session<'_>, action: Action) -> Result<(), CliE
             done = Some(format!("target {name} is removed; its existing backups are kept"));
         }
         Action::RecoverySet { .. } => next = Some("qb recovery show".to_owned()),
-        Action::PublisherAdd { .. } | Action::PublisherRemove { .. } | Action::BundleFloor { .. } => {
+        Action::PublisherRemove { key } => {
+            Box::pin(bundle::trust::warn_of_use_at_site(session, &key)).await;
+            next = Some("qb bundle list".to_owned());
+        }
+        Action::PublisherAdd { .. } | Action::BundleFloor { .. } => {
             next = Some("qb bundle list".to_owned());
         }
         _ => {}

@@ -51,6 +51,8 @@ fn a_request_becomes_a_command_line_or_an_error_that_names_its_field() {
             Ok("--site=lyon --all --force=false -- "),
         ),
         ("pauseOrder", "fleet=acme&order=7", "", json!({}), Ok("--fleet=acme -- 7")),
+        ("setFleetSchedule", "fleet=acme", "", json!({"every": "1h"}), Err(r#""sites" or "all_sites" must"#)),
+        ("setFleetSchedule", "fleet=acme", "", json!({"sites": "a=b", "all_sites": true}), Err("not both")),
         ("deleteCluster", shop, "", json!({}), Err(r#""confirm" is missing"#)),
         ("deleteCluster", shop, "", json!({"confirm": "shop"}), Err(r#""confirm" belongs in the query"#)),
         ("deleteCluster", shop, "confirm=shop&dryrun=true", json!({}), Err(r#""dryrun" is unknown"#)),
@@ -210,7 +212,7 @@ fn a_file_for_apply_names_nothing_on_the_server() {
 
 #[test]
 fn the_manual_lists_every_route_with_its_fields() {
-    let (all, path) = (endpoints(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rest.md"));
+    let (all, path) = (endpoints(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/rest.md"));
     assert_eq!(BTreeSet::from_iter(all.iter().map(|one| one.route.id)).len(), all.len());
     let head = "| route | command | fields |\n|---|---|---|\n";
     let row = |Endpoint { route, fields, .. }: &Endpoint| {
@@ -228,7 +230,10 @@ fn the_manual_lists_every_route_with_its_fields() {
     if std::env::var_os("QB_BLESS").is_some() {
         std::fs::write(path, &fresh).unwrap();
     }
-    assert!(std::fs::read_to_string(path).unwrap() == fresh, "docs/rest.md is not current: just generate");
+    assert!(
+        std::fs::read_to_string(path).unwrap() == fresh,
+        "docs/reference/rest.md is not current: just generate"
+    );
 }
 
 /// A shell script stands in for `qb`, and ignores the further arguments.
@@ -236,7 +241,8 @@ fn the_manual_lists_every_route_with_its_fields() {
 fn script(folder: &tempfile::TempDir, text: &str) -> (Program, (&'static Route, Call)) {
     let call = Call { command: vec!["-c".to_owned(), text.to_owned()], ..Call::default() };
     let route = routes::ROUTES.iter().find(|route| route.id == "attachNodes").unwrap();
-    (Program { path: "sh".into(), flags: Vec::new(), scratch: folder.path().join("requests") }, (route, call))
+    let scratch = folder.path().join("requests");
+    (Program { path: "sh".into(), flags: Vec::new(), scratch, hosts: Vec::new() }, (route, call))
 }
 
 #[cfg(unix)]

@@ -20,7 +20,7 @@ pub struct LogFacts {
     pub digests: Vec<Digest>,
     /// Sequence number and description of each entry that takes rights away.
     pub removals: Vec<(u64, String)>,
-    /// The orders that are neither withdrawn nor expired.
+    /// The orders that are not withdrawn, oldest first.
     pub orders: Vec<OrderFacts>,
 }
 
@@ -35,8 +35,16 @@ pub struct OrderFacts {
     pub paused: bool,
     /// Its series, which the orders of templates have.
     pub series: Option<Name>,
-    /// The digest of the steps that all its sites have in common; none if there are none.
-    pub steps: Option<Digest>,
+    /// The digest of what its common steps change; none without any. Of two orders with the same, the later makes up for the earlier.
+    pub changes: Option<Digest>,
+    /// Whether a site that skips it ends up different: all its steps are known, and no later order replaces them.
+    pub is_wanted: bool,
+    /// When it was signed, or last resumed.
+    pub signed: Millis,
+    /// When sites should have finished it.
+    pub due: Millis,
+    /// Whether no site starts it any more.
+    pub expired: bool,
 }
 
 /// What is known of a site that the fleet log lists.
@@ -175,15 +183,17 @@ pub struct Summary {
 }
 
 impl LogFacts {
-    /// Whether an order that failed at a site still matters: it is neither withdrawn nor expired, and the site has applied no
-    /// later one with the same steps or of the same series.
-    fn is_still_missed(&self, seq: u64, reported: &[ReportedOrder]) -> bool {
-        let facts = |seq: u64| self.orders.iter().find(|order| order.seq == seq);
-        let Some(failed) = facts(seq) else { return false };
-        let later = reported.iter().filter(|order| order.seq > seq && order.state == OrderProgress::Done);
-        !later.filter_map(|order| facts(order.seq)).any(|done| {
+    fn order(&self, seq: u64) -> Option<&OrderFacts> {
+        self.orders.get(self.orders.binary_search_by_key(&seq, |order| order.seq).ok()?)
+    }
+
+    /// Whether an order that failed at a site still matters: the site has applied no later one that changes the same,
+    /// or is of the same series.
+    fn is_still_missed(&self, failed: &OrderFacts, reported: &[ReportedOrder]) -> bool {
+        let later = reported.iter().filter(|it| it.seq > failed.seq && it.state == OrderProgress::Done);
+        !later.filter_map(|order| self.order(order.seq)).any(|done| {
             (done.series.is_some() && done.series == failed.series)
-                || (done.steps.is_some() && done.steps == failed.steps)
+                || (done.changes.is_some() && done.changes == failed.changes)
         })
     }
 
@@ -258,7 +268,7 @@ fn orders(log: &LogFacts, sites: &[SiteSummary]) -> Vec<OrderSummary> {
     for order in positions.iter().flat_map(|at| &at.orders) {
         *counts.entry(order.seq).or_default().entry(order.state).or_default() += 1;
     }
-    let all = log.orders.iter().map(|order| OrderSummary {
+    let all = log.orders.iter().filter(|order| !order.expired).map(|order| OrderSummary {
         seq: order.seq,
         text: order.text.clone(),
         paused: order.paused,

@@ -72,6 +72,7 @@ const CASES: &[Case] = &[
         "warning fleet-support",
     ),
     ("silenced", |s| report(s).nodes_down = 1, "warning fleet-nodes"),
+    ("skipping", |s| position(s).orders[0].state = OrderProgress::Skipped, "warning fleet-order"),
     ("waiting", |s| report(s).has_waiting = true, "warning fleet-waiting"),
     ("new", |s| s.report = Ok(None), "pending fleet-no-report"),
     ("fine", |_| {}, "ok"),
@@ -82,7 +83,17 @@ fn the_worst_site_comes_first_and_unconfirmed_removals_are_named() {
     let log = LogFacts {
         digests: (0..3).map(digest).collect(),
         removals: vec![(1, "remove ann".into())],
-        orders: vec![OrderFacts { seq: 2, text: "upgrade".into(), paused: false, series: None, steps: None }],
+        orders: vec![OrderFacts {
+            seq: 2,
+            text: "upgrade".into(),
+            paused: false,
+            series: None,
+            changes: None,
+            is_wanted: true,
+            signed: Millis(NOW),
+            due: Millis(NOW + HOUR),
+            expired: false,
+        }],
     };
     let orders = vec![ReportedOrder { seq: 2, state: OrderProgress::Done, detail: String::new() }];
     let at = FleetPosition {

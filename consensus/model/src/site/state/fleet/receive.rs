@@ -58,6 +58,9 @@ impl SiteState {
         for signed in &offer.results {
             has_changed |= self.receive_result(signed).is_some();
         }
+        if has_changed {
+            self.make_room(events)?;
+        }
         let (queue, is_behind) = (self.queue_mut()?, offer.more || refusal.is_some());
         if has_changed || (queue.is_behind && !is_behind) {
             queue.is_behind = is_behind;
@@ -166,14 +169,6 @@ impl SiteState {
         }
         self.queue_mut()?.open.insert(seq, Arc::new(new));
         self.fail_if_overfull(seq, events)
-    }
-
-    fn fail_if_overfull(&mut self, seq: u64, events: &mut Vec<StateEvent>) -> Result<(), String> {
-        if !self.queue_mut()?.is_overfull() {
-            return Ok(());
-        }
-        let why = "the site has too many open fleet orders; withdraw some, then sign this one again";
-        self.close_order(seq, Progress::Failed, why, events)
     }
 
     /// Returns none unless the part is valid and new.
