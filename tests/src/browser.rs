@@ -241,6 +241,16 @@ impl Browser {
 
     /// A picture of the whole page.
     pub fn picture(&self, path: &Path) -> Result<()> {
+        if !self.driver.is_chromium {
+            return self.capture(path);
+        }
+        // Chromium draws the whole page without its scrollbar, and would cut off as much at the right.
+        self.js("document.documentElement.style.scrollbarWidth = 'none'", &[])?;
+        let captured = self.capture(path);
+        self.js("document.documentElement.style.scrollbarWidth = ''", &[]).and(captured)
+    }
+
+    fn capture(&self, path: &Path) -> Result<()> {
         let shot =
             match self.driver.is_chromium {
                 true => self.cdp(

@@ -11,13 +11,14 @@
 //! |---|---|
 //! | `request.rs` | what can be asked for |
 //! | `site.rs`, `software.rs`, `version.rs` | what is known: from a verified log or a signed report; bundles and the catalogue |
+//! | `reports.rs` | which reports of a fleet's sites a plan relies on |
 //! | `plan.rs`, `many.rs` | the plan for one site, and for many |
 //! | `cluster.rs`, `addon.rs`, `nodes.rs`, `maintenance.rs`, `upgrades.rs`, `alerts.rs` | the rules for each kind of request, and who gets a secret |
 //! | `intent.rs` | anchor, expectations and lifetime of an intent |
 //!
 //! Rules:
 //! - It is pure. Callers download, seal, ask, sign, send and wait. A bundle that they have to get is named in [`Error::missing`].
-//! - Without the feature `addons`, every add-on counts as a plain manifest, and requests that the pages do not make are refused.
+//! - Without the feature `all-requests`, requests that the pages do not make are refused.
 //! - Every value in an order was typed, or comes from a signed document.
 
 pub mod addon;
@@ -29,6 +30,7 @@ mod maintenance;
 mod many;
 mod nodes;
 mod plan;
+pub mod reports;
 pub mod request;
 pub mod site;
 mod software;

@@ -60,8 +60,9 @@ pub fn expand(request: &Request, site: &Site, software: Software<'_>) -> Result<
     match request {
         Request::CreateCluster(new) => cluster::expand_creation(new, software),
         Request::UpgradeCluster(upgrade) => cluster::expand_upgrade(upgrade, site, software),
-        Request::UpgradeAddons { .. } if !cfg!(feature = "addons") => Err(without_addons()),
-        Request::UpgradeAddons { cluster, addons } => addon::upgrades(cluster, addons, site, software),
+        Request::UpgradeAddons { cluster, addons } if cfg!(feature = "all-requests") => {
+            addon::upgrades(cluster, addons, site, software)
+        }
         other => Ok(vec![other.clone()]),
     }
 }
@@ -81,7 +82,7 @@ pub fn plan(request: &Request, site: &Site, software: Software<'_>) -> Result<Pl
     Ok(all)
 }
 
-fn without_addons() -> Error {
+fn not_built_in() -> Error {
     Error::usage("This program was built without the rules for this request.")
         .remedy("make this change on the command line")
 }
@@ -89,30 +90,30 @@ fn without_addons() -> Error {
 fn plan_part(request: &Request, site: &Site, software: Software<'_>) -> Result<Plan, Error> {
     Ok(match request {
         Request::Do(action) => {
-            if cfg!(feature = "addons") {
+            if cfg!(feature = "all-requests") {
                 alerts::check_silence(action, site)?;
             }
             Order::exactly(action.clone()).into()
         }
         Request::CreateCluster(new) => cluster::create(new, software)?.into(),
         Request::UpgradeCluster(upgrade) => cluster::upgrade(upgrade, site, software)?,
-        // `expand` has replaced it.
-        Request::UpgradeAddons { .. } => Plan::default(),
         Request::SetOptions { cluster, options, rotate_key } => {
             cluster::set_options(cluster, options, *rotate_key, site)?
         }
         Request::Attach(wanted) => nodes::attach(wanted, site)?.into(),
         Request::LabelNode { node, labels } => nodes::label(node, labels, site)?.into(),
         Request::SetNtp { node, servers } => nodes::set_ntp(node, servers, site)?.into(),
-        Request::SetPolicy(changes) => {
-            let choice = Choice { policy: site.policy.clone(), ..Choice::default() };
-            Order::new(Step::SetPolicy(changes.clone()), choice).into()
-        }
-        _ if !cfg!(feature = "addons") => return Err(without_addons()),
         Request::SetAddon(wanted) => addon::check(wanted, site, software)?.order()?.into(),
         Request::Maintain(wanted) => maintenance::order(wanted, site)?.into(),
         Request::UpgradeAgents { bundle, first, batch } => {
             upgrades::agents((bundle.as_ref(), first, *batch), site, software)?.into()
+        }
+        _ if !cfg!(feature = "all-requests") => return Err(not_built_in()),
+        // `expand` has replaced it.
+        Request::UpgradeAddons { .. } => Plan::default(),
+        Request::SetPolicy(changes) => {
+            let choice = Choice { policy: site.policy.clone(), ..Choice::default() };
+            Order::new(Step::SetPolicy(changes.clone()), choice).into()
         }
         Request::StopUpgrade(cluster) => upgrades::stop(cluster.as_ref(), site)?.into(),
         Request::SetThresholds(wanted) => alerts::set_thresholds(wanted, site)?.into(),

@@ -24,6 +24,7 @@ pub enum Request {
     /// Sets an add-on of the catalogue.
     SetAddon(SetAddon),
     /// Brings add-ons of the catalogue to the newest versions for their cluster.
+    #[cfg_attr(not(feature = "all-requests"), serde(skip))]
     UpgradeAddons {
         /// The cluster.
         cluster: Name,
@@ -58,12 +59,11 @@ pub enum Request {
         servers: Vec<String>,
     },
     /// Changes settings of the security policy, and keeps the others.
+    #[cfg_attr(not(feature = "all-requests"), serde(skip))]
     SetPolicy(PolicyChanges),
     /// Cordons, drains, reboots or updates machines in turn.
-    #[cfg_attr(not(feature = "addons"), serde(skip))]
     Maintain(Maintain),
     /// Upgrades the agents.
-    #[cfg_attr(not(feature = "addons"), serde(skip))]
     UpgradeAgents {
         /// The bundle; by default the newest.
         bundle: Option<Digest>,
@@ -73,10 +73,10 @@ pub enum Request {
         batch: u16,
     },
     /// Stops the upgrade of this cluster, or else that of the agents.
-    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    #[cfg_attr(not(feature = "all-requests"), serde(skip))]
     StopUpgrade(Option<Name>),
     /// Changes the thresholds of an alert.
-    #[cfg_attr(not(feature = "addons"), serde(skip))]
+    #[cfg_attr(not(feature = "all-requests"), serde(skip))]
     SetThresholds(SetThresholds),
 }
 

@@ -6,32 +6,28 @@ use std::time::Duration;
 
 use qb_model::Name;
 use qb_model::fleet::log::FleetLog;
-use qb_model::fleet::report::{OrderProgress, SiteReport};
+use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::{Order, Step, needed_clusters};
 use qb_model::fleet::summary::SiteInput;
 use qb_orders::FleetPlan;
+use qb_orders::reports::settled;
 
-use super::sign::{is_fresh, member_report, site_list};
+use super::sign::{member_report, site_list};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
-use crate::text::{clean, names};
+use crate::text::{clean, names, now};
 
 /// A site compares its report every five seconds, so a cluster that was just created there is reported by then.
 const REPORTED_WITHIN: Duration = Duration::from_secs(7);
 
-/// A site's report, if it is recent and no order that may create a cluster is still on its way or open there.
-pub(super) fn settled<'a>(log: &FleetLog, site: &'a SiteInput) -> Option<&'a SiteReport> {
-    let report = member_report(log, site).filter(|report| site.connected && is_fresh(report))?;
-    let at = report.fleet.as_ref()?;
-    let is_open =
-        at.orders.iter().any(|one| matches!(one.state, OrderProgress::Waiting | OrderProgress::Running));
-    (!is_open && log.orders().keys().all(|seq| *seq <= at.seq)).then_some(report)
-}
-
 /// The names of the sites that are known to lack a cluster.
 fn without<'a>(log: &FleetLog, sites: &'a [SiteInput], cluster: &Name) -> Vec<&'a str> {
     let lacks = |report: &SiteReport| report.clusters.iter().all(|one| one.name != *cluster);
-    sites.iter().filter(|site| settled(log, site).is_some_and(lacks)).map(|site| site.name.as_str()).collect()
+    sites
+        .iter()
+        .filter(|site| settled(log, site, now()).is_some_and(lacks))
+        .map(|site| site.name.as_str())
+        .collect()
 }
 
 /// A line for the plan about each cluster that the order needs and some of its `sites` lack.

@@ -77,7 +77,7 @@ export function FleetOverview({ snapshot, isOld }: { snapshot: FleetSnapshot; is
   return (
     <>
       <Removals sites={all} />
-      <Tabs name={log.name} tabs={[['', `Sites ${thousands(sites.length)}`], ['versions', 'Versions'], ['orders', `Rollouts ${orders.length}`], ['people', 'People'], ['manage', 'Manage']]} current={tab} path={(id) => withParams({ tab: id, order: '', change: '', person: '' })} />
+      <Tabs name={log.name} tabs={[['', `Sites ${thousands(sites.length)}`], ['versions', 'Versions'], ['orders', orders.length > 0 ? `Rollouts ${orders.length}` : 'Rollouts'], ['people', 'People'], ['manage', 'Manage']]} current={tab} path={(id) => withParams({ tab: id, order: '', change: '', person: '' })} />
       {part || all.length === 0 ? null : (
         <div class="row wrap filters">
           <Filter label="Search the sites" hint="a name, a problem, a version, or region=south" value={param('where')} set={(line) => setQuery('where', line)} />
@@ -121,7 +121,7 @@ export function FleetPage({ fleet, others }: { fleet: Pick<FleetView, 'id' | 'na
     <main class="main fleet" id="main" tabIndex={-1}>
       <PageHead title={`Fleet ${snapshot?.log.name ?? fleet.name}`} status={snapshot && <PortalChoice log={snapshot.log} />} sub={snapshot && <>Fleet id <span class="mono">{shortId(d.id)}</span> · Signatures checked at <Time at={snapshot.at} />{origin}.</>}>
         {others.map(({ id, name }) => <Link key={id} to={`/?fleet=${encodeURIComponent(id)}`} class="btn">Fleet {name}</Link>)}
-        <Link to="/?fleet=none" class="btn">{terminal.value ? 'All sites' : 'All sites at this door'}</Link>
+        <Link to="/?fleet=none" class="btn">{terminal.value ? 'All sites' : 'All sites at this relay'}</Link>
         <NewSiteLink />
       </PageHead>
       {problem ? <ProblemCard problem={{ ...problem, remedy: null }} retry={() => void d.load()} /> : null}

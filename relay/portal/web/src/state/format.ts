@@ -93,3 +93,5 @@ export const byName = (a: { name: string }, b: { name: string }): number => coll
 
 /** Words that spell a number in a sentence. */
 export const spelled = (n: number): string => ['none', 'one', 'two', 'three', 'four'][n] ?? String(n);
+
+export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);

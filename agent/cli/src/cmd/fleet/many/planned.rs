@@ -4,21 +4,20 @@ use qb_drivers::addon_sets::bundle_name;
 use qb_drivers::agent::{AGENT, check_form};
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
-use qb_model::fleet::summary::SiteInput;
-use qb_model::{Digest, Name, SiteId};
+use qb_model::{Digest, Name};
 use qb_orders::request::CreateCluster;
-use qb_orders::{Catalogue, FleetPlan, Request, Site, Software, plan_many};
+use qb_orders::{FleetPlan, Request, Site, Software, plan_many, reports};
 
 use super::software::{is_known, with_publishers};
 use super::upgrade_notes;
 use crate::cmd::bundle::addon::{catalogue, unknown};
 use crate::cmd::bundle::fleet::{for_plan, plan_error, resolve, stored};
-use crate::cmd::fleet::lacking::settled;
-use crate::cmd::fleet::sign::{member_report, site_list};
+use crate::cmd::fleet::sign::site_list;
 use crate::cmd::planning;
 use crate::cmd::work::Source;
 use crate::error::{CliError, sentence};
 use crate::fleet::{FleetSession, OrderDraft};
+use crate::text::now;
 
 /// Refuses a request that only one site can complete.
 pub(super) fn check(request: &Request, has_bundle: bool) -> Result<(), CliError> {
@@ -36,23 +35,6 @@ pub(super) fn check(request: &Request, has_bundle: bool) -> Result<(), CliError>
         _ => return Ok(()),
     };
     Err(CliError::usage(format!("For many sites, {remedy}.")))
-}
-
-/// What is known of each site. Options are checked only against reports that no open order may outdate.
-fn describe(
-    fleet: &FleetSession<'_>,
-    request: &Request,
-    sites: &[SiteInput],
-    catalogue: &Catalogue,
-) -> Vec<(SiteId, Name, Site)> {
-    let report = |site| match request {
-        _ if request.needs_cluster() => member_report(&fleet.log, site),
-        Request::SetOptions { .. } => settled(&fleet.log, site),
-        // The order is the same for sites that are offline, so it must not depend on a report.
-        _ => None,
-    };
-    let known = |site| report(site).map(|report| Site::reported(report, catalogue)).unwrap_or_default();
-    sites.iter().map(|site| (site.id, site.name.clone(), known(site))).collect()
 }
 
 /// The order of a request. It has a `source` if it installs anything.
@@ -88,7 +70,7 @@ pub(super) async fn draft(
     });
     bundles.extend(typed);
     let (selected, catalogue) = (fleet.targets(&selector).await?, planning::sets(&known));
-    let sites = describe(fleet, &request, &selected, &catalogue);
+    let sites = reports::describe(&fleet.log, &request, &selected, &catalogue, now());
     let plan = loop {
         let software = Software { catalogue: &catalogue, bundles: &for_plan(&bundles) };
         let error = match plan_many(&request, &sites, software) {

@@ -45,7 +45,7 @@ export function useKubeconfig(d: SiteData | null, c: ClusterView | undefined): [
     !attempt || 'isBusy' in attempt ? null : 'problem' in attempt ? <ProblemCard key="problem" problem={attempt.problem} /> : (
       <section key="saved" class="card pad bottom" role="status">
         <p><b>{attempt.file} is valid for about an hour, until <Time at={attempt.expires} />.</b> <Reach endpoint={endpoint} /></p>
-        <Cmd on="your computer">{`kubectl --kubeconfig ${attempt.file} get nodes`}</Cmd>
+        {c.rehearsal ? null : <Cmd on="your computer">{`kubectl --kubeconfig ${attempt.file} get nodes`}</Cmd>}
       </section>
     ),
   ];

@@ -54,7 +54,7 @@ export function NewTrustedFleet({ orgs }: { orgs: string[] }) {
             then become root on the machines of all its sites.</b> So only sites that trust this portal can join. You can lock the fleet later, but that
             cannot undo what was done before.
           </p>
-          <Picker label="Your answer" options={ANSWERS} value={answer ? [answer] : []} set={setAnswer} />
+          <div class="answers"><Picker label="Your answer" options={ANSWERS} value={answer ? [answer] : []} set={setAnswer} /></div>
           {answer === 'locked' ? (
             <>
               <p>Your key then stays on your computer, and this relay cannot command the fleet. This opens a portal there; choose Create or add a fleet:</p>

@@ -88,7 +88,7 @@ export function NewTrustedSite({ invitation, orgs = [] }: { invitation: string |
             If you do, the passkeys of the site's owners may order everything except a shell. <b>Whoever controls the pages of {location.host} could
             then become root on your machines.</b> You can lock the site later, but that cannot undo what was done before.
           </p>
-          <Picker label="Your answer" options={ANSWERS} value={answer} set={setAnswer} />
+          <div class="answers"><Picker label="Your answer" options={ANSWERS} value={answer} set={setAnswer} /></div>
           {answer[0] === 'locked' ? <Locked invitation={invitation} /> : null}
           {answer[0] !== 'trusted' ? null : obstacle ? <p class="t-act">{obstacle}</p> : (
             <>
