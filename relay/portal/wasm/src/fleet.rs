@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use qb_model::Digest;
 use qb_model::action::Label;
 use qb_model::basics::json::from_slice;
-use qb_model::fleet::entry::{Body, Change, SignedEntry};
+use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::parts::Parts;
 use qb_model::fleet::report::{ReportProof, Reporters, SignedReport};
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
+use qb_model::fleet::summary::{LogFacts, OrderFacts};
+use qb_model::{Digest, Millis};
 use serde_json::{Value, json};
 
 use crate::call::{Answer, Call, ensure};
@@ -64,17 +65,6 @@ pub(crate) fn append(call: &mut Call<'_>) -> Answer {
     Ok(json!(fleet.log.head().digest))
 }
 
-fn removal(signed: &SignedEntry) -> Option<Value> {
-    let entry = signed.entry();
-    let may_take_rights = matches!(
-        entry.body,
-        Body::Recover { .. }
-            | Body::People(Change::Portal { trusted: false })
-            | Body::People(Change::Remove { .. } | Change::KeyRevoke { .. } | Change::Roles { .. })
-    );
-    may_take_rights.then(|| json!({"seq": entry.seq, "text": entry.body.sentence()}))
-}
-
 /// `log`: its people, sites and orders.
 pub(crate) fn view(call: &Call<'_>) -> Answer {
     let fleet: &Fleet = call.held(0)?;
@@ -89,7 +79,11 @@ pub(crate) fn view(call: &Call<'_>) -> Answer {
         "sites": Vec::from_iter(log.sites().values()),
     });
     view["orders"] = log.orders().iter().filter_map(|(seq, state)| fleet.order(*seq, state)).collect();
-    view["removals"] = log.entries().iter().filter_map(|signed| removal(signed)).collect();
+    // The pages compare the expiry of orders with their own clock.
+    let facts = LogFacts::new(log, Millis(0));
+    view["removals"] = facts.removals.iter().map(|(seq, text)| json!({"seq": seq, "text": text})).collect();
+    let of_order = |it: &OrderFacts| json!({"seq": it.seq, "changes": it.changes, "isWanted": it.is_wanted, "signed": it.signed, "due": it.due});
+    view["facts"] = facts.orders.iter().map(of_order).collect();
     Ok(view)
 }
 

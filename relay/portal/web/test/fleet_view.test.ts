@@ -96,6 +96,26 @@ test('the page names unconfirmed removals, unfinished orders and versions, and f
   assert.match(sitesCsv(all), /\r\nlyon,warning,[^,]*,region=south,3,1\.20\.1,0\.3\.0,/);
 });
 
+test('a site is not ok while it is late with an order, or lacks the last version of something', async () => {
+  const fleet = await TestFleet.of('behind', 'busy', 'mended', 'skipping');
+  const pause = (paused: boolean) => fleet.append({ order: { selector: '', expires_ms: NOW + 86_400_000, steps: [{ do: { 'heal.pause': { paused } } }] } });
+  const [at, first] = [NOW + 7_200_000, fleet.entries.length];
+  fleet.report('behind', { at });
+  await pause(true);
+  await pause(false);
+  const orders = (...states: string[]) => ({ orders: states.map((state, n) => ({ seq: first + n, state })) });
+  fleet.report('busy', { at }, orders('skipped', 'waiting'));
+  fleet.report('mended', { at }, orders('failed', 'done'));
+  fleet.report('skipping', { at }, orders('done', 'skipped'));
+  const { log, sites } = await visit(fleet);
+  assert.deepEqual(summarize(log, sites, at).map(({ name, problems }) => `${name} ${problems.map(({ text }) => text.replace(/[,:].*/, '')).join()}`), [
+    `behind has not received order ${first}`,
+    `busy has not finished order ${first + 1}`,
+    `skipping order ${first + 1} was skipped`,
+    'mended ',
+  ]);
+});
+
 test('a machine that waits to be authorized needs a person', async () => {
   const fleet = await TestFleet.of('lyon');
   fleet.report('lyon', { has_waiting: true });

@@ -51,7 +51,7 @@ impl LogFacts {
         }
         let (mut later, mut repeated) = (Vec::<Footprint>::new(), BTreeSet::new());
         for (order, own) in facts.orders.iter_mut().zip(steps).rev() {
-            let is_last = repeated.insert(order.changes);
+            let is_last = order.changes.is_some_and(|changes| repeated.insert(changes));
             order.is_wanted &=
                 is_last && !own.iter().all(|step| later.iter().any(|other| other.replaces(step)));
             later.extend(Vec::from_iter(own.into_iter().filter(|step| !later.contains(step))));

@@ -18,11 +18,22 @@ export interface LoggedOrder {
   maxFailures: number;
 }
 
+/** What decides whether an order is a problem at a site: see `OrderFacts` in consensus/model/src/fleet/summary.rs. */
+export interface OrderFacts {
+  seq: number;
+  changes: string | null;
+  isWanted: boolean;
+  /** Both in milliseconds since 1970. */
+  signed: number;
+  due: number;
+}
+
 interface LogView extends PeopleView {
   name: string;
   sites: ListedSite[];
   orders: (LoggedOrder & { isWithdrawn: boolean })[];
   removals: FleetLog['removals'];
+  facts: OrderFacts[];
 }
 
 export class FleetLog {
@@ -35,6 +46,8 @@ export class FleetLog {
   /** The orders that are not withdrawn, by sequence number. */
   orders: ReadonlyMap<number, LoggedOrder> = new Map();
   withdrawn: ReadonlyMap<number, LoggedOrder> = new Map();
+  /** Of the orders that are not withdrawn, oldest first. */
+  facts: ReadonlyMap<number, OrderFacts> = new Map();
   /** The entries that may take rights away. */
   removals: readonly { seq: number; text: string }[] = [];
   /** The log in the module; null before its first entry. */
@@ -71,5 +84,6 @@ export class FleetLog {
     this.orders = orders(false);
     this.withdrawn = orders(true);
     this.removals = view.removals;
+    this.facts = new Map(view.facts.map((one) => [one.seq, one]));
   }
 }

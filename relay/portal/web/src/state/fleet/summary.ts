@@ -2,7 +2,7 @@
 
 import { capabilities } from '../../signed/drivers.ts';
 import type { ListedSite } from '../../signed/fleet/entry.ts';
-import type { FleetLog } from '../../signed/fleet/log.ts';
+import type { FleetLog, OrderFacts } from '../../signed/fleet/log.ts';
 import type { SiteReport } from '../../signed/fleet/report.ts';
 import { parseSelector } from '../../signed/fleet/selector.ts';
 import { list, pairs } from '../../signed/sentence.ts';
@@ -94,22 +94,39 @@ function position(log: FleetLog, { fleet }: SiteReport, name: string, unconfirme
   return unconfirmed.length > 0 ? [problem('critical', `has not confirmed: ${list(unconfirmed.map(({ text }) => text))}`, 'qb admin list')] : [];
 }
 
-/** Whether the site has applied a later order with the same steps, or of the same series. */
-function isRepeated(log: FleetLog, report: SiteReport, seq: number, now: number): boolean {
-  const failed = log.orders.get(seq)?.order;
-  return (report.fleet?.orders ?? []).some((later) => {
-    const done = later.seq > seq && later.state === 'done' && isOpen(log, later.seq, now) ? log.orders.get(later.seq)?.order : undefined;
-    if (!done || !failed) return false;
-    return (!!done.series && done.series === failed.series) || (done.steps.length > 0 && JSON.stringify(done.steps) === JSON.stringify(failed.steps));
-  });
+/** Whether the site has applied a later order that changes the same, or is of the same series. */
+function isRepeated(log: FleetLog, report: SiteReport, seq: number): boolean {
+  const [series, changes] = [log.orders.get(seq)?.order.series, log.facts.get(seq)?.changes];
+  const later = (report.fleet?.orders ?? []).filter((one) => one.seq > seq && one.state === 'done');
+  return later.some((done) => (!!series && log.orders.get(done.seq)?.order.series === series) || (!!changes && log.facts.get(done.seq)?.changes === changes));
+}
+
+/** The oldest order that the site should have received or finished by now. */
+function late(log: FleetLog, { fleet }: SiteReport, now: number): SiteProblem[] {
+  if (!fleet) return [];
+  const isLate = ({ seq, signed }: OrderFacts, what: string, detail?: string | null): SiteProblem[] => [
+    problem('warning', `has not ${what} order ${seq}, signed ${age(now - signed)} ago${detail ? `: ${detail}` : ''}`, `qb fleet order show ${seq}`),
+  ];
+  for (let seq = fleet.seq + 1; seq < log.digests.length; seq++) {
+    const next = log.facts.get(seq);
+    if (next && now - next.signed > STALE_MS) return isLate(next, 'received');
+    if (next) break;
+  }
+  for (const { seq, state, detail } of fleet.orders) {
+    const facts = log.facts.get(seq);
+    if (facts && now > facts.due && (state === 'waiting' || state === 'running') && !log.orders.get(seq)?.isPaused) return isLate(facts, 'finished', detail);
+  }
+  return [];
 }
 
 /** The problems that the site itself reports. Old backups and expiring certificates are among its alerts. */
 function reported(log: FleetLog, report: SiteReport, components: readonly Component[], now: number): SiteProblem[] {
   const all = report.alerts.map((alert) => problem(alert.critical ? 'critical' : 'warning', `${alert.subject} ${alert.text}`, 'qb alert list'));
-  for (const { seq, state, detail } of report.fleet?.orders ?? [])
-    if (state === 'failed' && isOpen(log, seq, now) && !isRepeated(log, report, seq, now))
-      all.push(problem('critical', `order ${seq} failed: ${detail ?? ''}`, `qb fleet order show ${seq}`));
+  for (const { seq, state, detail } of report.fleet?.orders ?? []) {
+    const [facts, command] = [log.facts.get(seq), `qb fleet order show ${seq}`];
+    if (facts && state === 'failed' && !isRepeated(log, report, seq)) all.push(problem(isOpen(log, seq, now) ? 'critical' : 'warning', `order ${seq} failed: ${detail ?? ''}`, command));
+    if (facts?.isWanted && state === 'skipped') all.push(problem('warning', `order ${seq} was skipped: ${detail ?? ''}`, command));
+  }
   // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
   if (!report.alerts.some(({ rule }) => ['node-silent', 'site-leader', 'cluster-degraded'].includes(rule))) {
     if (report.nodes_down > 0) all.push(problem('warning', `${report.nodes_down} of ${report.node_count} nodes do not answer`, 'qb node list'));
@@ -134,6 +151,8 @@ export function summarize(log: FleetLog, sites: readonly SiteInput[], now: numbe
     if (report) {
       const inLog = position(log, report, name, unconfirmed);
       const own = reported(log, report, components, now).map((p) => (isStale ? { ...p, text: `last known: ${p.text}` } : p));
+      // An offline site is late with everything, and one on a fork has other orders.
+      if (!isStale && inLog.every(({ health }) => health === 'critical')) own.unshift(...late(log, report, now));
       // A critical alert, such as a lost leader, is often why a removal is not confirmed.
       found.push(...(inLog[0]?.health === 'critical' ? [...own, ...inLog] : [...inLog, ...own]));
     }
