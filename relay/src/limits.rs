@@ -13,6 +13,8 @@ pub const REGISTERING: usize = 2;
 pub const REGISTRATIONS: usize = 16;
 /// Those of one address, so that a slow sender cannot keep others from registering.
 pub const REGISTRATIONS_ADDRESS: usize = 2;
+/// How long an agent may take to send the trust log that registers its site. It ends a link after 45 s without a message.
+pub const REGISTER_BY_LINK: Duration = Duration::from_secs(30);
 /// Bytes of an accepted invitation: a token and a key.
 pub const INVITATION_BYTES: usize = 1_024;
 /// Sites of an org, unless its quota says otherwise.

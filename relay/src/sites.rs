@@ -138,7 +138,8 @@ impl Relay {
                 return Ok(());
             }
             let id = site.id();
-            relay.store.remove_site(id).await?;
+            let listing = relay.fleets.matching(|fleet| fleet.log().sites().contains_key(&id));
+            relay.store.remove_site(id, listing.iter().map(|fleet| fleet.id).collect()).await?;
             relay.end_site(&site);
             site.tell(Note::Site);
             tracing::info!(site = %id, org = %site.scope().org(), "the site {} was removed", site.name);

@@ -48,6 +48,7 @@ pub mod bundle_pieces;
 pub mod door;
 pub mod error;
 pub mod fleet_bundles;
+pub mod fleet_move;
 mod fleets;
 mod handlers;
 pub mod install;

@@ -14,6 +14,7 @@ use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::{Digest, Millis, Name, PublicKey};
 use qb_portal::Answer;
 use qb_portal::error::code;
+use qb_portal::fleet_move::{destination, moved_to};
 use qb_portal::view::{FleetAppend, FleetPendingView, Problem};
 use serde::de::DeserializeOwned;
 
@@ -91,6 +92,7 @@ pub(super) async fn append(
     let is_repair = is_repair(relay, fleet, &signed);
     let at = if is_repair { signed.entry().issued_ms } else { Millis(now()) };
     log.check_new(entry.as_bytes(), at).map_err(|why| refusal(&why))?;
+    check_not_moved(relay, &log, &signed)?;
     let is_owner = log.people().signatory(&by, Millis(now())).is_some_and(|who| who.role == Role::Owner);
     if is_repair && !is_owner && has_expired_signer(&log, &signed) {
         let detail = "The entry is old, and a key that signed it has expired since.";
@@ -113,6 +115,21 @@ pub(super) async fn append(
     unregister_unlisted(relay, fleet, &log, &signed.entry().body).await
 }
 
+/// Refuses an entry after the order that moved the fleet away, since it would fork the log. That order can be withdrawn or
+/// replaced, in case the other relay never served.
+fn check_not_moved(relay: &Relay, log: &FleetLog, next: &SignedEntry) -> Answer<()> {
+    let Some((url, key)) = moved_to(log).filter(|(_, key)| *key != relay.public) else { return Ok(()) };
+    let withdraws = matches!(next.entry().body, Body::Withdraw { order } if order == log.head().seq);
+    if withdraws || destination(log, next).is_some() {
+        return Ok(());
+    }
+    Err(Problem::refused(
+        code::FLEET_ENTRY,
+        format!("The fleet has moved to the relay {url}."),
+        format!("qb fleet use {} --relay {url} --relay-key {key}", log.id()),
+    ))
+}
+
 /// Removes the sites that an entry took off the list `before` and that never started, such as one whose machines were
 /// lost. Only that list had registered them, and a thief could otherwise start one and receive the log.
 async fn unregister_unlisted(
@@ -127,6 +144,9 @@ async fn unregister_unlisted(
         let site = relay.site(id).filter(|site| site.awaits_machines() && *site.scope().org() == fleet.org);
         if let Some(site) = site.filter(|_| listing.is_empty() && before.sites().contains_key(id)) {
             relay.remove_site(site).await?;
+        }
+        if relay.site(id).is_none() && !fleet.log().sites().contains_key(id) {
+            relay.store.forget_removal(fleet.id, *id).await?;
         }
     }
     Ok(())
@@ -183,6 +203,22 @@ async fn require_parts(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -
     fleet.parts(&relay.store, root).await?.map(drop).ok_or_else(wrong_parts)
 }
 
+/// Refuses `added` bytes if a fleet's log and parts would then take more than `allowed_mib`.
+pub(super) async fn check_quota(
+    relay: &Relay,
+    fleet: &LiveFleet,
+    added: usize,
+    allowed_mib: u64,
+) -> Answer<()> {
+    if (relay.store.fleet_bytes(fleet.id).await? + added as u64).div_ceil(1 << 20) <= allowed_mib {
+        return Ok(());
+    }
+    let quota = usize::try_from(relay.settings().quota(&fleet.org).fleet_mib).unwrap_or(usize::MAX);
+    let mut problem = over_quota(&fleet.org, "MiB for a fleet log", quota);
+    problem.remedy = Some("ask the relay's operator to raise fleet_mib".to_owned());
+    Err(problem)
+}
+
 /// Checks the quota and the parts of a verified entry, and returns what is stored.
 async fn prepare(
     relay: &Relay,
@@ -204,13 +240,7 @@ async fn prepare(
         }
         _ => quota,
     };
-    let added = (envelope.len() + parts.as_ref().map_or(0, String::len)) as u64;
-    if (relay.store.fleet_bytes(fleet.id).await? + added).div_ceil(1 << 20) > allowed_mib {
-        let mut problem =
-            over_quota(&fleet.org, "MiB for a fleet log", usize::try_from(quota).unwrap_or(usize::MAX));
-        problem.remedy = Some("ask the relay's operator to raise fleet_mib".to_owned());
-        return Err(problem);
-    }
+    check_quota(relay, fleet, envelope.len() + parts.as_ref().map_or(0, String::len), allowed_mib).await?;
     let mut new = NewEntry { fleet: fleet.id, proposal: signed.proposal(), envelope, parts: None };
     if let Some(parts) = parts {
         let hash = move || Parts::parse(parts.as_bytes()).map(|parsed| (parsed.root(), parsed.to_bytes()));

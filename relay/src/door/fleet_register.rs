@@ -1,11 +1,12 @@
 //! Registers fleets, and the sites that a fleet lists before they are founded.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::Request;
 use qb_model::fleet::bootstrap;
 use qb_model::fleet::log::FleetLog;
-use qb_model::{Millis, PublicKey, SiteId};
+use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::limits::FLEET_BATCH;
 use qb_portal::view::{FleetCharters, FleetRegistration, FleetView, Problem, RegisteredView};
@@ -28,46 +29,62 @@ use crate::this_instance::Note;
 /// Creates the fleet of a request. One that exists in this org is left as it is.
 pub(super) async fn create(relay: &Relay, request: Request) -> Answer<FleetView> {
     let from = limited_address(observe::client(&request));
-    let FleetRegistration { org, entry } = read_json(request, FLEET_SMALL_BYTES).await?;
+    let FleetRegistration { org, entry, restore } = read_json(request, FLEET_SMALL_BYTES).await?;
     let log = FleetLog::new(entry.as_bytes()).map_err(|why| refusal(&why))?;
+    let (id, entry, now) = (log.id(), entry.into_bytes(), now());
+    if let Some(piece) = restore {
+        let new = NewFleet { id, org, entry, founders: Vec::new(), now, is_restoring: true };
+        return super::fleet_restore::restore(relay, new, piece, from).await;
+    }
     // Every key in entry 0 has signed it.
     let keys = log.people().admins().values().flat_map(|admin| admin.keys.keys().copied());
     let is_full =
-        |key: &PublicKey| log.people().signatory(key, Millis(now())).is_some_and(|who| who.class.is_full());
-    let mut founders = Vec::from_iter(keys.filter(is_full));
+        |key: &PublicKey| log.people().signatory(key, Millis(now)).is_some_and(|who| who.class.is_full());
+    let founders = Vec::from_iter(keys.filter(is_full));
+    let new = NewFleet { id, org, entry, founders, now, is_restoring: false };
+    Ok(find_or_create(relay, new, from).await?.view())
+}
+
+/// The error for keys that may not create a fleet. It has the same words whether the org exists or not.
+pub(super) fn no_member(org: &Name) -> Problem {
+    let detail = format!("No key that signed may create a fleet in the org {org} at this relay.");
+    refused(detail, "ask an owner of the org or the relay's operator for an invitation")
+}
+
+/// The stored fleet with this id, which is created if one of its `founders` may do that. `from` is the address under which the
+/// client is limited.
+pub(super) async fn find_or_create(
+    relay: &Relay,
+    mut new: NewFleet,
+    from: Option<IpAddr>,
+) -> Answer<Arc<LiveFleet>> {
+    let (id, org) = (new.id, new.org.clone());
     let _turn = relay.registry.lock().await;
-    relay.fleets.load(&relay.store, log.id()).await?;
-    if relay.fleets.get(log.id()).is_none() {
+    relay.fleets.load(&relay.store, id).await?;
+    if relay.fleets.stored(id).is_none() {
         let known = relay.store.org(&org).await?;
-        founders.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
-        // The same words whether the org exists or not.
-        let no_member = || {
-            let detail = format!("No key that signed may create a fleet in the org {org} at this relay.");
-            refused(detail, "ask an owner of the org or the relay's operator for an invitation")
-        };
-        if founders.is_empty() || !may_register(relay, &org, known.as_ref(), &founders).await? {
-            return Err(no_member());
+        new.founders.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
+        if new.founders.is_empty() || !may_register(relay, &org, known.as_ref(), &new.founders).await? {
+            return Err(no_member(&org));
         }
-        if relay.fleets.matching(|fleet| fleet.org == org).len() >= FLEETS_ORG {
+        if relay.fleets.all_stored().iter().filter(|fleet| fleet.org == org).count() >= FLEETS_ORG {
             let detail = format!("The org {org} already has {FLEETS_ORG} fleets.");
             return Err(refused(detail, "ask the relay's operator to remove one"));
         }
         if known.is_none() {
             count_signup(relay, from)?;
         }
-        let new =
-            NewFleet { id: log.id(), org: org.clone(), entry: entry.into_bytes(), founders, now: now() };
         if !relay.store.create_fleet(new).await? {
-            return Err(no_member());
+            return Err(no_member(&org));
         }
-        relay.fleet_changed(log.id()).await?;
-        tracing::info!(fleet = %log.id(), %org, "a fleet is registered");
+        relay.fleet_changed(id).await?;
+        tracing::info!(fleet = %id, %org, "a fleet is registered");
     }
-    let fleet = relay.fleets.require(log.id())?;
+    let fleet = relay.fleets.stored(id).map_or_else(|| relay.fleets.require(id), Ok)?;
     if fleet.org != org {
         return Err(refused("This fleet belongs to another org at this relay.", "name that org with --org"));
     }
-    Ok(fleet.view())
+    Ok(fleet)
 }
 
 /// Registers the sites of a request. After an error, those before it stay registered, and the request can be repeated.

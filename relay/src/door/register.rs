@@ -259,7 +259,7 @@ pub(super) fn room(relay: &Relay, org: &Name) -> usize {
 
 /// Refuses a site that is new to a full relay, or new to an org that has used up its quota. `held` is the site if the relay
 /// has it already.
-pub(super) fn check_room(relay: &Relay, org: &Name, held: Option<&LiveSite>) -> Answer<()> {
+pub(crate) fn check_room(relay: &Relay, org: &Name, held: Option<&LiveSite>) -> Answer<()> {
     if held.is_none() && relay.count(None) >= SITES {
         return Err(Problem::busy("sites", SITES));
     }

@@ -24,7 +24,7 @@ use qb_model::envelope::Envelope;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
 use qb_model::fleet::sync::Results;
-use qb_model::trust::Signatory;
+use qb_model::trust::{Membership, Signatory};
 use qb_model::{Digest, Millis, Name, PublicKey};
 use qb_portal::Answer;
 use qb_portal::view::{FleetView, Problem};
@@ -34,7 +34,7 @@ use tokio::task::spawn_blocking;
 use crate::clock::now;
 use crate::limits::CACHED_PARTS;
 use crate::site::LiveSite;
-use crate::store::{FleetRevision, Store, StoreError};
+use crate::store::{FleetRevision, RESTORING, Store, StoreError};
 
 /// A fleet with its verified log and results.
 pub(crate) struct LiveFleet {
@@ -55,6 +55,16 @@ fn damaged(fleet: Digest, why: impl Display) -> StoreError {
 impl LiveFleet {
     pub(crate) fn log(&self) -> Arc<FleetLog> {
         Arc::clone(&self.log.borrow())
+    }
+
+    /// When the relay began to serve it, in milliseconds since 1970. None while its log is being restored.
+    pub(crate) fn served_since(&self) -> Option<u64> {
+        Some(self.revision.lock().made).filter(|made| *made != RESTORING)
+    }
+
+    /// Whether a site has changes of people that the log lacks, as after a restore from an old copy.
+    pub(crate) fn lacks_people_of(&self, membership: &Membership) -> bool {
+        membership.people.as_ref().is_some_and(|people| !self.log().contains(&people.head()))
     }
 
     /// Has the tasks of its sites at this instance check whether there is something to deliver.
@@ -94,7 +104,13 @@ impl LiveFleet {
         let (log, verified) = (self.log(), site.verified());
         let Some((who, listed)) = self.person(key).zip(log.sites().get(&site.id())) else { return false };
         let labels = match verified.trust.fleet() {
-            Some(membership) if membership.fleet == self.id => &membership.labels,
+            Some(membership) if membership.fleet == self.id => {
+                // What the log lacks may be this key's removal.
+                if self.lacks_people_of(membership) && site.signatory(key).is_none() {
+                    return false;
+                }
+                &membership.labels
+            }
             // Any fleet can list any site.
             _ if *site.scope().org() != self.org => return false,
             _ => &listed.labels,
@@ -149,8 +165,19 @@ pub(crate) struct Fleets {
 }
 
 impl Fleets {
+    /// A fleet that is served. One whose log is being restored is not: its people and sites are those of the past.
     pub(crate) fn get(&self, id: Digest) -> Option<Arc<LiveFleet>> {
+        self.stored(id).filter(|fleet| fleet.served_since().is_some())
+    }
+
+    /// A fleet, served or not.
+    pub(crate) fn stored(&self, id: Digest) -> Option<Arc<LiveFleet>> {
         self.by_id.read().get(&id).cloned()
+    }
+
+    /// All fleets, served or not, by id.
+    pub(crate) fn all_stored(&self) -> Vec<Arc<LiveFleet>> {
+        self.by_id.read().values().cloned().collect()
     }
 
     /// A fleet that a request names. It may have been removed since the route's rule was checked.
@@ -159,9 +186,14 @@ impl Fleets {
             .ok_or_else(|| Problem::not_found::<&str>("fleet named", &id.to_string(), &[], "qb fleet list"))
     }
 
-    /// The fleets that pass a filter, by id.
+    /// The served fleets that pass a filter, by id.
     pub(crate) fn matching(&self, filter: impl Fn(&LiveFleet) -> bool) -> Vec<Arc<LiveFleet>> {
-        self.by_id.read().values().filter(|fleet| filter(fleet)).cloned().collect()
+        self.by_id
+            .read()
+            .values()
+            .filter(|fleet| fleet.served_since().is_some() && filter(fleet))
+            .cloned()
+            .collect()
     }
 
     /// The fleet that a site's trust log names.
@@ -207,7 +239,7 @@ impl Fleets {
     /// Makes a fleet in memory what it is in the database. All that is new is verified.
     pub(crate) async fn load(&self, store: &Store, id: Digest) -> Result<(), StoreError> {
         let turn = Arc::clone(&self.loading).lock_owned().await;
-        let mut held = self.get(id);
+        let mut held = self.stored(id);
         let revision = held.as_ref().map(|fleet| *fleet.revision.lock()).unwrap_or_default();
         let mut row = store.fleet(id, revision).await?;
         let continues = row.as_ref().is_some_and(|row| {
@@ -256,7 +288,7 @@ impl Fleets {
 
     /// Compares all fleets with a database that may have lost commits, and got others with the same numbers since.
     pub(crate) async fn compare(&self, store: &Store) -> Result<(), StoreError> {
-        for fleet in self.matching(|_| true) {
+        for fleet in self.all_stored() {
             let _turn = self.loading.lock().await;
             let log = fleet.log();
             let last = log.head().seq;
@@ -279,7 +311,7 @@ impl Fleets {
     /// Loads the fleets that differ from the database. One that fails does not keep the others from loading.
     pub(crate) async fn load_changed(&self, store: &Store) -> Result<(), StoreError> {
         let mut stored = BTreeMap::from_iter(store.fleet_revisions().await?);
-        let mut differing = self.matching(|_| true);
+        let mut differing = self.all_stored();
         differing.retain(|fleet| stored.remove(&fleet.id) != Some(*fleet.revision.lock()));
         let ids: Vec<Digest> = differing.iter().map(|fleet| fleet.id).chain(stored.into_keys()).collect();
         let mut result = Ok(());

@@ -64,6 +64,13 @@ impl<K: Hash + Eq> Slots<K> {
     }
 }
 
+impl<K: Hash + Eq> Slot<K> {
+    /// Whose place it is.
+    pub(crate) fn key(&self) -> &K {
+        &self.key
+    }
+}
+
 impl<K: Hash + Eq> Drop for Slot<K> {
     fn drop(&mut self) {
         let mut counts = self.slots.0.lock();

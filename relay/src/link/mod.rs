@@ -12,7 +12,8 @@
 
 mod accept;
 mod end;
-pub(crate) mod receipts;
+pub(crate) mod listed;
+mod receipts;
 pub(crate) mod refresh;
 pub(crate) mod request;
 mod session;

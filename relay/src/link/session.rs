@@ -15,8 +15,8 @@ use qb_link::handshake::{accept, answer};
 use qb_link::limits::{SILENCE, SPOKEN};
 use qb_link::mux::streams;
 use qb_link::{
-    AgentPeer, LinkError, MuxEnd, NextRecord, Push, RelayEnd, RelayMessage, RosterEntry, Stream, Verdict,
-    push,
+    AgentPeer, LinkError, Mux, MuxEnd, NextRecord, Push, RelayEnd, RelayMessage, RosterEntry, Stream,
+    Verdict, push,
 };
 use qb_model::statement::{Knock, SignedBytes};
 use qb_model::trust::TrustEntry;
@@ -27,6 +27,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::end::{LinkEnd, link_end, why_closed};
+use super::listed::{Listed, unknown_site};
 use super::receipts;
 use super::writer::{Writer, send_revocation};
 use crate::clock::now;
@@ -74,20 +75,28 @@ where
     {
         return Err(LinkError::Io(std::io::Error::other(error)));
     }
-    let site = relay.site(&peer.site).filter(|site| site.is_served());
     // A revoked node may connect as well, because it may not learn of its revocation in another way.
-    let verdict = match &site {
-        Some(_) => Verdict::Welcome,
-        None => refused(
-            "unknown_site",
-            "this site is not registered at this relay; an owner registers it: qb relay register",
-        ),
+    let found = match relay.site(&peer.site) {
+        Some(site) if site.is_served() => Ok(Found::Registered(site)),
+        Some(_) => Err(unknown_site()),
+        None => Box::pin(Listed::find(relay, peer.site, *slot.0.key())).await.map(Found::Listed),
     };
+    let verdict = found.as_ref().map_or_else(|why| refused(why.code, &why.text), |_| Verdict::Welcome);
     answer(&mut *stream, &verdict).await?;
-    let Some(site) = site.filter(|_| verdict == Verdict::Welcome) else { return Ok(()) };
-    let (mux, incoming, mut driver) = {
+    let Ok(found) = found else { return Ok(()) };
+    let (mux, mut incoming, mut driver) = {
         let (mux, incoming, driver) = streams(stream, MuxEnd::Relay);
         (mux, incoming, Box::pin(driver))
+    };
+    let site = match found {
+        Found::Registered(site) => site,
+        Found::Listed(listed) => tokio::select! {
+            _ = &mut driver => return Ok(()),
+            site = Box::pin(register(relay, listed, (&peer, &mux), &mut incoming)) => match site {
+                Some(site) => site,
+                None => return Ok(()),
+            },
+        },
     };
     let link = Link::new(&peer, mux, site.stop.child_token());
     let sent_reason = OnceLock::new();
@@ -116,6 +125,38 @@ where
     // The last message may not be sent yet. The agent closes the connection when it has received it.
     let _ = timeout(LAST_WORD, driver).await;
     Ok(())
+}
+
+/// The site that an agent names.
+enum Found {
+    Registered(Arc<LiveSite>),
+    Listed(Listed),
+}
+
+/// Registers a listed site, or tells its agent why not.
+async fn register(
+    relay: &Arc<Relay>,
+    listed: Listed,
+    (peer, mux): (&AgentPeer, &Mux),
+    incoming: &mut mpsc::Receiver<Stream>,
+) -> Option<Arc<LiveSite>> {
+    let link = Link::new(peer, mux.clone(), relay.cancel.child_token());
+    // In a task of its own, so that database and memory agree even if the link ends meanwhile.
+    let why = match relay.tasks.spawn(listed.register(Arc::clone(relay), link)).await.ok()? {
+        Ok(site) => return Some(site),
+        Err(why) => why,
+    };
+    tracing::info!(site = %peer.site, code = why.code, "a listed site is not registered: {}", why.text);
+    let last_word = async {
+        let (mut from, to) = tokio::io::split(incoming.recv().await?);
+        let mut to = push::Writer::new(to, peer.version);
+        to.write(&RelayMessage::Bye { code: why.code.to_owned(), text: why.text }).await.ok()?;
+        to.flush().await.ok()?;
+        tokio::io::copy(&mut from, &mut tokio::io::sink()).await.ok()
+    };
+    // The agent may be gone already.
+    let _ = timeout(LAST_WORD, last_word).await;
+    None
 }
 
 fn refused(code: &str, text: &str) -> Verdict {

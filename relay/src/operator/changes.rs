@@ -82,7 +82,7 @@ pub(super) async fn remove_org(State(relay): State<Arc<Relay>>, Path(org): Path<
         let detail = format!("The org {org} still has sites: {sites}.");
         return Err(Problem::refused("not_empty", detail, "remove them first: qb-relay site remove ID"));
     }
-    if let Some(fleet) = relay.fleets.matching(|fleet| fleet.org == org).first() {
+    if let Some(fleet) = relay.fleets.all_stored().iter().find(|fleet| fleet.org == org) {
         let detail = format!("The org {org} still has the fleet {}.", fleet.name);
         return Err(Problem::refused(
             "not_empty",
@@ -156,7 +156,7 @@ pub(super) async fn remove_fleet(
     Path(id): Path<Digest>,
     Query(Removal { force }): Query<Removal>,
 ) -> Done {
-    let fleet = relay.fleets.get(id).ok_or_else(|| not_found("fleet", &id, "qb-relay fleet list"))?;
+    let fleet = relay.fleets.stored(id).ok_or_else(|| not_found("fleet", &id, "qb-relay fleet list"))?;
     if !force
         && relay.all_sites().iter().any(|site| relay.fleets.of_site(site).is_some_and(|own| own.id == id))
     {

@@ -237,7 +237,7 @@ pub(super) async fn status(State(relay): State<Arc<Relay>>) -> Answer<Json<Value
 
 pub(super) async fn fleets(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<Value>>> {
     let mut rows = Vec::new();
-    for fleet in relay.fleets.matching(|_| true) {
+    for fleet in relay.fleets.all_stored() {
         let (log, bytes) = (fleet.log(), relay.store.fleet_bytes(fleet.id).await?);
         rows.push(json!({
             "v": 1, "id": fleet.id, "name": fleet.name, "org": fleet.org,

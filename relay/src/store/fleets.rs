@@ -1,16 +1,19 @@
 //! Fleets: their logs, parts, pending entries and results.
 
-use qb_model::{Digest, Name, PublicKey};
+use qb_model::{Digest, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
 use super::orgs::{self, put_org};
 use super::sql::{Db, Row, values};
 use super::{Store, StoreError};
 
+/// The time of creation of a fleet whose log has not arrived in full.
+pub(crate) const RESTORING: u64 = 0;
+
 /// How much is stored of a fleet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FleetRevision {
-    /// When it was created. That changes if it is removed and created again.
+    /// When it was created, or its restore ended; [`RESTORING`] until then. That changes if it is removed and created again.
     pub(crate) made: u64,
     pub(crate) entries: u64,
     pub(crate) results: u64,
@@ -32,6 +35,8 @@ pub(crate) struct NewFleet {
     /// The founders' keys. They found the org if there is none.
     pub(crate) founders: Vec<PublicKey>,
     pub(crate) now: u64,
+    /// Whether more of its log follows.
+    pub(crate) is_restoring: bool,
 }
 
 /// A verified entry.
@@ -109,10 +114,40 @@ impl Store {
             let sql =
                 "INSERT INTO fleets (id, org, made_ms, entries, results, bytes) VALUES (?1, ?2, ?3, 0, 0, 0)
                        ON CONFLICT DO NOTHING";
-            db.execute(sql, values![new.id, &new.org, new.now])?;
+            db.execute(sql, values![new.id, &new.org, if new.is_restoring { RESTORING } else { new.now }])?;
             put_entry(db, new.id, 0, &new.entry).map(|_| true)
         })
         .await
+    }
+
+    /// Appends verified entries from number `from` on to a fleet that is being restored or has only entry 0, and sets its time
+    /// of creation to `made`. Does nothing if the log has another length by now.
+    pub(crate) async fn restore_entries(
+        &self,
+        fleet: Digest,
+        (from, entries): (u64, Vec<Vec<u8>>),
+        made: u64,
+    ) -> Result<(), StoreError> {
+        self.write(move |db| {
+            let sql = "UPDATE fleets SET made_ms = ?3 WHERE id = ?1 AND entries = ?2 AND (made_ms = ?4 OR entries = 1)";
+            if db.execute(sql, values![fleet, from, made, RESTORING])? == 0 {
+                return Ok(());
+            }
+            (from..).zip(&entries).try_for_each(|(seq, entry)| put_entry(db, fleet, seq, entry).map(drop))
+        })
+        .await
+    }
+
+    /// Whether a site was removed from the relay while this fleet listed it, and was not registered since.
+    pub(crate) async fn is_removed(&self, fleet: Digest, site: SiteId) -> Result<bool, StoreError> {
+        let sql = "SELECT 1 FROM fleet_removals WHERE fleet = ?1 AND site = ?2";
+        self.read(move |db| Ok(db.first(sql, values![fleet, site])?.is_some())).await
+    }
+
+    /// Forgets that, when the fleet no longer lists the site.
+    pub(crate) async fn forget_removal(&self, fleet: Digest, site: SiteId) -> Result<(), StoreError> {
+        let sql = "DELETE FROM fleet_removals WHERE fleet = ?1 AND site = ?2";
+        self.write(move |db| db.execute(sql, values![fleet, site]).map(drop)).await
     }
 
     /// Deletes a fleet with its log, reports and bundles. Its sites stay.

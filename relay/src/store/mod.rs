@@ -40,7 +40,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
 
 pub(crate) use channels::ChannelRow;
-pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet};
+pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet, RESTORING};
 pub(crate) use orgs::{KeyChange, OrgRow};
 pub(crate) use outbox::{Due, Item, NewItem, NewReceipt, PutReceipt};
 pub(crate) use postgres::Server;

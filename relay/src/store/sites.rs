@@ -2,7 +2,7 @@
 
 use qb_link::RosterEntry;
 use qb_model::trust::TrustEntry;
-use qb_model::{Millis, Name, PublicKey, SiteId};
+use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
 use super::orgs::{self, put_org};
@@ -91,10 +91,15 @@ impl Store {
         .await
     }
 
-    /// Deletes a site with all that is stored of it.
-    pub(crate) async fn remove_site(&self, site: SiteId) -> Result<(), StoreError> {
-        let delete =
-            move |db: &mut Db<'_>| db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop);
+    /// Deletes a site with all that is stored of it, and notes its removal at the fleets that list it.
+    pub(crate) async fn remove_site(&self, site: SiteId, fleets: Vec<Digest>) -> Result<(), StoreError> {
+        let delete = move |db: &mut Db<'_>| {
+            let note =
+                "INSERT INTO fleet_removals (fleet, site) SELECT fleets.id, sites.id FROM fleets, sites
+                        WHERE fleets.id = ?1 AND sites.id = ?2 ON CONFLICT DO NOTHING";
+            fleets.iter().try_for_each(|fleet| db.execute(note, values![*fleet, site]).map(drop))?;
+            db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop)
+        };
         self.write_and_note(delete, move |recent, deleted| match deleted {
             Some(()) => recent.remove(site),
             None => recent.forget(site),
@@ -127,6 +132,7 @@ impl Store {
                 values![site.id, &site.org, &site.charter, &site.registration, site.now],
             )?;
             db.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", values![site.id, &site.org])?;
+            db.execute("DELETE FROM fleet_removals WHERE site = ?1", values![site.id])?;
             put_trust(db, site.id, 0, &site.trust).map(|()| true)
         };
         self.write_and_note(register, move |recent, _| recent.forget_latest(id)).await

@@ -20,13 +20,14 @@ const TABLES: [(&str, &str); 5] = [
 ];
 
 /// The same for tables that are copied fleet by fleet. The first column names the fleet.
-const OF_FLEETS: [(&str, &str); 6] = [
+const OF_FLEETS: [(&str, &str); 7] = [
     ("fleets", "id, org, made_ms, entries, results, bytes, alerts"),
     ("fleet_entries", "fleet, seq, envelope"),
     ("fleet_parts", "fleet, root, parts"),
     ("fleet_pending", "fleet, digest, envelope"),
     ("fleet_results", "fleet, number, result, expires_ms"),
     ("fleet_ledgers", "fleet, name, ledger"),
+    ("fleet_removals", "fleet, site"),
 ];
 
 /// The same for tables that are copied site by site, to bound the memory. The first column names the site.

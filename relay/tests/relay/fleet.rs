@@ -46,7 +46,7 @@ pub(crate) fn founding() -> String {
     founding_at(Millis(now()))
 }
 
-fn founding_at(time: Millis) -> String {
+pub(crate) fn founding_at(time: Millis) -> String {
     let founders = vec![Founder { admin: "mira".parse().unwrap(), name: "Mira".into(), keys: keys(MIRA) }];
     let founding =
         Founding { name: "shops".parse().unwrap(), nonce: Nonce16([1; 16]), founders, recovery: None };

@@ -12,6 +12,7 @@ mod dark;
 mod fleet;
 mod fleet_access;
 mod fleet_delivery;
+mod fleet_restore;
 mod flow;
 mod handshake;
 mod hostile;

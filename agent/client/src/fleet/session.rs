@@ -57,7 +57,12 @@ impl Context {
         let log = config.load_log(&self.paths)?;
         let key = self.open_fleet_key(self.key.as_ref().unwrap_or(&config.key))?;
         let mut client = relay_client(self, &config.relay);
-        client.login(&key, config.relay_key, now()).await?;
+        client.login(&key, config.relay_key, now()).await.map_err(|error| match error.problem.as_ref() {
+            Some(problem) if problem.code == "login" => error.remedy(
+                "ask an owner whether your key is in the fleet\nif the relay has lost its database, an owner runs: qb fleet repair",
+            ),
+            _ => error,
+        })?;
         Ok(FleetSession { ctx: self.clone(), config, client, log, key })
     }
 }

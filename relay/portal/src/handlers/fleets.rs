@@ -53,7 +53,7 @@ async fn bulk(headers: &HeaderMap, value: impl Serialize + Send + 'static) -> An
         .into_response())
 }
 
-/// Create a fleet in an org. One of its founders must have a key of the org, unless sign-up is open.
+/// Create a fleet in an org, or restore its log. A founder, or whoever restores it, must have a key of the org, unless sign-up is open.
 #[utoipa::path(post, path = "/v1/fleets", tag = "fleet", request_body = FleetRegistration,
     responses((status = 201, body = FleetView)))]
 pub(crate) async fn create_fleet(

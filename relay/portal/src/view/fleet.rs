@@ -14,6 +14,25 @@ pub struct FleetRegistration {
     pub org: Name,
     /// The envelope of entry 0 of the fleet log, as JSON text.
     pub entry: String,
+    /// The later entries of a fleet that this relay has lost or never had. From release 0.4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<FleetRestore>,
+}
+
+/// A piece of a fleet's log. Send pieces from the `length` of each response on; the fleet is served once the last has arrived.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetRestore {
+    /// The sequence number of the log's last entry.
+    pub seq: u64,
+    /// The digest of that entry.
+    #[schema(value_type = String)]
+    pub head: Digest,
+    /// The envelope of a login, as JSON text, by a key of the org that owns all sites after that entry. Its nonce is the
+    /// SHA-256 of the text `qb-fleet-restore ORG FLEET HEAD`, with both digests in full.
+    pub proof: String,
+    /// Envelopes of consecutive entries, as JSON text. The whole request may have 256 KiB.
+    pub entries: Vec<String>,
 }
 
 /// A fleet.

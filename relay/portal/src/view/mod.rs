@@ -46,7 +46,8 @@ pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
 pub use fleet::{
     FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
-    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetSiteView, FleetView, RelayChannelView,
+    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetRestore, FleetSiteView, FleetView,
+    RelayChannelView,
 };
 pub use groups::{GroupNodeView, GroupsView, NodeGroupView};
 pub use inspection::{CapacityView, FailureView, NamespaceView, ServiceLogView, WarningView, WorkloadsView};

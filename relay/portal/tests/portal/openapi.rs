@@ -239,6 +239,7 @@ fn fields_that_are_always_sent_are_required() {
             "PreflightRequest.",
             "DownloadRequest.",
             "FleetAppend.",
+            "FleetRegistration.",
             "IntentPayload.",
             "DownloadPayload.",
             "FleetOrder.",

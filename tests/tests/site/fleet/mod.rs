@@ -9,6 +9,7 @@ mod library;
 mod orders;
 mod pipelines;
 mod portal;
+mod rebuild;
 mod rest;
 mod rollouts;
 mod routes;

@@ -1,21 +1,16 @@
-//! `qb fleet audit` and `qb fleet repair`.
+//! `qb fleet audit`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use qb_model::fleet::log::FleetLog;
-use qb_model::fleet::parts::Parts;
-use qb_portal::paths;
-use qb_portal::view::{FleetLogView, FleetRegistration, FleetView};
 use serde_json::json;
 
 use crate::context::Ctx;
 use crate::error::CliError;
-use crate::fleet::{refused, relay_client};
 use crate::local::files;
 use crate::local::fleets::LOG_BYTES;
 use crate::out::table::{Column, Table};
-use crate::text::{now, plural};
 
 /// `qb fleet audit`.
 #[derive(Debug, clap::Args)]
@@ -32,7 +27,8 @@ pub struct AuditArgs {
     file: Option<PathBuf>,
 }
 
-fn read(path: &Path) -> Result<FleetLog, CliError> {
+/// Reads and verifies a log that was saved to a file.
+pub(super) fn read(path: &Path) -> Result<FleetLog, CliError> {
     let text = files::read_text(path, LOG_BYTES)?;
     FleetLog::new(text.lines().next().unwrap_or_default().as_bytes())
         .and_then(|first| FleetLog::replay(first.id(), text.trim_end().lines()))
@@ -71,63 +67,6 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
         log.name(),
         log.id(),
         log.head().seq
-    ));
-    Ok(())
-}
-
-/// Sends the entries that the relay lacks, from this computer's log or a `saved` one that continues it. Nothing is
-/// signed, so the log does not fork.
-pub(super) async fn repair(ctx: &Ctx, saved: Option<&Path>) -> Result<(), CliError> {
-    // A fleet that is newer than the backup must be created again before anybody can log in.
-    let config = ctx.current_fleet()?;
-    let (known, saved) = (config.load_log(&ctx.paths)?, saved.map(read).transpose()?);
-    let saved = saved.filter(|saved| !known.contains(&saved.head()));
-    if saved.as_ref().is_some_and(|saved| !saved.contains(&known.head())) {
-        let text = format!("The file does not continue the log of {} on this computer.", config.name);
-        return Err(
-            CliError::refused(text).remedy("list its changes, and repeat them: qb fleet audit --file FILE")
-        );
-    }
-    let first = known.get(0).map(|first| first.to_bytes()).unwrap_or_default();
-    let request = FleetRegistration { org: config.org, entry: String::from_utf8_lossy(&first).into_owned() };
-    if let Err(error) = relay_client(ctx, &config.relay).post::<_, FleetView>(paths::FLEETS, &request).await {
-        ctx.out.hint(&format!("The fleet could not be registered again. {}", error.lines().join("\n")));
-    }
-    let mut fleet = ctx.fleet_as_known().await?;
-    if let Some(saved) = saved {
-        fleet.log = saved;
-    }
-    let page: FleetLogView =
-        fleet.client.get(&paths::fleet_log(&fleet.config.id.to_string(), fleet.log.head().seq)).await?;
-    let (mut sent, mut incomplete) = (0, Vec::new());
-    for signed in fleet.log.entries() {
-        let (seq, by) = (signed.entry().seq, &signed.entry().by);
-        let root = signed.order().filter(|order| order.expires_ms > now()).and_then(|order| order.parts);
-        if seq < page.length && (root.is_none() || fleet.parts_of(signed).await.is_ok()) {
-            continue;
-        }
-        let file = root.map(|root| fleet.config.parts_file(&ctx.paths, &root)).filter(|file| file.exists());
-        if root.is_some() && file.is_none() {
-            incomplete.push(format!("{seq} by {by}"));
-        }
-        let parts = file
-            .map(|file| Parts::parse(files::read_text(&file, LOG_BYTES)?.as_bytes()).map_err(refused))
-            .transpose()?;
-        fleet.send(signed.envelope(), parts.as_ref()).await?;
-        sent += 1;
-    }
-    fleet.refresh().await?;
-    fleet.config.save_log(&ctx.paths, &fleet.log)?;
-    if !incomplete.is_empty() {
-        let text = format!(
-            "The relay has the log, but lacks what these orders hold for single sites: {}.",
-            incomplete.join(", ")
-        );
-        return Err(CliError::failed(text).remedy("on the computers that signed them: qb fleet repair"));
-    }
-    ctx.out.hint(&format!(
-        "The relay has all that this computer has of the log; {} had to be sent.",
-        plural(sent, "change")
     ));
     Ok(())
 }

@@ -11,6 +11,7 @@
 //! | `waves` | which site is in which wave |
 //! | `follow` | prints what sites have signed about an entry |
 //! | `accounts` | the sites' own admins that a removal leaves |
+//! | `upload` | brings a relay the log and parts that it lacks |
 //!
 //! The other files are verbs.
 
@@ -30,11 +31,14 @@ pub(super) mod many;
 mod membership;
 mod order;
 mod recovery;
+mod relocate;
+mod repair;
 mod retry;
 pub(super) mod scope;
 mod setup;
 pub(super) mod sign;
 pub mod status;
+mod upload;
 pub(super) mod waves;
 
 use qb_client::fleet::progress;
@@ -160,16 +164,10 @@ Only a fleet that was made in a browser can be unlocked. Its locked sites leave 
     Bundle(bundle::fleet::FleetBundleCommand),
     /// Verify and list the fleet's log
     Audit(audit::AuditArgs),
-    /// Send the relay the entries that it lost when it was restored from a backup
-    #[command(after_help = "Examples:
-  qb fleet repair
-  qb fleet repair --fleet acme
-  qb fleet repair --file acme.jsonl")]
-    Repair {
-        /// Take the entries from a log that `qb fleet audit --export` or `qb fleet forget` has saved
-        #[arg(long, value_name = "FILE")]
-        file: Option<std::path::PathBuf>,
-    },
+    /// Rebuild the fleet at a relay that has lost its database, or was restored from a backup
+    Repair(repair::RepairArgs),
+    /// Move the fleet and its sites to another relay
+    Move(relocate::MoveArgs),
 }
 
 impl FleetCommand {
@@ -178,7 +176,7 @@ impl FleetCommand {
         match self {
             Self::Join(_) | Self::Leave(_) | Self::Limit(_) | Self::Label { .. } => true,
             Self::Policy { .. } | Self::Recovery(_) | Self::Rename { .. } | Self::Close { .. } => true,
-            Self::Lock(_) | Self::Unlock => true,
+            Self::Lock(_) | Self::Unlock | Self::Move(_) => true,
             Self::Admin(verb) => !matches!(verb, admin::AdminCommand::List),
             Self::Order(verb) => {
                 !matches!(verb, order::OrderCommand::List | order::OrderCommand::Show { .. })
@@ -219,7 +217,8 @@ pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
         FleetCommand::Channel(verb) => channel::run(&mut ctx.fleet().await?, verb).await?,
         FleetCommand::Bundle(verb) => bundle::fleet::run(ctx, verb).await?,
         FleetCommand::Audit(args) => audit::run(ctx, &args).await?,
-        FleetCommand::Repair { file } => audit::repair(ctx, file.as_deref()).await?,
+        FleetCommand::Repair(args) => Box::pin(repair::run(ctx, args)).await?,
+        FleetCommand::Move(args) => Box::pin(relocate::run(ctx, args)).await?,
     }
     Ok(Exit::Done)
 }

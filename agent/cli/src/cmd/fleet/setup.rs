@@ -166,7 +166,11 @@ pub(super) async fn create(ctx: &Ctx, args: CreateArgs) -> Result<(), CliError> 
     let first = key.sign(Entry::first(admin, now(), founding).sign(&[]).map_err(refused)?)?.to_bytes();
     let log = FleetLog::new(&first).map_err(refused)?;
     let (id, url) = (log.id(), args.relay);
-    let request = FleetRegistration { org: org.clone(), entry: String::from_utf8_lossy(&first).into_owned() };
+    let request = FleetRegistration {
+        org: org.clone(),
+        entry: String::from_utf8_lossy(&first).into_owned(),
+        restore: None,
+    };
     let _: FleetView = client.post(paths::FLEETS, &request).await.map_err(|error| match error.problem {
         Some(_) => error,
         None => error.remedy(format!("if the relay has created it anyway: qb fleet use {id} --relay {url}")),
@@ -242,8 +246,10 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
         CliError::refused(format!("The relay's log of the fleet does not verify: {error}."))
     })?;
     let (name, mut key_name, mut publisher_key) = (log.name().clone(), key.name.clone(), None);
+    let mut old_relay = None;
     if fleets::names(&ctx.paths).contains(&name) {
         let known = FleetConfig::load(&ctx.paths, &name)?;
+        old_relay = Some(known.relay.clone()).filter(|old| old != url);
         if known.id != id {
             return Err(CliError::refused(format!(
                 "This computer knows another fleet with the name {name}."
@@ -260,6 +266,7 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
     config.save_log(&ctx.paths, &log)?;
     let mut fleet = FleetSession::new(ctx, config, client, log, key);
     fleet.refresh().await?;
+    old_relay.map_or(Ok(()), |old| super::relocate::replace_doors(&fleet, &old))?;
     Ok(fleet.config.clone())
 }
 

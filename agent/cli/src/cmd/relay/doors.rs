@@ -31,7 +31,12 @@ pub(super) fn add_door(ctx: &Ctx, name: &Name, doors: &[Door], url: &RelayUrl) -
     write_doors(ctx, name, &door::with(doors, std::slice::from_ref(&door)), &format!("add \"{door}\""))
 }
 
-pub(super) fn write_doors(ctx: &Ctx, name: &Name, doors: &[Door], by_hand: &str) -> Result<(), CliError> {
+pub(in crate::cmd) fn write_doors(
+    ctx: &Ctx,
+    name: &Name,
+    doors: &[Door],
+    by_hand: &str,
+) -> Result<(), CliError> {
     let mut written = true;
     config::edit(&ctx.paths.config, |text| {
         let changed = config::with_doors(text, name, doors);

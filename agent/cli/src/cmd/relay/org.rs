@@ -13,12 +13,11 @@ use crate::cmd::admin::public_key;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;
+use crate::fleet::relay_client;
 use crate::follow::watch::{Listing, print_once};
 use crate::local::keyfile::Kind;
 use crate::prompt;
 use crate::text::clean;
-
-use super::connect::connect_unverified;
 
 /// The verbs of `qb relay org`.
 #[derive(Debug, clap::Subcommand)]
@@ -274,7 +273,7 @@ async fn join(ctx: &Ctx) -> Result<(), CliError> {
     };
     let key = key.public.to_string();
     let joined: JoinedView =
-        connect_unverified(ctx, &url).await?.post("/v1/invitations", &JoinRequest { token, key }).await?;
+        relay_client(ctx, &url).post("/v1/invitations", &JoinRequest { token, key }).await?;
     if ctx.out.documents() {
         return ctx.out.document(&joined);
     }

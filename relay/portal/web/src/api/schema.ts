@@ -918,6 +918,7 @@ export interface components {
             entry: string;
             /** @description The org that the fleet and its sites belong to. */
             org: string;
+            restore?: components["schemas"]["FleetRestore"] | null;
         };
         /** @description The latest reports of a fleet's sites. */
         FleetReportsView: {
@@ -933,6 +934,23 @@ export interface components {
              * @description Version of this document: 1.
              */
             v: number;
+        };
+        /** @description A piece of a fleet's log. Send pieces from the `length` of each response on; the fleet is served once the last has arrived. */
+        FleetRestore: {
+            /** @description Envelopes of consecutive entries, as JSON text. The whole request may have 256 KiB. */
+            entries: string[];
+            /** @description The digest of that entry. */
+            head: string;
+            /**
+             * @description The envelope of a login, as JSON text, by a key of the org that owns all sites after that entry. Its nonce is the
+             *     SHA-256 of the text `qb-fleet-restore ORG FLEET HEAD`, with both digests in full.
+             */
+            proof: string;
+            /**
+             * Format: int64
+             * @description The sequence number of the log's last entry.
+             */
+            seq: number;
         };
         /** @description A site of a fleet. */
         FleetSiteView: {
@@ -2911,6 +2929,7 @@ export type FleetProofsRequest = components['schemas']['FleetProofsRequest'];
 export type FleetProofView = components['schemas']['FleetProofView'];
 export type FleetRegistration = components['schemas']['FleetRegistration'];
 export type FleetReportsView = components['schemas']['FleetReportsView'];
+export type FleetRestore = components['schemas']['FleetRestore'];
 export type FleetSiteView = components['schemas']['FleetSiteView'];
 export type FleetView = components['schemas']['FleetView'];
 export type GrantView = components['schemas']['GrantView'];

@@ -1,0 +1,185 @@
+//! `qb fleet move`. The new relay gets the log first, so that a refusal there changes nothing. One order then makes the sites
+//! trust it and ends the log at the old relay. Each step is skipped if it is done.
+
+use std::collections::BTreeSet;
+
+use qb_model::action::Action;
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::Step;
+use qb_model::{Name, PublicKey};
+use qb_portal::fleet_move::{SERIES, moved_to};
+
+use super::{admin, repair, upload};
+use crate::args::values;
+use crate::change::confirm::{self, Confirm};
+use crate::cmd::relay::connect::{compare, fetch_key};
+use crate::cmd::relay::doors::write_doors;
+use crate::context::Ctx;
+use crate::door::{Door, RelayUrl};
+use crate::error::CliError;
+use crate::fleet::{FleetSession, OrderDraft, relay_client};
+use crate::local::files;
+use crate::local::fleets::FleetConfig;
+use crate::local::memory::Memory;
+
+/// `qb fleet move`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  qb fleet move https://new.example --relay-key KEY --plan
+  qb fleet move https://new.example --relay-key KEY
+  qb fleet move https://new.example --relay-key KEY --org acme --wait=1h
+
+Keep the old relay running until all sites have moved. To see which have not, repeat the command.")]
+pub struct MoveArgs {
+    /// The new relay: https://HOST or https://HOST:PORT
+    #[arg(value_name = "URL")]
+    url: RelayUrl,
+    /// Its public key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true, value_parser = values::public_key)]
+    relay_key: PublicKey,
+    /// Your organisation there [default: the present one]
+    #[arg(long, value_name = "ORG")]
+    org: Option<Name>,
+}
+
+/// The configuration of a fleet at another relay, once that has shown the expected key.
+pub(super) async fn config_at(
+    ctx: &Ctx,
+    old: &FleetConfig,
+    (relay, relay_key): (RelayUrl, PublicKey),
+    org: Option<Name>,
+) -> Result<FleetConfig, CliError> {
+    if relay_key == old.relay_key && relay != old.relay {
+        return Err(CliError::usage(format!(
+            "That is the key of {}, and sites trust a key at only one address.",
+            old.relay
+        ))
+        .remedy("give the relay at the new address a key of its own"));
+    }
+    let shown = fetch_key(&relay_client(ctx, &relay), &relay).await;
+    compare(&relay, &shown.map_err(|error| error.remedy("check the relay's address"))?, Some(&relay_key))?;
+    Ok(FleetConfig { relay, relay_key, org: org.unwrap_or_else(|| old.org.clone()), ..old.clone() })
+}
+
+pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
+    let mut old = ctx.fleet().await?;
+    let config = config_at(ctx, &old.config, (args.url, args.relay_key), args.org).await?;
+    let (name, url, key) = (config.name.clone(), config.relay.clone(), config.relay_key);
+    if !upload::is_owner(&old.log, &old.key) {
+        return Err(CliError::refused(
+            "Only an owner of all sites may move a fleet, and not with a pipeline's key.",
+        )
+        .remedy("qb fleet admin list"));
+    }
+    let has_moved = old.config.relay_key == key;
+    let is_signed =
+        has_moved || old.log.sites().is_empty() || moved_to(&old.log).is_some_and(|(_, to)| to == key);
+    let steps = [
+        Action::RelayAdd { url: url.to_string(), key },
+        Action::RelayRegister { org: config.org.clone(), key },
+    ];
+    let draft = OrderDraft {
+        series: Some(SERIES.parse()?),
+        notes: vec![format!("the fleet moves to {url}, and {} takes no further changes", old.config.relay)],
+        ..OrderDraft::new(Selector::all(), steps.map(Step::Do).into())
+    };
+    match (ctx.globals.plan, is_signed) {
+        (Some(_), false) => return old.order(draft).await.map(drop),
+        (Some(_), true) if ctx.out.documents() => {
+            return ctx.out.document(&serde_json::json!({"v": 1, "sent": false}));
+        }
+        (Some(_), true) => {
+            return ctx.out.print(&format!("There is nothing to sign to move {name} to {url}."));
+        }
+        (None, _) if has_moved => return finish(&mut old, &BTreeSet::new(), &[]).await,
+        (None, _) => {}
+    }
+
+    confirm::ask(
+        ctx,
+        &format!("Copy the log of fleet {name} to org {} at {url}", config.org),
+        &Confirm::YesNo,
+    )?;
+    save_parts(&old, 0).await?;
+    let (mut new, _) = upload::connect(ctx, config, old.log.clone(), old.key.clone()).await?;
+    let mut incomplete = upload::send_missing(&new, 0).await?.incomplete;
+    let connected =
+        old.reports().await?.into_iter().filter(|site| site.connected).map(|site| site.id).collect();
+    if !is_signed {
+        repair::check_room(&new).await?;
+        old.order(draft).await.map_err(|error| match error.remedy.clone() {
+            Some(remedy) if error.exit == crate::error::Exit::Signatures => {
+                error.remedy(format!("{remedy}\nthen repeat this command"))
+            }
+            _ => error,
+        })?;
+    }
+    // Others may have signed between the copy and the order.
+    let from = new.log.head().seq + 1;
+    save_parts(&old, from).await?;
+    new.log = old.log.clone();
+    incomplete.extend(upload::send_missing(&new, from).await?.incomplete);
+    new.refresh().await?;
+    switch(&new, &old.config.relay)?;
+    repair::print_losses(&new);
+    finish(&mut new, &connected, &incomplete).await?;
+    let (former, key) = (&old.config.relay, old.config.relay_key);
+    ctx.out.hint(&format!("The fleet no longer needs {former}.  Next: qb relay remove --all-sites -- {key}"));
+    Ok(())
+}
+
+/// Waits for the sites that were `connected` to the old relay, and fails unless all sites have moved.
+async fn finish(
+    fleet: &mut FleetSession<'_>,
+    connected: &BTreeSet<qb_model::SiteId>,
+    incomplete: &[u64],
+) -> Result<(), CliError> {
+    let sites = repair::await_sites(fleet, |site| connected.contains(&site.id)).await?;
+    let absent = repair::report(fleet, &sites)?;
+    repair::check_complete(fleet, Some(&sites), incomplete)?;
+    let Some(absent) = absent else { return Ok(()) };
+    let url = &fleet.config.relay;
+    Err(CliError::still_going(format!("The move continues without this computer at {absent}. Keep the old relay running."))
+        .remedy(format!(
+            "to check, repeat the command\nat a site whose limits refuse the order, its own owner runs: qb relay add {url}"
+        )))
+}
+
+/// Downloads the parts that sites may still need and this computer lacks, of the orders from number `from` on.
+async fn save_parts(fleet: &FleetSession<'_>, from: u64) -> Result<(), CliError> {
+    for signed in (from..).map_while(|seq| fleet.log.get(seq)) {
+        let file = upload::needed_parts(&fleet.log, signed)
+            .map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root));
+        if let Some(file) = file.filter(|file| !file.exists())
+            && let Some(parts) = fleet.visible_parts(signed).await?
+        {
+            files::write(&file, &parts.to_bytes(), 0o600, false)?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes this computer use the relay of `fleet` instead of `old`.
+pub(super) fn switch(fleet: &FleetSession<'_>, old: &RelayUrl) -> Result<(), CliError> {
+    replace_doors(fleet, old)?;
+    fleet.config.save_as_current(&fleet.ctx.paths)?;
+    let (url, command) = (&fleet.config.relay, admin::first_command(&fleet.config));
+    fleet.ctx.out.hint(&format!("This computer uses {url} now. Colleagues and pipelines run: {command}"));
+    Ok(())
+}
+
+/// Puts the fleet's relay in the place of `old` among the doors of the fleet's sites on this computer.
+pub(super) fn replace_doors(fleet: &FleetSession<'_>, old: &RelayUrl) -> Result<(), CliError> {
+    let (ctx, FleetConfig { relay: url, relay_key, .. }) = (fleet.ctx, &fleet.config);
+    let (old, new) = (Door::Relay(old.clone()), Door::Relay(url.clone()));
+    for (name, site) in &ctx.config.site {
+        if !fleet.log.sites().contains_key(&site.id) || !site.doors.contains(&old) {
+            continue;
+        }
+        Memory::update(&ctx.paths.memory(name), |memory| memory.relays.extend([(url.clone(), *relay_key)]))?;
+        let others = site.doors.iter().filter(|door| **door == old || **door != new);
+        let doors = Vec::from_iter(others.map(|door| if *door == old { new.clone() } else { door.clone() }));
+        write_doors(ctx, name, &doors, &format!("replace \"{old}\" with \"{new}\""))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! What `qb` and relays agree on when a fleet's log goes to another relay.
+
+use qb_model::action::{Action, Role};
+use qb_model::fleet::entry::SignedEntry;
+use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::step::Step;
+use qb_model::{Digest, Name, Nonce, PublicKey};
+use sha2::{Digest as _, Sha256};
+
+/// The series of the order that moves a fleet. To sites it is an ordinary order that adds a relay.
+pub const SERIES: &str = "qb-fleet-move";
+
+/// The nonce of the login in a [`crate::view::FleetRestore`]. No door issues it as a challenge, so that login opens no session.
+pub fn restore_nonce(org: &Name, fleet: Digest, head: Digest) -> Nonce {
+    Nonce(Sha256::digest(format!("qb-fleet-restore {org} {fleet} {head}")).into())
+}
+
+/// The address and key of the relay to which an entry moves its fleet. Only an owner of all sites in `log` can order that.
+pub fn destination<'a>(log: &FleetLog, signed: &'a SignedEntry) -> Option<(&'a str, PublicKey)> {
+    let order =
+        signed.order().filter(|order| order.series.as_ref().is_some_and(|it| it.as_str() == SERIES))?;
+    let roles = log.people().roles(&signed.entry().by);
+    let is_owner = roles.iter().any(|binding| binding.role == Role::Owner && binding.sites.is_all());
+    match order.steps.first() {
+        Some(Step::Do(Action::RelayAdd { url, key })) if is_owner => Some((url, *key)),
+        _ => None,
+    }
+}
+
+/// The [`destination`] of a log's last entry. At any other relay, the log ends there.
+pub fn moved_to(log: &FleetLog) -> Option<(&str, PublicKey)> {
+    destination(log, log.get(log.head().seq)?)
+}

@@ -1,0 +1,202 @@
+//! A relay takes the log of a fleet that it does not know, and registers the sites that the log lists.
+
+use std::sync::Arc;
+
+use qb_model::action::{Action, FleetLimits, Recovery, RevokeReason, Role};
+use qb_model::command::{Command, FleetCommand};
+use qb_model::document::{Document as _, Login};
+use qb_model::fleet::entry::{Body, Change, ListedSite};
+use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::sync::{Offer, Results};
+use qb_model::{Millis, Name};
+use qb_portal::fleet_move::restore_nonce;
+use qb_portal::view::{FleetRegistration, FleetReportsView, FleetRestore};
+
+use crate::agent::FakeAgent;
+use crate::client::{Client, Got, eventually};
+use crate::fleet::{MIRA, PEOPLE, SAM, add_person, founding_at};
+use crate::site::{FakeSite, key, now, public};
+use crate::world::World;
+
+const TOM: u8 = 3;
+
+/// A log that was signed a year ago, at another relay.
+#[derive(Clone)]
+struct OldLog(FleetLog);
+
+impl OldLog {
+    fn time() -> Millis {
+        Millis(now() - 365 * 86_400_000)
+    }
+
+    fn new() -> Self {
+        Self(FleetLog::new(founding_at(Self::time()).as_bytes()).unwrap())
+    }
+
+    fn append(&mut self, (by, number): (&str, u8), body: Body) {
+        let entry =
+            self.0.next(by.parse().unwrap(), Self::time(), body).sign(&[&key(PEOPLE, number)]).unwrap();
+        self.0.append(&entry.to_bytes()).unwrap();
+    }
+
+    /// Sam becomes an owner, and removes the founder.
+    fn hand_over(&mut self) {
+        self.append(("mira", MIRA), add_person("sam", SAM, Role::Owner, ""));
+        let removal = Change::Remove { admin: "mira".parse().unwrap(), reason: RevokeReason::Retired };
+        self.append(("sam", SAM), Body::People(removal));
+    }
+
+    fn set_recovery(&mut self) {
+        let recovery = Some(Recovery { threshold: 1, keys: vec![public(PEOPLE, 9)] });
+        self.append(("mira", MIRA), Body::People(Change::Recovery { recovery }));
+    }
+
+    fn list(&mut self, site: &FakeSite) {
+        let set = vec![ListedSite { site: site.id(), name: site.name.clone(), labels: Vec::new() }];
+        self.append(("mira", MIRA), Body::Sites { set, remove: Vec::new() });
+    }
+
+    /// A listed member that has signed for no org, like a site from a template.
+    fn site(&mut self, world: &World, base: u8, name: &str) -> Arc<FakeSite> {
+        let site = FakeSite::founded(base, name, "https://relay.invalid", world.key);
+        site.commit(Command::Level(2));
+        site.commit(Command::Level(3));
+        site.must(self.0.join(Vec::new(), FleetLimits::default()));
+        self.list(&site);
+        self.deliver(&site);
+        site
+    }
+
+    fn deliver(&self, site: &FakeSite) {
+        let want = site.lock().fleet_want().unwrap();
+        let offer = Offer::for_site(&want, &self.0, &Results::default(), &mut |_| None).unwrap();
+        site.commit(Command::Fleet(FleetCommand::Offer(offer)));
+    }
+
+    fn request(
+        &self,
+        world: &World,
+        (org, signer): (&str, u8),
+        entries: std::ops::Range<u64>,
+    ) -> FleetRegistration {
+        let (org, head): (Name, _) = (org.parse().unwrap(), self.0.head());
+        let login = Login {
+            origin: world.url.clone(),
+            server_key: world.key,
+            nonce: restore_nonce(&org, self.0.id(), head.digest),
+            issued_ms: Millis(now()),
+            expires_ms: Millis(now() + 60_000),
+            session_key: public(PEOPLE, signer),
+        };
+        let proof = String::from_utf8(login.sign(&[&key(PEOPLE, signer)]).to_bytes()).unwrap();
+        let text = |seq| Some(String::from_utf8(self.0.get(seq)?.to_bytes()).unwrap());
+        let restore = FleetRestore {
+            seq: head.seq,
+            head: head.digest,
+            proof,
+            entries: entries.map_while(text).collect(),
+        };
+        FleetRegistration { org, entry: text(0).unwrap(), restore: Some(restore) }
+    }
+
+    async fn restore(&self, world: &World, by: (&str, u8)) {
+        let got = send(world, &self.request(world, by, 1..u64::MAX)).await;
+        assert_eq!(got.json()["length"], self.0.head().seq + 1, "{}", got.text());
+    }
+}
+
+async fn send(world: &World, request: &FleetRegistration) -> Got {
+    Client::stranger(&world.authority).post("/v1/fleets", serde_json::to_vec(request).unwrap()).await
+}
+
+async fn may_log_in(world: &World, number: u8) -> bool {
+    Client::stranger(&world.authority).try_log_in(&world.url, PEOPLE, number).await.status == 200
+}
+
+async fn refusal(world: &World, site: &Arc<FakeSite>) -> String {
+    FakeAgent::start(site, 101, &world.url).down().await
+}
+
+#[tokio::test]
+async fn a_fleet_is_served_only_when_its_whole_log_has_arrived() {
+    let (mut world, mut log) = (World::new().await, OldLog::new());
+    let (lyon, closed) = (log.site(&world, 1, "lyon"), log.site(&world, 2, "closed"));
+    log.set_recovery();
+    log.hand_over();
+    log.append(("sam", SAM), Body::Sites { set: Vec::new(), remove: vec![closed.id()] });
+    log.deliver(&lyon);
+
+    let sam = ("acme", SAM);
+    assert_eq!(send(&world, &log.request(&world, sam, 1..3)).await.json()["length"], 3);
+    world.restart().await;
+    assert!(!may_log_in(&world, MIRA).await);
+    assert!(refusal(&world, &closed).await.contains("unknown_site"));
+    assert_eq!(send(&world, &log.request(&world, sam, 4..9)).await.status, 409, "a gap");
+    assert_eq!(send(&world, &log.request(&world, ("acme", TOM), 3..9)).await.code(), "registration");
+    for _ in 0..2 {
+        log.restore(&world, sam).await;
+    }
+    assert!(may_log_in(&world, SAM).await && !may_log_in(&world, MIRA).await);
+    assert!(refusal(&world, &closed).await.contains("unknown_site"));
+    drop(FakeAgent::start(&lyon, 101, &world.url).up().await);
+
+    let (client, path) = (Client::log_in(&world, PEOPLE, SAM).await, format!("/v1/register/{}", lyon.id()));
+    eventually("lyon is removed", || async { client.delete(&path).await.status.is_success().then_some(()) })
+        .await;
+    world.restart().await;
+    assert!(refusal(&world, &lyon).await.contains("unknown_site"));
+}
+
+#[tokio::test]
+async fn only_an_owner_with_a_key_of_the_org_restores_a_fleet() {
+    let (world, mut log) = (World::new().await, OldLog::new());
+    log.append(("mira", MIRA), add_person("tom", TOM, Role::Operator, ""));
+    world.site(5, "mill", "taken").await;
+    let got = send(&world, &log.request(&world, ("taken", MIRA), 1..9)).await;
+    assert!(got.text().contains("invitation"), "{}", got.text());
+    let copied =
+        FleetRegistration { org: "other".parse().unwrap(), ..log.request(&world, ("acme", MIRA), 1..9) };
+    assert!(send(&world, &copied).await.text().contains("not signed for"));
+    let got = send(&world, &log.request(&world, ("acme", TOM), 1..9)).await;
+    assert!(got.text().contains("Only an owner"), "{}", got.text());
+    assert!(!may_log_in(&world, TOM).await);
+}
+
+#[tokio::test]
+async fn a_list_registers_only_members_that_agree_and_fit_the_quota() {
+    let (mut world, mut log, mut other) = (World::new().await, OldLog::new(), OldLog::new());
+    other.0 = FleetLog::new(founding_at(Millis(1_000)).as_bytes()).unwrap();
+    let foreign = other.site(&world, 1, "foreign");
+    log.list(&foreign);
+    let (elsewhere, dark) = (log.site(&world, 2, "elsewhere"), log.site(&world, 3, "dark"));
+    elsewhere.must(Action::RelayRegister { org: "bolt".parse().unwrap(), key: world.key });
+    log.set_recovery();
+    let (lyon, nice) = (log.site(&world, 4, "lyon"), log.site(&world, 5, "nice"));
+    world.service.quota.sites = 1;
+    world.restart().await;
+    log.restore(&world, ("acme", MIRA)).await;
+
+    assert!(refusal(&world, &foreign).await.contains("not registered"));
+    assert!(refusal(&world, &elsewhere).await.contains("another org"));
+    assert!(refusal(&world, &dark).await.contains("recovery keys"));
+    let _lyon = FakeAgent::start(&lyon, 101, &world.url).up().await;
+    assert!(refusal(&world, &nice).await.contains("quota of 1 sites"));
+}
+
+#[tokio::test]
+async fn a_log_that_ends_before_a_removal_gives_the_removed_owner_nothing() {
+    let (world, mut log) = (World::new().await, OldLog::new());
+    let (lyon, nice) = (log.site(&world, 1, "lyon"), log.site(&world, 2, "nice"));
+    nice.must(Action::RelayRegister { org: "acme".parse().unwrap(), key: world.key });
+    let cut = log.clone();
+    log.hand_over();
+    [&lyon, &nice].iter().for_each(|site| log.deliver(site));
+    cut.restore(&world, ("acme", MIRA)).await;
+
+    assert!(refusal(&world, &lyon).await.contains("lacks the removal"));
+    let _nice = FakeAgent::start(&nice, 101, &world.url).up().await;
+    let mira = Client::log_in(&world, PEOPLE, MIRA).await;
+    let reports: FleetReportsView = mira.get(format!("/v1/fleets/{}/reports", log.0.id())).await.read();
+    assert_eq!(reports.sites, []);
+    assert_eq!(mira.get(format!("/v1/sites/{}/nodes", nice.id())).await.status, 404);
+}
