@@ -12,6 +12,7 @@ mod lifetime;
 mod orders;
 mod pipelines;
 mod portal;
+mod rebuild;
 mod rest;
 mod rollouts;
 mod routes;
