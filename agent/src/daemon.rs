@@ -165,6 +165,8 @@ impl Agent {
         tasks.spawn(epochs::run(services.epochs.clone()));
         tasks.spawn(epochs::resume(services.epochs.clone()));
         tasks.spawn(services.sso_keys.clone().run());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(services.archive.clone().write()));
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(services.archive.clone().fetch()));
 
         // This node's cluster.
         tasks.spawn(reconcile::run(Arc::new(Reconciler {
@@ -266,6 +268,7 @@ impl Agent {
                 .into_iter()
                 .chain([copies, parts.targets.measure(), parts.channels.measure()])
                 .chain(parts.sso_keys.measure())
+                .chain(parts.archive.measure())
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };

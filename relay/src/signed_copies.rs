@@ -152,7 +152,28 @@ fn is_unavailable(problem: &Problem) -> bool {
 /// Audit records from the site, or from the copy while the site cannot be reached. Readers see their age from the signed
 /// checkpoint.
 pub(crate) async fn audit(store: &Store, site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
-    match fetch_audit(site, from, limit).await {
+    or_copy(fetch_audit(site, from, limit).await, store, site, from, limit).await
+}
+
+/// The same with the site's archived records, which the relay does not copy.
+pub(crate) async fn audit_archive(
+    store: &Store,
+    site: &LiveSite,
+    from: u64,
+    limit: u32,
+) -> Answer<AuditExport> {
+    let question = LinkRequest::get(paths::audit_archive(&site.id().to_string(), from, limit));
+    or_copy(request::fetch(site, question, ASK_LONG).await, store, site, from, limit).await
+}
+
+async fn or_copy(
+    answer: Answer<AuditExport>,
+    store: &Store,
+    site: &LiveSite,
+    from: u64,
+    limit: u32,
+) -> Answer<AuditExport> {
+    match answer {
         Err(problem) if is_unavailable(&problem) => {
             let last = store.last_audit_record(site.id(), u64::MAX).await?.ok_or(problem)?;
             let records = store.audit_page(site.id(), from, limit).await?;

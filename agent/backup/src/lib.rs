@@ -15,12 +15,14 @@
 //! | `sealed.rs` | writes and reads the format |
 //! | `keys.rs` | seals the file's key to a person |
 //! | `secret.rs`, `data_key.rs` | secrets that are sealed to machines; the keys of a cluster's secrets |
+//! | `segment.rs` | the files of a site's audit archive |
 //! | `shell/` | encrypts and records shell sessions, for `qb` and the executor |
 
 mod data_key;
 mod keys;
 mod sealed;
 mod secret;
+mod segment;
 pub mod shell;
 
 use qb_model::ids::{Digest, Millis, Name, SiteId, Version};
@@ -31,6 +33,7 @@ pub use data_key::{DataKey, EncryptError, data_lines, encrypted_data, secret_che
 pub use keys::{KeyError, recipients};
 pub use sealed::{Header, OpenError, Opener, SealError, is_sealed, seal};
 pub use secret::{open_secret, seal_secret};
+pub use segment::{SEGMENT_BYTES, Segment, SegmentDescription, SegmentError, Span};
 
 /// The driver that the manifest of a sealed backup names. Nothing can be installed from it.
 pub const DRIVER: &str = "backup";

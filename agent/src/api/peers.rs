@@ -223,6 +223,9 @@ impl PeerRequests {
             kind::EPOCH => answer(body, &epochs::answer(&self.with.epochs, from, read(body)?)),
             kind::STATE => answer(body, &epochs::serve(&self.with.epochs, from, read(body)?).await),
             kind::FLEET_REPORT => answer(body, &fleet_report::sign(&self.with, read(body)?).await?),
+            kind::AUDIT_SEGMENT => {
+                answer(body, &self.with.archive.serve(read(body)?).await.map_err(|e| e.to_string())?)
+            }
             kind::RUN => {
                 let run: String = read(body)?;
                 answer(body, &self.with.preflight.runs.find(&run))

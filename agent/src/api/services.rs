@@ -13,6 +13,7 @@ use crate::monitor::alerts::Alerts;
 use crate::monitor::channels::Channels;
 use crate::monitor::history::Recorder;
 use crate::monitor::preflight::Preflight;
+use crate::site::archive::Archive;
 use crate::site::attestation::Attestor;
 use crate::site::clocks::Clocks;
 use crate::site::epochs::EpochManager;
@@ -33,6 +34,8 @@ pub struct Services {
     pub proposer: Arc<Proposer>,
     /// Backup, restore and recovery of the site.
     pub epochs: Arc<EpochManager>,
+    /// Old audit records.
+    pub archive: Arc<Archive>,
     /// The checkpoints that voters signed.
     pub attestor: Arc<Attestor>,
     /// Refreshes the identity provider's keys.

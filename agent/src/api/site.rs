@@ -20,7 +20,6 @@ use qb_model::intent::Intent;
 use qb_model::plan::why;
 use qb_model::sso::Person;
 use qb_portal::KeyRights;
-use qb_portal::limits::AUDIT_LINK_BYTES;
 use qb_portal::site::{Answer, IntentKey, LoginExpected, LoginOk, Site, SiteNames, Upload};
 use qb_portal::tunnel::Upgrading;
 use qb_portal::view::{
@@ -356,15 +355,12 @@ impl Site for AgentSite {
 
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         await_recent_head(&self.with.node).await;
-        let state = self.with.node.site();
-        let max_bytes = self.receipts.as_ref().map(|_| AUDIT_LINK_BYTES);
-        Ok(AuditExport {
-            v: 1,
-            site: state.site(),
-            charter: self.charter().await?,
-            records: super::audit::page(&state, from, limit, max_bytes),
-            head: state.chain_head().1,
-        })
+        super::audit::export(self, from, limit, false).await
+    }
+
+    async fn audit_archive(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        await_recent_head(&self.with.node).await;
+        super::audit::export(self, from, limit, true).await
     }
 
     async fn alerts(&self) -> Answer<Vec<AlertView>> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use parking_lot::Mutex;
-use qb_backup::SiteDescription;
+use qb_backup::{SiteDescription, Span};
 use qb_model::alerts::Metric;
 use qb_model::board::Measure;
 use qb_model::standing::{Schedule, Target};
@@ -20,11 +20,12 @@ use tempfile::NamedTempFile;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::successors;
+use super::{audit_copies, successors};
 use crate::context::files;
 use crate::context::text::clean_line;
 use crate::messages::kind;
 
+use crate::site::archive::Archive;
 use crate::site::epochs::{self, EpochManager};
 use crate::software::bundles::{self, Bundles, backups};
 
@@ -41,7 +42,7 @@ const MAX_REPORTED: usize = 1_000;
 /// After so many deletions have failed, the rest is left for the next attempt: each may take a minute.
 const FAILED_DELETIONS: u32 = 10;
 /// The folder, below the agent's state, of files on their way.
-const OUTGOING: &str = "outgoing";
+pub(super) const OUTGOING: &str = "outgoing";
 /// Bytes that must stay free beside them: the site's log, and often etcd, are on the same disk.
 const SPARE: u64 = 256 << 20;
 
@@ -63,6 +64,7 @@ pub struct TargetStatus {
 pub struct BackupTargets {
     bundles: Arc<Bundles>,
     epochs: Arc<EpochManager>,
+    archive: Arc<Archive>,
     statuses: Mutex<BTreeMap<Name, (Target, TargetStatus)>>,
 }
 
@@ -84,6 +86,8 @@ struct Due {
     site: (Essentials, u64),
     /// The newest backup of each cluster.
     clusters: BTreeMap<Name, (Millis, Digest)>,
+    /// The segments of the audit archive.
+    audit: Vec<Span>,
     schedule: Option<Schedule>,
 }
 
@@ -98,12 +102,14 @@ struct Written {
     /// The surplus copies that could not be deleted yet, by name.
     kept: BTreeMap<String, Kept>,
     note: Option<&'static str>,
+    /// Whether segments of the audit archive are left for the next round.
+    lacks_segments: bool,
 }
 
 impl BackupTargets {
     /// Starts without any.
-    pub fn new(bundles: Arc<Bundles>, epochs: Arc<EpochManager>) -> Self {
-        Self { bundles, epochs, statuses: Mutex::default() }
+    pub fn new(bundles: Arc<Bundles>, epochs: Arc<EpochManager>, archive: Arc<Archive>) -> Self {
+        Self { bundles, epochs, archive, statuses: Mutex::default() }
     }
 
     /// How a target stands; none unless this node has tried it with these very settings.
@@ -164,7 +170,8 @@ impl BackupTargets {
                 self.statuses.lock().remove(&target.name);
                 (done, pause) = (None, CHECK_EVERY);
             } else if let due = self.due(&node.site(), now).await
-                && done.as_ref().is_none_or(|(done, at)| *done != due || at.elapsed() >= LIST_EVERY)
+                && (written.lacks_segments
+                    || done.as_ref().is_none_or(|(done, at)| *done != due || at.elapsed() >= LIST_EVERY))
             {
                 let error = self
                     .update(&target, &due, &mut written)
@@ -223,6 +230,7 @@ impl BackupTargets {
         Due {
             site: (essentials(state), now.0 / schedule.unwrap_or_default().every_ms()),
             clusters,
+            audit: self.archive.spans().await.unwrap_or_default(),
             schedule: state.backup_retention(),
         }
     }
@@ -251,8 +259,9 @@ impl BackupTargets {
         let of_site = (!has_site).then(|| (None, node.site_now(), None));
         let of_clusters =
             due.clusters.iter().map(|(name, (taken, digest))| (Some(name.clone()), *taken, Some(*digest)));
-        let copy =
-            |(cluster, taken, bundle)| (StoredCopy { site: site.clone(), cluster, taken, bytes: 0 }, bundle);
+        let copy = |(cluster, taken, bundle)| {
+            (StoredCopy { site: site.clone(), cluster, segment: None, taken, bytes: 0 }, bundle)
+        };
         let wanted: Vec<_> = of_site.into_iter().chain(of_clusters).map(copy).collect();
         // First, since the new copies may need that room.
         let names: Vec<String> = wanted.iter().map(|(copy, _)| copy.name()).collect();
@@ -300,7 +309,11 @@ impl BackupTargets {
             }
         }
         written.note = hidden.or(written.kept.values().find_map(|kept| kept.note)).or(written.note);
-        result
+        // Last, since backups are more urgent, and deletions may have made room.
+        result?;
+        let sent = audit_copies::send(node, &self.archive, (&store, &listed), &due.audit).await;
+        written.lacks_segments = !sent.context("the audit archive")?;
+        Ok(())
     }
 
     /// A verified backup of the site. It holds the last state that the voters have signed, which lacks an order for a

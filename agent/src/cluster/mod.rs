@@ -27,12 +27,14 @@
 //! | `etcd_member` | has this node's damaged etcd member replaced, by an order or by healing |
 //! | `backup_copies` | copies of the cluster's newest backup on other machines |
 //! | `backup_targets` | copies of backups outside the site |
+//! | `audit_copies` | copies of the site's audit archive at those targets |
 //! | `successors` | hands the secrets of targets and channels to the machines that take them over |
 //! | `upkeep` | backups on request; the state of certificates and backups for the report |
 //! | `balancer` | 127.0.0.1:6444, which forwards to a healthy API server of the cluster |
 //! | `tunnel` | tunnels of admins to the API servers |
 
 pub mod addon_images;
+mod audit_copies;
 pub mod audit_log;
 pub mod backup_copies;
 pub mod backup_targets;

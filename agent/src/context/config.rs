@@ -8,6 +8,7 @@
 mod resolved;
 
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use clap::builder::BoolishValueParser;
@@ -147,6 +148,9 @@ pub struct Options {
     /// PEM file with the issuers of the certificates of these two servers, if they are your own
     #[arg(long, value_name = "FILE", env = "QB_EXPORT_CA")]
     pub export_ca: Option<PathBuf>,
+    /// Most MiB of old audit records that this node keeps while it votes; beyond that it deletes the oldest [default: 4096]
+    #[arg(long, value_name = "MIB", env = "QB_AUDIT_ARCHIVE_MIB")]
+    pub audit_archive_mib: Option<NonZeroU32>,
     /// Hours for which an unused bundle stays on this node's disk, or a time such as 7d [default: 24]
     ///
     /// The site keeps the bundle of each cluster and the one before it, to go back to.
@@ -317,6 +321,7 @@ impl Options {
             siem: self.siem.or(below.siem),
             siem_token: self.siem_token.or(below.siem_token),
             export_ca: self.export_ca.or(below.export_ca),
+            audit_archive_mib: self.audit_archive_mib.or(below.audit_archive_mib),
             bundle_hours: self.bundle_hours.or(below.bundle_hours),
             bundles_ahead: self.bundles_ahead.or(below.bundles_ahead),
             release_downloads: self.release_downloads.or(below.release_downloads),

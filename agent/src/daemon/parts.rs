@@ -29,6 +29,7 @@ use crate::monitor::history::Recorder;
 use crate::monitor::preflight::Preflight;
 use crate::monitor::reports::Reports;
 use crate::process::service::Status;
+use crate::site::archive::Archive;
 use crate::site::attestation::{AttestationStore, Attestor};
 use crate::site::clocks::Clocks;
 use crate::site::epochs::EpochManager;
@@ -105,10 +106,12 @@ impl Agent {
         });
         let (detector, uplinks) = (Arc::new(FailureDetector::default()), Arc::new(Uplinks::default()));
         let epochs = Arc::new(EpochManager::new(node.clone(), attestor.clone(), machines, status.clone()));
+        let archive = Arc::new(Archive::open(node.clone()));
         let services = Arc::new(Services {
             node: node.clone(),
             channels: Arc::new(Channels::open(alerts.clone())),
-            targets: Arc::new(BackupTargets::new(bundles.clone(), epochs.clone())),
+            targets: Arc::new(BackupTargets::new(bundles.clone(), epochs.clone(), archive.clone())),
+            archive,
             epochs,
             attestor,
             bundles,

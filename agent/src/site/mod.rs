@@ -17,9 +17,11 @@
 //! | `attestation` | checkpoints: a majority of the voters signs the state |
 //! | `epochs` | recovery after the loss of most voters, backup and restore |
 //! | `sso_keys` | the machines that fetch the identity provider's keys, and sign them into the trust log |
+//! | `archive` | audit records on disk, after the state has dropped them |
 //! | `read_index` `records` | linearizable reads; access to the audit chain |
 
 pub mod addons;
+pub mod archive;
 pub mod attestation;
 pub mod clocks;
 pub mod epochs;

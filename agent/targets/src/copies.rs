@@ -16,6 +16,8 @@ pub struct StoredCopy {
     pub site: String,
     /// The cluster; none for the site's own state.
     pub cluster: Option<Name>,
+    /// For a segment of the site's audit archive: its name, of hexadecimal digits and dashes.
+    pub segment: Option<String>,
     /// When it was taken, in whole seconds.
     pub taken: Millis,
     /// Its size.
@@ -29,10 +31,19 @@ impl StoredCopy {
         format!("{name}-{:08x}", u32::from_be_bytes([a, b, c, d]))
     }
 
+    /// Whether it is of the site with this id, whatever that is called.
+    pub fn is_of(&self, id: SiteId) -> bool {
+        let name = self.site.rsplit_once('-').and_then(|(name, _)| name.parse().ok());
+        name.is_some_and(|name| Self::site_of(&name, id) == self.site)
+    }
+
     /// The name of its file.
     pub fn name(&self) -> String {
-        let of =
-            self.cluster.as_ref().map_or_else(|| "site".to_owned(), |cluster| format!("cluster-{cluster}"));
+        let of = match (&self.cluster, &self.segment) {
+            (Some(cluster), _) => format!("cluster-{cluster}"),
+            (None, Some(segment)) => format!("audit-{segment}"),
+            (None, None) => "site".to_owned(),
+        };
         format!("{}.{of}.{}.backup", self.site, self.time())
     }
 
@@ -44,11 +55,19 @@ impl StoredCopy {
     /// The copy that a file is; none if [`Self::name`] did not name it.
     pub fn parse(name: &str, bytes: u64) -> Option<Self> {
         let [site, of, time, "backup"] = name.split('.').collect::<Vec<_>>()[..] else { return None };
-        let cluster = if of == "site" { None } else { Some(of.strip_prefix("cluster-")?.parse().ok()?) };
+        let (cluster, segment) = match of.split_once('-') {
+            None if of == "site" => (None, None),
+            Some(("cluster", name)) => (Some(name.parse().ok()?), None),
+            Some(("audit", name)) if name.chars().all(|c| c.is_ascii_hexdigit() || c == '-') => {
+                (None, Some(name.to_owned()))
+            }
+            _ => return None,
+        };
         let taken = Millis(time.parse::<Timestamp>().ok()?.as_millisecond().try_into().ok()?);
         site.rsplit_once('-')
             .filter(|(name, id)| name.parse::<Name>().is_ok() && u32::from_str_radix(id, 16).is_ok())?;
-        Some(Self { site: site.to_owned(), cluster, taken, bytes }).filter(|copy| copy.name() == name)
+        Some(Self { site: site.to_owned(), cluster, segment, taken, bytes })
+            .filter(|copy| copy.name() == name)
     }
 }
 

@@ -50,6 +50,8 @@ pub struct Kept {
 pub struct Listing {
     /// Newest first, including those that were deleted or overwritten in a bucket with versions.
     pub copies: Vec<StoredCopy>,
+    /// The segments of audit archives, in the same way. No schedule deletes them.
+    pub segments: Vec<StoredCopy>,
     /// What qb cannot do at this target, and why.
     pub note: Option<&'static str>,
     /// By the copy's name, oldest first.
@@ -61,7 +63,8 @@ impl Listing {
         let mut copies =
             Vec::from_iter(files.iter().filter_map(|(name, bytes)| StoredCopy::parse(name, *bytes)));
         copies.sort_by_key(|copy| std::cmp::Reverse(copy.taken));
-        Self { copies, note, versions: BTreeMap::new() }
+        let (segments, copies) = copies.into_iter().partition(|copy| copy.segment.is_some());
+        Self { copies, segments, note, versions: BTreeMap::new() }
     }
 
     pub(crate) fn of_versions(versions: BTreeMap<String, Vec<Version>>) -> Self {

@@ -51,7 +51,7 @@ pub const WAIT_LONGEST: Duration = Duration::from_secs(50);
 pub const AUDIT_RECORDS: u32 = 500;
 /// Records in one response of the audit log without `limit`.
 pub const AUDIT_DEFAULT: u32 = 200;
-/// Bytes after which a page of audit records ends early at a relay, whose links carry answers of up to 8 MiB.
+/// Bytes after which a page of audit records ends early. The links of a relay carry answers of up to 8 MiB.
 pub const AUDIT_LINK_BYTES: usize = 7 * 1024 * 1024;
 /// Open event streams of a door. Each page has one, and half of the connections remain for other requests.
 pub const EVENT_STREAMS: usize = 128;

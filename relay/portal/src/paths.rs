@@ -208,6 +208,11 @@ pub fn audit(site: &str, from: u64, limit: u32) -> String {
     format!("{}/audit?from={from}&limit={limit}", self::site(site))
 }
 
+/// The same, with archived records. Doors before 0.4 refuse it as a bad field.
+pub fn audit_archive(site: &str, from: u64, limit: u32) -> String {
+    audit(site, from, limit) + "&archive=true"
+}
+
 /// `?wait=10s`; empty if `wait` is zero.
 fn wait_query(wait: Duration) -> String {
     match wait.as_millis() {

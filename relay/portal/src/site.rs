@@ -291,6 +291,10 @@ pub trait Site: Send + Sync + 'static {
     async fn events(&self, after: Option<u64>) -> Answer<BoxStream<'static, Event>>;
     /// Audit records from number `from` (the first is 1), at most `limit`.
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport>;
+    /// The same, with the records that the site has moved from its state to its archive.
+    async fn audit_archive(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        self.audit(from, limit).await
+    }
     /// Firing alerts, and those that were resolved lately.
     async fn alerts(&self) -> Answer<Vec<AlertView>>;
     /// Measurements of a node in the last hour. `name` is the same as for [`Site::node`].

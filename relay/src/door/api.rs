@@ -247,6 +247,10 @@ impl Site for RelayDoor {
         signed_copies::audit(&self.relay.store, self.site()?, from, limit).await
     }
 
+    async fn audit_archive(&self, from: u64, limit: u32) -> Answer<AuditExport> {
+        signed_copies::audit_archive(&self.relay.store, self.site()?, from, limit).await
+    }
+
     async fn manifests(&self) -> Answer<Vec<qb_portal::view::ManifestView>> {
         signed_copies::manifests(&self.relay.store, self.site()?).await
     }

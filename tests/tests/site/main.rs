@@ -5,6 +5,7 @@ mod access;
 mod addresses;
 mod alerts;
 mod attest;
+mod audit_archive;
 mod backups;
 mod bad_input;
 mod bundles;

@@ -49,7 +49,7 @@ fn copy(command: &Command) -> Option<Command> {
         C::Alert(AlertCommand::Channel(ChannelCommand::List)) => {
             C::Alert(AlertCommand::Channel(ChannelCommand::List))
         }
-        C::Audit(AuditCommand::List) => C::Audit(AuditCommand::List),
+        C::Audit(AuditCommand::List { from }) => C::Audit(AuditCommand::List { from: *from }),
         C::Backup(BackupCommand::List { cluster }) => {
             C::Backup(BackupCommand::List { cluster: cluster.clone() })
         }

@@ -7,6 +7,7 @@ use qb_model::attest::Attestation;
 use qb_model::limits::ATTESTATION_BYTES;
 use qb_model::preflight::Finding;
 use qb_model::{Digest, Name, SiteId};
+use qb_portal::error::code;
 use qb_portal::limits::UPLOAD_ANSWER;
 use qb_portal::paths;
 use qb_portal::view::{
@@ -23,8 +24,8 @@ use super::{Client, Outgoing};
 
 /// The number of records in one page of the audit log.
 const PAGE: u32 = 500;
-/// The largest number of records that are read, about half a gigabyte.
-const RECORDS: usize = 500_000;
+/// The largest number of records that are read into memory.
+const RECORDS: usize = 5_000_000;
 
 /// Adds a remedy if a bundle could not be sent through a relay. If the site itself refused, its own remedy stays.
 pub fn suggest_direct_push(error: Error) -> Error {
@@ -275,16 +276,35 @@ impl Api {
     pub async fn events(&self, after: Option<u64>) -> Result<Events, Error> {
         Ok(Events::new(self.client.stream(&paths::events(&self.site, after)).await?))
     }
-    /// The whole audit log, page by page.
+    /// A page of the audit log from a record on, with archived records if the door knows of an archive.
+    ///
+    /// # Errors
+    /// See [`Api::site`].
+    pub async fn audit_page(&self, from: u64) -> Result<AuditExport, Error> {
+        match self.client.get(&paths::audit_archive(&self.site, from, PAGE)).await {
+            Err(error) if error.problem.as_ref().is_some_and(|problem| problem.code == code::BAD_FIELD) => {
+                self.client.get(&paths::audit(&self.site, from, PAGE)).await
+            }
+            page => page,
+        }
+    }
+    /// The whole audit log.
+    ///
+    /// # Errors
+    /// See [`Api::audit_from`].
+    pub async fn audit(&self) -> Result<AuditExport, Error> {
+        self.audit_from(1).await
+    }
+    /// The audit log from a record on, page by page.
     ///
     /// # Errors
     /// See [`Api::site`]; or it has more records than are read.
-    pub async fn audit(&self) -> Result<AuditExport, Error> {
-        let mut export: AuditExport = self.client.get(&paths::audit(&self.site, 1, PAGE)).await?;
+    pub async fn audit_from(&self, first: u64) -> Result<AuditExport, Error> {
+        let mut export = self.audit_page(first).await?;
         let mut page = export.records.len();
         while page > 0 {
             let from = export.records.last().map_or(0, |r| r.number) + 1;
-            let next: AuditExport = self.client.get(&paths::audit(&self.site, from, PAGE)).await?;
+            let next = self.audit_page(from).await?;
             page = next.records.len();
             if export.records.len() + page > RECORDS {
                 return Err(Error::failed(format!("The audit log has more than {RECORDS} records.")));

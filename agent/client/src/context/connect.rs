@@ -53,6 +53,7 @@ impl Context {
             api: Api::new(client?, id),
             proven: Mutex::default(),
             pinned: Mutex::default(),
+            history: Mutex::default(),
             key,
         })
     }

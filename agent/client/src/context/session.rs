@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use qb_model::NodeId;
+use qb_model::proofs::verified::VerifiedSite;
 use tokio::sync::Mutex;
 
 use crate::client::Client;
@@ -29,6 +30,8 @@ pub struct Session {
     pub(crate) proven: Mutex<BTreeSet<NodeId>>,
     /// What the next intent is built from; none until it is needed.
     pub(crate) pinned: Mutex<Option<Arc<Snapshot>>>,
+    /// The site according to its archived records; none unless earlier values are needed.
+    pub(crate) history: Mutex<Option<VerifiedSite>>,
     /// The signing key, once it is decrypted.
     pub key: Option<Key>,
 }
@@ -38,7 +41,15 @@ impl Session {
     pub fn offline(ctx: Context, current: CurrentSite, door: Door) -> Self {
         let target = Target { door, site: current.config.id, memory: Memory::default() };
         let api = Api::new(Client::closed(target, ctx.observer.clone()), current.config.id);
-        Self { ctx, site: current, api, proven: Mutex::default(), pinned: Mutex::default(), key: None }
+        Self {
+            ctx,
+            site: current,
+            api,
+            proven: Mutex::default(),
+            pinned: Mutex::default(),
+            history: Mutex::default(),
+            key: None,
+        }
     }
 
     /// The signing key, decrypted on first use.

@@ -9,6 +9,8 @@ use super::{API_PORT, HOLD, KNOCK_PORT, MESH_PORT, Options, RelayTls};
 
 /// How long an unused bundle is kept, in hours.
 const BUNDLE_HOURS: u32 = 24;
+/// Ten deployments of 26 KiB a day fill a third of it in ten years.
+const AUDIT_ARCHIVE_MIB: u32 = 4_096;
 
 impl Options {
     /// Fills in all defaults. `address` is the configured address or the one that the agent chose. `runtime`
@@ -48,6 +50,7 @@ impl Options {
             siem: self.siem,
             siem_token: self.siem_token,
             export_ca: self.export_ca,
+            audit_archive_mib: self.audit_archive_mib.map_or(AUDIT_ARCHIVE_MIB, u32::from),
             bundle_hours: self.bundle_hours.unwrap_or(BUNDLE_HOURS),
             bundles_ahead: self.bundles_ahead.unwrap_or(true),
             release_downloads: self.release_downloads.unwrap_or(true),
@@ -125,6 +128,8 @@ pub struct Config {
     pub siem_token: Option<PathBuf>,
     /// File with the issuers of their certificates.
     pub export_ca: Option<PathBuf>,
+    /// Most MiB of the audit archive.
+    pub audit_archive_mib: u32,
     /// Hours for which unused bundles are kept.
     pub bundle_hours: u32,
     /// Whether bundles of Kubernetes are fetched and unpacked before an order needs them.

@@ -224,6 +224,14 @@ table! {
         "has trouble with fencing: DETAIL",
         "The option fencing is on. If this machine is lost, its pods with the label qb.io/fence=on may stay there until you run `qb node declare-off`.",
         "qb node logs NAME qb-fence";
+    AuditArchiveUsed "audit-archive-nearly-full", Qb, Node, from 80, critical None, hold 0, "percent of the audit archive's size limit in use",
+        "has used VALUE % of the DETAIL for its audit archive",
+        "At the limit the machine deletes its oldest audit records. Raise `audit_archive_mib` in its agent's configuration. If a backup target keeps the old records instead, silence this alert.",
+        "qb backup target list";
+    AuditArchiveFails "audit-archive-fails", Qb, Node, from 1, critical None, hold 120, "failures to write the audit archive",
+        "cannot archive the audit log: DETAIL",
+        "Records that the site drops from its state meanwhile are lost, unless another voter archives them. qb keeps retrying.",
+        "qb node run-check NAME disks";
 }
 
 impl Metric {

@@ -141,8 +141,7 @@ pub fn verify_chain(
         let at = walk.proof.head.index.saturating_add(1);
         walk.step(record).map_err(|why| ChainBreak { at, why })?;
     }
-    walk.proof.trust_head = walk.trust.head();
-    Ok(walk.proof)
+    Ok(walk.into_proof())
 }
 
 /// A token, and what is left of it.
@@ -164,6 +163,8 @@ pub struct Walk {
     /// dropped them.
     accepted: BTreeMap<Digest, u64>,
     waiting: BTreeSet<Digest>,
+    /// The number of the last record that was skipped; 0 if none was.
+    skipped: u64,
 }
 
 impl Walk {
@@ -191,7 +192,30 @@ impl Walk {
             tokens: BTreeMap::new(),
             accepted: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            skipped: 0,
         }
+    }
+
+    /// Continues after `head`, with the trust of that time, because the records up to it are gone. They may have admitted
+    /// nodes, minted tokens and opened intents, so later records that rest on these are taken on the chain's word: the
+    /// caller must know a later head from the voters.
+    pub fn skip_to(&mut self, head: Head, trust: TrustState) {
+        (self.proof.head, self.trust, self.skipped) = (head, trust, head.index);
+        self.waiting.clear();
+    }
+
+    /// What the records so far prove.
+    pub fn into_proof(self) -> ChainProof {
+        ChainProof { trust_head: self.trust.head(), ..self.proof }
+    }
+
+    fn is_member(&self, node: &NodeId) -> bool {
+        self.members.contains(node) || (self.skipped > 0 && !self.gone.contains(node))
+    }
+
+    /// Whether the intent of a record has waited for signatures.
+    fn has_waited(&self, record: &AuditRecord) -> bool {
+        self.waiting.contains(&record.digest) || (self.skipped > 0 && record.kind == AuditKind::Approval)
     }
 
     /// The last record that was verified.
@@ -214,7 +238,7 @@ impl Walk {
             return Err(ChainFault::Gap(record.index));
         }
         // Later records are verified with this one, so its bytes are needed.
-        if record.body.is_empty() && !record.is_refused() {
+        if record.lacks_body() {
             return Err(ChainFault::Absent);
         }
         if record.log_time < before.log_time && !turns_time(record) {
@@ -246,16 +270,17 @@ impl Walk {
 
     /// Accepts a refused intent without its bytes, since nothing follows from it.
     fn refused_bare(&mut self, record: &AuditRecord) -> Result<(), ChainFault> {
-        if (record.kind == AuditKind::Approval) != self.waiting.remove(&record.digest) {
+        if (record.kind == AuditKind::Approval) != self.has_waited(record) {
             return Err(ChainFault::NotPending);
         }
+        self.waiting.remove(&record.digest);
         self.proof.rejected += 1;
         self.proof.bare += 1;
         Ok(())
     }
 
     fn intent(&mut self, record: &AuditRecord) -> Result<(), ChainFault> {
-        let waited = self.waiting.contains(&record.digest);
+        let waited = self.has_waited(record);
         if (record.kind == AuditKind::Approval) != waited {
             return Err(ChainFault::NotPending);
         }
@@ -355,13 +380,15 @@ impl Walk {
         let entry = Entry::open(&record.body)?;
         same_digest(record, entry.digest())?;
         let (node, voter) = (entry.node(), entry.said().voter);
-        if !self.members.contains(&voter) {
+        if !self.is_member(&voter) {
             return Err(ChainFault::NotAMember(voter));
         }
-        let minted = self.tokens.get_mut(&entry.token()).filter(|m| entry.mint().ok() == Some(m.cites));
-        let minted = minted.ok_or(ChainFault::NoToken)?;
-        minted.terms.fits(&entry.said().host, &entry.said().address, record.log_time)?;
-        minted.left = minted.left.checked_sub(1).ok_or(ChainFault::NoToken)?;
+        if !(1..=self.skipped).contains(&entry.said().mint_index) {
+            let minted = self.tokens.get_mut(&entry.token()).filter(|m| entry.mint().ok() == Some(m.cites));
+            let minted = minted.ok_or(ChainFault::NoToken)?;
+            minted.terms.fits(&entry.said().host, &entry.said().address, record.log_time)?;
+            minted.left = minted.left.checked_sub(1).ok_or(ChainFault::NoToken)?;
+        }
         if self.gone.contains(&node) || !self.members.insert(node) {
             return Err(ChainFault::EntersTwice(node));
         }
@@ -375,7 +402,7 @@ impl Walk {
         let signed = bytes.open::<NodeCommand>()?;
         same_digest(record, signed.digest())?;
         let command = signed.value();
-        if command.site != self.trust.site() || !self.members.contains(&command.node) {
+        if command.site != self.trust.site() || !self.is_member(&command.node) {
             return Err(ChainFault::NotAMember(command.node));
         }
         self.proof.commands += 1;

@@ -196,6 +196,11 @@ impl AuditRecord {
         matches!(self.outcome, Some(Outcome::Rejected(_)))
     }
 
+    /// Whether bytes are gone that later records may rest on.
+    pub fn lacks_body(&self) -> bool {
+        self.body.is_empty() && !self.is_refused()
+    }
+
     /// The record without its bytes.
     #[must_use]
     pub fn without_body(&self) -> Self {

@@ -301,16 +301,19 @@ pub(crate) async fn intent(context: RequestContext, query: QueryParams<WaitQuery
 pub(crate) struct AuditQuery {
     from: Option<String>,
     limit: Option<String>,
+    #[serde(default)]
+    archive: bool,
 }
 
 /// Read the audit log from a record on.
 ///
-/// For the next part, set `from` to the last record's number plus one. At a relay, a part ends early at 7 MiB, and
-/// comes from the relay's copy while the site is offline.
+/// For the next part, set `from` to the last record's number plus one. A part ends early at 7 MiB, and at the end of an
+/// archived segment. A relay answers from its copy while the site is offline.
 #[utoipa::path(get, path = "/v1/sites/{site}/audit", tag = "audit",
     params(
         ("from" = Option<u64>, Query, description = "Number of the first record; the log begins with 1."),
-        ("limit" = Option<u32>, Query, description = "Number of records, 1 to 500; the default is 200.")),
+        ("limit" = Option<u32>, Query, description = "Number of records, 1 to 500; the default is 200."),
+        ("archive" = Option<bool>, Query, description = "Also read the old records that only the site's archive has.")),
     responses((status = 200, body = AuditExport)))]
 pub(crate) async fn audit(
     context: RequestContext,
@@ -322,6 +325,9 @@ pub(crate) async fn audit(
         let value = format!("from={from}&limit={limit}");
         let rule = "from=1 or more and limit=1 to 500";
         return Err(Problem::bad_field("the query", &value, rule, "read the log in several parts"));
+    }
+    if query.0.archive {
+        return context.site.audit_archive(from, limit).await.map(Json);
     }
     context.site.audit(from, limit).await.map(Json)
 }

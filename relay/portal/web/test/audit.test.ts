@@ -65,6 +65,13 @@ test('a chain is verified when it was walked, and not before', async () => {
   assert.deepEqual([other.state.value, other.broken.value?.at], ['broken', 2]);
 });
 
+test('a log whose beginning is archived is not verified, and not called broken', async () => {
+  doorOf(records(3).slice(1), { count: 2 });
+  const proof = chainOf();
+  await proof.go();
+  assert.deepEqual([proof.state.value, proof.problem.value?.remedy], ['unproved', 'qb audit verify']);
+});
+
 test('a head that moves while the chain is checked is looked at', async () => {
   const all = records(2);
   const shown: { count: number | null } = { count: 1 };

@@ -6,9 +6,9 @@ use crate::follow::watch::{Listing, print_once};
 use crate::out::table::{Column, Table};
 use crate::text::short_hash;
 
-pub(super) async fn list(session: &Session<'_>) -> Result<(), CliError> {
+pub(super) async fn list(session: &Session<'_>, from: u64) -> Result<(), CliError> {
     session.warn_if_stale().await?;
-    let export = session.api.audit().await?;
+    let export = session.api.audit_from(from).await?;
     let clock = session.ctx.out.clock();
     let mut table = Table::new([
         Column::number("NUMBER", 9),

@@ -12,7 +12,7 @@ use crate::error::{CliError, sentence};
 use crate::follow::watch::{Listing, print_once};
 use crate::local::files;
 use crate::out::table::{Column, Table};
-use crate::text::{Clock, bytes, clean, names};
+use crate::text::{Clock, bytes, clean, names, plural};
 
 use super::target::PlaceArgs;
 use super::{id, secret};
@@ -76,20 +76,49 @@ fn usual_region(address: &str, region: Option<String>) -> String {
     region.filter(|_| !qb_targets::names_region(address)).unwrap_or_default()
 }
 
+/// The target at a place, and what makes an error of a failure to read it.
+fn connect(place: &PlaceArgs) -> Result<(Store, impl Fn(std::io::Error) -> CliError), CliError> {
+    let (mut target, (secret, region)) = (target("target".parse()?, place)?, secret::for_fetch(place)?);
+    target.region = place.region.clone().unwrap_or_else(|| usual_region(&target.url, region));
+    let store = open(&target, &secret)?;
+    Ok((store, move |e| CliError::failed(sentence(&clean(&format!("cannot read {}: {e}", target.url))))))
+}
+
+/// Downloads the segments of audit archives that a folder lacks. They stay encrypted.
+pub(super) async fn audit(ctx: &Ctx, place: &PlaceArgs, folder: &Path) -> Result<(), CliError> {
+    let (store, failed) = connect(place)?;
+    let all = store.list().await.map_err(&failed)?;
+    if all.segments.is_empty() {
+        return Err(CliError::failed("The target has no audit archive.").remedy(
+            "a site copies its first segment after 1,000 entries or 1 MiB; until then: qb audit export",
+        ));
+    }
+    let unwritable = |e: std::io::Error| CliError::file("write", folder, &e);
+    std::fs::create_dir_all(folder).map_err(unwritable)?;
+    for copy in all.segments.iter().filter(|copy| !folder.join(copy.name()).exists()) {
+        let part = tempfile::NamedTempFile::new_in(folder).map_err(unwritable)?;
+        store.get(&all, copy, None, part.path()).await.map_err(&failed)?;
+        part.persist(folder.join(copy.name())).map_err(|e| unwritable(e.error))?;
+    }
+    let folder = folder.display().to_string();
+    if ctx.out.documents() {
+        return ctx.out.document(&json!({"v": 1, "folder": folder, "segments": all.segments.len()}));
+    }
+    let number = plural(all.segments.len(), "encrypted segment");
+    ctx.out.hint(&format!("{folder} has {number}.  Next: qb audit verify --archive {folder} --with NAME"));
+    Ok(())
+}
+
 pub(super) async fn run(
     ctx: &Ctx,
     place: &PlaceArgs,
     which: Option<&str>,
     (cluster, version): (Option<&Name>, Option<&str>),
 ) -> Result<(), CliError> {
-    let (mut target, (secret, region)) = (target("target".parse()?, place)?, secret::for_fetch(place)?);
-    target.region = place.region.clone().unwrap_or_else(|| usual_region(&target.url, region));
-    let store = open(&target, &secret)?;
-    let failed =
-        |e: std::io::Error| CliError::failed(sentence(&clean(&format!("cannot read {}: {e}", target.url))));
+    let (store, failed) = connect(place)?;
     // A whole name is found even in a folder with more files than can be listed.
     let beginning = which.filter(|name| StoredCopy::parse(name, 0).is_some()).unwrap_or_default();
-    let mut all = store.list_beginning(beginning).await.map_err(failed)?;
+    let mut all = store.list_beginning(beginning).await.map_err(&failed)?;
     if let Some(note) = all.note {
         ctx.out.hint(&sentence(note));
     }

@@ -108,6 +108,9 @@ in ~/.aws. In a bucket with versions it also finds the copies that were deleted 
         /// In a bucket with versions, this version of the file instead of the first one that was stored
         #[arg(long, value_name = "ID", requires = "backup", allow_hyphen_values = true)]
         version_id: Option<String>,
+        /// Download the segments of the audit archive that this folder lacks, for `qb audit verify --archive`
+        #[arg(long, value_name = "FOLDER", conflicts_with_all = ["backup", "cluster"])]
+        audit: Option<PathBuf>,
     },
     /// Test and time the restore of a backup file, in a temporary folder
     #[command(after_help = "Examples:
@@ -159,7 +162,8 @@ pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
         BackupCommand::Target(TargetCommand::Remove { name }) => {
             target::remove(&mut ctx.session().await?, name).await
         }
-        BackupCommand::Fetch { place, backup, cluster, version_id } => {
+        BackupCommand::Fetch { place, audit: Some(folder), .. } => fetch::audit(ctx, &place, &folder).await,
+        BackupCommand::Fetch { place, backup, cluster, version_id, audit: None } => {
             fetch::run(ctx, &place, backup.as_deref(), (cluster.as_ref(), version_id.as_deref())).await
         }
         BackupCommand::Drill { backup, etcdutl } => drill::run(ctx, &backup, etcdutl),

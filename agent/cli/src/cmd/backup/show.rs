@@ -104,7 +104,7 @@ pub(in crate::cmd) fn open_site(
 }
 
 /// The secret of a key on this computer.
-pub(super) fn seed(ctx: &Ctx, key: &Name) -> Result<Zeroizing<[u8; 32]>, CliError> {
+pub(in crate::cmd) fn seed(ctx: &Ctx, key: &Name) -> Result<Zeroizing<[u8; 32]>, CliError> {
     if !ctx.has_key(key) {
         return Err(CliError::usage(format!("There is no key {key} here.")).remedy("qb key list"));
     }

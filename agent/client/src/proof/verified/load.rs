@@ -113,7 +113,7 @@ impl Progress {
     }
 }
 
-fn invalid(why: impl std::fmt::Display) -> Error {
+pub(super) fn invalid(why: impl std::fmt::Display) -> Error {
     Error::refused(format!("The site's log cannot be verified: {why}. Nothing was signed."))
         .remedy("connect to another machine with --door; to compare all doors: qb site verify")
 }

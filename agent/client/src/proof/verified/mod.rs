@@ -1,6 +1,7 @@
 //! The site as this computer has verified it. Commands take from here whatever enters an intent.
 
 mod cache;
+mod earlier;
 mod load;
 
 use std::collections::BTreeSet;
@@ -115,7 +116,9 @@ impl Session {
     /// # Errors
     /// See [`Self::verified`].
     pub async fn pin(&self, need: Need) -> Result<Arc<Snapshot>, Error> {
-        let site = Arc::new(self.source().load(need).await?);
+        let mut site = self.source().load(need).await?;
+        self.add_history(&mut site).await?;
+        let site = Arc::new(site);
         if let Some(why) = &site.incomplete {
             self.ctx.observer.hint(&format!("{why} Names and old values may be outdated."));
         }

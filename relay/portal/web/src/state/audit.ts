@@ -2,12 +2,20 @@
 // said of it by now.
 
 import { computed, signal } from '@preact/signals';
-import { asProblem, get } from '../api/client.ts';
+import { ApiError, asProblem, get } from '../api/client.ts';
 import type { AuditExport, AuditView, Head, Problem } from '../api/schema.ts';
-import { Chain, type Entry } from '../signed/chain.ts';
+import { Chain, type Entry, readRecord } from '../signed/chain.ts';
 import type { SiteData } from './data.ts';
 
 const PART = 500;
+/** The archive can hold gigabytes, and this page keeps all that it reads. */
+const ARCHIVED: Problem = {
+  type: 'archived',
+  status: 0,
+  title: 'This page cannot verify the audit log',
+  detail: 'The door does not return the oldest entries. A site with a long history keeps them in its archive, which qb reads.',
+  remedy: 'qb audit verify',
+};
 
 /** `unproved`: nobody looked yet, or something was in the way. It is never told as good news. */
 export type ChainState = 'broken' | 'busy' | 'unproved' | 'ok';
@@ -62,6 +70,8 @@ export class ChainProof {
       const site = this.d.site.value.value?.id;
       if (site !== undefined && site !== part.site) throw new Error(`this audit log belongs to site ${part.site}`);
       this.chain ??= await Chain.begin(part.site, part.charter);
+      const oldest = from === 1 && part.records[0] ? readRecord(part.records[0].record).record : null;
+      if (oldest && (oldest.index > 1 || !oldest.hasBody)) throw new ApiError(ARCHIVED);
       const why = this.chain.append(part.records.map(({ record }) => record));
       if (why !== null) this.broken.value = { at: this.chain.index + 1, why };
       this.views.value = [...this.views.value, ...part.records];

@@ -9,6 +9,7 @@ mod sso;
 mod trust;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use qb_model::action::{KeyUse, Standing};
 use qb_model::chain::AuditRecord;
@@ -24,6 +25,7 @@ use crate::error::CliError;
 use crate::out::Out;
 use crate::out::table::{Column, Table};
 use crate::proof::audit;
+use crate::proof::verified::Snapshot;
 use crate::sentence::short_key;
 use crate::text::{clean, plural};
 
@@ -199,9 +201,16 @@ impl ReviewArgs {
         Ok(Scope { keys, from: self.from.unwrap_or(0), keep: Vec::new(), reviewer, at_relay })
     }
 
-    async fn report(&self, session: &Session<'_>) -> Result<Report, CliError> {
+    /// The scope, and the site with the earlier values that it needs.
+    async fn load(&self, session: &Session<'_>) -> Result<(Arc<Snapshot>, Scope), CliError> {
         let site = session.verified().await?;
-        Report::of(session, &Review::of(&site, &self.scope(session, &site)?)?).await
+        let scope = self.scope(session, &site)?;
+        Ok((if scope.keys.is_empty() { site } else { session.verified_with_history().await? }, scope))
+    }
+
+    async fn report(&self, session: &Session<'_>) -> Result<Report, CliError> {
+        let (site, scope) = self.load(session).await?;
+        Report::of(session, &Review::of(&site, &scope)?).await
     }
 }
 

@@ -88,7 +88,7 @@ impl Checklist {
     /// # Errors
     /// The site cannot be verified.
     pub(in crate::cmd) async fn of(session: &Session<'_>, times: &TrustedTimes) -> Result<Self, CliError> {
-        let site = session.verified().await?;
+        let site = session.verified_with_history().await?;
         let (reviewer, at_relay) = (session.key.as_ref().map(|key| key.public), session.at_relay());
         let from = times.from.unwrap_or(u64::MAX);
         // A page can also have set up a provider whose logins are its own.

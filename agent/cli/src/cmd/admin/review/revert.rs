@@ -38,7 +38,7 @@ pub(in crate::cmd::admin) async fn run(session: &mut Session<'_>, args: &RevertA
         return Err(CliError::failed(format!("{why} Nothing was signed."))
             .remedy("repeat this when the site is reachable"));
     }
-    let all = args.review.scope(session, &site)?;
+    let (site, all) = args.review.load(session).await?;
     let scope = Scope { keep: args.keep.clone(), ..all.clone() };
     let review = Review::of(&site, &scope)?;
     let report = Report::of(session, &review).await?;
