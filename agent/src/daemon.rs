@@ -165,6 +165,8 @@ impl Agent {
         tasks.spawn(epochs::run(services.epochs.clone()));
         tasks.spawn(epochs::resume(services.epochs.clone()));
         tasks.spawn(services.sso_keys.clone().run());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(services.archive.clone().write()));
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(services.archive.clone().fetch()));
 
         // This node's cluster.
         tasks.spawn(reconcile::run(Arc::new(Reconciler {
@@ -267,6 +269,7 @@ impl Agent {
                 .chain([copies, parts.targets.measure(), parts.channels.measure()])
                 .chain(parts.sso_keys.measure())
                 .chain(crate::site::attestation::measures(&parts.attestor))
+                .chain(parts.archive.measure())
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };
