@@ -143,6 +143,8 @@ fn a_file_with_a_change_that_the_key_may_not_sign_is_refused_whole() {
             printf 'nodes: {node-1: {labels: {shelf: a}}}\nbackups: {schedule: {every: 2h}}\n' >site.yaml
             fails 2 'may not sign' qb apply -f site.yaml --key ci --plan
             fails 3 'Nothing was signed' qb apply -f site.yaml --key ci -y
+            printf 'nodes: {node-1: {labels: {shelf: a}}}\nclusters: {shop: {}}\n' >cluster.yaml
+            fails 3 'publisher.add' qb apply -f cluster.yaml --key ci -y
             qb node show node-1 -o json >node; fails 1 ^0$ grep -c shelf node
             qb apply -f site.yaml -y"#,
         )

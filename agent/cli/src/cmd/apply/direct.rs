@@ -16,7 +16,6 @@ use super::{compare, export, grouping, plan_digest, review};
 use crate::args::{Globals, PlanMode};
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::signed::{self, Wanted};
-use crate::cmd::work::Work;
 use crate::cmd::{node, planning};
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -130,37 +129,8 @@ async fn plan(ctx: &Ctx, mut wanted: SiteFile) -> Result<SitePlan<'_>, CliError>
             step.details.extend(warning.map(|text| format!("  {text}")));
         }
     }
-    let refusal = Box::pin(refusal(&mut session, &steps, &site, software)).await?;
+    let refusal = Box::pin(super::rights::refusal(&mut session, &steps, &site, software)).await?;
     Ok(SitePlan { session, is, steps, refusal })
-}
-
-/// The first step that the session's key may not sign, with the reason. Steps that depend on earlier ones are not judged.
-async fn refusal(
-    session: &mut Session<'_>,
-    steps: &[Step],
-    site: &Site,
-    software: Software<'_>,
-) -> Result<Option<String>, CliError> {
-    for step in steps {
-        let actions = match &step.work {
-            Work::Request(request) => {
-                let plan = |site| qb_orders::plan(request, site, software);
-                let unknown = Site::default();
-                let orders = plan(site).or_else(|_| plan(&unknown)).unwrap_or_default().orders;
-                orders.into_iter().map(|order| order.action).collect()
-            }
-            // What cannot be built yet is reported at its turn.
-            other => {
-                other.actions(session.ctx, session.site.config.id, site).ok().flatten().unwrap_or_default()
-            }
-        };
-        for action in actions {
-            if let Some(why) = session.why_not_allowed(&action).await? {
-                return Ok(Some(format!("Your key may not sign `{}`: {why}.", step.text())));
-            }
-        }
-    }
-    Ok(None)
 }
 
 /// Prints the plan, and returns its digest.

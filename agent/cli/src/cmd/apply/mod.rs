@@ -27,6 +27,7 @@ mod input;
 mod merge;
 mod origins;
 mod registries;
+mod rights;
 mod setting_steps;
 mod settings;
 mod signed_settings;
