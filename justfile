@@ -195,7 +195,7 @@ test-pages:
 # Tests of every crate, of whole sites and of the pages in a real browser; FILTER chooses some, slow ones too: 'package(qb-mesh)'
 [group('test')]
 test-rust FILTER="default()": build
-    @.ci/setup nextest browser package registry helm ssh oidc publish rest
+    @.ci/setup nextest browser package registry helm apiserver ssh oidc publish rest
     .ci/skips cargo nextest run {{ all }} --no-tests=fail --no-fail-fast --ignore-default-filter --test-threads={{ threads }} \
         -E '({{ FILTER }}) - test(/::as_root::/) - (package(qb-tests) & kind(test) - binary(site) - binary(browser))'
 

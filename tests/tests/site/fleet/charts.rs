@@ -8,6 +8,7 @@ use qb_tests::kubernetes::sham_folder;
 use qb_tests::process::Process;
 use qb_tests::small_release::{Files, image, serve};
 use qb_tests::wait::eventually;
+use serde_json::{Value, json};
 
 use super::{Fleet, SOON};
 
@@ -159,6 +160,61 @@ fn faults_are_named_and_secrets_are_not_shown() {
             done
             grep -q template arguments; test $(bundles) = 0"#
         ))
+    });
+}
+
+#[test]
+fn a_chart_is_rendered_as_helm_installs_it() {
+    Fleet::test(170, |fleet| {
+        let tools = one_site(fleet)?;
+        let crd = |field: &str| {
+            format!(
+                "{{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {{name: tills.shop.example}},
+  spec: {{group: shop.example, names: {{kind: Till}}, versions: [{{name: v1,
+    schema: {{openAPIV3Schema: {{properties: {{spec: {{properties: {{{field}: {{type: object}}}}}}}}}}}}}}]}}}}"
+            )
+        };
+        let apis = r#"apiVersion: v1
+kind: ConfigMap
+metadata: {name: {{ .Chart.Name }}}
+data:
+  literal: "{{ .Capabilities.APIVersions.Has "policy/v1beta1" }}"
+  seen: "{{ range list "apps/v1" "batch/v1beta1" "batch/v1/Job" "own.example/v1" }}{{ $.Capabilities.APIVersions.Has . }} {{ end }}"
+"#;
+        let objects = "{apiVersion: shop.example/v1, kind: Till, metadata: {name: one}, spec: {tuning: null}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, env: [{name: A, value: a}, {name: A, value: b}]}]}}";
+        for (chart, crd) in [("tills", crd("tuning")), ("part", crd("colour"))] {
+            let about = format!("{{apiVersion: v2, name: {chart}, version: 1.0.0}}");
+            fs::create_dir_all(fleet.dir.join(chart).join("templates"))?;
+            fs::create_dir_all(fleet.dir.join(chart).join("crds"))?;
+            for (path, text) in
+                [("Chart.yaml", &*about), ("crds/tills.yaml", &crd), ("templates/apis.yaml", apis)]
+            {
+                fs::write(fleet.dir.join(chart).join(path), text)?;
+            }
+        }
+        fs::write(fleet.dir.join("tills/templates/objects.yaml"), objects)?;
+        fleet.shell(&format!(
+            "{tools}helm package part -d tills/charts
+            put tills --chart tills --api-version own.example/v1 --plan -o json >plan.json"
+        ))?;
+        let plan: Value = serde_json::from_slice(&fs::read(fleet.dir.join("plan.json"))?)?;
+        let field = |kind: &str, pointer: &str| {
+            let all = plan["objects"].as_array().into_iter().flatten().filter(|one| one["kind"] == kind);
+            Value::from_iter(all.map(|one| one.pointer(pointer).cloned()))
+        };
+        let seen = json!({"literal": "false", "seen": "true false true true "});
+        assert_eq!(field("ConfigMap", "/data"), json!([seen, seen]));
+        assert_eq!(field("Till", "/spec"), json!([{}]));
+        assert_eq!(field("Pod", "/spec/containers/0/env"), json!([[{"name": "A", "value": "b"}]]));
+        let properties = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
+        assert_eq!(field("CustomResourceDefinition", properties), json!([{"tuning": {"type": "object"}}]));
+        for note in ["tills.shop.example is defined more than once", "Pod default/web repeats the variable A"]
+        {
+            ensure!(plan["changes"].to_string().contains(note), "{plan}");
+        }
+        Ok(())
     });
 }
 

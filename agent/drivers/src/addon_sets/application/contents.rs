@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::hooks::{self, Event};
-use super::{OBJECT_BYTES, OBJECTS_BYTES, SECRETS_BYTES};
+use super::repeats::{Repeats, used_port_names};
+use super::{OBJECT_BYTES, OBJECTS_BYTES, SECRETS_BYTES, nulls};
 use crate::addons::Object;
 use crate::addons::manifest::{self, ManifestError};
 
@@ -46,6 +47,9 @@ pub enum ContentsError {
     /// Two objects have the same kind, namespace and name, and differ.
     #[error("{0} is defined twice, with different contents")]
     Twice(Object),
+    /// A list of an object has two entries with this key, which cannot be made one.
+    #[error("{0} has the {1} twice, in entries that cannot be merged")]
+    Repeated(Object, String),
     /// An object has a Secret with data inside, where it cannot be sealed.
     #[error("{0} contains a Secret, which would be stored unencrypted")]
     EmbeddedSecret(Object),
@@ -66,6 +70,7 @@ impl ContentsError {
         match self {
             Self::Nameless(_) => "give every object apiVersion, kind and metadata.name",
             Self::Twice(_) => "remove or rename one of the two",
+            Self::Repeated(..) => "leave one of the two out, in the manifest or by the chart's values",
             Self::EmbeddedSecret(_) => "make the Secret an object of its own, and refer to it",
             Self::ObjectTooLarge(_) => "move its data into an image or a volume",
             Self::TooLarge(_) => "split it into several add-ons",
@@ -92,15 +97,19 @@ pub struct Contents {
     pub secrets: Vec<Value>,
     /// Hooks that are left out because qb does not run them, such as `Job shop/save (pre-delete)`. Tests are not listed.
     pub hooks_not_run: Vec<String>,
+    /// What was repeated and is left out, such as `Deployment shop/web repeats the variable A: the last value counts`.
+    pub notes: Vec<String>,
 }
 
 impl Contents {
     /// Checks and sorts objects. Those without a namespace get `namespace`, whose Namespace object is added if it is
-    /// missing.
+    /// missing. Repeated entries of lists are resolved, and nulls are dropped by the CRDs among the objects.
     ///
     /// # Errors
     /// See [`ContentsError`].
-    pub fn new(all: Vec<Value>, namespace: &str) -> Result<Self, ContentsError> {
+    pub fn new(mut all: Vec<Value>, namespace: &str) -> Result<Self, ContentsError> {
+        nulls::drop_nulls_among(&mut all);
+        let port_names = used_port_names(&all);
         let custom_wide: Vec<(Value, Value)> = (all.iter())
             .filter(|one| one["kind"] == "CustomResourceDefinition" && one["spec"]["scope"] == "Cluster")
             .map(|crd| (crd["spec"]["group"].clone(), crd["spec"]["names"]["kind"].clone()))
@@ -135,6 +144,8 @@ impl Contents {
             {
                 value["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
             }
+            Repeats { object: &object, port_names: &port_names, notes: &mut contents.notes }
+                .resolve(&mut value)?;
             // Charts may have a hook and an ordinary object of one name, or one hook for each event.
             let identity = (object.group_kind().0.to_owned(), object.to_string(), hooks::events(&value));
             match kept.get(*places.entry(identity).or_insert(kept.len())) {

@@ -10,13 +10,22 @@
 //! |---|---|
 //! | `contents.rs` | [`Contents`]: what goes into a bundle |
 //! | `hooks.rs` | Helm's hooks |
+//! | `nulls.rs`, `repeats.rs` | what Helm 3 installs and a server-side apply refuses |
 //! | `outline.rs` | the order of the objects |
+//! | `pods.rs` | pods that keep a workload from becoming ready |
 //! | `progress.rs` | [`Machine`]: the steps to a version, and back |
+//! | `takeover.rs` | the fields of objects that Helm installed |
 
 mod contents;
+#[cfg(test)]
+mod helm_tests;
 mod hooks;
+mod nulls;
 mod outline;
+mod pods;
 mod progress;
+mod repeats;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -24,8 +33,12 @@ use serde::{Deserialize, Serialize};
 
 pub use contents::{Contents, ContentsError, parse, read_objects};
 pub use hooks::{Event, Found, mark_run};
+pub use nulls::{drop_nulls, may_refuse_null};
 pub use outline::{Outline, Part, unready};
+pub use pods::{REVISION_LABEL, pod_selector, stuck_pod, waits_in_init};
 pub use progress::{Machine, Ordered, Progress, Report, Seen, Step};
+pub use repeats::keep_first_definitions;
+pub use takeover::takeover_patch;
 
 /// The objects in a bundle: one line of JSON for each.
 pub const OBJECTS: &str = "files/objects.jsonl";

@@ -33,6 +33,10 @@ use crate::addons::Object;
 const COUNTED_MS: u64 = 120_000;
 /// A version that is done is applied again when it is checked after this many milliseconds.
 const REAPPLY_MS: u64 = 300_000;
+/// Milliseconds of a version's time, at most half of it, after which its post hooks run if a pod is held by an init
+/// container. That may wait for such a hook, since Helm runs them at once. Otherwise they wait for ready pods, which some
+/// of them need.
+const INIT_MS: u64 = 60_000;
 /// How many ready intents are remembered. The site may not have heard of the newest.
 const REMEMBERED: usize = 4;
 
@@ -82,6 +86,7 @@ impl Machine {
             kind,
             stage: Stage::Images,
             hooks: Default::default(),
+            has_early_hooks: false,
             waited_ms: 0,
             at: now,
             failure: None,
@@ -186,13 +191,26 @@ impl Machine {
                 }
                 return self.held_up(outline, format!("{object} is missing"), false);
             }
-            (_, Seen::Waits(why)) => return self.held_up(outline, why, false),
+            (Stage::Workloads, Seen::WaitsInInit(_)) if self.may_run_hooks_early(outline) => {
+                (self.attempt.stage, self.attempt.has_early_hooks) = (Stage::PostHooks, true);
+            }
+            (_, Seen::Waits(why) | Seen::WaitsInInit(why)) => return self.held_up(outline, why, false),
             (_, Seen::Refused(why)) => return self.held_up(outline, why, true),
         }
         None
     }
 
-    fn runs_hooks(&self) -> bool {
+    /// Whether the post hooks are due if a pod is held by an init container.
+    pub fn may_run_hooks_early(&self, outline: &Outline) -> bool {
+        self.attempt.stage == Stage::Workloads
+            && self.attempt.waited_ms >= INIT_MS.min(u64::from(self.current.timeout_s) * 500)
+            // A version that cannot go back keeps trying after its time.
+            && (!self.is_overdue() || self.previous.is_none())
+            && self.attempt.hooks[1].succeeded < self.hooks_of(outline, 1).len()
+    }
+
+    /// Whether the next step is about a version that is new to the cluster, so that its hooks and Jobs run.
+    pub fn runs_hooks(&self) -> bool {
         matches!(self.attempt.kind, Kind::Install | Kind::Upgrade)
     }
 
@@ -220,6 +238,10 @@ impl Machine {
             Stage::Webhooks => Stage::Handled,
             Stage::Handled => Stage::Workloads,
             Stage::Workloads => Stage::PostHooks,
+            Stage::PostHooks if self.attempt.has_early_hooks => {
+                self.attempt.has_early_hooks = false;
+                Stage::Workloads
+            }
             Stage::PostHooks => {
                 if let Ok(Ordered { intent, bundle, .. }) = self.active().cloned() {
                     self.ready.retain(|earlier| *earlier != intent);
@@ -279,6 +301,7 @@ impl Machine {
             self.attempt.stage = Stage::Halted;
             return;
         }
+        self.attempt.has_early_hooks = false;
         let Attempt { kind, stage, waited_ms, at, .. } = &mut self.attempt;
         (*kind, *stage, *waited_ms, *at) = (Kind::Back, Stage::PruneFailed, 0, self.now);
     }

@@ -1,5 +1,8 @@
-//! Hands an application to the helper, on one control plane node. The helper's steps are in `steps.rs`.
+//! Hands an application to the helper, on one control plane node. The helper's steps are in `steps.rs`; `adjust.rs` prepares
+//! objects for them, and `pods.rs` looks at the pods of workloads that are not ready.
 
+mod adjust;
+mod pods;
 mod source;
 pub(super) mod steps;
 
@@ -74,3 +77,6 @@ impl Exec {
         self.0.runner.run(self.0.helpers()?, task, stop, |_| ()).await.map(drop)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,6 +9,7 @@ use qb_drivers::records::{self, NAMESPACE};
 use serde_json::Value;
 
 use super::source::Source;
+use super::{adjust, pods};
 use crate::addons::objects::{apply, prune, read_groups, run};
 use crate::host::Host;
 use crate::host::jobs::order::ApplicationJob;
@@ -72,7 +73,7 @@ pub(crate) async fn update(host: &Host, job: &ApplicationJob) -> Result<(), Step
         let mut desired = source.outline.desired();
         desired.extend(machine.failed_hook().map(|hook| (hook.clone(), Value::Null)));
         let update = Update::of_application(addon.clone(), desired, &record.stored);
-        let manager = format!("--field-manager={}", addon.record());
+        let manager = addon.record();
         let mut pass =
             Pass { host, job, manager, source, update, record: &mut record, machine: &mut machine };
         if let Some(report) = pass.take_steps().await.map_err(passing)? {
@@ -95,7 +96,7 @@ fn passing(error: StepError) -> StepError {
 struct Pass<'a> {
     host: &'a Host,
     job: &'a ApplicationJob,
-    /// The flag that names the add-on as the owner of the fields that it applies.
+    /// The add-on's name as the owner of the fields that it applies.
     manager: String,
     source: Source,
     update: Update,
@@ -134,8 +135,11 @@ impl Pass<'_> {
             Step::ApplyAgain(all) => self.apply(all, None, true).await?,
             Step::CreateHook(number, mark) => self.apply(&[*number], Some(mark), false).await?,
             Step::StartJobs(all) => return self.start_jobs(all).await,
-            Step::Await(all) => return self.check(all, application::unready).await,
-            Step::Check(all) => return self.check(all, rollout::without_ready_pod).await,
+            Step::Await(all) => return self.await_ready(all).await,
+            Step::Check(all) => {
+                let live = self.look(all).await?;
+                return Ok(self.check(all, &live, rollout::without_ready_pod));
+            }
             Step::FindHook(number, mark) => {
                 let live = self.look(&[*number]).await?;
                 return Ok(Seen::Hook(self.found(self.source.object(*number)?, &live, mark)));
@@ -182,7 +186,15 @@ impl Pass<'_> {
         keeps_crds: bool,
     ) -> Result<(), StepError> {
         let live = self.look(numbers).await?;
+        // Only a new version does this: it can remove fields, and so restart pods.
+        if mark.is_none() && self.machine.runs_hooks() {
+            let objects = numbers.iter().filter_map(|number| self.source.outline.object(*number));
+            for found in objects.filter(|one| !one.is_definition()).filter_map(|one| one.find(&live)) {
+                adjust::take_over(self.host, found, &self.job.name, &self.manager).await?;
+            }
+        }
         let (mut batch, mut bytes, mut missing, mut applied) = (Vec::new(), 0, Vec::new(), Ok(()));
+        let mut schema = adjust::Schema::default();
         for &number in numbers {
             let object = self.source.object(number)?;
             match object.find(&live) {
@@ -194,6 +206,10 @@ impl Pass<'_> {
                 None => missing.push(number),
             }
             let (mut manifest, size) = self.source.manifest(number)?;
+            applied = schema.drop_nulls(self.host, &mut manifest).await;
+            if applied.is_err() {
+                break;
+            }
             mark.iter().for_each(|mark| application::mark_run(&mut manifest, mark));
             let is_other_sort =
                 batch.last().is_some_and(|last| secrets::is_sealed(last) != secrets::is_sealed(&manifest));
@@ -219,7 +235,19 @@ impl Pass<'_> {
             return crate::security::secrets::on_host::apply(self.host, batch).await;
         }
         let Some(list) = addons::list(batch) else { return Ok(()) };
-        let args = ["apply", "--server-side", "--force-conflicts", &self.manager, "-f", "-", "-o", "name"];
+        let manager = format!("--field-manager={}", self.manager);
+        // The server checks the fields. kubectl's own check of a list also refuses nulls that the server accepts.
+        let args = [
+            "apply",
+            "--server-side",
+            "--force-conflicts",
+            "--validate=false",
+            &manager,
+            "-f",
+            "-",
+            "-o",
+            "name",
+        ];
         run(self.host, &args, list).await?.success("kubectl apply", REMEDY).map(drop)
     }
 
@@ -243,25 +271,41 @@ impl Pass<'_> {
         self.look(numbers).await.map(|_| Seen::Done)
     }
 
-    /// The first thing that these objects lack. Jobs are judged by the record, since they may be gone.
-    async fn check(
-        &mut self,
-        numbers: &[usize],
-        lacks: fn(&Value) -> Option<String>,
-    ) -> Result<Seen, StepError> {
+    /// Sees whether objects are ready, and deletes the pods that keep StatefulSets from that.
+    async fn await_ready(&mut self, numbers: &[usize]) -> Result<Seen, StepError> {
         let live = self.look(numbers).await?;
+        let why = match self.check(numbers, &live, application::unready) {
+            Seen::Waits(why) => why,
+            other => return Ok(other),
+        };
+        let outline = &self.source.outline;
+        let (was_ready, mut is_held) = (self.machine.progress().was_ready(), false);
+        for object in numbers.iter().filter_map(|number| outline.object(*number)) {
+            let Some(found) = object.find(&live).filter(|one| application::unready(one).is_some()) else {
+                continue;
+            };
+            pods::replace_stuck(self.host, found, !was_ready && self.update.has_created(object)).await?;
+            is_held = is_held
+                || (self.machine.may_run_hooks_early(outline)
+                    && pods::waits_in_init(self.host, found).await?);
+        }
+        Ok(if is_held { Seen::WaitsInInit(why) } else { Seen::Waits(why) })
+    }
+
+    /// The first thing that these objects lack. Jobs are judged by the record, since they may be gone.
+    fn check(&mut self, numbers: &[usize], live: &[Value], lacks: fn(&Value) -> Option<String>) -> Seen {
         let objects = numbers.iter().filter_map(|number| self.source.outline.object(*number));
         let (jobs, others): (Vec<_>, Vec<_>) = objects.partition(|object| object.is_job());
-        let job = if jobs.is_empty() { None } else { self.update.job_problem(&live) };
-        let other = others.into_iter().find_map(|object| match object.find(&live) {
+        let job = if jobs.is_empty() { None } else { self.update.job_problem(live) };
+        let other = others.into_iter().find_map(|object| match object.find(live) {
             Some(found) => lacks(found).map(Seen::Waits),
             None => Some(Seen::Missing(object.clone())),
         });
-        Ok(match job {
+        match job {
             Some(failed @ JobProblem::Failed(_)) => Seen::Refused(failed.to_string()),
             Some(unfinished) => Seen::Waits(unfinished.to_string()),
             None => other.unwrap_or(Seen::Done),
-        })
+        }
     }
 
     async fn delete_hooks(&mut self, numbers: &[usize]) -> Result<(), StepError> {

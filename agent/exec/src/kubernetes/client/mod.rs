@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::security::tls::client::{ClientError, Connection};
 use crate::service::progress::StepError;
-pub(crate) use paths::{Collection, ObjectRef, RBAC_GROUP, Resource};
+pub(crate) use paths::{Collection, ObjectRef, RBAC_GROUP, Resource, kinds_path};
 pub(crate) use qb_drivers::kube::{List, ListMeta, null_as_default};
 
 /// The default time limit of a request.

@@ -108,6 +108,11 @@ impl Resource {
     }
 }
 
+/// The discovery document with the kinds of one version of a group other than the core group.
+pub(crate) fn kinds_path(group: &str, version: &str) -> String {
+    format!("/apis/{}/{}", escape(group, ""), escape(version, ""))
+}
+
 /// Objects of one resource: what is listed, watched, or added to. It displays as its URL.
 #[derive(Debug, Clone, derive_more::Display)]
 #[display("{path}{query}")]

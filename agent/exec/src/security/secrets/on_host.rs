@@ -41,7 +41,18 @@ pub(crate) fn open_objects(
 /// The first that the cluster refuses. The error has nothing of kubectl's own text, which may quote values.
 pub(crate) async fn apply(host: &Host, objects: Vec<Value>) -> Result<(), StepError> {
     let manager = format!("--field-manager={}", secrets::FIELD_MANAGER);
-    let args = ["apply", "--server-side", "--force-conflicts", &manager, "-f", "-", "-o", "name"];
+    // The server checks the fields. kubectl's own check of a list also refuses nulls that the server accepts.
+    let args = [
+        "apply",
+        "--server-side",
+        "--force-conflicts",
+        "--validate=false",
+        &manager,
+        "-f",
+        "-",
+        "-o",
+        "name",
+    ];
     let run = async |objects: Vec<Value>| {
         let Some(input) = list(objects) else { return Ok::<_, StepError>(None) };
         let output = host.programs.run(kubectl(host, args)?.input(input).limit(LIMIT)).await?;

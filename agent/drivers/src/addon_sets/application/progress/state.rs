@@ -62,6 +62,9 @@ pub(super) struct Attempt {
     pub(super) stage: Stage,
     /// Before and after the objects.
     pub(super) hooks: [Hooks; 2],
+    /// Whether the post hooks run before the pods are ready.
+    #[serde(default)]
+    pub(super) has_early_hooks: bool,
     pub(super) waited_ms: u64,
     /// When time was last counted; once it is done, when it was last applied.
     pub(super) at: Millis,

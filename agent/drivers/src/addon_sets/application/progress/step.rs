@@ -46,6 +46,8 @@ pub enum Seen {
     Done,
     /// Not yet, for this reason, which may pass.
     Waits(String),
+    /// The same as [`Self::Waits`], and a pod is held by an init container.
+    WaitsInInit(String),
     /// It failed, and would fail again.
     Refused(String),
     /// An object that was applied is gone.

@@ -42,6 +42,9 @@ enum Fault {
     None,
     PodsNeverReady,
     NoVersionIsReady,
+    /// An init container waits until the post hook has been created.
+    PodsNeedHook,
+    PodsStayInInit,
     ObjectInvalid,
     ImagesMissing,
     Hook(&'static str, Found),
@@ -67,6 +70,13 @@ impl Cluster {
         let line = match step {
             _ if step.is_empty() => return Seen::Done,
             Step::AwaitImages if fault == Fault::ImagesMissing => return Seen::Waits("no images".into()),
+            Step::Await(all)
+                if names(all).contains("web")
+                    && (fault == Fault::PodsStayInInit
+                        || (fault == Fault::PodsNeedHook && !self.log.contains(&"run smoke".to_owned()))) =>
+            {
+                return Seen::WaitsInInit("web is held".into());
+            }
             Step::Await(all) | Step::Check(all) if names(all).contains("web") => {
                 let is_down = matches!(fault, Fault::PodsNeverReady | Fault::NoVersionIsReady);
                 return if is_down { Seen::Waits("web is down".into()) } else { Seen::Done };
@@ -164,6 +174,12 @@ fn upgrades() -> Vec<(Fault, String, String)> {
     let migrate = "pre-upgrade hook Job shop/migrate";
     vec![
         (Fault::None, format!("{PRE}, {OBJECTS}, run smoke, delete smoke, prune2"), "ready".into()),
+        (Fault::PodsNeedHook, format!("{PRE}, {OBJECTS}, run smoke, delete smoke, prune2"), "ready".into()),
+        (
+            Fault::PodsStayInInit,
+            format!("{PRE}, {OBJECTS}, run smoke, delete smoke, {BACK}"),
+            back("after 60 s, web is held"),
+        ),
         (Fault::ImagesMissing, String::new(), "waits: no images".into()),
         (Fault::PodsNeverReady, format!("{PRE}, {OBJECTS}, {BACK}"), back("after 60 s, web is down")),
         (Fault::ObjectInvalid, format!("{PRE}, delete hooks, {BACK}"), back("web is invalid")),
@@ -231,6 +247,19 @@ fn a_hook_that_is_deleted_while_it_runs_fails_and_is_not_created_again() {
     let (steps, text) = cluster.set(&second, Some(&first), Fault::None);
     assert_eq!(steps, format!("{PRE}, delete hooks, {BACK}"));
     assert!(text.contains("migrate was deleted before it finished"), "{text}");
+}
+
+#[test]
+fn a_post_hook_does_not_overtake_an_init_container_that_is_quick() {
+    let (mut cluster, first, second) = (Cluster::with_first_version(), ordered(1, 1), ordered(2, 2));
+    for _ in 0..3 {
+        assert_eq!(
+            cluster.pass(&second, Some(&first), Fault::PodsNeedHook),
+            Report::Waits("web is held".into())
+        );
+        cluster.now += 10_000;
+    }
+    assert_eq!(cluster.pass(&second, Some(&first), Fault::PodsNeedHook), Report::Ready);
 }
 
 #[test]

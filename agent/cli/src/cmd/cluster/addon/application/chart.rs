@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::process::Command;
 
 use super::args::ApplicationArgs;
+use super::capabilities;
 use super::programs::{self, OUTPUT_BYTES, Output};
 use super::values::Values;
 use crate::cmd::bundle::MirrorArgs;
@@ -37,6 +38,8 @@ pub(super) struct Chart {
     pub metadata: Metadata,
     /// Whether a template calls `lookup`.
     pub uses_lookup: bool,
+    /// Whether a template asks for the cluster's APIs.
+    asks_for_apis: bool,
     /// The SHA-256 of each of its files by path. That of the archive would depend on their times.
     files: BTreeMap<String, [u8; 32]>,
     pub values: Values,
@@ -184,8 +187,17 @@ impl Chart {
         let sets = args.set.iter().map(|value| format!("--set={value}"));
         let flags = sets.chain(args.set_string.iter().map(|value| format!("--set-string={value}"))).collect();
         let (metadata, files) = Default::default();
-        let mut chart =
-            Self { metadata, uses_lookup: false, files, values, flags, helm_major, archive, folder };
+        let mut chart = Self {
+            metadata,
+            uses_lookup: false,
+            asks_for_apis: false,
+            files,
+            values,
+            flags,
+            helm_major,
+            archive,
+            folder,
+        };
         let read = std::fs::File::open(&chart.archive).and_then(|mut file| chart.scan(&mut file, "", DEPTH));
         let why = match read {
             Ok(()) if !chart.metadata.name.is_empty() => return Ok(chart),
@@ -208,6 +220,7 @@ impl Chart {
             }
             let text = || files::decode(&bytes).unwrap_or_default();
             self.uses_lookup |= path.contains("/templates/") && calls_lookup(&text());
+            self.asks_for_apis |= path.contains("/templates/") && text().contains(capabilities::HAS);
             if path.split_once('/').is_some_and(|(_, name)| name == "Chart.yaml") {
                 self.metadata = yaml::documents(&text(), Dialect::Kubernetes)
                     .ok()
@@ -224,6 +237,20 @@ impl Chart {
         serde_json::json!([self.files, self.values, self.flags])
     }
 
+    /// The archive from which Helm renders the chart for a cluster with these APIs.
+    fn archive_for(&self, api_versions: &BTreeSet<String>) -> Result<PathBuf, CliError> {
+        if !self.asks_for_apis {
+            return Ok(self.archive.clone());
+        }
+        let filter = capabilities::filter(api_versions);
+        let copy = std::fs::File::open(&self.archive)
+            .and_then(|mut file| capabilities::filtered_archive(&mut file, &filter, DEPTH))
+            .map_err(|e| CliError::file("read", &self.archive, &e))?;
+        let path = self.archive.with_extension("filtered.tgz");
+        std::fs::write(&path, copy).map_err(|e| CliError::file("write", &path, &e))?;
+        Ok(path)
+    }
+
     /// Runs `helm template`. With a `kubeconfig`, `lookup` reads that cluster.
     ///
     /// # Errors
@@ -234,7 +261,7 @@ impl Chart {
         kubeconfig: Option<&Path>,
     ) -> Result<Output, CliError> {
         let mut command = helm(kubeconfig.unwrap_or(&self.folder.path().join("no-kubeconfig")));
-        command.args(["template", release.name.as_str()]).arg(&self.archive);
+        command.args(["template", release.name.as_str()]).arg(self.archive_for(release.api_versions)?);
         command.args(["--include-crds", "--skip-tests", "--values=-"]).args(&self.flags);
         command.arg(format!("--namespace={}", release.namespace));
         command

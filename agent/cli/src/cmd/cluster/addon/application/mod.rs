@@ -11,12 +11,14 @@
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
 //! | `images.rs` | the images that objects name |
+//! | `capabilities.rs` | keeps a chart from seeing APIs that its cluster lacks |
 //! | `memory.rs` | the values that the portal's form starts with |
 //! | `difference.rs`, `plan.rs` | what changes |
 //! | `site.rs`, `fleet.rs` | the order for one site, and for many |
 //! | `unfinished.rs` | orders of the fleet that the reports of its sites do not show yet |
 
 mod args;
+mod capabilities;
 mod chart;
 mod difference;
 pub(in crate::cmd) mod fleet;

@@ -32,6 +32,7 @@ fn details(input: &Input, rendered: &Rendered) -> Vec<String> {
         true => format!("  image {image} needs a digest or --allow-unverified-images"),
         false => format!("  image {image}"),
     }));
+    lines.extend(rendered.contents.notes.iter().map(|note| format!("  ! {note}")));
     let hooks = rendered.contents.hooks_not_run.iter();
     lines.extend(hooks.map(|hook| format!("  ! {hook}: hooks for a removal or a rollback are not run")));
     lines.extend(images.skipped.iter().map(|image| format!("  image {image} is left out: nodes pull it")));

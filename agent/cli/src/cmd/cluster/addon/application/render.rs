@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qb_drivers::addon_sets::Choice;
-use qb_drivers::addon_sets::application::{Application, Contents, DEFAULT_TIMEOUT_S};
+use qb_drivers::addon_sets::application::{Application, Contents, DEFAULT_TIMEOUT_S, keep_first_definitions};
 use qb_model::{Digest, Version};
 use serde_json::Value;
 
@@ -83,10 +83,20 @@ impl Input {
             BTreeSet::from_iter(first.messages.iter().filter(|line| !line.contains("contains CRDs")));
         warnings.into_iter().for_each(|line| ctx.out.hint(&format!("helm: {}", clean(line))));
         let second = chart.render(&release, kubeconfig).await?;
-        let read = |text: &str| self.contents(manifests::parse(text, "The output of helm template", true)?);
-        let contents = read(&first.stdout)?;
-        let other = if first.stdout == second.stdout { contents.clone() } else { read(&second.stdout)? };
-        Ok([contents, other])
+        let parse = |text: &str| manifests::parse(text, "The output of helm template", true);
+        let mut objects = parse(&first.stdout)?;
+        let mut repeated = keep_first_definitions(&mut objects);
+        let mut contents = self.contents(objects)?;
+        let note =
+            |crd| format!("{} is defined more than once: the first definition counts", kinds::title(crd));
+        contents.notes.extend(repeated.iter().map(note));
+        if first.stdout == second.stdout {
+            return Ok([contents.clone(), contents]);
+        }
+        // Helm's order of subcharts can vary, and another choice of a CRD would look like generated values.
+        repeated.extend(parse(&second.stdout)?);
+        keep_first_definitions(&mut repeated);
+        Ok([contents, self.contents(repeated)?])
     }
 
     async fn render_chart(
