@@ -171,4 +171,10 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'group-not-applied': { warning: 1, critical: null, unit: "clusters in which the node cannot apply its groups' settings" },
   'registries-not-applied': { warning: 1, critical: null, unit: "clusters whose registries the node cannot apply" },
   'fencing-unavailable': { warning: 1, critical: null, unit: "clusters in which the node cannot be fenced" },
+  'key-expires': { warning: 1, critical: 28, unit: "days elapsed of the last 30 of a pipeline's key" },
+  'trust-log-nearly-full': { warning: 80, critical: 95, unit: "percent of the trust log in use" },
+  'voter-history-nearly-full': { warning: 80, critical: 95, unit: "percent of the 512 changes of voters that a proof can hold" },
+  'proofs-failing': { warning: 1, critical: null, unit: "failures to have the voters sign the site's state" },
+  'audit-archive-nearly-full': { warning: 80, critical: null, unit: "percent of the audit archive's size limit in use" },
+  'audit-archive-fails': { warning: 1, critical: null, unit: "failures to write the audit archive" },
 };
