@@ -178,7 +178,16 @@ impl Browser {
     pub fn click(&self, limit: Duration, css: &str, text: &str) -> Result<()> {
         eventually(limit, &format!("a click on {css} with {text:?}"), || {
             let element = self.find(Duration::from_secs(1), css, text)?;
-            self.post(&format!("/element/{}/click", element.0), &json!({})).map(drop)
+            // The driver clicks where the element was a moment ago, which misses if the page has moved it meanwhile.
+            let target = [json!({ ELEMENT: element.0 })];
+            let watch = "const e = arguments[0]; e.isMissed = e.tagName === 'BUTTON' && !e.disabled;
+                e.addEventListener('click', () => { e.isMissed = false }, { once: true, capture: true })";
+            self.js(watch, &target)?;
+            self.post(&format!("/element/{}/click", element.0), &json!({}))?;
+            // After a click that leaves the page, the element is gone.
+            let is_missed = self.js("return arguments[0].isMissed", &target).is_ok_and(|it| it == true);
+            anyhow::ensure!(!is_missed, "the click went beside it");
+            Ok(())
         })
     }
 

@@ -63,7 +63,7 @@ pub(crate) fn check(allowed: Option<&[HostPattern]>, url: &Url) -> Result<(), Fe
         return Ok(());
     }
     let host = host(url);
-    let remedy = format!("if you trust that host, restart qb serve with --allow-host {host}");
+    let remedy = format!("if you trust that host, restart the server: qb serve --allow-host {host}");
     Err(FetchError::refused(url, format!("this server may not download from {host}"), remedy))
 }
 

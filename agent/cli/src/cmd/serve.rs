@@ -25,8 +25,7 @@ const TOKEN_CHARS: std::ops::RangeInclusive<usize> = 22..=512;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   qb serve
-  qb serve --listen 0.0.0.0:8490 --tls-certificate chain.pem --tls-key key.pem --key ci
-  qb serve --allow-host charts.example.com --allow-host '*.registry.example'
+  qb serve --listen 0.0.0.0:8490 --tls-certificate chain.pem --tls-key key.pem --key ci --allow-host charts.example.com
   qb serve --openapi
 
 Whoever has the token can make these changes at all sites of this computer, and nobody is asked.

@@ -46,7 +46,7 @@ impl Choice {
             }
             Some((first, rest)) if first == FIRST_LINE => {
                 let choice: Self = if cfg!(target_arch = "wasm32") {
-                    flat::read(rest).ok_or("it is not in the layout that qb writes")?
+                    flat::read(rest).ok_or("it is not in the usual layout")?
                 } else {
                     serde_yaml_ng::from_str(&rest.join("\n")).map_err(|e| e.to_string())?
                 };

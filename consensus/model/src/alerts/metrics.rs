@@ -230,7 +230,7 @@ table! {
         "qb admin list";
     TrustLogUsed "trust-log-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the trust log in use",
         "has used VALUE % of the room in its trust log for DETAIL",
-        "A full log takes only removals and recoveries, and cannot be shortened. Keys that machines fetch from an identity provider may fill half of it; after that an owner has to sign each new set. To keep using qb beyond the limit, release the clusters and adopt them in a new site.",
+        "A full log takes only removals and recoveries, and cannot be shortened. Keys that machines fetch from an identity provider may fill half of it; after that an owner has to sign each new set. Beyond the limit, release the clusters and adopt them in a new site.",
         "qb audit list";
     VoterHistoryUsed "voter-history-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the 512 changes of voters that a proof can hold",
         "has used VALUE % of the changes of voters that its proofs can hold",

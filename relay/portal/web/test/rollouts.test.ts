@@ -102,10 +102,10 @@ test('an incomplete form never becomes a wider change', () => {
     assert.equal(typeof readDraft({ ...valid, ...typed }, []), 'string', JSON.stringify(typed));
 });
 
-test('a failed order is critical until the site has applied the same steps', async () => {
-  const order = (paused: boolean): Body => ({ order: { selector: '', expires_ms: NOW + 3_600_000, steps: [{ do: { 'heal.pause': { paused } } }] } });
+test('a failed order is critical until the site has applied a later one for the same setting', async () => {
   const fleet = await TestFleet.of('again', 'failing', 'other');
-  for (const paused of [true, false, true]) await fleet.append(order(paused));
+  for (const action of [{ 'heal.pause': { paused: true } }, { 'cluster.backup': { cluster: 'shop' } }, { 'heal.pause': { paused: false } }])
+    await fleet.append({ order: { selector: '', expires_ms: NOW + 3_600_000, steps: [{ do: action }] } });
   for (const [name, seq, state] of [['again', 4, 'done'], ['failing', 4, 'running'], ['other', 3, 'done']] as const)
     fleet.report(name, {}, { orders: [{ seq: 2, state: 'failed' }, { seq, state }] });
   const data = new FleetData(fleet.id);

@@ -60,7 +60,8 @@ fn upgrades_addon_first(net: u8, order: &str) {
             lyon cluster create prod --version {now} --cni none -y
             lyon cluster addon set prod {ADDON} --version {old} -y"#
         ))?;
-        fleet.soon(&format!("qb cluster addon list prod --all-sites | grep -F {old}"))?;
+        // A fleet's plan is made from the site's signed report, which follows a change within five seconds.
+        fleet.soon(&format!("qb fleet status --versions | grep -F {old}"))?;
         fleet.shell(&format!(
             "{tools}if {order} >said 2>&1; then exit 1; fi; cat said >&2; grep -q 'nothing to upgrade' said"
         ))?;

@@ -77,7 +77,7 @@ fn a_request_reaches_only_the_allowed_hosts() {
 
         let (mut server, url) = rest::serve_with(fleet, &variables, &[])?;
         fleet.shell(&format!(
-            r#"{}fails 0 'qb serve with --allow-host {repo}.*HTTP 422' plan '"chart": "http://{repo}/shop-1.0.0.tgz"'
+            r#"{}fails 0 'qb serve --allow-host {repo}.*HTTP 422' plan '"chart": "http://{repo}/shop-1.0.0.tgz"'
             fails 0 'allow-host {repo}.*HTTP 422' api POST 'sites/lyon/apply?wait=60s' 'clusters: {{prod: {{addons: {{shop: {{chart: shop, repo: "http://{repo}"}}}}}}}}'
             fails 2 'give a host such as' qb serve --allow-host http://{repo}"#,
             script(&url)
@@ -96,7 +96,7 @@ fn a_request_reaches_only_the_allowed_hosts() {
             gets 1.0.0 '"chart": "oci://{oci}/charts/shop:1.0.0"'
             fails 0 'has no version 9.*HTTP 422' plan '"chart": "shop", "repo": "http://{repo}", "version": "9"'
 
-            refused() {{ fails 0 'qb serve with --allow-host {other}.*HTTP 422' put '' "$@"; }}
+            refused() {{ fails 0 'qb serve --allow-host {other}.*HTTP 422' put '' "$@"; }}
             refused '"chart": "http://{other}/shop.tgz"'
             refused '"chart": "http://{pointer}/to/{other}/shop.tgz"'
             refused '"chart": "shop", "repo": "http://{repo}/far"'

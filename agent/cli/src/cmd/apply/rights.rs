@@ -75,7 +75,7 @@ pub(super) async fn refusal(
     software: Software<'_>,
 ) -> Result<Option<String>, CliError> {
     // On a machine's own socket, a plan needs no key.
-    if session.ctx.globals.plan.is_some() && session.key.is_none() {
+    if session.ctx.globals.plan.is_some() && session.key.is_none() && session.ctx.globals.key.is_none() {
         return Ok(None);
     }
     for step in steps {

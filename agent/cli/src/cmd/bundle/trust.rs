@@ -74,7 +74,8 @@ fn warn_of_use(ctx: &Ctx, users: Result<Vec<String>, CliError>) {
         "Warning: this publisher signed the bundles of {}. They keep running, but no machine can install them any more, so none can join such a cluster.
 Unless the key was stolen, first switch to bundles of another publisher:
   qb key new next --kind publisher
-  qb bundle trust -- next $(qb key export-public next)
+  qb key export-public next
+  qb bundle trust next KEY
   qb bundle build --version VERSION --publisher next -o new.qbb
   qb bundle push new.qbb
   qb cluster upgrade CLUSTER --version VERSION --same-version --bundle ID
