@@ -52,6 +52,8 @@ pub enum Sighting {
     },
     /// It has shown that voters signed a newer state than this node has.
     Newer {
+        /// Whether it is one of those voters. Anybody can replay their proof.
+        is_voter: bool,
         /// The machine's address.
         at: IpAddr,
     },
@@ -80,7 +82,7 @@ impl Finding {
             Self::SaidRevoked => {
                 "a relay says that this node was revoked, by an order that the node cannot verify".to_owned()
             }
-            Self::Seen(Sighting::Newer { at }) => {
+            Self::Seen(Sighting::Newer { at, .. }) => {
                 format!("this node's copy of the site is outdated, and the machine at {at} has a newer one")
             }
             Self::Seen(Sighting::Unverified { at, why }) => {
@@ -125,7 +127,7 @@ impl Finding {
         let anyway = "if the site's other machines are really lost, add --force";
         match self {
             Self::Revoked => Some("connect to a member of the site with --door".to_owned()),
-            Self::Seen(Sighting::Newer { at }) => Some(status_at(*at)),
+            Self::Seen(Sighting::Newer { at, is_voter }) if *is_voter || !force => Some(status_at(*at)),
             Self::Seen(Sighting::Unverified { at, .. }) if !force => {
                 Some(format!("check that machine with `{}`; {anyway}", status_at(*at)))
             }
@@ -200,9 +202,9 @@ impl Search {
             .collect()
     }
 
-    /// Records verified voters that the machine `at` has shown. An older proof does not replace a newer one.
-    pub fn record_successors(&self, at: IpAddr, found: Successors) {
-        self.record(Sighting::Newer { at });
+    /// Records verified voters that the machine `listener` has shown `at` an address. An older proof does not replace a newer one.
+    pub fn record_successors(&self, at: IpAddr, listener: NodeId, found: Successors) {
+        self.record(Sighting::Newer { is_voter: found.voters.contains(&listener), at });
         let mut inner = self.inner.lock();
         if inner.successors.as_ref().is_none_or(|known| known.position < found.position) {
             inner.successors = Some(found);
@@ -327,7 +329,8 @@ mod tests {
         let at = IpAddr::from([10, 0, 0, 7]);
         for (finding, refused) in [
             (Finding::Revoked, [true, true]),
-            (Finding::Seen(Sighting::Newer { at }), [true, true]),
+            (Finding::Seen(Sighting::Newer { is_voter: true, at }), [true, true]),
+            (Finding::Seen(Sighting::Newer { is_voter: false, at }), [true, false]),
             (Finding::Seen(Sighting::Unverified { at, why: String::new() }), [true, false]),
             (Finding::SaidRevoked, [true, false]),
             (Finding::Looking, [true, false]),

@@ -44,6 +44,10 @@ pub fn verify(
     if found.position <= position(own) && trust.root() == own.trust().root() {
         return Ok(None);
     }
+    let standing = attested.signed.iter().filter(|voter| !own.tombstones().contains_key(voter)).count();
+    if standing < qb_model::attest::majority(attested.voters.nodes.len()) {
+        return Err("its proof rests on voters that were revoked".to_owned());
+    }
     if attested.epoch > own.epoch() {
         under_own_trust(own, &trust).map_err(|why| format!("its epoch is not valid: {why}"))?;
         return Ok(Some(found));

@@ -297,7 +297,14 @@ pub fn own_knock(node: &Node) -> Digest {
 }
 
 /// Stores a verified admission: from now on this node is a member.
-pub fn accept_admission(node: &Node, admit: Admit) -> Result<(), crate::context::files::FileError> {
+pub fn accept_admission(node: &Node, mut admit: Admit) -> Result<(), crate::context::files::FileError> {
+    // Nobody has signed these lists, so a member takes only the machines that it knows or has verified.
+    if node.site().node(&node.id()).is_some() {
+        let known = node.members();
+        admit.members.retain(|(peer, _)| known.contains(peer));
+        admit.voters.retain(|voter| known.contains(voter));
+    }
+    admit.voters.truncate(4 * qb_model::limits::VOTERS);
     let by_token = qb_model::token::Entry::is_one(&admit.envelope);
     if let Some(mesh) = node.mesh() {
         // These addresses are newer than the ones that the mesh knows.

@@ -148,13 +148,13 @@ async fn knock(attestor: &Attestor, place: SocketAddr) -> Result<Option<()>, Kno
     let is_new = |other| state.founded() && is_stranger(&state, other);
     let why = match &answer {
         KnockAnswer::Admit(admit) if is_new(&listener) || admit.voters.iter().any(is_new) => {
-            let proof = request_proof(stream).await;
-            match act_on(node, place, answer) {
-                Ok(_) => match verify_voters(attestor, place.ip(), proof).await {
-                    Ok(()) => return Ok(Some(())),
-                    Err(why) => why,
-                },
-                Err(why) => why.to_string(),
+            // The proof comes first, so that the addresses of its voters are kept.
+            let verified = verify_voters(attestor, place.ip(), listener, request_proof(stream).await).await;
+            match (act_on(node, place, answer), verified) {
+                // An old proof may be a replay, and must not end the search.
+                (Ok(_), Ok(is_newer)) => return Ok(is_newer.then_some(())),
+                (Err(why), _) => why.to_string(),
+                (_, Err(why)) => why,
             }
         }
         KnockAnswer::Revoked { .. } if state.founded() => match act_on(node, place, answer) {
@@ -177,16 +177,16 @@ async fn request_proof(mut stream: KnockStream) -> Option<bytes::Bytes> {
     stream.recv().await.ok()
 }
 
-/// Verifies a proof of the voters, and lets this node connect to them if they have signed a newer state.
-async fn verify_voters(attestor: &Attestor, at: IpAddr, proof: Option<bytes::Bytes>) -> Result<(), String> {
+/// Verifies a proof of the voters, and lets this node connect to them if they have signed a newer state. Returns whether
+/// they have.
+async fn verify_voters(attestor: &Attestor, at: IpAddr, listener: qb_model::NodeId, proof: Option<bytes::Bytes>) -> Result<bool, String> {
     let proof =
         proof.ok_or("it sends no proof of the voters, for which it needs an agent of 0.4 or later")?;
     let (state, known) = (attestor.node.site(), attestor.store.chain());
     let verified =
         tokio::task::spawn_blocking(move || succession::verify(&proof, &state, known.as_ref())).await;
-    if let Some(found) = verified.map_err(|e| e.to_string())?? {
-        attestor.node.search.record_successors(at, found);
-        search::log(&attestor.node);
-    }
-    Ok(())
+    let Some(found) = verified.map_err(|e| e.to_string())?? else { return Ok(false) };
+    attestor.node.search.record_successors(at, listener, found);
+    search::log(&attestor.node);
+    Ok(true)
 }
