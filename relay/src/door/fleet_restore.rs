@@ -11,6 +11,7 @@ use qb_model::envelope::Envelope;
 use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::key::KeyId;
+use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::{Millis, Nonce, PublicKey};
 use qb_portal::Answer;
 use qb_portal::fleet_move::restore_nonce;
@@ -72,6 +73,10 @@ pub(super) async fn restore(
         verify.await.map_err(|_| Problem::internal("Verifying the log"))?.map_err(|why| refusal(&why))?;
     if is_served && entries.is_empty() {
         return Ok(fleet.view());
+    }
+    // The delay of recovery keys is measured by these times.
+    if log.entries().iter().any(|signed| signed.entry().issued_ms.since(Millis(now)) > ISSUED_AHEAD_MS) {
+        return Err(refused("An entry of the log is dated in the future.", "check the relay's clock"));
     }
     let is_complete = log.contains(&FleetHead { seq: piece.seq, digest: piece.head });
     let who = log.people().signatory(&key, Millis(now));

@@ -79,7 +79,14 @@ async fn collect(relay: &Relay, fleet: &LiveFleet, knows_dark: bool) -> Result<V
     let (log, dark, mut all) = (fleet.log(), relay.settings().config.timing.dark, Vec::new());
     for (id, listed) in log.sites() {
         let Some(site) = relay.site(id) else { continue };
-        if site.verified().trust.fleet().is_none_or(|membership| membership.fleet != fleet.id) {
+        // A removed owner may have restored an old copy of the log into an org of their own.
+        let is_foreign = *site.scope().org() != fleet.org;
+        if site
+            .verified()
+            .trust
+            .fleet()
+            .is_none_or(|it| it.fleet != fleet.id || (is_foreign && fleet.lacks_people_of(it)))
+        {
             continue;
         }
         let mut of_site: Vec<ReportedAlert> = match reported.get(id) {

@@ -125,7 +125,11 @@ impl Delivery {
             None => LatestReport::load(&relay.store, site.id()).await?,
         };
         let report = self.report.insert(report);
-        let member_of = relay.fleets.of_site(site);
+        // An owner who registers a site after a restore vouches for the restored log.
+        let member_of = relay.fleets.of_site(site).filter(|fleet| {
+            let is_older = site.revision().is_some_and(|it| Some(it.made) < fleet.served_since());
+            !(is_older && site.verified().trust.fleet().is_some_and(|it| fleet.has_unchecked_times_for(it)))
+        });
         // A site that has left is asked until a report says so.
         let Some(fleet) = member_of.clone().or_else(|| relay.fleets.get(report.fleet()?)) else {
             return Ok(());

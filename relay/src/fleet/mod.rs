@@ -21,9 +21,12 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 use qb_model::action::Role;
 use qb_model::envelope::Envelope;
+use qb_model::fleet::entry::{Body, Change};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
 use qb_model::fleet::sync::Results;
+use qb_model::key::KeyId;
+use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::trust::{Membership, Signatory};
 use qb_model::{Digest, Millis, Name, PublicKey};
 use qb_portal::Answer;
@@ -65,6 +68,26 @@ impl LiveFleet {
     /// Whether a site has changes of people that the log lacks, as after a restore from an old copy.
     pub(crate) fn lacks_people_of(&self, membership: &Membership) -> bool {
         membership.people.as_ref().is_some_and(|people| !self.log().contains(&people.head()))
+    }
+
+    /// Whether a site lacks an entry from before the log was restored that counts only because of the time in it: one about
+    /// recovery keys, or one signed by a key that has expired since. Only a relay compares that time with a clock, so whoever
+    /// restored the log may have backdated it.
+    pub(crate) fn has_unchecked_times_for(&self, membership: &Membership) -> bool {
+        let (log, restored) = (self.log(), Millis(self.served_since().unwrap_or(u64::MAX)));
+        let people = membership.people.as_ref();
+        let has = people.map_or(0, |people| people.head().seq).max(membership.joined.seq);
+        let is_valid = |id: &KeyId, at| people.is_some_and(|people| people.signatory(&id.key, at).is_some());
+        let mut later = log.entries().iter().rev().take_while(|signed| signed.entry().seq > has);
+        later.any(|signed| {
+            let entry = signed.entry();
+            let mut signers =
+                signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            restored.since(entry.issued_ms) > ISSUED_AHEAD_MS
+                && entry.body.is_people()
+                && (matches!(entry.body, Body::Recover { .. } | Body::People(Change::Recovery { .. }))
+                    || signers.any(|id| is_valid(&id, entry.issued_ms) && !is_valid(&id, restored)))
+        })
     }
 
     /// Has the tasks of its sites at this instance check whether there is something to deliver.

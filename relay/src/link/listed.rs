@@ -8,8 +8,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use qb_model::attest::Attestation;
-use qb_model::fleet::entry::{Body, Change};
-use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::{Millis, PublicKey, SiteId};
 use qb_portal::view::Problem;
 
@@ -140,17 +138,9 @@ fn check(fleet: &LiveFleet, site: &VerifiedSite, relay: &PublicKey) -> Result<()
             "the relay's log lacks the removal of a person; on a computer that has it: qb fleet repair",
         );
     }
-    // Only a relay compares the time in such an entry with a clock, and this one could not for a log that was restored.
-    let has = membership.people.as_ref().map_or(0, |people| people.head().seq).max(membership.joined.seq);
-    let restored = Millis(fleet.served_since().unwrap_or(u64::MAX));
-    let mut later =
-        log.entries().iter().rev().map(|signed| signed.entry()).take_while(|entry| entry.seq > has);
-    if later.any(|entry| {
-        matches!(entry.body, Body::Recover { .. } | Body::People(Change::Recovery { .. }))
-            && restored.since(entry.issued_ms) > ISSUED_AHEAD_MS
-    }) {
+    if fleet.has_unchecked_times_for(membership) {
         return Err(
-            "the site has missed a change or use of recovery keys; an owner registers it: qb relay register",
+            "the site has missed an entry whose time this relay could not check; an owner registers it: qb relay register",
         );
     }
     Ok(())

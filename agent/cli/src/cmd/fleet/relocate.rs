@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 
 use qb_model::action::Action;
+use qb_model::fleet::entry::SignedEntry;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::{Name, PublicKey};
 use qb_portal::fleet_move::{SERIES, moved_to};
+use qb_portal::paths;
+use qb_portal::view::FleetLogView;
 
 use super::{admin, repair, upload};
 use crate::args::values;
@@ -106,6 +109,13 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
     let connected =
         old.reports().await?.into_iter().filter(|site| site.connected).map(|site| site.id).collect();
     if !is_signed {
+        let (head, id) = (new.log.head(), new.log.id());
+        let page: FleetLogView = new.client.get(&paths::fleet_log(&id.to_string(), head.seq)).await?;
+        let last = page.entries.first().and_then(|entry| SignedEntry::parse(entry.as_bytes()).ok());
+        if page.length != head.seq + 1 || last.is_none_or(|last| last.head() != head) {
+            return Err(CliError::refused(format!("{url} has another log of {name}. Nothing was signed."))
+                .remedy(format!("its operator runs: qb-relay fleet remove {id} --force")));
+        }
         repair::check_room(&new).await?;
         old.order(draft).await.map_err(|error| match error.remedy.clone() {
             Some(remedy) if error.exit == crate::error::Exit::Signatures => {

@@ -90,6 +90,17 @@ pub(super) async fn connect<'a>(
         }
         Err(error) => return Err(error),
     };
+    // A removed owner could have restored an old copy of the log into their own org, where the sites would then register.
+    let views: Vec<FleetView> = client.get(paths::FLEETS).await?;
+    if let Some(view) = views.iter().find(|view| view.id == config.id && view.org != config.org) {
+        let text =
+            format!("{} has fleet {} in org {}, not in {}.", config.relay, config.name, view.org, config.org);
+        let remedy = format!(
+            "if that org is not yours, the relay's operator runs: qb-relay fleet remove {} --force",
+            config.id
+        );
+        return Err(CliError::refused(text).remedy(remedy));
+    }
     Ok((FleetSession::new(ctx, config, client, log, key), is_restored))
 }
 
