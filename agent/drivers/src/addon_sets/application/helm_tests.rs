@@ -110,12 +110,11 @@ fn helm_keeps_only_its_marks_and_other_managers_keep_everything() {
         entry("own", "Apply", "{'f:spec': {'f:b': {}}}"),
         hand,
     ]);
-    let patch = takeover_patch(&live, "shop", "own").unwrap();
+    let patch = takeover_patch(&live, "old", "own").unwrap();
     let own = entry("own", "Apply", "{'f:spec': {'f:a': {}, 'f:b': {.: {}, 'f:x': {}}}}");
     let entries = json!([entry("helm", "Apply", &format!("{{{marks}}}")), hand, own]);
     assert_eq!(patch, json!({"metadata": {"resourceVersion": "7", "managedFields": entries}}));
 
-    live["kind"] = "Namespace".into();
     assert_eq!(["shop", "old"].map(|addon| takeover_patch(&live, addon, "own").is_some()), [false, true]);
     live["metadata"]["managedFields"] = entries;
     assert_eq!(takeover_patch(&live, "old", "own"), None);

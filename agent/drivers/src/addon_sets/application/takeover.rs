@@ -22,8 +22,8 @@ const MARKS: [(&str, &str); 3] = [
 pub fn takeover_patch(live: &Value, addon: &str, manager: &str) -> Option<Value> {
     let meta = &live["metadata"];
     let release = meta["annotations"][RELEASE].as_str()?;
-    // Applications share namespaces, and qb adds one without any fields.
-    if live["kind"] == "Namespace" && release != addon {
+    // An application may add a field to an object of another release, whose other fields must stay.
+    if release != addon {
         return None;
     }
     let is_of = |entry: &Value, name: &str| entry["manager"] == name && entry["subresource"].is_null();

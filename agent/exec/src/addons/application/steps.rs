@@ -187,7 +187,7 @@ impl Pass<'_> {
     ) -> Result<(), StepError> {
         let live = self.look(numbers).await?;
         // Only a new version does this: it can remove fields, and so restart pods.
-        if mark.is_none() && self.machine.runs_hooks() {
+        if mark.is_none() && !keeps_crds && self.machine.runs_hooks() {
             let objects = numbers.iter().filter_map(|number| self.source.outline.object(*number));
             for found in objects.filter(|one| !one.is_definition()).filter_map(|one| one.find(&live)) {
                 adjust::take_over(self.host, found, &self.job.name, &self.manager).await?;

@@ -95,7 +95,12 @@ pub(super) fn filtered_archive(archive: &mut dyn Read, filter: &str, depth: u8) 
         }
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         entry.read_to_end(&mut bytes)?;
-        if path.contains("/charts/") && path.ends_with(".tgz") && depth > 0 {
+        // NAME/charts/NAME/charts/FILE.tgz, and not an archive among a chart's own files.
+        let parts = Vec::from_iter(path.split('/'));
+        let is_in_charts = parts.len() >= 3
+            && parts.len() % 2 == 1
+            && parts.iter().skip(1).step_by(2).all(|it| *it == "charts");
+        if is_in_charts && path.ends_with(".tgz") && depth > 0 {
             bytes = filtered_archive(&mut bytes.as_slice(), filter, depth - 1)?;
         } else if is_template(&path) {
             bytes = filtered(&bytes, filter);
