@@ -76,8 +76,8 @@ pub mod kind {
     /// Get a copy of the replicated state, on the bulk lane: [`crate::site::epochs::StateRequest`], answered
     /// by a [`crate::site::epochs::StatePiece`], or by the reason why there is none.
     pub const STATE: u8 = 30;
-    /// Get the segment of the audit archive that has a record, or else the next one, on the bulk lane: the record's number,
-    /// answered by a [`crate::site::archive::SegmentAnswer`].
+    /// Get the segment of the audit archive that has a record, or else the next one, on the bulk lane: the record's number
+    /// and whether only its own segment will do, answered by a [`crate::site::archive::SegmentAnswer`].
     pub const AUDIT_SEGMENT: u8 = 35;
     /// Check whether a member answers at all. The answer is empty.
     pub const ECHO: u8 = 40;

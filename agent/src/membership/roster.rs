@@ -120,6 +120,7 @@ impl Node {
             admission::FILE,
             "exec",
             "blobs",
+            "audit",
             attestation::FILE,
             epochs::FILE,
             enrolment::STORED_COPY,

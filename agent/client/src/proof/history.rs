@@ -52,6 +52,8 @@ pub struct Verifier {
     checkpoint: Option<u64>,
     /// Records and bytes of bodies since the last one that the site has dropped.
     kept: (usize, usize),
+    /// The most of those that count. A door can invent the ticks after the checkpoint, so few of them do.
+    most_kept: (usize, usize),
 }
 
 fn invalid(why: impl std::fmt::Display) -> Error {
@@ -64,7 +66,17 @@ impl Verifier {
     pub fn new(charter: Charter, attestation: Option<Attestation>) -> Self {
         let walk = Walk::new(&charter);
         let (head, gaps) = (walk.head(), Vec::new());
-        Self { charter, attestation, signed: None, walk, head, gaps, checkpoint: None, kept: (0, 0) }
+        Self {
+            charter,
+            attestation,
+            signed: None,
+            walk,
+            head,
+            gaps,
+            checkpoint: None,
+            kept: (0, 0),
+            most_kept: (usize::MAX, usize::MAX),
+        }
     }
 
     /// The number of the next record.
@@ -107,6 +119,7 @@ impl Verifier {
             self.walk.step(record).map_err(broken)?;
             if self.signed.as_ref().is_some_and(|(signed, _)| signed.chain_head == record.head) {
                 self.checkpoint = Some(record.index);
+                self.most_kept = (self.kept.0 + 10_000, self.kept.1 + (8 << 20));
             }
         }
         self.head = record.head();
@@ -148,7 +161,8 @@ impl Verifier {
                 .remedy(format!("entries are missing at the end: {remedy}")));
         }
         if !self.gaps.is_empty() {
-            if self.kept.0 + 1 < MAX_AUDIT && self.kept.1 < KEPT_BYTES {
+            let kept = (self.kept.0.min(self.most_kept.0), self.kept.1.min(self.most_kept.1));
+            if kept.0 + 1 < MAX_AUDIT && kept.1 < KEPT_BYTES {
                 return Err(self
                     .lacks("which are too recent for a site to have dropped them")
                     .remedy(remedy));

@@ -179,7 +179,12 @@ async fn request_proof(mut stream: KnockStream) -> Option<bytes::Bytes> {
 
 /// Verifies a proof of the voters, and lets this node connect to them if they have signed a newer state. Returns whether
 /// they have.
-async fn verify_voters(attestor: &Attestor, at: IpAddr, listener: qb_model::NodeId, proof: Option<bytes::Bytes>) -> Result<bool, String> {
+async fn verify_voters(
+    attestor: &Attestor,
+    at: IpAddr,
+    listener: qb_model::NodeId,
+    proof: Option<bytes::Bytes>,
+) -> Result<bool, String> {
     let proof =
         proof.ok_or("it sends no proof of the voters, for which it needs an agent of 0.4 or later")?;
     let (state, known) = (attestor.node.site(), attestor.store.chain());

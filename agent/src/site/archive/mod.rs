@@ -29,6 +29,7 @@ use qb_model::state::SiteState;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::context::files;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
 use crate::messages::kind;
@@ -40,6 +41,8 @@ use plan::Recent;
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The longest pause between two searches for records that no member had.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// Free bytes below which old segments are not fetched: twice what makes the kubelet evict pods.
+const FETCH_SPARE: u64 = 2 << 30;
 /// Deadline of a request for a segment.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// How many members besides the voters one search asks. The next search asks the next ones.
@@ -75,7 +78,8 @@ impl Archive {
 
     fn is_keeper(&self) -> bool {
         let (state, me) = (self.node.site(), self.node.id());
-        self.node.votes() || state.backup_targets().any(|target| state.holders(&target.writers).contains(&me))
+        let writes = || state.backup_targets().any(|target| state.holders(&target.writers).contains(&me));
+        !*self.node.revoked.borrow() && (self.node.votes() || writes())
     }
 
     /// Runs `work` on a thread for blocking work, with the records of the present state.
@@ -161,10 +165,10 @@ impl Archive {
 
     /// Takes from one member what this archive lacks, newest first, until that member lacks it too.
     async fn fetch_from(self: &Arc<Self>, member: NodeId) -> Result<()> {
-        while self.folder.has_room() {
+        while self.folder.has_room() && files::free_bytes(&self.node.config.state)? >= FETCH_SPARE {
             let lacking = self.blocking(|folder, recent| Ok(recent.lacking(&recent.linked(&folder.spans()))));
             let Some(wanted) = lacking.await? else { break };
-            let Some(offered) = self.ask(member, wanted).await? else { break };
+            let Some(offered) = self.ask(member, wanted, true).await? else { break };
             let stored = self.blocking(move |folder, recent| {
                 recent.accept(&folder.spans(), wanted, &offered).map(|part| folder.add(&part)).transpose()
             });
@@ -184,9 +188,11 @@ impl Archive {
             .collect()
     }
 
-    async fn ask(&self, member: NodeId, from: u64) -> Result<Option<Segment>> {
-        let SegmentAnswer { bytes } =
-            self.node.request_on(Lane::Bulk, member, kind::AUDIT_SEGMENT, &from, DEADLINE).await?;
+    async fn ask(&self, member: NodeId, from: u64, is_exact: bool) -> Result<Option<Segment>> {
+        let SegmentAnswer { bytes } = self
+            .node
+            .request_on(Lane::Bulk, member, kind::AUDIT_SEGMENT, &(from, is_exact), DEADLINE)
+            .await?;
         let decode = move || (!bytes.is_empty()).then(|| Segment::decode(&bytes)).transpose();
         Ok(tokio::task::spawn_blocking(decode).await??.filter(|segment| segment.span().last >= from))
     }
@@ -212,11 +218,14 @@ impl Archive {
         .await
     }
 
-    /// Answers [`kind::AUDIT_SEGMENT`].
+    /// Answers [`kind::AUDIT_SEGMENT`] with the segment that has record `from`, or else the next one unless `is_exact`.
     ///
     /// # Errors
     /// The disk fails.
-    pub async fn serve(self: &Arc<Self>, from: u64) -> Result<SegmentAnswer> {
+    pub async fn serve(self: &Arc<Self>, (from, is_exact): (u64, bool)) -> Result<SegmentAnswer> {
+        if is_exact && !self.folder.spans().iter().any(|span| (span.first..=span.last).contains(&from)) {
+            return Ok(SegmentAnswer { bytes: Vec::new() });
+        }
         let segment = self.segment(from).await?;
         let bytes = tokio::task::spawn_blocking(move || segment.map(|it| it.encode()).transpose()).await??;
         Ok(SegmentAnswer { bytes: bytes.unwrap_or_default() })
@@ -233,7 +242,8 @@ impl Archive {
         }
         let mut found = Vec::from_iter(self.segment(from).await?);
         if found.iter().all(|own| own.span().first > from) {
-            let answers = join_all(self.other_voters().into_iter().map(|voter| self.ask(voter, from))).await;
+            let answers =
+                join_all(self.other_voters().into_iter().map(|voter| self.ask(voter, from, false))).await;
             // A voter of 0.3 has no archive, and refuses the request.
             found.extend(answers.into_iter().flatten().flatten());
         }

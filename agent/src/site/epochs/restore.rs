@@ -56,7 +56,9 @@ pub async fn stage_backup(manager: &Arc<EpochManager>, bytes: Vec<u8>) -> Result
     if let Err(refusal @ NotRecoverable::Majority { .. }) = choose(&respondents(&all)) {
         return Err(problem("majority", refusal.to_string(), "qb site status"));
     }
-    if let Some(found @ Finding::Seen(Sighting::Newer { is_voter: true, .. })) = search::finding(&manager.node) {
+    if let Some(found @ Finding::Seen(Sighting::Newer { is_voter: true, .. })) =
+        search::finding(&manager.node)
+    {
         let text = format!("a restore could split the site, because {}", found.cause());
         return Err(problem("outdated", text, &found.instead_of_recovery(true).unwrap_or_default()));
     }

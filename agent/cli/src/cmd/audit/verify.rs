@@ -73,6 +73,10 @@ pub(super) async fn verify(ctx: &Ctx, args: &VerifyArgs) -> Result<(), CliError>
     }
     let history = check.verifier.finish(page.head)?;
     report(ctx, site, &history, check.growth.check()?)?;
+    // After a gap the members are not known, so only the checkpoint is proved, and not the head.
+    if history.checkpoint.is_some() {
+        return Ok(());
+    }
     let head = history.proof.head;
     session.remember(|memory| memory.head = Some(SeenHead { index: head.index, hash: head.hash }))
 }
@@ -115,7 +119,7 @@ fn report(ctx: &Ctx, site: SiteId, history: &History, known_head: Option<SeenHea
             let ranges =
                 Vec::from_iter(gaps.iter().map(|gap| format!("{} to {}", count(gap.first), count(gap.last))));
             let text = format!(
-                "They lead to the checkpoint that the voters signed at entry {}.\n  \
+                "They lead to the checkpoint that the voters signed at entry {}. Later entries are not proved.\n  \
                 Entries {} are not verified: they are gone, or only their digests are left.\n  \
                 An earlier export or a backup target may have them: qb audit verify --help",
                 count(*checkpoint),
