@@ -70,6 +70,12 @@ fn workloads(machine: &dyn Machine) -> Result<Vec<String>> {
     };
     let pods = eventually(ENTER, "all pods are ready", || {
         let pods = get("pods")?;
+        // After a restore, the kubelet publishes its static pods again one by one.
+        for name in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+            let is_listed =
+                pods.as_array().into_iter().flatten().any(|pod| pod["spec"]["containers"][0]["name"] == name);
+            ensure!(is_listed, "the pod of {name} is not listed");
+        }
         for pod in entries(&pods) {
             let is_ready = pod["status"]["containerStatuses"][0]["ready"] == true;
             ensure!(

@@ -81,7 +81,10 @@ pub(super) async fn refusal(
     for step in steps {
         for action in actions(session, &step.work, site, software).await? {
             if let Some(why) = session.why_not_allowed(&action).await? {
-                return Ok(Some(format!("Your key may not sign `{}`: {why}.", step.text())));
+                let (step, order) = (step.text(), action.name());
+                return Ok(Some(format!(
+                    "`{step}` needs the order {order}, which your key may not sign: {why}."
+                )));
             }
         }
     }
