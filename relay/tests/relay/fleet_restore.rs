@@ -178,7 +178,7 @@ async fn a_list_registers_only_members_that_agree_and_fit_the_quota() {
 
     assert!(refusal(&world, &foreign).await.contains("not registered"));
     assert!(refusal(&world, &elsewhere).await.contains("another org"));
-    assert!(refusal(&world, &dark).await.contains("recovery keys"));
+    assert!(refusal(&world, &dark).await.contains("whose time this relay could not check"));
     let _lyon = FakeAgent::start(&lyon, 101, &world.url).up().await;
     assert!(refusal(&world, &nice).await.contains("quota of 1 sites"));
 }

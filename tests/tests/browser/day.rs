@@ -149,6 +149,11 @@ fn attach(f: &mut Fixture) -> Result<()> {
 
 /// A machine of the pool loses its power: pages and alerts have something to show.
 fn silence(f: &mut Fixture) -> Result<()> {
+    // On its way from one voter to three, a site has two for a moment, and cannot lose either.
+    eventually(2 * SOON, "three machines vote", || {
+        ensure!(f.site.view()?.voters.len() == 3, "not yet");
+        Ok(())
+    })?;
     let nodes = f.get("/nodes")?;
     let spare = nodes.as_array().into_iter().flatten();
     // The first one's door is the one that the browser has.
