@@ -156,7 +156,8 @@ def check(document, pinned):
         data = unbase64(link["body"])
         following = voters(data)
         need(following["site"] == site and following["epoch"] == at["epoch"], "link of this site")
-        need(following["seq"] == at["seq"] + 1 and following["previous"] == at["digest"], "link follows")
+        is_next = following["seq"] == at["seq"] + 1
+        need(following["seq"] > at["seq"] and is_next == (following["previous"] == at["digest"]), "link follows")
         majority(VOTERS, link, members)
         members = following["set"]
         at = {"epoch": following["epoch"], "seq": following["seq"], "digest": digest(VOTERS, data)}

@@ -234,7 +234,7 @@ table! {
         "qb audit list";
     VoterHistoryUsed "voter-history-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the 512 changes of voters that a proof can hold",
         "has used VALUE % of the changes of voters that its proofs can hold",
-        "Beyond the limit the site cannot be verified or backed up. To start the count again, stop the agents of all voters but the leader, run `qb site recover --force`, and start them again. Clusters keep running. In a fleet, sign unfinished orders again afterwards.",
+        "Beyond the limit the site cannot be verified or backed up. The site shortens this history by itself once all its machines are online with qb 0.4 or later. If the alert stays then, start the count again: stop the agents of all voters but the leader, run `qb site recover --force`, and start them again. Clusters keep running. In a fleet, sign unfinished orders again afterwards.",
         "qb site status";
     ProofsFail "proofs-failing", Qb, Site, from 1, critical None, hold 600, "failures to have the voters sign the site's state",
         "cannot prove its state: DETAIL",

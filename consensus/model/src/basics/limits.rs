@@ -215,11 +215,11 @@ pub const SURVIVORS: usize = VOTERS + 1;
 /// that starts anew is back by then.
 pub const DEAD_MS: u64 = 60_000;
 
-/// Links of a chain of voters: one a week for ten years. With the intents that it cites, a chain fits
-/// into one message between members.
+/// Links of a chain of voters. A shortened chain has about one for each time that most of its voters left for good. With the
+/// intents that it cites, a chain fits into one message between members.
 pub const VOTER_LINKS: usize = 512;
-/// Signatures of a checkpoint or a link that are checked: each voter's, once more from a node that
-/// collected twice.
+/// Signatures of a checkpoint or a link that are checked: each voter's, and as many
+/// from an earlier set.
 pub const VOTER_SIGNATURES: usize = 2 * VOTERS;
 /// Intents that an attestation cites for its voters: one each at most.
 pub const ATTESTED_INTENTS: usize = VOTERS;

@@ -96,7 +96,7 @@ fn a_founding_must_be_one() {
 }
 
 proptest! {
-    /// No reordering, omission or repetition of links verifies, but the beginning of the chain does.
+    /// No reordering or repetition of links verifies, and no omission unless the set before it signed the next link.
     #[test]
     fn only_beginnings_of_the_chain_verify(order in proptest::collection::vec(0usize..3, 0..5)) {
         let votes = long();

@@ -52,6 +52,12 @@ fn made() -> Value {
     let mut trust_cut = votes.proof(&[A, B]);
     trust_cut.checkpoint =
         votes.signed(&Checkpoint { trust_head: Digest([7; 32]), ..votes.checkpoint() }, &[A, B]).checkpoint;
+    let mut skipped = Votes::three();
+    skipped.grow(&[B, C, D], &[B, C]);
+    skipped.grow(&[A, C, D], &[B, C]);
+    skipped.links.remove(1);
+    let mut skipped_by_few = skipped.proof(&[A, D]);
+    skipped_by_few.voters.remove(0);
     json!({
         "about": "Attestations. Layout of the bodies: consensus/model/src/attest/mod.rs.",
         "encoding": "Bodies and signatures are standard base64, keys and digests base64url.",
@@ -67,6 +73,8 @@ fn made() -> Value {
             vector("body_changed", site, now, &tampered),
             vector("other_trust_head", site, now, &trust_cut),
             vector("other_site_pinned", other, now, &votes.proof(&[A, B])),
+            vector("link_left_out", site, now, &skipped.proof(&[A, D])),
+            vector("link_left_out_without_majority", site, now, &skipped_by_few),
         ],
     })
 }
@@ -105,5 +113,5 @@ fn vectors_hold() {
             }
         }
     }
-    assert_eq!((good, bad), (4, 7));
+    assert_eq!((good, bad), (5, 8));
 }

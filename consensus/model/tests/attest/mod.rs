@@ -5,6 +5,7 @@ mod golden;
 mod heads;
 mod memory;
 mod reports;
+mod shortcuts;
 mod site;
 mod state_hash;
 mod summary;

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `document.rs` | [`Attestation`]: the JSON document of a door, and its [`Proof`] in bytes |
 //! | `voters.rs` | sets, links, who counts for a majority |
+//! | `shortcuts.rs` | which links a chain can do without |
 //! | `verify.rs` | [`verify`]: document to [`Attested`], or the first thing that does not stand |
 //! | `memory.rs` | [`judge`]: what a reader remembers, against what a door shows |
 //! | `standing.rs` | [`Standing`]: a replica's own state, against what was signed |
@@ -48,6 +49,8 @@
 //!    which nobody signs. Each link: site, epoch = that of the set before, seq = one more, `previous`
 //!    = digest of the body before; signed by more than half of the set before. Keys outside the set do
 //!    not count, a key counts once, a bad signature is skipped.
+//!    Links may be left out. Then `seq` is higher by two or more and `previous` is another digest; the
+//!    signatures are counted in the same way, against the set before it in the document.
 //!    In a later epoch (the trust log holds a `site.recover` or `site.restore`) set 0 is the node that the
 //!    last of them names, and its body is {1, site, epoch, seq 0, set, previous = that intent's digest}.
 //! 5. Each node of the last set is that node, or in the founding intent or in a `node.authorize` of `roster` that
@@ -63,6 +66,7 @@
 
 mod document;
 mod memory;
+mod shortcuts;
 mod standing;
 mod verify;
 mod voters;
@@ -71,6 +75,7 @@ pub use document::{
     Attestation, BodyLine, CitedEnvelope, EntryLine, KeySignature, Proof, SignatureLine, SignedBody,
 };
 pub use memory::{Differ, Memory, Verdict, compare, judge, judge_door};
+pub use shortcuts::{KEPT_CHANGES, SHORTCUT_LEVEL, continues, countersigners, shorten};
 pub use standing::Standing;
 pub use verify::{Attested, chain, reach, verify, verify_checkpoint, verify_trust};
 pub use voters::{Ballot, Link, VoterSet, majority};

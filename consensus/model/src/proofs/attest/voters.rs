@@ -85,7 +85,7 @@ pub struct VoterSet {
     pub site: SiteId,
     /// The site's epoch.
     pub epoch: u64,
-    /// 0 for the founding nodes, one more with each link.
+    /// 0 for the founding nodes, one more with each change of voters.
     pub seq: u64,
     /// The voters, sorted.
     pub nodes: Vec<NodeId>,
@@ -128,6 +128,10 @@ impl VoterSet {
     /// # Errors
     /// It does not follow.
     pub fn follow(&self, body: &[u8]) -> Result<Self, Unverified> {
+        self.read_later(body, false)
+    }
+
+    fn read_later(&self, body: &[u8], may_skip: bool) -> Result<Self, Unverified> {
         let next: Voters = read_body(body).map_err(|e| Unverified::Form(e.to_string()))?;
         let seq = next.seq;
         let fail = |why| Err(Unverified::Link { seq, why });
@@ -137,10 +141,11 @@ impl VoterSet {
         if next.epoch != self.epoch {
             return fail("it is of another epoch");
         }
-        if Some(next.seq) != self.seq.checked_add(1) {
+        let skips = may_skip && next.seq > self.seq.saturating_add(1) && next.previous != self.digest;
+        if !skips && Some(next.seq) != self.seq.checked_add(1) {
             return fail("its number is not the next one");
         }
-        if next.previous != self.digest {
+        if !skips && next.previous != self.digest {
             return fail("it names another set before");
         }
         Ok(Self { digest: next.digest(), site: next.site, epoch: next.epoch, seq, nodes: next.set })
@@ -151,7 +156,18 @@ impl VoterSet {
     /// # Errors
     /// It does not follow, or too few signed.
     pub fn advance(&self, link: &Link) -> Result<Self, Unverified> {
-        let next = self.follow(&link.body)?;
+        self.hand_over(self.follow(&link.body)?, link)
+    }
+
+    /// As [`Self::advance`], but the link may also be a later one than the next.
+    ///
+    /// # Errors
+    /// It is no later link, or too few of this set signed.
+    pub fn skip_to(&self, link: &Link) -> Result<Self, Unverified> {
+        self.hand_over(self.read_later(&link.body, true)?, link)
+    }
+
+    fn hand_over(&self, next: Self, link: &Link) -> Result<Self, Unverified> {
         let ballot = Ballot::count(Purpose::Voters, link, &self.nodes);
         if ballot.is_majority() { Ok(next) } else { Err(Unverified::LinkFew { seq: next.seq, ballot }) }
     }
@@ -161,9 +177,27 @@ impl VoterSet {
     /// # Errors
     /// The first link that does not stand.
     pub fn walk(self, links: &[Link]) -> Result<Self, Unverified> {
-        if links.len() > VOTER_LINKS {
-            return Err(Unverified::Form(format!("{} links of voters, {VOTER_LINKS} at most", links.len())));
-        }
-        links.iter().try_fold(self, |set, link| set.advance(link))
+        bounded(links)?.iter().try_fold(self, |set, link| set.skip_to(link))
     }
+
+    /// This set and the one that each link of a chain leads to.
+    ///
+    /// # Errors
+    /// The first link that does not stand.
+    pub fn path(self, links: &[Link]) -> Result<Vec<Self>, Unverified> {
+        let (mut sets, mut last) = (Vec::new(), self);
+        for link in bounded(links)? {
+            let next = last.skip_to(link)?;
+            sets.push(std::mem::replace(&mut last, next));
+        }
+        sets.push(last);
+        Ok(sets)
+    }
+}
+
+fn bounded(links: &[Link]) -> Result<&[Link], Unverified> {
+    if links.len() > VOTER_LINKS {
+        return Err(Unverified::Form(format!("{} links of voters, {VOTER_LINKS} at most", links.len())));
+    }
+    Ok(links)
 }
