@@ -5,9 +5,11 @@
 //! | `daemon.rs` | the life of the agent from start to end; starts every background task |
 //! | `daemon/parts.rs` | builds the parts, each with the others that it needs |
 //! | `daemon/connect.rs` | starts mesh, executor and consensus |
+//! | `daemon/runtimes.rs` | gives mesh and consensus threads of their own |
 
 mod connect;
 mod parts;
+mod runtimes;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -77,10 +79,11 @@ pub async fn run(prepared: Prepared, stop: impl Future<Output = ()>) -> Result<(
     let agent = Agent::build(config, enrolment, identity, notices)?;
     let node = agent.services.node.clone();
     start_exec(&node).await?;
-    start_consensus(&agent.services.epochs).await?;
+    let raft = runtimes::RaftRuntime::start()?;
+    start_consensus(&agent.services.epochs, &raft).await?;
     // The mesh listens only once the state names the members. One that is refused has shaken hands in vain, knocks to ask
     // whether it was revoked, and waits before it dials again.
-    let mesh = start_mesh(&agent).await?;
+    let mesh = start_mesh(&agent, &raft).await?;
     restore_peers(&agent);
     let token = entry::join_token(&node);
     agent.start(record.starts().clone(), token);
@@ -270,6 +273,7 @@ impl Agent {
                 .chain(parts.sso_keys.measure())
                 .chain(crate::site::attestation::measures(&parts.attestor))
                 .chain(parts.archive.measure())
+                .chain(api::tls::measure_certificate(&parts.node))
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use qb_model::{NodeId, RaftId};
+use tokio::runtime::Handle;
 use tokio::sync::{RwLock, watch};
 use tokio_util::task::TaskTracker;
 
@@ -83,6 +84,8 @@ struct Inner {
     mode: RwLock<Mode>,
     view: watch::Sender<Arc<RaftView>>,
     tasks: TaskTracker,
+    /// Runs every task of consensus, whichever runtime has caused it.
+    runtime: Handle,
 }
 
 /// Consensus on this node. Clones share it.
@@ -92,7 +95,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// Opens `config.dir` and continues in the mode that it records: with a seat, or following.
+    /// Opens `config.dir` and continues in the mode that it records: with a seat, or following. All tasks of consensus
+    /// run on the runtime that calls this, also those that later calls from other runtimes start.
     pub async fn open(
         config: ConsensusConfig,
         machine: Box<dyn Machine>,
@@ -117,6 +121,7 @@ impl Consensus {
             mode: RwLock::new(Mode::Stopped),
             view: watch::Sender::default(),
             tasks: TaskTracker::new(),
+            runtime: Handle::current(),
             context: parking_lot::RwLock::new(context),
         };
         let consensus = Self { inner: Arc::new(inner) };
@@ -219,8 +224,15 @@ impl Consensus {
     }
 
     async fn sit(&self, marker: Marker) -> Result<Mode, SeatError> {
-        let seat = Arc::new(Seat::open(self.context(), marker).await?);
         let inner = &self.inner;
+        // The consensus library spawns its tasks on the current runtime.
+        let mut opening = Box::pin(Seat::open(self.context(), marker));
+        let opened = std::future::poll_fn(|waker| {
+            let _own = inner.runtime.enter();
+            opening.as_mut().poll(waker)
+        });
+        let seat = Arc::new(opened.await?);
+        let _own = inner.runtime.enter();
         inner.tasks.spawn(watch_seat::publish(seat.clone(), inner.view.clone()));
         inner.tasks.spawn(watch_seat::guard(seat.clone()));
         inner.tasks.spawn(watch_seat::finish_changes(seat.clone()));
@@ -232,6 +244,7 @@ impl Consensus {
     }
 
     fn follow(&self) -> Mode {
+        let _own = self.inner.runtime.enter();
         Mode::Following(Follower::start(self.context(), self.inner.view.clone()))
     }
 
@@ -347,6 +360,7 @@ impl Consensus {
     /// gone, instead of waiting for the timers.
     pub async fn peer_closed(&self, peer: NodeId) {
         if let Some(seat) = self.seat().await {
+            let _own = self.inner.runtime.enter();
             self.inner.tasks.spawn(async move {
                 tokio::select! {
                     () = seat.cancel.cancelled() => {}

@@ -30,10 +30,14 @@ pub trait Machine: Send + 'static {
     fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, MachineError>;
     /// The complete state as bytes.
     fn snapshot(&self) -> Vec<u8>;
+    /// The same as a function that is called without holding up the machine.
+    fn deferred_snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
+        let bytes = self.snapshot();
+        Box::new(move || bytes)
+    }
     /// The newest state that other nodes accept, with its proof. None if there is none yet.
     fn shared(&self) -> Option<Shared> {
-        let bytes = self.snapshot();
-        Some(Shared { index: None, write: Box::new(move || bytes) })
+        Some(Shared { index: None, write: self.deferred_snapshot() })
     }
     /// Loads a state that this node wrote itself or had installed before.
     fn load(&mut self, own: &[u8]) -> Result<(), MachineError> {

@@ -72,7 +72,7 @@ impl Mesh {
             None => None,
         };
 
-        let tasks = Tasks::default();
+        let tasks = Tasks::here();
         let task = MeshTask::new(tasks.clone());
         let shared = Arc::new(Shared::new(own, config.site_tag));
         let hello = hello(&config)?;

@@ -2,23 +2,31 @@
 
 use std::future::Future;
 
+use tokio::runtime::Handle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// Spawns tasks that end when the mesh does.
-#[derive(Debug, Clone, Default)]
+/// Spawns tasks that end when the mesh does. They run where the mesh was started, whichever runtime asks for them.
+#[derive(Debug, Clone)]
 pub(crate) struct Tasks {
+    runtime: Handle,
     tracker: TaskTracker,
     stop: CancellationToken,
 }
 
 impl Tasks {
+    /// Tasks on the caller's runtime.
+    pub(crate) fn here() -> Self {
+        Self { runtime: Handle::current(), tracker: TaskTracker::new(), stop: CancellationToken::new() }
+    }
+
     /// Runs a future until it is done or the mesh stops, whichever is first.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        self.tracker.spawn(async move {
+        let task = async move {
             stop.run_until_cancelled_owned(task).await;
-        });
+        };
+        self.tracker.spawn_on(task, &self.runtime);
     }
 
     /// Like [`spawn`](Self::spawn) for a task that the mesh cannot live without.

@@ -79,10 +79,7 @@ impl Certificate {
 
     /// When it is valid; none if it cannot be parsed.
     pub(crate) fn validity(&self) -> Option<Validity> {
-        let current = self.files.get()?.current();
-        let (_, parsed) = x509_parser::parse_x509_certificate(current.cert.first()?).ok()?;
-        let [from, until] = [parsed.validity().not_before, parsed.validity().not_after]
-            .map(|time| u64::try_from(time.timestamp()).unwrap_or_default().saturating_mul(1_000));
+        let [from, until] = self.files.get()?.validity()?;
         Some(Validity { from, until })
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use qb_model::chain::AuditRecord;
 use qb_model::state::SiteState;
 use qb_notify::{Entry, Level, RemoteWrite, Stream};
 use qb_portal::Site as _;
@@ -97,14 +98,21 @@ struct Sent {
 }
 
 /// The entries that are due, and what has been sent once they are accepted. `alerts` is none while they are not known.
-fn due(state: &SiteState, alerts: Option<&[AlertView]>, sent: &Sent) -> (Vec<Entry>, Sent) {
+/// `archived` are the next records, if the state has dropped them.
+fn due(
+    state: &SiteState,
+    archived: &[AuditRecord],
+    alerts: Option<&[AlertView]>,
+    sent: &Sent,
+) -> (Vec<Entry>, Sent) {
     let (site, epoch) = (state.name(), state.epoch());
     let mut next =
         Sent { epoch, audit: if sent.epoch == epoch { sent.audit } else { 0 }, alerts: sent.alerts.clone() };
     let first = state.audit().first().map_or(0, |record| record.index);
     let skipped = usize::try_from((next.audit + 1).saturating_sub(first)).unwrap_or(usize::MAX);
     let mut entries = Vec::new();
-    for record in (skipped..).map_while(|at| state.audit().get(at)).take(BATCH) {
+    let recent = (skipped..).map_while(|at| state.audit().get(at)).map(AsRef::as_ref);
+    for record in archived.iter().chain(recent.take(if archived.is_empty() { BATCH } else { 0 })) {
         let view = audit::view(state, record);
         let body = json!({
             "v": 1, "kind": "audit", "id": view.head, "site": site, "at": view.at, "number": view.number, "by": view.by,
@@ -146,7 +154,17 @@ async fn stream(site: Arc<AgentSite>, to: Stream) {
     while node.state.clone().wait_for(|state| state.founded()).await.is_ok() {
         // An agent that has just started, or has no leader, may know no alert at all: that ends none.
         let alerts = site.alerts().await.ok().filter(|alerts| !alerts.is_empty());
-        let (entries, next) = due(&node.site(), alerts.as_deref(), &sent);
+        let (state, from) = (node.site(), sent.audit + 1);
+        let is_behind = sent.epoch == state.epoch()
+            && state.audit().first().is_some_and(|first| (2..first.index).contains(&from));
+        let archived = if is_behind { site.with.archive.records(from, BATCH).await } else { Ok(None) };
+        let archived = archived.unwrap_or_else(|error| {
+            tracing::warn!(
+                "the SIEM does not get the audit records from {from} on that were archived: {error}"
+            );
+            None
+        });
+        let (entries, next) = due(&state, &archived.unwrap_or_default(), alerts.as_deref(), &sent);
         if !entries.is_empty() {
             let result = to.send(node.facts().host.as_str(), &entries).await;
             if result.is_ok() {

@@ -14,7 +14,7 @@ use qb_model::judgement::proposals::Status;
 use qb_model::outcome::Outcome;
 use qb_model::plan::why;
 use qb_model::sso::{Credential, LoginError};
-use qb_model::state::{Applied, Pending, SiteState};
+use qb_model::state::{Applied, LiveIntent, Pending, SiteState};
 use qb_model::{Digest, Millis, sentence};
 use qb_portal::view::{ApprovalsView, IntentState, IntentView, Problem};
 use tokio::time::Instant;
@@ -170,7 +170,10 @@ pub fn of_digest(node: &Node, state: &SiteState, board: &Board, digest: &Digest)
     let record = match index {
         Some(index) => by_index(state, index),
         None => state.audit().iter().rev().find(|r| r.digest == *digest).map(AsRef::as_ref),
-    }?;
+    };
+    let Some(record) = record else {
+        return of_live(state, board, state.intents().get(digest)?, node.site_now());
+    };
     let mut view = of_record(state, board, record, node.site_now())?;
     if let (Some(shown), Some(open)) = (&mut view.approvals, open) {
         shown.envelope = String::from_utf8(open.envelope.clone()).ok();
@@ -178,11 +181,32 @@ pub fn of_digest(node: &Node, state: &SiteState, board: &Board, digest: &Digest)
     Some(view)
 }
 
-/// The latest intents, newest first. One that waited for signatures has several records and is listed once.
+/// The latest intents, newest first. One that waited for signatures has several records and is listed once. Older ones
+/// follow if they are unfinished or held.
 pub fn latest(state: &SiteState, board: &Board, now: Millis, most: usize) -> Vec<IntentView> {
     let mut seen = BTreeSet::new();
     let records = state.audit().iter().rev().filter(|r| is_order(r.kind) && seen.insert(r.digest));
-    records.filter_map(|r| of_record(state, board, r, now)).take(most).collect()
+    let mut all = Vec::from_iter(records.filter_map(|r| of_record(state, board, r, now)).take(most));
+    let open = state.intents().values().filter(|live| live.held || live.finished.is_none());
+    let mut older = Vec::from_iter(open.filter(|live| !seen.contains(&live.cites.digest)));
+    older.sort_by_key(|live| std::cmp::Reverse(live.cites.index));
+    all.extend(older.into_iter().take(most).filter_map(|live| of_live(state, board, live, now)));
+    all
+}
+
+/// The state of an intent that something still rests on, without its audit record.
+fn of_live(state: &SiteState, board: &Board, live: &LiveIntent, now: Millis) -> Option<IntentView> {
+    let record = AuditRecord {
+        index: live.cites.index,
+        log_time: live.at,
+        digest: live.cites.digest,
+        outcome: Some(Outcome::Accepted { generation: qb_model::Generation(0) }),
+        kind: AuditKind::Intent,
+        body: live.envelope.clone(),
+        head: Digest([0; 32]),
+    };
+    // Only the record has the generation.
+    Some(IntentView { generation: None, ..of_record(state, board, &record, now)? })
 }
 
 /// Whether people ordered what a record describes.

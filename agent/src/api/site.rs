@@ -255,7 +255,8 @@ impl Site for AgentSite {
                 .replay()
                 .get(digest)
                 .map(|e| e.digest)
-                .or_else(|| state.audit().iter().find(|r| r.digest == *digest).map(|r| r.digest)),
+                .or_else(|| state.audit().iter().find(|r| r.digest == *digest).map(|r| r.digest))
+                .or_else(|| state.intents().contains_key(digest).then_some(*digest)),
             IntentKey::Id(id) => {
                 let judged = state.replay().entries().filter(|e| e.id == *id).map(|e| (e.index, e.digest));
                 let open = state.pending().iter().filter(|(_, o)| o.id == *id).map(|(d, o)| (o.index, *d));

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use qb_link::certificate::CertificateFiles;
+use qb_model::alerts::Metric;
+use qb_model::board::Measure;
 use qb_model::statement::{Statement as _, TlsKeyRecord};
+use qb_model::words::span;
 use qb_model::{Digest, Millis};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -23,7 +26,7 @@ const EXTENSION: &[u64] = &[1, 3, 6, 1, 4, 1, 58_888, 1, 1];
 #[derive(Debug)]
 struct Certificates {
     own: Arc<CertifiedKey>,
-    company: Option<CertificateFiles>,
+    company: Option<Arc<CertificateFiles>>,
 }
 
 impl ResolvesServerCert for Certificates {
@@ -62,11 +65,21 @@ pub fn config(node: &Node) -> Result<Arc<rustls::ServerConfig>> {
     };
     let company = config.api_certificate.as_ref().zip(config.api_key.as_ref());
     let company = company.map(|(certificate, key)| CertificateFiles::open(certificate, key)).transpose()?;
+    let company = company.map(|files| node.api_certificate.get_or_init(|| Arc::new(files)).clone());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Certificates { own: Arc::new(own), company }));
     Ok(Arc::new(config))
+}
+
+/// How much of its lifetime the company's certificate has used; none without one.
+pub fn measure_certificate(node: &Node) -> Option<Measure> {
+    let ([from, until], now) = (node.api_certificate.get()?.validity()?, crate::context::events::now().0);
+    let distance = span(until.abs_diff(now));
+    let clause =
+        if now < until { format!("expires in {distance}") } else { format!("expired {distance} ago") };
+    Metric::DoorCertificate.percent(now.min(until).saturating_sub(from), until.saturating_sub(from), clause)
 }
 
 fn make(node: &Node, made_for: String) -> Result<DoorCertificate, rcgen::Error> {

@@ -76,6 +76,8 @@ pub struct Node {
     pub consensus: OnceLock<Consensus>,
     /// The executor, in this process or a separate one; empty until it is started.
     pub exec: OnceLock<Executor>,
+    /// The company's certificate for the API; empty without one, and until the API is open.
+    pub api_certificate: OnceLock<Arc<qb_link::certificate::CertificateFiles>>,
     /// This node's copy of the replicated state.
     pub state: Snapshots<Arc<SiteState>>,
     /// The events of this node's API.
@@ -131,6 +133,7 @@ impl Node {
             mesh: MeshSlot::default(),
             consensus: OnceLock::new(),
             exec: OnceLock::new(),
+            api_certificate: OnceLock::new(),
             state: state.into(),
             events,
             report_now: Notify::new(),

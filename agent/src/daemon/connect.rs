@@ -1,6 +1,7 @@
 //! Starts the mesh, the executor and consensus, which the other parts work through.
 
 use super::parts::Agent;
+use super::runtimes::{Dispatcher, RaftRuntime};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
@@ -15,7 +16,7 @@ use crate::host;
 use crate::membership::roster;
 use crate::site::epochs::EpochManager;
 
-pub(super) async fn start_mesh(agent: &Agent) -> Result<MeshTask> {
+pub(super) async fn start_mesh(agent: &Agent, raft: &RaftRuntime) -> Result<MeshTask> {
     let node = &agent.services.node;
     let config = MeshConfig {
         secret_key: SecretKey::new(*node.identity.seed),
@@ -34,7 +35,8 @@ pub(super) async fn start_mesh(agent: &Agent) -> Result<MeshTask> {
         drainer: agent.drainer.clone(),
         duplicates: agent.duplicates.clone(),
     };
-    let (mesh, task) = Mesh::start(config, Arc::new(requests)).await?;
+    let handler = Arc::new(Dispatcher::new(Arc::new(requests)));
+    let (mesh, task) = raft.run(Mesh::start(config, handler)).await??;
     // The slot is empty, because this function is called only once.
     let _ = node.mesh.set(mesh);
     Ok(task)
@@ -68,9 +70,9 @@ pub(super) async fn start_exec(node: &Arc<Node>) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn start_consensus(epochs: &EpochManager) -> Result<()> {
+pub(super) async fn start_consensus(epochs: &EpochManager, raft: &RaftRuntime) -> Result<()> {
     let node = &epochs.node;
-    let consensus = match open_consensus(epochs).await? {
+    let consensus = match open_consensus(epochs, raft).await? {
         Ok(consensus) => consensus,
         Err(OpenError::Seat(e)) if e.is_lost() => {
             // If the site had other voters, this node would give up its seat and fetch the state from them.
@@ -94,7 +96,7 @@ pub(super) async fn start_consensus(epochs: &EpochManager) -> Result<()> {
 }
 
 /// Opens consensus with the stored data of the current epoch. The inner error concerns that data.
-async fn open_consensus(epochs: &EpochManager) -> Result<Result<Consensus, OpenError>> {
+async fn open_consensus(epochs: &EpochManager, raft: &RaftRuntime) -> Result<Result<Consensus, OpenError>> {
     let node = &epochs.node;
     let config = ConsensusConfig {
         dir: node.epochs.dir(),
@@ -104,7 +106,7 @@ async fn open_consensus(epochs: &EpochManager) -> Result<Result<Consensus, OpenE
     };
     let machine = epochs.machines.make(node.epochs.beginning()?);
     let transport = Arc::new(MeshTransport { mesh: node.mesh.clone() });
-    Ok(Consensus::open(config, Box::new(machine), transport).await)
+    raft.run(Consensus::open(config, Box::new(machine), transport)).await
 }
 
 /// Passes the stored addresses of members to the mesh, and the known members to mesh and consensus.

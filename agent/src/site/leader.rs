@@ -16,7 +16,7 @@ use qb_model::command::{Command, PreflightDone};
 use qb_model::plan::first_reports::LeaderView;
 use qb_model::plan::upgrade::{self, UpgradeDecision, UpgradeInput};
 use qb_model::plan::{self, Effect};
-use qb_model::state::{AgentUpgrade, SiteState};
+use qb_model::state::{AgentUpgrade, SiteState, WINDOW_LEVEL};
 use qb_model::{Digest, Millis, Name, NodeId};
 use tokio::task::JoinSet;
 
@@ -119,6 +119,14 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
     let mut changed = false;
     let (led, now) = (leader.node.time_as_leader(), leader.node.site_now());
     if plan::permits::are_wanted(&state, now) && leader.proposer.use_permits().await {
+        return true;
+    }
+    if state.should_drop_history(&board, leader.node.uptime(), now)
+        && leader.proposer.propose(Command::Level(WINDOW_LEVEL)).await
+    {
+        tracing::info!(
+            "the site has risen to feature level {WINDOW_LEVEL}, so that its state drops archived audit records"
+        );
         return true;
     }
     let view = LeaderView { state: &state, board: &board, led, now };

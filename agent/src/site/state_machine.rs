@@ -96,6 +96,11 @@ impl Machine for SiteMachine {
         self.state.to_snapshot()
     }
 
+    fn deferred_snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
+        let state = self.state.clone();
+        Box::new(move || state.to_snapshot())
+    }
+
     /// The state for other members: the newest one that a majority of the voters has signed, with the
     /// signatures. Members accept no other.
     fn shared(&self) -> Option<Shared> {

@@ -188,20 +188,20 @@ impl State {
             core.machine.applied_batch(meta.last.map_or(0, |at| at.index));
         }
         self.applied.send_replace(meta.last);
-        self.write(meta, bytes).await.map(drop).map_err(|e| ApplyError::Disk(e.to_string()))
+        self.write(meta, move || bytes).await.map(drop).map_err(|e| ApplyError::Disk(e.to_string()))
     }
 
     /// Writes a snapshot of the state as it is now, unless the one on disk is it already.
     pub(crate) async fn persist(&self) -> Result<SnapshotInfo, SnapshotError> {
         let _writing = self.writing.lock().await;
-        let (meta, bytes) = {
+        let (meta, encode) = {
             let core = self.core();
             if let Some(held) = core.snapshot.as_ref().filter(|info| info.meta == core.meta) {
                 return Ok(held.clone());
             }
-            (core.meta.clone(), Bytes::from(core.machine.snapshot()))
+            (core.meta.clone(), core.machine.deferred_snapshot())
         };
-        self.write(meta, bytes).await
+        self.write(meta, move || Bytes::from(encode())).await
     }
 
     /// A snapshot that others accept and that covers at least `least`. None if there is no such state yet.
@@ -236,9 +236,13 @@ impl State {
         drop(self.writing.lock().await);
     }
 
-    async fn write(&self, meta: WireSnapshotMeta, bytes: Bytes) -> Result<SnapshotInfo, SnapshotError> {
+    async fn write(
+        &self,
+        meta: WireSnapshotMeta,
+        bytes: impl FnOnce() -> Bytes + Send + 'static,
+    ) -> Result<SnapshotInfo, SnapshotError> {
         let disk = self.disk.clone();
-        let write = blocking(move || file::write(&*disk, file::OWN, meta, &bytes)).await;
+        let write = blocking(move || file::write(&*disk, file::OWN, meta, &bytes())).await;
         let info = write.map_err(|e| SnapshotError::Task(e.to_string()))??;
         self.core().snapshot = Some(info.clone());
         Ok(info)

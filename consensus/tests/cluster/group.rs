@@ -213,3 +213,18 @@ async fn poison_ends_the_process_visibly() {
     let reason = tokio::time::timeout(SOON, consensus.fatal()).await.unwrap().to_string();
     assert!(reason.contains("poisoned"), "{reason}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seat_does_not_depend_on_the_runtime_that_asked_for_it() {
+    let mut site = Site::new();
+    let first = site.start(1).await;
+    let found = move || {
+        let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        other.block_on(first.found(RaftId(1))).unwrap();
+        other
+    };
+    // Nothing drives that runtime any more, as if its threads were busy.
+    let other = tokio::task::spawn_blocking(found).await.unwrap();
+    assert_eq!(site.write(b"a").await, b"1");
+    other.shutdown_background();
+}

@@ -176,7 +176,7 @@ mod tests {
         let (orders, commands) = mpsc::channel(1);
         let outlets = Outlets {
             handler: Arc::new(Echo),
-            tasks: Tasks::default(),
+            tasks: Tasks::here(),
             peers: watch::Sender::default(),
             gossip: mpsc::channel(1).0,
             refusals: watch::Sender::default(),

@@ -85,6 +85,14 @@ impl CertificateFiles {
         }
         current.1.clone()
     }
+
+    /// From when and until when the certificate in use is valid, in milliseconds since 1970; none if it cannot be parsed.
+    pub fn validity(&self) -> Option<[u64; 2]> {
+        let current = self.current();
+        let (_, parsed) = x509_parser::parse_x509_certificate(current.cert.first()?).ok()?;
+        let times = [parsed.validity().not_before, parsed.validity().not_after];
+        Some(times.map(|time| u64::try_from(time.timestamp()).unwrap_or_default().saturating_mul(1_000)))
+    }
 }
 
 impl ResolvesServerCert for CertificateFiles {

@@ -22,7 +22,7 @@ const BEGINNING: &str = r#"
     qb backup schedule --daily 30 -y"#;
 
 /// Sends orders of the largest size.
-fn order(site: &mut Site, count: usize) -> Result<()> {
+pub(super) fn order(site: &mut Site, count: usize) -> Result<()> {
     let (founder, id, head) = (site.founder()?, site.view()?.id.parse()?, site.head()?);
     let node = site.nodes()?.iter().find(|node| node.name == "node-1").context("no node-1")?.id.parse()?;
     for n in 0..count {

@@ -19,6 +19,7 @@ mod fleet;
 mod founding;
 mod hostile_relay;
 mod install;
+mod lifetime;
 mod login;
 mod lying_door;
 mod manual;

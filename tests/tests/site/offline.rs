@@ -23,6 +23,7 @@ fn orders_wait(linked: &mut Linked) -> Result<()> {
     run(
         linked,
         r#"qb node label node-1 missed=yes -y
+        qb node rename node-1 till -y
         qb key new ana --no-passphrase
         qb admin add ana --role operator --public-key="$(qb key export-public ana)" -y"#,
     )?;
@@ -34,6 +35,7 @@ fn orders_wait(linked: &mut Linked) -> Result<()> {
         linked,
         "rm -f known/lyon.verified
         queued node label node-1 overwrites=yes
+        fails 4 'records that this computer lacks' far node label till renamed=yes -y
         queued node label node-2 late=yes
         queued node policy --consent on
         queued node revoke node-3 --confirm node-3

@@ -11,6 +11,7 @@ use crate::error::{Error, Exit};
 use crate::local::keyfile::Kind;
 use crate::local::memory::{Memory, Trust};
 use crate::proof::audit;
+use crate::proof::verified::{Need, Source};
 use crate::text::{clean, now};
 
 use super::session::Session;
@@ -141,14 +142,27 @@ impl Context {
             "Another machine answers at {door}: the signed log confirms that {} is a member.",
             qb_model::words::fingerprint(&node.0)
         );
-        memory.doors.insert(door.to_string(), node);
+        let door_text = door.to_string();
+        memory.doors.insert(door_text.clone(), node);
         let client =
             Client::new(Target { door, site, memory: memory.clone() }, connection, self.observer.clone());
         let api = Api::new(self.log_in(current, client, node.public_key(), key).await.ok()?, site);
-        let log = api.audit().await.ok()?;
-        audit::check_grown(&log, memory.head).ok()?;
-        audit::roster(&log, site).ok()?.get(&node)?;
-        memory.save(&self.paths.memory(&current.name)).ok()?;
+        let oldest = api.client.get(&qb_portal::paths::audit(&api.site, 1, 1)).await.ok()?;
+        if audit::records(&oldest).ok()?.iter().all(|first| first.index == 1 && !first.lacks_body()) {
+            let log = api.audit().await.ok()?;
+            audit::check_grown(&log, memory.head).ok()?;
+            audit::roster(&log, site).ok()?.get(&node)?;
+        } else {
+            // The archive of an old site is too long to read, and may lack its beginning.
+            let known =
+                Source { ctx: self, site: current, client: &api.client }.load(Need::Latest).await.ok()?;
+            let is_member = known.nodes.contains_key(&node) && known.is_confirmed(&node);
+            (is_member && known.incomplete.is_none()).then_some(())?;
+        }
+        Memory::update(&self.paths.memory(&current.name), |stored| {
+            stored.doors.insert(door_text, node);
+        })
+        .ok()?;
         self.observer.notice(&news);
         Some(api.client)
     }

@@ -8,8 +8,7 @@ use qb_model::attest::{self, Attestation, Attested};
 use qb_model::audit::{ChainFault, Walk};
 use qb_model::chain::{AuditRecord, ChainBreak, ChainProof, Head};
 use qb_model::charter::Charter;
-use qb_model::limits::AUDIT_BYTES;
-use qb_model::state::MAX_AUDIT;
+use qb_model::limits::{AUDIT_BYTES, AUDIT_LEAST};
 use qb_model::trust::{TrustEntry, replay_log};
 use serde::Serialize;
 
@@ -18,6 +17,9 @@ use crate::text::{count, short_hash};
 
 /// Bytes of bodies that a state holds at least once it has dropped one: no body is as long as the difference.
 const KEPT_BYTES: usize = AUDIT_BYTES - (1 << 20);
+
+/// Records up to a checkpoint that a state holds at least. Some more may have left it since the checkpoint.
+const KEPT_RECORDS: usize = AUDIT_LEAST - 200;
 
 /// Records that cannot be verified, because they are gone or only their digests are left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -52,7 +54,8 @@ pub struct Verifier {
     checkpoint: Option<u64>,
     /// Records and bytes of bodies since the last one that the site has dropped.
     kept: (usize, usize),
-    /// The most of those that count. A door can invent the ticks after the checkpoint, so few of them do.
+    /// The most of those that count. A door can invent the ticks after the checkpoint, so those do not, and
+    /// few of their bytes.
     most_kept: (usize, usize),
 }
 
@@ -119,7 +122,7 @@ impl Verifier {
             self.walk.step(record).map_err(broken)?;
             if self.signed.as_ref().is_some_and(|(signed, _)| signed.chain_head == record.head) {
                 self.checkpoint = Some(record.index);
-                self.most_kept = (self.kept.0 + 10_000, self.kept.1 + (8 << 20));
+                self.most_kept = (self.kept.0, self.kept.1 + (8 << 20));
             }
         }
         self.head = record.head();
@@ -162,7 +165,7 @@ impl Verifier {
         }
         if !self.gaps.is_empty() {
             let kept = (self.kept.0.min(self.most_kept.0), self.kept.1.min(self.most_kept.1));
-            if kept.0 + 1 < MAX_AUDIT && kept.1 < KEPT_BYTES {
+            if kept.0 < KEPT_RECORDS && kept.1 < KEPT_BYTES {
                 return Err(self
                     .lacks("which are too recent for a site to have dropped them")
                     .remedy(remedy));

@@ -28,6 +28,8 @@ use crate::context::node::Node;
 
 /// How often the rights of the admin are checked while the state does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// A tunnel that closes sooner has one audit record instead of two. The record of its end says when it was opened.
+const SHORT: Duration = Duration::from_secs(5);
 /// How long a connection to the API server may take to open.
 const CONNECT: Duration = Duration::from_secs(5);
 
@@ -228,10 +230,17 @@ where
     };
     answer(&mut stream, &TunnelAnswer::Open).await?;
     let opened = tunnels.node.site_now();
-    super::records::record(tunnels, granted.record(Access::Opened { at: opened }));
+    let opening = granted.record(Access::Opened { at: opened });
+    super::records::announce(tunnels, &opening);
+    let record_if_long = async {
+        tokio::time::sleep(SHORT).await;
+        super::records::enqueue(tunnels, opening);
+        std::future::pending::<()>().await;
+    };
     let counts = Arc::new(ByteCounts::default());
     let cut = tokio::select! {
         () = serve_streams(stream, target, &counts) => false,
+        () = record_if_long => false,
         () = until_invalid(&tunnels.node, &granted) => true,
         () = tunnels.node.cancel.cancelled() => false,
     };

@@ -20,6 +20,12 @@ const WAITING: usize = 8 * ACCESS_RECORDS;
 
 /// Records the use of a grant.
 pub fn record(tunnels: &Tunnels, record: AccessRecord) {
+    announce(tunnels, &record);
+    enqueue(tunnels, record);
+}
+
+/// Publishes it as an event, and in the journal.
+pub fn announce(tunnels: &Tunnels, record: &AccessRecord) {
     tunnels.node.events.publish(
         tunnels.node.site_now(),
         "cluster",
@@ -27,6 +33,10 @@ pub fn record(tunnels: &Tunnels, record: AccessRecord) {
         record.to_string(),
     );
     tracing::info!(grant = %record.grant, key = %record.key, "{record}");
+}
+
+/// Has it written to the site's log.
+pub fn enqueue(tunnels: &Tunnels, record: AccessRecord) {
     let mut records = tunnels.records.lock();
     if records.len() < WAITING {
         records.push(record);

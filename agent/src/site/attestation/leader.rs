@@ -167,7 +167,10 @@ fn start_chain(attestor: &Attestor) -> Result<(), String> {
     let state = attestor.node.site();
     let first = state.audit().first().filter(|r| r.index == 1 && !r.body.is_empty()).map(|r| r.body.clone());
     let live = || state.intents().values().find(|i| i.cites.index == 1).map(|i| i.envelope.clone());
-    let founding = first.or_else(live).ok_or("the founding intent is not in the state any more")?;
+    // A later epoch begins with the node that an owner named, and can do without it.
+    let later_epoch = || state.trust().root().map(|_| Vec::new());
+    let founding =
+        first.or_else(live).or_else(later_epoch).ok_or("the founding intent is not in the state any more")?;
     let chain = VoterChain { v: 1, founding, links: Vec::new(), roster: Vec::new() };
     attestor.store.adopt(chain, false).map(drop).map_err(|e| e.to_string())
 }

@@ -241,7 +241,8 @@ async fn report_lost(node: &Arc<Node>, before: &SiteState, epoch: u64) {
 fn lost(before: &SiteState, now: &SiteState) -> Vec<String> {
     let known: std::collections::BTreeSet<_> = now.audit().iter().map(|r| r.digest).collect();
     let accepted = before.audit().iter().filter(|r| matches!(r.outcome, Some(Outcome::Accepted { .. })));
-    let gone = accepted.filter(|r| !known.contains(&r.digest));
+    let oldest = now.audit().first().map_or(0, |r| r.index);
+    let gone = accepted.filter(|r| r.index >= oldest && !known.contains(&r.digest));
     gone.filter_map(|record| {
         let intent = crate::site::records::intent_of(record)?;
         let what = qb_model::sentence::of(&intent.action, before);

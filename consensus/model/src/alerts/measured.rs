@@ -148,6 +148,8 @@ fn of_site(input: &AlertInput<'_>, now: Millis) -> Vec<(About, Measure)> {
         || input.board.iter().map(|heard| &heard.report).filter(|r| input.board.answers(&r.node, now));
     let mut all =
         Vec::from_iter(lifetime::measures(state.trust(), now).map(|measure| (About::Site, measure)));
+    let (percent, limit) = state.fullest();
+    all.push((About::Site, Metric::SiteUsed.at(percent, limit)));
     if let (3.., voters @ ..3) = (state.nodes().len(), input.voters.len()) {
         let on_probation = state.nodes().values().filter(|node| node.probation);
         let mut hosts = Vec::from_iter(on_probation.map(|node| node.host.as_str()));

@@ -248,6 +248,14 @@ table! {
         "cannot archive the audit log: DETAIL",
         "Records that the site drops from its state meanwhile are lost, unless another voter archives them. qb keeps retrying.",
         "qb node run-check NAME disks";
+    SiteUsed "site-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the site's room in use",
+        "has used VALUE % of its room for DETAIL",
+        "A full site still takes removals, upgrades and backups, but nothing that adds to it. Remove add-ons, clusters and nodes that are not needed. A site admits 20,000 nodes in its life: let further machines into another site.",
+        "qb cluster list";
+    DoorCertificate "door-certificate-expires", Qb, Node, from 90, critical Some(98), hold 0, "percent of the lifetime of `api_certificate` elapsed",
+        "has a certificate for browsers that DETAIL",
+        "Once it has expired, browsers refuse the portal under the name `api_name`. `qb` and the site keep working. Replace the files `api_certificate` and `api_key`: the agent uses the new ones at once.",
+        "on NAME: grep api_ /etc/qb/agent.toml";
 }
 
 impl Metric {

@@ -141,6 +141,11 @@ pub const REASON_BYTES: usize = 200;
 /// Bytes of its remedy: a command with a name.
 pub const REMEDY_BYTES: usize = 140;
 
+/// Audit records that a state keeps however old they are: more than a segment of the archive, which is written from the
+/// state once it is full.
+pub const AUDIT_LEAST: usize = 1_200;
+/// Revocations and withdrawals of the last year that are remembered after their audit records have left the state.
+pub const PAST_REVOCATIONS: usize = 8_192;
 /// Bytes of the bodies that the audit keeps, without those of refused intents.
 pub const AUDIT_BYTES: usize = 48 * 1024 * 1024;
 /// Bytes of the bodies of refused intents that the audit keeps: a viewer can send them for ever.

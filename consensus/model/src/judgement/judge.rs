@@ -397,7 +397,7 @@ fn judge_envelope(ctx: &Context<'_>, audit: Option<&late::Audit>, envelope: &Env
     let audit =
         audit.filter(|_| has >= revocation::LEVEL && revocation::is_lasting(&signed.intent, ctx.trust));
     if let Some(audit) = audit {
-        if let Some((outcome, index)) = late::earlier_outcome(audit, ctx.trust, &digest) {
+        if let Some((outcome, index)) = late::earlier_outcome(ctx, audit, &digest) {
             return Verdict::Duplicate { digest, outcome, index };
         }
         if ctx.log_time > signed.record.expires {

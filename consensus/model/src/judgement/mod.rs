@@ -5,7 +5,7 @@
 //! | `trust` | admins, keys and policy of a site, and the signed log that they are derived from |
 //! | `judge` | the judgement of a signed intent, before the state is asked |
 //! | `proposals` | orders that an admin asks others to sign |
-//! | `replay` | intents that were seen, so that none counts twice |
+//! | `replay` `past_revocations` | intents that were seen, so that none counts twice |
 //! | `chain` `audit` | the hash chain of all outcomes, and its verification |
 //! | `cited` | intents that orders rest on, verified under the trust of their time |
 //! | `token` `grant` | join tokens; short-lived access to a cluster |
@@ -18,6 +18,7 @@ pub mod cited;
 pub mod download;
 pub mod grant;
 pub mod judge;
+pub(crate) mod past_revocations;
 pub mod proposals;
 pub mod replay;
 pub mod shell;

@@ -16,6 +16,7 @@ use crate::basics::limits::{
     REPLAY_SITE,
 };
 use crate::judgement::judge::Record;
+use crate::judgement::past_revocations::PastRevocations;
 use crate::orders::outcome::{Outcome, Reason};
 
 /// What is stored of one intent.
@@ -60,17 +61,22 @@ pub struct ReplayTable {
     /// Intents of one key with one label are ordered by record, so that the first one does not depend on how the
     /// table was filled.
     by_id: RedBlackTreeSetSync<(PublicKey, IntentId, u64, Digest)>,
+    pub(crate) past: PastRevocations,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(rename = "StoredReplay")]
 struct Stored {
     entries: Vec<ReplayEntry>,
     cancels: Vec<Cancel>,
+    /// From feature level 4 on.
+    #[serde(default)]
+    past: PastRevocations,
 }
 
 impl From<Stored> for ReplayTable {
     fn from(stored: Stored) -> Self {
-        let mut table = Self::default();
+        let mut table = Self { past: stored.past, ..Self::default() };
         for entry in stored.entries {
             table.insert(entry);
         }
@@ -86,6 +92,7 @@ impl From<ReplayTable> for Stored {
         Self {
             entries: table.entries.values().cloned().collect(),
             cancels: table.cancels.into_values().flatten().collect(),
+            past: table.past,
         }
     }
 }

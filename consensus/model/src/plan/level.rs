@@ -2,14 +2,37 @@
 
 use crate::Millis;
 use crate::basics::ids::HostName;
+use crate::basics::limits::{DAY_MS, HOUR_MS};
 use crate::orders::action::{self, Action};
 use crate::reports::board::Board;
-use crate::site::state::{NodeRecord, SiteState};
+use crate::site::state::{NodeRecord, SiteState, WINDOW_LEVEL};
 
 /// How long a member may take for its first report before it counts as unreachable, in milliseconds.
 pub const FIRST_REPORT_MS: u64 = 15_000;
 
+/// Outdated audit records, and bytes of them, from which a site rises to [`WINDOW_LEVEL`] by itself.
+const BURDEN: (usize, usize) = (20_000, 8 << 20);
+/// For how many milliseconds after an upgrade of the agents it does not, so that they can still return.
+const AFTER_UPGRADE_MS: u64 = 7 * DAY_MS;
+/// The same after the start of the leader's agent, which a package manager may have upgraded.
+const AFTER_START_MS: u64 = 6 * HOUR_MS;
+
 impl SiteState {
+    /// Whether the leader should raise the site to [`WINDOW_LEVEL`], because its state carries much history that it could
+    /// drop there. `uptime` is that of the leader's agent.
+    pub fn should_drop_history(&self, board: &Board, uptime: Millis, now: Millis) -> bool {
+        let upgrade = self.agent_upgrade().and_then(|upgrade| self.intents().get(&upgrade.cites.digest));
+        let is_settled = upgrade
+            .is_none_or(|live| now.since(live.finished.unwrap_or(live.at)) >= AFTER_UPGRADE_MS)
+            && !self.agent_upgrade().is_some_and(crate::site::state::AgentUpgrade::rolling);
+        if self.feature_level() >= WINDOW_LEVEL || uptime.0 < AFTER_START_MS || !is_settled {
+            return false;
+        }
+        let count = self.outdated_records();
+        let bytes = || self.audit().iter().take(count).map(|record| record.body.len()).sum::<usize>();
+        self.below_level(board, WINDOW_LEVEL).is_empty() && (count >= BURDEN.0 || bytes() >= BURDEN.1)
+    }
+
     /// The members whose agents have not reported that they support a feature level. It can be raised when there are
     /// none.
     pub fn below_level(&self, board: &Board, level: u32) -> Vec<HostName> {

@@ -102,3 +102,12 @@ fn a_silence_is_stored_and_ends_with_its_time_or_its_stolen_key() {
     );
     assert!(!covers(&site.state, "node-silent", now));
 }
+
+#[test]
+fn a_site_warns_before_it_admits_no_more_nodes() {
+    let mut watch = Watch::new();
+    watch.site.state = crate::state::snapshots::with_tombstones(&watch.site.state, 17_000);
+    let firing = measured(&mut watch, 1, [None, None]);
+    let wanted = "has used 85 % of its room for nodes, including revoked ones";
+    assert!(matches!(&firing[..], [one] if one.ends_with(wanted)), "{firing:?}");
+}

@@ -103,7 +103,7 @@ pub(super) fn with_full_trust_log(state: &SiteState) -> SiteState {
 }
 
 /// A site that revoked so many nodes.
-pub(super) fn with_tombstones(state: &SiteState, count: u32) -> SiteState {
+pub(crate) fn with_tombstones(state: &SiteState, count: u32) -> SiteState {
     let host: HostName = "host-1.plant".parse().unwrap();
     changed(state, |forged| {
         let cites = forged.nodes.values().next().unwrap().authorized;

@@ -331,7 +331,7 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         _ => {}
     }
     let mut session = ctx.session().await?;
-    match verb {
+    let result = match verb {
         ClusterCommand::Adopt(args) => Box::pin(adopt::adopt(&mut session, args)).await,
         ClusterCommand::Manage(args) => {
             let action = args.action(&checked::nodes(&session).await?)?;
@@ -369,6 +369,10 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
             }
             work.carry_out(&mut session, &other.source().unwrap_or_default()).await
         }
+    };
+    match result {
+        Err(error) => Err(session.qualify(error).await),
+        done => done,
     }
 }
 

@@ -132,7 +132,13 @@ pub(super) async fn digest_of(session: &Session<'_>, text: &str) -> Result<Diges
     let view = find(&listed, text)?;
     let records = match view.index {
         Some(index) => {
-            audit::records(&session.api.client.get(&paths::audit(&session.api.site, index, 1)).await?)?
+            let recent =
+                audit::records(&session.api.client.get(&paths::audit(&session.api.site, index, 1)).await?)?;
+            if recent.iter().any(|record| record.index > index || record.lacks_body()) {
+                audit::records(&session.api.audit_page(index).await?)?.into_iter().take(1).collect()
+            } else {
+                recent
+            }
         }
         None => Vec::new(),
     };

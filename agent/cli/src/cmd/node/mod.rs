@@ -253,7 +253,7 @@ impl NodeCommand {
 /// The site cannot be reached or refuses, or an argument is wrong.
 pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
-    match verb {
+    let result = match verb {
         NodeCommand::List(rows) => list(&mut session, &rows).await,
         NodeCommand::Show { node } => show_one(&mut session, &node).await,
         NodeCommand::Logs(args) => logs::run(&mut session, &args).await,
@@ -270,5 +270,9 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
         NodeCommand::Maintenance => maintain::list(&mut session).await,
         NodeCommand::Revoke { node, then } => revoke(&mut session, &node, then).await,
         other => other.request(ctx)?.carry_out(&mut session, &Source::default()).await,
+    };
+    match result {
+        Err(error) => Err(session.qualify(error).await),
+        done => done,
     }
 }

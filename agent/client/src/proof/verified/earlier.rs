@@ -1,9 +1,11 @@
-//! The earlier values of settings at a site that has dropped old records. The signed state holds only the present ones,
-//! so they are read from the audit archive. They are kept for one session, and never cached.
+//! The earlier values of settings. The signed state holds only the present ones, and the cache those of two weeks, so
+//! they are read from the audit archive. They are kept for one session, and never cached.
 
 use std::sync::Arc;
 
 use qb_model::audit::{ChainBreak, ChainFault};
+use qb_model::chain::AuditRecord;
+use qb_model::limits::ANCHOR_KEEP_MS;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_portal::paths;
 use qb_portal::view::AuditExport;
@@ -31,7 +33,12 @@ impl Session {
             Err(error) if error.exit == Exit::Unreachable && site.is_from_relay => return Ok(site),
             oldest => oldest?,
         };
-        if audit::records(&oldest)?.iter().all(|record| record.index == 1 && !record.lacks_body()) {
+        let is_known = |first: &AuditRecord| {
+            first.index == 1
+                && !first.lacks_body()
+                && site.head.log_time.since(first.log_time) <= ANCHOR_KEEP_MS
+        };
+        if audit::records(&oldest)?.iter().all(is_known) {
             return Ok(site);
         }
         let mut folded = VerifiedSite::new(&self.ctx.charter(&self.site)?);

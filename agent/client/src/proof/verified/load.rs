@@ -188,12 +188,13 @@ impl Source<'_> {
         let floor = floor.max(last_of_trust.map_or(0, |entry| entry.index));
         let incomplete = self.missing(&progress, read, floor, checkpoint.is_some()).await?;
 
-        let Progress { confirmed, latest, .. } = progress;
+        let Progress { mut confirmed, latest, .. } = progress;
         if need != Need::Survivor && (confirmed.site.head, confirmed.site.is_exact()) != before {
             if is_new_epoch {
                 let head = SeenHead { index: latest.head.index, hash: latest.head.hash };
                 Memory::update(&known, |memory| memory.head = memory.head.and(Some(head)))?;
             }
+            confirmed.site.forget_old_values();
             if let Err(error) = confirmed.save(&file) {
                 self.ctx
                     .observer

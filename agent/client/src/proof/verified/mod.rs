@@ -111,6 +111,21 @@ impl Session {
         Ok(site)
     }
 
+    /// Corrects an error that calls something nonexistent, if this session could verify only a part of the site's log.
+    pub async fn qualify(&self, error: Error) -> Error {
+        let is_missing =
+            error.reason.as_deref() == Some(qb_portal::error::code::NOT_FOUND) && error.problem.is_none();
+        match self.pinned.lock().await.as_ref().and_then(|site| site.incomplete.as_ref()) {
+            Some(why) if is_missing => {
+                Error::unreachable(format!("The name may be in records that this computer lacks. {why}"))
+                    .remedy(
+                        "try again when the site is online, or connect to one of its machines with --door",
+                    )
+            }
+            _ => error,
+        }
+    }
+
     /// Reads the site again with what `need` asks for. The next intent is built from the result.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ const fn until(level: u32, name: &'static str, fields: usize) -> Grown {
 
 /// One row for each struct and level at which it had fewer fields than now. Names are serde's: two structs of one
 /// name that both grow need `#[serde(rename)]`, which changes no bytes.
-const GROWN: [Grown; 22] = [
+const GROWN: [Grown; 23] = [
     until(2, "TrustState", 9),
     until(2, "TrustMembers", 10),
     until(3, "TrustMembers", 12),
@@ -21,6 +21,7 @@ const GROWN: [Grown; 22] = [
     until(1, "SiteState", 26),
     until(2, "SiteState", 28),
     until(2, "Cluster", 22),
+    until(3, "StoredReplay", 2),
     until(1, "Unit", 4),
     until(1, "Backup", 5),
     until(1, "NodeRecord", 18),

@@ -1,7 +1,7 @@
 //! Replay protection for revocations that are valid until they are delivered.
 //!
-//! The replay table forgets outcomes and withdrawals within days, so these are looked up in the audit chain instead,
-//! and in the trust log, which is never trimmed.
+//! The replay table forgets outcomes and withdrawals within days, so these are looked up in the audit chain instead, in
+//! what was kept of the records that it has dropped, and in the trust log.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{Context, Signed};
 use crate::basics::ids::{Digest, Generation, Name};
 use crate::basics::shared::Sequence;
 use crate::judgement::chain::AuditRecord;
-use crate::judgement::trust::{TrustState, revocation};
+use crate::judgement::trust::revocation;
 use crate::orders::action::{Action, Role};
 use crate::orders::intent::Intent;
 use crate::orders::outcome::Outcome;
@@ -22,7 +22,7 @@ pub(crate) type Audit = Sequence<Arc<AuditRecord>>;
 const WITHDRAWAL_BYTES: usize = 4_096;
 
 /// The final outcome that an intent had before, and the index of its record.
-pub(super) fn earlier_outcome(audit: &Audit, trust: &TrustState, digest: &Digest) -> Option<(Outcome, u64)> {
+pub(super) fn earlier_outcome(ctx: &Context<'_>, audit: &Audit, digest: &Digest) -> Option<(Outcome, u64)> {
     #[cfg(mutant)]
     if crate::mutant::planted("revocations-repeat") {
         return None;
@@ -30,7 +30,9 @@ pub(super) fn earlier_outcome(audit: &Audit, trust: &TrustState, digest: &Digest
     let mut records = audit.iter().filter(|record| record.digest == *digest);
     let recorded =
         records.find_map(|record| Some((record.outcome.clone().filter(Outcome::is_final)?, record.index)));
-    recorded.or_else(|| Some((Outcome::Accepted { generation: Generation(0) }, trust.applied_at(digest)?)))
+    let recorded = ctx.replay.past.outcome(digest).or(recorded);
+    recorded
+        .or_else(|| Some((Outcome::Accepted { generation: Generation(0) }, ctx.trust.applied_at(digest)?)))
 }
 
 /// Who withdrew an expired revocation: its author or an owner, but not the admin that it is about.
@@ -48,5 +50,6 @@ pub(super) fn withdrawn_by(ctx: &Context<'_>, audit: &Audit, signed: &Signed) ->
         .filter_map(|record| Intent::parse(Envelope::parse(&record.body).ok()?.payload()).ok())
         .filter(|other| other.action == withdrawal)
         .map(|other| other.by)
+        .chain(ctx.replay.past.withdrawers(signed.record.digest).cloned())
         .find(|by| Some(by) != revocation::subject(&intent.action) && (*by == intent.by || is_owner(by)))
 }

@@ -69,7 +69,9 @@ pub fn chain(
     links: &[Link],
 ) -> Result<VoterSet, Unverified> {
     let set = reach(trust, founding, links)?;
-    let mut known = founders(trust, founding)?;
+    // A later epoch does not rest on the founding intent, which its state may have dropped.
+    let is_dropped = founding.is_empty() && trust.root().is_some();
+    let mut known = if is_dropped { BTreeSet::new() } else { founders(trust, founding)? };
     known.extend(trust.root().map(|root| root.node));
     for cited in roster {
         known.extend(let_in(trust, cited).map_err(Unverified::Trust)?);

@@ -1,12 +1,13 @@
 //! Standing objects with the signed orders that led to their values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::parts::as_json;
 use super::{Origin, SignedOrder, VerifiedNode, VerifiedSite};
 use crate::basics::ids::{Millis, Name, NodeId};
+use crate::basics::limits::ANCHOR_KEEP_MS;
 use crate::orders::action::{Action, Label, Standing, Taint};
 use crate::orders::fields::{self, ObjectId, Reversal};
 
@@ -21,7 +22,7 @@ pub struct VerifiedObject {
     pub value: Option<Action>,
     /// The orders that changed it, oldest first. A long history drops what a key has overwritten itself.
     pub history: Vec<SignedOrder>,
-    /// Whether the history was read from a signed state, so that values before its orders are unknown.
+    /// Whether the history was read from a signed state or shortened, so that values before its orders are unknown.
     pub is_partial: bool,
     /// When it expires, by log time.
     until: Option<Millis>,
@@ -55,6 +56,22 @@ impl VerifiedObject {
         let mut own =
             earlier.iter().enumerate().rev().take_while(|(_, order)| order.origin.keys == last.origin.keys);
         own.find(|(_, order)| is_covered(order.action.named_fields())).map(|(at, _)| at)
+    }
+
+    /// Of the orders before `time`, drops those that later ones of them overwrite.
+    fn forget_before(&mut self, time: Millis) {
+        let old = self.history.iter().take_while(|order| order.origin.at < time).count();
+        let (mut named, mut is_replaced) = (BTreeSet::new(), false);
+        for at in (0..old).rev() {
+            let fields = self.history[at].action.named_fields();
+            if is_replaced || (!fields.is_empty() && fields.iter().all(|field| named.contains(field))) {
+                self.history.remove(at);
+                self.is_partial = true;
+            } else {
+                is_replaced = fields.is_empty();
+                named.extend(fields.iter().cloned());
+            }
+        }
     }
 
     fn stored(&self) -> Option<Standing> {
@@ -130,6 +147,23 @@ impl VerifiedSite {
         self.objects.retain(|_, object| object.until.is_none_or(|end| now < end));
         self.tokens.retain(|_, token| now <= token.expires);
         self.proposals.prune(now);
+    }
+
+    /// Forgets the values that were overwritten or removed more than two weeks ago, so that a copy that is stored does not
+    /// grow with the site's age. What a compromised key may have changed stays.
+    pub fn forget_old_values(&mut self) {
+        let time = Millis(self.head.log_time.0.saturating_sub(ANCHOR_KEEP_MS));
+        let mut objects = std::mem::take(&mut self.objects);
+        objects.retain(|_, object| {
+            // A later order of somebody else may end the hold, but it can carry over what the key has set.
+            let mut recent = object.history.iter().rev().take(HISTORY);
+            if recent.any(|order| self.is_held(&order.origin)) {
+                return true;
+            }
+            object.forget_before(time);
+            object.value.is_some() || object.origin().is_some_and(|last| last.at >= time)
+        });
+        self.objects = objects;
     }
 
     pub(super) fn store(&mut self, order: &SignedOrder) {

@@ -181,6 +181,7 @@ impl SiteState {
         self.chain = head.hash;
         self.anchors.push(head);
         self.audit.push(record);
+        self.trim_audit();
         head.index
     }
 

@@ -2,15 +2,23 @@
 //!
 //! A head commits to a record's digest and outcome, not to its body, so that the chain can be verified without its
 //! oldest bodies. Which bodies are dropped depends on the records alone, so every replica has the same ones.
+//!
+//! From [`WINDOW_LEVEL`] on, a record also leaves once no intent can name it as its anchor any more, after two weeks. The
+//! state then follows how busy a site is, and not how old. The archive has the rest.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::MAX_AUDIT;
-use crate::basics::limits::{AUDIT_BYTES, REFUSED_BYTES, REFUSED_ENTRY_BYTES};
+use super::{MAX_AUDIT, SiteState};
+use crate::basics::limits::{AUDIT_BYTES, AUDIT_LEAST, REFUSED_BYTES, REFUSED_ENTRY_BYTES};
 use crate::basics::shared::Sequence;
 use crate::judgement::chain::AuditRecord;
+
+/// The feature level from which old records leave the state before it is full.
+pub const WINDOW_LEVEL: u32 = 4;
+/// Most records that leave for each new one, so that applying one entry stays short.
+const DROPPED_AT_ONCE: usize = 64;
 
 type Records = Sequence<Arc<AuditRecord>>;
 
@@ -76,15 +84,47 @@ impl Audit {
 
     /// Adds the next record. The oldest one falls out if there are too many.
     pub(super) fn push(&mut self, record: AuditRecord) {
-        if let Some(oldest) = self.records.first().filter(|_| self.records.len() >= MAX_AUDIT) {
-            self.refused.leaves(oldest);
-            self.others.leaves(oldest);
-            self.records.drop_first();
+        if self.records.len() >= MAX_AUDIT {
+            self.drop_oldest();
         }
         let padded = record.is_refused() && record.body.len() > REFUSED_ENTRY_BYTES;
         self.records.push(Arc::new(if padded { record.without_body() } else { record }));
         self.refused.add(&mut self.records, REFUSED_BYTES);
         self.others.add(&mut self.records, AUDIT_BYTES);
+    }
+
+    fn drop_oldest(&mut self) {
+        if let Some(oldest) = self.records.first() {
+            self.refused.leaves(oldest);
+            self.others.leaves(oldest);
+            self.records.drop_first();
+        }
+    }
+}
+
+impl SiteState {
+    /// How many of the oldest audit records the state can do without: they are no anchors, belong to no open intent, and
+    /// [`AUDIT_LEAST`] others follow them.
+    pub(crate) fn outdated_records(&self) -> usize {
+        let anchor = self.anchors.iter().next().map_or(0, |head| head.index);
+        let needed = self.pending.values().map(|open| open.index).fold(anchor, u64::min);
+        let before = self.audit().first().map_or(0, |first| needed.saturating_sub(first.index));
+        usize::try_from(before).unwrap_or(usize::MAX).min(self.audit().len().saturating_sub(AUDIT_LEAST))
+    }
+
+    /// Drops some of the outdated records. Called after each new one.
+    pub(super) fn trim_audit(&mut self) {
+        if self.feature_level < WINDOW_LEVEL {
+            return;
+        }
+        self.replay.past.prune(self.log_time);
+        for _ in 0..self.outdated_records().min(DROPPED_AT_ONCE) {
+            let oldest = self.audit.records.first();
+            if !oldest.is_some_and(|record| self.replay.past.take_over(record, self.log_time)) {
+                break;
+            }
+            self.audit.drop_oldest();
+        }
     }
 }
 

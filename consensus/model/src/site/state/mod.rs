@@ -61,6 +61,7 @@ use serde::{Deserialize, Serialize};
 pub use addons::{Addon, NodeMarks};
 pub use adoption::Adoption;
 pub use apply::{Applied, ApplyError, StateEvent};
+pub use audit::WINDOW_LEVEL;
 pub use cluster::{Attach, Cluster, ClusterPhase, SecretOffer, StageTimes};
 pub use cluster_upgrade::{ClusterUpgrade, MemberUpgrade};
 pub use epoch::EpochError;

@@ -14,7 +14,7 @@ pub(super) const MAX_NODES: usize = 10_000;
 /// Most bytes of a machine's name and address.
 const MACHINE_BYTES: usize = 128;
 /// Most nodes that can ever be let in. Each may be revoked later, and revoked nodes are remembered for ever.
-const MAX_TOMBSTONES: usize = 20_000;
+pub(super) const MAX_TOMBSTONES: usize = 20_000;
 
 /// The author of an order, as far as it matters for the nodes that they let in.
 #[derive(Debug, Clone, Copy)]

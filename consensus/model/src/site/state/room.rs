@@ -11,8 +11,8 @@ use super::nodes::NodeRecord;
 use super::{MAX_AUDIT, SiteState};
 use crate::basics::ids::{HostName, Name};
 use crate::basics::limits::{
-    ADMINS, ANCHORS, AUDIT_BYTES, CANCELS_ADMIN, LEAVE_BYTES, ORDERED_BYTES, PENDING, PENDING_BYTES,
-    REASON_BYTES, REFUSED_BYTES, REMEDY_BYTES, REPLAY_SITE, TRUST_BYTES,
+    ADMINS, ANCHORS, AUDIT_BYTES, CANCELS_ADMIN, LEAVE_BYTES, ORDERED_BYTES, PAST_REVOCATIONS, PENDING,
+    PENDING_BYTES, REASON_BYTES, REFUSED_BYTES, REMEDY_BYTES, REPLAY_SITE, TRUST_BYTES,
 };
 use crate::orders::action::{Action, Label, PlacedNode, Placement, Taint};
 use crate::orders::outcome::Reason;
@@ -29,6 +29,7 @@ pub const STATE_BYTES: usize = ORDERED_BYTES
     + MAX_AUDIT * (96 + OUTCOME_BYTES)
     + REPLAY_SITE * (176 + OUTCOME_BYTES)
     + ADMINS * CANCELS_ADMIN * 112
+    + PAST_REVOCATIONS * crate::judgement::past_revocations::ROW_BYTES
     + ANCHORS * 52
     // Removals are accepted when the log is full, and the trust state is stored beside the log.
     + 2 * TRUST_BYTES
@@ -115,6 +116,14 @@ impl SiteState {
             + rows * ROW_BYTES
             + self.origins.iter().map(|(object, origins)| origins.bytes(object)).sum::<usize>()
             + standing.map(|live| live.envelope.len()).sum::<usize>()
+    }
+
+    /// The percentage in use of whichever of the site's limits is nearest, and what that limit is for.
+    pub(crate) fn fullest(&self) -> (u64, &'static str) {
+        let admitted =
+            (self.nodes.len() + self.tombstones.len()) as u64 * 100 / super::pool::MAX_TOMBSTONES as u64;
+        let ordered = self.ordered_bytes() as u64 * 100 / ORDERED_BYTES as u64;
+        (admitted, "nodes, including revoked ones").max((ordered, "nodes, clusters, add-ons and settings"))
     }
 
     pub(super) fn takes(&self, more: usize) -> Result<(), Reason> {

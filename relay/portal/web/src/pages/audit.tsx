@@ -74,6 +74,28 @@ function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
   );
 }
 
+/** Entries as the door describes them, newest first. */
+function Unverified({ views }: { views: AuditView[] }) {
+  return (
+    <section class="card">
+      <ul class="aud" aria-label="Newest entries, not verified">
+        {views.map((view) => (
+          <li key={view.number}>
+            <div class="line">
+              <span class="num faint">{view.number}</span>
+              <span class="nowrap"><Time at={view.at} /></span>
+              <span class="wrapped">{visible(view.sentence)}</span>
+              <span class="clip">{visible(view.by)}</span>
+              <span>{visible(view.outcome)}</span>
+              <span class="faint">not verified</span>
+            </div>
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
 export function AuditPage() {
   const d = data.value;
   const site = useLive(d?.site);
@@ -115,6 +137,10 @@ export function AuditPage() {
       if (term[1] === 'outcome') return (OUTCOMES[r.entry.record.outcome] ?? '').startsWith(value);
       return r.what.toLowerCase().includes(value);
     }))
+    .reverse();
+  const unverified = v.unverified.value
+    .filter(({ outcome }) => show === 'all' || (show === 'refused' ? outcome.startsWith('rejected') : outcome !== ''))
+    .filter(({ by, sentence: text, outcome }) => filter.split(/\s+/).every((word) => `${by} ${text} ${outcome}`.toLowerCase().includes(word.replace(/^(by|action|object|outcome):/, ''))))
     .reverse();
   const signed = entries.filter((e) => e.record.kind !== 'tick').length;
   const exported = (): void => {
@@ -158,6 +184,7 @@ export function AuditPage() {
         <Filter label="Filter" hint="by:mira action:attach object:clus100" value={filter} set={(text) => setQuery('where', text)} />
         <Segmented label="Entries shown" options={Object.keys(SHOWN)} value={show} set={(id) => setQuery('show', id === 'orders' ? null : id)} text={(id) => SHOWN[id]} />
       </div>
+      {unverified.length > 0 ? <Unverified views={unverified} /> : null}
       {entries.length === 0 && state !== 'ok' ? null : rows.length === 0 ? (
         <Empty title={entries.length === 0 ? 'There are no entries yet' : 'No entry matches'}>
           {entries.length > 0 ? <button type="button" class="btn" onClick={() => { setQuery('where', null); setQuery('show', null); }}>Clear filter</button> : null}

@@ -177,4 +177,6 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'proofs-failing': { warning: 1, critical: null, unit: "failures to have the voters sign the site's state" },
   'audit-archive-nearly-full': { warning: 80, critical: null, unit: "percent of the audit archive's size limit in use" },
   'audit-archive-fails': { warning: 1, critical: null, unit: "failures to write the audit archive" },
+  'site-nearly-full': { warning: 80, critical: 95, unit: "percent of the site's room in use" },
+  'door-certificate-expires': { warning: 90, critical: 98, unit: "percent of the lifetime of `api_certificate` elapsed" },
 };

@@ -13,7 +13,7 @@ const ARCHIVED: Problem = {
   type: 'archived',
   status: 0,
   title: 'This page cannot verify the audit log',
-  detail: 'The door does not return the oldest entries. A site with a long history keeps them in its archive, which qb reads.',
+  detail: 'The site keeps its oldest entries in its archive, which qb reads. The newest ones are shown below as the door describes them.',
   remedy: 'qb audit verify',
 };
 
@@ -23,6 +23,8 @@ export type ChainState = 'broken' | 'busy' | 'unproved' | 'ok';
 export class ChainProof {
   readonly views = signal<AuditView[]>([]);
   readonly entries = signal<readonly Entry[]>([]);
+  /** The newest entries as the door describes them, if the chain cannot be verified from its beginning. */
+  readonly unverified = signal<AuditView[]>([]);
   readonly broken = signal<{ at: number; why: string } | null>(null);
   readonly problem = signal<Problem | null>(null);
   readonly took = signal(0);
@@ -61,6 +63,18 @@ export class ChainProof {
     this.running.value = false;
   }
 
+  private async readNewest(): Promise<void> {
+    const { index } = await get<Head>(`${this.d.base}/head`);
+    let views = this.unverified.value.filter(({ number }) => number > index - PART && number <= index);
+    for (let last = views.at(-1)?.number ?? Math.max(0, index - PART); last < index; ) {
+      const { records } = await get<AuditExport>(`${this.d.base}/audit?from=${last + 1}&limit=${PART}`);
+      const end = records.at(-1)?.number ?? 0;
+      if (end <= last) break;
+      [views, last] = [[...views, ...records], end];
+    }
+    this.unverified.value = views;
+  }
+
   private async walk(): Promise<void> {
     for (;;) {
       const from = this.views.value.length + 1;
@@ -71,7 +85,10 @@ export class ChainProof {
       if (site !== undefined && site !== part.site) throw new Error(`this audit log belongs to site ${part.site}`);
       this.chain ??= await Chain.begin(part.site, part.charter);
       const oldest = from === 1 && part.records[0] ? readRecord(part.records[0].record).record : null;
-      if (oldest && (oldest.index > 1 || !oldest.hasBody)) throw new ApiError(ARCHIVED);
+      if (oldest && (oldest.index > 1 || !oldest.hasBody)) {
+        await this.readNewest();
+        throw new ApiError(ARCHIVED);
+      }
       const why = this.chain.append(part.records.map(({ record }) => record));
       if (why !== null) this.broken.value = { at: this.chain.index + 1, why };
       this.views.value = [...this.views.value, ...part.records];
