@@ -203,6 +203,13 @@ test-rust FILTER="default()": build
 [group('test')]
 test-slow: (test-rust "not default()")
 
+# Makes a site and a fleet of this age, and runs ordinary tests on copies of them; .config/nextest.toml names the tests
+[group('test')]
+test-age AGE="10y": build
+    @.ci/setup nextest browser
+    history=$(target/debug/qb-age {{ AGE }}); \
+        QB_AGE="$history" .ci/skips cargo nextest run {{ all }} --profile age --no-tests=fail --no-fail-fast
+
 # Every interleaving of the durable queue, checked by loom
 [group('test')]
 test-loom:
@@ -521,13 +528,18 @@ test-vm FILTER="": build
     @QB_PACKAGES_FROM= .ci/packages
     QB_PACKAGES_FROM= QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
-# Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `balancers`, `preflight`
+# Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `age`, `balancers`, `preflight`
 [group('measure and search')]
 [positional-arguments]
 bench *ARGS: web
     @if [ "${1:-}" = balancers ]; then \
         ulimit -n 8192; \
         exec cargo run --locked --release -p qb-agent --example qb-balancers; \
+    elif [ "${1:-}" = age ]; then \
+        .ci/setup zig browser; \
+        [ -n "${QB_BIN_DIR:-}" ] || cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay --bins; \
+        (. .ci/env; just build >&2); \
+        QB_BIN_DIR="${QB_BIN_DIR:-target/release}" exec target/debug/qb-bench "$@"; \
     elif [ "${1:-}" = preflight ]; then \
         .ci/setup bench; \
         cargo build --locked --release -p qb-exec --example qb-prober; \

@@ -52,6 +52,7 @@ NEVER = {
     + ["qb-relay"],
     "qb-agent": ["qb-relay", "qb-cli", "qb-client"],
     "qb-tests": RAFT + ["libp2p*"],
+    "qb-age": ["qb-relay", "qb-cli"],
 }
 
 # Libraries that only one crate of ours may name in its manifest: one place knows each of them.

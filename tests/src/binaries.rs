@@ -42,6 +42,14 @@ impl Binaries {
         Self::of(dir)
     }
 
+    /// Those beside this program, whatever `QB_BIN_DIR` says.
+    ///
+    /// # Errors
+    /// One is missing.
+    pub fn beside() -> Result<Self> {
+        Self::of(own_dir()?)
+    }
+
     /// The programs in a directory.
     ///
     /// # Errors

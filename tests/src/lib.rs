@@ -13,6 +13,7 @@
 //!             lying_door/                           a proxy that alters answers, and compares what gets signed
 //!             meter.rs                              a proxy that counts what a relay sends
 //!             many_sites/                           a fleet of real and played sites behind relays over PostgreSQL
+//!             age.rs                                copies of a site and a fleet that are years old
 //!             segment.rs                            machines on a segment of a test's own, which it cuts
 //!             lab/  fleet/                          hosts with systemd, a site on them from its packages
 //!             kubernetes/                           real Kubernetes for those hosts, built once
@@ -31,6 +32,7 @@
 //! process outlives the program that started it; nothing sleeps for a fixed time, everything waits
 //! for a condition with a deadline; a failure shows the last lines of every agent's log.
 
+pub mod age;
 pub mod agent;
 pub mod bench;
 pub mod binaries;

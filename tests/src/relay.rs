@@ -161,6 +161,16 @@ impl Relay {
         }
     }
 
+    /// Asks it to end, and waits until it has closed its database.
+    ///
+    /// # Errors
+    /// It does not end in time.
+    pub fn stop(&mut self) -> Result<()> {
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        process.terminate();
+        process.wait(TIMEOUT).map(drop).context("the relay does not end")
+    }
+
     /// Whether it ended, or was ended.
     pub fn ended(&mut self) -> bool {
         self.process.as_mut().is_none_or(|process| process.ended().is_some())

@@ -18,7 +18,7 @@ use qb_model::text_file::line_at;
 use qb_model::units::Unit;
 use serde::{Deserialize, Deserializer};
 
-pub use resolved::Config;
+pub use resolved::{AUDIT_ARCHIVE_MIB, Config};
 
 use super::files;
 use super::files::FileError;

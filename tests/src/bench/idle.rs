@@ -103,6 +103,11 @@ pub(super) fn pss_kib(pid: u32) -> Result<u64> {
     memory_kib(pid, "Pss:")
 }
 
+/// The memory of a process without its program and other files.
+pub(super) fn anonymous_kib(pid: u32) -> Result<u64> {
+    memory_kib(pid, "Anonymous:")
+}
+
 fn memory_kib(pid: u32, name: &str) -> Result<u64> {
     let rollup = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).context("a process ended")?;
     let line = rollup.lines().find_map(|l| l.strip_prefix(name));

@@ -3,6 +3,7 @@
 //! The programs are the ones beside this one, or those in `QB_BIN_DIR`.
 
 mod admission;
+pub mod age;
 mod attach;
 mod builds;
 pub mod bundles;

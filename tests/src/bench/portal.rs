@@ -46,7 +46,7 @@ const OPEN_FORM: &str = "return new Promise(ok => {
 })";
 /// Promises the time at which the page first showed what it is for and had nothing left to do. The selector is in
 /// `sessionStorage`.
-const READY: &str = "window.__interactive = new Promise(ok => addEventListener('DOMContentLoaded', () => {
+pub(super) const READY: &str = "window.__interactive = new Promise(ok => addEventListener('DOMContentLoaded', () => {
     const folded = () => location.pathname.endsWith('/nodes') &&
         [...document.querySelectorAll('main button')].some(b => b.textContent.startsWith('Show all'));
     const shown = () => document.querySelector(sessionStorage.getItem('awaited') ?? 'main') !== null || folded();
@@ -55,7 +55,7 @@ const READY: &str = "window.__interactive = new Promise(ok => addEventListener('
     watch.observe(document.documentElement, { childList: true, subtree: true });
 }));";
 /// When the page could be used, and what it had loaded. It waits in the page: a driver that polls takes the processor from it.
-const LOOK: &str = "return window.__interactive.then(interactive => {
+pub(super) const LOOK: &str = "return window.__interactive.then(interactive => {
     const all = [...performance.getEntriesByType('navigation'), ...performance.getEntriesByType('resource')];
     const api = e => new URL(e.name).pathname.startsWith('/v1/');
     const sum = list => list.reduce((n, e) => n + e.transferSize, 0);

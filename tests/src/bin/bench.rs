@@ -43,6 +43,21 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Only {
+    /// Measures what age costs instead: commands, pages, voters and the relay of an old history beside a young one
+    Age {
+        /// The young history: an age, or the absolute path of a folder that qb-age made
+        #[arg(long, value_name = "AGE", default_value = "30d")]
+        young: String,
+        /// The old history
+        #[arg(long, value_name = "AGE", default_value = "10y")]
+        old: String,
+        /// Runs of each kind
+        #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=15))]
+        rounds: u8,
+        /// Measure only one of the two
+        #[arg(long, value_parser = ["site", "fleet"])]
+        only: Option<String>,
+    },
     /// Measures fleets behind two instances of a relay instead: one order to all sites, the views, and bytes at rest
     Fleet {
         /// Sites; several sizes by commas
@@ -146,6 +161,9 @@ fn main() -> ExitCode {
         }
         (Some(Only::Leader { rounds, seconds }), ..) => {
             bench::site::leader::run(rounds, Duration::from_secs(seconds))
+        }
+        (Some(Only::Age { young, old, rounds, only }), ..) => {
+            bench::age::run(&young, &old, rounds, only.as_deref())
         }
         (Some(Only::Portal), ..) => bench::portal::run(),
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),

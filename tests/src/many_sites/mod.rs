@@ -8,6 +8,7 @@
 //! ```
 
 pub mod attacker;
+mod crowd;
 mod machine;
 mod played;
 mod real;
@@ -18,9 +19,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use qb_link::{DialConfig, OuterTls, Proxy};
-use qb_model::action::{Action, FleetLimits, Label};
 use qb_model::charter::CharterRelay;
-use qb_model::fleet::entry::{ListedSite, site_lists};
+use qb_model::fleet::entry::site_lists;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::sync::{Offer, Want};
 use qb_model::plan::fleet::Observed;
@@ -35,8 +35,8 @@ use crate::signing::{Signatory, now};
 use crate::site::{ADMIN, Layout, Site};
 use crate::wait::eventually;
 use attacker::Attacker;
-use machine::Machine;
-use played::{Network, Played};
+pub use crowd::Crowd;
+use played::Network;
 use service::Service;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -241,13 +241,8 @@ impl Company {
     /// The relay refuses.
     pub fn add_played(&mut self, count: usize) -> Result<()> {
         let (url, key) = (self.service.url(), self.service.key);
-        let mut sites = Vec::new();
-        for number in 0..count {
-            let name = format!("site-{number:04}").parse()?;
-            let machine = Machine::found(&name, CharterRelay { url: url.clone(), key })?;
-            let labels = vec![Label { key: "region".into(), value: region(number).into() }];
-            sites.push((ListedSite { site: machine.state.site(), name, labels }, machine));
-        }
+        let found = |number| crowd::found(number, CharterRelay { url: url.clone(), key });
+        let sites = (0..count).map(found).collect::<Result<Vec<_>>>()?;
         let (mut log, door, owner) = (self.log()?, self.log_in()?, self.person(ADMIN, "acme")?);
         for body in site_lists(sites.iter().map(|(listed, _)| listed.clone())) {
             let entry = log.next(owner.admin.clone(), now(), body).sign(&[owner.key()])?.to_bytes();
@@ -266,14 +261,10 @@ impl Company {
             attacker: self.attacker.clone(),
             cores: tokio::sync::Semaphore::new(std::thread::available_parallelism()?.get()),
         });
-        for (number, (listed, mut machine)) in sites.into_iter().enumerate() {
-            let register = Action::RelayRegister { org: "acme".parse()?, key };
-            let registration = machine.join(log.join(listed.labels, FleetLimits::default()), register)?;
-            let answer = door.post("/v1/register", &registration)?;
-            ensure!(answer.status == 201, "{} is not registered: {}", listed.name, answer.text("detail"));
-            let mut member = Box::new(Played::new(machine, network.clone()));
-            member.connect()?;
-            self.shops.push(Shop { name: listed.name.to_string(), number, is_real: false, member });
+        for (number, site) in sites.into_iter().enumerate() {
+            let name = site.0.name.to_string();
+            let member = Box::new(crowd::join(site, &log, (&door, "acme"), &network)?);
+            self.shops.push(Shop { name, number, is_real: false, member });
         }
         self.await_status("all sites report", |site| site["stale"] == false).map(drop)
     }

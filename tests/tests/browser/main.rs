@@ -30,6 +30,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::age::Age;
 use qb_tests::binaries::Binaries;
 use qb_tests::browser::Browser;
 use qb_tests::site::{Layout, Site};
@@ -48,21 +49,24 @@ struct Fixture {
 }
 
 /// Starts a site with addresses 127.0.`net`.11 to .15 and founds it with its first node; the other
-/// four wait. `prepare` may change what the agents are told before they start.
+/// four wait. `prepare` may change what the agents are told before they start. With `QB_AGE`, the site is an old one.
 fn founded(net: u8, prepare: impl FnOnce(&mut Site)) -> Result<Fixture> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, net] };
     let mut site = Site::open(&layout, &Binaries::find()?)?;
     prepare(&mut site);
     site.ports_free()?;
-    site.create()?;
+    let age = Age::chosen();
+    age.as_ref().map_or_else(|| site.create(), |age| age.create_site(&site))?;
     site.start()?;
-    eventually(SOON, "five machines knock", || {
+    eventually(SOON, "the new machines knock", || {
         let waiting = site.nodes()?.iter().filter(|n| n.state == "waiting").count();
-        ensure!(waiting == 5, "{waiting}");
+        ensure!(waiting == if age.is_some() { 4 } else { 5 }, "{waiting}");
         Ok(())
     })?;
-    site.qb.ok(&["node", "authorize", "node-1", "-y"])?;
+    if age.is_none() {
+        site.qb.ok(&["node", "authorize", "node-1", "-y"])?;
+    }
     let door = site.agents[0].url();
     let browser = Browser::open(dir.path(), &door)?;
     Ok(Fixture { browser, site, door, _dir: dir })

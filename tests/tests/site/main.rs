@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod age;
 mod alerts;
 mod attest;
 mod audit_archive;
@@ -51,6 +52,7 @@ mod ways;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use qb_tests::age::Age;
 use qb_tests::binaries::Binaries;
 use qb_tests::site::{Layout, Site};
 use qb_tests::wait::eventually;
@@ -80,23 +82,35 @@ fn started(mut fixture: Fixture) -> Result<Fixture> {
 
 /// Makes a site whose agents do not run yet.
 fn made(net: u8) -> Result<Fixture> {
+    made_by(net, Site::create)
+}
+
+fn made_by(net: u8, create: impl FnOnce(&Site) -> Result<()>) -> Result<Fixture> {
     let dir = tempfile::Builder::new().prefix("qb").tempdir()?;
     let layout = Layout { dir: dir.path().join("s"), name: "lyon".into(), net: [127, 0, net] };
     let site = Site::open(&layout, &Binaries::find()?)?;
     site.ports_free()?;
-    site.create()?;
+    create(&site)?;
     Ok(Fixture { site, _dir: dir })
 }
 
-/// Lets all nodes in and waits until they have said where they are.
+/// Lets all nodes in and waits until they have said where they are. With `QB_AGE`, the site is an old one.
 fn authorized(net: u8) -> Result<Fixture> {
-    pooled(fresh(net)?)
+    match Age::chosen() {
+        Some(age) => admit(started(made_by(net, |site| age.create_site(site))?)?, 4),
+        None => pooled(fresh(net)?),
+    }
 }
 
-/// The same for a site whose agents run.
-fn pooled(mut fixture: Fixture) -> Result<Fixture> {
+/// The same for a new site whose agents run.
+fn pooled(fixture: Fixture) -> Result<Fixture> {
+    admit(fixture, 5)
+}
+
+/// Lets so many new machines in, and waits until five nodes have said where they are.
+fn admit(mut fixture: Fixture, new: usize) -> Result<Fixture> {
     let site = &mut fixture.site;
-    waiting(site, 5)?;
+    waiting(site, new)?;
     site.qb.ok(&["node", "authorize", "--waiting", "-y"])?;
     eventually(SOON, "five nodes in the pool", || {
         let nodes = site.nodes()?;

@@ -10,7 +10,7 @@ use super::{API_PORT, HOLD, KNOCK_PORT, MESH_PORT, Options, RelayTls};
 /// How long an unused bundle is kept, in hours.
 const BUNDLE_HOURS: u32 = 24;
 /// Ten deployments of 26 KiB a day fill a third of it in ten years.
-const AUDIT_ARCHIVE_MIB: u32 = 4_096;
+pub const AUDIT_ARCHIVE_MIB: u32 = 4_096;
 
 impl Options {
     /// Fills in all defaults. `address` is the configured address or the one that the agent chose. `runtime`

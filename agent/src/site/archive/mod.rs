@@ -13,6 +13,7 @@
 mod folder;
 mod plan;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,11 +68,31 @@ fn recent(state: &SiteState) -> Recent<'_> {
     Recent { beginning: state.site().0, records: state.audit().iter().map(AsRef::as_ref).collect() }
 }
 
+fn folder(state_dir: &Path, budget_mib: u32) -> Folder {
+    Folder::new(state_dir.join("audit"), u64::from(budget_mib) << 20)
+}
+
+fn write_full_segments(folder: &Folder, recent: &Recent<'_>) -> Result<()> {
+    while let Some(segment) = recent.unwritten(&recent.linked(&folder.spans()), folder.has_room()) {
+        folder.add(&segment?)?;
+    }
+    Ok(())
+}
+
+/// Does one round of [`Archive::write`] in a state directory where no agent runs. Blocks.
+///
+/// # Errors
+/// The disk fails, or is nearly full.
+pub fn write_segments(state_dir: &Path, budget_mib: u32, state: &SiteState) -> Result<()> {
+    let folder = folder(state_dir, budget_mib);
+    folder.scan()?;
+    write_full_segments(&folder, &recent(state))
+}
+
 impl Archive {
     /// Lists the segments in the state directory.
     pub fn open(node: Arc<Node>) -> Self {
-        let folder =
-            Folder::new(node.config.state.join("audit"), u64::from(node.config.audit_archive_mib) << 20);
+        let folder = folder(&node.config.state, node.config.audit_archive_mib);
         let failure = Mutex::new(folder.scan().err().map(|error| error.to_string()));
         Self { node, folder, failure }
     }
@@ -117,11 +138,7 @@ impl Archive {
                 if must_scan {
                     folder.scan()?;
                 }
-                while let Some(segment) = recent.unwritten(&recent.linked(&folder.spans()), folder.has_room())
-                {
-                    folder.add(&segment?)?;
-                }
-                Ok(())
+                write_full_segments(folder, recent)
             });
             let failure = written.await.err().map(|error| clean_line(&error.to_string()));
             done = now.filter(|_| failure.is_none());

@@ -177,7 +177,7 @@ fn start_chain(attestor: &Attestor) -> Result<(), String> {
 
 /// The intents that authorized these nodes. They are taken from the state, or from `stored` if the state no
 /// longer has them.
-pub(super) fn roster(state: &SiteState, nodes: &[NodeId], stored: &[CitedEnvelope]) -> Vec<CitedEnvelope> {
+pub fn roster(state: &SiteState, nodes: &[NodeId], stored: &[CitedEnvelope]) -> Vec<CitedEnvelope> {
     let mut all: Vec<CitedEnvelope> = Vec::new();
     let mut add = |cited: CitedEnvelope| {
         if cited.index != 1 && all.iter().all(|c| c.index != cited.index) {

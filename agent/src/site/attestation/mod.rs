@@ -42,7 +42,7 @@ use crate::context::node::Node;
 pub use captures::Captures;
 pub use coverage::{compare, wait_until_signed};
 pub use document::{document, prove};
-pub use leader::{measures, run};
+pub use leader::{measures, roster, run};
 pub use store::{AttestationStore, FILE, ProvedState, VerifiedChain, read};
 pub use voter::{fetch_proof, sign_link, sign_state};
 

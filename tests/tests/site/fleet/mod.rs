@@ -27,6 +27,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use qb_tests::age::{Age, SITE_NAME};
 use qb_tests::binaries::Binaries;
 use qb_tests::command::Qb;
 use qb_tests::relay::Relay;
@@ -51,7 +52,8 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     /// Runs a test on a new fleet without sites, and adds the logs to a failure. Each test has its own `net`: its sites
-    /// use the addresses 127.`net`.*.*, and its relay the port 19,400 + `net`.
+    /// use the addresses 127.`net`.*.*, and its relay the port 19,400 + `net`. With `QB_AGE`, the fleet
+    /// and the site `lyon` are old ones.
     fn test(net: u8, test: impl FnOnce(&mut Self) -> Result<()>) {
         Self::test_behind(net, 19_400 + u16::from(net), test);
     }
@@ -59,18 +61,31 @@ impl Fleet {
     /// The same for a relay that is known by another port, where something passes its connections on.
     pub(crate) fn test_behind(net: u8, public: u16, test: impl FnOnce(&mut Self) -> Result<()>) {
         let mut fleet = Self::open(net, public).expect("a relay starts");
-        let create = r#"qb key new acme --no-passphrase
-            qb fleet create acme --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y"#;
-        if let Err(error) = fleet.shell(create).and_then(|()| test(&mut fleet)) {
+        if let Err(error) = fleet.create().and_then(|()| test(&mut fleet)) {
             let agents: String = fleet.sites.iter().map(|site| site.tails(15)).collect();
             panic!("{agents}--- relay\n{}\n{error:#}", fleet.relay.tail(15));
         }
     }
 
+    fn create(&self) -> Result<()> {
+        if let Some(age) = Age::chosen() {
+            age.unlist_sites(&self.relay)?;
+            return age.use_fleet(&self.qb, &self.relay);
+        }
+        self.shell(
+            r#"qb key new acme --no-passphrase
+            qb fleet create acme --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y"#,
+        )
+    }
+
     fn open(net: u8, public: u16) -> Result<Self> {
         let temporary = tempfile::Builder::new().prefix("qb").tempdir()?;
         let (dir, binaries) = (temporary.path().to_owned(), Binaries::find()?.with_relay()?);
-        let relay = Relay::open_behind(&dir, 19_400 + u16::from(net), public, &binaries)?;
+        let port = 19_400 + u16::from(net);
+        let relay = match Age::chosen() {
+            Some(age) => age.open_relay(&dir, [port, public], &binaries)?,
+            None => Relay::open_behind(&dir, port, public, &binaries)?,
+        };
         let qb =
             Qb { program: binaries.qb.clone(), config: dir.join("config.toml"), roots: None, kubectl: None };
         Ok(Self { sites: Vec::new(), relay, qb, dir, binaries, net, _temporary: temporary })
@@ -90,12 +105,17 @@ impl Fleet {
     /// Founds a site with a key of its own. It knows neither the relay nor the fleet.
     pub(crate) fn found(&mut self, name: &str, agents: u8) -> Result<()> {
         let site = self.machines(name, agents)?;
-        site.create()?;
+        let age = Age::chosen().filter(|_| name == SITE_NAME);
+        age.as_ref().map_or_else(|| site.create(), |age| age.create_site(site))?;
         site.start()?;
-        super::waiting(site, agents.into())?;
-        site.qb.ok(&["--site", name, "node", "authorize", "--waiting", "-y"])?;
+        let new = usize::from(agents) - usize::from(age.is_some());
+        if new > 0 {
+            super::waiting(site, new)?;
+            site.qb.ok(&["--site", name, "node", "authorize", "--waiting", "-y"])?;
+        }
         eventually(SOON, "all nodes are in the pool", || {
-            let nodes = site.nodes()?;
+            let mut nodes = site.nodes()?;
+            nodes.retain(|node| node.state != "revoked");
             ensure!(nodes.iter().all(|node| node.state == "pool" && node.waiting_on.is_none()), "{nodes:?}");
             Ok(())
         })
