@@ -66,7 +66,7 @@ impl Relay {
     async fn load(self: &Arc<Self>, id: SiteId) -> Result<()> {
         let mut held = self.site(&id);
         let has =
-            held.as_ref().map(|site| site.verified()).map(|has| (has.trust.log().len(), has.roster.last()));
+            held.as_ref().map(|site| site.verified()).map(|has| (has.trust_length(), has.roster.last()));
         let mut row = self.store.site(id, has.unwrap_or_default()).await?;
         let made = row.as_ref().map(|row| row.revision.made);
         let is_removed = |site: &mut Arc<LiveSite>| {
@@ -98,7 +98,7 @@ impl Relay {
                 VerifiedSite::verify(&row.charter, &row.trust).with_context(|| invalid(id))?,
                 StoredViews::default(),
             );
-            verified.extend_roster(row.roster).with_context(|| invalid(id))?;
+            verified.load_roster(row.roster).with_context(|| invalid(id))?;
             views.store_rows(stored);
             Ok((Scope::new(row.org, id), verified, views, row.revision))
         };

@@ -177,6 +177,7 @@ impl Planner<'_> {
             }
             Action::SsoSet { .. }
             | Action::SsoKeys { .. }
+            | Action::SsoRotate { .. }
             | Action::SsoRevoke { .. }
             | Action::SsoRemove { .. } => {
                 let old = self.state.trust().sso().map(|sso| (&sso.provider, sso.keys.as_slice()));

@@ -12,7 +12,9 @@ pub(super) fn lines(
 ) -> Vec<String> {
     match action {
         Action::SsoSet { provider, keys } => set(provider, keys, old, host),
-        Action::SsoKeys { keys, .. } => changed_keys(old.map_or(&[], |(_, keys)| keys), keys),
+        Action::SsoKeys { keys, .. } | Action::SsoRotate { keys, .. } => {
+            changed_keys(old.map_or(&[], |(_, keys)| keys), keys)
+        }
         Action::SsoRevoke { person, compromised } => {
             let mut lines = vec![format!(
                 "- logins of {person}  end now; only the provider can keep them from logging in again"

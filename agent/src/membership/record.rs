@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use qb_model::NodeId;
 use qb_model::action::Action;
 use qb_model::assignment::{Citation, signed_intent};
 use qb_model::charter::Charter;
 use qb_model::judge::{verify_author, verify_logged};
 use qb_model::token::{Entry, TokenError};
 use qb_model::trust::{TrustEntry, TrustState, replay_log};
-use qb_model::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::context::files;
@@ -143,13 +143,13 @@ pub struct RevocationClaim<'a> {
 pub fn verify_revoked(
     claim: RevocationClaim<'_>,
     charter: &[u8],
-    floor: &Digest,
+    floor: &TrustState,
     this_node: NodeId,
     now: qb_model::Millis,
 ) -> Result<qb_model::action::RevokeMode, RevokedError> {
     let fail = |e: String| RevokedError(e);
     let trust = replay_trust(charter, claim.trust_log).map_err(fail)?;
-    if !trust.contains(floor) {
+    if !trust.extends(floor) {
         return Err(fail("its trust log is older than the one that this node has verified".into()));
     }
     let parsed = qb_model::envelope::Envelope::parse(claim.envelope).map_err(|e| fail(e.to_string()))?;
@@ -173,6 +173,8 @@ fn replay_trust(charter: &[u8], log: &[TrustEntry]) -> Result<TrustState, String
 
 #[cfg(test)]
 mod tests {
+    use qb_model::Digest;
+
     use super::*;
     use qb_model::action::{AuthorizedNode, KeyClass, NewKey, RevokeMode, RevokeReason, Role};
     use qb_model::charter::{CharterBody, Founder};
@@ -309,7 +311,7 @@ mod tests {
         let mut envelope = intent.sign(&[]).unwrap();
         credential.sign(&mut envelope, &key(7));
         let claim = RevocationClaim { envelope: &envelope.to_bytes(), trust_log };
-        let judge = |now| verify_revoked(claim, &charter, &trust.head(), node(5), now);
+        let judge = |now| verify_revoked(claim, &charter, &trust, node(5), now);
         assert_eq!(judge(ISSUED.plus(59_000)), Ok(RevokeMode::Wipe));
         assert!(judge(ISSUED.plus(60_000)).is_err());
     }
@@ -328,7 +330,7 @@ mod tests {
                 remove,
             ],
         );
-        let head = |log: &[TrustEntry]| replay_trust(&charter, log).unwrap().head();
+        let head = |log: &[TrustEntry]| replay_trust(&charter, log).unwrap();
         let revocation = |by: &str, n: u8, who: u8| {
             let mut intent = of_mira(
                 Charter::verify(&charter).unwrap().site_id(),
@@ -337,7 +339,7 @@ mod tests {
             intent.by = by.parse().unwrap();
             intent.sign(&[&key(n)]).unwrap().to_bytes()
         };
-        let judge = |by: &str, n: u8, who: u8, trust_log: &[TrustEntry], floor: &Digest| {
+        let judge = |by: &str, n: u8, who: u8, trust_log: &[TrustEntry], floor: &TrustState| {
             let claim = RevocationClaim { envelope: &revocation(by, n, who), trust_log };
             verify_revoked(claim, &charter, floor, node(5), qb_model::Millis(0))
         };

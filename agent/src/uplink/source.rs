@@ -34,13 +34,7 @@ impl Source for OwnState {
     }
 
     fn trust_after(&self, head: &Digest) -> Vec<TrustEntry> {
-        let state = self.node.site();
-        let trust = state.trust();
-        if trust.head() == *head {
-            return Vec::new();
-        }
-        let from = trust.log().iter().position(|entry| entry.parent == *head).unwrap_or_default();
-        trust.log()[from..].to_vec()
+        self.node.site().trust().entries_after(head).to_vec()
     }
 
     fn roster_after(&self, index: u64) -> Vec<RosterEntry> {
@@ -92,13 +86,7 @@ impl Source for OwnState {
             // Verifying the signatures of a whole trust log can take long.
             let verified = tokio::task::spawn_blocking(move || {
                 let claim = RevocationClaim { envelope: &envelope, trust_log: &trust };
-                verify_revoked(
-                    claim,
-                    &at.enrolment.charter,
-                    &at.site().trust().head(),
-                    at.id(),
-                    at.site_now(),
-                )
+                verify_revoked(claim, &at.enrolment.charter, at.site().trust(), at.id(), at.site_now())
             });
             match verified.await {
                 Ok(Ok(mode)) => node.handle_revocation(mode),

@@ -28,7 +28,7 @@ pub trait Source: Send + Sync + 'static {
     fn log_time(&self) -> Millis;
     /// The site's epoch.
     fn epoch(&self) -> u64;
-    /// The entries of the trust log after `head`; all of them if `head` is not in it.
+    /// The entries of the trust log after `head`; all of them if `head` is not in it, or if the site may have dropped some since.
     fn trust_after(&self, head: &Digest) -> Vec<TrustEntry>;
     /// The accepted `site.found`, `node.authorize` and `node.revoke` after record `index` of the
     /// audit chain, by index.

@@ -180,8 +180,7 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     let _turn = relay.registry.lock().await;
     let held = relay.site(&site);
     // A log that ends before an owner's removal still has valid signatures.
-    let newer =
-        held.as_ref().map(|live| live.verified()).filter(|own| !known_site.trust.contains(&own.trust.head()));
+    let newer = held.as_ref().map(|live| live.verified()).filter(|own| !known_site.trust.extends(&own.trust));
     #[cfg(mutant)]
     let newer = newer.filter(|_| !qb_model::mutant::planted("registration-brings-its-log"));
     if let Some(newer) = newer {
@@ -205,7 +204,9 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     let scope = Scope::new(org.clone(), site);
     if let Some(live) = &held {
         // An owner whose removal waits in the outbox could move the site, or extend the log with entries that it never saw.
-        let mut keys = signers_of(trust.get(live.verified().trust.log().len()..).unwrap_or_default());
+        let held_trust = live.verified();
+        let mut keys =
+            signers_of(&trust[trust.partition_point(|entry| held_trust.trust.contains(&entry.head()))..]);
         keys.extend(&owners);
         keys.retain(|key| live.signatory(key).is_some());
         for key in keys {

@@ -256,7 +256,7 @@ impl LiveSite {
                 if !next.trust.log().starts_with(&row.trust) {
                     next.extend_trust(&row.trust)?;
                 }
-                next.extend_roster(row.roster).map(|_| next)
+                next.load_roster(row.roster).map(|()| next)
             };
             self.set_verified(blocking(verify).await?);
         }
@@ -312,7 +312,7 @@ impl LiveSite {
         }
         let _extending = self.extending.lock().await;
         let mut next = VerifiedSite::clone(&self.verified());
-        let from = next.trust.log().len();
+        let from = next.trust_length();
         let (next, new) = blocking(move || next.extend_trust(&entries).map(|new| (next, new))).await?;
         if new > 0 {
             store.add_trust(self.id(), from, next.trust.log().to_vec()).await?;
@@ -353,16 +353,16 @@ impl LiveSite {
         let _extending = self.extending.lock().await;
         let held = self.verified();
         let log = held.trust.log();
-        let Some(row) = store.site(self.id(), (log.len(), 0)).await? else { return Ok(()) };
+        let Some(row) = store.site(self.id(), (held.trust_length(), 0)).await? else { return Ok(()) };
         if row.is_behind {
             tracing::warn!(site = %self.name, "the database has lost entries of the trust log: storing them again");
-            store.add_trust(self.id(), log.len(), log.to_vec()).await?;
+            store.add_trust(self.id(), held.trust_length(), log.to_vec()).await?;
             self.tell(Note::Site);
         }
         if row.roster.last().map_or(0, |entry| entry.index) < held.roster.last() {
             tracing::warn!(site = %self.name, "the database has lost entries of the roster: the site will send them again");
             let mut next = VerifiedSite { roster: Roster::default(), ..VerifiedSite::clone(&held) };
-            self.set_verified(blocking(move || next.extend_roster(row.roster).map(|_| next)).await?);
+            self.set_verified(blocking(move || next.load_roster(row.roster).map(|()| next)).await?);
             self.links.close_all();
         }
         Ok(())

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use qb_link::RosterEntry;
 use qb_model::action::Action;
 use qb_model::charter::{Charter, CharterError};
+use qb_model::envelope::Envelope;
+use qb_model::intent::Intent;
 use qb_model::judge::{LoggedError, verify_logged};
-use qb_model::trust::{TrustEntry, TrustError, TrustState, may_turn_time, replay_log, step};
+use qb_model::trust::{TrustEntry, TrustError, TrustState, may_turn_time, replay_log, retrace, step};
 use qb_model::{Digest, HostName, Millis, NodeId, token};
 
 use crate::limits::ROSTER;
@@ -91,6 +93,29 @@ impl Roster {
         Ok(())
     }
 
+    fn verify_and_apply(&mut self, entry: &RosterEntry, trust: &TrustState) -> Result<(), VerifyError> {
+        if token::Entry::is_one(&entry.envelope) {
+            return self.apply_token(entry, trust);
+        }
+        let index = entry.index;
+        // The founding intent is verified at time zero, before the site has a time.
+        let at = if index == 1 { Millis(0) } else { entry.log_time };
+        let verified =
+            verify_logged(trust, &entry.envelope, at).map_err(|why| VerifyError::Signed { index, why })?;
+        self.apply(index, &verified.intent().action)
+    }
+
+    /// Applies a stored entry whose signer is no longer known, if it is a revocation.
+    fn apply_unverified(&mut self, entry: &RosterEntry) -> Result<(), VerifyError> {
+        let intent =
+            Envelope::parse(&entry.envelope).ok().and_then(|envelope| Intent::parse(envelope.payload()).ok());
+        self.last = entry.index;
+        match intent.map(|intent| intent.action) {
+            Some(action @ Action::NodeRevoke { .. }) => self.apply(entry.index, &action),
+            _ => Ok(()),
+        }
+    }
+
     /// Applies an authorization by a join token, which must have been valid and not used up. Relays do not learn when an
     /// administrator revokes a token early.
     fn apply_token(&mut self, entry: &RosterEntry, trust: &TrustState) -> Result<(), VerifyError> {
@@ -142,7 +167,8 @@ impl VerifiedSite {
         Ok(Self { charter, trust, roster: Roster::default() })
     }
 
-    /// Adds entries that extend the log, or the new entries of a whole log. Returns their number.
+    /// Adds entries that extend the log, or takes a newer whole log, which may have dropped old entries. Returns the number of
+    /// new entries.
     pub(crate) fn extend_trust(&mut self, entries: &[TrustEntry]) -> Result<usize, VerifyError> {
         let held = self.trust.log();
         // The standby, or another instance, may have brought the first of them already.
@@ -154,24 +180,37 @@ impl VerifiedSite {
         if start.is_some_and(|start| start > 0) && known.starts_with(entries) {
             return Ok(0);
         }
-        let further = entries.strip_prefix(known);
+        let further =
+            entries.strip_prefix(known).filter(|further| !further.iter().any(TrustEntry::is_placeholder));
         let next = match further {
             // Only new entries are verified. Otherwise, one invalid entry would cost as much as the whole log.
             Some(further) => extend(&self.trust, further)?,
             None => replay_log(&self.charter, entries)?,
         };
-        if !next.contains(&self.trust.head()) {
+        // Gateway and standby both send the whole log after each rotation, and one of them may be late.
+        if !next.is_append_only() && self.trust.extends(&next) {
+            return Ok(0);
+        }
+        if !next.extends(&self.trust) {
             return Err(VerifyError::Fork);
         }
-        let new = next.log().len() - held.len();
+        let new = next.length().saturating_sub(self.trust.length());
         self.trust = next;
-        Ok(new)
+        Ok(usize::try_from(new).unwrap_or(usize::MAX))
     }
 
     /// Adds roster entries and returns the new ones. Entries that are known are skipped.
     pub(crate) fn extend_roster(
         &mut self,
         entries: Vec<RosterEntry>,
+    ) -> Result<Vec<RosterEntry>, VerifyError> {
+        self.add_to_roster(entries, false)
+    }
+
+    fn add_to_roster(
+        &mut self,
+        entries: Vec<RosterEntry>,
+        may_lack_signers: bool,
     ) -> Result<Vec<RosterEntry>, VerifyError> {
         let mut roster = self.roster.clone();
         let mut history = TrustHistory::new(self);
@@ -185,26 +224,31 @@ impl VerifiedSite {
                 return Err(VerifyError::Entry { index, why: "the roster is full" });
             }
             let trust = history.before(&entry)?;
-            if token::Entry::is_one(&entry.envelope) {
-                roster.apply_token(&entry, trust)?;
-                new.push(entry);
-                continue;
+            match roster.verify_and_apply(&entry, trust) {
+                Ok(()) => new.push(entry),
+                Err(_) if may_lack_signers => roster.apply_unverified(&entry)?,
+                Err(error) => return Err(error),
             }
-            // The founding intent is verified at time zero, before the site has a time.
-            let at = if index == 1 { Millis(0) } else { entry.log_time };
-            let verified = verify_logged(trust, &entry.envelope, at);
-            let verified = verified.map_err(|why| VerifyError::Signed { index, why })?;
-            roster.apply(index, &verified.intent().action)?;
-            new.push(entry);
         }
         self.roster = roster;
         Ok(new)
+    }
+
+    /// Adds the roster entries that the relay has verified and stored earlier. The site drops the signers of entries that are
+    /// no longer in force from its trust log. Such an authorization is skipped, and such a revocation still counts.
+    pub(crate) fn load_roster(&mut self, entries: Vec<RosterEntry>) -> Result<(), VerifyError> {
+        self.add_to_roster(entries, self.trust.log().iter().any(TrustEntry::is_placeholder)).map(drop)
     }
 
     /// What an intent orders, if administrators of its time signed it.
     pub(crate) fn action_of(&self, entry: &RosterEntry) -> Result<Action, VerifyError> {
         let verified = verify_logged(TrustHistory::new(self).before(entry)?, &entry.envelope, entry.log_time);
         Ok(verified.map_err(|why| VerifyError::Signed { index: entry.index, why })?.intent().action.clone())
+    }
+
+    /// The number of entries in the history of the trust log, also of dropped ones.
+    pub(crate) fn trust_length(&self) -> usize {
+        usize::try_from(self.trust.length()).unwrap_or(usize::MAX)
     }
 
     /// The site's time at the newest entry of the trust log.
@@ -253,7 +297,7 @@ impl<'a> TrustHistory<'a> {
         }
         while let Some(earlier) = log.get(self.next).filter(|_| self.next < split) {
             // The log was verified before. It is applied again to get the states in between.
-            step(&mut self.state, earlier).map_err(|why| TrustError {
+            retrace(&mut self.state, earlier).map_err(|why| TrustError {
                 at: self.next,
                 index: earlier.index,
                 why,

@@ -1,7 +1,7 @@
 //! Sites, and what is verified of them.
 
 use qb_link::RosterEntry;
-use qb_model::trust::TrustEntry;
+use qb_model::trust::{TrustEntry, has_head};
 use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
@@ -213,12 +213,24 @@ fn read_site(
     let roster = db.all(sql, values![id, roster], |row| {
         Ok(RosterEntry { index: row.number(0)?, log_time: Millis(row.number(1)?), envelope: row.bytes(2)? })
     })?;
-    let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
-    let trust = db.all(sql, values![id, trust], |row| {
-        postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
-    })?;
+    let mut log = read_trust(db, id, trust)?;
+    // The newer entries may have replaced older ones, so they can be verified only as part of the whole.
+    if trust > 0 && !log.is_empty() {
+        let whole = read_trust(db, id, 0)?;
+        if whole.iter().any(TrustEntry::is_placeholder) {
+            log = whole;
+        }
+    }
     let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
-    Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust, roster, is_behind }))
+    Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust: log, roster, is_behind }))
+}
+
+/// The stored entries from number `from` of the history on. A placeholder has the number of the first entry that it stands for.
+fn read_trust(db: &mut Db<'_>, site: SiteId, from: usize) -> Result<Vec<TrustEntry>, StoreError> {
+    let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
+    db.all(sql, values![site, from], |row| {
+        postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
+    })
 }
 
 fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
@@ -232,14 +244,29 @@ fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>,
 
 fn put_trust(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]) -> Result<(), StoreError> {
     revise(db, site)?;
-    let from = from.min(db.count(TRUST_LENGTH, values![site])? as usize);
-    for (at, entry) in log.iter().enumerate().skip(from) {
+    let other = || StoreError::Failed("it holds another trust log of this site".to_owned());
+    let mut from = (from as u64).min(db.count(TRUST_LENGTH, values![site])?);
+    if log.iter().any(TrustEntry::is_placeholder) {
+        // The site has dropped entries, so this log replaces the stored one, unless another instance has stored a newer one.
+        let stored = read_trust(db, site, 0)?;
+        let continues = |new: &[TrustEntry], old: &[TrustEntry]| {
+            old.last().is_none_or(|last| has_head(new, &last.head()))
+        };
+        if !continues(log, &stored) {
+            return if continues(&stored, log) { Ok(()) } else { Err(other()) };
+        }
+        db.execute("DELETE FROM trust WHERE site = ?1", values![site])?;
+        from = 0;
+    }
+    let numbers =
+        log.iter().scan(0, |next: &mut u64, entry| Some(std::mem::replace(next, *next + entry.span())));
+    for (at, entry) in numbers.zip(log).filter(|(at, _)| *at >= from) {
         // Serializing into memory fails for no type of the model.
         let bytes = postcard::to_stdvec(entry).unwrap_or_default();
         let sql = "INSERT INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)
                    ON CONFLICT (site, seq) DO UPDATE SET entry = ?3 WHERE trust.entry = ?3";
         if db.execute(sql, values![site, at, &bytes])? == 0 {
-            return Err(StoreError::Failed("it holds another trust log of this site".to_owned()));
+            return Err(other());
         }
     }
     Ok(())

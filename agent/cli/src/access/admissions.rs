@@ -9,7 +9,7 @@ use qb_model::action::Action;
 use qb_model::attest::{Attestation, EntryLine};
 use qb_model::charter::Charter;
 use qb_model::judge::verify_logged;
-use qb_model::trust::{TrustState, step};
+use qb_model::trust::{TrustState, replay_log};
 use qb_model::{Millis, NodeId, SiteId};
 use qb_portal::view::AccessView;
 
@@ -39,14 +39,10 @@ pub(super) fn nodes(
         why: None,
     };
     let log = document.decode().map_err(|e| e.to_string())?.trust;
-    let (mut trust, mut log) = (TrustState::from_charter(&charter), log.iter().peekable());
-    let mut admissions = Vec::from_iter(admissions);
-    admissions.sort_by_key(|admission| admission.index);
+    let newest = replay_log(&charter, &log).map_err(|e| e.to_string())?;
     let mut nodes = BTreeSet::new();
     for admission in admissions {
-        while let Some(entry) = log.next_if(|entry| entry.index < admission.index) {
-            step(&mut trust, entry).map_err(|e| format!("entry {} of the trust log: {e}", entry.index))?;
-        }
+        let trust = newest.before(admission.index).map_err(|e| e.to_string())?;
         nodes.extend(authorized(&trust, admission).map_err(|e| format!("intent {}: {e}", admission.index))?);
     }
     Ok(nodes)

@@ -7,7 +7,7 @@ use qb_model::intent::Intent;
 use qb_model::judgement::proposals::{Proposal, cited_by};
 use qb_model::outcome::Reason;
 use qb_model::sso::{Credential, Person};
-use qb_model::trust::{TrustState, step};
+use qb_model::trust::{TrustState, retrace};
 
 use crate::error::{CliError, sentence};
 use crate::proof::verified::Snapshot;
@@ -41,7 +41,7 @@ fn person(site: &Snapshot, proposal: &Proposal) -> Option<Person> {
     let credential = Credential::of(&Envelope::parse(&proposal.envelope).ok()?)?;
     let mut trust = TrustState::from_charter(&Charter::verify(site.trust.charter()).ok()?);
     let mut earlier = site.trust.log().iter().take_while(|entry| entry.index < proposal.index);
-    earlier.try_for_each(|entry| step(&mut trust, entry).map(drop)).ok()?;
+    earlier.try_for_each(|entry| retrace(&mut trust, entry).map(drop)).ok()?;
     trust.sso_person(&credential, proposal.since).ok().filter(|person| person.admin == proposal.by)
 }
 

@@ -9,7 +9,7 @@ use qb_model::audit::{ChainFault, Walk};
 use qb_model::chain::{AuditRecord, ChainBreak, ChainProof, Head};
 use qb_model::charter::Charter;
 use qb_model::limits::{AUDIT_BYTES, AUDIT_LEAST};
-use qb_model::trust::{TrustEntry, replay_log};
+use qb_model::trust::TrustState;
 use serde::Serialize;
 
 use crate::error::{Error, sentence};
@@ -46,7 +46,7 @@ pub struct Verifier {
     charter: Charter,
     attestation: Option<Attestation>,
     /// What the attestation proves, once a gap has made it necessary.
-    signed: Option<(Attested, Vec<TrustEntry>)>,
+    signed: Option<(Attested, TrustState)>,
     walk: Walk,
     /// The last record, verified or not.
     head: Head,
@@ -102,7 +102,10 @@ impl Verifier {
             self.kept.0 += 1;
             self.kept.1 += if record.is_refused() { 0 } else { record.body.len() };
         }
-        if record.lacks_body() || is_late_start || (is_in_gap && record.is_refused()) {
+        if record.lacks_body()
+            || is_late_start
+            || (is_in_gap && (record.is_refused() || !self.resume(record)?))
+        {
             let next = self.head.next(record.log_time, &record.digest, record.outcome.as_ref());
             // The first record's head is the starting point. What it says itself is not proved.
             if !is_late_start && next != record.head() {
@@ -116,9 +119,6 @@ impl Verifier {
             self.gaps.push(Gap { first, last: record.index });
             self.checkpoint = None;
         } else {
-            if is_in_gap {
-                self.resume()?;
-            }
             self.walk.step(record).map_err(broken)?;
             if self.signed.as_ref().is_some_and(|(signed, _)| signed.chain_head == record.head) {
                 self.checkpoint = Some(record.index);
@@ -134,22 +134,23 @@ impl Verifier {
         Error::failed(format!("The log lacks entries {} to {}, {why}.", count(first), count(last)))
     }
 
-    /// Continues after a gap, with the trust of that time.
-    fn resume(&mut self) -> Result<(), Error> {
+    /// Continues after a gap, with the trust of this record's time. False if the trust log has dropped entries that this needs.
+    fn resume(&mut self, record: &AuditRecord) -> Result<bool, Error> {
         if let Some(document) = self.attestation.take() {
             let unsigned =
                 |why| self.lacks(&format!("and its checkpoint is not valid: {why}")).remedy("qb site verify");
             let proof = document.decode().map_err(unsigned)?;
             let signed = attest::verify(self.charter.site_id(), &proof).map_err(unsigned)?;
-            self.signed = Some((signed, proof.trust));
+            self.signed =
+                Some((signed, attest::verify_trust(self.charter.site_id(), &proof).map_err(unsigned)?));
         }
-        let Some((_, log)) = &self.signed else {
+        let Some((_, newest)) = &self.signed else {
             let remedy = "verify or export it again with this qb, while a majority of the voters is online";
             return Err(self.lacks("and has no checkpoint to verify the rest from").remedy(remedy));
         };
-        let earlier = Vec::from_iter(log.iter().take_while(|entry| entry.index <= self.head.index).cloned());
-        self.walk.skip_to(self.head, replay_log(&self.charter, &earlier).map_err(invalid)?);
-        Ok(())
+        let Some(trust) = newest.for_audit_from(record) else { return Ok(false) };
+        self.walk.skip_to(self.head, trust);
+        Ok(true)
     }
 
     /// Ends the verification. `head` is the end of the log according to the door or the file.

@@ -242,7 +242,7 @@ pub(super) fn act_on(
             let mode = verify_revoked(
                 claim,
                 &node.enrolment.charter,
-                &node.site().trust().head(),
+                node.site().trust(),
                 node.id(),
                 node.site_now(),
             )

@@ -191,7 +191,7 @@ fn stranded(stored: u64, to: u64, why: &EnterError) -> Option<String> {
 /// Checks that the owner who began an epoch still had the right to do so, by everything that this node knows.
 /// Otherwise an owner who was removed could use an old trust log that ends before the removal.
 pub(crate) fn under_own_trust(known: &SiteState, new: &TrustState) -> Result<(), String> {
-    if new.log().starts_with(known.trust().log()) {
+    if new.extends(known.trust()) {
         return Ok(());
     }
     let root = new.root().map(|root| root.digest);

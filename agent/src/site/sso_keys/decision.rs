@@ -1,4 +1,4 @@
-//! What a machine signs with its node key: the intent `sso.keys` that it would have written itself, and nothing else.
+//! What a machine signs with its node key: the intent `sso.keys` or `sso.rotate` that it would have written itself, and nothing else.
 
 use qb_model::action::{Action, SsoKey};
 use qb_model::intent::{Anchor, Expect, Intent};
@@ -20,6 +20,8 @@ pub(super) struct Known<'a> {
     /// The machines that the owners named.
     pub(super) machines: &'a [NodeId],
     pub(super) now: Millis,
+    /// Whether the update is an `sso.rotate`, which the trust log drops later.
+    pub(super) is_rotation: bool,
 }
 
 /// Why a machine does not sign. The text follows the machine's name.
@@ -40,6 +42,7 @@ pub(super) enum Objection {
 impl Known<'_> {
     /// The update to these keys, not signed yet.
     pub(super) fn update(&self, id: IntentId, anchor: Anchor, keys: Vec<SsoKey>) -> Result<Intent, String> {
+        let issuer = self.issuer.to_owned();
         Ok(Intent {
             v: 1,
             site: self.site,
@@ -50,7 +53,11 @@ impl Known<'_> {
             anchor,
             after: None,
             expect: vec![Expect::Trust { hash: self.trust }],
-            action: Action::SsoKeys { issuer: self.issuer.to_owned(), keys },
+            action: if self.is_rotation {
+                Action::SsoRotate { issuer, keys }
+            } else {
+                Action::SsoKeys { issuer, keys }
+            },
             note: None,
         })
     }
@@ -68,12 +75,13 @@ impl Known<'_> {
         if !self.machines.contains(&from) || !self.machines.contains(&self.me) {
             return Err(Objection::NotNamed);
         }
-        let (Action::SsoKeys { keys, .. }, [Expect::Trust { hash }]) =
+        let (Action::SsoKeys { keys, .. } | Action::SsoRotate { keys, .. }, [Expect::Trust { hash }]) =
             (&intent.action, intent.expect.as_slice())
         else {
             return Err(Objection::OtherIntent);
         };
-        let as_sender = Self { trust: *hash, now: intent.issued_ms, ..*self };
+        let is_rotation = matches!(intent.action, Action::SsoRotate { .. });
+        let as_sender = Self { trust: *hash, now: intent.issued_ms, is_rotation, ..*self };
         let own = as_sender.update(intent.id.clone(), intent.anchor, keys.clone());
         if keys.is_empty() || own.as_ref() != Ok(intent) {
             Err(Objection::OtherIntent)
@@ -114,6 +122,7 @@ mod tests {
         issuer: "https://id.example.com",
         machines: &MACHINES,
         now: Millis(NOW),
+        is_rotation: true,
     };
 
     fn keys(all: &[(&str, &str)]) -> Vec<SsoKey> {
@@ -141,6 +150,7 @@ mod tests {
         };
         for (case, intent, expected) in [
             ("the same", of(KNOWN), Ok(())),
+            ("below feature level 4", of(Known { is_rotation: false, ..KNOWN }), Ok(())),
             ("a slow clock", of(Known { now: Millis(NOW - SKEW_MS), ..KNOWN }), Ok(())),
             ("old", of(Known { now: Millis(NOW - SKEW_MS - 1), ..KNOWN }), Err(OtherTime)),
             ("for later", of(Known { now: Millis(NOW + SKEW_MS + 1), ..KNOWN }), Err(OtherTime)),

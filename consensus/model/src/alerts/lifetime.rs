@@ -41,11 +41,14 @@ pub(super) fn measures(trust: &TrustState, now: Millis) -> impl Iterator<Item = 
         Metric::KeyExpires.at(NOTICE_DAYS.saturating_sub(end.since(now) / DAY_MS), format!("{name} {clause}"))
     });
     let (share, what) = match trust.sso() {
-        Some(sso) if !sso.provider.machines.is_empty() => (2, "new keys of the identity provider"),
+        // From their first rotation on, machines need no room.
+        Some(sso) if !sso.provider.machines.is_empty() && trust.is_append_only() => {
+            (2, "new keys of the identity provider")
+        }
         _ => (1, "new administrators, keys and policies"),
     };
-    let bytes = trust.log().iter().map(|entry| entry.envelope.len()).sum::<usize>();
-    let used = (trust.log().len() * share * 100 / TRUST_ENTRIES).max(bytes * share * 100 / TRUST_BYTES);
+    let (entries, bytes) = trust.usage();
+    let used = (entries * share * 100 / TRUST_ENTRIES).max(bytes.saturating_mul(share * 100) / TRUST_BYTES);
     key.into_iter().chain([Metric::TrustLogUsed.at(used.min(100) as u64, what)])
 }
 

@@ -230,8 +230,8 @@ table! {
         "qb admin list";
     TrustLogUsed "trust-log-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the trust log in use",
         "has used VALUE % of the room in its trust log for DETAIL",
-        "A full log takes only removals and recoveries, and cannot be shortened. Keys that machines fetch from an identity provider may fill half of it; after that an owner has to sign each new set. Beyond the limit, release the clusters and adopt them in a new site.",
-        "qb audit list";
+        "A full log takes no new administrators, keys or policies. An owner makes room by compacting it, which changes nobody's rights. That needs 0.4 on all agents and relays; from then on, the keys of an identity provider take no more room either.",
+        "qb admin compact";
     VoterHistoryUsed "voter-history-nearly-full", Qb, Site, from 80, critical Some(95), hold 0, "percent of the 512 changes of voters that a proof can hold",
         "has used VALUE % of the changes of voters that its proofs can hold",
         "Beyond the limit the site cannot be verified or backed up. The site shortens this history by itself once all its machines are online with qb 0.4 or later. If the alert stays then, start the count again: stop the agents of all voters but the leader, run `qb site recover --force`, and start them again. Clusters keep running. In a fleet, sign unfinished orders again afterwards.",

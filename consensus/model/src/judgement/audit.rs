@@ -326,7 +326,7 @@ impl Walk {
         let Some(Outcome::Accepted { generation: said }) = record.outcome else {
             return Err(ChainFault::Outcome);
         };
-        let found = Generation(self.trust.log().len() as u64);
+        let found = Generation(self.trust.length());
         if found != said {
             return Err(ChainFault::Generation { said, found });
         }
@@ -367,7 +367,7 @@ impl Walk {
             return Err(ChainFault::Time(record.log_time));
         }
         if required(action).trust {
-            let found = self.trust.apply(verified, record.index, record.log_time, &|_| None)?;
+            let found = self.trust.apply_logged(verified, record.index, record.log_time)?;
             if found != said {
                 return Err(ChainFault::Generation { said, found });
             }
@@ -414,7 +414,7 @@ impl Walk {
 pub(crate) fn apply_fleet_record(trust: &mut TrustState, record: &AuditRecord) -> Result<(), ChainFault> {
     let signed = SignedEntry::parse(&record.body)?;
     same_digest(record, signed.digest())?;
-    if record.outcome != Some(Outcome::Accepted { generation: Generation(trust.log().len() as u64 + 1) }) {
+    if record.outcome != Some(Outcome::Accepted { generation: Generation(trust.length() + 1) }) {
         return Err(ChainFault::Outcome);
     }
     trust.apply_fleet(&signed, record.index, record.log_time)?;

@@ -3,9 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::judge::verify_logged;
-use super::trust::{TrustEntry, TrustState, replay_log};
+use super::trust::TrustState;
 use crate::basics::ids::{Digest, Generation, Millis};
-use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
 
 /// An intent that is cited: its digest and the index at which it was accepted.
@@ -37,9 +36,7 @@ pub fn signed_intent(
     let then = if trust.log().last().is_none_or(|last| last.index < cites.index) {
         trust
     } else {
-        let charter = Charter::verify(trust.charter()).map_err(|e| e.to_string())?;
-        let before: Vec<TrustEntry> = trust.log().iter().filter(|e| e.index < cites.index).cloned().collect();
-        replayed = replay_log(&charter, &before).map_err(|e| e.to_string())?;
+        replayed = trust.before(cites.index).map_err(|e| e.to_string())?;
         &replayed
     };
     // A founding intent is judged at the beginning, where there is no time yet.

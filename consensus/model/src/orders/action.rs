@@ -12,6 +12,7 @@ mod alerts;
 mod backups;
 mod channels;
 mod clusters;
+mod compaction;
 pub mod drain;
 mod etcd;
 mod fencing;
@@ -51,7 +52,7 @@ pub use upgrades::{SAME_VERSION, SAME_VERSION_LEVEL};
 register! {
     nodes, labels, ntp, shell, tokens, clusters, adoption, upgrades, rotation, addons, options, groups, registries, grants, maintenance, drain, fencing, healing, etcd, alerts,
     channels, backups, admins, sso, review, policy, portal, publishers, relays, fleet, intents, proposals, time, recovery,
-    wrappers,
+    compaction, wrappers,
 }
 
 /// The stored value of a standing order. The order of the variants is a format: append new ones.

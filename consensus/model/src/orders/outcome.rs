@@ -360,6 +360,7 @@ impl Reason {
             | Self::KeyInUse { .. } => "qb admin list".into(),
             Self::KeyRevoked { .. } | Self::WeakKey { .. } => "make a new key: qb key new NAME".into(),
             Self::Busy { .. } => "wait for some intents to expire, then try again".into(),
+            Self::Cap { what, .. } if what == FULL_TRUST_LOG => "have an owner make room: qb admin compact".into(),
             Self::Cap { what, .. } => format!("remove some {what} first"),
             Self::UnknownNode { .. } | Self::NodeNotInPool { .. } | Self::NotEnoughNodes { .. } => {
                 "qb node list".into()
@@ -381,6 +382,10 @@ impl Reason {
         Some(text)
     }
 }
+
+/// What [`Reason::Cap`] names if the trust log is full.
+// Wording is fixed: rejections are stored.
+pub(crate) const FULL_TRUST_LOG: &str = "entries of the trust log";
 
 #[cfg(test)]
 mod tests {

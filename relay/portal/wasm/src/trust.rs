@@ -42,6 +42,7 @@ pub(crate) fn view(call: &mut Call<'_>, trust: TrustState) -> Answer {
         "site": trust.site(),
         "name": Charter::verify(trust.charter())?.body().name,
         "heads": Vec::from_iter(heads),
+        "summary": trust.summary_digest(),
         "admins": admins_view(trust.admins()),
         "publishers": Value::from_iter(trust.publishers().iter().map(|(key, one)| json!([key, one.name]))),
         "relays": Value::from_iter(trust.relays().iter().map(|(key, one)| json!([key, one.url]))),

@@ -42,6 +42,7 @@ function lyon(...more: Parameters<typeof siteAfter>): VerifiedSite {
   const joined = EXAMPLES['fleet.join'];
   Object.assign(site.trust, {
     name: 'lyon',
+    summary: id(7),
     policy: POLICY,
     root: { epoch: 2 },
     admins: new Map([['ana', { role: 'viewer', keys: new Map() }]]),
@@ -116,6 +117,7 @@ const SIGNED: { [N in ActionName]?: [Presets, Actions[N], string?] } = {
   'relay.remove': [{ key: id(21) }, { key: id(21) }, 'lyon'],
   'recovery.set': [{ keys: `${id(255)}\n${id(128)}` }, { recovery: { threshold: 1, keys: [id(128), id(255)] } }, 'lyon'],
   'portal.set': [{}, { trusted: true }, 'lyon'],
+  'trust.compact': [{}, { summary: id(7) }],
   'fleet.label': [{ set: 'a=1', remove: 'region' }, { set: [{ key: 'a', value: '1' }], remove: ['region'] }],
   'fleet.limit': [{ refused: 'node.revoke\ncluster.delete' }, { limits: { role: 'owner', refused: ['cluster.delete', 'node.revoke'] } }],
   'fleet.leave': [{}, { fleet: EXAMPLES['fleet.join'].fleet }, 'lyon'],

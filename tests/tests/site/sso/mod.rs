@@ -1,6 +1,7 @@
 //! Single sign-on with a real provider over https, three agents with their executors, and a relay.
 
 mod by_hand;
+mod compaction;
 mod hostile;
 mod rotation;
 

@@ -162,7 +162,11 @@ pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Chan
             let command = format!("qb admin revoke-key {admin} {key}{}", flag(compromised));
             Change::new(Action::KeyRevoke { admin, key, reason: reason(compromised) }, command)
         }
-        AdminCommand::List | AdminCommand::Join(_) | AdminCommand::Review(_) | AdminCommand::Revert(_) => {
+        AdminCommand::List
+        | AdminCommand::Compact
+        | AdminCommand::Join(_)
+        | AdminCommand::Review(_)
+        | AdminCommand::Revert(_) => {
             return Err(CliError::usage("This command does not make a single change."));
         }
     })

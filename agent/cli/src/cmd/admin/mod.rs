@@ -1,6 +1,7 @@
 //! `qb admin`: the administrators of a site and their keys.
 
 pub mod change;
+mod compact;
 pub mod join;
 pub mod list;
 pub mod public_key;
@@ -128,6 +129,11 @@ pub enum AdminCommand {
   qb admin revert --keep node --keep option/prod/kubelet.maxPods
   qb admin revert 9rtx-e5m1 --keep all")]
     Revert(review::revert::RevertArgs),
+    /// Make room in the trust log: drop the changes about removed administrators and keys
+    #[command(
+        after_help = "Examples:\n  qb admin compact\n  qb admin compact --plan\n  qb admin compact --yes"
+    )]
+    Compact,
 }
 
 /// A role on the command line.
@@ -188,6 +194,7 @@ pub async fn run(ctx: &Ctx, verb: AdminCommand) -> Result<(), CliError> {
     let mut session = ctx.session().await?;
     let is_theft = match &verb {
         AdminCommand::List => return list(&session).await,
+        AdminCommand::Compact => return compact::run(&mut session).await,
         AdminCommand::Review(args) => return review::list(&session, args).await,
         AdminCommand::Revert(args) => return review::revert::run(&mut session, args).await,
         AdminCommand::Remove { compromised, .. } | AdminCommand::RevokeKey { compromised, .. } => {

@@ -135,7 +135,7 @@ pub(in crate::cmd) async fn register_site(
     while let Err(error) = send_registration(client, &charter, trust.log().to_vec(), intent.clone()).await {
         // A site that is linked already may have sent a longer log meanwhile, and the relay refuses the shorter one.
         match session.refresh_verified().await {
-            Ok(site) if site.trust.log().len() > trust.log().len() => trust = site.trust.clone(),
+            Ok(site) if site.trust.length() > trust.length() => trust = site.trust.clone(),
             _ => return Err(error),
         }
     }

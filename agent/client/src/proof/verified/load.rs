@@ -190,6 +190,15 @@ impl Source<'_> {
 
         let Progress { mut confirmed, latest, .. } = progress;
         if need != Need::Survivor && (confirmed.site.head, confirmed.site.is_exact()) != before {
+            // Only the site knows which entries of the trust log can be dropped. Without this the cache would keep all.
+            let own = &confirmed.site.trust;
+            let bytes = own.log().iter().map(|entry| entry.envelope.len()).sum::<usize>();
+            let is_shorter =
+                |door: &Attestation| door.trust.iter().map(|line| line.envelope.len()).sum::<usize>() < bytes;
+            let shorter = document.as_ref().is_ok_and(is_shorter).then(door_trust).flatten();
+            if let Some(shorter) = shorter.filter(|door| door.head() == own.head() && door.extends(own)) {
+                confirmed.site.trust = shorter;
+            }
             if is_new_epoch {
                 let head = SeenHead { index: latest.head.index, hash: latest.head.hash };
                 Memory::update(&known, |memory| memory.head = memory.head.and(Some(head)))?;
@@ -359,7 +368,7 @@ impl Source<'_> {
                 (snapshot.anchor, snapshot.site) = (head, confirmed);
             }
         }
-        if let Some(newer) = door_trust.filter(|trust| trust.contains(&snapshot.trust.head())) {
+        if let Some(newer) = door_trust.filter(|trust| trust.extends(&snapshot.trust)) {
             snapshot.site.trust = newer;
         }
         snapshot.anchor.trust = snapshot.site.trust.head();

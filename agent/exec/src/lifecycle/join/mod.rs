@@ -172,7 +172,14 @@ impl Exec {
         let lowest = floor.for_other(site, request.order.node);
         let (order, head) = assignment::verify(request.order, &request.grounds, &lowest)
             .map_err(|e| MintError::Order(e.into()))?;
-        floor.record_trust_log(&self.0.root, site, head).map_err(OrderError::from)?;
+        floor
+            .record_trust_log(
+                &self.0.root,
+                site,
+                head,
+                (&request.grounds.charter, &request.grounds.trust_log),
+            )
+            .map_err(OrderError::from)?;
         drop(floor);
         if self.check_order_of_other(order.assignment(), &request.grounds).map_err(OrderError::from)? {
             return Err(MintError::Refused("the node was revoked"));

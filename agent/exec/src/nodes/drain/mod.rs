@@ -100,7 +100,12 @@ impl Exec {
         // its own.
         let lowest = floor.for_other(site, me);
         let (release, head) = verify_removal(request.order, &request.grounds, &lowest)?;
-        floor.record_trust_log(&inner.root, site, head)?;
+        floor.record_trust_log(
+            &inner.root,
+            site,
+            head,
+            (&request.grounds.charter, &request.grounds.trust_log),
+        )?;
         drop(floor);
         self.check_order_of_other(release.order(), &request.grounds)?;
         let chosen = DrainOptions::new(DrainKind::Detach, release.action().drain_choices(), policy);

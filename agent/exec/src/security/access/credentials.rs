@@ -167,7 +167,9 @@ impl Exec {
         let site = self.site().map_err(OrderError::from)?;
         let mut floor = self.0.floor();
         let trust = trusted(&grounds.charter, &grounds.trust_log, site, &floor.trust_head(site))?;
-        floor.record_trust_log(&self.0.root, site, trust.head()).map_err(OrderError::from)?;
+        floor
+            .record_trust_log(&self.0.root, site, trust.head(), (&grounds.charter, &grounds.trust_log))
+            .map_err(OrderError::from)?;
         Ok(trust)
     }
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use qb_drivers::RelPath;
 use qb_model::assignment::Assignment;
 use qb_model::ids::{Digest, Generation, NodeId, SiteId};
+use qb_model::trust::TrustEntry;
 use serde::{Deserialize, Serialize};
 
 use crate::host::dir::Dir;
@@ -14,6 +15,7 @@ use crate::host::dir::Dir;
 /// Bytes of the file: numbers and digests.
 const FILE_BYTES: u64 = 1024;
 const FILE: &str = "floor.json";
+const OWNERS_FILE: &str = "owners.json";
 
 /// Why an order is refused before its first step.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +38,16 @@ pub enum FloorError {
     /// The file cannot be read or written. No order is accepted without it.
     #[error("{FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent")]
     Io(&'static str, #[source] io::Error),
+    /// The same for the file with the site's owners.
+    #[error(
+        "{OWNERS_FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent"
+    )]
+    OwnersFile(&'static str, #[source] io::Error),
+    /// A compacted trust log hides a change of the owners that this node has seen.
+    #[error(
+        "the compacted trust log lacks a change of the owners that this node has seen: see `qb site verify` and `qb admin list`"
+    )]
+    OtherOwners,
 }
 
 /// The contents of the file.
@@ -109,13 +121,15 @@ impl Floor {
     }
 
     /// Stores the head of the trust log under which something was verified. Trust logs without it are refused from now
-    /// on.
+    /// on. Fails if the log was compacted by other owners than this node knows.
     pub(crate) fn record_trust_log(
         &mut self,
         root: &Dir,
         site: SiteId,
         trust_head: Digest,
+        (charter, log): (&[u8], &[TrustEntry]),
     ) -> Result<(), FloorError> {
+        super::owners::follow(root, &path_of(OWNERS_FILE), trust_head, charter, log)?;
         self.change(root, Stored { site: Some(site), trust_head: Some(trust_head), ..self.0 })
     }
 
@@ -166,5 +180,9 @@ pub(crate) fn is_held(hold: &Path) -> bool {
 }
 
 fn path() -> RelPath {
-    FILE.parse().expect("a constant clean path")
+    path_of(FILE)
+}
+
+fn path_of(file: &'static str) -> RelPath {
+    file.parse().expect("a constant clean path")
 }

@@ -22,6 +22,7 @@ mod errors;
 pub(crate) mod floor;
 mod history;
 pub(crate) mod inner;
+mod owners;
 pub(crate) mod pending_updates;
 pub(crate) mod permits;
 pub(crate) mod problems;
@@ -221,7 +222,7 @@ impl Exec {
         self.check_node(node)?;
         let mut floor = self.0.floor();
         let (verified, head) = assignment::verify(order, grounds, &floor.for_verification(site, node))?;
-        floor.record_trust_log(&self.0.root, site, head)?;
+        floor.record_trust_log(&self.0.root, site, head, (&grounds.charter, &grounds.trust_log))?;
         floor.record_node(&self.0.root, node)?;
         drop(floor);
         self.check_own_order(verified.assignment(), grounds)?;
@@ -243,7 +244,12 @@ impl Exec {
         let lowest = AgentFloor { site, node, generation, trust_head };
         let cites = order.cites;
         let verified = agent_order::verify_agent_order(order, grounds, &lowest)?;
-        floor.record_trust_log(&self.0.root, site, verified.trust_head())?;
+        floor.record_trust_log(
+            &self.0.root,
+            site,
+            verified.trust_head(),
+            (&grounds.charter, &grounds.trust_log),
+        )?;
         floor.record_node(&self.0.root, node)?;
         drop(floor);
         self.check_agent_order(cites, grounds)?;

@@ -114,7 +114,7 @@ impl ReportProof {
         let root = trust.root().and_then(|root| trust.log().iter().position(|e| e.digest == root.digest));
         Self(Attestation::from(&Proof {
             charter: trust.charter().to_vec(),
-            trust: trust.log()[..root.map_or(0, |at| at + 1)].to_vec(),
+            trust: trust.beginning(root.map_or(0, |at| at + 1)).to_vec(),
             founding: Some(founding.to_vec()),
             roster: Vec::new(),
             voters: links.to_vec(),

@@ -22,7 +22,7 @@ pub(super) fn person(
     trust.sso_person(&Credential::of_line(digest, line)?, at).ok()?.signatory()
 }
 
-/// The machines that signed an `sso.keys` in their own name, if they are enough. Their signatures count for nothing else,
+/// The machines that signed an `sso.keys` or `sso.rotate` in their own name, if they are enough. Their signatures count for nothing else,
 /// so fewer of them cannot even have an intent recorded as rejected.
 pub(super) fn machines(
     envelope: &Envelope,
@@ -44,7 +44,9 @@ pub(super) fn machines(
         return None;
     }
     let intent = Intent::parse(envelope.payload()).ok()?;
-    if !trust.is_sso_machines(&intent.by) || !matches!(intent.action, Action::SsoKeys { .. }) {
+    if !trust.is_sso_machines(&intent.by)
+        || !matches!(intent.action, Action::SsoKeys { .. } | Action::SsoRotate { .. })
+    {
         return None;
     }
     let signer =

@@ -55,7 +55,9 @@ pub enum Shortfall {
 /// The role or the class of the keys is too low, or more admins must sign.
 pub fn authority(trust: &TrustState, intent: &Intent, signers: &[Signatory]) -> Result<Authority, Shortfall> {
     // `signers_of` has counted the machines, and accepts them for nothing but the provider's keys.
-    if trust.is_sso_machines(&intent.by) && matches!(intent.action, Action::SsoKeys { .. }) {
+    if trust.is_sso_machines(&intent.by)
+        && matches!(intent.action, Action::SsoKeys { .. } | Action::SsoRotate { .. })
+    {
         return Ok(Authority { role: Role::Viewer, have: 1, need: 1 });
     }
     let class = required(&intent.action);

@@ -1,14 +1,11 @@
 //! What each action on trust changes, and the rules that hold after the change.
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey, Version};
-use crate::basics::limits::{
-    ADMIN_KEYS, ADMINS, ENVELOPE_BYTES, OWN_ENTRY_BYTES, OWN_KEYS, PUBLISHERS, RELAYS, TRUST_BYTES,
-    TRUST_ENTRIES, TRUST_ENTRY_BYTES, VERSION_FLOORS,
-};
+use crate::basics::limits::{ADMIN_KEYS, ADMINS, OWN_KEYS, PUBLISHERS, RELAYS, VERSION_FLOORS};
 use crate::judgement::judge::Verified;
 use crate::judgement::trust::state::{Former, Members};
 use crate::judgement::trust::{
-    Admin, AdminKey, EpochRoot, KeyUse, Publisher, Relay, TrustEntry, TrustState, is_own, required,
+    Admin, AdminKey, EpochRoot, KeyUse, Publisher, Relay, TrustEntry, TrustState, next_trust_head, required,
 };
 use crate::orders::action::{Action, NewKey, Policy, RevokeReason, Role, apply_order};
 use crate::orders::intent::ObjectRef;
@@ -39,6 +36,29 @@ impl TrustState {
         log_time: Millis,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Generation, Reason> {
+        self.change(verified, index, log_time, Some(elsewhere))
+    }
+
+    /// Applies an action that a log says was applied. It skips the checks that depend on entries which may be dropped, or on
+    /// keys that the trust log does not know.
+    pub(crate) fn apply_logged(
+        &mut self,
+        verified: &Verified,
+        index: u64,
+        log_time: Millis,
+    ) -> Result<Generation, Reason> {
+        self.change(verified, index, log_time, None)
+    }
+
+    /// `elsewhere` is none in a replay.
+    fn change(
+        &mut self,
+        verified: &Verified,
+        index: u64,
+        log_time: Millis,
+        elsewhere: Option<Elsewhere<'_>>,
+    ) -> Result<Generation, Reason> {
+        let (is_replay, elsewhere) = (elsewhere.is_none(), elsewhere.unwrap_or(&|_| None));
         let action = &verified.intent().action;
         let class = required(action);
         let undeclared =
@@ -46,12 +66,30 @@ impl TrustState {
         if !class.trust {
             return Err(undeclared());
         }
-        self.has_room(verified)?;
+        if !is_replay {
+            self.has_room(verified)?;
+        }
+        if let Action::SsoRotate { issuer, keys } = action {
+            if !is_replay {
+                self.check_new_rotation(keys, log_time)?;
+            }
+            self.rotate(verified, (issuer, keys), index, log_time)?;
+            return Ok(Generation(self.length()));
+        }
         if verified.intent().fleet_order().is_some() && self.applied_at(&verified.digest()).is_some() {
             return refuse("duplicate", "this step of the fleet order was applied before", "qb audit");
         }
         let root = self.begins(action, verified.digest())?;
-        let mut next = self.own_members();
+        let mut next = match action {
+            Action::TrustCompact { summary } => self.summarized(summary, is_replay)?,
+            _ => self.own_members(),
+        };
+        // The keys that these replaced may be dropped, and older ones may equal the new ones.
+        if is_replay
+            && matches!(action, Action::SsoKeys { keys, .. } | Action::SsoSet { keys, .. } if !keys.is_empty())
+        {
+            next.forget_sso_keys();
+        }
         let fleet = self.fleet_after(action, index, &mut next)?;
         // Setting the clock must not make new recovery keys valid early.
         next.settle_recovery(action.sets_time().map_or(log_time, |seen| seen.min(log_time)));
@@ -76,46 +114,6 @@ impl TrustState {
         Ok(self.generation(&object).unwrap_or_default())
     }
 
-    /// Whether the log has room for one more change. Removals, recoveries and locks always have room. Changes of admins to
-    /// their own keys need one signer only, and machines renew a provider's keys alone, so these may use half of the log at most.
-    fn has_room(&self, verified: &Verified) -> Result<(), Reason> {
-        let (action, size) = (&verified.intent().action, verified.envelope().len());
-        let own = is_own(verified.intent());
-        let (most, share) = if own { (OWN_ENTRY_BYTES, 2) } else { (TRUST_ENTRY_BYTES, 1) };
-        let share = if self.is_sso_machines(verified.author()) { 2 } else { share };
-        // A derived intent carries its whole fleet order.
-        let most = if verified.intent().fleet_order().is_some() { ENVELOPE_BYTES } else { most };
-        if size > most {
-            return refuse(
-                "too_large",
-                format!("a change of trust has {size} bytes, {most} are allowed"),
-                "sign it with `qb`, which writes no more than it must",
-            );
-        }
-        let recovers = matches!(
-            action,
-            Action::SiteRecover { .. }
-                | Action::SiteRestore { .. }
-                | Action::RecoverySet { .. }
-                | Action::PortalSet { trusted: false }
-        );
-        let reserved = required(action).removal || recovers;
-        #[cfg(mutant)]
-        let reserved = reserved && !crate::mutant::planted("full-for-removals");
-        let bytes = self.log_bytes.saturating_add(size as u64);
-        if reserved || (self.log.len() < TRUST_ENTRIES / share && bytes <= (TRUST_BYTES / share) as u64) {
-            return Ok(());
-        }
-        if own {
-            return refuse(
-                "own_keys",
-                "half of the trust log is full: what is left is for changes that owners make",
-                "ask an owner to add it: qb admin add-key ADMIN KEY",
-            );
-        }
-        Err(Reason::Cap { what: "entries of the trust log".into(), max: TRUST_ENTRIES as u64 })
-    }
-
     /// The epoch that an action starts, if it starts one. Its number must be higher than the current one.
     fn begins(&self, action: &Action, digest: Digest) -> Result<Option<EpochRoot>, Reason> {
         let (number, node) = match action {
@@ -136,11 +134,16 @@ impl TrustState {
         )
     }
 
-    /// Appends an entry.
+    /// Appends a change.
     pub(super) fn push(&mut self, digest: Digest, index: u64, log_time: Millis, envelope: Vec<u8>) {
-        self.log_bytes = self.log_bytes.saturating_add(envelope.len() as u64);
-        let entry = TrustEntry { parent: self.head, digest, index, log_time, envelope };
-        self.head = entry.head();
+        let head = next_trust_head(&self.head, &digest, index, log_time);
+        self.append(TrustEntry { parent: self.head, digest, index, log_time, envelope }, head);
+    }
+
+    /// Appends an entry that leads to this head.
+    pub(super) fn append(&mut self, entry: TrustEntry, head: Digest) {
+        self.log_bytes = self.log_bytes.saturating_add(entry.envelope.len() as u64);
+        self.head = head;
         self.log.push(entry);
     }
 }

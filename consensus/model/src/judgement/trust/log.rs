@@ -1,54 +1,15 @@
-//! The trust log: one entry per applied action on trust, chained by hashes.
+//! The replay of a trust log: one entry per applied action on trust, chained by hashes.
 
-use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
-
-use crate::basics::ids::{Digest, Millis};
+use super::history::compacted_at;
 use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::judgement::judge::{LoggedError, verify_logged};
-use crate::judgement::trust::{RecoverError, Recovered, TrustState};
+use crate::judgement::trust::{RecoverError, Recovered, TrustEntry, TrustState};
 use crate::orders::action::Action;
 use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
 use crate::orders::outcome::Reason;
 use crate::signing::dsse::Purpose;
 use crate::signing::envelope::Envelope;
-
-/// Separates the trust log's hashes from all others.
-const DOMAIN: &[u8] = b"qb/trust/1\0";
-
-/// One applied action on trust.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrustEntry {
-    /// The head before it: the site's digest for the first.
-    pub parent: Digest,
-    /// The intent, the `trust-recover`, or the fleet's people entry.
-    pub digest: Digest,
-    /// Its record in the audit chain.
-    pub index: u64,
-    /// Log time when it was applied.
-    pub log_time: Millis,
-    /// Its envelope, with the signatures that verified.
-    pub envelope: Vec<u8>,
-}
-
-impl TrustEntry {
-    /// The head after it.
-    pub fn head(&self) -> Digest {
-        next_trust_head(&self.parent, &self.digest, self.index, self.log_time)
-    }
-}
-
-/// SHA-256 of the domain, parent, digest, index and log time; numbers as 8 bytes, big endian.
-pub fn next_trust_head(parent: &Digest, digest: &Digest, index: u64, log_time: Millis) -> Digest {
-    let mut hash = Sha256::new();
-    hash.update(DOMAIN);
-    hash.update(parent.0);
-    hash.update(digest.0);
-    hash.update(index.to_be_bytes());
-    hash.update(log_time.0.to_be_bytes());
-    Digest(hash.finalize().into())
-}
 
 /// Why a trust log does not follow from its charter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +47,9 @@ pub enum TrustFault {
     /// It is not the next people entry of the site's fleet.
     #[error("{0}")]
     Fleet(#[from] FleetError),
+    /// It is a placeholder, and no later entry makes up for what was dropped.
+    #[error("it was dropped, and no later entry replaces it")]
+    Dropped,
 }
 
 /// Derives the trust state from a charter and a log, verifying every entry under the state before it.
@@ -97,16 +61,53 @@ pub fn replay_log(charter: &Charter, entries: &[TrustEntry]) -> Result<TrustStat
     let mut trust = TrustState::from_charter(charter);
     for (at, entry) in entries.iter().enumerate() {
         let fail = |why| TrustError { at, index: entry.index, why };
-        step(&mut trust, entry).map_err(fail)?;
+        retrace(&mut trust, entry).map_err(fail)?;
     }
-    Ok(trust)
+    let change =
+        entries.iter().rposition(TrustEntry::is_dropped_change).filter(|_| compacted_at(entries).is_none());
+    let last = entries.len().checked_sub(1).filter(|last| entries[*last].is_placeholder());
+    match change.or(last) {
+        Some(at) => Err(TrustError { at, index: entries[at].index, why: TrustFault::Dropped }),
+        None => Ok(trust),
+    }
+}
+
+/// Like [`step`], but it also takes placeholders. Use it only for a log that [`replay_log`] has accepted: until the
+/// compaction that follows them, the trust lacks what was dropped, such as the removal of an admin.
+///
+/// # Errors
+/// The entry does not follow. The trust is unchanged.
+pub fn retrace(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
+    if !entry.is_placeholder() {
+        return step(trust, entry);
+    }
+    if entry.parent != trust.head() {
+        return Err(TrustFault::Parent);
+    }
+    if trust.log().last().is_some_and(|last| entry.index <= last.index || entry.log_time < last.log_time) {
+        return Err(TrustFault::Order);
+    }
+    let text = std::str::from_utf8(&entry.envelope).ok();
+    if text.and_then(TrustEntry::placeholder_digest) != Some(entry.digest) {
+        return Err(TrustFault::Digest);
+    }
+    if entry.is_dropped_change() {
+        trust.members.settle_recovery(entry.log_time);
+    } else {
+        trust.members.forget_sso_keys();
+    }
+    trust.append(entry.clone(), entry.head());
+    Ok(())
 }
 
 /// Verifies the next entry of a log under the trust before it, and applies it.
 ///
 /// # Errors
-/// The entry does not follow. The trust is unchanged.
+/// The entry does not follow, or is a placeholder. The trust is unchanged.
 pub fn step(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
+    if entry.is_placeholder() {
+        return Err(TrustFault::Dropped);
+    }
     if entry.parent != trust.head() {
         return Err(TrustFault::Parent);
     }
@@ -150,7 +151,7 @@ pub fn step(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault
     if (back && !matches!(action, Action::TimeReset { .. })) || (clocks && entry.log_time != issued) {
         return Err(TrustFault::Order);
     }
-    trust.apply(&verified, entry.index, entry.log_time, elsewhere)?;
+    trust.apply_logged(&verified, entry.index, entry.log_time)?;
     Ok(())
 }
 

@@ -12,28 +12,40 @@
 //! | `people.rs` | a fleet's people, and who may append what to its log |
 //! | `membership.rs` | the site's fleet, and the admins that follow from it |
 //! | `sso.rs` | the OpenID provider, and the people who follow from it |
-//! | `log.rs` | an entry, its hash, and the replay of a whole log from the charter |
+//! | `entry.rs` | an entry, its head, and placeholders for dropped entries |
+//! | `log.rs` | the replay of a log from the charter |
+//! | `room.rs` | how much the log holds |
+//! | `rotation.rs` | new keys of the provider, and how old ones are dropped |
+//! | `compaction.rs` | how owners drop old changes |
+//! | `history.rs` | the trust of earlier times, and whether one log continues another |
 //! | `former_publishers.rs` | the publishers that are no longer trusted |
 //!
-//! Invariants: every change is an entry with its envelope; the head commits to all entries; a key
+//! Invariants: every change is an entry, with its envelope until a compaction drops that; the head commits to all changes; a key
 //! has one owner and one use, now and in the past; an owner with a lasting key is always left.
 
 mod authority;
 mod change;
+mod compaction;
+mod entry;
 mod former_publishers;
+mod history;
 mod log;
 mod membership;
 mod people;
 mod portal;
 mod recovery;
 pub mod revocation;
+mod room;
+mod rotation;
 mod sso;
 mod state;
 
 pub use crate::orders::action::{ACTIONS, ActionClass, KeyRule, KeyUse, required, required_by_name};
 pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
 pub(crate) use authority::{counts, is_own};
-pub use log::{TrustEntry, TrustError, TrustFault, may_turn_time, next_trust_head, replay_log, step};
+pub(crate) use compaction::{InUse, signing_keys};
+pub use entry::{TrustEntry, has_head, next_trust_head, reaches};
+pub use log::{TrustError, TrustFault, may_turn_time, replay_log, retrace, step};
 pub use membership::Membership;
 pub use people::{Chain, People};
 pub use recovery::{RecoverError, Recovered};

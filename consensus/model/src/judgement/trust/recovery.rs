@@ -8,7 +8,7 @@ use super::change::Elsewhere;
 use super::state::Members;
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey};
 use crate::basics::limits::{RECOVER_AGE_MS, RECOVERY_DELAY_MS};
-use crate::judgement::trust::{Admin, AdminKey, KeyUse, NextRecovery, TrustState};
+use crate::judgement::trust::{Admin, AdminKey, KeyUse, NextRecovery, TrustState, reaches};
 use crate::orders::action::{RevokeReason, Role};
 use crate::orders::charter::{Founder, Recovery};
 use crate::orders::document::{DocumentError, TrustRecover};
@@ -124,8 +124,9 @@ impl TrustState {
         let oldest = Millis(log_time.since(Millis(RECOVER_AGE_MS)));
         let since = usize::try_from(self.recovered).unwrap_or(usize::MAX);
         let clocked = usize::try_from(self.clocked).unwrap_or(usize::MAX);
-        let mut after = self.log.iter().enumerate().skip(since);
-        *head == self.head || after.any(|(at, e)| e.parent == *head && (e.log_time >= oldest || at < clocked))
+        let mut after = self.changes().filter(|(at, _)| *at >= since);
+        reaches(&self.head, head)
+            || after.any(|(at, e)| reaches(&e.parent, head) && (e.log_time >= oldest || at < clocked))
     }
 
     /// Replaces the owners, locks the site, and leaves the fleet. Returns the keys of former owners that no new owner has, by admin.

@@ -25,7 +25,7 @@ pub struct Sso {
     /// Since when the site has trusted this issuer without a break, by log time.
     since: Millis,
     /// When machines replaced the keys, within a day before they last did.
-    updates: Vec<Millis>,
+    pub(super) updates: Vec<Millis>,
 }
 
 impl Sso {
@@ -138,7 +138,12 @@ impl Members {
         Ok(())
     }
 
-    fn sso_of(&mut self, issuer: &str) -> Result<&mut Sso, Reason> {
+    /// Leaves the provider without keys, so that no login counts.
+    pub(super) fn forget_sso_keys(&mut self) {
+        self.sso.iter_mut().for_each(|sso| sso.keys.clear());
+    }
+
+    pub(super) fn sso_of(&mut self, issuer: &str) -> Result<&mut Sso, Reason> {
         match self.sso.as_deref_mut().filter(|sso| sso.provider.issuer == issuer) {
             Some(sso) => Ok(sso),
             None => refuse("no_provider", "the site does not trust this identity provider", "qb sso show"),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, SiteId, Version};
-use crate::judgement::trust::{Membership, Signatory, Sso, TrustEntry};
+use crate::judgement::trust::{Membership, Signatory, Sso, TrustEntry, reaches};
 use crate::orders::action::{KeyClass, KeyUse, NewKey, Policy, RevokeReason, Role};
 use crate::orders::charter::{Charter, Recovery};
 use crate::orders::intent::ObjectRef;
@@ -295,16 +295,18 @@ impl TrustState {
         self.members.former.get(key).is_some_and(|f| f.reason == RevokeReason::Compromised)
     }
 
-    /// Whether `head` is this log's head, or was its head at `oldest` or later. Intents may name such a head.
+    /// Whether `head` is this log's head, or was its head at `oldest` or later. Intents may name such a head. Rotations make no head old.
     pub fn is_recent(&self, head: &Digest, oldest: Millis) -> bool {
         let since = usize::try_from(self.recovered).unwrap_or(usize::MAX);
-        let after = |entry: &TrustEntry| entry.parent == *head && entry.log_time >= oldest;
-        *head == self.head || self.log.iter().skip(since).any(after)
+        let after = |(at, entry): (usize, &TrustEntry)| {
+            at >= since && reaches(&entry.parent, head) && entry.log_time >= oldest
+        };
+        reaches(&self.head, head) || self.changes().any(after)
     }
 
-    /// Whether `head` is or ever was this log's head. Tells a newer log from a different one.
+    /// Whether `head` is or ever was this log's head. To tell a newer log from a different one, prefer [`Self::extends`].
     pub fn contains(&self, head: &Digest) -> bool {
-        *head == self.head || self.log.iter().any(|entry| entry.parent == *head)
+        reaches(&self.head, head) || self.log.iter().any(|entry| reaches(&entry.parent, head))
     }
 
     /// The generation of an admin; 0 for one that never was.
@@ -314,7 +316,7 @@ impl TrustState {
                 let live = self.members.admins.get(name).map(|a| a.generation);
                 live.or_else(|| self.members.gone.get(name).copied())
             }
-            ObjectRef::Trust => Some(Generation(self.log.len() as u64)),
+            ObjectRef::Trust => Some(Generation(self.length())),
             ObjectRef::Cluster(_) | ObjectRef::Node(_) => None,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::orders::action::Role;
+use crate::orders::action::{COMPACT_LEVEL, Role};
 use crate::orders::registry::prelude::*;
 use crate::orders::sentence::role_word;
 use crate::orders::sso::{GROUP_PREFIX, example, is_person};
@@ -42,6 +42,19 @@ orders! {
     rights: TRUST.since(3),
     example: {"issuer": "https://login.example", "keys": [example::key(2)]},
     sentence: "replace the signing keys of the identity provider {issuer}",
+    validate: validate_keys(keys),
+    trust: |trust, _| trust.sso_keys(issuer, keys).map(|()| None),
+
+    /// Like `sso.keys`, but the trust log drops it once no order rests on it. The machines that `sso.set` names sign it.
+    "sso.rotate" => SsoRotate {
+        /// The provider's issuer URL.
+        issuer: String = range(1, URL_BYTES),
+        /// All keys that count from now on.
+        keys: Vec<SsoKey> = range(1, SSO_KEYS),
+    }
+    rights: TRUST.since(COMPACT_LEVEL),
+    example: {"issuer": "https://login.example", "keys": [example::key(2)]},
+    sentence: "take over the rotated signing keys of the identity provider {issuer}",
     validate: validate_keys(keys),
     trust: |trust, _| trust.sso_keys(issuer, keys).map(|()| None),
 

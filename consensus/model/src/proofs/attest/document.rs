@@ -13,8 +13,8 @@ use crate::signing::key::Signature;
 
 /// Bytes of a body that voters sign, as base64: both kinds have at most 512.
 const BODY_TEXT: usize = 512 * 4 / 3 + 4;
-/// Removals are taken above the bound of the trust log, so a log can be longer; not twice as long.
-const TRUST_LINES: usize = 2 * TRUST_ENTRIES;
+/// Placeholders and removals are taken above the trust log's bound on entries. Its bound on bytes allows fewer than this.
+const TRUST_LINES: usize = 8 * TRUST_ENTRIES;
 
 /// A signature as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +198,8 @@ fn entries(charter: &str, lines: &[EntryLine]) -> Result<Vec<TrustEntry>, Unveri
     for line in lines {
         let entry = TrustEntry {
             parent: head,
-            digest: digest(&line.envelope)?,
+            digest: TrustEntry::placeholder_digest(&line.envelope)
+                .map_or_else(|| digest(&line.envelope), Ok)?,
             index: line.index,
             log_time: line.log_time,
             envelope: line.envelope.clone().into_bytes(),

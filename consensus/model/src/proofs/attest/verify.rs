@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::voters::Ballot;
 use super::{CitedEnvelope, Link, Proof, SignedBody, Unverified, VoterSet};
 use crate::basics::ids::{Digest, Millis, NodeId, SiteId};
-use crate::judgement::trust::{TrustState, replay_log};
+use crate::judgement::trust::{TrustState, reaches, replay_log};
 use crate::orders::action::Action;
 use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
@@ -46,7 +46,7 @@ pub struct Attested {
 impl Attested {
     /// Whether the trust log had this head, then or before.
     pub fn knows_trust(&self, head: &Digest) -> bool {
-        self.trust.contains(head)
+        self.trust.iter().any(|known| reaches(known, head))
     }
 
     /// Whether most of these voters have signed `other`, too. A proof by itself can come from former voters.
@@ -189,10 +189,11 @@ fn heads_up_to(trust: &TrustState, head: &Digest) -> Option<BTreeSet<Digest>> {
     let parents = trust.log().iter().map(|e| e.parent);
     let mut heads = BTreeSet::new();
     for at in parents.chain([trust.head()]) {
-        heads.insert(at);
-        if at == *head {
+        if reaches(&at, head) {
+            heads.insert(*head);
             return Some(heads);
         }
+        heads.insert(at);
     }
     None
 }

@@ -59,7 +59,7 @@ impl VerifiedSite {
                 check_digest(record, verified.digest())?;
                 if required(&verified.intent().action).trust {
                     self.check_not_replayed(record)?;
-                    self.trust.apply(&verified, record.index, at, &|_| None)?;
+                    self.trust.apply_logged(&verified, record.index, at)?;
                     self.drop_orphans();
                 }
                 self.pending.remove(&record.digest);

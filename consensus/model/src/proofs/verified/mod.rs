@@ -131,12 +131,10 @@ impl VerifiedSite {
     /// changes of trust, but a removed owner must not get back in by starting an epoch before their removal.
     pub fn revives_key_of(&self, seen: &TrustState) -> bool {
         if self.trust.contains(&seen.head()) {
-            return false;
+            return !self.trust.extends(seen);
         }
-        let common =
-            self.trust.log().iter().zip(seen.log()).take_while(|(a, b)| a.head() == b.head()).count();
-        let mut branch =
-            self.trust.log().iter().skip(common).filter_map(|entry| Envelope::parse(&entry.envelope).ok());
+        let branch = self.trust.log().iter().filter(|entry| !seen.contains(&entry.head()));
+        let mut branch = branch.filter_map(|entry| Envelope::parse(&entry.envelope).ok());
         branch.any(|envelope| {
             // A restored site receives the fleet's entries again, also those of people who have left since.
             if envelope.purpose() == Purpose::FleetEntry && seen.applied_at(&envelope.digest()).is_some() {

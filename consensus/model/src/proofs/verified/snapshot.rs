@@ -40,13 +40,13 @@ impl Orders {
         let (mut log, mut orders) = (state.trust().log().iter().peekable(), BTreeMap::new());
         for (index, at, digest, envelope) in envelopes {
             while let Some(entry) = log.next_if(|entry| entry.index < index) {
-                trust::step(&mut trust, entry).map_err(|e| invalid(&e))?;
+                trust::retrace(&mut trust, entry).map_err(|e| invalid(&e))?;
             }
             let verified = verify_logged(&trust, &envelope, at).map_err(|_| unfounded(index))?;
             let origin = Origin::of(&verified, index, at);
             orders.insert(digest, SignedOrder { origin, action: verified.intent().action.clone() });
         }
-        log.try_for_each(|entry| trust::step(&mut trust, entry)).map_err(|e| invalid(&e))?;
+        log.try_for_each(|entry| trust::retrace(&mut trust, entry)).map_err(|e| invalid(&e))?;
         Ok((Self(orders), trust))
     }
 

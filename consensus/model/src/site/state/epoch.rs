@@ -164,13 +164,14 @@ impl SiteState {
         if newest.site != backup.site {
             return Err(EpochError::History);
         }
-        if newest.chained <= backup.chained && backup.trust.log().starts_with(newest.trust.log()) {
+        if newest.chained <= backup.chained && backup.trust.extends(&newest.trust) {
             return Ok(backup.clone());
         }
-        if !newest.trust.log().starts_with(backup.trust.log()) {
+        if !newest.trust.extends(&backup.trust) {
             return Err(EpochError::History);
         }
-        let mut next = newest.clone();
+        let trust = newest.trust.with_entries_of(&backup.trust, &backup.trust_in_use(), backup.chained);
+        let mut next = Self { trust: trust.ok_or(EpochError::History)?, ..newest.clone() };
         next.clusters.clone_from(&backup.clusters);
         next.keep_rotations(newest);
         next.restore_origins(backup);

@@ -245,7 +245,7 @@ impl SiteState {
         let mut trust = self.trust.clone();
         let elsewhere = |key: &PublicKey| self.used_elsewhere(key);
         let generation = trust.apply(verified, self.chained + 1, at, &elsewhere)?;
-        self.trust = trust;
+        self.trust = self.shortened(trust, action)?;
         if action.sets_time().is_some() {
             self.set_time(at);
         }

@@ -50,6 +50,7 @@ mod successors;
 mod sweep;
 mod time;
 mod tokens;
+mod trust_log;
 mod upgrade;
 mod work;
 
@@ -308,7 +309,7 @@ impl SiteState {
         if crate::mutant::planted("snapshot-rolls-back") {
             return Ok(state);
         }
-        if !state.trust.log().starts_with(held.trust.log()) {
+        if !state.trust.extends(&held.trust) {
             return Err(SnapshotError::RollBack);
         }
         // A snapshot without one of our tombstones would bring a revoked node back.

@@ -168,7 +168,7 @@ impl SiteState {
             }
             // Older keys would undo a rotation.
             Action::SsoSet { .. } | Action::SsoKeys { .. } => {
-                let orders = ["sso.set", "sso.remove", "sso.keys"];
+                let orders = ["sso.set", "sso.remove", "sso.keys", "sso.rotate"];
                 self.check_trust_conflict(intent, &orders, "the identity provider or its keys")
             }
             Action::RecoverySet { .. } => {

@@ -4,7 +4,7 @@ use super::SiteState;
 use super::apply::{Applied, StateEvent};
 use crate::basics::ids::{Digest, Generation, Millis, Name};
 use crate::judgement::chain::AuditKind;
-use crate::judgement::trust::{RecoverError, Recovered};
+use crate::judgement::trust::{RecoverError, Recovered, TrustEntry};
 use crate::orders::document::{DocumentError, TrustRecover};
 use crate::orders::outcome::Outcome;
 use crate::signing::envelope::Envelope;
@@ -41,7 +41,7 @@ impl SiteState {
         if let Err(why) = self.replace_owners(&recovered, events) {
             return Applied::Ignored(why);
         }
-        let outcome = Outcome::Accepted { generation: Generation(self.trust.log().len() as u64) };
+        let outcome = Outcome::Accepted { generation: Generation(self.trust.length()) };
         let (digest, body) = (recovered.digest(), recovered.envelope().to_vec());
         let index = self.chain_up(AuditKind::Recovery, digest, Some(outcome.clone()), body);
         Applied::Intent { digest, outcome, index }
@@ -51,7 +51,8 @@ impl SiteState {
         let digest = Envelope::parse(envelope).map(|e| e.digest()).unwrap_or(Digest([0; 32]));
         let at = self.trust.log().iter().position(|entry| entry.digest == digest).unwrap_or_default();
         let index = self.trust.log().get(at).map_or(0, |entry| entry.index);
-        let first = Box::new(Outcome::Accepted { generation: Generation(at as u64 + 1) });
+        let before: u64 = self.trust.log().iter().take(at).map(TrustEntry::span).sum();
+        let first = Box::new(Outcome::Accepted { generation: Generation(before + 1) });
         Applied::Intent { digest, outcome: Outcome::Duplicate { first, index }, index }
     }
 

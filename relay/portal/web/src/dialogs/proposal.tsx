@@ -27,6 +27,7 @@ const CAUTIONS: Partial<Record<keyof Actions, string>> = {
   'backup.target.set': SEALED,
   'sso.set': PROVIDER,
   'sso.keys': PROVIDER,
+  'sso.rotate': PROVIDER,
   'token.mint': "The proposer has the token's secret, and can add machines with it.",
   'cluster.addon.set': "An add-on can run anything as root on the cluster's nodes. Read its manifest.",
 };

@@ -35,6 +35,8 @@ const VERBS: Partial<Record<ActionName, string>> = {
   'recovery.set': 'set the recovery keys',
   'shell.set': 'set the policy',
   'sso.keys': 'replace the keys',
+  'sso.rotate': 'replace the keys',
+  'trust.compact': 'compact the trust log',
   'sso.remove': 'remove the provider',
   'sso.revoke': 'end the logins',
   'sso.set': 'trust the provider',

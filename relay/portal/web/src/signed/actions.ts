@@ -100,6 +100,7 @@ export interface Actions {
   'key.revoke': { admin: string; key: string; reason: RevokeReason };
   'sso.set': { provider: SsoProvider; keys: SsoKey[] };
   'sso.keys': { issuer: string; keys: SsoKey[] };
+  'sso.rotate': { issuer: string; keys: SsoKey[] };
   'sso.revoke': { person: string; compromised: string[] };
   'sso.remove': { issuer: string };
   'key.review': { key: string };
@@ -125,6 +126,7 @@ export interface Actions {
   'site.recover': { epoch: number; node: string; survivors: Survivor[]; fenced: string[]; force: boolean };
   'site.restore': { epoch: number; node: string; host: string; backup: string; force: boolean };
   'site.resume': { epoch: number };
+  'trust.compact': { summary: string };
   'with.drain': { order: Action; choices: DrainChoices };
   'with.deletion': { order: Action; objects: string[] };
   'with.fields': { order: Action; fields: string[] };
@@ -132,7 +134,7 @@ export interface Actions {
 
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
-export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'portal.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.set', 'time.assert', 'time.reset'];
+export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'portal.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.rotate', 'sso.set', 'time.assert', 'time.reset', 'trust.compact'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
   'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },

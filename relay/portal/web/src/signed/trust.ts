@@ -14,7 +14,7 @@ export interface Cited {
 }
 
 /** What the module says of a trust log: see relay/portal/wasm/src/trust.rs. */
-export interface TrustView extends Pick<Trust, 'site' | 'name' | 'heads' | 'policy' | 'trustsPortal' | 'chosenRecovery' | 'recoverable' | 'root' | 'membership' | 'sso'> {
+export interface TrustView extends Pick<Trust, 'site' | 'name' | 'heads' | 'summary' | 'policy' | 'trustsPortal' | 'chosenRecovery' | 'recoverable' | 'root' | 'membership' | 'sso'> {
   admins: AdminsView;
   publishers: [string, string][];
   relays: [string, string][];
@@ -27,8 +27,10 @@ export class Trust {
   declare readonly site: string;
   /** The site's name in its charter. */
   declare readonly name: string;
-  /** All heads of the log, oldest first. */
+  /** The heads of the log, oldest first, without those between dropped rotations. */
   declare readonly heads: readonly string[];
+  /** What owners sign to compact the log. */
+  declare readonly summary: string;
   /** The site's own policy. A fleet can ask more of its people. */
   declare readonly policy: Policy;
   /** Whether the passkeys of the site's own owners may sign every order. */

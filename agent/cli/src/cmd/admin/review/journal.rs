@@ -10,7 +10,7 @@ use qb_model::outcome::Outcome;
 use qb_model::proofs::verified::{SignedOrder, VerifiedSite};
 use qb_model::sentence;
 use qb_model::sso::{Credential, Person};
-use qb_model::trust::{TrustState, step};
+use qb_model::trust::{TrustState, retrace};
 
 use super::findings::{Decision, Finding, Scope};
 use super::sso;
@@ -56,7 +56,7 @@ pub(super) fn replay(
             continue;
         }
         while let Some(entry) = log.next_if(|entry| entry.index < record.index) {
-            step(&mut trust, entry).map_err(invalid)?;
+            retrace(&mut trust, entry).map_err(invalid)?;
         }
         let order = signed_order(&trust, &record.body, record.index, record.log_time);
         match order.filter(|order| order.origin.cites.digest == record.digest) {

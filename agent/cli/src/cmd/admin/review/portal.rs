@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use qb_model::action::Recovery;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::trust::{TrustState, step};
+use qb_model::trust::{TrustState, retrace};
 use qb_model::{Millis, PublicKey};
 use serde::Serialize;
 
@@ -44,7 +44,7 @@ impl TrustedTimes {
         let (mut trust, mut times) = (beginning(site)?, Self::default());
         times.note(&trust, 0);
         for entry in site.trust.log() {
-            step(&mut trust, entry).map_err(invalid)?;
+            retrace(&mut trust, entry).map_err(invalid)?;
             times.note(&trust, entry.index);
         }
         Ok(times)

@@ -21,7 +21,7 @@ pub(super) fn carry_over(earlier: &mut Option<Action>, present: Option<&Action>,
     let Some(Action::SsoSet { provider: present, .. }) = present else { return false };
     let (new, new_keys) = match order {
         Action::SsoSet { provider, keys } if provider.issuer == present.issuer => (provider, keys),
-        Action::SsoKeys { keys, .. } => (present, keys),
+        Action::SsoKeys { keys, .. } | Action::SsoRotate { keys, .. } => (present, keys),
         _ => return false,
     };
     if let Some(Action::SsoSet { provider, keys }) = earlier.as_mut().filter(|it| has_issuer(it, &new.issuer))

@@ -10,7 +10,7 @@ use qb_model::assignment::Citation;
 use qb_model::charter::Charter;
 use qb_model::judge::verify_logged;
 use qb_model::proofs::verified::{Origin, SignedOrder, VerifiedSite};
-use qb_model::trust::{TrustState, step};
+use qb_model::trust::{TrustState, retrace};
 use qb_model::{Millis, Name, PublicKey, sentence};
 
 use super::findings::{Decision, Finding, Scope, carry_field as field};
@@ -76,7 +76,7 @@ pub(super) fn findings(site: &VerifiedSite, scope: &mut Scope) -> Result<Vec<Fin
                 changed.remove(&item);
             }
         }
-        step(&mut trust, entry).map_err(invalid)?;
+        retrace(&mut trust, entry).map_err(invalid)?;
         if trust.last_recovery().is_some_and(|last| last.index == entry.index) {
             // Recovery keys have chosen the owners and the next recovery keys.
             changed.remove("recovery");
@@ -112,7 +112,10 @@ pub(super) fn item_name(action: &Action) -> Option<String> {
         Action::PolicySet { .. } => "policy".to_owned(),
         Action::PortalSet { .. } => "portal".to_owned(),
         Action::RecoverySet { .. } => "recovery".to_owned(),
-        Action::SsoSet { .. } | Action::SsoKeys { .. } | Action::SsoRemove { .. } => sso::ITEM.to_owned(),
+        Action::SsoSet { .. }
+        | Action::SsoKeys { .. }
+        | Action::SsoRotate { .. }
+        | Action::SsoRemove { .. } => sso::ITEM.to_owned(),
         _ => return None,
     })
 }
@@ -139,7 +142,10 @@ fn value(action: &Action, trust: &TrustState) -> Option<Action> {
         Action::RecoverySet { .. } => {
             Action::RecoverySet { recovery: trust.recovery(Millis(u64::MAX)).cloned() }
         }
-        Action::SsoSet { .. } | Action::SsoKeys { .. } | Action::SsoRemove { .. } => sso::value(trust)?,
+        Action::SsoSet { .. }
+        | Action::SsoKeys { .. }
+        | Action::SsoRotate { .. }
+        | Action::SsoRemove { .. } => sso::value(trust)?,
         _ => return None,
     })
 }
@@ -197,9 +203,10 @@ fn decide(action: &Action, earlier: Option<Action>, now: &TrustState, scope: &Sc
         }
         Action::PublisherRemove { .. } => manual("qb bundle trust"),
         Action::RelayRemove { .. } | Action::RelayRegister { .. } => manual("qb relay add"),
-        Action::SsoSet { .. } | Action::SsoKeys { .. } | Action::SsoRemove { .. } => {
-            sso::decide(earlier, sso::value(now))?
-        }
+        Action::SsoSet { .. }
+        | Action::SsoKeys { .. }
+        | Action::SsoRotate { .. }
+        | Action::SsoRemove { .. } => sso::decide(earlier, sso::value(now))?,
         _ => match (earlier?, value(action, now)?) {
             (earlier, present) if earlier == present => return None,
             (Action::AdminRole { admin, role }, Action::AdminRole { role: present, .. })

@@ -132,7 +132,7 @@ impl SiteState {
         }
         // One offer can remove a person and add another of the same name, who must not inherit grants.
         self.prune_standing();
-        let outcome = Outcome::Accepted { generation: Generation(self.trust.log().len() as u64) };
+        let outcome = Outcome::Accepted { generation: Generation(self.trust.length()) };
         let stored = self.trust.log().last().map(|last| last.envelope.clone()).unwrap_or_default();
         self.chain_up(AuditKind::Fleet, entry.digest(), Some(outcome), stored);
         let text = format!("by {}: {}", entry.entry().by, entry.entry().body.sentence());

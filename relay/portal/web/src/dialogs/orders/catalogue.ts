@@ -72,6 +72,7 @@ const TITLED: Record<string, Partial<Record<ActionName, string>>> = {
     'cluster.grant': 'Grant access to a cluster',
     'cluster.ungrant': 'End access to a cluster',
     'key.review': 'Review a compromised key',
+    'trust.compact': 'Compact the trust log',
   },
   'Single sign-on': {
     'sso.set': 'Set up or change single sign-on',
@@ -135,6 +136,7 @@ export const hasPage = (name: string): name is PageForm => Object.hasOwn(PAGE_FO
 
 /** The orders that nobody gives by themselves, with an order whose form signs each, or `proposal`. */
 export const INDIRECT: Record<string, ActionName | 'proposal'> = {
+  'sso.rotate': 'sso.keys',
   'with.fields': 'maintenance.set',
   'with.drain': 'node.maintain',
   'with.deletion': 'cluster.addon.remove',

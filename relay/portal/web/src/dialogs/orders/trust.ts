@@ -162,6 +162,11 @@ export const TRUST_ORDERS: OrderSpecs = {
     warning: () => "Whoever controls the relay's pages could then become root on the machines. A later lock cannot undo that.",
     command: 'qb site unlock',
   },
+  'trust.compact': {
+    withoutHistory: true,
+    derived: { summary: ({ site }) => site.trust.summary },
+    command: 'qb admin compact',
+  },
   'recovery.set': {
     withoutHistory: true,
     // The old keys are not preset: a thief of an owner's key may have chosen them.

@@ -125,7 +125,7 @@ export async function control(id: string, body: Pick<Body, 'pause' | 'resume' | 
 export async function checkJoined(log: FleetLog, trust: Trust, history: { charter: string; trust: Cited[] }): Promise<void> {
   const replayed = await Trust.replay(history.charter, history.trust);
   if (replayed.heads.at(-1) !== trust.heads.at(-1)) throw failure(`The signed history of ${trust.name} does not show its last change yet. Try again.`);
-  const intents = history.trust.map(({ envelope }) => parseEnvelope(utf8(envelope))).filter(({ type }) => type === INTENT);
+  const intents = history.trust.filter(({ envelope }) => !envelope.startsWith('dropped ')).map(({ envelope }) => parseEnvelope(utf8(envelope))).filter(({ type }) => type === INTENT);
   const joined = intents.flatMap(({ payload }) => (JSON.parse(text(payload)).action as Partial<Actions>)['fleet.join'] ?? []).at(-1);
   if (joined && log.digests[joined.head.seq] === joined.head.digest) return;
   throw failure(

@@ -1,0 +1,305 @@
+//! Compaction: owners sign a summary of the people, and the site replaces the changes that nothing rests on by placeholders.
+//!
+//! A placeholder keeps its change's digest, so all heads and the guards against replay stay. Every change of an owner stays
+//! whole, and so does every change that is not about people or the provider's keys. These lead from the charter to the owners
+//! who signed `trust.compact`, and the summary then restores what the dropped changes left behind, such as revoked keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::entry::rotations;
+use super::state::{Former, Members};
+use super::{Admin, TrustEntry, TrustState, replay_log};
+use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey};
+use crate::basics::wire;
+use crate::orders::action::{Action, COMPACT_LEVEL, Role, SsoKey};
+use crate::orders::charter::Charter;
+use crate::orders::document::TrustRecover;
+use crate::orders::outcome::{Reason, refuse};
+use crate::signing::envelope::Envelope;
+use crate::signing::key::KeyId;
+
+/// Separates the hashes of summaries from all others.
+const SUMMARY_DOMAIN: &[u8] = b"qb/trust-summary/1\0";
+
+/// What the orders in force rest on.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct InUse {
+    /// The keys that signed them.
+    pub(crate) keys: BTreeSet<PublicKey>,
+    /// The audit indexes of those that logins signed.
+    pub(crate) logins: BTreeSet<u64>,
+}
+
+/// All that droppable changes can affect. Its bytes are hashed and signed, so its fields never change.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "TrustSummary")]
+struct Summary {
+    /// [`TrustState::permanent_changes`].
+    permanent: Digest,
+    admins: BTreeMap<Name, Admin>,
+    gone: BTreeMap<Name, Generation>,
+    own_keys: BTreeMap<Name, u16>,
+    former: BTreeMap<PublicKey, Former>,
+    sso_revoked: BTreeMap<String, Millis>,
+    sso_updates: Vec<Millis>,
+    /// None after a rotation, which proves its keys itself. Further rotations then do not outdate the owners' signatures.
+    sso_keys: Option<Vec<SsoKey>>,
+}
+
+fn hash(summary: &[u8]) -> Digest {
+    Digest(Sha256::new().chain_update(SUMMARY_DOMAIN).chain_update(summary).finalize().into())
+}
+
+/// The keys that an envelope's signatures name.
+pub(crate) fn signing_keys(envelope: &[u8]) -> Vec<PublicKey> {
+    let Ok(envelope) = Envelope::parse(envelope) else { return Vec::new() };
+    envelope.signatures().iter().filter_map(|line| Some(line.keyid.parse::<KeyId>().ok()?.key)).collect()
+}
+
+/// The admin whom a change is about, and the keys that it adds.
+fn subject(action: &Action) -> Option<(&Name, Vec<PublicKey>)> {
+    match action {
+        Action::AdminAdd { admin, keys, .. } => Some((admin, keys.iter().map(|new| new.key).collect())),
+        Action::KeyAdd { admin, key } => Some((admin, vec![key.key])),
+        Action::AdminRemove { admin, .. }
+        | Action::AdminRole { admin, .. }
+        | Action::KeyRevoke { admin, .. } => Some((admin, Vec::new())),
+        _ => None,
+    }
+}
+
+fn is_droppable(action: &Action) -> bool {
+    subject(action).is_some()
+        || matches!(action, Action::SsoKeys { .. } | Action::SsoRevoke { .. } | Action::TrustCompact { .. })
+}
+
+/// Replaces the entries at these positions by placeholders, which share the summary among them.
+fn drop_changes(log: &mut [TrustEntry], dropped: &BTreeSet<usize>, summary: &[u8]) {
+    let mut pieces = summary.chunks(summary.len().div_ceil(dropped.len().max(1)).max(1));
+    for (_, entry) in log.iter_mut().enumerate().filter(|(at, _)| dropped.contains(at)) {
+        *entry = entry.as_dropped(pieces.next().unwrap_or_default());
+    }
+}
+
+impl TrustState {
+    /// What owners sign with `trust.compact`.
+    pub fn summary_digest(&self) -> Digest {
+        hash(&self.summary(&self.own_members()))
+    }
+
+    /// How many changes compactions have dropped.
+    pub fn dropped_changes(&self) -> usize {
+        self.log.iter().filter(|entry| entry.is_dropped_change()).count()
+    }
+
+    fn summary(&self, own: &Members) -> Vec<u8> {
+        let sso = own.sso.as_deref();
+        let summary = Summary {
+            permanent: self.permanent_changes(),
+            admins: own.admins.clone(),
+            gone: own.gone.clone(),
+            own_keys: own.own_keys.clone(),
+            former: own.former.clone(),
+            sso_revoked: own.sso_revoked.clone(),
+            sso_updates: sso.map(|sso| sso.updates.clone()).unwrap_or_default(),
+            sso_keys: sso.filter(|_| rotations(&self.head) == 0).map(|sso| sso.keys.clone()),
+        };
+        // Serializing into memory fails for no type of the model.
+        wire::plain(COMPACT_LEVEL, &summary, Vec::new()).unwrap_or_default()
+    }
+
+    /// The summary that the placeholders carry.
+    fn carried_summary(&self) -> Vec<u8> {
+        self.log.iter().flat_map(TrustEntry::piece).collect()
+    }
+
+    /// A hash of the changes of those kinds that are never dropped.
+    pub(super) fn permanent_changes(&self) -> Digest {
+        let mut hash = Sha256::new();
+        for (_, entry) in self.changes().filter(|(_, entry)| !entry.is_dropped_change()) {
+            if !entry.action().is_some_and(|action| is_droppable(&action)) {
+                hash.update(entry.digest.0);
+            }
+        }
+        Digest(hash.finalize().into())
+    }
+
+    /// The site's own members as the `trust.compact` with this digest describes them. During a replay, they are completed
+    /// from the summary in the placeholders.
+    pub(super) fn summarized(&self, signed: &Digest, is_replay: bool) -> Result<Members, Reason> {
+        let mut own = self.own_members();
+        if hash(&self.summary(&own)) == *signed {
+            return Ok(own);
+        }
+        let bytes = Some(self.carried_summary()).filter(|bytes| is_replay && hash(bytes) == *signed);
+        let summary = bytes.and_then(|bytes| wire::from_plain::<Summary>(COMPACT_LEVEL, &bytes).ok());
+        // The changes that made somebody an admin must be whole, since `qb admin review` reads them.
+        let is_derived = |(name, admin): (&Name, &Admin)| {
+            let derived = own.admins.get(name).filter(|derived| derived.role == admin.role);
+            derived.is_some_and(|derived| admin.keys.keys().all(|key| derived.keys.contains_key(key)))
+        };
+        let fits = |summary: &Summary| {
+            summary.permanent == self.permanent_changes()
+                && summary.admins.iter().all(is_derived)
+                && summary.sso_keys.is_some() == (own.sso.is_some() && rotations(&self.head) == 0)
+        };
+        let Some(summary) = summary.filter(fits) else {
+            let text = "the trust log is not the one that the owners signed for compaction";
+            return refuse("conflict", text, "sign it again: qb admin compact");
+        };
+        (own.admins, own.gone, own.own_keys) = (summary.admins, summary.gone, summary.own_keys);
+        (own.former, own.sso_revoked) = (summary.former, summary.sso_revoked);
+        if let Some(sso) = own.sso.as_deref_mut() {
+            sso.updates = summary.sso_updates;
+            sso.keys = summary.sso_keys.unwrap_or_else(|| std::mem::take(&mut sso.keys));
+        }
+        Ok(own)
+    }
+
+    /// The compacted form of `next`, which is this state after a `trust.compact`.
+    ///
+    /// # Errors
+    /// The log would not become smaller.
+    pub(crate) fn compact(&self, next: &Self, in_use: &InUse) -> Result<Self, Reason> {
+        let (mut log, summary) = (next.log.clone(), self.summary(&self.own_members()));
+        drop_changes(&mut log, &self.droppable(in_use), &summary);
+        if log.iter().map(|entry| entry.envelope.len() as u64).sum::<u64>() >= self.log_bytes {
+            let text = "the trust log has too few changes that can be dropped";
+            return refuse("nothing_to_compact", text, "first remove unused admins and keys: qb admin list");
+        }
+        match self.replayed(&log).filter(|short| short.members == next.members && short.fleet == next.fleet) {
+            Some(short) => Ok(short),
+            None => refuse(
+                "not_compactable",
+                "the shorter trust log would not lead to the present admins, so it was not changed",
+                "report this as a fault of qb, with the output of `qb audit list`",
+            ),
+        }
+    }
+
+    fn replayed(&self, log: &[TrustEntry]) -> Option<Self> {
+        replay_log(&Charter::verify(&self.charter).ok()?, log).ok()
+    }
+
+    /// The positions of the changes that can be dropped, or that were.
+    fn droppable(&self, in_use: &InUse) -> BTreeSet<usize> {
+        let actions =
+            BTreeMap::from_iter(self.changes().filter_map(|(at, entry)| Some((at, entry.action()?))));
+        let mut keys = in_use.keys.clone();
+        // Whether such a key counts for the fleet depends on what the site did with it.
+        keys.extend(self.fleet().into_iter().flat_map(|fleet| fleet.keys.keys()));
+        let mut dropped = self.droppable_people(&actions, &mut keys);
+        dropped.extend(self.droppable_key_sets(&actions, &in_use.logins));
+        dropped.extend(self.changes().filter(|(_, entry)| entry.is_dropped_change()).map(|(at, _)| at));
+        for (at, action) in &actions {
+            let is_unused = match action {
+                Action::SsoRevoke { compromised, .. } => !compromised.iter().any(|key| keys.contains(key)),
+                other => matches!(other, Action::TrustCompact { .. }),
+            };
+            dropped.extend(is_unused.then_some(*at));
+        }
+        dropped
+    }
+
+    /// Removed admins and revoked keys, unless they were an owner's or signed something that stays. Their keys join `keys` then.
+    fn droppable_people(
+        &self,
+        actions: &BTreeMap<usize, Action>,
+        keys: &mut BTreeSet<PublicKey>,
+    ) -> BTreeSet<usize> {
+        let owners = self.owners_ever(actions);
+        // Changes that stay or go together, each group with the keys whose use keeps it.
+        let mut admins = BTreeMap::<&Name, (Vec<usize>, Vec<PublicKey>)>::new();
+        let (mut added, mut pairs) = (BTreeMap::new(), Vec::new());
+        for (&at, action) in actions {
+            let Some((name, new)) = subject(action).filter(|(name, _)| !owners.contains(*name)) else {
+                continue;
+            };
+            let admin = admins.entry(name).or_default();
+            admin.0.push(at);
+            admin.1.extend(new);
+            match action {
+                Action::KeyAdd { key, .. } => {
+                    added.insert((name, key.key), at);
+                }
+                Action::KeyRevoke { key, .. } => {
+                    pairs.extend(added.remove(&(name, *key)).map(|add| (vec![add, at], vec![*key])));
+                }
+                Action::AdminRemove { .. } => added.retain(|(of, _), _| *of != name),
+                _ => {}
+            }
+        }
+        let removed = admins.iter().filter(|(name, _)| !self.admins().contains_key(**name));
+        let groups = Vec::from_iter(pairs.iter().chain(removed.map(|(_, group)| group)));
+        let mut unread = BTreeSet::from_iter(admins.values().flat_map(|(all, _)| all.iter().copied()));
+        loop {
+            let unused = groups.iter().filter(|(_, used)| !used.iter().any(|key| keys.contains(key)));
+            let dropped = BTreeSet::from_iter(unused.flat_map(|(all, _)| all.iter().copied()));
+            // Admins sign changes of their own keys, so a change that stays can keep further keys.
+            let staying = Vec::from_iter(unread.difference(&dropped).copied());
+            if staying.is_empty() {
+                return dropped;
+            }
+            keys.extend(staying.iter().flat_map(|at| signing_keys(&self.log[*at].envelope)));
+            unread.retain(|at| dropped.contains(at));
+        }
+    }
+
+    /// The names of all who are or were owners.
+    fn owners_ever(&self, actions: &BTreeMap<usize, Action>) -> BTreeSet<Name> {
+        let charter = Charter::verify(&self.charter).ok();
+        let founders = charter.into_iter().flat_map(|charter| charter.body().founders.clone());
+        let others = self.changes().filter(|(at, _)| !actions.contains_key(at));
+        let recoveries =
+            others.filter_map(|(_, entry)| TrustRecover::read(&Envelope::parse(&entry.envelope).ok()?).ok());
+        let named = founders.chain(recoveries.flat_map(|recovery| recovery.owners)).map(|owner| owner.admin);
+        let appointed = actions.values().filter_map(|action| match action {
+            Action::AdminAdd { admin, role: Role::Owner, .. }
+            | Action::AdminRole { admin, role: Role::Owner } => Some(admin.clone()),
+            _ => None,
+        });
+        named.chain(appointed).collect()
+    }
+
+    /// Each `sso.keys` that a later one replaced before a login signed an order in force, or an `sso.set` took its keys over.
+    fn droppable_key_sets(&self, actions: &BTreeMap<usize, Action>, logins: &BTreeSet<u64>) -> Vec<usize> {
+        let (mut dropped, mut last) = (Vec::new(), None::<usize>);
+        for (&at, action) in actions {
+            match action {
+                Action::SsoKeys { .. } => {
+                    let is_unused =
+                        |old: &usize| logins.range(self.log[*old].index..self.log[at].index).next().is_none();
+                    dropped.extend(last.replace(at).filter(is_unused));
+                }
+                Action::SsoSet { .. } => last = None,
+                _ => {}
+            }
+        }
+        dropped
+    }
+
+    /// This state with the entries that the orders of a backup rest on, if they were dropped since. `end` is the index of the
+    /// backup's last audit record. None if the two logs do not fit together.
+    pub(crate) fn with_entries_of(&self, backup: &Self, in_use: &InUse, end: u64) -> Option<Self> {
+        if self.log.starts_with(&backup.log) {
+            return Some(self.clone());
+        }
+        let (unused, mut log) = (backup.droppable(in_use), backup.log.clone());
+        let own = BTreeMap::from_iter(self.changes().map(|(_, entry)| (entry.index, entry)));
+        for (at, entry) in backup.changes().filter(|(at, _)| unused.contains(at)) {
+            log[at] = TrustEntry::clone(own.get(&entry.index)?);
+        }
+        let later = &self.log[self.log.partition_point(|entry| entry.index <= end)..];
+        if let Some(next) = later.first().filter(|next| next.parent != backup.head) {
+            let time = log.last().map_or(next.log_time, |last| last.log_time);
+            log.push(TrustEntry::for_rotations(backup.head, &next.parent, end + 1, time));
+        }
+        log.extend_from_slice(later);
+        let dropped = BTreeSet::from_iter((0..log.len()).filter(|at| log[*at].is_dropped_change()));
+        drop_changes(&mut log, &dropped, &self.carried_summary());
+        self.replayed(&log).filter(|merged| merged.head == self.head && merged.members == self.members)
+    }
+}
