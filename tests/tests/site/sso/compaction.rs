@@ -54,12 +54,6 @@ impl Company<'_> {
         for address in [relay.clone(), self.linked.site.agents[0].url()] {
             self.log_in("ana", &address)?.0.ended(0)?;
         }
-        self.linked.relay.restart_with_settings("")?;
-        eventually(SOON, "the relay has the shorter log", || {
-            let count = dropped(&self.linked.relay.log_in(&self.linked.site.founder()?)?)?;
-            ensure!(count == 6, "{count} changes are dropped");
-            Ok(())
-        })?;
         // The executors verify this order, which a login signs, by the shorter log.
         let (ran, new_computer) = self.log_in("ana", &relay)?;
         ran.ended(0)?;
@@ -67,6 +61,13 @@ impl Company<'_> {
         cluster_is(&mut self.linked.site, "shop", "ready")?;
         owner.ok(&["site", "verify"])?;
         owner.ok(&["admin", "review"])?;
-        eventually(SOON, "the audit verifies", || owner.ok(&["audit", "verify"]).map(drop))
+        eventually(SOON, "the audit verifies", || owner.ok(&["audit", "verify"]).map(drop))?;
+
+        self.linked.relay.restart_with_settings("")?;
+        eventually(SOON, "the relay has stored the shorter log", || {
+            let count = dropped(&self.linked.relay.log_in(&self.linked.site.founder()?)?)?;
+            ensure!(count == 6, "{count} changes are dropped");
+            Ok(())
+        })
     }
 }
