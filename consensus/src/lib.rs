@@ -82,7 +82,7 @@ pub use consensus::{Consensus, ConsensusConfig, OpenError, PromoteError};
 pub use context::{FatalReason, Timing};
 pub use log::sync_time;
 pub use log::{LogError, LogFailure};
-pub use machine::{Machine, MachineError, Objector, Shared};
+pub use machine::{Machine, MachineError, Objector, Shared, SnapshotReader, Verified};
 pub use peer::{PeerTransport, Question, RpcKind, TransportError, UnknownKind};
 pub use rebuild::{LogEnd, NewStore, build_store};
 pub use seat::{SeatError, give_up_seat};

@@ -1,5 +1,6 @@
 //! What this crate replicates: a state machine over opaque command bytes.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use qb_model::{NodeId, RaftId};
@@ -17,6 +18,12 @@ pub struct Shared {
     /// Writes it out. Called without holding up the machine.
     pub write: Box<dyn FnOnce() -> Vec<u8> + Send>,
 }
+
+/// A peer's state that was decoded and verified. Only the machine that made its [`SnapshotReader`] knows the type.
+pub type Verified = Box<dyn Any + Send>;
+
+/// Decodes and verifies a peer's snapshot without holding up the machine.
+pub type SnapshotReader = Box<dyn FnOnce(&[u8]) -> Result<Verified, MachineError> + Send>;
 
 /// Returns why this node delays a command, if it does. Called before an uncommitted command is stored, also while the
 /// machine applies others.
@@ -51,6 +58,15 @@ pub trait Machine: Send + 'static {
     }
     /// Replaces the state by a peer's. Verifies the whole snapshot before it swaps.
     fn install(&mut self, snapshot: &[u8]) -> Result<(), MachineError>;
+    /// Does the work of [`Machine::verify`] against the present state, for a machine where that takes long.
+    fn reader(&self) -> Option<SnapshotReader> {
+        None
+    }
+    /// The same as [`Machine::install`], with what [`Machine::reader`] has made of `snapshot`. Nothing was applied since.
+    fn install_verified(&mut self, snapshot: &[u8], verified: Verified) -> Result<(), MachineError> {
+        drop(verified);
+        self.install(snapshot)
+    }
     /// Whether the state granted this seat to this node. Called before a leader's membership reaches the consensus library,
     /// where it takes effect at once.
     fn grants(&self, seat: RaftId, node: NodeId) -> bool {

@@ -240,7 +240,7 @@ impl Seat {
             Piece::Whole(data) => data,
         };
         // Inside the library a refusal would end the process.
-        self.context.state.verify(&data).map_err(|e| e.to_string())?;
+        self.context.state.verify(&data).await.map_err(|e| e.to_string())?;
         let meta = meta_from_wire(&meta).map_err(|e| e.to_string())?;
         let snapshot = Snapshot { meta, snapshot: SnapshotBody::Arrived(data) };
         let installed = self.raft.install_full_snapshot(vote_from_wire(&vote), snapshot).await;

@@ -20,6 +20,7 @@
 //! | `site` | one site: verified trust log and roster, links, views, events, alerts |
 //! | `link` | the connections of gateways: handshake, messages, requests, receipts |
 //! | `signed_copies` | audit records and manifests, kept for the time when a site is offline |
+//! | `state_copy` | the signed state, which takes the place of the audit records that a site has dropped |
 //! | `outbox` | delivers intents until the site signs a receipt |
 //! | `fleet` | fleet logs: delivery to sites, results, reports, alerts, metrics |
 //! | `door` | the API for a session; registration, tunnels, downloads |
@@ -73,6 +74,7 @@ mod signed_copies;
 mod site;
 mod sites;
 mod sso;
+mod state_copy;
 mod store;
 mod this_instance;
 mod tls;

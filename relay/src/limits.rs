@@ -101,6 +101,8 @@ pub const PUSH: Duration = Duration::from_secs(210);
 pub const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of the copy of one site's audit records, as JSON: about as much as a site keeps itself. The oldest are deleted.
 pub const AUDIT_COPY_BYTES: usize = 128 * 1024 * 1024;
+/// Bytes of a site's signed state that are copied. It is in memory while it is verified.
+pub const STATE_COPY_BYTES: usize = 32 * 1024 * 1024;
 /// Pages of audit records that are copied between two reads of a site's views.
 pub const AUDIT_COPY_PAGES: usize = 4;
 /// Longest pause between two reads of a site's views.

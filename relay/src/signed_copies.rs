@@ -24,6 +24,7 @@ const COPY_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct Copier {
     /// The bundles whose manifests are stored.
     bundles: Option<Vec<BundleView>>,
+    state: crate::state_copy::StateCopier,
 }
 
 impl Copier {
@@ -31,7 +32,8 @@ impl Copier {
     pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) {
         let head = site.views.get::<Head>(ViewKind::Head).map_or(u64::MAX, |(head, _)| head.index);
         let audit = copy_audit(store, site, head).await;
-        let results = [audit, self.copy_manifests(store, site).await];
+        let manifests = self.copy_manifests(store, site).await;
+        let results = [audit, manifests, Box::pin(self.state.refresh(store, site)).await];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::debug!(site = %site.name, "cannot copy the site's signed documents: {}", problem.detail);
         }
@@ -137,7 +139,7 @@ pub(crate) async fn limit_size(store: &Store, site: &LiveSite, added: usize) -> 
     Ok(())
 }
 
-async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
+pub(crate) async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
     request::fetch(site, LinkRequest::get(paths::audit(&site.id().to_string(), from, limit)), ASK_LONG).await
 }
 
@@ -145,7 +147,7 @@ async fn fetch_manifests(site: &LiveSite) -> Answer<Vec<ManifestView>> {
     request::fetch(site, LinkRequest::get(paths::manifests(&site.id().to_string())), ASK_LONG).await
 }
 
-fn is_unavailable(problem: &Problem) -> bool {
+pub(crate) fn is_unavailable(problem: &Problem) -> bool {
     problem.code == qb_portal::error::code::UNAVAILABLE
 }
 

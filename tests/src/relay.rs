@@ -197,6 +197,18 @@ impl Relay {
         })
     }
 
+    /// Waits until it has a copy of the site's signed state.
+    ///
+    /// # Errors
+    /// That does not reach its database in time.
+    pub fn await_state_copy(&self) -> Result<()> {
+        let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
+        let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
+        eventually(START_LIMIT, "the relay has a copy of the signed state", || {
+            Ok(database.query_row("SELECT 1 FROM views WHERE part = 'signed-state'", [], |_| Ok(()))?)
+        })
+    }
+
     /// Restarts it as if the site had gone offline before it read any view, or any audit record after this one.
     ///
     /// # Errors

@@ -157,17 +157,24 @@ async fn stream(site: Arc<AgentSite>, to: Stream) {
         let (state, from) = (node.site(), sent.audit + 1);
         let is_behind = sent.epoch == state.epoch()
             && state.audit().first().is_some_and(|first| (2..first.index).contains(&from));
-        let archived = if is_behind { site.with.archive.records(from, BATCH).await } else { Ok(None) };
+        let archived =
+            if is_behind { site.with.archive.proved_records(from, BATCH).await } else { Ok(Vec::new()) };
         let archived = archived.unwrap_or_else(|error| {
-            tracing::warn!(
-                "the SIEM does not get the audit records from {from} on that were archived: {error}"
-            );
-            None
+            tracing::warn!("cannot read the audit archive for the SIEM: {error}");
+            Vec::new()
         });
-        let (entries, next) = due(&state, &archived.unwrap_or_default(), alerts.as_deref(), &sent);
+        let resumes =
+            archived.first().or(state.audit().first().map(AsRef::as_ref)).map_or(from, |it| it.index);
+        let (entries, next) = due(&state, &archived, alerts.as_deref(), &sent);
         if !entries.is_empty() {
             let result = to.send(node.facts().host.as_str(), &entries).await;
             if result.is_ok() {
+                if is_behind && resumes > from {
+                    tracing::warn!(
+                        "the SIEM lacks the audit records {from} to {}, which no reachable archive has",
+                        resumes - 1
+                    );
+                }
                 crate::monitor::saved::save(path.clone(), next.clone()).await;
                 sent = next;
             }

@@ -82,7 +82,7 @@ pub async fn submit(with: &Services, bytes: Vec<u8>, wait: Duration) -> Result<I
         }
         let left = until.saturating_duration_since(Instant::now());
         match with.proposer.submit(&what, left.max(Duration::from_millis(200))).await {
-            ProposeAnswer::Applied(answer) => return applied(node, &digest, &answer).await,
+            ProposeAnswer::Applied(answer) => return applied(node, &parsed, &digest, &answer).await,
             ProposeAnswer::Held(why) if Instant::now() + HELD_PAUSE >= until => {
                 return Ok(open(&parsed, digest, IntentState::Held, Some(why)));
             }
@@ -133,14 +133,35 @@ fn founding_problem(error: FoundingError) -> Problem {
     }
 }
 
-async fn applied(node: &Node, digest: &Digest, answer: &[u8]) -> Result<IntentView, Problem> {
+async fn applied(
+    node: &Node,
+    envelope: &Envelope,
+    digest: &Digest,
+    answer: &[u8],
+) -> Result<IntentView, Problem> {
     let applied: Applied = postcard::from_bytes(answer)
         .map_err(|e| Problem::internal(&format!("cannot read the outcome: {e}")))?;
     match applied {
         Applied::Intent { outcome, index, .. } => {
             node.wait_state(CATCH_UP, |s| s.chain_head().0 >= index).await;
             let state = node.site();
-            let mut view = of_digest(node, &state, &node.board(), digest)
+            let board = node.board();
+            // The record of a repeated intent may have left the state.
+            let repeated = || {
+                let Outcome::Duplicate { first, .. } = &outcome else { return None };
+                let record = AuditRecord {
+                    index,
+                    log_time: Millis(0),
+                    digest: *digest,
+                    outcome: Some(Outcome::clone(first)),
+                    kind: AuditKind::Intent,
+                    body: envelope.to_bytes(),
+                    head: Digest([0; 32]),
+                };
+                Some(IntentView { at: None, ..of_record(&state, &board, &record, node.site_now())? })
+            };
+            let mut view = of_digest(node, &state, &board, digest)
+                .or_else(repeated)
                 .ok_or_else(|| no_leader("this node has not caught up with the leader"))?;
             view.duplicate = matches!(outcome, Outcome::Duplicate { .. });
             Ok(view)

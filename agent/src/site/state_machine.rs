@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use qb_consensus::{Machine, MachineError, Objector, Shared};
+use qb_consensus::{Machine, MachineError, Objector, Shared, SnapshotReader, Verified};
 use qb_model::backup::{self, Backup};
 use qb_model::limits::HOUR_MS;
 use qb_model::state::SiteState;
@@ -124,6 +124,17 @@ impl Machine for SiteMachine {
 
     fn install(&mut self, snapshot: &[u8]) -> Result<(), MachineError> {
         self.state = self.verified(snapshot)?;
+        Ok(())
+    }
+
+    fn reader(&self) -> Option<SnapshotReader> {
+        let copy = Self { state: self.state.clone(), with: self.with.clone() };
+        Some(Box::new(move |snapshot| Ok(Box::new(copy.verified(snapshot)?) as Verified)))
+    }
+
+    fn install_verified(&mut self, _: &[u8], verified: Verified) -> Result<(), MachineError> {
+        let state = verified.downcast().map_err(|_| MachineError("it is not the state of a site".into()))?;
+        self.state = *state;
         Ok(())
     }
 

@@ -96,8 +96,11 @@ fn receipt(state: &SiteState, node: NodeId, intent: &Digest, depth: usize) -> Op
         Some(entry) => (entry.outcome.clone(), entry.index),
         None => {
             let recent = state.audit().iter().rev().take(depth);
-            let record = recent.into_iter().find(|record| record.digest == *intent)?;
-            (record.outcome.clone()?, record.index)
+            match recent.into_iter().find(|record| record.digest == *intent) {
+                Some(record) => (record.outcome.clone()?, record.index),
+                // Without a receipt, the relay would deliver the revocation again for a year.
+                None => state.past_outcome(intent)?,
+            }
         }
     };
     let head = by_index(state, index).map_or_else(|| state.chain_head().1, |record| record.head);

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use crate::blocking::blocking;
 use crate::limits::{COMMANDS, MEMBERSHIPS, SHARE_ANEW};
 use crate::log::disk::Disk;
-use crate::machine::{Machine, MachineError, Objector};
+use crate::machine::{Machine, MachineError, Objector, SnapshotReader, Verified};
 use crate::wire::{LogPos, WireMember, WireMembership, WirePayload, WireSnapshotMeta, WireStoredMembership};
 
 pub use file::SnapshotError;
@@ -63,6 +63,12 @@ struct Core {
     /// Positions of the latest commands and memberships: they tell what a slightly older state covers.
     commands: VecDeque<LogPos>,
     memberships: VecDeque<WireStoredMembership>,
+}
+
+/// Runs a reader outside the state's lock, and off the threads that answer heartbeats.
+async fn read(reader: SnapshotReader, snapshot: Bytes) -> Result<Verified, ApplyError> {
+    let verified = blocking(move || reader(&snapshot)).await;
+    verified.map_err(|e| ApplyError::Refused(e.to_string()))?.map_err(|e| ApplyError::Refused(e.to_string()))
 }
 
 /// The applied state. Clones share it.
@@ -143,8 +149,12 @@ impl State {
     }
 
     /// Asks the machine whether it would install `snapshot`.
-    pub(crate) fn verify(&self, snapshot: &[u8]) -> Result<(), ApplyError> {
-        self.core().machine.verify(snapshot).map_err(|e| ApplyError::Refused(e.to_string()))
+    pub(crate) async fn verify(&self, snapshot: &Bytes) -> Result<(), ApplyError> {
+        let reader = self.core().machine.reader();
+        match reader {
+            Some(reader) => read(reader, snapshot.clone()).await.map(drop),
+            None => self.core().machine.verify(snapshot).map_err(|e| ApplyError::Refused(e.to_string())),
+        }
     }
 
     /// A member of `membership` whose seat the state has not granted to it. Current members are exempt, since a revoked seat
@@ -181,9 +191,21 @@ impl State {
     /// Replaces the state by a peer's snapshot. Durable when it returns.
     pub(crate) async fn install(&self, meta: WireSnapshotMeta, bytes: Bytes) -> Result<(), ApplyError> {
         let _writing = self.writing.lock().await;
+        let (before, reader) = {
+            let core = self.core();
+            (core.meta.last, core.machine.reader())
+        };
+        let verified = match reader {
+            Some(reader) => Some(read(reader, bytes.clone()).await?),
+            None => None,
+        };
         {
             let mut core = self.core();
-            core.machine.install(&bytes).map_err(|e| ApplyError::Refused(e.to_string()))?;
+            let installed = match verified.filter(|_| core.meta.last == before) {
+                Some(verified) => core.machine.install_verified(&bytes, verified),
+                None => core.machine.install(&bytes),
+            };
+            installed.map_err(|e| ApplyError::Refused(e.to_string()))?;
             core.begin_at(meta.clone());
             core.machine.applied_batch(meta.last.map_or(0, |at| at.index));
         }

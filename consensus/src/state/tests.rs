@@ -97,3 +97,52 @@ async fn a_panic_names_the_entry() {
     let error = state.apply(command(1, 0, b"panic")).unwrap_err();
     assert_eq!(error.to_string(), "entry 0: state machine: panicked");
 }
+
+/// Its reader waits for two meetings with the test.
+struct Slow(Arc<std::sync::Barrier>);
+
+impl Machine for Slow {
+    fn apply(&mut self, _index: u64, _command: &[u8]) -> Result<Vec<u8>, MachineError> {
+        Ok(Vec::new())
+    }
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+    fn install(&mut self, _snapshot: &[u8]) -> Result<(), MachineError> {
+        Err(MachineError("verified again".into()))
+    }
+    fn reader(&self) -> Option<SnapshotReader> {
+        let meeting = self.0.clone();
+        Some(Box::new(move |_| {
+            meeting.wait();
+            meeting.wait();
+            Ok(Box::new(()) as Verified)
+        }))
+    }
+    fn install_verified(&mut self, _snapshot: &[u8], _verified: Verified) -> Result<(), MachineError> {
+        Ok(())
+    }
+    fn applied_batch(&mut self, _last_index: u64) {}
+}
+
+#[tokio::test]
+async fn a_snapshot_is_verified_outside_the_lock_and_again_if_the_state_has_moved() {
+    for has_moved in [false, true] {
+        let meeting = Arc::new(std::sync::Barrier::new(2));
+        let disk = Arc::new(FaultyDisk::default());
+        let state = State::open(disk, Box::new(Slow(meeting.clone())), false).unwrap();
+        let other = state.clone();
+        let meanwhile = std::thread::spawn(move || {
+            meeting.wait();
+            let is_free = other.core.try_lock().is_some();
+            if is_free && has_moved {
+                other.apply(command(1, 0, b"x")).unwrap();
+            }
+            meeting.wait();
+            is_free
+        });
+        let meta = WireSnapshotMeta { last: Some(at(1, 9)), ..WireSnapshotMeta::default() };
+        assert_eq!(state.install(meta, Bytes::from_static(b"state")).await.is_err(), has_moved);
+        assert!(meanwhile.join().unwrap());
+    }
+}

@@ -24,8 +24,8 @@ use qb_portal::view::{
 use qb_portal::{Answer, IntentKey, KeyRights, LoginExpected, LoginOk, Site, SiteNames, Upload};
 
 use super::rights::identity;
-use super::{DoorSession, RelayDoor, intents, login, not_available, quota, reads, sso_login, tunnel};
-use crate::limits::{ASK, ASK_LONG, EVENT_STREAMS, PUSH, PUSH_BYTES};
+use super::{DoorSession, RelayDoor, intents, login, quota, reads, sso_login, tunnel};
+use crate::limits::{ANSWER_BYTES, ASK, ASK_LONG, EVENT_STREAMS, PUSH, PUSH_BYTES};
 use crate::link::request::{self, LinkRequest, SiteAnswer};
 use crate::signed_copies;
 use crate::site::views::ViewKind;
@@ -257,17 +257,16 @@ impl Site for RelayDoor {
 
     async fn state(&self) -> Answer<Upload> {
         let site = self.site()?;
-        let question = LinkRequest::get(paths::state(&site.id().to_string()));
-        match request::send_to_site(site, &question, ASK_LONG).await {
-            SiteAnswer::Response(response) if response.status.is_success() => {
-                let length = Some(response.body.len() as u64);
-                Ok(Upload { length, body: futures::stream::iter([Ok(response.body)]).boxed() })
-            }
-            SiteAnswer::Response(response) => {
-                Err(request::decode::<Problem>(&response).unwrap_or_else(|e| e))
-            }
-            SiteAnswer::Unreachable(why) => Err(not_available("Cannot read the signed state", &why)),
+        let file = crate::state_copy::read(&self.relay.store, site).await?;
+        if file.length.is_some_and(|length| length <= ANSWER_BYTES as u64) {
+            // A slow client then holds no stream of the link.
+            return Ok(crate::state_copy::upload(request::collect(file, ANSWER_BYTES).await?));
         }
+        let slot = quota::download(&self.relay, site)?;
+        let body = file.body.inspect(move |_| {
+            let _held = &slot;
+        });
+        Ok(Upload { length: file.length, body: body.boxed() })
     }
 
     async fn tokens(&self) -> Answer<Vec<TokenView>> {

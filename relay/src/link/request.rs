@@ -5,16 +5,19 @@ use std::time::Duration;
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::{Method, StatusCode};
 use bytes::Bytes;
+use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::Request;
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
+use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use qb_portal::Answer;
 use qb_portal::view::Problem;
+use qb_portal::{Answer, Upload};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
-use crate::limits::ANSWER_BYTES;
+use crate::limits::{ANSWER_BYTES, ASK_LONG, PUSH};
 use crate::request_id;
 use crate::site::{Link, LiveSite};
 
@@ -77,14 +80,10 @@ pub(crate) async fn send(
     question: LinkRequest,
     deadline: Duration,
 ) -> Result<LinkResponse, RequestError> {
-    tokio::time::timeout(deadline, Box::pin(exchange(link, question)))
-        .await
-        .map_err(|_| RequestError::Slow)?
+    timeout(deadline, Box::pin(exchange(link, question))).await.map_err(|_| RequestError::Slow)?
 }
 
-async fn exchange(link: &Link, question: LinkRequest) -> Result<LinkResponse, RequestError> {
-    let stream = link.open().await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+fn build(question: LinkRequest) -> Result<Request<Full<Bytes>>, RequestError> {
     let mut request = Request::builder().method(question.method).uri(question.path).header(HOST, "site");
     if let Some(kind) = question.kind {
         request = request.header(CONTENT_TYPE, kind);
@@ -92,7 +91,70 @@ async fn exchange(link: &Link, question: LinkRequest) -> Result<LinkResponse, Re
     if let Some(id) = request_id::current() {
         request = request.header(request_id::HEADER, id);
     }
-    let request = request.body(Full::new(question.body))?;
+    Ok(request.body(Full::new(question.body))?)
+}
+
+/// Sends a request, and returns once the head of the response is there. Dropping the body closes the stream.
+async fn begin(link: &Link, question: LinkRequest) -> Result<Response<Incoming>, RequestError> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(link.open().await?)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(build(question)?).await?)
+}
+
+/// Requests a file of at most `most` bytes from the gateway, or else from the standby. It is passed on as it arrives.
+pub(crate) async fn download(site: &LiveSite, path: String, most: usize) -> Answer<Upload> {
+    let mut why = "the site is not connected".to_owned();
+    for link in site.links.live() {
+        let begun = timeout(ASK_LONG, Box::pin(begin(&link, LinkRequest::get(path.clone())))).await;
+        let (head, body) = match begun.unwrap_or(Err(RequestError::Slow)) {
+            Ok(response) => response.into_parts(),
+            Err(error) => {
+                why = error.to_string();
+                continue;
+            }
+        };
+        let length = body.size_hint().exact();
+        let pieces = Limited::new(body, most).into_data_stream().boxed();
+        let pieces = futures::stream::try_unfold(pieces, |mut pieces| async move {
+            let piece = timeout(ASK_LONG, pieces.next()).await;
+            let piece = piece.map_err(|_| unreachable_site("the download has stalled"))?;
+            let piece = piece.transpose().map_err(|error| unreachable_site(&error.to_string()))?;
+            Ok::<_, Problem>(piece.map(|piece| (piece, pieces)))
+        });
+        let file = Upload { length, body: pieces.boxed() };
+        if head.status.is_success() {
+            return Ok(file);
+        }
+        let response = LinkResponse { status: head.status, body: collect(file, ANSWER_BYTES).await?.into() };
+        return Err(decode::<Problem>(&response).unwrap_or_else(|problem| problem));
+    }
+    Err(unreachable_site(&why))
+}
+
+/// The whole of a download, unless it has more than `most` bytes or takes longer than [`PUSH`].
+pub(crate) async fn collect(mut file: Upload, most: usize) -> Answer<Vec<u8>> {
+    let read = async move {
+        let mut bytes = Vec::new();
+        while let Some(piece) = file.body.next().await {
+            bytes.extend_from_slice(&piece?);
+            if bytes.len() > most || file.length.is_some_and(|length| length > most as u64) {
+                return Err(unreachable_site(&format!("its response has more than {most} bytes")));
+            }
+        }
+        Ok(bytes)
+    };
+    timeout(PUSH, read).await.map_err(|_| unreachable_site("the download takes too long"))?
+}
+
+fn unreachable_site(why: &str) -> Problem {
+    let remedy = "use a node of the site, or try again when the site is connected";
+    Problem::unavailable("The site cannot be reached through the relay", why, remedy)
+}
+
+async fn exchange(link: &Link, question: LinkRequest) -> Result<LinkResponse, RequestError> {
+    let stream = link.open().await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let request = build(question)?;
     let answer = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
@@ -142,10 +204,7 @@ pub(crate) async fn fetch<T: DeserializeOwned>(
 ) -> Answer<T> {
     match send_to_site(site, &question, deadline).await {
         SiteAnswer::Response(response) => decode(&response),
-        SiteAnswer::Unreachable(why) => {
-            let remedy = "use a node of the site, or try again when the site is connected";
-            Err(Problem::unavailable("The site cannot be reached through the relay", why, remedy))
-        }
+        SiteAnswer::Unreachable(why) => Err(unreachable_site(&why)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use qb_model::attest::{Attestation, Memory, Verdict, judge, verify};
-use qb_model::{Millis, SiteId};
+use qb_model::{Digest, Millis, SiteId};
 
 use super::{Incident, Incidents};
 use crate::limits::REFRESH;
@@ -11,6 +11,8 @@ use crate::limits::REFRESH;
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     inner: Mutex<(Option<Memory>, Option<u64>)>,
+    /// The digest of its set of voters.
+    voters: Mutex<Option<Digest>>,
 }
 
 impl Checkpoints {
@@ -32,5 +34,11 @@ impl Checkpoints {
             incidents.add(Incident::Heads(index), now);
         }
         Memory::advance(&mut inner.0, &seen);
+        *self.voters.lock() = Some(seen.voters.digest);
+    }
+
+    /// The digest of the set of voters that signed the last checkpoint; none before the first.
+    pub(crate) fn voters(&self) -> Option<Digest> {
+        *self.voters.lock()
     }
 }

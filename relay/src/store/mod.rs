@@ -47,7 +47,7 @@ pub(crate) use postgres::Server;
 use recent::Recent;
 pub(crate) use reports::NewReport;
 pub(crate) use sessions::{OrgSeniority, SessionRow};
-pub(crate) use signed_copies::NewRecord;
+pub(crate) use signed_copies::{NewRecord, StateLabel};
 pub(crate) use sites::{NewSite, Revision, SiteRow, ViewRow};
 use sql::Db;
 

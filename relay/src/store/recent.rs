@@ -238,5 +238,12 @@ mod tests {
             store.put_receipt(SITE, receipt(intent, true, Some(record)), (12, 8)).await.unwrap();
             assert_eq!(store.last_audit_record(SITE, u64::MAX).await.unwrap(), Some(view(last)));
         }
+
+        // A signed state replaces the oldest records.
+        let label = crate::store::StateLabel { at: 5, voters: Digest([6; 32]) };
+        store.put_signed_state(SITE, (vec![0, 255], label), 2).await.unwrap();
+        assert_eq!(store.audit_page(SITE, 1, 9).await.unwrap(), [view(2), view(3)]);
+        assert_eq!(store.signed_state(SITE).await.unwrap(), Some(vec![0, 255]));
+        assert_eq!(store.state_label(SITE).await.unwrap(), Some(label));
     }
 }

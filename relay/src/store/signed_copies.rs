@@ -1,4 +1,4 @@
-//! Copies of a site's audit records and bundle manifests.
+//! Copies of a site's audit records, signed state and bundle manifests.
 //!
 //! They are rows of `views` with the time 0, which [`Store::views`] never loads into memory. A relay of release 0.2.0 can
 //! therefore share or reopen the database.
@@ -6,13 +6,15 @@
 use qb_model::{Digest, SiteId};
 use qb_portal::limits::AUDIT_LINK_BYTES;
 use qb_portal::view::{AuditView, ManifestView};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::sql::{Db, Row, damaged, values};
 use super::{Store, StoreError};
 
 const MANIFESTS: &str = "manifests";
+const STATE: &str = "signed-state";
+const STATE_LABEL: &str = "signed-state-label";
 const PUT: &str = "INSERT INTO views (site, part, json, at_ms) VALUES (?1, ?2, ?3, 0)
                    ON CONFLICT (site, part) DO UPDATE SET json = ?3";
 /// The rows of a site's records in a range of numbers.
@@ -34,6 +36,15 @@ pub(crate) struct NewRecord {
     pub(crate) previous: Digest,
     /// A valid [`AuditView`].
     pub(crate) json: Vec<u8>,
+}
+
+/// What is known of the copy of a signed state without reading it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StateLabel {
+    /// When it was copied, in milliseconds since 1970.
+    pub(crate) at: u64,
+    /// The digest of the set of voters that signed it.
+    pub(crate) voters: Digest,
 }
 
 /// The place of a record in the chain.
@@ -117,6 +128,35 @@ impl Store {
         let trim =
             move |db: &mut Db<'_>| db.execute(&sql, values![site, part(0), part(u64::MAX), bytes]).map(drop);
         self.write_and_note(trim, move |recent, _| recent.forget_record(site)).await
+    }
+
+    /// The copy of the signed state.
+    pub(crate) async fn signed_state(&self, site: SiteId) -> Result<Option<Vec<u8>>, StoreError> {
+        let sql = "SELECT json FROM views WHERE site = ?1 AND part = ?2";
+        self.read(move |db| Ok(db.all(sql, values![site, STATE], |row| row.bytes(0))?.pop())).await
+    }
+
+    /// Its label.
+    pub(crate) async fn state_label(&self, site: SiteId) -> Result<Option<StateLabel>, StoreError> {
+        let sql = "SELECT json FROM views WHERE site = ?1 AND part = ?2";
+        self.read(move |db| Ok(db.all(sql, values![site, STATE_LABEL], decode::<StateLabel>)?.pop())).await
+    }
+
+    /// Replaces the signed state, and deletes the audit records before number `kept` in the same transaction.
+    pub(crate) async fn put_signed_state(
+        &self,
+        site: SiteId,
+        (state, label): (Vec<u8>, StateLabel),
+        kept: u64,
+    ) -> Result<(), StoreError> {
+        let label = serde_json::to_vec(&label).unwrap_or_default();
+        let put = move |db: &mut Db<'_>| {
+            db.execute(PUT, values![site, STATE, &state])?;
+            db.execute(PUT, values![site, STATE_LABEL, &label])?;
+            db.execute(&format!("DELETE {RECORDS}"), values![site, part(0), part(kept.saturating_sub(1))])
+                .map(drop)
+        };
+        self.write_and_note(put, move |recent, _| recent.forget_record(site)).await
     }
 
     /// The manifests as last read; none if they never were.

@@ -305,6 +305,11 @@ impl Site for Door {
     async fn events(&self, _: Option<u64>) -> Answer<BoxStream<'static, Event>> {
         Ok(stream::pending().boxed())
     }
+    /// More than an ordinary answer over a link can have.
+    async fn state(&self) -> Answer<Upload> {
+        let bytes = Bytes::from(vec![7; 9 << 20]);
+        Ok(Upload { length: Some(bytes.len() as u64), body: stream::iter([Ok(bytes)]).boxed() })
+    }
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         self.audit_reads.fetch_add(1, Ordering::SeqCst);
         let state = self.site.lock();

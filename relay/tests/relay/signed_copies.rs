@@ -117,3 +117,16 @@ async fn the_record_in_a_receipt_is_copied_from_the_gateway_and_not_from_the_sta
         assert_eq!(page(&world, "from=1").await.0, if is_copied { after } else { before }, "from {sender}");
     }
 }
+
+#[tokio::test]
+async fn a_large_signed_state_passes() {
+    let world = World::new().await;
+    let plant = world.site(1, "plant", "acme").await;
+    let olga = Client::log_in(&world, 1, OLGA).await;
+    assert_eq!(olga.get("/v1/sites/plant/state").await.status, 503, "it has no link and no copy");
+    let _agent = FakeAgent::start(&plant, 101, &world.url).up().await;
+    eventually("the state arrives whole", || async {
+        (olga.get("/v1/sites/plant/state").await.body.len() == 9 << 20).then_some(())
+    })
+    .await;
+}

@@ -63,3 +63,23 @@ fn orders_wait_at_a_relay_that_lacks_the_last_records() {
     let result = orders_wait(&mut linked);
     linked.or_logs(result);
 }
+
+fn from_the_copied_state(linked: &mut Linked) -> Result<()> {
+    // The relay misses the records whose bodies the site drops.
+    linked.relay.kill();
+    super::audit_archive::order(&mut linked.site, 600)?;
+    run(linked, "qb node rename node-1 till -y")?;
+    linked.relay.start()?;
+    linked.relay.await_state_copy()?;
+    let last = linked.site.head()?.index;
+    linked.relay.await_audit_copy(last)?;
+    linked.site.kill();
+    run(linked, "rm -f known/lyon.verified; queued node label till late=yes")
+}
+
+#[test]
+fn a_new_computer_signs_for_an_offline_site_that_has_dropped_records() {
+    let (mut linked, _) = Linked::founded(166, |_| {}).expect("a site starts");
+    let result = from_the_copied_state(&mut linked);
+    linked.or_logs(result);
+}

@@ -72,7 +72,7 @@ fn by_another_door(fixture: &mut Fixture) -> Result<()> {
     kubectl_runs(site)?;
     eventually(SOON, "the audit tells of it", || {
         let lines = site.qb.ok(&["audit", "list"])?.stdout;
-        for wanted in ["mira closed a tunnel to clus100", "mira was given a certificate for clus100"] {
+        for wanted in ["mira opened a tunnel to clus100", "mira was given a certificate for clus100"] {
             ensure!(lines.contains(wanted), "{wanted}: {lines}");
         }
         Ok(())
@@ -80,16 +80,11 @@ fn by_another_door(fixture: &mut Fixture) -> Result<()> {
     let said = |site: &Site, what: &str| {
         Ok::<_, anyhow::Error>(site.qb.ok(&["audit", "list"])?.stdout.matches(what).count())
     };
-    Proxy::open(&site.qb, &[], CLUSTER, "short")?.answers(server)?;
-    eventually(SOON, "a short tunnel has only the record of its end", || {
-        ensure!(said(site, "opened a tunnel")? < said(site, "closed a tunnel")?);
-        Ok(())
-    })?;
     let before = said(site, "opened a tunnel")?;
-    let lasting = Proxy::open(&site.qb, &[], CLUSTER, "lasting")?;
-    let _open = lasting.answers(server)?;
-    eventually(SOON, "a tunnel that stays open is recorded before its end", || {
-        ensure!(said(site, "opened a tunnel")? > before);
+    Proxy::open(&site.qb, &[], CLUSTER, "short")?.answers(server)?;
+    eventually(SOON, "a short tunnel has only the record of its opening", || {
+        let opened = said(site, "opened a tunnel")?;
+        ensure!(opened > before && opened > said(site, "closed a tunnel")?);
         Ok(())
     })?;
     site.qb.ok(&["audit", "verify"]).map(drop)

@@ -82,6 +82,7 @@ impl Session {
     ) -> Result<IntentView, Error> {
         let (digest, bytes) = (envelope.digest(), envelope.to_bytes());
         let file = self.ctx.paths.intents().join(format!("{}.json", intent.id));
+        crate::local::cleanup::remove_expired_intents(&self.ctx.paths.intents(), crate::text::now());
         files::write(&file, &bytes, 0o600, fresh)?;
         let sent = self.deliver(bytes, &digest).await;
         let stored = |error: &Error, what: &str| {

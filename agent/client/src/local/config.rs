@@ -133,7 +133,16 @@ impl Paths {
 
     /// What is remembered of the chart whose inputs have this fingerprint.
     pub fn chart(&self, fingerprint: &str) -> PathBuf {
-        self.cache().join(format!("charts/{fingerprint}.json"))
+        self.charts().join(format!("{fingerprint}.json"))
+    }
+
+    fn charts(&self) -> PathBuf {
+        self.cache().join("charts")
+    }
+
+    /// Forgets all charts but the thousand that were rendered last.
+    pub fn trim_charts(&self) {
+        super::cleanup::keep_newest(&self.charts(), 1_000);
     }
 
     /// A site's charter.
@@ -215,9 +224,12 @@ impl Paths {
     pub fn remove_empty(&self) -> Result<(), Error> {
         let folder = self.folder();
         // Unlocked keys in XDG_RUNTIME_DIR may be those of another configuration. They expire by themselves.
-        for path in
-            [self.cache().join("bundles"), self.runtime().join("kubectl"), folder.join("run/unlocked")]
-        {
+        for path in [
+            self.cache().join("bundles"),
+            self.charts(),
+            self.runtime().join("kubectl"),
+            folder.join("run/unlocked"),
+        ] {
             match std::fs::remove_dir_all(&path) {
                 Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
                     return Err(Error::file("delete", &path, &e));

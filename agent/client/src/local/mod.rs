@@ -2,6 +2,7 @@
 //! remembers about each site.
 
 pub mod catalogue;
+pub mod cleanup;
 pub mod config;
 pub mod enrolment;
 pub mod external;

@@ -28,8 +28,11 @@ use crate::context::node::Node;
 
 /// How often the rights of the admin are checked while the state does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// A tunnel that closes sooner has one audit record instead of two. The record of its end says when it was opened.
+/// A tunnel that closes sooner, and has carried at most [`SMALL_BYTES`], has an audit record only of its opening. That one
+/// cannot wait: whoever uses the tunnel may stop this machine.
 const SHORT: Duration = Duration::from_secs(5);
+/// Bytes in both directions together.
+const SMALL_BYTES: u64 = 1 << 20;
 /// How long a connection to the API server may take to open.
 const CONNECT: Duration = Duration::from_secs(5);
 
@@ -230,23 +233,21 @@ where
     };
     answer(&mut stream, &TunnelAnswer::Open).await?;
     let opened = tunnels.node.site_now();
-    let opening = granted.record(Access::Opened { at: opened });
-    super::records::announce(tunnels, &opening);
-    let record_if_long = async {
-        tokio::time::sleep(SHORT).await;
-        super::records::enqueue(tunnels, opening);
-        std::future::pending::<()>().await;
-    };
+    super::records::record(tunnels, granted.record(Access::Opened { at: opened }));
+    let began = tokio::time::Instant::now();
     let counts = Arc::new(ByteCounts::default());
     let cut = tokio::select! {
         () = serve_streams(stream, target, &counts) => false,
-        () = record_if_long => false,
         () = until_invalid(&tunnels.node, &granted) => true,
         () = tunnels.node.cancel.cancelled() => false,
     };
     let (up, down) = (counts.up.load(Ordering::Relaxed), counts.down.load(Ordering::Relaxed));
     let closed = Access::Closed { opened, closed: tunnels.node.site_now(), up, down, cut };
-    super::records::record(tunnels, granted.record(closed));
+    if cut || began.elapsed() >= SHORT || up.saturating_add(down) > SMALL_BYTES {
+        super::records::record(tunnels, granted.record(closed));
+    } else {
+        super::records::announce(tunnels, &granted.record(closed));
+    }
     Ok(())
 }
 

@@ -36,7 +36,7 @@ pub fn announce(tunnels: &Tunnels, record: &AccessRecord) {
 }
 
 /// Has it written to the site's log.
-pub fn enqueue(tunnels: &Tunnels, record: AccessRecord) {
+fn enqueue(tunnels: &Tunnels, record: AccessRecord) {
     let mut records = tunnels.records.lock();
     if records.len() < WAITING {
         records.push(record);

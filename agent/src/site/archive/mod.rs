@@ -34,11 +34,12 @@ use crate::context::files;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
 use crate::messages::kind;
+use crate::site::records::by_index;
 
 use folder::Folder;
 use plan::Recent;
 
-/// How often the tasks look for work. The state keeps dozens of segments' worth of records.
+/// How often the tasks look for work. The state keeps a record for two weeks, and until its segment is full.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The longest pause between two searches for records that no member had.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
@@ -246,6 +247,45 @@ impl Archive {
         let segment = self.segment(from).await?;
         let bytes = tokio::task::spawn_blocking(move || segment.map(|it| it.encode()).transpose()).await??;
         Ok(SegmentAnswer { bytes: bytes.unwrap_or_default() })
+    }
+
+    /// The next archived records from number `from` on, at most `limit`, for a reader that does not verify them. Those of
+    /// another voter count only if its segments lead to this machine's state. Empty if nobody has any.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn proved_records(self: &Arc<Self>, from: u64, limit: usize) -> Result<Vec<AuditRecord>> {
+        let mut found = Vec::from_iter(self.segment(from).await?);
+        for voter in self.other_voters() {
+            if found.iter().any(|segment| segment.span().first <= from) {
+                break;
+            }
+            match self.proved_segment(voter, from).await {
+                Ok(segment) => found.extend(segment),
+                Err(error) => tracing::debug!(%voter, "cannot read the audit archive: {error}"),
+            }
+        }
+        let earliest = found.iter().min_by_key(|segment| segment.span().first);
+        let records = earliest.into_iter().flat_map(Segment::records);
+        Ok(records.filter(|record| record.index >= from).take(limit).cloned().collect())
+    }
+
+    /// A member's segment with record `from`, or else its next one; none unless the hash chain leads from it to the state.
+    async fn proved_segment(&self, member: NodeId, from: u64) -> Result<Option<Segment>> {
+        let Some(first) = self.ask(member, from, false).await? else { return Ok(None) };
+        let first = tokio::task::spawn_blocking(move || first.check_bodies().map(|()| first)).await??;
+        let end_of = |segment: &Segment| segment.records().last().map(AuditRecord::head);
+        let mut end = end_of(&first);
+        while let Some(head) = end {
+            let state = self.node.site();
+            if state.audit().first().is_some_and(|oldest| oldest.index <= head.index) {
+                let is_known = by_index(&state, head.index).is_some_and(|record| record.head == head.hash);
+                return Ok(is_known.then_some(first));
+            }
+            let next = self.ask(member, head.index + 1, true).await?;
+            end = next.filter(|next| next.head_at(head.index) == Some(head.hash)).as_ref().and_then(end_of);
+        }
+        Ok(None)
     }
 
     /// The next records from number `from` on, at most `limit`, as whole as this machine or a voter has them. None where

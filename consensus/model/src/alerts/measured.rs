@@ -150,6 +150,7 @@ fn of_site(input: &AlertInput<'_>, now: Millis) -> Vec<(About, Measure)> {
         Vec::from_iter(lifetime::measures(state.trust(), now).map(|measure| (About::Site, measure)));
     let (percent, limit) = state.fullest();
     all.push((About::Site, Metric::SiteUsed.at(percent, limit)));
+    all.push((About::Site, Metric::LevelRises.at(state.history_burden(input.board).min(100), "")));
     if let (3.., voters @ ..3) = (state.nodes().len(), input.voters.len()) {
         let on_probation = state.nodes().values().filter(|node| node.probation);
         let mut hosts = Vec::from_iter(on_probation.map(|node| node.host.as_str()));

@@ -2,16 +2,17 @@
 
 use crate::Millis;
 use crate::basics::ids::HostName;
-use crate::basics::limits::{DAY_MS, HOUR_MS};
+use crate::basics::limits::{AUDIT_BYTES, DAY_MS, HOUR_MS};
 use crate::orders::action::{self, Action};
 use crate::reports::board::Board;
-use crate::site::state::{NodeRecord, SiteState, WINDOW_LEVEL};
+use crate::site::state::{MAX_AUDIT, NodeRecord, SiteState, WINDOW_LEVEL};
 
 /// How long a member may take for its first report before it counts as unreachable, in milliseconds.
 pub const FIRST_REPORT_MS: u64 = 15_000;
 
-/// Outdated audit records, and bytes of them, from which a site rises to [`WINDOW_LEVEL`] by itself.
-const BURDEN: (usize, usize) = (20_000, 8 << 20);
+/// Outdated audit records, and bytes of them, from which a site rises to [`WINDOW_LEVEL`] by itself: half of what a state
+/// can hold. The rise locks out `qb` 0.3, so the alert needs weeks to be seen first.
+const BURDEN: (usize, usize) = (MAX_AUDIT / 2, AUDIT_BYTES / 2);
 /// For how many milliseconds after an upgrade of the agents it does not, so that they can still return.
 const AFTER_UPGRADE_MS: u64 = 7 * DAY_MS;
 /// The same after the start of the leader's agent, which a package manager may have upgraded.
@@ -28,9 +29,18 @@ impl SiteState {
         if self.feature_level() >= WINDOW_LEVEL || uptime.0 < AFTER_START_MS || !is_settled {
             return false;
         }
+        self.history_burden(board) >= 100
+    }
+
+    /// The outdated history in the state, in percent of that at which the site rises to [`WINDOW_LEVEL`]. It is 0 if the
+    /// site has risen, or cannot.
+    pub fn history_burden(&self, board: &Board) -> u64 {
+        if self.feature_level() >= WINDOW_LEVEL || !self.below_level(board, WINDOW_LEVEL).is_empty() {
+            return 0;
+        }
         let count = self.outdated_records();
-        let bytes = || self.audit().iter().take(count).map(|record| record.body.len()).sum::<usize>();
-        self.below_level(board, WINDOW_LEVEL).is_empty() && (count >= BURDEN.0 || bytes() >= BURDEN.1)
+        let bytes: usize = self.audit().iter().take(count).map(|record| record.body.len()).sum();
+        (count as u64 * 100 / BURDEN.0 as u64).max(bytes as u64 * 100 / BURDEN.1 as u64)
     }
 
     /// The members whose agents have not reported that they support a feature level. It can be raised when there are

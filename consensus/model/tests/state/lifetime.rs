@@ -77,6 +77,7 @@ fn revocations_are_not_repeated_after_their_records_are_gone() {
     site.state = SiteState::from_snapshot(&site.state.to_snapshot(), &site.state).unwrap();
     for intent in [&applied, &rejected] {
         assert!(matches!(site.send(intent, &[OLGA]), Outcome::Duplicate { .. }), "{intent:?}");
+        assert!(site.state.past_outcome(&intent.digest()).is_some(), "a receipt needs it");
     }
     assert!(site.state.node(&node(104)).is_some());
     assert_eq!(rejection(&site.send(&withdrawn, &[OLGA])), Some("cancelled"));
@@ -111,13 +112,17 @@ fn a_checkpoint_from_before_the_oldest_record_is_not_another_history() {
 #[test]
 fn a_site_with_much_history_rises_once_all_agents_can() {
     let mut site = at_level(3);
-    (0..240).for_each(|number| deploy(&mut site, "shop", number));
     let report = |site: &mut Site, level| {
         (101..=103).for_each(|seed| site.report(seed, |report| report.level = level));
     };
     let rises = |site: &Site, uptime| site.state.should_drop_history(&site.board, Millis(uptime), site.now);
     report(&mut site, 4);
-    assert!(!rises(&site, DAY_MS), "its records are recent");
+    (0..400).for_each(|number| deploy(&mut site, "shop", number));
+    assert_eq!(site.state.history_burden(&site.board), 0, "its records are recent");
+    idle(&mut site, AUDIT_LEAST);
+    assert!((50..100).contains(&site.state.history_burden(&site.board)), "the alert comes first");
+    assert!(!rises(&site, DAY_MS));
+    (400..720).for_each(|number| deploy(&mut site, "shop", number));
     idle(&mut site, AUDIT_LEAST);
     assert!(rises(&site, DAY_MS) && !rises(&site, HOUR_MS));
     report(&mut site, 3);
@@ -125,7 +130,7 @@ fn a_site_with_much_history_rises_once_all_agents_can() {
 
     let before = site.state.to_snapshot().len();
     assert_eq!(site.propose(Command::Level(4)), Applied::Done);
-    idle(&mut site, 5);
+    idle(&mut site, 40);
     assert!(site.state.to_snapshot().len() < before / 10);
 }
 

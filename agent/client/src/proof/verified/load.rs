@@ -293,6 +293,11 @@ impl Source<'_> {
         let (state, signed) =
             backup::read_state(self.site.config.id, &bytes).map_err(|e| Stop::Invalid(invalid(e)))?;
         if shown.is_some_and(|shown| !shown.vouches_for(&signed)) {
+            // A relay's copy can be from before a change of voters. That must not stand in the way of a revocation.
+            if self.client.door().relay().is_some() && need != Need::Members {
+                self.ctx.observer.trace("no signed state: the relay's is not from the present voters");
+                return read;
+            }
             let text = "The site's state was not signed by the voters of its checkpoint. Nothing was signed.";
             let remedy = "if the voters have just changed, repeat the command; otherwise run: qb site verify";
             return Err(Stop::Invalid(Error::refused(text).remedy(remedy)));

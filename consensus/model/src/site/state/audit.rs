@@ -11,9 +11,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{MAX_AUDIT, SiteState};
+use crate::basics::ids::Digest;
 use crate::basics::limits::{AUDIT_BYTES, AUDIT_LEAST, REFUSED_BYTES, REFUSED_ENTRY_BYTES};
 use crate::basics::shared::Sequence;
 use crate::judgement::chain::AuditRecord;
+use crate::orders::outcome::Outcome;
 
 /// The feature level from which old records leave the state before it is full.
 pub const WINDOW_LEVEL: u32 = 4;
@@ -103,6 +105,11 @@ impl Audit {
 }
 
 impl SiteState {
+    /// The outcome of a revocation or withdrawal whose audit record has left the state, and the number of that record.
+    pub fn past_outcome(&self, intent: &Digest) -> Option<(Outcome, u64)> {
+        self.replay.past.outcome(intent)
+    }
+
     /// How many of the oldest audit records the state can do without: they are no anchors, belong to no open intent, and
     /// [`AUDIT_LEAST`] others follow them.
     pub(crate) fn outdated_records(&self) -> usize {
@@ -157,9 +164,9 @@ impl From<Audit> for Records {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::ids::{Digest, Generation, Millis, SiteId};
+    use crate::basics::ids::{Generation, Millis, SiteId};
     use crate::judgement::chain::{AuditKind, Head};
-    use crate::orders::outcome::{Outcome, Reason};
+    use crate::orders::outcome::Reason;
 
     /// Adds a record with so many bytes.
     fn add(audit: &mut Audit, outcome: Outcome, size: usize) {

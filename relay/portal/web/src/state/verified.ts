@@ -54,14 +54,16 @@ async function withoutHistory(d: SiteData, checkpoint: Attested, near: number): 
   return SiteReader.withoutHistory(checkpoint.admins, { index: read.record.index, hash: read.record.head });
 }
 
-/** For a site that has dropped records that this browser never saw. Null if the door has no signed state, as before 0.3.0 or while the site is offline. */
+/** For a site that has dropped records that this browser never saw. Null if the door has no signed state, as before 0.3.0. */
 async function fromState(d: SiteData, checkpoint: Attested, saved: Saved | null): Promise<VerifiedSite | null> {
   const bytes = await requestBytes('GET', `${d.base}/state`, undefined, STATE_MS).catch((e: unknown) => (e instanceof ApiError ? null : Promise.reject(e)));
   if (!bytes) return null;
   const { reader, signedAt } = SiteReader.fromState(checkpoint, bytes);
   const known = saved?.anchor ?? null;
   const isOther = known?.index === reader.anchor.index && known.hash !== reader.anchor.hash;
-  if (isOther || signedAt < (saved?.signedAt ?? 0)) throw new Error('its signed state contradicts what this browser verified before');
+  // A relay's copy of the state can be a week old, so an earlier one is no contradiction by itself.
+  const isAhead = signedAt < (saved?.signedAt ?? 0) && reader.anchor.index > (known?.index ?? 0);
+  if (isOther || isAhead) throw new Error('its signed state contradicts what this browser verified before');
   // An earlier state must first lead to the known record, or it would replace the only evidence of a fork.
   if (reader.anchor.index >= (known?.index ?? 0)) await save(d, checkpoint, signedAt, reader);
   return readOn(d, checkpoint, reader, signedAt, known);
@@ -80,7 +82,9 @@ export async function verifySite(d: SiteData): Promise<VerifiedSite> {
   } catch (e) {
     if (!(e instanceof Refusal && e.code === TRIMMED)) throw e;
   }
-  return (await fromState(d, checkpoint, saved)) ?? withoutHistory(d, checkpoint, view.head.index);
+  // A relay can also lack the records that follow its copy of the state.
+  const site = await fromState(d, checkpoint, saved).catch((e: unknown) => (e instanceof Refusal && e.code === TRIMMED ? null : Promise.reject(e)));
+  return site ?? withoutHistory(d, checkpoint, view.head.index);
 }
 
 /** The same for a form. Throws an `ApiError` if the door fails or its answers do not verify: there is no fallback to its views. */

@@ -76,6 +76,7 @@ pub(super) fn remember(ctx: &Ctx, input: &Input, rendered: &Rendered) {
     if let Err(error) = files::write(&path, memory.to_string().as_bytes(), 0o600, false) {
         ctx.out.hint(&format!("The portal will not show the values of this chart. {error}"));
     }
+    ctx.paths.trim_charts();
 }
 
 #[cfg(test)]

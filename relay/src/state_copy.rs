@@ -1,0 +1,96 @@
+//! Keeps a copy of a site's signed state once the site has dropped audit records. A new client starts from it while the
+//! site is offline, so the relay can delete those records, too. Its database then does not grow with the site's age.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use qb_model::chain::AuditRecord;
+use qb_model::limits::{DAY_MS, HOUR_MS};
+use qb_model::{Digest, backup};
+use qb_portal::view::{AuditView, Head, Problem};
+use qb_portal::{Answer, Upload, paths};
+use tokio::sync::Semaphore;
+
+use crate::clock::now;
+use crate::limits::STATE_COPY_BYTES;
+use crate::link::request;
+use crate::signed_copies::{fetch_audit, is_unavailable};
+use crate::site::LiveSite;
+use crate::site::views::ViewKind;
+use crate::store::{StateLabel, Store};
+
+/// Milliseconds after which a copy is replaced.
+const RENEW_MS: u64 = 7 * DAY_MS;
+/// A site with fewer records has dropped none.
+const YOUNG: u64 = 500;
+/// New records after which the relay checks again whether a copy is due. It also does after an hour.
+const CHECK_RECORDS: u64 = 20;
+
+/// Bounds the memory for states that are being copied.
+static COPYING: Semaphore = Semaphore::const_new(4);
+
+/// Updates the copy of one site.
+#[derive(Default)]
+pub(crate) struct StateCopier {
+    /// The time, the number of the site's last record and its voters at the last check.
+    checked: Option<(u64, u64, Option<Digest>)>,
+}
+
+impl StateCopier {
+    /// Copies the state if there is no copy, or it is old or signed by other voters.
+    pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
+        let last = site.views.get::<Head>(ViewKind::Head).map_or(0, |(head, _)| head.index);
+        let (at, voters) = (now(), site.checkpoints.voters());
+        let is_checked = self.checked.is_some_and(|(then, record, signers)| {
+            at.abs_diff(then) < HOUR_MS && last.abs_diff(record) < CHECK_RECORDS && signers == voters
+        });
+        if last < YOUNG || is_checked {
+            return Ok(());
+        }
+        let Ok(_turn) = COPYING.try_acquire() else { return Ok(()) };
+        self.checked = Some((at, last, voters));
+        let is_current = |label: StateLabel| {
+            at.abs_diff(label.at) < RENEW_MS && voters.is_none_or(|voters| voters == label.voters)
+        };
+        if store.state_label(site.id()).await?.is_some_and(is_current) {
+            return Ok(());
+        }
+        let oldest = fetch_audit(site, 1, 1).await?.records.pop();
+        let Some(oldest) = oldest.filter(|record| !is_whole_beginning(record)) else { return Ok(()) };
+        let id = site.id();
+        let file = request::download(site, paths::state(&id.to_string()), STATE_COPY_BYTES).await?;
+        let bytes = request::collect(file, STATE_COPY_BYTES).await?;
+        let verify = move || {
+            let (state, signed) = backup::read_state(id, &bytes).map_err(|error| error.to_string())?;
+            Ok::<_, String>((bytes, state.chain_head().0, signed.voters.digest))
+        };
+        let verified = tokio::task::spawn_blocking(verify).await;
+        let (bytes, record, voters) = verified
+            .map_err(|_| Problem::internal("Verifying the signed state"))?
+            .map_err(|why| Problem::unavailable("Cannot copy the signed state", why, "qb site verify"))?;
+        let _copying = site.views.copying.lock().await;
+        Ok(store.put_signed_state(id, (bytes, StateLabel { at, voters }), oldest.number.min(record)).await?)
+    }
+}
+
+/// Whether this is the site's first record, with its body.
+fn is_whole_beginning(view: &AuditView) -> bool {
+    let bytes = STANDARD.decode(&view.record).unwrap_or_default();
+    view.number == 1 && !postcard::from_bytes::<AuditRecord>(&bytes).is_ok_and(|record| record.lacks_body())
+}
+
+/// The signed state from the site, or from the copy while the site cannot be reached.
+pub(crate) async fn read(store: &Store, site: &LiveSite) -> Answer<Upload> {
+    match request::download(site, paths::state(&site.id().to_string()), backup::MAX_BYTES).await {
+        Err(problem) if is_unavailable(&problem) => {
+            store.signed_state(site.id()).await?.map(upload).ok_or(problem)
+        }
+        answer => answer,
+    }
+}
+
+/// A file that is in memory.
+pub(crate) fn upload(bytes: Vec<u8>) -> Upload {
+    Upload { length: Some(bytes.len() as u64), body: futures::stream::iter([Ok(Bytes::from(bytes))]).boxed() }
+}
