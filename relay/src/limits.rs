@@ -223,6 +223,8 @@ pub const ACME_DEADLINE: Duration = Duration::from_secs(180);
 pub const FLEETS_ORG: usize = 16;
 /// MiB of a fleet's log and parts by default. Every instance keeps the log in memory.
 pub const FLEET_MIB: u64 = 512;
+/// How many times that quota a fleet may take with its archived entries and parts.
+pub const FLEET_ARCHIVE_FACTOR: u64 = 64;
 /// MiB by which changes of people, pauses and withdrawals may exceed that quota. Removals always fit.
 pub const FLEET_RESERVE_MIB: u64 = 16;
 /// MiB of the bundles of an org by default: about ten releases of Kubernetes.

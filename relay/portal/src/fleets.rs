@@ -8,8 +8,8 @@ use qb_model::{Digest, PublicKey, SiteId};
 use crate::fleet_bundles::FleetBundles;
 use crate::site::Answer;
 use crate::view::{
-    FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetReportsView, FleetView,
-    RegisteredView, RelayChannelView,
+    FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetReportsView,
+    FleetView, RegisteredView, RelayChannelView,
 };
 
 /// Fleets by their ids. `by` is the key of the request's session. The router calls [`Self::require_fleet_role`] before any
@@ -27,6 +27,12 @@ pub trait Fleets: FleetBundles + Send + Sync {
 
     /// A page of the log.
     async fn fleet_log(&self, fleet: Digest, from: u64) -> Answer<FleetLogView>;
+
+    /// The newest checkpoint that suits a key, with a page of its entries.
+    async fn fleet_checkpoint(&self, by: PublicKey, fleet: Digest, from: u64) -> Answer<FleetCheckpointView>;
+
+    /// Stores a [`crate::view::FleetCheckpoint`] of the log's head.
+    async fn add_checkpoint(&self, fleet: Digest, request: Request) -> Answer<FleetView>;
 
     /// Appends a [`crate::view::FleetAppend`] if it continues the log's head.
     async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView>;

@@ -41,6 +41,8 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
         fleets::list_fleets,
         fleets::fleet_log,
         fleets::append_entry,
+        fleets::fleet_checkpoint,
+        fleets::add_checkpoint,
         fleets::fleet_parts,
         fleets::pending_entries,
         fleets::propose_entry,

@@ -110,6 +110,8 @@ macro_rules! below_fleet {
 below_fleet! {
     /// Appends to a fleet log: POST.
     fleet_append "log";
+    /// A checkpoint of a fleet log; POST stores one.
+    fleet_checkpoint "checkpoint";
     /// The entries that wait for approvals; POST adds one, or signatures to one.
     fleet_pending "pending";
     /// The latest reports of a fleet's sites.

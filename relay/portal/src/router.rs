@@ -102,6 +102,8 @@ table! {
     get "/v1/fleets" => fleets::list_fleets, Session, Door;
     get "/v1/fleets/{fleet}/log" => fleets::fleet_log, Fleet(Viewer), Door;
     post "/v1/fleets/{fleet}/log" => fleets::append_entry, Fleet(Viewer), Door;
+    get "/v1/fleets/{fleet}/checkpoint" => fleets::fleet_checkpoint, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/checkpoint" => fleets::add_checkpoint, Fleet(Viewer), Door;
     get "/v1/fleets/{fleet}/parts/{digest}" => fleets::fleet_parts, Fleet(Viewer), Door;
     get "/v1/fleets/{fleet}/pending" => fleets::pending_entries, Fleet(Viewer), Door;
     post "/v1/fleets/{fleet}/pending" => fleets::propose_entry, Fleet(Viewer), Door;

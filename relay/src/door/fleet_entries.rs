@@ -23,8 +23,8 @@ use crate::clock::now;
 use crate::fleet::LiveFleet;
 use crate::limiter::{Slot, over_quota};
 use crate::limits::{
-    FLEET_RESERVE_MIB, FLEET_SMALL_BYTES, FLEET_UPLOAD_BYTES, FLEET_UPLOADS, FLEET_UPLOADS_ORG,
-    PENDING_AUTHOR,
+    FLEET_ARCHIVE_FACTOR, FLEET_RESERVE_MIB, FLEET_SMALL_BYTES, FLEET_UPLOAD_BYTES, FLEET_UPLOADS,
+    FLEET_UPLOADS_ORG, PENDING_AUTHOR,
 };
 use crate::relay::Relay;
 use crate::store::NewEntry;
@@ -82,7 +82,7 @@ pub(super) async fn append(
     let (FleetAppend { entry, parts }, _slot) = read_upload(relay, fleet, request).await?;
     let signed = SignedEntry::parse(entry.as_bytes()).map_err(|why| refusal(&why))?;
     let (log, head) = (fleet.log(), signed.head());
-    if log.contains(&head) {
+    if fleet.has_entry(&relay.store, &log, &head).await? {
         if parts.is_some() {
             relay.store.add_parts(prepare(relay, fleet, &log, &signed, parts).await?).await?;
             fleet.wake_sites();
@@ -203,14 +203,21 @@ async fn require_parts(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -
     fleet.parts(&relay.store, root).await?.map(drop).ok_or_else(wrong_parts)
 }
 
-/// Refuses `added` bytes if a fleet's log and parts would then take more than `allowed_mib`.
+/// Refuses `added` bytes if a fleet's entries in force and their parts would then take more than `allowed_mib`, or with the
+/// archive [`FLEET_ARCHIVE_FACTOR`] times as much.
 pub(super) async fn check_quota(
     relay: &Relay,
     fleet: &LiveFleet,
     added: usize,
     allowed_mib: u64,
 ) -> Answer<()> {
-    if (relay.store.fleet_bytes(fleet.id).await? + added as u64).div_ceil(1 << 20) <= allowed_mib {
+    let total = relay.store.fleet_bytes(fleet.id).await? + added as u64;
+    let live = total.saturating_sub(relay.store.archived_bytes(fleet.id).await?);
+    let needed_mib = live.max(total / FLEET_ARCHIVE_FACTOR).div_ceil(1 << 20);
+    if needed_mib <= allowed_mib {
+        if needed_mib > allowed_mib - allowed_mib / 5 {
+            tracing::warn!(fleet = %fleet.name, needed_mib, allowed_mib, "the fleet's log is nearly full; raise fleet_mib");
+        }
         return Ok(());
     }
     let quota = usize::try_from(relay.settings().quota(&fleet.org).fleet_mib).unwrap_or(usize::MAX);

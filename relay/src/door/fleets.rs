@@ -7,15 +7,15 @@ use qb_model::action::Role;
 use qb_model::{Digest, PublicKey, SiteId};
 use qb_portal::access::Keys;
 use qb_portal::view::{
-    FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetReportsView, FleetSiteView,
-    FleetView, Problem, RegisteredView, RelayChannelView,
+    FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
+    FleetReportsView, FleetSiteView, FleetView, Problem, RegisteredView, RelayChannelView,
 };
 use qb_portal::{Answer, Fleets, KeyRights};
 
 use super::fleet_entries::{self, text};
-use super::{RelayDoor, fleet_register, quota, register};
+use super::{RelayDoor, fleet_checkpoints, fleet_register, quota, register};
 use crate::clock::{millis, now};
-use crate::limits::{FLEET_PAGE_BYTES, REPORTS_OVERLAP};
+use crate::limits::{FLEET_SMALL_BYTES, REPORTS_OVERLAP};
 
 #[async_trait]
 impl Fleets for RelayDoor {
@@ -54,17 +54,25 @@ impl Fleets for RelayDoor {
     }
 
     async fn fleet_log(&self, fleet: Digest, from: u64) -> Answer<FleetLogView> {
-        let log = self.relay.fleets.require(fleet)?.log();
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        for entry in log.entries().iter().skip(usize::try_from(from).unwrap_or(usize::MAX)) {
-            let envelope = text(&entry.to_bytes());
-            bytes += envelope.len();
-            entries.push(envelope);
-            if bytes >= FLEET_PAGE_BYTES {
-                break;
-            }
-        }
-        Ok(FleetLogView { v: 1, length: log.head().seq + 1, entries })
+        let fleet = self.relay.fleets.require(fleet)?;
+        let log = fleet.log();
+        let page = fleet.page(&self.relay.store, &log, from).await?;
+        Ok(FleetLogView {
+            v: 1,
+            length: log.head().seq + 1,
+            entries: page.iter().map(|entry| text(entry)).collect(),
+        })
+    }
+
+    async fn fleet_checkpoint(&self, by: PublicKey, fleet: Digest, from: u64) -> Answer<FleetCheckpointView> {
+        let fleet = self.relay.fleets.require(fleet)?;
+        fleet_checkpoints::newest(&self.relay, &fleet, by, from).await
+    }
+
+    async fn add_checkpoint(&self, fleet: Digest, request: Request) -> Answer<FleetView> {
+        let fleet = self.relay.fleets.require(fleet)?;
+        let FleetCheckpoint { checkpoint } = fleet_entries::read_json(request, FLEET_SMALL_BYTES).await?;
+        fleet_checkpoints::add(&self.relay, &fleet, checkpoint).await.map(|()| fleet.view())
     }
 
     async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView> {

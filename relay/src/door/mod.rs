@@ -24,6 +24,7 @@
 mod api;
 pub(crate) mod bundles;
 pub(crate) mod downloads;
+mod fleet_checkpoints;
 mod fleet_entries;
 mod fleet_register;
 mod fleet_restore;

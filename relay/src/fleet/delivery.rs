@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use qb_link::fleet::{SyncRequest, SyncResponse};
 use qb_model::fleet::parts::PartProof;
+use qb_model::fleet::queue::MAX_OPEN;
 use qb_model::fleet::rollout::SiteResult;
 use qb_model::fleet::sync::{Offer, Want};
 use qb_model::statement::SignedBytes;
@@ -44,7 +45,14 @@ struct Delivery {
     /// The position at which the site ignored an offer, as it does on a fork, and the relay's head then. The offer is not
     /// repeated before `due`: an ignored offer is a change at the site, which would lead to the next one.
     stalled: Option<(Want, u64)>,
+    /// Why the site gets no entries, as it was last logged.
+    withheld: Option<&'static str>,
 }
+
+const UNCHECKED_TIMES: &str = "it lacks a change of people from before the log was restored, whose time this relay could not check; \
+    to vouch for that change, an owner of the site runs: qb relay register";
+const ARCHIVE_GAP: &str = "the log was restored without the archived entries that follow the site's last one; \
+    an owner runs: qb fleet join SITE --again";
 
 /// Waits for a change; for ever if there is nothing to watch.
 async fn changed<T>(watched: Option<&mut watch::Receiver<T>>) {
@@ -98,6 +106,7 @@ impl Delivery {
             failures: 0,
             due: Instant::now(),
             stalled: None,
+            withheld: None,
         }
     }
 
@@ -112,7 +121,7 @@ impl Delivery {
                 tracing::warn!(site = %site.name, "cannot bring the site up to date with its fleet: {error:#}");
             }
             let position = self.want.as_ref().zip(relay.fleets.joined_by(site));
-            let is_forked = position.is_some_and(|(want, fleet)| !fleet.log().contains(&want.head));
+            let is_forked = position.is_some_and(|(want, fleet)| !fleet.log().may_contain(&want.head));
             let longest = if is_forked { SYNC_REST } else { SYNC_RETRY_MAX };
             self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(longest);
             self.failures = self.failures.saturating_add(1);
@@ -120,16 +129,21 @@ impl Delivery {
     }
 
     async fn catch_up(&mut self, relay: &Relay, site: &LiveSite, mut must_ask: bool) -> Result<()> {
+        // An owner who registers a site after a restore vouches for the restored log.
+        let mut member_of = relay.fleets.of_site(site);
+        let unchecked = member_of.take_if(|fleet| {
+            let is_older = site.revision().is_some_and(|it| Some(it.made) < fleet.served_since());
+            is_older && site.verified().trust.fleet().is_some_and(|it| fleet.has_unchecked_times_for(it))
+        });
+        let withheld = &mut self.withheld;
+        if unchecked.is_some() {
+            note_withheld(withheld, site, Some(UNCHECKED_TIMES));
+        }
         let report = match self.report.take() {
             Some(report) => report,
             None => LatestReport::load(&relay.store, site.id()).await?,
         };
         let report = self.report.insert(report);
-        // An owner who registers a site after a restore vouches for the restored log.
-        let member_of = relay.fleets.of_site(site).filter(|fleet| {
-            let is_older = site.revision().is_some_and(|it| Some(it.made) < fleet.served_since());
-            !(is_older && site.verified().trust.fleet().is_some_and(|it| fleet.has_unchecked_times_for(it)))
-        });
         // A site that has left is asked until a report says so.
         let Some(fleet) = member_of.clone().or_else(|| relay.fleets.get(report.fleet()?)) else {
             return Ok(());
@@ -141,7 +155,9 @@ impl Delivery {
                 Some((want, _))
                     if member_of.is_some() && want.fleet == fleet.id && position != self.stalled =>
                 {
-                    offer(&relay.store, &fleet, site.id(), want).await?
+                    let (offer, has_gap) = offer(&relay.store, &fleet, site.id(), want).await?;
+                    note_withheld(withheld, site, has_gap.then_some(ARCHIVE_GAP));
+                    offer
                 }
                 _ => None,
             };
@@ -178,18 +194,29 @@ impl Delivery {
     }
 }
 
-/// What a site lacks. Parts are read as the offer turns out to need them.
-async fn offer(store: &Store, fleet: &LiveFleet, site: SiteId, want: &Want) -> Result<Option<Offer>> {
+/// Logs why a site gets no entries, unless that was the `last` reason, too.
+fn note_withheld(last: &mut Option<&'static str>, site: &LiveSite, why: Option<&'static str>) {
+    if let Some(why) = why.filter(|why| *last != Some(*why)) {
+        tracing::warn!(site = %site.name, "the site gets no entries of its fleet's log, because {why}");
+    }
+    *last = why;
+}
+
+/// What a site lacks, and whether the archive lacks its next entry. Parts are read as the offer turns out to need them.
+async fn offer(store: &Store, fleet: &LiveFleet, site: SiteId, want: &Want) -> Result<(Option<Offer>, bool)> {
+    fleet.recall_rollouts(store, want.rollouts.keys().copied().take(MAX_OPEN).collect()).await?;
     let (log, mut proofs) = (fleet.log(), BTreeMap::<Digest, Option<PartProof>>::new());
+    let (archived, next) = (fleet.archived_for(store, &log, want).await?, want.head.seq.saturating_add(1));
+    let has_gap = log.is_archived(next) && !archived.contains_key(&next);
     loop {
         let mut unread = None;
-        let offer = Offer::for_site(want, &log, &fleet.results.borrow(), &mut |root| {
+        let offer = Offer::with_archive(want, &log, &archived, &fleet.results.borrow(), &mut |root| {
             if !proofs.contains_key(root) {
                 unread = unread.or(Some(*root));
             }
             proofs.get(root)?.clone()
         });
-        let Some(root) = unread else { return Ok(offer) };
+        let Some(root) = unread else { return Ok((offer, has_gap)) };
         proofs.insert(root, fleet.parts(store, root).await?.map(|parts| parts.proof(&site)));
     }
 }
@@ -217,6 +244,9 @@ async fn await_people(site: &LiveSite, seq: Option<u64>) {
 
 /// Stores the results that are valid, new, and of use to another site. One task loads those of many sites together.
 async fn store_results(relay: &Relay, fleet: &LiveFleet, results: &[SignedBytes]) -> Result<()> {
+    let orders = results.iter().take(RESULTS_SITE).filter_map(|signed| Some(SiteResult::peek(signed)?.seq));
+    let orders = Vec::from_iter(orders);
+    fleet.recall_rollouts(&relay.store, orders).await?;
     let mut stored = BTreeSet::new();
     for signed in results.iter().take(RESULTS_SITE) {
         if let Some(expires) = needed_until(fleet, signed).filter(|_| stored.insert(&signed.body)) {
@@ -230,10 +260,11 @@ async fn store_results(relay: &Relay, fleet: &LiveFleet, results: &[SignedBytes]
 
 fn needed_until(fleet: &LiveFleet, signed: &SignedBytes) -> Option<u64> {
     let (log, result) = (fleet.log(), SiteResult::peek(signed)?);
-    let entry = log.get(result.seq)?;
+    let results = fleet.results.borrow();
+    let entry = results.entry(&log, result.seq)?;
     let order = entry.order()?;
     let rollout = order.rollout.as_ref()?;
-    let is_new = fleet.results.borrow().tally(result.seq).is_none_or(|tally| tally.lacks(&result));
+    let is_new = results.tally(result.seq).is_none_or(|tally| tally.lacks(&result));
     // No wave waits for the health of the last one, which is usually the largest.
     let is_useful = !result.healthy || usize::from(result.member.wave) + 1 < rollout.waves.len();
     (is_new && is_useful && rollout.verify(&entry.digest(), signed).is_some()).then_some(order.expires_ms.0)

@@ -1,14 +1,16 @@
-//! Fleets while the relay runs. The database decides what a log holds; memory has a verified copy, which only
-//! [`Fleets::load`] changes.
+//! Fleets while the relay runs. The database decides what a log holds; memory has a verified copy of what is in
+//! force, which only [`Fleets::load`] changes.
 //!
 //! | file | holds |
 //! |---|---|
+//! | `archive` | opens a stored fleet, and reads archived entries |
 //! | `delivery` | brings each site what it lacks, and collects its results |
 //! | `reports` | verifies and stores the reports of a site |
 //! | `alerts` `groups` | sends the alerts of all sites on the fleet's channels |
 //! | `metrics` | the metrics of an org |
 
 pub(crate) mod alerts;
+mod archive;
 pub(crate) mod delivery;
 mod groups;
 pub(crate) mod metrics;
@@ -159,20 +161,28 @@ impl LiveFleet {
         Ok(Some(parts))
     }
 
-    /// Verifies and takes over stored entries and results. Blocks.
-    fn extend(&self, entries: &[Vec<u8>], results: &[Vec<u8>]) -> Result<(), StoreError> {
+    /// Verifies and takes over stored entries and results. Returns whether that has archived entries. Blocks.
+    fn extend(&self, entries: &[Vec<u8>], results: &[Vec<u8>]) -> Result<bool, StoreError> {
+        let mut has_archived = false;
         if !entries.is_empty() {
             let mut log = FleetLog::clone(&self.log());
-            for entry in entries {
-                log.append(entry).map_err(|why| damaged(self.id, why))?;
-            }
+            has_archived = archive::append_stored(&mut log, entries, self.served_since().is_none())?;
             self.log.send_replace(Arc::new(log));
         }
+        if has_archived {
+            let log = self.log();
+            self.results.send_modify(|results| results.forget_archived(&log));
+        }
+        self.add_results(results);
+        Ok(has_archived)
+    }
+
+    /// Verifies stored results, and takes over those of orders that are in force or were recalled.
+    fn add_results(&self, stored: &[Vec<u8>]) {
         let log = self.log();
-        for signed in results.iter().filter_map(|bytes| postcard::from_bytes(bytes).ok()) {
+        for signed in stored.iter().filter_map(|bytes| postcard::from_bytes(bytes).ok()) {
             self.results.send_if_modified(|results| results.add(&log, &signed).is_some());
         }
-        Ok(())
     }
 }
 
@@ -262,48 +272,35 @@ impl Fleets {
     /// Makes a fleet in memory what it is in the database. All that is new is verified.
     pub(crate) async fn load(&self, store: &Store, id: Digest) -> Result<(), StoreError> {
         let turn = Arc::clone(&self.loading).lock_owned().await;
-        let mut held = self.stored(id);
-        let revision = held.as_ref().map(|fleet| *fleet.revision.lock()).unwrap_or_default();
-        let mut row = store.fleet(id, revision).await?;
-        let continues = row.as_ref().is_some_and(|row| {
-            row.revision.made == revision.made && row.revision.entries >= revision.entries
-        });
-        if let Some(removed) = held.take_if(|_| !continues) {
-            if row.as_ref().is_some_and(|row| row.revision.made == revision.made) {
-                tracing::warn!(
-                    fleet = %removed.name,
+        if let Some(fleet) = self.stored(id) {
+            let revision = *fleet.revision.lock();
+            match store.fleet(id, revision).await?.filter(|row| row.revision.made == revision.made) {
+                Some(row) if row.revision == revision => return Ok(()),
+                Some(row) if row.revision.entries >= revision.entries => {
+                    // The thread keeps the lock, because it goes on if the request that waits here is dropped.
+                    let verify = move || {
+                        let has_archived = fleet.extend(&row.entries, &row.results)?;
+                        *fleet.revision.lock() = row.revision;
+                        Ok::<_, StoreError>((fleet, has_archived, turn))
+                    };
+                    let (fleet, has_archived, _turn) =
+                        spawn_blocking(verify).await.map_err(|_| StoreError::Lost)??;
+                    if has_archived {
+                        fleet.record_live_entries(store).await;
+                    }
+                    return Ok(());
+                }
+                Some(_) if revision.made != RESTORING => tracing::warn!(
+                    fleet = %fleet.name,
                     "the database has lost entries of the fleet's log; whoever used the fleet last must run: qb fleet repair"
-                );
+                ),
+                _ => {}
             }
             self.by_id.write().remove(&id);
-            removed.wake_sites();
-            row = store.fleet(id, FleetRevision::default()).await?;
+            fleet.wake_sites();
         }
-        let Some(row) = row.filter(|row| held.is_none() || row.revision != revision) else { return Ok(()) };
-        // The thread keeps the lock, because it goes on if the request that waits here is dropped.
-        let verify = move || {
-            let mut entries = row.entries.as_slice();
-            let fleet = if let Some(fleet) = held {
-                fleet
-            } else {
-                let first = entries.split_off_first().ok_or_else(|| damaged(id, "it has no entries"))?;
-                let log = FleetLog::new(first).map_err(|why| damaged(id, why))?;
-                Arc::new(LiveFleet {
-                    id: log.id(),
-                    name: log.name().clone(),
-                    org: row.org.clone(),
-                    log: watch::Sender::new(Arc::new(log)),
-                    results: watch::Sender::default(),
-                    revision: Mutex::default(),
-                    parts: tokio::sync::Mutex::default(),
-                })
-            };
-            fleet.extend(entries, &row.results)?;
-            *fleet.revision.lock() = row.revision;
-            Ok::<_, StoreError>((fleet, turn))
-        };
-        let (fleet, _turn) = spawn_blocking(verify).await.map_err(|_| StoreError::Lost)??;
-        if self.by_id.write().insert(fleet.id, fleet).is_none() {
+        if let Some(fleet) = LiveFleet::open(store, id).await? {
+            self.by_id.write().insert(id, fleet);
             self.added.send_replace(());
         }
         Ok(())

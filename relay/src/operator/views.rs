@@ -241,7 +241,7 @@ pub(super) async fn fleets(State(relay): State<Arc<Relay>>) -> Answer<Json<Vec<V
         let (log, bytes) = (fleet.log(), relay.store.fleet_bytes(fleet.id).await?);
         rows.push(json!({
             "v": 1, "id": fleet.id, "name": fleet.name, "org": fleet.org,
-            "sites": log.sites().len(), "entries": log.entries().len(), "bytes": bytes,
+            "sites": log.sites().len(), "entries": log.head().seq + 1, "bytes": bytes,
         }));
     }
     Ok(Json(rows))

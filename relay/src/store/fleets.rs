@@ -3,6 +3,7 @@
 use qb_model::{Digest, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
+use super::fleet_archive::{NewCheckpoint, put_checkpoint, put_live};
 use super::orgs::{self, put_org};
 use super::sql::{Db, Row, values};
 use super::{Store, StoreError};
@@ -65,10 +66,16 @@ fn put_parts(db: &mut Db<'_>, new: &NewEntry) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Appends an entry if the log has exactly `seq` entries. The update locks the fleet's row, so instances take turns.
-fn put_entry(db: &mut Db<'_>, fleet: Digest, seq: u64, envelope: &[u8]) -> Result<bool, StoreError> {
-    let sql = "UPDATE fleets SET entries = entries + 1, bytes = bytes + ?3 WHERE id = ?1 AND entries = ?2";
-    if db.execute(sql, values![fleet, seq, envelope.len()])? == 0 {
+/// Appends entry `seq` if the log has exactly this `length`. The update locks the fleet's row, so instances take turns.
+fn put_entry(
+    db: &mut Db<'_>,
+    fleet: Digest,
+    length: u64,
+    seq: u64,
+    envelope: &[u8],
+) -> Result<bool, StoreError> {
+    let sql = "UPDATE fleets SET entries = ?4, bytes = bytes + ?3 WHERE id = ?1 AND entries = ?2";
+    if db.execute(sql, values![fleet, length, envelope.len(), seq.saturating_add(1)])? == 0 {
         return Ok(false);
     }
     let sql = "INSERT INTO fleet_entries (fleet, seq, envelope) VALUES (?1, ?2, ?3)";
@@ -115,25 +122,31 @@ impl Store {
                 "INSERT INTO fleets (id, org, made_ms, entries, results, bytes) VALUES (?1, ?2, ?3, 0, 0, 0)
                        ON CONFLICT DO NOTHING";
             db.execute(sql, values![new.id, &new.org, if new.is_restoring { RESTORING } else { new.now }])?;
-            put_entry(db, new.id, 0, &new.entry).map(|_| true)
+            put_entry(db, new.id, 0, 0, &new.entry).map(|_| true)
         })
         .await
     }
 
-    /// Appends verified entries from number `from` on to a fleet that is being restored or has only entry 0, and sets its time
-    /// of creation to `made`. Does nothing if the log has another length by now.
+    /// Appends verified entries to a fleet that is being restored or has only entry 0, and sets its time of creation to
+    /// `made`. Does nothing unless the log still has the length `from`. A log that lacks entries ends with a `checkpoint`.
     pub(crate) async fn restore_entries(
         &self,
         fleet: Digest,
-        (from, entries): (u64, Vec<Vec<u8>>),
+        (from, entries): (u64, Vec<(u64, Vec<u8>)>),
         made: u64,
+        checkpoint: Option<NewCheckpoint>,
     ) -> Result<(), StoreError> {
         self.write(move |db| {
             let sql = "UPDATE fleets SET made_ms = ?3 WHERE id = ?1 AND entries = ?2 AND (made_ms = ?4 OR entries = 1)";
             if db.execute(sql, values![fleet, from, made, RESTORING])? == 0 {
                 return Ok(());
             }
-            (from..).zip(&entries).try_for_each(|(seq, entry)| put_entry(db, fleet, seq, entry).map(drop))
+            let mut length = from;
+            for (seq, entry) in &entries {
+                put_entry(db, fleet, length, *seq, entry)?;
+                length = seq.saturating_add(1);
+            }
+            checkpoint.iter().try_for_each(|new| put_live(db, &new.live).and_then(|()| put_checkpoint(db, new)))
         })
         .await
     }
@@ -162,7 +175,7 @@ impl Store {
     /// Appends an entry with its parts, unless its sequence number is taken. The caller reads the log to find out.
     pub(crate) async fn append_entry(&self, seq: u64, new: NewEntry) -> Result<(), StoreError> {
         self.write(move |db| {
-            if put_entry(db, new.fleet, seq, &new.envelope)? {
+            if put_entry(db, new.fleet, seq, seq, &new.envelope)? {
                 put_parts(db, &new)?;
                 db.execute(DISCARD, values![new.fleet, new.proposal])?;
             }
@@ -176,7 +189,7 @@ impl Store {
         self.write(move |db| put_parts(db, &new)).await
     }
 
-    /// The bytes of a fleet's entries and parts.
+    /// The bytes of a fleet's entries and parts, with the archived ones.
     pub(crate) async fn fleet_bytes(&self, id: Digest) -> Result<u64, StoreError> {
         self.read(move |db| db.count("SELECT coalesce(max(bytes), 0) FROM fleets WHERE id = ?1", values![id]))
             .await

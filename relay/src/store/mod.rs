@@ -12,6 +12,7 @@
 
 pub(crate) mod bundles;
 mod channels;
+mod fleet_archive;
 mod fleets;
 mod hosts;
 mod instances;
@@ -40,6 +41,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
 
 pub(crate) use channels::ChannelRow;
+pub(crate) use fleet_archive::{LiveEntries, NewCheckpoint};
 pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet, RESTORING};
 pub(crate) use orgs::{KeyChange, OrgRow};
 pub(crate) use outbox::{Due, Item, NewItem, NewReceipt, PutReceipt};

@@ -20,8 +20,9 @@ const TABLES: [(&str, &str); 5] = [
 ];
 
 /// The same for tables that are copied fleet by fleet. The first column names the fleet.
-const OF_FLEETS: [(&str, &str); 7] = [
-    ("fleets", "id, org, made_ms, entries, results, bytes, alerts"),
+const OF_FLEETS: [(&str, &str); 8] = [
+    ("fleets", "id, org, made_ms, entries, results, bytes, alerts, live, live_seq, archived"),
+    ("fleet_checkpoints", "fleet, key, seq, envelope, live"),
     ("fleet_entries", "fleet, seq, envelope"),
     ("fleet_parts", "fleet, root, parts"),
     ("fleet_pending", "fleet, digest, envelope"),

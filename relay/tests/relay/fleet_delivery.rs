@@ -4,19 +4,22 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use qb_model::action::Action;
+use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::Body;
+use qb_model::fleet::log::{FleetLog, Retention};
 use qb_model::fleet::rollout::SiteResult;
+use qb_model::fleet::step::Order;
 use qb_model::statement::Statement as _;
-use qb_model::{NodeId, SiteId};
-use qb_portal::view::RelayChannelView;
+use qb_model::{Millis, NodeId, SiteId};
+use qb_portal::view::{FleetCheckpointView, FleetLogView, RelayChannelView};
 use qb_relay::Timing;
 
 use crate::agent::FakeAgent;
 use crate::alerts::webhook;
 use crate::client::{eventually, soon};
-use crate::fleet::healthy_canaries;
+use crate::fleet::{MIRA, PEOPLE, healthy_canaries};
 use crate::fleet_access::fleet_at;
-use crate::site::key;
+use crate::site::{key, now, public};
 use crate::world::{World, timing};
 
 #[tokio::test]
@@ -50,6 +53,51 @@ async fn a_dark_site_gets_its_part_and_the_canarys_result_after_a_restart() {
         fleet.report(&nice).await.filter(|last| last.fleet.is_none())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_dark_site_gets_an_archived_rollout_with_its_results() {
+    let mut world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    let (lyon, nice) = (fleet.site(1, "lyon", "south").await, fleet.site(2, "nice", "south").await);
+    let (entry, parts, result) = fleet.rollout(&lyon, &nice);
+    let canary = FakeAgent::start(&lyon, 101, &world.url).up().await;
+    *canary.door.results.lock().unwrap() = vec![result.sign(&key(1, 101))];
+    fleet.append_signed(&entry, Some(&parts)).await;
+    fleet.confirmed_by(&lyon).await;
+    drop(canary);
+    let order = fleet.log.get(result.seq).unwrap().order().unwrap().clone();
+    for _ in 0..200 {
+        fleet.append(Body::Order(Box::new(Order { parts: None, rollout: None, ..order.clone() }))).await;
+    }
+
+    // The relay takes only the checkpoint of what it holds itself.
+    let mut live = FleetLog::replay(fleet.log.id(), [fleet.log.entries()[0].to_bytes()]).unwrap();
+    for signed in &fleet.log.entries()[1..] {
+        live.append_and_compact(&signed.to_bytes(), Retention::USUAL).unwrap();
+    }
+    assert!(live.is_archived(result.seq));
+    let unlisted = live.entries().iter().filter(|signed| !matches!(signed.entry().body, Body::Sites { .. }));
+    let hiding = FleetLog::resume(live.id(), unlisted.map(|signed| signed.to_bytes())).unwrap();
+    for (log, is_taken) in [(&hiding, false), (&live, true)] {
+        let mut envelope = Checkpoint::draft(log, &public(PEOPLE, MIRA), Millis(now())).unwrap();
+        envelope.approve(&key(PEOPLE, MIRA));
+        let request = serde_json::json!({"checkpoint": String::from_utf8(envelope.to_bytes()).unwrap()});
+        let got = fleet.mira.post(fleet.path("checkpoint"), request.to_string()).await;
+        assert_eq!(got.status == 200, is_taken, "{}", got.text());
+    }
+
+    world.restart().await;
+    let view: FleetCheckpointView = fleet.mira.get(fleet.path("checkpoint")).await.read();
+    assert_eq!(FleetLog::resume(live.id(), &view.entries).unwrap().entries(), live.entries());
+    let whole: FleetLogView = fleet.mira.get(fleet.path("log")).await.read();
+    assert_eq!(FleetLog::replay(live.id(), &whole.entries).unwrap(), fleet.log);
+    let _agent = FakeAgent::start(&nice, 101, &world.url).up().await;
+    eventually("nice has the result", || async {
+        healthy_canaries(&nice, result.seq).filter(|count| *count == 1)
+    })
+    .await;
+    fleet.confirmed_by(&nice).await;
 }
 
 #[tokio::test]

@@ -95,6 +95,7 @@ impl OldLog {
             head: head.digest,
             proof,
             entries: entries.map_while(text).collect(),
+            partial: None,
         };
         FleetRegistration { org, entry: text(0).unwrap(), restore: Some(restore) }
     }

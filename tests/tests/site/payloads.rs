@@ -25,7 +25,7 @@ fn read<T: DeserializeOwned + Serialize>(value: &Value) -> Result<Value, String>
     serde_json::from_str::<T>(&value.to_string()).map(|typed| json!(typed)).map_err(|error| error.to_string())
 }
 
-const PAYLOADS: [(Purpose, &str, Reader); 8] = [
+const PAYLOADS: [(Purpose, &str, Reader); 9] = [
     (Purpose::Charter, "CharterPayload", read::<qb_model::charter::CharterBody>),
     (Purpose::Intent, "IntentPayload", read::<qb_model::intent::Intent>),
     (Purpose::Login, "LoginPayload", read::<qb_model::document::Login>),
@@ -34,6 +34,7 @@ const PAYLOADS: [(Purpose, &str, Reader); 8] = [
     (Purpose::Bundle, "BundlePayload", read::<qb_drivers::bundle::Manifest>),
     (Purpose::Download, "DownloadPayload", read::<qb_model::document::Download>),
     (Purpose::FleetEntry, "FleetEntryPayload", read::<qb_model::fleet::entry::Entry>),
+    (Purpose::FleetCheckpoint, "FleetCheckpointPayload", read::<qb_model::fleet::checkpoint::Checkpoint>),
 ];
 
 /// What only nodes and relays sign. Any other purpose needs a schema, whatever its encoding is.
@@ -98,6 +99,9 @@ fn samples() -> Vec<(Purpose, Value)> {
     let more = file("tests/golden/payloads.json");
     let each = |name: &str| more[name].as_array().expect(name).clone();
     let mut added = vec![(Purpose::Download, more["download"].clone())];
+    let (digest, roles) = (qb_model::Digest([1; 32]), json!([{"role": "owner", "sites": ""}]));
+    let checkpoint = json!({"v": 1, "head": {"seq": 9, "digest": digest}, "entries": digest, "roles": roles});
+    added.push((Purpose::FleetCheckpoint, checkpoint));
     for (purpose, field) in
         [(Purpose::Grant, "scope"), (Purpose::Grant, "target"), (Purpose::FleetEntry, "body")]
     {

@@ -151,6 +151,7 @@ impl Portal {
             .route("/v1/sites/{*rest}", any(forward::forward))
             .route("/v1/fleets", get(forward::forward))
             .route("/v1/fleets/{fleet}/log", get(forward::forward))
+            .route("/v1/fleets/{fleet}/checkpoint", get(forward::forward))
             .route("/v1/fleets/{fleet}/parts/{digest}", get(forward::forward))
             .route("/v1/fleets/{fleet}/reports", get(forward::forward))
             .route("/v1/fleets/{fleet}/proofs", post(forward::forward))

@@ -3,6 +3,7 @@
 use qb_model::action::{KeyClass, Label};
 use qb_model::envelope::Envelope;
 use qb_model::fleet::entry::{Body, Entry, FleetError};
+use qb_model::fleet::log::Retention;
 use qb_model::fleet::parts::Parts;
 use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name};
@@ -153,7 +154,9 @@ impl FleetSession {
             let head = signed.head();
             let appended = Appended { seq: head.seq, digest: head.digest };
             let Err(mut error) = self.send(&envelope, parts).await else {
-                self.log.append(&envelope.to_bytes()).map_err(refused)?;
+                let archived =
+                    self.log.append_and_compact(&envelope.to_bytes(), Retention::USUAL).map_err(refused)?;
+                self.config.archive(&self.ctx.paths, &archived)?;
                 return self
                     .config
                     .save_log(&self.ctx.paths, &self.log)

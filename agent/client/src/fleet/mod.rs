@@ -2,7 +2,9 @@
 
 mod ahead;
 mod append;
+mod checkpoint;
 mod conflict;
+mod history;
 mod order;
 pub mod progress;
 pub mod reports;
@@ -11,5 +13,6 @@ mod session;
 pub mod sites;
 
 pub use append::{Appended, refused};
+pub use checkpoint::Start;
 pub use order::{NewOrder, ORDER_LIFE_MS};
 pub use session::{FleetSession, relay_client};

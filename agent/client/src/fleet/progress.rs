@@ -90,7 +90,7 @@ pub fn state_at(log: &FleetLog, signed: &SignedEntry, site: &SiteInput) -> (Stat
     let has_people = || {
         log.entries().iter().rev().take_while(|it| it.entry().seq >= seq).any(|it| it.digest() == at.people)
     };
-    if !log.contains(&FleetHead { seq: at.seq, digest: at.head }) {
+    if !log.may_contain(&FleetHead { seq: at.seq, digest: at.head }) {
         return (State::Unconfirmed, "it follows another history of the fleet".to_owned());
     }
     if at.seq < seq || (signed.entry().body.is_people() && !has_people()) {

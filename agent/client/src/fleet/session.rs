@@ -1,5 +1,7 @@
 //! Logs in at a fleet's relay, and keeps this computer's copy of the log up to date.
 
+use std::sync::Arc;
+
 use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::{Digest, Name, SiteId};
@@ -11,6 +13,7 @@ use crate::client::connect::Target;
 use crate::context::Context;
 use crate::door::{Door, RelayUrl};
 use crate::error::Error;
+use crate::local::fleet_log;
 use crate::local::fleets::FleetConfig;
 use crate::local::keyfile::Kind;
 use crate::local::memory::Memory;
@@ -26,7 +29,7 @@ pub struct FleetSession {
     pub config: FleetConfig,
     /// The relay, logged in.
     pub client: Client,
-    /// The verified log.
+    /// The verified entries in force. [`Self::read_history`] adds archived ones.
     pub log: FleetLog,
     /// The key that has logged in, and signs.
     pub key: Key,
@@ -41,13 +44,14 @@ pub fn relay_client(ctx: &Context, url: &RelayUrl) -> Client {
 }
 
 impl Context {
-    /// Connects to the current fleet, and verifies the entries that are new.
+    /// Connects to the current fleet, and verifies the entries that are new. Now and then it signs a checkpoint.
     ///
     /// # Errors
     /// The relay cannot be reached or refuses the key, or see [`FleetSession::refresh`].
     pub async fn fleet(&self) -> Result<FleetSession, Error> {
         let mut fleet = self.fleet_as_known().await?;
         fleet.refresh().await?;
+        Box::pin(fleet.maintain_checkpoint()).await?;
         Ok(fleet)
     }
 
@@ -68,7 +72,11 @@ impl Context {
 }
 
 /// Appends a page that must begin with the log's head, so that a fork of the same length shows, too.
-fn extend(log: &mut FleetLog, page: &FleetLogView) -> Result<(), FleetError> {
+fn extend(
+    log: &mut FleetLog,
+    page: &FleetLogView,
+    archived: &mut Vec<Arc<SignedEntry>>,
+) -> Result<(), FleetError> {
     let first = page.entries.first().map(|entry| SignedEntry::parse(entry.as_bytes())).transpose()?;
     let continues = first.is_some_and(|first| first.head() == log.head());
     #[cfg(mutant)]
@@ -76,7 +84,7 @@ fn extend(log: &mut FleetLog, page: &FleetLogView) -> Result<(), FleetError> {
     if !continues {
         return Err(FleetError::Conflict { head: log.head().seq });
     }
-    page.entries.iter().skip(1).try_for_each(|entry| log.append(entry.as_bytes()).map(drop))
+    fleet_log::extend(log, page.entries.iter().skip(1), archived)
 }
 
 impl FleetSession {
@@ -90,28 +98,40 @@ impl FleetSession {
     /// # Errors
     /// The relay cannot be reached, or its log does not continue the one that this computer has seen.
     pub async fn refresh(&mut self) -> Result<(), Error> {
+        let (known, result) = (self.log.head(), self.catch_up().await);
+        if self.log.head() != known {
+            self.config.save_log(&self.ctx.paths, &self.log)?;
+        }
+        result
+    }
+
+    /// Fetches and verifies the entries that are new. It stores only those that they move to the archive.
+    pub(super) async fn catch_up(&mut self) -> Result<(), Error> {
         loop {
-            let known = self.log.head().seq;
+            let (known, mut archived) = (self.log.head().seq, Vec::new());
             let page: FleetLogView =
                 self.client.get(&paths::fleet_log(&self.config.id.to_string(), known)).await?;
-            extend(&mut self.log, &page).map_err(|error| self.diverged(&page, &error))?;
-            if self.log.head().seq == known {
-                return Ok(());
-            }
-            self.config.save_log(&self.ctx.paths, &self.log)?;
-            if self.log.head().seq + 1 >= page.length {
+            let extended = extend(&mut self.log, &page, &mut archived);
+            self.config.archive(&self.ctx.paths, &archived)?;
+            extended.map_err(|error| self.diverged(&page, &error))?;
+            if self.log.head().seq == known || self.log.head().seq + 1 >= page.length {
                 return Ok(());
             }
         }
     }
 
     fn diverged(&self, page: &FleetLogView, error: &FleetError) -> Error {
-        let (FleetConfig { name, id, relay: url, .. }, known) = (&self.config, self.log.head().seq + 1);
+        let (name, known) = (&self.config.name, self.log.head().seq + 1);
         if page.length < known {
             let text =
                 format!("The relay has only {} of the {known} entries in the log of {name}.", page.length);
             return Error::refused(text).remedy("if it was restored from a backup: qb fleet repair");
         }
+        self.forked(error)
+    }
+
+    pub(super) fn forked(&self, error: &FleetError) -> Error {
+        let FleetConfig { name, id, relay: url, .. } = &self.config;
         let text = format!(
             "The relay's log of {name} does not continue the one that this computer has seen: {error}."
         );

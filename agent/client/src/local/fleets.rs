@@ -4,25 +4,26 @@
 //! |---|---|
 //! | `current.txt` | the name of the current fleet |
 //! | `NAME/fleet.json` | [`FleetConfig`] |
-//! | `NAME/log.jsonl` | the verified log, one envelope per line; the relay's log must continue it |
+//! | `NAME/log.jsonl` | the verified entries in force, one envelope per line; the relay's log must continue them |
+//! | `NAME/archive.jsonl` | the other entries that this computer has seen, in any sequence |
+//! | `NAME/checkpoints.json` | on whose checkpoint the copy rests, and when this computer last signed one |
 //! | `NAME/forgotten-N.jsonl` | the log as it was at each `qb fleet forget` |
 //! | `NAME/parts/` | the parts of orders that were signed here, for a relay that has lost them |
 //! | `NAME/sites/` | what lists over many sites have verified about each |
 
 use std::path::PathBuf;
 
-use qb_model::fleet::log::FleetLog;
 use qb_model::{Digest, Name, PublicKey, SiteId};
 use serde::{Deserialize, Serialize};
 
 use super::config::Paths;
 use super::files;
+use super::fleet_log::{ARCHIVE, CHECKPOINTS, LOG, to_lines};
 use crate::door::RelayUrl;
 use crate::error::Error;
 
 const CONFIG: &str = "fleet.json";
 const CURRENT: &str = "current.txt";
-const LOG: &str = "log.jsonl";
 /// The longest of the first two files, in bytes.
 const CONFIG_BYTES: u64 = 4096;
 /// The longest log or file of parts, in bytes.
@@ -105,27 +106,6 @@ impl FleetConfig {
         self.folder(paths).join(format!("parts/{root}.json"))
     }
 
-    /// Reads and verifies this computer's copy of the log.
-    ///
-    /// # Errors
-    /// The copy is missing or damaged. Without it, a relay could roll the log back unnoticed.
-    pub fn load_log(&self, paths: &Paths) -> Result<FleetLog, Error> {
-        let (path, name, id, url) = (self.folder(paths).join(LOG), &self.name, self.id, &self.relay);
-        let damaged = |e| Error::failed(format!("The file {} is damaged: {e}.", path.display()));
-        files::read_text(&path, LOG_BYTES)
-            .and_then(|text| FleetLog::replay(id, text.lines()).map_err(damaged))
-            .map_err(|error| error.remedy(format!("qb fleet forget {name}\nqb fleet use {id} --relay {url}")))
-    }
-
-    /// Replaces this computer's copy of the log.
-    ///
-    /// # Errors
-    /// It cannot be written.
-    pub fn save_log(&self, paths: &Paths, log: &FleetLog) -> Result<(), Error> {
-        let lines = Vec::from_iter(log.entries().iter().map(|entry| entry.to_bytes()));
-        files::write(&self.folder(paths).join(LOG), &lines.join(&b'\n'), 0o600, false)
-    }
-
     /// Removes the fleet from this computer, and returns the new path of its log, if there was one. Log and parts stay,
     /// because they may be the only copy after a restore of the relay.
     ///
@@ -137,8 +117,17 @@ impl FleetConfig {
         let mut candidates = (1..=u32::MAX).map(|number| folder.join(format!("forgotten-{number}.jsonl")));
         let copy = candidates.find(|path| !path.exists()).filter(|_| log.exists());
         if let Some(copy) = &copy {
+            let has_archive = folder.join(ARCHIVE).exists();
+            let whole =
+                has_archive.then(|| self.with_archive(paths, &self.load_log(paths).ok()?).ok()).flatten();
             std::fs::rename(&log, copy).map_err(|e| Error::file("rename", &log, &e))?;
+            // The archive of a damaged log stays where it is.
+            if let Some(whole) = whole {
+                files::write(copy, &to_lines(whole.entries()), 0o600, false)?;
+                files::remove(&folder.join(ARCHIVE))?;
+            }
         }
+        files::remove(&folder.join(CHECKPOINTS))?;
         if sites.exists() {
             std::fs::remove_dir_all(&sites).map_err(|e| Error::file("delete", &sites, &e))?;
         }

@@ -1,10 +1,17 @@
-//! A whole fleet log, verified from its first entry: for `qb` and the relay. A site keeps only its end.
+//! A verified fleet log: for `qb` and the relay. A site keeps only its end.
+//!
+//! `compact` drops the entries that are no longer in force, and `history` reads a log without them.
 
-use std::collections::BTreeMap;
+mod compact;
+mod history;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+
+pub use compact::Retention;
 
 use crate::basics::ids::{Digest, Millis, Name, SiteId};
 use crate::basics::limits::{FLEET_CHANNELS, FLEET_SITES, ISSUED_AHEAD_MS};
@@ -37,6 +44,9 @@ pub struct FleetLog {
     names: BTreeMap<Name, SiteId>,
     channels: BTreeMap<Name, Channel>,
     orders: BTreeMap<u64, OrderState>,
+    /// The entries that had no effect.
+    ignored: BTreeSet<u64>,
+    has_history: bool,
 }
 
 impl FleetLog {
@@ -54,6 +64,8 @@ impl FleetLog {
             names: BTreeMap::new(),
             channels: BTreeMap::new(),
             orders: BTreeMap::new(),
+            ignored: BTreeSet::new(),
+            has_history: false,
         })
     }
 
@@ -83,13 +95,17 @@ impl FleetLog {
     /// # Errors
     /// It cannot be the next entry. Nothing has changed then.
     pub fn append(&mut self, bytes: &[u8]) -> Result<&SignedEntry, FleetError> {
-        let signed = SignedEntry::parse(bytes)?;
-        let mut chain = self.chain.clone();
+        self.push(self.chain.clone(), SignedEntry::parse(bytes)?)
+    }
+
+    fn push(&mut self, mut chain: Chain, signed: SignedEntry) -> Result<&SignedEntry, FleetError> {
         chain.advance(&self.people, &signed)?;
         if signed.entry().body.is_people() {
             self.people = self.people.changed_by(&signed)?;
         } else if self.check_content(&signed).is_ok() {
             self.record(signed.entry());
+        } else {
+            self.ignored.insert(signed.entry().seq);
         }
         self.chain = chain;
         self.entries.push(Arc::new(signed));
@@ -99,6 +115,8 @@ impl FleetLog {
     fn record(&mut self, entry: &Entry) {
         match &entry.body {
             Body::Order(_) => self.orders.extend([(entry.seq, OrderState::Active)]),
+            Body::Pause { order } | Body::Resume { order, .. } | Body::Withdraw { order }
+                if !self.orders.contains_key(order) => {}
             Body::Pause { order } => self.orders.extend([(*order, OrderState::Paused)]),
             Body::Resume { order, .. } => self.orders.extend([(*order, OrderState::Active)]),
             Body::Withdraw { order } => self.orders.extend([(*order, OrderState::Withdrawn)]),
@@ -153,7 +171,7 @@ impl FleetLog {
             self.next(by, now, Body::Approved { payload: STANDARD.encode(waiting.payload()) }).sign(&[])?;
         SignedEntry::from_envelope(outer.clone())?;
         let parent = FleetHead { seq: inner.entry().seq.saturating_sub(1), digest: inner.entry().parent };
-        if !self.contains(&parent) {
+        if !self.may_contain(&parent) {
             return Err(FleetError::Conflict { head: self.head().seq });
         }
         if let Some(done) = self.entries.iter().find(|other| other.proposal() == inner.digest()) {
@@ -187,6 +205,8 @@ impl FleetLog {
 
     fn check_control(&self, by: &Name, seq: u64) -> Result<(), FleetError> {
         let (code, text) = match self.orders.get(&seq).zip(self.get(seq)) {
+            // A site that is offline may still have it open, and decides by itself who may change it.
+            None if self.is_archived(seq) => return Ok(()),
             None => ("unknown_order", format!("the fleet has no order {seq}")),
             Some((OrderState::Withdrawn, _)) => ("withdrawn", format!("order {seq} was withdrawn")),
             Some((_, order)) if self.people.may_control(by, order.entry()) => return Ok(()),
@@ -241,7 +261,8 @@ impl FleetLog {
         Action::FleetJoin { fleet: self.id(), name, head: self.head(), people, labels, limits }
     }
 
-    /// What a site lacks that has the people entries up to `people`, and is at entry `head`. Oldest first.
+    /// What a site lacks that has the people entries up to `people`, and is at entry `head`. Oldest first,
+    /// and without archived entries.
     pub fn missing(&self, people: Option<u64>, head: u64) -> impl Iterator<Item = &SignedEntry> {
         self.entries.iter().map(|signed| &**signed).filter(move |signed| {
             let entry = signed.entry();
@@ -269,17 +290,18 @@ impl FleetLog {
         &self.people
     }
 
-    /// All entries. The index is the sequence number.
+    /// The entries that it holds, oldest first. Unless some are archived, the index is the sequence number.
     pub fn entries(&self) -> &[Arc<SignedEntry>] {
         &self.entries
     }
 
-    /// The entry with this sequence number.
+    /// The entry with this sequence number, unless it is archived.
     pub fn get(&self, seq: u64) -> Option<&SignedEntry> {
-        self.entries.get(usize::try_from(seq).ok()?).map(|signed| &**signed)
+        let at = self.entries.binary_search_by_key(&seq, |signed| signed.entry().seq).ok()?;
+        self.entries.get(at).map(|signed| &**signed)
     }
 
-    /// Whether this is or was the head.
+    /// Whether this is or was the head, and is not archived.
     pub fn contains(&self, head: &FleetHead) -> bool {
         self.get(head.seq).is_some_and(|entry| entry.digest() == head.digest)
     }
@@ -294,7 +316,7 @@ impl FleetLog {
         &self.channels
     }
 
-    /// All orders, by sequence number.
+    /// The orders that are not archived, by sequence number.
     pub fn orders(&self) -> &BTreeMap<u64, OrderState> {
         &self.orders
     }

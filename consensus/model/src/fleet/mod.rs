@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `selector`, `step`, `rollout`, `parts`, `entry` | what is signed |
 //! | `derive` | the intent that a site makes of a step |
-//! | `people`, `log` | who may append what; a whole verified log |
+//! | `people`, `log` | who may append what; a verified log, without what is archived |
+//! | `checkpoint` | where a new reader of the log begins |
 //! | `bootstrap` | a site that starts by itself |
 //! | `sync`, `queue` | what a relay delivers, and a site's open orders |
 //! | `waves` | which site of a new rollout is in which wave |
@@ -13,6 +14,7 @@
 //! The judgement imports the first two rows and `bootstrap`, so these must not import it.
 
 pub mod bootstrap;
+pub mod checkpoint;
 pub mod derive;
 pub mod entry;
 pub mod log;

@@ -3,6 +3,7 @@
 //! These types are signed JSON: no field is renamed or given another meaning.
 
 mod addon;
+mod changes;
 mod implied;
 mod order;
 mod policy;
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use addon::is_mergeable;
+pub(crate) use changes::{changes, footprints, has_only_common_steps, replaceable_changes};
 pub use implied::Choice;
 pub use order::{MAX_STEPS, Order, Part};
 pub use policy::PolicyChanges;

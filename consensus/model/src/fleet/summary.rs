@@ -16,11 +16,11 @@ use crate::basics::ids::{Digest, Millis, Name, SiteId};
 /// What the summary needs of the verified fleet log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogFacts {
-    /// The digest of each entry, by sequence number. The first is the fleet's id.
-    pub digests: Vec<Digest>,
+    /// The digest of each entry that is not archived, by sequence number. The first is the fleet's id.
+    pub digests: BTreeMap<u64, Digest>,
     /// Sequence number and description of each entry that takes rights away.
     pub removals: Vec<(u64, String)>,
-    /// The orders that are not withdrawn, oldest first.
+    /// The orders that are neither withdrawn nor archived, oldest first.
     pub orders: Vec<OrderFacts>,
 }
 
@@ -183,6 +183,10 @@ pub struct Summary {
 }
 
 impl LogFacts {
+    fn is_archived(&self, seq: u64) -> bool {
+        !self.digests.contains_key(&seq) && self.digests.range(seq..).next().is_some()
+    }
+
     fn order(&self, seq: u64) -> Option<&OrderFacts> {
         self.orders.get(self.orders.binary_search_by_key(&seq, |order| order.seq).ok()?)
     }
@@ -201,7 +205,8 @@ impl LogFacts {
     fn unconfirmed(&self, report: Option<&SiteReport>) -> &[(u64, String)] {
         // A report that says that the site has left confirms nothing: it may be from before the site joined again.
         let Some(position) = report.and_then(|report| report.fleet.as_ref()) else { return &self.removals };
-        let reached = self.digests.iter().rposition(|digest| *digest == position.people).unwrap_or(0) as u64;
+        let reached =
+            self.digests.iter().rfind(|(_, digest)| **digest == position.people).map_or(0, |(seq, _)| *seq);
         &self.removals[self.removals.partition_point(|(seq, _)| *seq <= reached)..]
     }
 }
@@ -263,7 +268,7 @@ fn versions(sites: &[SiteSummary]) -> Vec<VersionUse> {
 
 fn orders(log: &LogFacts, sites: &[SiteSummary]) -> Vec<OrderSummary> {
     let positions = sites.iter().filter_map(|site| site.report.as_ref()?.fleet.as_ref());
-    let positions: Vec<_> = positions.filter(|at| log.digests.first() == Some(&at.id)).collect();
+    let positions: Vec<_> = positions.filter(|at| log.digests.get(&0) == Some(&at.id)).collect();
     let mut counts: BTreeMap<u64, BTreeMap<OrderProgress, usize>> = BTreeMap::new();
     for order in positions.iter().flat_map(|at| &at.orders) {
         *counts.entry(order.seq).or_default().entry(order.state).or_default() += 1;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::Body;
+use super::entry::{Body, SignedEntry};
 use super::log::FleetLog;
 use super::parts::PartProof;
 use super::rollout::{Gate, SiteResult, Tally};
@@ -62,7 +62,11 @@ pub struct Offer {
 
 /// The verified results of a fleet's rollouts, as a relay holds them.
 #[derive(Debug, Clone, Default)]
-pub struct Results(BTreeMap<u64, OrderResults>);
+pub struct Results {
+    by_order: BTreeMap<u64, OrderResults>,
+    /// The archived orders that sites have asked for since the log was last compacted.
+    recalled: BTreeMap<u64, SignedEntry>,
+}
 
 #[derive(Debug, Clone, Default)]
 struct OrderResults {
@@ -72,15 +76,31 @@ struct OrderResults {
 }
 
 impl Results {
+    /// The entry of an order whose results are held.
+    pub fn entry<'a>(&'a self, log: &'a FleetLog, order: u64) -> Option<&'a SignedEntry> {
+        log.get(order).or_else(|| self.recalled.get(&order))
+    }
+
+    /// Takes results for an archived order again, because a site still has it open. The caller adds those that it has stored.
+    pub fn recall(&mut self, order: SignedEntry) {
+        self.recalled.insert(order.entry().seq, order);
+    }
+
+    /// Forgets the results of archived orders.
+    pub fn forget_archived(&mut self, log: &FleetLog) {
+        self.recalled.clear();
+        self.by_order.retain(|seq, _| !log.is_archived(*seq));
+    }
+
     /// Verifies a result and adds it. Returns it if it is valid and new.
     pub fn add(&mut self, log: &FleetLog, signed: &SignedBytes) -> Option<SiteResult> {
         let claimed = SiteResult::peek(signed)?;
         if self.tally(claimed.seq).is_some_and(|tally| !tally.lacks(&claimed)) {
             return None;
         }
-        let entry = log.get(claimed.seq)?;
+        let entry = self.entry(log, claimed.seq)?;
         let result = entry.order()?.rollout.as_ref()?.verify(&entry.digest(), signed)?;
-        let (known, member) = (self.0.entry(result.seq).or_default(), &result.member);
+        let (known, member) = (self.by_order.entry(result.seq).or_default(), &result.member);
         known.tally.add(&result);
         known.signed.remove(&(true, member.wave, member.index));
         known.signed.insert((result.healthy, member.wave, member.index), (result.clone(), signed.clone()));
@@ -89,7 +109,7 @@ impl Results {
 
     /// The results of the order with this sequence number.
     pub fn tally(&self, order: u64) -> Option<&Tally> {
-        self.0.get(&order).map(|known| &known.tally)
+        self.by_order.get(&order).map(|known| &known.tally)
     }
 
     /// The results that a site lacks, for those rollouts in which they would open or halt its wave. A site is
@@ -97,8 +117,8 @@ impl Results {
     pub fn wanted(&self, log: &FleetLog, want: &Want) -> Vec<SignedBytes> {
         let mut all = Vec::new();
         for (seq, wanted) in &want.rollouts {
-            let rollout = log.get(*seq).and_then(|entry| entry.order()?.rollout.as_ref());
-            let (Some(rollout), Some(known)) = (rollout, self.0.get(seq)) else { continue };
+            let rollout = self.entry(log, *seq).and_then(|entry| entry.order()?.rollout.as_ref());
+            let (Some(rollout), Some(known)) = (rollout, self.by_order.get(seq)) else { continue };
             let gate = |tally: &Tally| tally.gate(&rollout.waves, wanted.max_failures, wanted.wave);
             let ours = gate(&known.tally);
             if std::mem::discriminant(&ours) == std::mem::discriminant(&gate(&wanted.tally)) {
@@ -126,18 +146,32 @@ impl Offer {
         results: &Results,
         part: &mut dyn FnMut(&Digest) -> Option<PartProof>,
     ) -> Option<Self> {
+        Self::with_archive(want, log, &BTreeMap::new(), results, part)
+    }
+
+    /// Like [`Self::for_site`], for a site that needs entries which the log no longer holds. `archived` has some of those
+    /// that follow the site's head, and the orders whose parts it lacks. The offer ends before the first that is missing.
+    pub fn with_archive(
+        want: &Want,
+        log: &FleetLog,
+        archived: &BTreeMap<u64, SignedEntry>,
+        results: &Results,
+        part: &mut dyn FnMut(&Digest) -> Option<PartProof>,
+    ) -> Option<Self> {
         let mut offer = Self { results: results.wanted(log, want), ..Self::default() };
-        let mut proof = |seq: u64| Some((seq, part(&log.get(seq)?.order()?.parts?)?));
+        let get = |seq: u64| log.get(seq).or_else(|| archived.get(&seq));
+        let mut proof = |seq: u64| Some((seq, part(&get(seq)?.order()?.parts?)?));
         offer.parts = want.parts.iter().copied().filter_map(&mut proof).take(MAX_PARTS).collect();
-        let mut bytes = 0;
-        for entry in log.missing(want.people, want.head.seq) {
+        let people = log.missing(want.people, u64::MAX).take_while(|entry| entry.head().seq <= want.head.seq);
+        let (mut bytes, mut reached) = (0, want.head.seq);
+        for entry in people.chain((want.head.seq.saturating_add(1)..=log.head().seq).map_while(get)) {
             // Without its part, a site cannot tell what an order replaces. Orders that came ahead of theirs would fill its queue.
             if bytes >= ENTRY_BYTES || offer.parts.len() == MAX_PARTS {
                 offer.more = true;
                 break;
             }
             let envelope = entry.to_bytes();
-            bytes += envelope.len();
+            (bytes, reached) = (bytes + envelope.len(), reached.max(entry.head().seq));
             offer.entries.push(envelope);
             offer.parts.extend(proof(entry.head().seq));
             // The results were chosen for the old limit on failures. Others may halt the site under the new one.
@@ -147,7 +181,8 @@ impl Offer {
         }
         // The site can ask for the results of a rollout only once it has its part, and they may halt it.
         offer.more |= offer.parts.len() == MAX_PARTS
-            || offer.parts.iter().any(|(seq, _)| results.tally(*seq).is_some());
+            || offer.parts.iter().any(|(seq, _)| results.tally(*seq).is_some() || log.is_archived(*seq))
+            || (reached > want.head.seq && reached < log.head().seq);
         (want.is_behind || offer != Self::default()).then_some(offer)
     }
 

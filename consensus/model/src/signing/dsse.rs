@@ -86,6 +86,8 @@ purposes! {
     Download = "download.v1+json",
     /// An entry of a fleet's log.
     FleetEntry = "fleet-entry.v1+json",
+    /// A person says which entries of a fleet's log are in force.
+    FleetCheckpoint = "fleet-checkpoint.v1+json",
     /// A site's result in a rollout.
     FleetResult = "fleet-result.v1",
     /// A site's report to its fleet.

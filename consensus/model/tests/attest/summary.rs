@@ -81,7 +81,7 @@ const CASES: &[Case] = &[
 #[test]
 fn the_worst_site_comes_first_and_unconfirmed_removals_are_named() {
     let log = LogFacts {
-        digests: (0..3).map(digest).collect(),
+        digests: (0..3).map(|seq| (u64::from(seq), digest(seq))).collect(),
         removals: vec![(1, "remove ann".into())],
         orders: vec![OrderFacts {
             seq: 2,

@@ -20,9 +20,9 @@ use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
 use crate::pages::accepts;
 use crate::site::Answer;
 use crate::view::{
-    FleetAppend, FleetCharters, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
-    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetView, Problem, RegisteredView,
-    RelayChannelView,
+    FleetAppend, FleetCharters, FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartsView,
+    FleetPendingView, FleetProofView, FleetProofsRequest, FleetRegistration, FleetReportsView, FleetView,
+    Problem, RegisteredView, RelayChannelView,
 };
 
 #[derive(Deserialize)]
@@ -99,6 +99,34 @@ pub(crate) async fn append_entry(
     request: Request,
 ) -> JsonAnswer<FleetView> {
     orgs(&door)?.append_entry(by.key, by.fleet()?, request).await.map(Json)
+}
+
+/// Read a checkpoint of the fleet log, with the entries that are in force there.
+///
+/// It is the newest whose signer has all the rights of this session's key. Continue with the log after its head.
+#[utoipa::path(get, path = "/v1/fleets/{fleet}/checkpoint", tag = "fleet",
+    params(("from" = Option<u64>, Query, description = "The lowest sequence number of its entries to return; 0 by default.")),
+    responses((status = 200, body = FleetCheckpointView)))]
+pub(crate) async fn fleet_checkpoint(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    query: QueryParams<LogQuery>,
+) -> JsonAnswer<FleetCheckpointView> {
+    let from = number("from", query.0.from.as_deref(), 0)?;
+    orgs(&door)?.fleet_checkpoint(by.key, by.fleet()?, from).await.map(Json)
+}
+
+/// Store a signed checkpoint of the fleet log.
+///
+/// If the log has a newer head, the answer is the error `fleet_head`.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/checkpoint", tag = "fleet", request_body = FleetCheckpoint,
+    responses((status = 200, body = FleetView)))]
+pub(crate) async fn add_checkpoint(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    request: Request,
+) -> JsonAnswer<FleetView> {
+    orgs(&door)?.add_checkpoint(by.fleet()?, request).await.map(Json)
 }
 
 /// Read what an order holds for each site.

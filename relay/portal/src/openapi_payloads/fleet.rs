@@ -31,6 +31,22 @@ fn selector() -> Value {
     text("A selector of sites, such as `region=south`; empty for all.")
 }
 
+fn roles(description: &str) -> Value {
+    let binding = json!({"role": of_order("admin.add", "/properties/role"), "sites": selector()});
+    list(description, &object("A role at some sites.", &binding, &[]))
+}
+
+fn checkpoint() -> Value {
+    let head = json!({"seq": integer("Its number."), "digest": text("Its digest.")});
+    let properties = json!({
+        "v": integer("1."),
+        "head": object("The last entry that it covers.", &head, &[]),
+        "entries": text("The SHA-256 over the 32 bytes of the digest of each entry in force, from entry 0 to the head."),
+        "roles": roles("The signer's roles."),
+    });
+    object("The payload of type `application/vnd.qb.fleet-checkpoint.v1+json`.", &properties, &[])
+}
+
 fn entry() -> Value {
     let properties = json!({
         "v": integer("1."),
@@ -71,8 +87,7 @@ fn body() -> Value {
 
 fn people() -> Value {
     let (admin, key) = (text("The person's id."), of_order("admin.add", "/properties/keys/items"));
-    let binding = json!({"role": of_order("admin.add", "/properties/role"), "sites": selector()});
-    let roles = list("Their roles.", &object("A role at some sites.", &binding, &[]));
+    let roles = roles("Their roles.");
     let reason = of_order("admin.remove", "/properties/reason");
     let add = json!({"admin": admin, "name": text("Their name."), "roles": roles, "keys": list("Their keys, sorted.", &key)});
     let revoke = json!({"admin": admin, "key": text("The public key."), "reason": reason});
@@ -194,9 +209,10 @@ fn step() -> Value {
 }
 
 /// The schemas by name.
-pub(super) fn schemas() -> [(&'static str, Value); 7] {
+pub(super) fn schemas() -> [(&'static str, Value); 8] {
     [
         ("FleetEntryPayload", entry()),
+        ("FleetCheckpointPayload", checkpoint()),
         ("FleetEntryBody", body()),
         ("FleetPeopleChange", people()),
         ("FleetOrder", order()),

@@ -33,6 +33,42 @@ pub struct FleetRestore {
     pub proof: String,
     /// Envelopes of consecutive entries, as JSON text. The whole request may have 256 KiB.
     pub entries: Vec<String>,
+    /// Present if the sender lacks some archived entries, so that those of the pieces are ascending but not consecutive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partial: Option<FleetPartialLog>,
+}
+
+/// What a piece needs if archived entries are missing. The last piece has no entries, but `checkpoint` and `live`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetPartialLog {
+    /// The sequence number of the last entry of the piece before. With 0, the relay discards earlier pieces.
+    pub after: u64,
+    /// The envelope of a checkpoint of the log's last entry by an owner of all sites, as JSON text.
+    pub checkpoint: Option<String>,
+    /// The sequence numbers of the entries that the checkpoint names.
+    pub live: Vec<u64>,
+}
+
+/// Stores a checkpoint: a person's word for which entries of a fleet log are in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetCheckpoint {
+    /// Its envelope, as JSON text.
+    pub checkpoint: String,
+}
+
+/// A checkpoint with a page of the entries that it names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetCheckpointView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// Its envelope, as JSON text; null if the relay has none that suits the session's key.
+    pub checkpoint: Option<String>,
+    /// The envelopes of its entries from the requested sequence number on, as JSON text.
+    pub entries: Vec<String>,
+    /// Whether it names further entries.
+    pub more: bool,
 }
 
 /// A fleet.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use qb_model::action::Label;
 use qb_model::basics::json::from_slice;
+use qb_model::fleet::checkpoint::SignedCheckpoint;
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::parts::Parts;
@@ -24,8 +25,8 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    fn append(&mut self, bytes: &[u8]) -> Answer<()> {
-        let entry = self.log.append(bytes)?.entry();
+    fn append(&mut self, bytes: &[u8], is_kept: bool) -> Answer<()> {
+        let entry = if is_kept { self.log.append_kept(bytes) } else { self.log.append(bytes) }?.entry();
         let (by, Body::Resume { order, max_failures: Some(limit) }) = (entry.by.clone(), &entry.body) else {
             return Ok(());
         };
@@ -57,12 +58,23 @@ pub(crate) fn begin(call: &mut Call<'_>) -> Answer {
     Ok(call.keep(Fleet { log, max_failures: BTreeMap::new() }))
 }
 
-/// `log` and the bytes of the next entry: verifies and appends it, and returns its digest.
+/// `log`, `kept` and the bytes of the next entry: verifies and appends it, and returns its number and digest. If it is one
+/// that a checkpoint has `kept`, archived entries may lie before it.
 pub(crate) fn append(call: &mut Call<'_>) -> Answer {
-    let bytes = call.bytes;
+    let (bytes, is_kept) = (call.bytes, call.argument(1)?);
     let fleet: &mut Fleet = call.held_mut(0)?;
-    fleet.append(bytes)?;
-    Ok(json!(fleet.log.head().digest))
+    fleet.append(bytes, is_kept)?;
+    Ok(json!(fleet.log.head()))
+}
+
+/// `log`, `time`, `seq` and the bytes of a checkpoint: fails unless one of the log's people has signed it for its entries up
+/// to `seq`.
+pub(crate) fn check_checkpoint(call: &Call<'_>) -> Answer {
+    let (log, checkpoint) = (&call.held::<Fleet>(0)?.log, SignedCheckpoint::parse(call.bytes)?);
+    ensure(checkpoint.head().seq == call.argument::<u64>(2)?, "the checkpoint ends at another entry")?;
+    checkpoint.check_entries(log)?;
+    checkpoint.check_signer(log.people(), None, call.argument(1)?)?;
+    Ok(Value::Null)
 }
 
 /// `log`: its people, sites and orders.

@@ -82,6 +82,7 @@ fn dispatch(name: &str, call: &mut Call<'_>) -> Answer {
         "chain.append" => chain::append(call),
         "fleet.begin" => fleet::begin(call),
         "fleet.append" => fleet::append(call),
+        "fleet.check_checkpoint" => fleet::check_checkpoint(call),
         "fleet.first" => fleet_entries::first(call),
         "fleet.next" => fleet_entries::next(call),
         "fleet.check" => fleet_entries::check(call),

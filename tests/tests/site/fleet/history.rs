@@ -12,7 +12,7 @@ const TOOLS: &str = r#"put() { qb cluster addon set prod shop -f $1 --all-sites 
     "#;
 
 /// Two sites with the cluster `prod`, of which `nice` is off.
-fn with_dark_site(fleet: &mut Fleet) -> Result<()> {
+pub(super) fn with_dark_site(fleet: &mut Fleet) -> Result<()> {
     fleet.join("lyon", 1, &[])?;
     fleet.join("nice", 1, &[])?;
     super::bundles::build(fleet, 0)?;
@@ -22,7 +22,7 @@ fn with_dark_site(fleet: &mut Fleet) -> Result<()> {
 }
 
 /// Starts `nice`, and waits until it has the last order and runs the same as `lyon`.
-fn comes_back(fleet: &mut Fleet) -> Result<()> {
+pub(super) fn comes_back(fleet: &mut Fleet) -> Result<()> {
     fleet.site("nice")?.start()?;
     fleet.shell("qb fleet order show $(qb fleet order list -o name | sort -n | tail -n 1) --wait=120s")?;
     eventually(SOON, "both report the same version", || {

@@ -4,6 +4,7 @@ mod addon_upgrades;
 mod bootstrap;
 mod bundles;
 mod charts;
+mod checkpoints;
 mod cli;
 mod downloads;
 mod history;

@@ -33,7 +33,7 @@ impl Fleet {
         self.shell(&format!("{COMPUTERS}\n{script}"))
     }
 
-    fn lose_database(&mut self) -> Result<()> {
+    pub(super) fn lose_database(&mut self) -> Result<()> {
         self.relay.kill();
         self.shell("rm relay/relay.sqlite*")?;
         self.relay.start()

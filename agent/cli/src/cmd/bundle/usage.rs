@@ -44,7 +44,11 @@ impl Usage {
     /// # Errors
     /// The relay cannot be reached, or sends other parts than an order names.
     pub(super) async fn read(fleet: &FleetSession<'_>, stored: &[FleetBundle]) -> Result<Self, CliError> {
-        let (log, sites, mut usage) = (&fleet.log, fleet.reports().await?, Self::default());
+        let (sites, mut usage) = (fleet.reports().await?, Self::default());
+        let positions = Vec::from_iter(sites.iter().map(|site| member_report(&fleet.log, site)));
+        let open = Box::pin(fleet.with_open_orders(&positions)).await?;
+        let log =
+            &Box::pin(fleet.with_history(&open, 0, Millis(now().0.saturating_sub(UNORDERED_MS)))).await?;
         // The relay shows only the sites at which the signer has a role.
         let author = fleet.author()?;
         usage.is_incomplete =

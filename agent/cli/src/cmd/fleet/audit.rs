@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use qb_model::fleet::log::FleetLog;
+use qb_client::local::fleet_log::to_lines;
+use qb_model::fleet::log::{FleetLog, Retention};
 use serde_json::json;
 
 use crate::context::Ctx;
@@ -27,11 +28,21 @@ pub struct AuditArgs {
     file: Option<PathBuf>,
 }
 
-/// Reads and verifies a log that was saved to a file.
+/// Reads and verifies a log that was saved to a file. It may lack archived entries.
 pub(super) fn read(path: &Path) -> Result<FleetLog, CliError> {
     let text = files::read_text(path, LOG_BYTES)?;
+    let verify = |first: FleetLog| match FleetLog::resume(first.id(), text.trim_end().lines()) {
+        // No computer archives one of the newest entries.
+        Ok(log)
+            if log.complete_from() == 0
+                || log.head().seq + 1 - log.complete_from() >= Retention::USUAL.tail =>
+        {
+            Ok(log)
+        }
+        _ => FleetLog::replay(first.id(), text.trim_end().lines()),
+    };
     FleetLog::new(text.lines().next().unwrap_or_default().as_bytes())
-        .and_then(|first| FleetLog::replay(first.id(), text.trim_end().lines()))
+        .and_then(verify)
         .map_err(|error| CliError::failed(format!("{} does not verify: {error}.", path.display())))
 }
 
@@ -39,13 +50,12 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
     let (mut names, log) = match &args.file {
         Some(path) => (BTreeMap::new(), read(path)?),
         None => {
-            let fleet = ctx.fleet().await?;
-            (fleet.newest_order_names().await?, fleet.log.clone())
+            let mut fleet = ctx.fleet().await?;
+            (fleet.newest_order_names().await?, Box::pin(fleet.whole_log()).await?)
         }
     };
     if let Some(path) = &args.export {
-        let lines = Vec::from_iter(log.entries().iter().map(|signed| signed.to_bytes()));
-        files::write(path, &lines.join(&b'\n'), 0o600, true)?;
+        files::write(path, &to_lines(log.entries()), 0o600, true)?;
     }
     let (mut table, mut items) = (Table::new(["ENTRY", "TIME", "BY", "CHANGE"].map(Column::new)), Vec::new());
     let clock = ctx.out.clock();
@@ -62,6 +72,14 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
         );
     }
     super::print_list(ctx, &table, items, "The log is empty.")?;
+    let from = log.complete_from();
+    if from > 0 {
+        let text =
+            format!("The log does not verify as a whole: some entries before entry {from} are missing.");
+        return Err(
+            CliError::failed(text).remedy("on a computer that has used the fleet since then: qb fleet audit")
+        );
+    }
     ctx.out.hint(&format!(
         "Verified the log of fleet {} ({}) up to entry {}.",
         log.name(),

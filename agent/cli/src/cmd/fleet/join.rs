@@ -54,7 +54,7 @@ fn position<'a>(log: &FleetLog, reports: &'a [SiteInput], site: SiteId) -> Optio
 }
 
 fn follows(log: &FleetLog, at: &FleetPosition) -> bool {
-    log.contains(&FleetHead { seq: at.seq, digest: at.head })
+    log.may_contain(&FleetHead { seq: at.seq, digest: at.head })
 }
 
 pub(super) async fn run(ctx: &Ctx, args: &JoinArgs) -> Result<(), CliError> {
@@ -153,7 +153,7 @@ async fn join(
     );
     site_lists([listed.clone()]).iter().try_for_each(|body| fleet.check(body).map(drop))?;
     let has_diverged = old.is_some_and(|old| {
-        !log.contains(&old.joined)
+        !log.may_contain(&old.joined)
             || old.people.as_ref().is_some_and(|people| !log.contains(&people.head()))
             || position(log, reports, site).is_some_and(|at| !follows(log, at))
     });

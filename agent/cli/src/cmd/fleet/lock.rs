@@ -72,7 +72,8 @@ fn entries_of_others(log: &FleetLog, key: PublicKey) -> impl Iterator<Item = &Si
 
 impl Checklist {
     async fn of(fleet: &FleetSession<'_>) -> Result<Self, CliError> {
-        let (log, people) = (&fleet.log, fleet.log.people());
+        let (log, people) =
+            (&fleet.with_history(&fleet.log, 0, qb_model::Millis(0)).await?, fleet.log.people());
         let roles = |id: &Name| Vec::from_iter(people.roles(id).iter().map(Binding::to_string)).join(" and ");
         let (mut names, mut changes) = (fleet.newest_order_names().await?, Vec::new());
         for entry in entries_of_others(log, fleet.key.public).map(SignedEntry::entry) {

@@ -80,6 +80,19 @@ pub enum OrderCommand {
 }
 
 pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Result<(), CliError> {
+    match verb {
+        OrderCommand::List => {}
+        // What came after the order decides where it is repeated.
+        OrderCommand::Retry { order } => fleet.read_history(order).await?,
+        OrderCommand::Show { order }
+        | OrderCommand::Pause { order }
+        | OrderCommand::Resume { order }
+        | OrderCommand::Withdraw { order } => {
+            if fleet.log.is_archived(order) {
+                fleet.read_history(order).await?;
+            }
+        }
+    }
     let body = match verb {
         OrderCommand::List => return list(fleet).await,
         OrderCommand::Show { order } => return show(fleet, order).await,
@@ -201,7 +214,14 @@ async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
         &table,
         items,
         "The fleet has no order. Add --sites or --all-sites to a command to sign one.",
-    )
+    )?;
+    if log.complete_from() > 0 {
+        fleet
+            .ctx
+            .out
+            .hint("Orders that have expired or were replaced are archived. To list all: qb fleet audit");
+    }
+    Ok(())
 }
 
 async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use qb_model::action::Action;
 use qb_model::fleet::entry::SignedEntry;
+use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
-use qb_model::{Name, PublicKey};
+use qb_model::{Millis, Name, PublicKey};
 use qb_portal::fleet_move::{SERIES, moved_to};
 use qb_portal::paths;
 use qb_portal::view::FleetLogView;
@@ -103,8 +104,9 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
         &format!("Copy the log of fleet {name} to org {} at {url}", config.org),
         &Confirm::YesNo,
     )?;
-    save_parts(&old, 0).await?;
-    let (mut new, _) = upload::connect(ctx, config, old.log.clone(), old.key.clone()).await?;
+    let whole = Box::pin(old.whole_log()).await?;
+    save_parts(&old, &whole, 0).await?;
+    let (mut new, _) = upload::connect(ctx, config, (&old.log, whole), old.key.clone()).await?;
     let mut incomplete = upload::send_missing(&new, 0).await?.incomplete;
     let connected =
         old.reports().await?.into_iter().filter(|site| site.connected).map(|site| site.id).collect();
@@ -126,8 +128,8 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
     }
     // Others may have signed between the copy and the order.
     let from = new.log.head().seq + 1;
-    save_parts(&old, from).await?;
-    new.log = old.log.clone();
+    new.log = Box::pin(old.with_history(&old.log, from, Millis(0))).await?;
+    save_parts(&old, &new.log, from).await?;
     incomplete.extend(upload::send_missing(&new, from).await?.incomplete);
     new.refresh().await?;
     switch(&new, &old.config.relay)?;
@@ -156,10 +158,10 @@ async fn finish(
 }
 
 /// Downloads the parts that sites may still need and this computer lacks, of the orders from number `from` on.
-async fn save_parts(fleet: &FleetSession<'_>, from: u64) -> Result<(), CliError> {
-    for signed in (from..).map_while(|seq| fleet.log.get(seq)) {
-        let file = upload::needed_parts(&fleet.log, signed)
-            .map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root));
+async fn save_parts(fleet: &FleetSession<'_>, log: &FleetLog, from: u64) -> Result<(), CliError> {
+    for signed in upload::entries_from(log, from) {
+        let file =
+            upload::needed_parts(log, signed).map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root));
         if let Some(file) = file.filter(|file| !file.exists())
             && let Some(parts) = fleet.visible_parts(signed).await?
         {

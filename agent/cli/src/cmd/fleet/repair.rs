@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use qb_client::local::fleet_log;
+use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::words::fingerprint;
 use qb_model::{Name, NodeId, PublicKey};
@@ -18,7 +20,7 @@ use crate::cmd::relay::connect::fetch_key;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;
-use crate::fleet::{FleetSession, relay_client};
+use crate::fleet::{FleetSession, refused, relay_client};
 use crate::local::fleets::FleetConfig;
 use crate::text::{names, plural};
 
@@ -50,26 +52,23 @@ pub struct RepairArgs {
 
 pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
     let old = ctx.current_fleet()?;
-    let (known, saved) = (old.load_log(&ctx.paths)?, args.file.as_deref().map(audit::read).transpose()?);
-    let saved = saved.filter(|saved| !known.contains(&saved.head()));
-    if saved.as_ref().is_some_and(|saved| !saved.contains(&known.head())) {
-        let text = format!("The file does not continue the log of {} on this computer.", old.name);
-        return Err(
-            CliError::refused(text).remedy("list its changes, and repeat them: qb fleet audit --file FILE")
-        );
+    let mut live = old.load_log(&ctx.paths)?;
+    if let Some(path) = &args.file {
+        add_saved(ctx, &old, &mut live, &audit::read(path)?)?;
     }
+    let log = old.with_archive(&ctx.paths, &live)?;
     let config = match args.relay.zip(args.relay_key) {
         Some(relay) => relocate::config_at(ctx, &old, relay, args.org).await?,
         None => check_key(ctx, &old).await.map(|()| old.clone())?,
     };
     let key = ctx.open_fleet_key(ctx.globals.key.as_ref().unwrap_or(&old.key))?;
-    let (mut fleet, is_restored) = upload::connect(ctx, config, saved.unwrap_or(known), key).await?;
+    let (mut fleet, is_restored) = upload::connect(ctx, config, (&live, log), key).await?;
     let sent = upload::send_missing(&fleet, 0).await?;
     fleet.refresh().await?;
     fleet.config.save_log(&ctx.paths, &fleet.log)?;
     if is_restored {
-        let entries = fleet.log.entries().len();
-        ctx.out.hint(&format!("The relay has the log of {} again, up to entry {}.", old.name, entries - 1));
+        let last = fleet.log.head().seq;
+        ctx.out.hint(&format!("The relay has the log of {} again, up to entry {last}.", old.name));
         print_losses(&fleet);
     } else {
         ctx.out.hint(&format!(
@@ -103,6 +102,23 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
             check_complete(&fleet, Some(&sites), &sent.incomplete)
         }
     }
+}
+
+/// Continues `live` with the newer entries of a saved log, and puts those that are not in force into this computer's archive.
+fn add_saved(ctx: &Ctx, config: &FleetConfig, live: &mut FleetLog, saved: &FleetLog) -> Result<(), CliError> {
+    let head = live.head();
+    let is_older = saved.id() == live.id() && live.may_contain(&saved.head());
+    if !is_older && (!saved.contains(&head) || saved.complete_from() > head.seq + 1) {
+        let text = format!("The file does not continue the log of {} on this computer.", config.name);
+        return Err(
+            CliError::refused(text).remedy("list its changes, and repeat them: qb fleet audit --file FILE")
+        );
+    }
+    let mut archived =
+        Vec::from_iter(saved.entries().iter().filter(|it| live.is_archived(it.entry().seq)).cloned());
+    let newer = upload::entries_from(saved, head.seq + 1).iter().map(|signed| signed.to_bytes());
+    fleet_log::extend(live, newer, &mut archived).map_err(refused)?;
+    config.archive(&ctx.paths, &archived)
 }
 
 /// Refuses a relay that has lost its key, too.

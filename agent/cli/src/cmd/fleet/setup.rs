@@ -1,13 +1,14 @@
 //! `qb fleet create`, `use`, `list`, `show` and `forget`.
 
+use qb_client::fleet::Start;
 use qb_model::action::NewKey;
 use qb_model::charter::{Founder, Recovery};
-use qb_model::fleet::entry::{Entry, Founding};
+use qb_model::fleet::entry::{Entry, Founding, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::words::fingerprint;
 use qb_model::{Digest, Name, Nonce16, PublicKey};
 use qb_portal::paths;
-use qb_portal::view::{FleetLogView, FleetRegistration, FleetView};
+use qb_portal::view::{FleetRegistration, FleetView};
 use serde_json::json;
 
 use crate::args::values;
@@ -227,7 +228,7 @@ fn only_key(ctx: &Ctx) -> Result<Name, CliError> {
     }
 }
 
-/// Downloads and verifies the log of the fleet whose id was typed.
+/// Downloads and verifies the entries in force of the fleet whose id was typed.
 async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, CliError> {
     let id: Digest = args.name_or_id.parse().map_err(|_| {
         CliError::usage(format!("{} is not the whole id of a fleet.", clean(&args.name_or_id)))
@@ -241,10 +242,8 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
         CliError::refused(format!("The relay has no fleet {} that key {} belongs to.", id.short(), key.name))
             .remedy("check the id, or choose another key with --key NAME")
     })?;
-    let page: FleetLogView = client.get(&paths::fleet_log(&id.to_string(), 0)).await?;
-    let mut log = FleetLog::replay(id, &page.entries).map_err(|error| {
-        CliError::refused(format!("The relay's log of the fleet does not verify: {error}."))
-    })?;
+    let start = Start::read(&client, id, view.length).await?;
+    let mut log = FleetLog::replay(id, start.log().get(0).map(SignedEntry::to_bytes)).map_err(refused)?;
     let (name, mut key_name, mut publisher_key) = (log.name().clone(), key.name.clone(), None);
     let mut old_relay = None;
     if fleets::names(&ctx.paths).contains(&name) {
@@ -263,9 +262,12 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
     }
     let config =
         FleetConfig { name, id, relay: url.clone(), relay_key, org: view.org, key: key_name, publisher_key };
-    config.save_log(&ctx.paths, &log)?;
+    let is_new = log.head().seq == 0;
     let mut fleet = FleetSession::new(ctx, config, client, log, key);
-    fleet.refresh().await?;
+    match is_new {
+        true => Box::pin(fleet.start(start)).await?,
+        false => fleet.refresh().await?,
+    }
     old_relay.map_or(Ok(()), |old| super::relocate::replace_doors(&fleet, &old))?;
     Ok(fleet.config.clone())
 }

@@ -1,16 +1,19 @@
 //! Brings a relay what it lacks of a fleet's log and parts. No entry is signed, so the log does not fork, and everything
 //! can be repeated.
 
+use std::sync::Arc;
+
 use qb_model::Digest;
 use qb_model::action::Role;
 use qb_model::document::{Document as _, Login};
+use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::SignedEntry;
 use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::parts::Parts;
 use qb_portal::error::code;
 use qb_portal::fleet_move::restore_nonce;
 use qb_portal::paths;
-use qb_portal::view::{FleetLogView, FleetRegistration, FleetRestore, FleetView};
+use qb_portal::view::{FleetLogView, FleetPartialLog, FleetRegistration, FleetRestore, FleetView};
 
 use crate::client::Client;
 use crate::context::{Ctx, Key};
@@ -57,14 +60,15 @@ async fn length(client: &Client, log: &FleetLog) -> Result<u64, CliError> {
     Ok(page.length)
 }
 
-/// Logs in at the relay of `config`, which first gets the whole log if it does not know the fleet. Returns whether it did.
+/// Logs in at the relay of `config`, which first gets the log if it does not know the fleet. Returns whether it did.
+/// `live` has the entries in force, and `log` the archived ones too, as far as they are known.
 ///
 /// # Errors
 /// The relay cannot be reached or has another key; or it lacks the fleet, and the key may not restore it.
 pub(super) async fn connect<'a>(
     ctx: &'a Ctx,
     config: FleetConfig,
-    log: FleetLog,
+    (live, log): (&FleetLog, FleetLog),
     key: Key,
 ) -> Result<(FleetSession<'a>, bool), CliError> {
     let mut client = relay_client(ctx, &config.relay);
@@ -74,10 +78,10 @@ pub(super) async fn connect<'a>(
     };
     let is_restored = match log_in().await {
         // The key may not be one of the org. Appending the entries one by one then does as well, or says why not.
-        Ok(1) if log.head().seq > 0 => restore(ctx, &config, &log, &key).await.is_ok(),
+        Ok(1) if log.head().seq > 0 => restore(ctx, &config, (live, &log), &key).await.is_ok(),
         Ok(_) => false,
         Err(error) if is_unknown(&error) => {
-            restore(ctx, &config, &log, &key).await?;
+            restore(ctx, &config, (live, &log), &key).await?;
             log_in().await.map_err(|error| match is_unknown(&error) {
                 true => CliError::refused(format!("The relay's log of {} does not have your key.", config.name))
                     .remedy(format!(
@@ -104,8 +108,13 @@ pub(super) async fn connect<'a>(
     Ok((FleetSession::new(ctx, config, client, log, key), is_restored))
 }
 
-/// Sends the whole log in pieces, from where an earlier attempt has stopped.
-async fn restore(ctx: &Ctx, config: &FleetConfig, log: &FleetLog, key: &Key) -> Result<(), CliError> {
+/// Sends the log in pieces. A whole log continues where an earlier attempt has stopped.
+async fn restore(
+    ctx: &Ctx,
+    config: &FleetConfig,
+    (live, log): (&FleetLog, &FleetLog),
+    key: &Key,
+) -> Result<(), CliError> {
     let FleetConfig { name, relay: url, org, .. } = config;
     if !is_owner(log, key) {
         return Err(CliError::refused(format!(
@@ -125,10 +134,16 @@ async fn restore(ctx: &Ctx, config: &FleetConfig, log: &FleetLog, key: &Key) -> 
     let proof = text(&key.sign_to(&format!("send the fleet's log to {url}"), login.sign(&[]))?.to_bytes());
     let entry = log.get(0).map(|first| text(&first.to_bytes())).unwrap_or_default();
     let request = |restore| FleetRegistration { org: org.clone(), entry: entry.clone(), restore };
-    let mut from = 1;
+    let (checkpoint, mut from) = (checkpoint(ctx, config, (live, log), key)?, 1);
     loop {
         let entries = piece(log, from);
-        let piece = FleetRestore { seq: head.seq, head: head.digest, proof: proof.clone(), entries };
+        let is_last = entries.is_empty();
+        let partial = checkpoint.as_ref().map(|checkpoint| FleetPartialLog {
+            after: from - 1,
+            checkpoint: is_last.then(|| checkpoint.clone()),
+            live: live.entries().iter().filter(|_| is_last).map(|signed| signed.entry().seq).collect(),
+        });
+        let piece = FleetRestore { seq: head.seq, head: head.digest, proof: proof.clone(), entries, partial };
         let view: FleetView = match client.post(paths::FLEETS, &request(Some(piece))).await {
             // A relay of release 0.3 takes only entry 0 here.
             Err(error) if has_code(&error, code::BAD_FIELD) => {
@@ -142,17 +157,46 @@ async fn restore(ctx: &Ctx, config: &FleetConfig, log: &FleetLog, key: &Key) -> 
             _ => error,
         })?;
         // A relay that serves the fleet already takes no pieces.
-        if view.length > head.seq || view.length <= from {
+        if (view.length > head.seq && checkpoint.is_none()) || view.length <= from || is_last {
             return Ok(());
         }
         from = view.length;
     }
 }
 
+/// The checkpoint without which a relay takes no log that lacks archived entries. None if `log` lacks none.
+fn checkpoint(
+    ctx: &Ctx,
+    config: &FleetConfig,
+    (live, log): (&FleetLog, &FleetLog),
+    key: &Key,
+) -> Result<Option<String>, CliError> {
+    let from = log.complete_from();
+    if from == 0 {
+        return Ok(None);
+    }
+    let is_vouched = config.is_vouched_for(&ctx.paths, live, &key.public)?;
+    let draft = Checkpoint::draft(live, &key.public, now()).filter(|_| is_vouched).ok_or_else(|| {
+        CliError::refused(
+            "This computer's copy of the log rests on the word of somebody who is not an owner.",
+        )
+        .remedy("run the command on a computer on which an owner has used the fleet")
+    })?;
+    ctx.out.print_err(&format!(
+        "This computer lacks archived entries before entry {from}. A site that has been offline since before that entry must join again: qb fleet join SITE --again"
+    ));
+    Ok(Some(text(&key.sign_to("confirm which entries of the fleet's log are in force", draft)?.to_bytes())))
+}
+
+/// The entries that a log holds from number `from` on.
+pub(super) fn entries_from(log: &FleetLog, from: u64) -> &[Arc<SignedEntry>] {
+    &log.entries()[log.entries().partition_point(|signed| signed.entry().seq < from)..]
+}
+
 /// The envelopes from number `from` on that fit into one request.
 fn piece(log: &FleetLog, from: u64) -> Vec<String> {
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    for signed in (from..).map_while(|seq| log.get(seq)) {
+    for signed in entries_from(log, from) {
         let envelope = text(&signed.to_bytes());
         bytes += envelope.len();
         if bytes > PIECE_BYTES && !entries.is_empty() {
@@ -178,7 +222,16 @@ pub(super) struct Sent {
 pub(super) async fn send_missing(fleet: &FleetSession<'_>, from: u64) -> Result<Sent, CliError> {
     let length = length(&fleet.client, &fleet.log).await?;
     let mut sent = Sent { count: 0, incomplete: Vec::new() };
-    for signed in (from..).map_while(|seq| fleet.log.get(seq)) {
+    if length < fleet.log.complete_from() {
+        let text = format!(
+            "The relay's log ends before entry {length}, and this computer lacks archived entries after that."
+        );
+        return Err(CliError::refused(text).remedy(format!(
+            "on a computer that has used the fleet since then: qb fleet repair\nor the relay's operator removes the fleet, and you repeat the command: qb-relay fleet remove {} --force",
+            fleet.config.id
+        )));
+    }
+    for signed in entries_from(&fleet.log, from) {
         let (seq, needed) = (signed.entry().seq, needed_parts(&fleet.log, signed));
         if seq < length && (needed.is_none() || fleet.parts_of(signed).await.is_ok()) {
             continue;

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use sha2::{Digest as _, Sha256};
-
 use super::{LogFacts, OrderFacts};
-use crate::basics::ids::{Digest, Millis};
+use crate::basics::ids::Millis;
 use crate::basics::limits::DAY_MS;
 use crate::fleet::entry::{Body, Change};
 use crate::fleet::log::{FleetLog, OrderState};
-use crate::fleet::step::{Footprint, Order, Step};
+use crate::fleet::step::{Footprint, Order, Step, changes, footprints, has_only_common_steps};
 
 impl LogFacts {
     /// The facts of a log at the time `now`. Every change of roles counts as a removal, since it may lower one.
     pub fn new(log: &FleetLog, now: Millis) -> Self {
         let (mut facts, mut steps) = (Self::default(), Vec::new());
         for signed in log.entries() {
-            facts.digests.push(signed.digest());
+            facts.digests.insert(signed.entry().seq, signed.digest());
             let (seq, body) = (signed.entry().seq, &signed.entry().body);
             let state = log.orders().get(&seq);
             match body {
@@ -58,26 +56,6 @@ impl LogFacts {
         }
         facts
     }
-}
-
-/// What the common steps of an order change, apart from accepting a publisher.
-fn footprints(order: &Order) -> Vec<Footprint> {
-    order.steps.iter().map(Footprint::of).filter(|step| !step.is_preparation()).collect()
-}
-
-/// The parts of a rollout name its waves. They have steps only to prepare the common ones, or in the order of a template.
-fn has_only_common_steps(order: &Order) -> bool {
-    order.series.is_none() && (order.parts.is_none() || order.rollout.is_some())
-}
-
-/// Steps that set the same fields have the same digest, such as two versions of an add-on. Others must be equal.
-fn changes(order: &Order, footprints: &[Footprint]) -> Option<Digest> {
-    let are_replaceable = !footprints.is_empty() && footprints.iter().all(|step| step.replaces(step));
-    let bytes = match are_replaceable && has_only_common_steps(order) {
-        true => postcard::to_stdvec(footprints).ok(),
-        false => serde_json::to_vec(&order.steps).ok().filter(|_| !order.steps.is_empty()),
-    };
-    bytes.map(|bytes| Digest(Sha256::digest(bytes).into()))
 }
 
 /// How long a site may take for an order before that is a problem, in milliseconds.

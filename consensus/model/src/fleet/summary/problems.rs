@@ -69,11 +69,11 @@ fn contact(input: &SiteInput, now: Now<'_>) -> Option<Problem> {
 /// What is wrong with the site's position in the fleet log.
 fn position(log: &LogFacts, report: &SiteReport, site: &str) -> Option<Problem> {
     let join = format!("qb fleet join {site}");
-    let Some(position) = report.fleet.as_ref().filter(|at| log.digests.first() == Some(&at.id)) else {
+    let Some(position) = report.fleet.as_ref().filter(|at| log.digests.get(&0) == Some(&at.id)) else {
         return Some(problem(Health::Warning, "fleet-left", "has left the fleet", join));
     };
-    match usize::try_from(position.seq).ok().and_then(|seq| log.digests.get(seq)) {
-        None => {
+    match log.digests.get(&position.seq) {
+        None if !log.is_archived(position.seq) => {
             let text = format!("has entry {} of the fleet log, which the relay does not show", position.seq);
             Some(problem(Health::Unverified, "fleet-ahead", text, "qb fleet repair"))
         }
@@ -81,7 +81,7 @@ fn position(log: &LogFacts, report: &SiteReport, site: &str) -> Option<Problem> 
             let text = format!("has a different entry {} of the fleet log: the log has forked", position.seq);
             Some(problem(Health::Unverified, "fleet-fork", text, join))
         }
-        Some(_) => {
+        _ => {
             let open = log.unconfirmed(Some(report));
             let text = format!("has not confirmed: {}", listed(open.iter().map(|(_, text)| text), 2));
             let command = format!("qb admin list --site {site}");
@@ -125,12 +125,16 @@ fn reported(log: &LogFacts, report: &SiteReport, site: &str, now: Now<'_>) -> Ve
     }
     let orders = report.fleet.as_ref().map_or(&[][..], |at| &at.orders);
     for order in orders {
-        let Some(facts) = log.order(order.seq) else { continue };
-        let (health, what) = match order.state {
-            OrderProgress::Failed if !log.is_still_missed(facts, orders) => continue,
-            OrderProgress::Failed if facts.expired => (Health::Warning, "failed"),
-            OrderProgress::Failed => (Health::Critical, "failed"),
-            OrderProgress::Skipped if facts.is_wanted => (Health::Warning, "was skipped"),
+        let has_recovered = || orders.iter().any(|it| it.seq > order.seq && it.state == OrderProgress::Done);
+        let (health, what) = match (order.state, log.order(order.seq)) {
+            (OrderProgress::Failed, Some(facts)) if !log.is_still_missed(facts, orders) => continue,
+            (OrderProgress::Failed, Some(facts)) if facts.expired => (Health::Warning, "failed"),
+            (OrderProgress::Failed, Some(_)) => (Health::Critical, "failed"),
+            // It has expired or was replaced, and what it changes is no longer known.
+            (OrderProgress::Failed, None) if log.is_archived(order.seq) && !has_recovered() => {
+                (Health::Warning, "failed")
+            }
+            (OrderProgress::Skipped, Some(facts)) if facts.is_wanted => (Health::Warning, "was skipped"),
             _ => continue,
         };
         let text = format!("order {} {what}: {}", order.seq, order.detail);

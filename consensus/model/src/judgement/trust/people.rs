@@ -207,6 +207,12 @@ impl People {
         self.head
     }
 
+    /// How much of the room for changes of people is used, in percent. From 50 on, only owners can add keys; from 100 on,
+    /// people and keys can only be removed.
+    pub fn room_used(&self) -> u64 {
+        self.bytes.saturating_mul(100) / FLEET_PEOPLE_BYTES
+    }
+
     /// Whether the people entry with this digest was applied.
     pub fn contains(&self, digest: &Digest) -> bool {
         self.applied.contains(digest)

@@ -1,6 +1,7 @@
 //! A site that follows a fleet: its queue, the steps that it completes, and rollouts.
 
 mod backlog;
+mod compaction;
 mod completion;
 mod queue;
 mod settings;

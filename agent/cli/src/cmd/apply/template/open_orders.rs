@@ -26,9 +26,10 @@ pub(super) async fn find(
     series: &Name,
     mut sites: BTreeMap<SiteId, Option<&SiteReport>>,
 ) -> Result<BTreeMap<SiteId, OpenOrder>, CliError> {
-    let mut found = BTreeMap::new();
-    for (&seq, _) in fleet.log.orders().iter().rev().filter(|(_, state)| **state != OrderState::Withdrawn) {
-        let Some(entry) = fleet.log.get(seq) else { continue };
+    let (reports, mut found) = (Vec::from_iter(sites.values().copied()), BTreeMap::new());
+    let log = Box::pin(fleet.with_open_orders(&reports)).await?;
+    for (&seq, _) in log.orders().iter().rev().filter(|(_, state)| **state != OrderState::Withdrawn) {
+        let Some(entry) = log.get(seq) else { continue };
         let is_own =
             entry.order().is_some_and(|it| it.series.as_ref() == Some(series) && it.expires_ms > now());
         // Sites skip an order whose key was revoked, or whose author has left.

@@ -14,6 +14,9 @@ use crate::context::Ctx;
 use crate::error::{CliError, Exit};
 use crate::out::filter::{RowFilter, hidden_rows};
 
+/// From how many percent of the room for changes of people the status warns.
+const PEOPLE_ROOM_WARNING: u64 = 40;
+
 /// The arguments of `qb fleet status`.
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Examples:
@@ -133,6 +136,12 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     }
     for (name, _, clause) in qb_model::alerts::expiring_keys(fleet.log.people().admins(), clock.now) {
         out.print_err(&format!("The key of {name} {clause}. To add a new one: qb fleet admin add-key {name} KEY --class automation --expires 90d"));
+    }
+    let used = fleet.log.people().room_used();
+    if used >= PEOPLE_ROOM_WARNING {
+        out.print_err(&format!(
+            "The fleet has used {used} % of its room for changes of people. From 50 % on, only another owner can add a person's key. At 100 %, nobody can be added, and the sites must join a new fleet: qb fleet create --help"
+        ));
     }
     if let Some(hint) = compared.filter(|_| !out.documents()).and_then(|it| it.hint(args.behind)) {
         out.hint(&hint);

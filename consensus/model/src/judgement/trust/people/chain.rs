@@ -59,6 +59,16 @@ impl Chain {
         Ok(())
     }
 
+    /// Continues after an archived entry.
+    pub(crate) fn skip_to(&mut self, head: FleetHead) {
+        self.head = head;
+    }
+
+    /// Whether this entry is needed to keep its signers from appending it again.
+    pub(crate) fn guards(&self, signed: &SignedEntry) -> bool {
+        self.approved.contains_key(&signed.proposal())
+    }
+
     fn check_unused(&self, signed: &SignedEntry) -> Result<(), FleetError> {
         #[cfg(mutant)]
         if crate::mutant::planted("fleet-approval-repeats") {

@@ -1,4 +1,4 @@
-// A whole fleet log, verified from its first entry: see consensus/model/src/fleet/log.rs.
+// A fleet log, verified from its first entry or from a checkpoint: see consensus/model/src/fleet/log.rs.
 
 import { type Bytes, text, utf8 } from '../bytes.ts';
 import { parseEnvelope } from '../envelope.ts';
@@ -39,7 +39,7 @@ interface LogView extends PeopleView {
 export class FleetLog {
   name = '';
   people: People | null = null;
-  /** The digest of each entry, by sequence number. */
+  /** The digest of each entry, by sequence number. Archived entries leave holes. */
   readonly digests: string[] = [];
   /** By id, in the order of their names. */
   sites: ReadonlyMap<string, ListedSite> = new Map();
@@ -57,22 +57,44 @@ export class FleetLog {
   constructor(readonly id: string) {}
 
   /** Verifies and appends the envelopes of the next entries. After an error, the log must not be used any more. */
-  async append(...envelopes: string[]): Promise<void> {
-    await loadModule();
-    for (const envelope of envelopes.map(utf8)) {
-      if (this.handle) this.digests.push(call('fleet.append', [this.handle], envelope));
-      else {
-        this.handle = new Handle(call('fleet.begin', [this.id], envelope));
-        this.digests.push(this.id);
-      }
-      this.envelopes.push(envelope);
-    }
-    if (this.handle && envelopes.length > 0) this.read(this.handle);
+  append(...envelopes: string[]): Promise<void> {
+    return this.add(envelopes, false);
+  }
+
+  /** The same for the entries that a checkpoint names. The log must not be used before `checkCheckpoint`. */
+  appendKept(envelopes: string[]): Promise<void> {
+    return this.add(envelopes, true);
+  }
+
+  /** Throws unless one of the present people has signed this checkpoint for the entries up to number `seq`. */
+  checkCheckpoint(envelope: string, seq: number, now: number): void {
+    call('fleet.check_checkpoint', [this.handle, now, seq], utf8(envelope));
+  }
+
+  /** Whether the fleet has an entry with this number that this log does not hold. */
+  isArchived(seq: number): boolean {
+    return seq < this.digests.length && this.digests[seq] === undefined;
+  }
+
+  /** Whether this is or was the head, or is too old to tell. */
+  mayContain(seq: number, digest: string): boolean {
+    return this.digests[seq] === digest || this.isArchived(seq);
   }
 
   /** The entries that follow the one with this number. */
   entriesAfter(seq: number): { seq: number; by: string; body: Body }[] {
-    return this.envelopes.slice(seq + 1).map((envelope) => JSON.parse(text(parseEnvelope(envelope).payload)));
+    return this.envelopes.slice(seq + 1).flatMap((envelope) => [JSON.parse(text(parseEnvelope(envelope).payload))]);
+  }
+
+  private async add(envelopes: string[], areKept: boolean): Promise<void> {
+    await loadModule();
+    for (const envelope of envelopes.map(utf8)) {
+      let head = { seq: 0, digest: this.id };
+      if (this.handle) head = call('fleet.append', [this.handle, areKept], envelope);
+      else this.handle = new Handle(call('fleet.begin', [this.id], envelope));
+      [this.digests[head.seq], this.envelopes[head.seq]] = [head.digest, envelope];
+    }
+    if (this.handle && envelopes.length > 0) this.read(this.handle);
   }
 
   private read(handle: Handle): void {

@@ -127,7 +127,7 @@ export async function checkJoined(log: FleetLog, trust: Trust, history: { charte
   if (replayed.heads.at(-1) !== trust.heads.at(-1)) throw failure(`The signed history of ${trust.name} does not show its last change yet. Try again.`);
   const intents = history.trust.filter(({ envelope }) => !envelope.startsWith('dropped ')).map(({ envelope }) => parseEnvelope(utf8(envelope))).filter(({ type }) => type === INTENT);
   const joined = intents.flatMap(({ payload }) => (JSON.parse(text(payload)).action as Partial<Actions>)['fleet.join'] ?? []).at(-1);
-  if (joined && log.digests[joined.head.seq] === joined.head.digest) return;
+  if (joined && log.mayContain(joined.head.seq, joined.head.digest)) return;
   throw failure(
     `${trust.name} has entries that the relay's log lacks, which may be removals of people. Repair the log on a computer that has them, or give them up by joining again.`,
     `${withFleet('qb fleet repair', log)}, or ${withFleet(`qb fleet join ${trust.name} --again`, log)}`,

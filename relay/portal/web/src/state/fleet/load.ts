@@ -3,7 +3,7 @@
 
 import { effect, signal } from '@preact/signals';
 import { asProblem, get, post, request } from '../../api/client.ts';
-import type { FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Problem } from '../../api/schema.ts';
+import type { FleetCheckpointView, FleetLogView, FleetProofView, FleetReportsView, FleetSiteView, Problem } from '../../api/schema.ts';
 import type { ListedSite } from '../../signed/fleet/entry.ts';
 import { FleetLog } from '../../signed/fleet/log.ts';
 import { isOlder, mayReplace, readReport, type Reporters, type ReportMark, verifyReport, verifyReporters } from '../../signed/fleet/report.ts';
@@ -108,7 +108,7 @@ export class FleetData {
   private async update(): Promise<void> {
     const isFull = Math.abs(Date.now() - this.lastFull) >= FULL_MS;
     const reports = inAdvance(request<FleetReportsView>('GET', `${this.base}/reports${isFull ? '' : `?since=${this.since}`}`, undefined, BULK_MS));
-    if (!this.log.people) await this.followLog();
+    if (!this.log.people) await this.beginLog();
     const [answer, at] = [await reports, Date.now()];
     if (isFull) {
       this.views.clear();
@@ -140,17 +140,35 @@ export class FleetData {
       sites.push(...batch.map((one) => verified(one, proofs.get(one.site))));
     }
     const { log, head } = this;
-    const lostEntry = head && log.digests[head.seq] !== head.digest ? head.seq : null;
+    const lostEntry = head && !log.mayContain(head.seq, head.digest) ? head.seq : null;
     const digest = log.digests.at(-1) as string;
     if (lostEntry === null && digest !== head?.digest) [this.head, this.isChanged] = [{ seq: log.digests.length - 1, digest }, true];
     this.snapshot.value = { log, sites, at, lostEntry };
     this.save();
   }
 
-  private async followLog(): Promise<void> {
+  /** Reads the entries in force by the relay's newest checkpoint. Without one, it reads all. */
+  private async beginLog(): Promise<void> {
+    const read = (from: number) => get<FleetCheckpointView>(`${this.base}/checkpoint?from=${from}`);
+    // A relay of release 0.3 lacks the route. Any other failure shows when the log is read.
+    let page = await read(0).catch(() => null);
+    const [checkpoint, log] = [page?.checkpoint, new FleetLog(this.id)];
+    if (!checkpoint) return this.followLog();
+    while (page) {
+      await log.appendKept(page.entries);
+      page = page.more && page.entries.length > 0 ? await read(log.digests.length) : null;
+      if (page && page.checkpoint !== checkpoint) throw new Error("The fleet's checkpoint changed while it was read. The page tries again.");
+    }
+    const seq = log.digests.length - 1;
+    // Its signer must still be among the people at the end of the log.
+    await this.followLog(log);
+    log.checkCheckpoint(checkpoint, seq, Date.now());
+    this.log = log;
+  }
+
+  private async followLog(log = this.log): Promise<void> {
     await loadModule();
     for (;;) {
-      const { log } = this;
       const page = await get<FleetLogView>(`${this.base}/log?from=${log.digests.length}`);
       try {
         await log.append(...page.entries);

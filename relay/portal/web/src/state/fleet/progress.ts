@@ -36,7 +36,7 @@ export const isOpen = ({ state }: SiteProgress): boolean => ['unconfirmed', 'run
 function stateAt(log: FleetLog, seq: number, { report, refusal, isConnected, isStale }: SiteSummary): [SiteState, string] {
   const at = report?.fleet;
   if (at?.id !== log.id) return ['unconfirmed', refusal ?? (report ? 'has left the fleet' : 'has never reported')];
-  if (log.digests[at.seq] !== at.head) return ['unconfirmed', 'follows another history of the fleet'];
+  if (!log.mayContain(at.seq, at.head)) return ['unconfirmed', 'follows another history of the fleet'];
   if (at.seq < seq) return ['unconfirmed', isConnected ? 'has not reported it yet' : 'is offline'];
   const order = at.orders.find((one) => one.seq === seq);
   if (!order) return ['unlisted', 'does not list the order in its report, which has only recent ones'];

@@ -88,9 +88,8 @@ function contact({ report, refusal, isConnected }: SiteInput, now: number): Site
 function position(log: FleetLog, { fleet }: SiteReport, name: string, unconfirmed: FleetLog['removals']): SiteProblem[] {
   const join = `qb fleet join ${name}`;
   if (fleet?.id !== log.id) return [problem('warning', 'has left the fleet', join)];
-  const digest = log.digests[fleet.seq];
-  if (digest === undefined) return [problem('unverified', `has entry ${fleet.seq} of the fleet log, which the relay does not show`, 'qb fleet repair')];
-  if (digest !== fleet.head) return [problem('unverified', `has a different entry ${fleet.seq} of the fleet log: the log has forked`, join)];
+  if (fleet.seq >= log.digests.length) return [problem('unverified', `has entry ${fleet.seq} of the fleet log, which the relay does not show`, 'qb fleet repair')];
+  if (!log.mayContain(fleet.seq, fleet.head)) return [problem('unverified', `has a different entry ${fleet.seq} of the fleet log: the log has forked`, join)];
   return unconfirmed.length > 0 ? [problem('critical', `has not confirmed: ${list(unconfirmed.map(({ text }) => text))}`, 'qb admin list')] : [];
 }
 
@@ -125,6 +124,9 @@ function reported(log: FleetLog, report: SiteReport, components: readonly Compon
   for (const { seq, state, detail } of report.fleet?.orders ?? []) {
     const [facts, command] = [log.facts.get(seq), `qb fleet order show ${seq}`];
     if (facts && state === 'failed' && !isRepeated(log, report, seq)) all.push(problem(isOpen(log, seq, now) ? 'critical' : 'warning', `order ${seq} failed: ${detail ?? ''}`, command));
+    // An archived order has expired or was replaced, and what it changes is no longer known.
+    const hasRecovered = () => report.fleet?.orders.some((one) => one.seq > seq && one.state === 'done');
+    if (state === 'failed' && log.isArchived(seq) && !hasRecovered()) all.push(problem('warning', `order ${seq} failed: ${detail ?? ''}`, command));
     if (facts?.isWanted && state === 'skipped') all.push(problem('warning', `order ${seq} was skipped: ${detail ?? ''}`, command));
   }
   // Alerts wait before they fire, and can be silenced. Neither makes the site healthy.
@@ -139,7 +141,7 @@ function reported(log: FleetLog, report: SiteReport, components: readonly Compon
 
 /** The sites by health, then by the number of their problems, then by name. */
 export function summarize(log: FleetLog, sites: readonly SiteInput[], now: number): SiteSummary[] {
-  const numbers = new Map(log.digests.map((digest, seq) => [digest, seq]));
+  const numbers = new Map(log.digests.flatMap((digest, seq) => [[digest, seq] as const]));
   const all = sites.map((site): SiteSummary => {
     const { report, name } = site;
     // A report that says that the site has left confirms nothing: it may be from before the site joined again.

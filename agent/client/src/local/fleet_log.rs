@@ -1,0 +1,177 @@
+//! This computer's copy of a fleet's log. Commands read only the entries in force; the others are kept for a relay that
+//! has lost them. The files are listed in [`super::fleets`].
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use qb_model::PublicKey;
+use qb_model::fleet::checkpoint::Voucher;
+use qb_model::fleet::entry::{FleetError, SignedEntry};
+use qb_model::fleet::log::{FleetLog, Retention};
+use serde::{Deserialize, Serialize};
+
+use super::config::Paths;
+use super::files;
+use super::fleets::{FleetConfig, LOG_BYTES};
+use crate::error::Error;
+use crate::text::now;
+
+pub(super) const LOG: &str = "log.jsonl";
+pub(super) const ARCHIVE: &str = "archive.jsonl";
+pub(super) const CHECKPOINTS: &str = "checkpoints.json";
+/// The longest such file, in bytes.
+const CHECKPOINTS_BYTES: u64 = 256 * 1024;
+
+/// What this computer has to do with checkpoints.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoints {
+    /// Who signed the one from which the copy began. None if this computer has verified every entry.
+    pub(crate) basis: Option<Voucher>,
+    /// The key that signed one last, and for which head.
+    pub(crate) signed: Option<(PublicKey, u64)>,
+}
+
+/// The entries as a file has them: one envelope per line.
+pub fn to_lines(entries: &[Arc<SignedEntry>]) -> Vec<u8> {
+    Vec::from_iter(entries.iter().map(|entry| entry.to_bytes())).join(&b'\n')
+}
+
+/// Appends entries to a log, and compacts it. Those that it drops are added to `archived`.
+///
+/// # Errors
+/// An entry does not follow.
+pub fn extend(
+    log: &mut FleetLog,
+    entries: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    archived: &mut Vec<Arc<SignedEntry>>,
+) -> Result<(), FleetError> {
+    for entry in entries {
+        archived.extend(log.append_and_compact(entry.as_ref(), Retention::USUAL)?);
+    }
+    Ok(())
+}
+
+impl FleetConfig {
+    fn damaged(&self, path: &Path, why: impl std::fmt::Display) -> Error {
+        self.with_remedy(Error::failed(format!("The file {} is damaged: {why}.", path.display())))
+    }
+
+    fn with_remedy(&self, error: Error) -> Error {
+        error
+            .remedy(format!("qb fleet forget {}\nqb fleet use {} --relay {}", self.name, self.id, self.relay))
+    }
+
+    /// Reads and verifies the entries in force. A whole log, as release 0.3 stored it, is compacted on the way.
+    ///
+    /// # Errors
+    /// The copy is missing or damaged. Without it, a relay could roll the log back unnoticed.
+    pub fn load_log(&self, paths: &Paths) -> Result<FleetLog, Error> {
+        let path = self.folder(paths).join(LOG);
+        let text = files::read_text(&path, LOG_BYTES).map_err(|error| self.with_remedy(error))?;
+        let last = text.lines().next_back().and_then(|line| SignedEntry::parse(line.as_bytes()).ok());
+        let is_whole =
+            last.is_some_and(|last| last.entry().seq.checked_add(1) == Some(text.lines().count() as u64));
+        if !is_whole {
+            return FleetLog::resume(self.id, text.lines()).map_err(|why| self.damaged(&path, why));
+        }
+        let (mut lines, mut archived) = (text.lines(), Vec::new());
+        let mut log = FleetLog::replay(self.id, lines.next()).map_err(|why| self.damaged(&path, why))?;
+        extend(&mut log, lines, &mut archived).map_err(|why| self.damaged(&path, why))?;
+        if !archived.is_empty() {
+            self.archive(paths, &archived)?;
+            self.save_log(paths, &log)?;
+        }
+        Ok(log)
+    }
+
+    /// Replaces this computer's copy of the entries in force. Of a log with history, only the new entries are added.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn save_log(&self, paths: &Paths, log: &FleetLog) -> Result<(), Error> {
+        let path = self.folder(paths).join(LOG);
+        if !log.has_history() {
+            return files::write(&path, &to_lines(log.entries()), 0o600, false);
+        }
+        let (mut stored, mut archived) = (self.load_log(paths)?, Vec::new());
+        let new = (stored.head().seq + 1..).map_while(|seq| log.get(seq)).map(SignedEntry::to_bytes);
+        extend(&mut stored, new, &mut archived).map_err(|why| self.damaged(&path, why))?;
+        self.archive(paths, &archived)?;
+        self.save_log(paths, &stored)
+    }
+
+    /// Adds entries to this computer's archive. Call it before the log is saved without them.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn archive(&self, paths: &Paths, entries: &[Arc<SignedEntry>]) -> Result<(), Error> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let path = self.folder(paths).join(ARCHIVE);
+        if !path.exists() {
+            // It fails if another command was faster. Any other cause shows below.
+            let _ = files::write(&path, b"", 0o600, true);
+        }
+        // The line break comes first, so that it ends a line that a crash has cut short.
+        let lines = [&b"\n"[..], &to_lines(entries)].concat();
+        let appended = OpenOptions::new().append(true).open(&path).and_then(|mut file| {
+            file.write_all(&lines)?;
+            file.sync_all()
+        });
+        appended.map_err(|e| Error::file("write", &path, &e))
+    }
+
+    /// The log with the archived entries that this computer has, as far back as none is missing.
+    ///
+    /// # Errors
+    /// The archive cannot be read, or see [`FleetLog::with_history`].
+    pub fn with_archive(&self, paths: &Paths, log: &FleetLog) -> Result<FleetLog, Error> {
+        let path = self.folder(paths).join(ARCHIVE);
+        if !path.exists() {
+            return Ok(log.clone());
+        }
+        let text = files::read_text(&path, LOG_BYTES)?;
+        let entries =
+            Vec::from_iter(text.lines().filter_map(|line| SignedEntry::parse(line.as_bytes()).ok()));
+        drop(text);
+        log.with_history(&entries).map_err(|why| self.damaged(&self.folder(paths).join(LOG), why))
+    }
+
+    /// Replaces the copy by a log that was verified from its first entry on, so that it no longer rests on a checkpoint.
+    /// Returns the entries in force.
+    pub(crate) fn replace_log(&self, paths: &Paths, whole: &FleetLog) -> Result<FleetLog, Error> {
+        files::write(&self.folder(paths).join(LOG), &to_lines(whole.entries()), 0o600, false)?;
+        files::remove(&self.folder(paths).join(ARCHIVE))?;
+        self.save_checkpoints(paths, &Checkpoints::default())?;
+        self.load_log(paths)
+    }
+
+    /// Whether the holder of `key` may rely on this computer's copy, whose people are those of `log`. They may not if it began
+    /// at the checkpoint of somebody with fewer rights.
+    ///
+    /// # Errors
+    /// The file that says so is damaged.
+    pub fn is_vouched_for(&self, paths: &Paths, log: &FleetLog, key: &PublicKey) -> Result<bool, Error> {
+        Ok(self.load_checkpoints(paths)?.basis.is_none_or(|basis| basis.suits(log.people(), key, now())))
+    }
+
+    pub(crate) fn load_checkpoints(&self, paths: &Paths) -> Result<Checkpoints, Error> {
+        let path = self.folder(paths).join(CHECKPOINTS);
+        if !path.exists() {
+            return Ok(Checkpoints::default());
+        }
+        serde_json::from_slice(&files::read(&path, CHECKPOINTS_BYTES)?)
+            .map_err(|why| self.damaged(&path, why))
+    }
+
+    pub(crate) fn save_checkpoints(&self, paths: &Paths, checkpoints: &Checkpoints) -> Result<(), Error> {
+        let path = self.folder(paths).join(CHECKPOINTS);
+        if *checkpoints == Checkpoints::default() {
+            return files::remove(&path);
+        }
+        files::write(&path, &serde_json::to_vec(checkpoints).map_err(Error::json)?, 0o600, false)
+    }
+}

@@ -1,0 +1,102 @@
+//! A fleet with a long log: what a new computer reads, and that history, dark sites and repairs still work.
+
+use anyhow::{Result, ensure};
+use qb_client::Context;
+use qb_model::action::Action;
+use qb_model::fleet::entry::Body;
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::{Order, Step};
+use qb_model::limits::DAY_MS;
+use qb_tests::signing::now;
+
+use super::Fleet;
+use super::history::{comes_back, with_dark_site};
+
+/// `at NAME` runs `qb` on that computer, and `new NAME KEY` sets one up with a key of the laptop.
+const COMPUTERS: &str = r#"at() { c=$1; shift; qb --config $c/config.toml "$@"; }
+    new() { at $1 fleet use --relay "$RELAY" --key keys/$2.key -- "$(cat id)"; }"#;
+
+impl Fleet {
+    fn on_computers(&self, script: &str) -> Result<()> {
+        self.shell(&format!("{COMPUTERS}\n{script}"))
+    }
+
+    /// Deploys versions from a computer. It connects anew for every tenth.
+    fn deploy_versions(&self, computer: &str, versions: std::ops::Range<u32>) -> Result<()> {
+        let context = Context::open(Some(&self.dir.join(computer).join("config.toml")))?;
+        tokio::runtime::Runtime::new()?.block_on(async {
+            let mut session = context.fleet().await?;
+            for version in versions {
+                if version.is_multiple_of(10) {
+                    session = context.fleet().await?;
+                }
+                let manifest = format!(
+                    "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: shop}}\ndata: {{version: \"{version}\"}}"
+                );
+                let manifest = manifest.lines().map(str::to_owned).collect();
+                let step = Step::Do(Action::ClusterAddonSet { cluster: "prod".parse()?, addon: "shop".parse()?, manifest });
+                let order = Order::new(Selector::all(), now().plus(180 * DAY_MS), vec![step]);
+                session.append(Body::Order(Box::new(order))).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The bytes of the log that a pipeline's new runner gets. It stores every entry that it reads.
+    fn bytes_of_runner(&self, name: &str) -> Result<u64> {
+        self.on_computers(&format!("new {name} ci; at {name} fleet status"))?;
+        let size =
+            |file| std::fs::metadata(self.dir.join(name).join("fleets/acme").join(file)).map(|it| it.len());
+        Ok(size("log.jsonl")? + size("archive.jsonl").unwrap_or(0))
+    }
+
+    fn repair_from(&mut self, computer: &str) -> Result<()> {
+        self.lose_database()?;
+        let link = self.relay.invite("acme")?;
+        self.on_computers(&format!(
+            "echo '{link}' | at {computer} relay org join --key acme; at {computer} fleet repair --no-wait"
+        ))
+    }
+}
+
+#[test]
+fn a_new_computer_reads_what_is_in_force_and_the_rest_is_archived() {
+    Fleet::test(233, |fleet| {
+        with_dark_site(fleet)?;
+        fleet.on_computers(
+            r#"qb key new ci --no-passphrase; qb fleet show | sed -n 's/^id  *//p' >id
+            qb fleet admin add ci --role operator --class automation --public-key="$(qb key export-public ci)" --expires 90d -y --no-wait
+            new first ci"#,
+        )?;
+        fleet.deploy_versions("first", 0..256)?;
+        let early = fleet.bytes_of_runner("second")?;
+        // The owner vouches for the log here, and is then away.
+        fleet.shell("qb fleet show")?;
+        fleet.deploy_versions("second", 256..768)?;
+        let late = fleet.bytes_of_runner("third")?;
+        ensure!(late < early * 5 / 4, "{early} bytes after 256 orders, {late} after 768");
+
+        fleet.relay.kill();
+        fleet.relay.start()?;
+        fleet.on_computers(
+            r#"new owner acme; grep '"role":"owner"' owner/fleets/acme/checkpoints.json
+            fails 0 ' 20 ' at third fleet order show 20
+            at third fleet order withdraw 20 -y --no-wait; fails 3 withdrawn at third fleet order pause 20 -y
+            test $(at third fleet audit --export whole.jsonl -o name | wc -l) -gt 768; qb fleet audit --file whole.jsonl >/dev/null
+            # A computer of release 0.3 has the whole log in this file.
+            cp whole.jsonl first/fleets/acme/log.jsonl; at first fleet show; test $(wc -l <first/fleets/acme/log.jsonl) -lt 220
+            # An owner does not go on from a pipeline's word.
+            at second fleet use acme --key keys/acme.key; at second fleet show
+            grep '"role":"owner"' second/fleets/acme/checkpoints.json"#,
+        )?;
+        fleet.deploy_versions("third", 768..769)?;
+
+        // A computer that lacks the archive rebuilds all but that.
+        fleet.on_computers("at owner fleet show; new late acme; qb fleet show")?;
+        fleet.repair_from("late")?;
+        fleet.on_computers("new fourth ci; fails 1 'entries before entry' at fourth fleet audit -o name")?;
+        fleet.repair_from(".")?;
+        fleet.on_computers("at fourth fleet audit >/dev/null")?;
+        comes_back(fleet)
+    });
+}
