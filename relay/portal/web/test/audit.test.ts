@@ -65,12 +65,12 @@ test('a chain is verified when it was walked, and not before', async () => {
   assert.deepEqual([other.state.value, other.broken.value?.at], ['broken', 2]);
 });
 
-test('a log whose beginning is archived is not verified, and not called broken', async () => {
-  doorOf(records(3).map((one, at) => ({ ...one, number: at + 1 })).slice(1), { count: 2 });
+test('a log whose beginning is archived is not called broken, and shows nothing without a checkpoint', async () => {
+  doorOf(records(3).slice(1), { count: 2 });
   const proof = chainOf();
   await proof.go();
-  assert.deepEqual([proof.state.value, proof.problem.value?.remedy], ['unproved', 'qb audit verify']);
-  assert.deepEqual(proof.unverified.value.map(({ number }) => number), [2, 3]);
+  assert.equal(proof.state.value, 'unproved');
+  assert.deepEqual([proof.archive.value?.page.value, typeof proof.archive.value?.problem.value?.detail], [null, 'string']);
 });
 
 test('a head that moves while the chain is checked is looked at', async () => {

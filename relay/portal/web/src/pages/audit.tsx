@@ -3,8 +3,9 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { AuditView } from '../api/schema.ts';
 import { narrow, route, say, setQuery } from '../state/app.ts';
+import type { Archive, Page } from '../state/archive.ts';
 import { ChainProof, type ChainState } from '../state/audit.ts';
-import { data, useLive } from '../state/data.ts';
+import { data, type SiteData, useLive } from '../state/data.ts';
 import { save } from '../state/export.ts';
 import { duration, hashGroups, plural, rfc3339, shortHash } from '../state/format.ts';
 import { hex, unbase64url } from '../signed/bytes.ts';
@@ -34,7 +35,24 @@ const sixteen = (hash: string): string => hashGroups(hex(unbase64url(hash, 32)),
 const SHOWN: Record<string, string> = { orders: 'Orders', refused: 'Refused', all: 'All entries' };
 const OUTCOMES = ['', 'accepted', 'pending', 'refused'];
 
-function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
+/** Which entries of an archived log are shown, and the way to others. `isWanted` says whether a page has a row to show. */
+function Paging({ archive, isWanted }: { archive: Archive; isWanted: (page: Page) => boolean }) {
+  const [page, isBusy] = [archive.page.value, archive.running.value];
+  if (!page) return null;
+  const first = page.end.index - page.entries.length + 1;
+  return (
+    <div class="row wrap filters">
+      <button type="button" class="btn" disabled={isBusy || archive.later.value.length === 0} onClick={() => void archive.newer()}>Newer entries</button>
+      <button type="button" class="btn" disabled={isBusy || !page.before} onClick={() => void archive.older(isWanted)}>Older entries</button>
+      <span class="muted" role="status">
+        {page.entries.length > 0 ? `Entries ${first} to ${page.end.index}. ` : ''}
+        {!page.before && first > 1 ? `This door has none before entry ${first}. A backup target may have them.` : ''}
+      </span>
+    </div>
+  );
+}
+
+function Detail({ entry, view, isArchived }: { entry: Entry; view: AuditView; isArchived: boolean }) {
   const [print, setPrint] = useState('');
   const key = entry.key;
   useEffect(() => {
@@ -48,14 +66,13 @@ function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
           <>
             <dt>Signed</dt>
             <dd>{rfc3339(intent.issued_ms)}, valid {duration(intent.expires_ms - intent.issued_ms)}</dd>
-            <dt>Key</dt>
-            <dd class="mono">{print}</dd>
+            {isArchived ? null : <><dt>Key</dt><dd class="mono">{print}</dd></>}
           </>
         ) : null}
         {entry.record.kind !== 'tick' ? (
           <>
             <dt>Signature</dt>
-            <dd><Status tone="ok">valid, checked in this browser</Status></dd>
+            <dd>{isArchived ? 'checked by the site, not in this browser' : <Status tone="ok">valid, checked in this browser</Status>}</dd>
           </>
         ) : null}
         <dt>Site time</dt>
@@ -74,60 +91,42 @@ function Detail({ entry, view }: { entry: Entry; view: AuditView }) {
   );
 }
 
-/** Entries as the door describes them, newest first. */
-function Unverified({ views }: { views: AuditView[] }) {
-  return (
-    <section class="card">
-      <ul class="aud" aria-label="Newest entries, not verified">
-        {views.map((view) => (
-          <li key={view.number}>
-            <div class="line">
-              <span class="num faint">{view.number}</span>
-              <span class="nowrap"><Time at={view.at} /></span>
-              <span class="wrapped">{visible(view.sentence)}</span>
-              <span class="clip">{visible(view.by)}</span>
-              <span>{visible(view.outcome)}</span>
-              <span class="faint">not verified</span>
-            </div>
-          </li>
-        ))}
-      </ul>
-    </section>
-  );
-}
+/** What this page has read of a site's audit log. It stays while the same site is open. */
+export const auditOf = (d: SiteData): ChainProof => (verifier = verifier?.d === d ? verifier : new ChainProof(d));
 
 export function AuditPage() {
   const d = data.value;
   const site = useLive(d?.site);
   const nodes = useLive(d?.nodes) ?? [];
   const admins = useLive(d?.admins) ?? [];
-  if (d && verifier?.d !== d) verifier = new ChainProof(d);
-  const v = verifier;
-  const index = site?.head.index;
+  const v = d ? auditOf(d) : null;
+  // The newest page of an archived log ends with the voters' checkpoint.
+  const head = v?.archive.value ? d?.proof.chainHead.value : site?.head.index;
   useEffect(() => {
     void v?.go().then(() => {
       if (v.broken.value) say(`Entry ${v.broken.value.at} breaks the chain`);
     });
-  }, [v, index]);
+  }, [v, head]);
   if (!d || !v) return null;
   const show = route.value.query.get('show') ?? 'orders';
   const filter = (route.value.query.get('where') ?? '').toLowerCase();
   const open = Number(route.value.query.get('open') ?? 0);
-  const entries = v.entries.value;
+  const archive = v.archive.value;
+  const page = archive?.page.value;
+  const { entries, views } = page ?? { entries: v.entries.value, views: v.views.value };
   const state = v.state.value;
-  const views = v.views.value;
   const names = { host: (id: string) => nodes.find((n) => n.id === id)?.name ?? null };
   if (said.nodes !== nodes) said = { nodes, texts: new WeakMap() };
   const sentenceOf = (intent: Intent): string => said.texts.get(intent) ?? (said.texts.set(intent, sentence(intent.action, names)).get(intent) as string);
   const person = (id: string): string => admins.find((a) => a.admin === id)?.name ?? v.chain?.names.get(id) ?? authorLabel(id);
-  const rows = entries
+  const rowsOf = (entries: readonly Entry[], views: AuditView[]) => entries
     .map((entry, i) => {
       if (entry.fleet) return { entry, view: views[i] as AuditView, what: entry.fleet.sentence, by: person(entry.fleet.by) };
       const what = entry.intent ? sentenceOf(entry.intent) : entry.record.kind === 'entry' ? `${names.host(entry.node ?? '') ?? 'a node'} was authorized by a join token` : entry.node ? `${names.host(entry.node) ?? 'a node'} reported a result` : 'site time advanced';
       const by = entry.intent ? person(entry.intent.by) : entry.node ? (names.host(entry.node) ?? 'a node') : !entry.record.hasBody ? '' : 'voters';
-      return { entry, view: views[i] as AuditView, what: entry.intent ? what : (views[i]?.sentence ?? what), by };
+      return { entry, view: views[i] as AuditView, what: entry.intent ? what : archive && !entry.record.hasBody ? 'This door has only the digest of this entry' : (views[i]?.sentence ?? what), by };
     })
-    .filter(({ entry }) => show === 'all' || (entry.payload !== undefined && (show !== 'refused' || entry.record.outcome === 3)))
+    .filter(({ entry }) => show === 'all' || ((entry.payload !== undefined || (archive !== null && !entry.record.hasBody && entry.record.outcome !== 0)) && (show !== 'refused' || entry.record.outcome === 3)))
     .filter((r) => filter.split(/\s+/).every((word) => {
       const term = /^(by|action|object|outcome):(.+)$/.exec(word);
       if (!term) return r.what.toLowerCase().includes(word) || r.by.toLowerCase().includes(word);
@@ -138,10 +137,7 @@ export function AuditPage() {
       return r.what.toLowerCase().includes(value);
     }))
     .reverse();
-  const unverified = v.unverified.value
-    .filter(({ outcome }) => show === 'all' || (show === 'refused' ? outcome.startsWith('rejected') : outcome !== ''))
-    .filter(({ by, sentence: text, outcome }) => filter.split(/\s+/).every((word) => `${by} ${text} ${outcome}`.toLowerCase().includes(word.replace(/^(by|action|object|outcome):/, ''))))
-    .reverse();
+  const rows = rowsOf(entries, views);
   const signed = entries.filter((e) => e.record.kind !== 'tick').length;
   const exported = (): void => {
     const body = JSON.stringify({ v: 1, site: v.chain?.site ?? '', charter: v.charter, records: views, head: v.head.value });
@@ -150,12 +146,21 @@ export function AuditPage() {
   return (
     <>
       <PageHead title="Audit" sub={`Who ordered what, signed and chained. Time zone: ${Intl.DateTimeFormat().resolvedOptions().timeZone}`}>
-        <button type="button" class="btn" data-key="e" disabled={views.length === 0} onClick={exported}><Icon name="copy" />Export</button>
+        <button type="button" class="btn" data-key="e" disabled={views.length === 0 || archive !== null} onClick={exported}><Icon name="copy" />Export</button>
         <button type="button" class="btn" data-key="r" disabled={v.running.value} onClick={() => { verifier = new ChainProof(d); void verifier.go(); setQuery('again', String(Date.now() % 1000)); }}>Verify again</button>
       </PageHead>
       {v.problem.value ? <ProblemCard problem={v.problem.value} retry={() => void v.go()} /> : null}
+      {archive?.problem.value ? <ProblemCard problem={archive.problem.value} retry={() => void archive.newest()} /> : null}
       <section class="card proof">
-        {state === 'broken' ? (
+        {page ? (
+          <span class="row">
+            <span class="t-ok"><Icon name="shield-check" /></span>
+            <span>
+              <b>These entries lead to the voters' checkpoint</b>
+              <span class="block muted">The beginning of the log is archived, so this browser checks hashes and no signatures</span>
+            </span>
+          </span>
+        ) : state === 'broken' ? (
           <span class="row" role="alert">
             <span class="t-bad"><Icon name="octagon-x" /></span>
             <span><b>Entry {v.broken.value?.at} breaks the chain.</b> Everything after it is unverified: {visible(v.broken.value?.why ?? '')}.</span>
@@ -171,7 +176,7 @@ export function AuditPage() {
         )}
         <span>
           <span class="block faint">Head, verified in this browser</span>
-          <code>{v.chain && state !== 'unproved' ? sixteen(v.chain.head) : ''}</code>
+          <code>{page ? sixteen((archive?.later.value[0] ?? page.end).hash) : v.chain && state !== 'unproved' ? sixteen(v.chain.head) : ''}</code>
         </span>
         <span>
           <span class="block faint">Head of this door</span>
@@ -179,14 +184,14 @@ export function AuditPage() {
         </span>
         <Cmd>{`qb audit verify`}</Cmd>
       </section>
-      <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere.</p>
+      {archive ? null : <p class="faint">It proves who signed what, in which order, without a gap, up to this head. Compare the head with one that you know from elsewhere.</p>}
       <div class="row wrap filters">
         <Filter label="Filter" hint="by:mira action:attach object:clus100" value={filter} set={(text) => setQuery('where', text)} />
         <Segmented label="Entries shown" options={Object.keys(SHOWN)} value={show} set={(id) => setQuery('show', id === 'orders' ? null : id)} text={(id) => SHOWN[id]} />
       </div>
-      {unverified.length > 0 ? <Unverified views={unverified} /> : null}
+      {archive ? <Paging archive={archive} isWanted={(older) => rowsOf(older.entries, older.views).length > 0} /> : null}
       {entries.length === 0 && state !== 'ok' ? null : rows.length === 0 ? (
-        <Empty title={entries.length === 0 ? 'There are no entries yet' : 'No entry matches'}>
+        <Empty title={entries.length === 0 ? 'There are no entries yet' : archive ? 'None of these entries matches' : 'No entry matches'}>
           {entries.length > 0 ? <button type="button" class="btn" onClick={() => { setQuery('where', null); setQuery('show', null); }}>Clear filter</button> : null}
         </Empty>
       ) : (
@@ -208,7 +213,7 @@ export function AuditPage() {
                     <span>{outcome === 0 ? <span class="faint">{entry.record.kind}</span> : <Status tone={outcome === 1 ? 'ok' : outcome === 2 ? 'act' : 'bad'}>{OUTCOMES[outcome]}</Status>}{entry.record.generation > 0 ? <span class="sub2 block">generation {entry.record.generation}</span> : null}</span>
                     <code>{shortHash(entry.record.head)}</code>
                   </button>
-                  {isOpen ? <Detail entry={entry} view={view} /> : null}
+                  {isOpen ? <Detail entry={entry} view={view} isArchived={archive !== null} /> : null}
                 </li>
               );
             })}

@@ -2,20 +2,13 @@
 // said of it by now.
 
 import { computed, signal } from '@preact/signals';
-import { ApiError, asProblem, get } from '../api/client.ts';
+import { asProblem, get } from '../api/client.ts';
 import type { AuditExport, AuditView, Head, Problem } from '../api/schema.ts';
 import { Chain, type Entry, readRecord } from '../signed/chain.ts';
+import { Archive } from './archive.ts';
 import type { SiteData } from './data.ts';
 
 const PART = 500;
-/** The archive can hold gigabytes, and this page keeps all that it reads. */
-const ARCHIVED: Problem = {
-  type: 'archived',
-  status: 0,
-  title: 'This page cannot verify the audit log',
-  detail: 'The site keeps its oldest entries in its archive, which qb reads. The newest ones are shown below as the door describes them.',
-  remedy: 'qb audit verify',
-};
 
 /** `unproved`: nobody looked yet, or something was in the way. It is never told as good news. */
 export type ChainState = 'broken' | 'busy' | 'unproved' | 'ok';
@@ -23,35 +16,38 @@ export type ChainState = 'broken' | 'busy' | 'unproved' | 'ok';
 export class ChainProof {
   readonly views = signal<AuditView[]>([]);
   readonly entries = signal<readonly Entry[]>([]);
-  /** The newest entries as the door describes them, if the chain cannot be verified from its beginning. */
-  readonly unverified = signal<AuditView[]>([]);
   readonly broken = signal<{ at: number; why: string } | null>(null);
   readonly problem = signal<Problem | null>(null);
   readonly took = signal(0);
   readonly running = signal(false);
   readonly head = signal<string | null>(null);
+  /** Set if the site has archived the beginning of the chain. The page then reads backward instead. */
+  readonly archive = signal<Archive | null>(null);
   /** Whether the whole chain was walked at least once. */
   private readonly walked = signal(false);
   readonly state = computed<ChainState>(() => {
     if (this.broken.value) return 'broken';
     if (this.running.value) return 'busy';
-    return this.problem.value || !this.walked.value ? 'unproved' : 'ok';
+    return this.problem.value || this.archive.value || !this.walked.value ? 'unproved' : 'ok';
   });
   chain: Chain | null = null;
   charter = '';
   private again = false;
 
-  constructor(readonly d: Pick<SiteData, 'base' | 'site'>) {}
+  constructor(readonly d: Pick<SiteData, 'base' | 'site' | 'proof'>) {}
 
   /** Asks for the records that are new, and checks them. Who calls while it runs has it look once more. */
   async go(): Promise<void> {
+    const archive = this.archive.value;
+    // Whoever has gone back keeps their page.
+    if (archive) return archive.later.value.length === 0 ? archive.newest() : undefined;
     this.again = true;
     if (this.running.value || this.broken.value) return;
     this.running.value = true;
     this.problem.value = null;
     const began = performance.now();
     try {
-      while (this.again && !this.broken.value) {
+      while (this.again && !this.broken.value && !this.archive.value) {
         this.again = false;
         await this.walk();
       }
@@ -61,18 +57,6 @@ export class ChainProof {
     }
     this.took.value += performance.now() - began;
     this.running.value = false;
-  }
-
-  private async readNewest(): Promise<void> {
-    const { index } = await get<Head>(`${this.d.base}/head`);
-    let views = this.unverified.value.filter(({ number }) => number > index - PART && number <= index);
-    for (let last = views.at(-1)?.number ?? Math.max(0, index - PART); last < index; ) {
-      const { records } = await get<AuditExport>(`${this.d.base}/audit?from=${last + 1}&limit=${PART}`);
-      const end = records.at(-1)?.number ?? 0;
-      if (end <= last) break;
-      [views, last] = [[...views, ...records], end];
-    }
-    this.unverified.value = views;
   }
 
   private async walk(): Promise<void> {
@@ -86,8 +70,8 @@ export class ChainProof {
       this.chain ??= await Chain.begin(part.site, part.charter);
       const oldest = from === 1 && part.records[0] ? readRecord(part.records[0].record).record : null;
       if (oldest && (oldest.index > 1 || !oldest.hasBody)) {
-        await this.readNewest();
-        throw new ApiError(ARCHIVED);
+        this.archive.value = new Archive(this.d.base, part.site, async () => (await this.d.proof.checkpoint(part.site)).chain_head);
+        return this.archive.value.newest();
       }
       const why = this.chain.append(part.records.map(({ record }) => record));
       if (why !== null) this.broken.value = { at: this.chain.index + 1, why };
