@@ -132,7 +132,7 @@ impl Delivery {
         // An owner who registers a site after a restore vouches for the restored log.
         let mut member_of = relay.fleets.of_site(site);
         let unchecked = member_of.take_if(|fleet| {
-            let is_older = site.revision().is_some_and(|it| Some(it.made) < fleet.served_since());
+            let is_older = Some(site.registered()) < fleet.served_since();
             is_older && site.verified().trust.fleet().is_some_and(|it| fleet.has_unchecked_times_for(it))
         });
         let withheld = &mut self.withheld;

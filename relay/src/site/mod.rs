@@ -89,6 +89,8 @@ pub(crate) struct LiveSite {
     instance: Option<Arc<Instance>>,
     /// The state of the database that was last read.
     revision: RwLock<Option<Revision>>,
+    /// When this instance began to serve it, in milliseconds.
+    started: u64,
     /// Ends the site's links and tasks, when it is removed or the relay shuts down.
     pub(crate) stop: CancellationToken,
     removed: AtomicBool,
@@ -124,6 +126,7 @@ impl LiveSite {
             relay,
             instance,
             revision: RwLock::default(),
+            started: now(),
             stop,
             removed: AtomicBool::new(false),
             requests: AtomicU64::new(0),
@@ -241,6 +244,11 @@ impl LiveSite {
 
     pub(crate) fn revision(&self) -> Option<Revision> {
         *self.revision.read()
+    }
+
+    /// When it was registered, in milliseconds. One that this instance has registered itself has no revision until it is read again.
+    pub(crate) fn registered(&self) -> u64 {
+        self.revision().map_or(self.started, |revision| revision.made)
     }
 
     pub(crate) fn set_revision(&self, revision: Revision) {

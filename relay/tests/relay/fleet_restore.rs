@@ -14,7 +14,7 @@ use qb_portal::view::{FleetRegistration, FleetReportsView, FleetRestore};
 
 use crate::agent::FakeAgent;
 use crate::client::{Client, Got, eventually};
-use crate::fleet::{MIRA, PEOPLE, SAM, add_person, founding_at};
+use crate::fleet::{MIRA, PEOPLE, SAM, add_person, founding_at, request};
 use crate::site::{FakeSite, key, now, public};
 use crate::world::World;
 
@@ -33,9 +33,12 @@ impl OldLog {
         Self(FleetLog::new(founding_at(Self::time()).as_bytes()).unwrap())
     }
 
-    fn append(&mut self, (by, number): (&str, u8), body: Body) {
-        let entry =
-            self.0.next(by.parse().unwrap(), Self::time(), body).sign(&[&key(PEOPLE, number)]).unwrap();
+    fn append(&mut self, by: (&str, u8), body: Body) {
+        self.append_at(Self::time(), by, body);
+    }
+
+    fn append_at(&mut self, time: Millis, (by, number): (&str, u8), body: Body) {
+        let entry = self.0.next(by.parse().unwrap(), time, body).sign(&[&key(PEOPLE, number)]).unwrap();
         self.0.append(&entry.to_bytes()).unwrap();
     }
 
@@ -200,4 +203,46 @@ async fn a_log_that_ends_before_a_removal_gives_the_removed_owner_nothing() {
     let reports: FleetReportsView = mira.get(format!("/v1/fleets/{}/reports", log.0.id())).await.read();
     assert_eq!(reports.sites, []);
     assert_eq!(mira.get(format!("/v1/sites/{}/nodes", nice.id())).await.status, 404);
+}
+
+#[tokio::test]
+async fn a_restored_log_cannot_end_the_delay_of_recovery_keys_with_a_time_in_the_future() {
+    let (world, mut log) = (World::new().await, OldLog::new());
+    log.set_recovery();
+    let next_week = Millis(now() + 7 * 86_400_000);
+    log.append_at(next_week, ("mira", MIRA), add_person("sam", SAM, Role::Owner, ""));
+    let got = send(&world, &log.request(&world, ("acme", MIRA), 1..9)).await;
+    assert!(got.text().contains("dated in the future"), "{}", got.text());
+    assert!(!may_log_in(&world, MIRA).await);
+}
+
+#[tokio::test]
+async fn a_registered_site_gets_no_backdated_recovery_keys_from_a_restored_log() {
+    let (world, mut log) = (World::new().await, OldLog::new());
+    let (lyon, nice) = (log.site(&world, 1, "lyon"), log.site(&world, 2, "nice"));
+    for site in [&lyon, &nice] {
+        assert_eq!(world.register(site, site.name.as_str()).await.status, 201);
+    }
+    log.set_recovery();
+    log.deliver(&nice);
+    log.append(("mira", MIRA), add_person("sam", SAM, Role::Viewer, ""));
+    let people_at = |site: &FakeSite| site.lock().trust().fleet()?.people.as_ref().map(|it| it.head().seq);
+    let before = people_at(&lyon);
+    let _agents = [
+        FakeAgent::start(&lyon, 101, &world.url).up().await,
+        FakeAgent::start(&nice, 101, &world.url).up().await,
+    ];
+    log.restore(&world, ("acme", MIRA)).await;
+
+    // The site that had the keys before goes on. By its third entry the other one would have the first.
+    for (name, number) in [("tom", TOM), ("uma", 4), ("vic", 5)] {
+        log.append_at(Millis(now()), ("mira", MIRA), add_person(name, number, Role::Viewer, ""));
+        let entry = log.0.get(log.0.head().seq).unwrap().envelope().clone();
+        let mira = Client::log_in(&world, PEOPLE, MIRA).await;
+        let got = mira.post(format!("/v1/fleets/{}/log", log.0.id()), request(&entry, None)).await;
+        assert_eq!(got.status, 200, "{}", got.text());
+        let has_all = || async { people_at(&nice).filter(|seq| *seq == log.0.head().seq) };
+        eventually("nice has the entry", has_all).await;
+    }
+    assert_eq!(people_at(&lyon), before);
 }
