@@ -85,7 +85,10 @@ pub(super) fn check(cli: &Cli) -> Result<(), CliError> {
                 | Some(Command::Token(TokenCommand::Mint(_)))
                 | Some(Command::Backup(BackupCommand::Save { .. } | BackupCommand::Fetch { .. }))
                 | Some(Command::Bundle(
-                    BundleCommand::Build(_) | BundleCommand::Merge { .. } | BundleCommand::Export { .. }
+                    BundleCommand::Build(_)
+                        | BundleCommand::Merge { .. }
+                        | BundleCommand::Sign { .. }
+                        | BundleCommand::Export { .. }
                 ))
         );
     if let Some(Output::File(path)) = &globals.output

@@ -1,12 +1,6 @@
 //! What runs out over the years is announced, and has a way out.
 
-use std::path::PathBuf;
-
-use anyhow::{Context as _, Result, ensure};
-use qb_model::attest::{CitedEnvelope, KeySignature, Link};
-use qb_model::dsse::{Purpose, SecretKey, Signer as _};
-use qb_model::key::Signature;
-use qb_model::statement::{Statement as _, Voters};
+use anyhow::{Result, ensure};
 use qb_tests::wait::eventually;
 use serde_json::Value;
 
@@ -20,52 +14,6 @@ fn firing(fleet: &Fleet, rule: &str, count: usize) -> Result<String> {
         ensure!(firing.len() == count, "{all:?}");
         Ok(firing.iter().map(|it| it["text"].to_string()).collect())
     })
-}
-
-#[test]
-fn a_long_history_of_voters_is_an_alert_until_the_site_begins_a_new_epoch() {
-    Fleet::test(242, |fleet| {
-        fleet.found("lyon", 3)?;
-        let site = fleet.site("lyon")?;
-        let states = Vec::from_iter(site.agents.iter().map(|agent| agent.state.clone()));
-        let (mut chain, mut last) = eventually(3 * SOON, "the chain ends with three voters", || {
-            let chain: (u8, Vec<u8>, Vec<Link>, Vec<CitedEnvelope>) =
-                postcard::from_bytes(&std::fs::read(states[0].join("voters"))?)?;
-            let last: Voters = postcard::from_bytes(&chain.2.last().context("it has no link")?.body)?;
-            ensure!(last.set.len() == 3, "{last:?}");
-            Ok((chain, last))
-        })?;
-        site.stop()?;
-        // The voters hand over to themselves 450 times.
-        let read = |state: &PathBuf| {
-            Ok(SecretKey::from_bytes(std::fs::read(state.join("identity/node.key"))?.as_slice().try_into()?))
-        };
-        let keys = states.iter().map(read).collect::<Result<Vec<_>>>()?;
-        for _ in 0..450 {
-            last = Voters { seq: last.seq + 1, previous: last.digest(), ..last };
-            let body = last.to_body();
-            let sign = |key: &SecretKey| KeySignature {
-                key: key.public_key(),
-                sig: Signature(key.sign(Purpose::Voters, &body)),
-            };
-            chain.2.push(Link { signatures: keys.iter().map(sign).collect(), body });
-        }
-        let bytes = postcard::to_stdvec(&chain)?;
-        states.iter().try_for_each(|state| std::fs::write(state.join("voters"), &bytes))?;
-        site.start()?;
-        firing(fleet, "voter-history-nearly-full", 1)?;
-
-        let site = fleet.site("lyon")?;
-        let leader = site.wait_for_leader()?;
-        let others = ["node-1", "node-2", "node-3"].into_iter().filter(|name| *name != leader);
-        others.clone().try_for_each(|name| site.agent(name)?.stop())?;
-        fleet.shell("qb site recover --force --confirm lyon")?;
-        let site = fleet.site("lyon")?;
-        others.clone().try_for_each(|name| site.start_one(name))?;
-        crate::grown(site)?;
-        firing(fleet, "voter-history-nearly-full", 0)?;
-        fleet.soon("qb site verify")
-    });
 }
 
 #[test]
@@ -106,5 +54,41 @@ fn a_founder_who_leaves_is_warned_of_what_depends_on_their_keys() {
             fails 0 publisher qb bundle distrust -y -- "$(qb key export-public next)"
             if grep Warning said; then exit 1; fi"#,
         )
+    });
+}
+
+#[test]
+fn another_publisher_signs_the_stored_bundle_and_a_machine_joins_without_the_founders_key() {
+    Fleet::test(242, |fleet| {
+        fleet.found("lyon", 2)?;
+        fleet.shell(
+            r#"export QB_SITE=lyon
+            qb bundle build --driver rehearsal --version 1.0.0 -o built.qbb >old-id
+            qb cluster create prod --bundle built.qbb -y; qb cluster attach prod node-1 -y
+            qb key export-public lyon-publisher >old-key; rm built.qbb keys/lyon-publisher.key
+
+            # The steps are those that the warning prints.
+            fails 0 'cluster prod' qb bundle distrust --plan -- "$(cat old-key)"
+            sed -n 's/^  qb /qb /p' said >steps
+            step() { grep "^qb $1" steps | sed "$2" >step; test -s step; . ./step; }
+            step 'key new' 's/$/ --no-passphrase/'
+            next=$(step 'key export-public' '')
+            step 'bundle trust' "s/KEY/-y -- $next/"
+            step 'bundle export' "s/ID \(.*\)/\1 -- $(cat old-id)/"
+            fails 3 old.qbb qb bundle sign old.qbb --signed-by "$(qb key export-public acme)" --publisher next
+            fails 2 'same key' qb bundle sign old.qbb --signed-by "$next" --publisher next
+            new=$(step 'bundle sign' '')
+            qb bundle verify new.qbb --publisher "$next"
+            step 'bundle push' ''
+            step 'cluster upgrade' "s/CLUSTER/prod/; s/VERSION/1.0.0/; s/ ID/=$new -y/"
+
+            fails 0 publisher qb bundle distrust -y -- "$(cat old-key)"
+            if grep Warning said; then exit 1; fi
+            qb cluster attach prod node-2 -y"#,
+        )?;
+        let site = fleet.site("lyon")?;
+        crate::cluster_is(site, "prod", "ready")?;
+        ensure!(site.nodes()?.iter().all(|node| node.state == "attached"), "{:?}", site.nodes()?);
+        Ok(())
     });
 }

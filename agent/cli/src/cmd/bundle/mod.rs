@@ -18,6 +18,7 @@ mod pieces;
 pub mod push;
 pub mod release;
 mod same_files;
+mod sign;
 pub(super) mod signed;
 pub mod tree;
 pub mod trust;
@@ -118,6 +119,25 @@ Examples:
         #[arg(long, value_name = "NAME")]
         publisher: Option<Name>,
     },
+    /// Sign a copy of a bundle with another publisher key; default file: NAME-VERSION-signed.qbb
+    #[command(
+        after_help = "The copy has the same files and a new id. This needs no network, and not the former key itself.
+
+Examples:
+  qb bundle sign k8s.qbb --signed-by KEY
+  qb bundle sign k8s.qbb --signed-by KEY --publisher next
+  qb bundle sign k8s.qbb --signed-by KEY --publisher next -o new.qbb"
+    )]
+    Sign {
+        /// The bundle's file
+        file: PathBuf,
+        /// The public key that must have signed it so far
+        #[arg(long, value_name = "KEY", allow_hyphen_values = true, value_parser = values::public_key)]
+        signed_by: PublicKey,
+        /// The publisher key that signs the copy, by its name in `qb key list` [default: publisher_key of the site]
+        #[arg(long, value_name = "NAME")]
+        publisher: Option<Name>,
+    },
     /// Verify a bundle's file: its signature and its whole content
     #[command(after_help = "Examples:
   qb bundle verify k8s-1.36.2.qbb
@@ -205,6 +225,9 @@ pub async fn run(ctx: &Ctx, verb: BundleCommand) -> Result<(), CliError> {
         BundleCommand::Export { bundle } => export(&ctx.session().await?, &bundle).await,
         BundleCommand::Floor { driver: None, .. } => floors(ctx).await,
         BundleCommand::Merge { one, other, publisher } => merge::run(ctx, &one, &other, publisher),
+        BundleCommand::Sign { file, signed_by, publisher } => {
+            sign::run(ctx, &file, signed_by, publisher.as_ref())
+        }
         BundleCommand::Build(args) => build::run(ctx, *args).await,
         other => work::run(ctx, other.request()?).await,
     }

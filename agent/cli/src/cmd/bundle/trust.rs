@@ -17,7 +17,7 @@ use crate::proof::audit;
 
 /// Warns of the clusters and add-ons of a site whose bundles this key has signed.
 pub(in crate::cmd) async fn warn_of_use_at_site(session: &Session<'_>, key: &PublicKey) {
-    warn_of_use(session.ctx, used_at_site(session, key).await);
+    warn_of_use(session.ctx, key, used_at_site(session, key).await);
 }
 
 async fn used_at_site(session: &Session<'_>, key: &PublicKey) -> Result<Vec<String>, CliError> {
@@ -36,7 +36,7 @@ async fn used_at_site(session: &Session<'_>, key: &PublicKey) -> Result<Vec<Stri
 
 /// Warns of the clusters and add-ons at a fleet's sites whose bundles at the relay this key has signed.
 pub(in crate::cmd) async fn warn_of_use_in_fleet(fleet: &FleetSession<'_>, key: &PublicKey) {
-    warn_of_use(fleet.ctx, used_in_fleet(fleet, key).await);
+    warn_of_use(fleet.ctx, key, used_in_fleet(fleet, key).await);
 }
 
 async fn used_in_fleet(fleet: &FleetSession<'_>, key: &PublicKey) -> Result<Vec<String>, CliError> {
@@ -59,7 +59,7 @@ async fn used_in_fleet(fleet: &FleetSession<'_>, key: &PublicKey) -> Result<Vec<
     Ok(users.collect())
 }
 
-fn warn_of_use(ctx: &Ctx, users: Result<Vec<String>, CliError>) {
+fn warn_of_use(ctx: &Ctx, key: &PublicKey, users: Result<Vec<String>, CliError>) {
     let users = match users {
         Ok(users) if users.is_empty() => return,
         Ok(users) => users,
@@ -72,11 +72,12 @@ fn warn_of_use(ctx: &Ctx, users: Result<Vec<String>, CliError>) {
     };
     ctx.out.print_err(&format!(
         "Warning: this publisher signed the bundles of {}. They keep running, but no machine can install them any more, so none can join such a cluster.
-Unless the key was stolen, first switch to bundles of another publisher:
+Unless the key was stolen, first have another publisher sign these bundles, and switch to the copies:
   qb key new next --kind publisher
   qb key export-public next
   qb bundle trust next KEY
-  qb bundle build --version VERSION --publisher next -o new.qbb
+  qb bundle export ID -o old.qbb
+  qb bundle sign old.qbb --signed-by {key} --publisher next -o new.qbb
   qb bundle push new.qbb
   qb cluster upgrade CLUSTER --version VERSION --same-version --bundle ID
   qb cluster addon set CLUSTER ADDON --bundle ID",
