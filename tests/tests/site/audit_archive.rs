@@ -4,9 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use qb_model::action::{Action, Label};
+use qb_model::chain::{AuditKind, AuditRecord, tick_digest};
 use qb_model::envelope::Envelope;
-use qb_model::limits::PAYLOAD_BYTES;
+use qb_model::limits::{AUDIT_BYTES, PAYLOAD_BYTES};
+use qb_model::wire;
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 use serde_json::Value;
@@ -142,6 +146,27 @@ fn refuses(site: &Site, export: &Value, why: &str, change: impl Fn(&mut Value)) 
     shell(site, &format!("fails 1 '{why}' qb audit verify changed.audit"))
 }
 
+/// An export with invented ticks at its end, of two thirds of the bytes that a state keeps. Nobody signs a tick.
+fn padded(mut export: Value) -> Result<Value> {
+    let records = export["records"].as_array_mut().context("no records")?;
+    let last = records.last().context("no record")?.clone();
+    let bytes = STANDARD.decode(last["record"].as_str().context("no record")?)?;
+    let mut head = wire::from_plain::<AuditRecord>(u32::MAX, &bytes)?.head();
+    let body = vec![0; 512 << 10];
+    let digest = tick_digest(&body);
+    for _ in 0..AUDIT_BYTES * 2 / 3 / body.len() {
+        head = head.next(head.log_time, &digest, None);
+        let (index, log_time, kind, body) = (head.index, head.log_time, AuditKind::Tick, body.clone());
+        let tick = AuditRecord { index, log_time, digest, outcome: None, kind, body, head: head.hash };
+        let mut view = last.clone();
+        view["record"] = STANDARD.encode(wire::plain(u32::MAX, &tick, Vec::new())?).into();
+        (view["number"], view["head"]) = (index.into(), head.hash.to_string().into());
+        records.push(view);
+    }
+    export["head"] = head.hash.to_string().into();
+    Ok(export)
+}
+
 fn lost_beginning(site: &mut Site) -> Result<()> {
     trimmed(site)?;
     shell(site, r#"mkdir target; qb backup target add nas "$PWD/target" --no-wait -y"#)?;
@@ -186,6 +211,9 @@ fn lost_beginning(site: &mut Site) -> Result<()> {
     };
     refuses(site, &export, "has no checkpoint", |export| export["attestation"] = Value::Null)?;
     refuses(site, &export, "too recent", without(0..300))?;
+    let mut short = export.clone();
+    without(0..300)(&mut short);
+    refuses(site, &padded(short)?, "too recent", |_| ())?;
     refuses(site, &export, "missing or out of order", without(2..3))?;
     let end = export["records"].as_array().map_or(0, Vec::len) - 5;
     refuses(site, &export, "does not lead to the voters", |export| {
