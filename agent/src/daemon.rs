@@ -163,7 +163,7 @@ impl Agent {
             drainer: self.drainer.clone(),
             seats: self.seats.clone(),
         })));
-        tasks.spawn(attestation::run(services.attestor.clone()));
+        tasks.spawn(attestation::run(services.attestor.clone(), services.proposer.clone()));
         tasks.spawn(attestation::compare(services.attestor.clone()));
         tasks.spawn(epochs::run(services.epochs.clone()));
         tasks.spawn(epochs::resume(services.epochs.clone()));

@@ -79,6 +79,8 @@ pub mod kind {
     /// Get the segment of the audit archive that has a record, or else the next one, on the bulk lane: the record's number
     /// and whether only its own segment will do, answered by a [`crate::site::archive::SegmentAnswer`].
     pub const AUDIT_SEGMENT: u8 = 35;
+    /// Sign a link as a former voter: [`qb_model::attest::Link`], answered by [`super::LinkAnswer`].
+    pub const COUNTERSIGN: u8 = 38;
     /// Check whether a member answers at all. The answer is empty.
     pub const ECHO: u8 = 40;
     /// Get the log index that a linearizable read has to wait for. Only the leader answers.

@@ -65,7 +65,7 @@ impl KnockStream {
         self.form
     }
 
-    /// Sends one message: at most 8 KiB from the knocker, 4 MiB from the member.
+    /// Sends one message: at most 8 KiB from the knocker, 16 MiB from the member.
     pub async fn send(&mut self, message: Bytes) -> Result<(), KnockError> {
         let (size, limit) = (message.len(), self.side.may_send());
         if size > limit {

@@ -7,8 +7,11 @@ use std::time::Duration;
 pub const RAFT_BODY: usize = 4 << 20;
 /// Body of a control request or answer: reports, proposals, queries.
 pub const CONTROL_BODY: usize = 1 << 20;
-/// Body of a bulk request or answer: one chunk of a snapshot, a page of the log.
-pub const BULK_BODY: usize = 4 << 20;
+/// Bytes of a message with a whole trust log, also as JSON. A site stores up to twice the log's limit, since removals always
+/// have room. Release 0.3 takes 4 MiB.
+const WITH_TRUST_LOG: usize = 4 * qb_model::limits::TRUST_BYTES;
+/// Body of a bulk request or answer: one chunk of a snapshot, a page of the log, the trust log with which an epoch began.
+pub const BULK_BODY: usize = WITH_TRUST_LOG;
 /// Body of a blob request or answer: one chunk of a bundle, and which others are there.
 pub const BLOB_BODY: usize = (1 << 20) + (64 << 10);
 /// A gossiped fact with its signature and framing: rare and small, since every node carries it.
@@ -17,8 +20,8 @@ pub const GOSSIP_MESSAGE: usize = 16 << 10;
 pub const GOSSIP_BODY: usize = GOSSIP_MESSAGE - 512;
 /// What a stranger may say in one frame of a knock.
 pub const KNOCK_BODY: usize = 8 << 10;
-/// What a knocker may be told: the admit document holds the whole trust log.
-pub const ADMIT_BODY: usize = 4 << 20;
+/// What a knocker may be told: its admission and the proof of the voters each hold the whole trust log.
+pub const ADMIT_BODY: usize = WITH_TRUST_LOG;
 /// Head of a frame, above the body: the widest head (a hello) is 38 bytes.
 pub const FRAME_HEAD: usize = 64;
 /// Body of a hello: who speaks, with a host name of 63 bytes.

@@ -193,6 +193,9 @@ impl PeerRequests {
                 answer(body, &attestation::sign_state(&self.with.attestor, from, read(body)?).await)
             }
             kind::LINK => answer(body, &attestation::sign_link(&self.with.attestor, from, read(body)?).await),
+            kind::COUNTERSIGN => {
+                answer(body, &attestation::sign_shortcut(&self.with.attestor, from, read(body)?).await)
+            }
             kind::PROOF => answer(body, &self.with.attestor.store.proof(&read(body)?)),
             kind::EPOCH => {
                 let theirs = epochs::answer(&self.with.epochs, from, read(body)?);

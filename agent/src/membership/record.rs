@@ -19,8 +19,8 @@ use crate::context::files;
 use crate::context::files::FileError;
 use crate::messages::Admit;
 
-/// Largest size of the file in bytes.
-const MAX_BYTES: u64 = 8 * 1024 * 1024;
+/// Largest size of the file in bytes: an admission, and the addresses of members once more.
+const MAX_BYTES: u64 = 2 * qb_mesh::limits::ADMIT_BODY as u64;
 
 /// The content of the file `membership`.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -5,7 +5,7 @@
 //! what the node knows.
 
 use qb_model::NodeId;
-use qb_model::attest::{Attestation, Unverified, chain, reach, verify_checkpoint, verify_trust};
+use qb_model::attest::{Attestation, Unverified, chain, continues, verify_checkpoint, verify_trust};
 use qb_model::state::SiteState;
 
 use crate::context::search::{Successors, position};
@@ -55,13 +55,11 @@ pub fn verify(
     if !attested.knows_trust(&own.trust().head()) {
         return Err("its trust log does not continue this node's".to_owned());
     }
-    // Otherwise voters that this node has seen leave could sign another chain from their own set on.
-    if let Some(VerifiedChain { chain, set }) = known.filter(|known| known.set.epoch == attested.epoch) {
-        let same_length = proof.voters.get(..chain.links.len());
-        let reached = same_length.and_then(|links| reach(&trust, founding, links).ok());
-        if reached.as_ref() != Some(set) {
-            return Err("its chain of voters does not continue this node's".to_owned());
-        }
+    let is_revoked = |node: &NodeId| own.tombstones().contains_key(node);
+    if let Some(known) = known.filter(|known| known.set.epoch == attested.epoch)
+        && !continues(&known.sets, &proof.voters, &attested.voters, is_revoked)
+    {
+        return Err("its chain of voters does not continue this node's".to_owned());
     }
     Ok(Some(found))
 }
@@ -84,8 +82,7 @@ mod tests {
 
     fn chain_of(own: &SiteState, proof: Proof) -> VerifiedChain {
         let (founding, links) = (proof.founding.unwrap(), proof.voters);
-        let set = reach(own.trust(), &founding, &links).unwrap();
-        VerifiedChain { chain: VoterChain { v: 1, founding, links, roster: proof.roster }, set }
+        VerifiedChain::new(own.trust(), VoterChain { v: 1, founding, links, roster: proof.roster }).unwrap()
     }
 
     #[test]

@@ -46,6 +46,7 @@ mod theft;
 mod through_relay;
 mod tokens;
 mod tunnels;
+mod voters;
 #[path = "../story/mod.rs"]
 mod ways;
 

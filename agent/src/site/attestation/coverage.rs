@@ -81,6 +81,7 @@ pub async fn compare(attestor: Arc<Attestor>) {
         {
             tracing::debug!("comparing with what was signed: {why}");
         }
+        super::shortcuts::shorten(&attestor);
         let Some(signed) = attestor.store.checkpoint().as_ref().and_then(read) else { continue };
         let state = attestor.node.site();
         let differs = match Standing::of(&state, &signed) {

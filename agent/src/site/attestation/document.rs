@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use qb_model::attest::{Attestation, Proof, SignedBody, reach};
+use qb_model::attest::{Attestation, Proof, SignedBody};
 use qb_model::state::SiteState;
 
 use super::Attestor;
@@ -46,19 +46,15 @@ pub async fn document(attestor: &Arc<Attestor>) -> Attestation {
 
 /// Combines a checkpoint with everything that is needed to verify it, starting from the charter.
 pub fn prove(attest: &AttestationStore, state: &SiteState, checkpoint: Option<SignedBody>) -> Attestation {
-    let reached = attest.chain();
+    // The newest voter set may not have signed a checkpoint yet. Then the proof ends with the set that signed
+    // this one.
+    let signers = checkpoint.as_ref().and_then(read).and_then(|c| attest.chain_to(c.voters_seq));
+    let reached = signers.or_else(|| attest.chain());
     let (mut links, mut stored, mut founding, mut nodes) = (Vec::new(), Vec::new(), None, Vec::new());
     if let Some(reached) = reached {
         nodes = reached.set.nodes;
         links = reached.chain.links;
         (stored, founding) = (reached.chain.roster, Some(reached.chain.founding));
-    }
-    // The newest voter set may not have signed a checkpoint yet. Then the proof ends with the set that signed
-    // this one.
-    let upto = checkpoint.as_ref().and_then(read).and_then(|c| usize::try_from(c.voters_seq).ok());
-    if let (Some(upto), Some(founding)) = (upto.filter(|n| *n < links.len()), &founding) {
-        links.truncate(upto);
-        nodes = reach(state.trust(), founding, &links).map(|s| s.nodes).unwrap_or(nodes);
     }
     Attestation::from(&Proof {
         charter: state.charter().to_vec(),

@@ -18,10 +18,12 @@ use qb_model::state::SiteState;
 use qb_model::statement::Statement as _;
 use tokio::time::Instant;
 
+use super::shortcuts;
 use super::voter::{REQUEST_DEADLINE, checkpoint, fetch_proof, members, signature};
 use crate::context::events;
 use crate::context::node::Node;
 use crate::messages::{AttestAnswer, AttestRequest, LinkAnswer, LinkRequest, VoterChain, kind};
+use crate::site::proposals::Proposer;
 
 /// Shortest time between two checkpoints.
 const SHORTEST: Duration = Duration::from_secs(1);
@@ -58,7 +60,7 @@ struct Memory {
 }
 
 /// Collects signatures for as long as the agent runs. Does nothing while another node leads.
-pub async fn run(attestor: Arc<Attestor>) {
+pub async fn run(attestor: Arc<Attestor>, proposer: Arc<Proposer>) {
     let Some(consensus) = attestor.node.consensus.get() else { return };
     let mut raft = consensus.metrics();
     let mut state = attestor.node.state.clone();
@@ -67,6 +69,7 @@ pub async fn run(attestor: Arc<Attestor>) {
         let round = async {
             if attestor.node.raft().is_leader() && attestor.node.site().founded() {
                 run_round(&attestor, &mut memory).await;
+                shortcuts::raise_level(&attestor, &proposer).await;
             } else {
                 memory = Memory::default();
             }
@@ -106,8 +109,8 @@ pub fn measures(attestor: &Attestor) -> Vec<Measure> {
     }
     let used = attestor
         .store
-        .set()
-        .and_then(|set| Metric::VoterHistoryUsed.percent(set.seq, VOTER_LINKS as u64, ""));
+        .length()
+        .and_then(|(links, _)| Metric::VoterHistoryUsed.percent(links as u64, VOTER_LINKS as u64, ""));
     used.into_iter().chain(attestor.store.why().map(|why| Metric::ProofsFail.at(1, why))).collect()
 }
 
@@ -124,6 +127,7 @@ async fn run_round(attestor: &Arc<Attestor>, memory: &mut Memory) {
     {
         return attestor.store.record_reason(Some(why));
     }
+    shortcuts::shorten(attestor);
     let linked = follow_members(attestor, memory).await;
     let Some(set) = attestor.store.set() else { return };
     let applied = attestor.node.site().applied();
@@ -243,11 +247,15 @@ async fn follow_members(attestor: &Arc<Attestor>, memory: &mut Memory) -> Result
             Err(_) => refusals.push(format!("{} does not answer", host(&attestor.node, &who))),
         }
     }
-    let link = SignedBody { body, signatures };
+    let mut link = SignedBody { body, signatures };
+    let shortens = shortcuts::is_due(attestor, &reached);
+    if shortens {
+        shortcuts::countersign(attestor, &reached, &mut link).await;
+    }
     let state = attestor.node.site();
     let nodes: Vec<NodeId> = voters.iter().copied().collect();
     let roster = roster(&state, &nodes, &reached.chain.roster);
-    attestor.store.append(link, roster).map(drop).map_err(|e| {
+    attestor.store.append(link, roster, shortens).map(drop).map_err(|e| {
         format!(
             "the voters changed, but the previous ones have not signed that: {e} ({})",
             refusals.join(", ")

@@ -16,11 +16,13 @@
 //! | `store.rs` | the chain of voter sets on disk, the newest checkpoint in memory |
 //! | `voter.rs` | a voter's side |
 //! | `leader.rs` | the leader's side |
+//! | `shortcuts.rs` | keeps the chain of voter sets short |
 //! | `document.rs` | the document with which this node's API proves what it shows |
 //! | `coverage.rs` | compares this node's state with what was signed, and waits for signatures before irrevocable steps |
 //!
 //! Invariants:
-//! - A voter signs only what it has computed itself, never bytes that it received.
+//! - A voter signs only what it has computed itself, never bytes that it received. A former voter signs a link only
+//!   after a majority of the last set.
 //! - A chain is on disk before anything relies on it.
 //! - Nothing here changes the site. Without signatures of a majority, the API still answers, but without
 //!   proof, and gives the reason.
@@ -32,6 +34,7 @@ mod captures;
 mod coverage;
 mod document;
 mod leader;
+mod shortcuts;
 mod store;
 mod voter;
 
@@ -43,6 +46,7 @@ pub use captures::Captures;
 pub use coverage::{compare, wait_until_signed};
 pub use document::{document, prove};
 pub use leader::{measures, roster, run};
+pub use shortcuts::sign_shortcut;
 pub use store::{AttestationStore, FILE, ProvedState, VerifiedChain, read};
 pub use voter::{fetch_proof, sign_link, sign_state};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use qb_model::Digest;
-use qb_model::attest::{Ballot, Link, SignedBody, VoterSet, reach};
+use qb_model::attest::{Ballot, Link, SignedBody, Unverified, VoterSet, reach, shorten};
 use qb_model::dsse::Purpose;
 use qb_model::state::SiteState;
 use qb_model::statement::Checkpoint;
@@ -29,7 +29,7 @@ const MAX_BYTES: u64 = 1 << 20;
 pub enum ChainError {
     /// A link or a signature in the chain is not valid.
     #[error(transparent)]
-    Unverified(#[from] qb_model::attest::Unverified),
+    Unverified(#[from] Unverified),
     /// The file cannot be written.
     #[error(transparent)]
     File(#[from] FileError),
@@ -45,6 +45,36 @@ pub struct VerifiedChain {
     pub chain: VoterChain,
     /// Its last voter set.
     pub set: VoterSet,
+    /// All its sets, from the first to the last.
+    pub sets: Vec<VoterSet>,
+}
+
+impl VerifiedChain {
+    /// Verifies a chain under the trust state with which its epoch began.
+    ///
+    /// # Errors
+    /// The first link that is not valid.
+    pub fn new(trust: &TrustState, chain: VoterChain) -> Result<Self, Unverified> {
+        let first = reach(trust, &chain.founding, &[])?;
+        let sets = first.clone().path(&chain.links)?;
+        Ok(Self { chain, set: sets.last().cloned().unwrap_or(first), sets })
+    }
+
+    /// The beginning of the chain that ends with the set of this number; `None` if it has no such set.
+    fn up_to(&self, seq: u64) -> Option<Self> {
+        let (at, set) = self.sets.iter().enumerate().find(|(_, set)| set.seq == seq)?;
+        let mut part = Self { set: set.clone(), ..self.clone() };
+        part.chain.links.truncate(at);
+        part.sets.truncate(at + 1);
+        Some(part)
+    }
+
+    /// The chain with this link appended, if there is one, and without the links that it does not need.
+    fn shortened(mut self, link: Option<Link>) -> Result<VoterChain, Unverified> {
+        self.chain.links.extend(link);
+        self.chain.links = shorten(self.sets.first().unwrap_or(&self.set), &self.chain.links)?;
+        Ok(self.chain)
+    }
 }
 
 /// A state with the signatures of a majority of the voters. Other members accept no other state from this
@@ -67,6 +97,10 @@ struct Inner {
     signed: VecDeque<(Digest, Arc<SiteState>)>,
     proved: Option<ProvedState>,
     reached: Option<VerifiedChain>,
+    /// Whether `reached` is as short as its signatures allow.
+    is_short: bool,
+    /// Earlier chains whose last set signed a checkpoint that is still in use. `reached` may lack those sets.
+    former: Vec<VerifiedChain>,
     checkpoint: Option<SignedBody>,
     /// Epoch, index and time of the newest checkpoint. They never decrease.
     place: (u64, u64, u64),
@@ -84,6 +118,8 @@ impl Inner {
             signed: VecDeque::new(),
             proved: None,
             reached: None,
+            is_short: false,
+            former: Vec::new(),
             checkpoint: None,
             place: (0, 0, 0),
             why: None,
@@ -176,8 +212,7 @@ impl AttestationStore {
     /// Verifies a chain.
     fn reach(&self, chain: VoterChain) -> Result<VerifiedChain, ChainError> {
         let trust = self.inner.lock().trust.clone();
-        let set = reach(&trust, &chain.founding, &chain.links)?;
-        Ok(VerifiedChain { chain, set })
+        Ok(VerifiedChain::new(&trust, chain)?)
     }
 
     /// The stored chain and its last voter set.
@@ -185,13 +220,24 @@ impl AttestationStore {
         self.inner.lock().reached.clone()
     }
 
+    /// The chain that ends with the voter set of this number, which has signed one of this node's checkpoints.
+    pub fn chain_to(&self, seq: u64) -> Option<VerifiedChain> {
+        let inner = self.inner.lock();
+        inner.reached.iter().chain(&inner.former).find_map(|chain| chain.up_to(seq))
+    }
+
+    /// The links of the stored chain, and the changes of voters that they stand for.
+    pub fn length(&self) -> Option<(usize, u64)> {
+        self.inner.lock().reached.as_ref().map(|r| (r.chain.links.len(), r.set.seq))
+    }
+
     /// The last voter set of the stored chain.
     pub fn set(&self) -> Option<VoterSet> {
         self.inner.lock().reached.as_ref().map(|r| r.set.clone())
     }
 
-    /// Verifies a chain and stores it if it is longer than the stored one. With `preferred` it also replaces
-    /// a different chain of the same length: two leaders may each have completed a link, and the chain of the
+    /// Verifies a chain and stores it if it leads further than the stored one. With `preferred` it also replaces
+    /// a different chain that leads as far: two leaders may each have completed a link, and the chain of the
     /// current leader counts. Returns whether the chain was stored.
     ///
     /// # Errors
@@ -204,17 +250,27 @@ impl AttestationStore {
                 || (preferred && new.set.seq == stored.set.seq && new.set.digest != stored.set.digest)
         });
         if better {
-            let bytes = postcard::to_stdvec(&new.chain).unwrap_or_default();
-            if bytes.is_empty() || bytes.len() as u64 > MAX_BYTES {
-                return Err(ChainError::TooLarge);
-            }
-            files::write_atomic(&self.path, &bytes, 0o600)?;
-            inner.reached = Some(new);
+            self.replace(&mut inner, new)?;
         }
         Ok(better)
     }
 
-    /// Appends a link that a majority of the last set signed.
+    fn replace(&self, inner: &mut Inner, new: VerifiedChain) -> Result<(), ChainError> {
+        let bytes = postcard::to_stdvec(&new.chain).unwrap_or_default();
+        if bytes.is_empty() || bytes.len() as u64 > MAX_BYTES {
+            return Err(ChainError::TooLarge);
+        }
+        files::write_atomic(&self.path, &bytes, 0o600)?;
+        let in_use = inner.checkpoint.iter().chain(inner.proved.iter().map(|proved| &proved.checkpoint));
+        let in_use = Vec::from_iter(in_use.filter_map(read).map(|checkpoint| checkpoint.voters_seq));
+        let seq = new.set.seq;
+        inner.former.extend(inner.reached.replace(new).filter(|before| before.set.seq != seq));
+        inner.former.retain(|chain| in_use.contains(&chain.set.seq));
+        inner.is_short = false;
+        Ok(())
+    }
+
+    /// Appends a link that a majority of the last set signed. With `shortens`, drops the links that are not needed then.
     ///
     /// # Errors
     /// As [`Self::adopt`].
@@ -222,11 +278,38 @@ impl AttestationStore {
         &self,
         link: Link,
         roster: Vec<qb_model::attest::CitedEnvelope>,
+        shortens: bool,
     ) -> Result<bool, ChainError> {
-        let Some(VerifiedChain { mut chain, .. }) = self.chain() else { return Ok(false) };
-        chain.links.push(link);
-        chain.roster = roster;
-        self.adopt(chain, true)
+        let Some(mut reached) = self.chain() else { return Ok(false) };
+        // Only the last set decides on a change, whoever else has signed it.
+        reached.set.advance(&link)?;
+        reached.chain.roster = roster;
+        if shortens {
+            return self.adopt(reached.shortened(Some(link))?, true);
+        }
+        reached.chain.links.push(link);
+        self.adopt(reached.chain, true)
+    }
+
+    /// Drops the links that the stored chain does not need.
+    ///
+    /// # Errors
+    /// The file cannot be written. The stored chain stays.
+    pub fn shorten(&self) -> Result<(), ChainError> {
+        if self.inner.lock().is_short {
+            return Ok(());
+        }
+        let Some(before) = self.chain() else { return Ok(()) };
+        let links = before.chain.links.len();
+        let new = self.reach(before.shortened(None)?)?;
+        let mut inner = self.inner.lock();
+        if inner.reached.as_ref().is_some_and(|stored| stored.set == new.set) {
+            if new.chain.links.len() < links {
+                self.replace(&mut inner, new)?;
+            }
+            inner.is_short = true;
+        }
+        Ok(())
     }
 
     /// Stores a checkpoint if a majority of the last voter set signed it and it is newer than the stored one.

@@ -162,20 +162,23 @@ async fn try_link(attestor: &Arc<Attestor>, from: NodeId, body: &[u8]) -> Result
     if !set.nodes.contains(&attestor.node.id()) {
         return Err("it is not in the set of voters".into());
     }
-    // This node signs only voters that it sees itself. It may learn of the change a moment later than the
-    // leader.
+    wait_for_voters(attestor, &next.nodes).await?;
+    // The node encodes the set itself instead of signing the received bytes. The result is identical, because
+    // the bytes were checked to be the encoding of this set.
+    let own = set.link_to(&next.nodes.iter().copied().collect()).to_body();
+    Ok(LinkAnswer::Signed(signature(&attestor.node, Purpose::Voters, &own)))
+}
+
+/// Returns once this node sees these voters itself: it signs no others. It may learn of a change a moment later than the leader.
+pub(super) async fn wait_for_voters(attestor: &Attestor, nodes: &[NodeId]) -> Result<(), String> {
     let until = tokio::time::Instant::now() + CATCH_UP;
     loop {
         match members(&attestor.node.raft()) {
-            Some(voters) if voters.iter().eq(&next.nodes) => break,
+            Some(voters) if voters.iter().eq(nodes) => return Ok(()),
             _ if tokio::time::Instant::now() > until => {
                 return Err("it sees a different set of voters".into());
             }
             _ => tokio::time::sleep(CHECK_INTERVAL).await,
         }
     }
-    // The node encodes the set itself instead of signing the received bytes. The result is identical, because
-    // the bytes were checked to be the encoding of this set.
-    let own = set.link_to(&next.nodes.iter().copied().collect()).to_body();
-    Ok(LinkAnswer::Signed(signature(&attestor.node, Purpose::Voters, &own)))
 }
