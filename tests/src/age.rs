@@ -148,6 +148,15 @@ impl Age {
     }
 }
 
+/// Deletes the old site's cluster, for tests that expect to find only their own.
+///
+/// # Errors
+/// The site refuses.
+pub fn delete_cluster(site: &mut Site) -> Result<()> {
+    site.wait_for_leader()?;
+    site.qb.ok(&["--site", SITE_NAME, "cluster", "delete", CLUSTER, "--confirm", CLUSTER]).map(drop)
+}
+
 fn read_description(from: &Path) -> Result<Value> {
     let path = from.join(DESCRIPTION);
     Ok(serde_json::from_slice(&fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?)?)
@@ -173,7 +182,8 @@ pub fn install_machine(from: &Path, site: &Site) -> Result<()> {
 
 fn prepare_for_fleet(from: &Path, id: &str, qb: &Qb, relay: &Relay) -> Result<String> {
     copy(&from.join("keys"), &qb.keys())?;
-    Ok(format!("fleet use --relay {} --relay-key={} --key {FLEET_NAME} -y -- {id}", relay.url(), relay.key))
+    let keys = format!("--key {FLEET_NAME} --publisher {FLEET_NAME}-publisher");
+    Ok(format!("fleet use --relay {} --relay-key={} {keys} -y -- {id}", relay.url(), relay.key))
 }
 
 /// Copies the key in the folder `from` to a computer, and runs `qb fleet use` there.

@@ -223,6 +223,7 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
 
     let owner = acme.staff.owner().clone();
     owner.key.save(dir, FLEET_NAME, Kind::Admin)?;
+    Chance::new(calendar.seed, "publisher").key().save(dir, &format!("{FLEET_NAME}-publisher"), Kind::Publisher)?;
     let mut crowd = Crowd::found(sites - 1, &CharterRelay { url: relay.url(), key: relay.key })?;
     for body in site_lists(crowd.listed()) {
         acme.log.append(&owner, now(), body)?;

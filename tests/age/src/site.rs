@@ -138,12 +138,13 @@ impl Lyon {
 pub(crate) fn make(calendar: Calendar, dir: &Path) -> Result<Value> {
     let mut lyon = Lyon::found(calendar, dir)?;
     calendar.each_day("the site", |day| lyon.live(day))?;
-    let Lyon { mut site, staff, provider, publisher } = lyon;
+    let Lyon { mut site, staff, provider, .. } = lyon;
     site.advance(calendar.end)?;
     provider.set(&mut site, staff.owner(), 0)?;
     site.shrink(staff.owner())?;
     staff.owner().key.save(dir, SITE_NAME, Kind::Admin)?;
-    publisher.save(dir, &format!("{SITE_NAME}-publisher"), Kind::Publisher)?;
+    // As after `qb site create`, the site does not trust the owner's own publisher key yet.
+    site.chance.key().save(dir, &format!("{SITE_NAME}-publisher"), Kind::Publisher)?;
     let mut described = site.save()?;
     described["head"] = site.state.chain_head().1.to_string().into();
     Ok(described)

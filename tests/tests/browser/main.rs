@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::age::Age;
+use qb_tests::age::{Age, delete_cluster};
 use qb_tests::binaries::Binaries;
 use qb_tests::browser::Browser;
 use qb_tests::site::{Layout, Site};
@@ -64,7 +64,9 @@ fn founded(net: u8, prepare: impl FnOnce(&mut Site)) -> Result<Fixture> {
         ensure!(waiting == if age.is_some() { 4 } else { 5 }, "{waiting}");
         Ok(())
     })?;
-    if age.is_none() {
+    if age.is_some() {
+        delete_cluster(&mut site)?;
+    } else {
         site.qb.ok(&["node", "authorize", "node-1", "-y"])?;
     }
     let door = site.agents[0].url();

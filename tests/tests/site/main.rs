@@ -53,7 +53,7 @@ mod ways;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use qb_tests::age::Age;
+use qb_tests::age::{Age, delete_cluster};
 use qb_tests::binaries::Binaries;
 use qb_tests::site::{Layout, Site};
 use qb_tests::wait::eventually;
@@ -98,7 +98,11 @@ fn made_by(net: u8, create: impl FnOnce(&Site) -> Result<()>) -> Result<Fixture>
 /// Lets all nodes in and waits until they have said where they are. With `QB_AGE`, the site is an old one.
 fn authorized(net: u8) -> Result<Fixture> {
     match Age::chosen() {
-        Some(age) => admit(started(made_by(net, |site| age.create_site(site))?)?, 4),
+        Some(age) => {
+            let mut fixture = started(made_by(net, |site| age.create_site(site))?)?;
+            delete_cluster(&mut fixture.site)?;
+            admit(fixture, 4)
+        }
         None => pooled(fresh(net)?),
     }
 }

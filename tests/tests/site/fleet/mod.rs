@@ -28,7 +28,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use qb_tests::age::{Age, SITE_NAME};
+use qb_tests::age::{Age, SITE_NAME, delete_cluster};
 use qb_tests::binaries::Binaries;
 use qb_tests::command::Qb;
 use qb_tests::relay::Relay;
@@ -109,6 +109,9 @@ impl Fleet {
         let age = Age::chosen().filter(|_| name == SITE_NAME);
         age.as_ref().map_or_else(|| site.create(), |age| age.create_site(site))?;
         site.start()?;
+        if age.is_some() {
+            delete_cluster(site)?;
+        }
         let new = usize::from(agents) - usize::from(age.is_some());
         if new > 0 {
             super::waiting(site, new)?;
