@@ -12,9 +12,11 @@ use qb_client::local::keyfile::Kind;
 use qb_model::action::{Action, FleetLimits, Holder};
 use qb_model::charter::CharterRelay;
 use qb_model::command::{Command, FleetCommand};
-use qb_model::dsse::SecretKey;
+use qb_model::dsse::{Purpose, SecretKey};
+use qb_model::envelope::Envelope;
+use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::{Body, Entry, Founding, ListedSite, site_lists};
-use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::log::{FleetLog, Retention};
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::{Order, Step};
 use qb_model::fleet::sync::{Offer, Results};
@@ -83,12 +85,23 @@ impl Log {
         let (sentence, entry) = (body.sentence(), self.sign(by, at, body)?);
         let path = format!("/v1/fleets/{}/log", self.log.id());
         post(&self.session.1, &path, &json!({ "entry": entry })).context(sentence)?;
-        self.log.append(entry.as_bytes())?;
+        self.log.append_and_compact(entry.as_bytes(), Retention::USUAL)?;
         // Whoever ends an owner's key is that owner's successor, or has the next key.
         if self.log.people().signatory(&self.session.0.key.public(), at).is_none() {
             self.session = log_in(self.session.1.clone(), by)?;
         }
         Ok(())
+    }
+
+    /// Signs a checkpoint, as any command of the owner does about once a week.
+    fn checkpoint(&self, at: Millis) -> Result<()> {
+        let (owner, door) = &self.session;
+        let draft =
+            Checkpoint::draft(&self.log, &owner.key.public(), at).context("the owner signs no checkpoint")?;
+        let signed =
+            Envelope::sign(Purpose::FleetCheckpoint, draft.payload().to_vec(), &[&*owner.key.secret]);
+        let body = json!({ "checkpoint": str::from_utf8(&signed.to_bytes())? });
+        post(door, &format!("/v1/fleets/{}/checkpoint", self.log.id()), &body).context("a checkpoint")
     }
 
     fn change_people(&mut self, at: Millis, changes: Vec<Signed>) -> Result<()> {
@@ -167,6 +180,9 @@ impl Acme {
             if hour == MAINTENANCE_HOUR {
                 log.change_people(at, staff.changes(day)?)?;
                 deliver(&log.log, shop)?;
+                if day.is_due(shop.calendar.every(7, 0)) {
+                    log.checkpoint(at)?;
+                }
                 shop.change_people(local.changes(day)?)?;
                 shop.maintain(day, local.owner(), |_, _| Ok(()))?;
             }
@@ -223,7 +239,11 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
 
     let owner = acme.staff.owner().clone();
     owner.key.save(dir, FLEET_NAME, Kind::Admin)?;
-    Chance::new(calendar.seed, "publisher").key().save(dir, &format!("{FLEET_NAME}-publisher"), Kind::Publisher)?;
+    Chance::new(calendar.seed, "publisher").key().save(
+        dir,
+        &format!("{FLEET_NAME}-publisher"),
+        Kind::Publisher,
+    )?;
     let mut crowd = Crowd::found(sites - 1, &CharterRelay { url: relay.url(), key: relay.key })?;
     for body in site_lists(crowd.listed()) {
         acme.log.append(&owner, now(), body)?;
@@ -245,5 +265,7 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
         dir.join(UNLISTING),
         json!({ "entry": acme.log.sign(&owner, now(), unlisting)? }).to_string(),
     )?;
-    Ok(json!({ "id": log.id(), "entries": log.head().seq + 1, "sites": sites, "old_site": shop }))
+    Ok(
+        json!({ "id": log.id(), "entries": log.head().seq + 1, "entries_in_force": log.entries().len(), "sites": sites, "old_site": shop }),
+    )
 }

@@ -7,7 +7,7 @@ use qb_agent::messages::Admit;
 use qb_agent::site::attestation::roster;
 use qb_model::action::{Action, AuthorizedNode, RevokeMode};
 use qb_model::assignment::NodeResult;
-use qb_model::attest::{KeySignature, Link};
+use qb_model::attest::{KEPT_CHANGES, KeySignature, Link, countersigners};
 use qb_model::command::Command;
 use qb_model::dsse::{Purpose, Signer as _};
 use qb_model::key::Signature;
@@ -141,9 +141,15 @@ impl Replica {
             sig: Signature(machine.key.secret.sign(Purpose::Voters, &body)),
         };
         let signers = self.machines.iter().filter(|machine| before.set.nodes.contains(&machine.key.node()));
-        let link = Link { signatures: signers.map(sign).collect(), body: body.clone() };
+        let mut link = Link { signatures: signers.map(sign).collect(), body: body.clone() };
+        let shortens = before.set.seq >= KEPT_CHANGES;
+        if shortens {
+            let member = |node: &NodeId| self.machines.iter().find(|machine| machine.key.node() == *node);
+            let former = countersigners(&before.sets, &link, |node| member(node).is_some());
+            link.signatures.extend(former.iter().filter_map(member).map(sign));
+        }
         let roster = roster(&self.state, &Vec::from_iter(voters.iter().copied()), &before.chain.roster);
-        self.voters.append(link, roster).map(drop).context("a change of voters")
+        self.voters.append(link, roster, shortens).map(drop).context("a change of voters")
     }
 
     /// Today's reboots and replacements. `on_new` runs when a new machine has its place, before the old one is revoked.

@@ -71,7 +71,7 @@ impl Provider {
     pub(crate) fn rotate(&mut self, site: &mut Replica) -> Result<()> {
         self.signing = self.signing.wrapping_add(1);
         self.keys = vec![example::key(self.signing), self.keys[0].clone()];
-        let action = Action::SsoKeys { issuer: ISSUER.into(), keys: self.keys.clone() };
+        let action = Action::SsoRotate { issuer: ISSUER.into(), keys: self.keys.clone() };
         let intent = site.intent(&MACHINES.parse()?, action)?;
         let majority = site.machines.iter().take(FETCHERS / 2 + 1);
         let envelope = intent.sign(&Vec::from_iter(majority.map(|it| &*it.key.secret as &dyn Signer)))?;

@@ -175,6 +175,7 @@ impl Replica {
         let described = json!({
             "log_entries": state.applied(), "audit_records": state.chain_head().0, "state_bytes": snapshot.len(),
             "trust_entries": state.trust().log().len(), "changes_of_voters": changes,
+            "links_of_voters": self.voters.length().map(|(links, _)| links),
         });
         let last = LogEnd { term: changes, leader: seat.0, index: state.applied() };
         let store = NewStore { site_epoch_tag: state.trust().epoch_tag(), node, seat, last, snapshot };

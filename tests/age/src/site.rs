@@ -101,6 +101,10 @@ impl Lyon {
         site.maintain(day, owner, |site, place| {
             if place < FETCHERS { provider.set(site, owner, FETCHERS) } else { Ok(()) }
         })?;
+        // Nothing asks for it at this size, so figures should not profit from a recent one.
+        if day.number == site.calendar.days / 2 && (site.calendar.is_short() || day.number > 365) {
+            site.order(owner, Action::TrustCompact { summary: site.state.trust().summary_digest() })?;
+        }
         if day.is_due(site.calendar.every(365, 200)) {
             let old = std::mem::replace(publisher, site.chance.key());
             let name = format!("builds-{}", day.number).parse()?;

@@ -235,9 +235,10 @@ fn fleet(age: &Age, binaries: &Binaries, dir: &Path, rounds: u8, samples: &mut S
         .inspect_err(|_| eprintln!("{}", relay.tail(10)))
 }
 
-/// The bytes of all tables and indexes, without those of archives.
+/// The bytes of all tables and indexes, without archived entries of fleets and their parts.
 fn database_bytes(path: &Path) -> Result<f64> {
     let database = rusqlite::Connection::open_with_flags(path, rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-    let sql = "SELECT total(pgsize) FROM dbstat WHERE name NOT LIKE '%archive%'";
+    let sql = "SELECT total(pgsize) + (SELECT total(bytes - archived) FROM fleets) FROM dbstat JOIN sqlite_schema USING (name)
+               WHERE tbl_name NOT IN ('fleet_entries', 'fleet_parts')";
     Ok(database.query_row(sql, [], |row| row.get(0))?)
 }
