@@ -1,5 +1,5 @@
-//! Gets this node's executor the keys of its cluster's secrets. A key is sealed to this node in the signed order, or a
-//! control plane node seals it to this node on request.
+//! Gets this node's executor the keys of its cluster's secrets. A key is sealed to this node in the signed order, or to the
+//! bootstrap key of a site from a template, or a control plane node seals it to this node on request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::grounds;
 use crate::context::events;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
+use crate::membership::bootstrap;
 use crate::messages::kind;
 
 /// How long a node that is asked waits for its own state to show the order.
@@ -99,6 +100,11 @@ async fn fetch(
         return Ok(Some(key));
     }
     let (connected, mut failure) = (node.connected(), None);
+    match bootstrap::open_key(node, scope, secret) {
+        Ok(Some(key)) => return Ok(Some(key)),
+        Ok(None) => {}
+        Err(error) => failure = Some(error.to_string()),
+    }
     let others = state.members(&scope.cluster).filter(|member| member.node != node.id());
     let mut others =
         Vec::from_iter(others.filter(|member| member.phase.role() == Some(NodeRole::ControlPlane)));

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use qb_backup::DataKey;
+use qb_model::action::{ClusterSecret, SecretScope};
 use qb_model::charter::Charter;
 use qb_model::dsse::{SecretKey, Signer as _};
 use qb_model::fleet::bootstrap::{Bootstrap, Keys, founder_seed};
@@ -212,6 +214,17 @@ pub fn reseal(node: &Node, url: &str, sealed: &Holder, to: &[NodeId]) -> Result<
     })?;
     let seal = |node: &NodeId| qb_backup::seal_secret(site, url, *node, &secret).map_err(|e| e.to_string());
     std::collections::BTreeSet::from_iter(to).into_iter().map(seal).collect()
+}
+
+/// Opens the key of a cluster's secret that `qb apply` sealed to the founder's key. None if it was sealed to others, or
+/// if this machine does not have that key.
+///
+/// # Errors
+/// The key's file cannot be read.
+pub fn open_key(node: &Node, scope: &SecretScope, secret: &ClusterSecret) -> Result<Option<DataKey>> {
+    let Some(stored) = load(node)? else { return Ok(None) };
+    let open = |holder| DataKey::open(node.enrolment.site, (scope, secret.key), holder, &stored.seed);
+    Ok(secret.holders.iter().find_map(open))
 }
 
 #[cfg(test)]

@@ -155,6 +155,13 @@ fn body_key(body: &[u8]) -> String {
 }
 
 impl State {
+    /// The site that a request reads, if the command works on a fleet's sites, and so may read the same route of several.
+    fn site_key(&self, request: &Message) -> String {
+        let is_of_fleet = self.recorded.keys().any(|(route, _)| route == "GET /fleet/reports");
+        let below = request.start.strip_prefix("GET /v1/sites/").filter(|_| is_of_fleet);
+        below.and_then(|below| below.split('/').next()).unwrap_or_default().to_owned()
+    }
+
     /// The answer to a request that the door must not get, or has answered before.
     fn answer(&mut self, key: &RequestKey, request: &Message) -> Option<Message> {
         // A bundle that a command builds for a fleet has another digest in each run.
@@ -241,7 +248,8 @@ impl Shared {
             } else if request.start.ends_with(LOGIN) {
                 Some((request.start.clone(), String::new()))
             } else {
-                route(&request).map(|route| (route, body_key(&request.body)))
+                route(&request)
+                    .map(|route| (route, self.state().site_key(&request) + &body_key(&request.body)))
             };
             if let Some(key) = &key {
                 let known = self.state().answer(key, &request);

@@ -1,6 +1,7 @@
 //! Seals secrets to the control plane of a cluster. Its other members get the key from there.
 
 use qb_backup::DataKey;
+use qb_client::proof::verified::Need;
 use qb_drivers::addons::secrets;
 use qb_model::action::{AddonSecrets, ClusterSecret, SecretScope};
 use qb_model::{Digest, Name, NodeId, SiteId};
@@ -145,7 +146,14 @@ pub(in crate::cmd) async fn site_for(session: &Session<'_>, scope: &SecretScope)
         .remedy("attach one first: qb cluster attach --help"));
     }
     // Here already, since a plan shows the order to the door, too.
-    session.source().confirm_nodes(&verified, &nodes.into_iter().collect()).await?;
+    session.source().confirm_nodes(&verified, &nodes.iter().copied().collect()).await?;
+    if nodes.iter().any(|node| verified.newly_placed.contains(node)) {
+        let confirmed = Box::pin(session.source().load_confirmed(Need::Latest)).await?;
+        if Site::verified(&confirmed)?.control_plane(cluster) != nodes {
+            let text = format!("The control plane of {cluster} has changed meanwhile. Nothing was signed.");
+            return Err(CliError::refused(text).remedy("repeat the command"));
+        }
+    }
     Ok(site)
 }
 

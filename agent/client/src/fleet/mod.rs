@@ -5,6 +5,7 @@ mod append;
 mod checkpoint;
 mod conflict;
 mod history;
+mod members;
 mod order;
 pub mod progress;
 pub mod reports;

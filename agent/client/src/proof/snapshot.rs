@@ -21,12 +21,16 @@ pub struct Snapshot {
     pub voters: BTreeSet<NodeId>,
     /// The time of the checkpoint, or of the last record if that is later.
     pub time: Millis,
+    /// The time of the door's checkpoint alone; none if it has no valid one.
+    pub signed_at: Option<Millis>,
     /// Why records are missing that the site is known to have, as a sentence.
     pub incomplete: Option<String>,
     /// What the signer should know about the door's checkpoint, as a sentence.
     pub warning: Option<String>,
     /// Members that got their present name after the checkpoint.
     pub newly_named: BTreeSet<NodeId>,
+    /// Members that got their present cluster or role after the checkpoint.
+    pub newly_placed: BTreeSet<NodeId>,
     pub(super) anchor: Head,
     /// Whether it was read at a relay, whose copy of an offline site can lack the last records.
     pub(super) is_from_relay: bool,

@@ -62,6 +62,23 @@ pub(crate) fn kubectl<'a>(host: &Host, args: impl IntoIterator<Item = &'a str>) 
     Ok(Call::tree("kubectl", all.chain(args.into_iter().map(str::to_owned))).limit(API_LIMIT + READY_LIMIT))
 }
 
+/// The arguments with which kubectl applies its standard input on the server's side, where `manager` then owns the fields.
+/// The server checks them: kubectl's own check of a list also refuses nulls that the server accepts.
+pub(crate) fn server_side_apply(manager: &str) -> [&str; 10] {
+    [
+        "apply",
+        "--server-side",
+        "--force-conflicts",
+        "--validate=false",
+        "--field-manager",
+        manager,
+        "-f",
+        "-",
+        "-o",
+        "name",
+    ]
+}
+
 /// What an API server reports about itself without authentication.
 #[derive(Debug, Deserialize)]
 struct VersionInfo {

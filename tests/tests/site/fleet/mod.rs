@@ -7,6 +7,7 @@ mod charts;
 mod checkpoints;
 mod cli;
 mod downloads;
+mod generated;
 mod history;
 mod library;
 mod lifetime;

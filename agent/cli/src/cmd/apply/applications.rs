@@ -12,6 +12,7 @@ use crate::cmd::bundle::release;
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::addon::AddonCommand;
 use crate::cmd::cluster::addon::application::{self, Input, is_application, manifests};
+use crate::cmd::cluster::addon::set::AddonSetArgs;
 use crate::cmd::work::Work;
 use crate::cmd::{Command, help};
 use crate::context::session::Session;
@@ -66,6 +67,35 @@ impl AddonSpec {
             *path = beside(path).display().to_string();
         }
         Ok(())
+    }
+
+    /// The words of the command that sets it, and what they mean.
+    ///
+    /// # Errors
+    /// A name or a field is invalid.
+    pub(super) fn command(
+        &self,
+        cluster: &str,
+        addon: &str,
+    ) -> Result<(Vec<String>, Box<AddonSetArgs>), CliError> {
+        let command = ["cluster", "addon", "set", cluster, addon].map(str::to_owned);
+        let arguments = Vec::from_iter(command.into_iter().chain(self.flags()));
+        let invalid = |why: &str| {
+            CliError::failed(clean(&format!("Add-on {addon}: {why}."))).remedy("correct the file")
+        };
+        let parsed = help::parse(std::iter::once("qb").chain(arguments.iter().map(String::as_str))).map_err(
+            |error| {
+                let text = error.to_string();
+                let first = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+                invalid(&Vec::from_iter(first.split_whitespace()).join(" "))
+            },
+        )?;
+        let Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(mut args)))) = parsed.command
+        else {
+            return Err(invalid("its name or that of its cluster is not valid"));
+        };
+        args.application.inline_values = self.values.clone();
+        Ok((arguments, args))
     }
 
     /// The flags of `qb cluster addon set` for it. Inline values have none: they may be secret.
@@ -124,22 +154,7 @@ impl Applications {
         steps: &mut Vec<Step>,
     ) -> Result<(), CliError> {
         for (cluster, addon, spec) in self.0 {
-            let command = ["cluster", "addon", "set", &cluster, &addon].map(str::to_owned);
-            let arguments = Vec::from_iter(command.into_iter().chain(spec.flags()));
-            let invalid = |why: &str| {
-                CliError::failed(clean(&format!("Add-on {addon}: {why}."))).remedy("correct the file")
-            };
-            let parsed = help::parse(std::iter::once("qb").chain(arguments.iter().map(String::as_str)))
-                .map_err(|error| {
-                    let text = error.to_string();
-                    let first = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
-                    invalid(&Vec::from_iter(first.split_whitespace()).join(" "))
-                })?;
-            let Some(Command::Cluster(ClusterCommand::Addon(AddonCommand::Set(mut args)))) = parsed.command
-            else {
-                return Err(invalid("its name or that of its cluster is not valid"));
-            };
-            args.application.inline_values = spec.values;
+            let (arguments, args) = spec.command(&cluster, &addon)?;
             let now = is
                 .clusters
                 .get(&cluster)

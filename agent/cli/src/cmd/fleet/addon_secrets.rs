@@ -29,22 +29,42 @@ const PART_BYTES: usize = 3 * 1024;
 /// Bytes of the key that is sealed to one node, at most.
 const HOLDER_BYTES: usize = 400;
 
-/// A site as it is known for sealing. Nothing is without a recent report, since an older one could name a machine that was
-/// revoked since.
+/// A site as its report describes it, if that is recent. One voter signs a report, so it never decides who gets a secret.
 pub(in crate::cmd) fn recent(log: &FleetLog, site: &SiteInput) -> Site {
     let report = member_report(log, site).filter(|it| is_fresh(it));
     report.map(|report| Site::reported(report, &Catalogue::new())).unwrap_or_default()
 }
 
-/// The control plane of each site that has reported one. The other sites are named on stderr.
-fn recipients(
+/// The sites that have reported recently, as their signed logs describe them. Secrets are sealed only to their machines.
+/// Those that cannot be verified are missing, and named on stderr.
+pub(in crate::cmd) async fn verified(
+    fleet: &FleetSession<'_>,
+    sites: &[&SiteInput],
+) -> BTreeMap<SiteId, Site> {
+    let online = sites.iter().copied().filter(|site| member_report(&fleet.log, site).is_some_and(is_fresh));
+    let (mut results, mut all) = (fleet.verified_sites(&Vec::from_iter(online)).await, BTreeMap::new());
+    for site in sites {
+        match results.remove(&site.id) {
+            Some(Ok(known)) => drop(all.insert(site.id, known)),
+            Some(Err(error)) => fleet.ctx.out.print_err(&clean(&format!(
+                "Nothing is sealed for {}, because its machines cannot be verified. {}",
+                site.name, error.text
+            ))),
+            None => {}
+        }
+    }
+    all
+}
+
+/// The control plane of each site that has one. The other sites are named on stderr.
+async fn recipients(
     fleet: &FleetSession<'_>,
     sites: &[&SiteInput],
     (cluster, addon): (&Name, &Name),
 ) -> Result<BTreeMap<SiteId, Vec<NodeId>>, CliError> {
-    let (mut found, mut left_out) = (BTreeMap::new(), Vec::new());
+    let (known, mut found, mut left_out) = (verified(fleet, sites).await, BTreeMap::new(), Vec::new());
     for site in sites {
-        let nodes = recent(&fleet.log, site).control_plane(cluster);
+        let nodes = known.get(&site.id).map(|known| known.control_plane(cluster)).unwrap_or_default();
         if nodes.is_empty() {
             left_out.push(site.name.as_str());
         } else {
@@ -52,7 +72,7 @@ fn recipients(
         }
     }
     let text = format!(
-        "The Secrets of {addon} cannot be sealed for {}, because no report of the last {} minutes shows a control plane node of {cluster} there.",
+        "The Secrets of {addon} cannot be sealed for {}, because that takes a report of the last {} minutes, and a control plane node of {cluster} in the site's signed log.",
         site_list(&left_out, fleet.ctx.globals.plan == Some(PlanMode::Full)),
         REPORT_STALE_MS / 60_000
     );
@@ -107,7 +127,7 @@ impl SiteSecrets {
     ///
     /// # Errors
     /// A Secret is not valid, no site has reported a control plane, or the order would be too large.
-    pub(in crate::cmd) fn seal(
+    pub(in crate::cmd) async fn seal(
         fleet: &FleetSession<'_>,
         sites: &[&SiteInput],
         (cluster, addon): (&Name, &Name),
@@ -115,7 +135,7 @@ impl SiteSecrets {
         manifest: Option<&[String]>,
     ) -> Result<Self, CliError> {
         let (scope, data) = (SecretScope::addon(cluster, addon), cluster_secret::secret_data(objects)?);
-        let nodes = recipients(fleet, sites, (cluster, addon))?;
+        let nodes = recipients(fleet, sites, (cluster, addon)).await?;
         let encrypted = Encrypted::new(fleet.ctx, scope, &data)?;
         let is_inline =
             manifest.is_some() || (data.len() <= INLINE_BYTES && data.len() * nodes.len() <= REPEATED_BYTES);

@@ -392,6 +392,13 @@ impl Snapshot {
             .values()
             .filter(|new| confirmed.nodes.get(&new.id).is_none_or(|old| old.name != new.name));
         let newly_named = named.map(|node| node.id).collect();
+        let placed = site.nodes.values().filter(|new| {
+            confirmed
+                .nodes
+                .get(&new.id)
+                .is_none_or(|old| (&old.cluster, old.role) != (&new.cluster, new.role))
+        });
+        let newly_placed = placed.map(|node| node.id).collect();
         let relays = confirmed.trust.relays().keys().map(|key| NodeId(key.0));
         Self {
             anchor: Head {
@@ -403,7 +410,9 @@ impl Snapshot {
             site,
             voters: checkpoint.iter().flat_map(|signed| signed.voters.nodes.iter().copied()).collect(),
             time,
+            signed_at: checkpoint.map(|signed| signed.log_time),
             newly_named,
+            newly_placed,
             incomplete: None,
             warning: None,
             is_from_relay: false,

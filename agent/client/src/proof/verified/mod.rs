@@ -43,6 +43,24 @@ impl Source<'_> {
         self.confirm_nodes(known, &nodes).await
     }
 
+    /// The site once a checkpoint covers the name, cluster and role of each member. Anybody can assemble the record of a
+    /// fleet's attach for other machines than it names, so only the voters' signatures show that the site has accepted it.
+    ///
+    /// # Errors
+    /// The door has no checkpoint, or no such one comes; or see [`Self::load`].
+    pub async fn load_confirmed(&self, need: Need) -> Result<Snapshot, Error> {
+        let (mut site, started) = (self.load(need).await?, Instant::now());
+        while !(site.is_exact() && site.newly_named.is_empty() && site.newly_placed.is_empty()) {
+            if site.signed_at.is_none() || started.elapsed() > CHECKPOINT_WAIT {
+                let text = "The voters have not confirmed the machines of the site and their roles.";
+                return Err(Error::refused(text).remedy("qb site verify"));
+            }
+            tokio::time::sleep(if site.is_exact() { PAUSE } else { STATE_PAUSE }).await;
+            site = self.load(if site.is_exact() { need } else { Need::Members }).await?;
+        }
+        Ok(site)
+    }
+
     /// Waits until a checkpoint covers these members or relays.
     pub async fn confirm_nodes(&self, known: &Snapshot, nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
         let unconfirmed = |site: &Snapshot| nodes.difference(&site.confirmed).next().copied();

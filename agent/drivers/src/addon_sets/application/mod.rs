@@ -1,5 +1,5 @@
 //! Applications: add-ons whose objects were rendered where they were signed, from a chart, a kustomize folder or
-//! manifests. The cluster takes them as they are, and fills in nothing.
+//! manifests. The cluster takes them as they are, and fills in only the values of a [`recipe`].
 //!
 //! ```text
 //!   bundle addon-NAME:  files/objects.jsonl   files/secrets.bin   images/*.tar
@@ -12,6 +12,7 @@
 //! | `hooks.rs` | Helm's hooks |
 //! | `nulls.rs`, `repeats.rs` | what Helm 3 installs and a server-side apply refuses |
 //! | `outline.rs` | the order of the objects |
+//! | `path.rs`, `recipe.rs` | the values that each site generates, and where they go |
 //! | `pods.rs` | pods that keep a workload from becoming ready |
 //! | `progress.rs` | [`Machine`]: the steps to a version, and back |
 //! | `takeover.rs` | the fields of objects that Helm installed |
@@ -22,8 +23,10 @@ mod helm_tests;
 mod hooks;
 mod nulls;
 mod outline;
+pub mod path;
 mod pods;
 mod progress;
+pub mod recipe;
 mod repeats;
 mod takeover;
 #[cfg(test)]

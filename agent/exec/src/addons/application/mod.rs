@@ -1,7 +1,8 @@
 //! Hands an application to the helper, on one control plane node. The helper's steps are in `steps.rs`; `adjust.rs` prepares
-//! objects for them, and `pods.rs` looks at the pods of workloads that are not ready.
+//! objects for them, `generated` has the cluster's own passwords, and `pods.rs` looks at the pods of workloads that are not ready.
 
 mod adjust;
+mod generated;
 mod pods;
 mod source;
 pub(super) mod steps;

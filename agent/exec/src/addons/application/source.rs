@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::FileExt as _;
 
+use qb_drivers::addon_sets::application::recipe::Recipe;
 use qb_drivers::addon_sets::application::{OBJECT_BYTES, OBJECTS, Outline, SECRETS, SECRETS_BYTES};
 use qb_drivers::addons::Object;
 use qb_drivers::addons::application::label;
@@ -11,12 +12,13 @@ use qb_drivers::bundle::directory_name;
 use qb_model::ids::Name;
 use serde_json::Value;
 
+use super::generated;
 use crate::addons::REBUILD;
 use crate::host::Host;
 use crate::host::cluster_dir::ADDONS;
 use crate::host::files::rel_path;
-use crate::host::jobs::order::ApplicationVersion;
-use crate::security::secrets::on_host::open_objects;
+use crate::host::jobs::order::{ApplicationJob, ApplicationVersion};
+use crate::security::secrets::on_host::open_with_recipe;
 use crate::service::progress::StepError;
 
 /// Where the manifest of an object is.
@@ -32,6 +34,8 @@ pub(super) struct Source {
     file: File,
     /// By the numbers of the outline.
     places: Vec<Place>,
+    /// The values that the cluster generates for this version, and where they go.
+    generated: (Recipe, Vec<String>),
 }
 
 fn damaged() -> StepError {
@@ -44,12 +48,27 @@ fn parse(line: &[u8], addon: &Name) -> Result<Value, StepError> {
     Ok(manifest)
 }
 
+/// The object at the position `number` with its generated values.
+fn filled(
+    mut manifest: Value,
+    number: usize,
+    (recipe, values): &(Recipe, Vec<String>),
+) -> Result<Value, StepError> {
+    recipe.fill(number, &mut manifest, values).ok_or_else(damaged)?;
+    Ok(manifest)
+}
+
 impl Source {
-    /// Reads the objects once, one at a time, and opens the Secrets.
+    /// Opens the Secrets, has the cluster generate the values that it lacks, and reads the objects once, one at a time.
     ///
     /// # Errors
-    /// Without a remedy: the bundle or the key of the Secrets has not arrived yet.
-    pub(super) fn open(host: &Host, addon: &Name, version: &ApplicationVersion) -> Result<Self, StepError> {
+    /// Without a remedy: the bundle or the key of the Secrets has not arrived yet, or the API does not answer.
+    pub(super) async fn open(
+        host: &Host,
+        job: &ApplicationJob,
+        version: &ApplicationVersion,
+    ) -> Result<Self, StepError> {
+        let addon = &job.name;
         let tree = rel_path(&format!("{ADDONS}/{addon}/{}", directory_name(&version.ordered.bundle)))?;
         if !host.dir.has_dir(&tree) {
             let text =
@@ -58,6 +77,18 @@ impl Source {
         }
         let at = rel_path(&format!("{tree}/{OBJECTS}"))?;
         let file = host.dir.file(&at).map_err(|e| StepError::disk(&at, &e))?.ok_or_else(damaged)?;
+        let (mut secrets, mut generated) = (Vec::new(), <(Recipe, Vec<String>)>::default());
+        if let Some(sealed) = &version.secrets {
+            let at = rel_path(&format!("{tree}/{SECRETS}"))?;
+            let encrypted =
+                host.dir.read(&at, 2 * SECRETS_BYTES as u64).map_err(|e| StepError::disk(&at, &e))?;
+            let opened = open_with_recipe(&host.dir, (&host.cluster, addon), sealed, encrypted.as_deref())?;
+            secrets = opened.0;
+            if let Some(recipe) = opened.1 {
+                let values = generated::values(host, job, sealed.sealed.key, &recipe).await?;
+                generated = (recipe, values);
+            }
+        }
         let (mut outline, mut places) = (Outline::default(), Vec::new());
         let (mut reader, mut line, mut offset) = (BufReader::new(&file), Vec::new(), 0);
         loop {
@@ -66,20 +97,16 @@ impl Source {
             if read.map_err(|e| StepError::disk(&at, &e))? == 0 {
                 break;
             }
-            outline.add(&parse(&line, addon)?).map_err(|_| damaged())?;
+            outline.add(&filled(parse(&line, addon)?, places.len(), &generated)?).map_err(|_| damaged())?;
             places.push(Place::Line(offset, line.len()));
             offset += line.len() as u64;
         }
-        if let Some(sealed) = &version.secrets {
-            let at = rel_path(&format!("{tree}/{SECRETS}"))?;
-            let encrypted =
-                host.dir.read(&at, 2 * SECRETS_BYTES as u64).map_err(|e| StepError::disk(&at, &e))?;
-            for secret in open_objects(&host.dir, (&host.cluster, addon), sealed, encrypted.as_deref())? {
-                outline.add(&secret).map_err(|_| damaged())?;
-                places.push(Place::Secret(secret));
-            }
+        for secret in secrets {
+            let secret = filled(secret, places.len(), &generated)?;
+            outline.add(&secret).map_err(|_| damaged())?;
+            places.push(Place::Secret(secret));
         }
-        Ok(Self { outline, addon: addon.clone(), file, places })
+        Ok(Self { outline, addon: addon.clone(), file, places, generated })
     }
 
     pub(super) fn object(&self, number: usize) -> Result<&Object, StepError> {
@@ -93,7 +120,7 @@ impl Source {
             Place::Line(offset, bytes) => {
                 let mut line = vec![0; *bytes];
                 self.file.read_exact_at(&mut line, *offset).map_err(|e| StepError::disk(OBJECTS, &e))?;
-                Ok((parse(&line, &self.addon)?, *bytes))
+                Ok((filled(parse(&line, &self.addon)?, number, &self.generated)?, *bytes))
             }
         }
     }

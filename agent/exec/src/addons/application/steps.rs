@@ -13,6 +13,7 @@ use super::{adjust, pods};
 use crate::addons::objects::{apply, prune, read_groups, run};
 use crate::host::Host;
 use crate::host::jobs::order::ApplicationJob;
+use crate::kubernetes::api::server_side_apply;
 use crate::kubernetes::records::{REMEDY, cannot_read};
 use crate::service::progress::StepError;
 
@@ -69,7 +70,7 @@ pub(crate) async fn update(host: &Host, job: &ApplicationJob) -> Result<(), Step
             Err(report) => break report,
         };
         let version = job.previous.iter().find(|one| one.ordered.intent == intent).unwrap_or(&job.current);
-        let source = Source::open(host, &job.name, version)?;
+        let source = Source::open(host, job, version).await?;
         let mut desired = source.outline.desired();
         desired.extend(machine.failed_hook().map(|hook| (hook.clone(), Value::Null)));
         let update = Update::of_application(addon.clone(), desired, &record.stored);
@@ -235,19 +236,7 @@ impl Pass<'_> {
             return crate::security::secrets::on_host::apply(self.host, batch).await;
         }
         let Some(list) = addons::list(batch) else { return Ok(()) };
-        let manager = format!("--field-manager={}", self.manager);
-        // The server checks the fields. kubectl's own check of a list also refuses nulls that the server accepts.
-        let args = [
-            "apply",
-            "--server-side",
-            "--force-conflicts",
-            "--validate=false",
-            &manager,
-            "-f",
-            "-",
-            "-o",
-            "name",
-        ];
+        let args = server_side_apply(&self.manager);
         run(self.host, &args, list).await?.success("kubectl apply", REMEDY).map(drop)
     }
 

@@ -155,7 +155,8 @@ pub(super) async fn read_groups(host: &Host, groups: Vec<Vec<Value>>) -> Result<
     Ok(live)
 }
 
-async fn read_batch(host: &Host, groups: Vec<Vec<Value>>) -> Result<Vec<Value>, StepError> {
+/// As [`read_groups`] with the objects' data, for one of [`addons::in_batches`].
+pub(super) async fn read_batch(host: &Host, groups: Vec<Vec<Value>>) -> Result<Vec<Value>, StepError> {
     let Some(all) = addons::list(groups.concat()) else { return Ok(Vec::new()) };
     let output = get(host, all).await?;
     if output.is_ok() {

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use qb_drivers::addon_sets::application::recipe::Recipe;
 use qb_drivers::addons::{list, secrets};
 use qb_model::action::{AddonSecrets, SecretScope};
 use qb_model::ids::Name;
 use serde_json::Value;
+use zeroize::Zeroizing;
 
 use crate::host::Host;
 use crate::host::dir::Dir;
-use crate::kubernetes::api::kubectl;
+use crate::kubernetes::api::{kubectl, server_side_apply};
 use crate::service::progress::StepError;
 
 /// Time limit of one call of kubectl.
@@ -27,12 +29,28 @@ pub(crate) fn open_objects(
     file: Option<&[u8]>,
 ) -> Result<Vec<Value>, StepError> {
     let data = super::open(dir, &SecretScope::addon(cluster, addon), &sealed.sealed, file)?;
-    secrets::from_data(&data, addon).ok_or_else(|| {
-        StepError::new(
-            format!("the sealed data of add-on {addon} is not a list of Secrets"),
-            super::SET_AGAIN,
-        )
-    })
+    secrets::from_data(&data, addon).ok_or_else(|| unreadable(addon))
+}
+
+/// As [`open_objects`] for an application, with its recipe if it generates values.
+///
+/// # Errors
+/// As [`super::open`].
+pub(crate) fn open_with_recipe(
+    dir: &Dir,
+    (cluster, addon): (&Name, &Name),
+    sealed: &AddonSecrets,
+    file: Option<&[u8]>,
+) -> Result<(Vec<Value>, Option<Recipe>), StepError> {
+    let data = super::open(dir, &SecretScope::addon(cluster, addon), &sealed.sealed, file)?;
+    let mut entries: Vec<Value> = serde_json::from_slice(&data).map_err(|_| unreadable(addon))?;
+    let recipe = Recipe::take(&mut entries);
+    let rest = Zeroizing::new(Value::from(entries).to_string());
+    Ok((secrets::from_data(rest.as_bytes(), addon).ok_or_else(|| unreadable(addon))?, recipe))
+}
+
+fn unreadable(addon: &Name) -> StepError {
+    StepError::new(format!("the sealed data of add-on {addon} is not a list of Secrets"), super::SET_AGAIN)
 }
 
 /// Applies opened Secrets on the server's side, since kubectl would otherwise copy the values into an annotation.
@@ -40,19 +58,7 @@ pub(crate) fn open_objects(
 /// # Errors
 /// The first that the cluster refuses. The error has nothing of kubectl's own text, which may quote values.
 pub(crate) async fn apply(host: &Host, objects: Vec<Value>) -> Result<(), StepError> {
-    let manager = format!("--field-manager={}", secrets::FIELD_MANAGER);
-    // The server checks the fields. kubectl's own check of a list also refuses nulls that the server accepts.
-    let args = [
-        "apply",
-        "--server-side",
-        "--force-conflicts",
-        "--validate=false",
-        &manager,
-        "-f",
-        "-",
-        "-o",
-        "name",
-    ];
+    let args = server_side_apply(secrets::FIELD_MANAGER);
     let run = async |objects: Vec<Value>| {
         let Some(input) = list(objects) else { return Ok::<_, StepError>(None) };
         let output = host.programs.run(kubectl(host, args)?.input(input).limit(LIMIT)).await?;

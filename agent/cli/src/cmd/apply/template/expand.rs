@@ -14,6 +14,8 @@ use crate::cmd::apply::file::{ClusterSpec, SiteFile};
 pub(super) const OWN_COLUMNS: [&str; 5] = ["site", "name", "labels", "machines", "addresses"];
 /// The number of keys in `clusters.NAME.addons.NAME.manifest`.
 const MANIFEST_DEPTH: usize = 5;
+/// Most characters of a cell that becomes a number in a chart's values. Helm prints 1000000 as 1e+06.
+const NUMBER_CHARS: usize = 6;
 
 /// The items of a cell that holds a list.
 fn items(cell: &str) -> Vec<String> {
@@ -66,12 +68,41 @@ impl Placeholders<'_> {
         replace(text, |_| true, |name| Ok(self.value(&column_name(name))?.to_owned()))
     }
 
+    /// Fills in the values of a chart, which keep their structure. `$(NAME)` stays unless it names a column, since
+    /// Kubernetes expands the same form.
+    fn fill_values(&mut self, tree: Value) -> Result<Value, String> {
+        Ok(match tree {
+            Value::String(text) => {
+                let known = BTreeSet::from_iter(self.values.keys().cloned());
+                let filled =
+                    replace(&text, |name| known.contains(name), |name| Ok(self.value(name)?.to_owned()))?;
+                let name = text.strip_prefix("$(").and_then(|rest| rest.strip_suffix(')'));
+                let may_be_typed =
+                    name.is_some_and(|name| known.contains(name)) && filled.len() <= NUMBER_CHARS;
+                manifest::typed(&filled).filter(|_| may_be_typed).unwrap_or_else(|| filled.into())
+            }
+            Value::Array(all) => {
+                all.into_iter().map(|one| self.fill_values(one)).collect::<Result<_, _>>()?
+            }
+            Value::Object(all) => all
+                .into_iter()
+                .map(|(key, one)| Ok((key, self.fill_values(one)?)))
+                .collect::<Result<_, String>>()?,
+            other => other,
+        })
+    }
+
     /// A field that becomes empty is left out, and an item of a list can become several. `depth` counts the keys above `tree`.
     fn fill(&mut self, tree: Value, field: &str, depth: usize) -> Result<Value, String> {
         Ok(match tree {
             // Manifests are documents of their own.
             Value::String(text) if (field, depth) == ("manifest", MANIFEST_DEPTH) => text.into(),
+            values if (field, depth) == ("values", MANIFEST_DEPTH) => self.fill_values(values)?,
             Value::String(text) => self.text(&text)?.into(),
+            // Paths may have spaces.
+            Value::Array(list) if depth == MANIFEST_DEPTH && ["files", "values_files"].contains(&field) => {
+                list.into_iter().map(|path| self.fill(path, field, depth)).collect::<Result<_, _>>()?
+            }
             Value::Array(list) => {
                 let texts = list.iter().filter_map(Value::as_str).map(|text| self.text(text));
                 items(&texts.collect::<Result<Vec<_>, _>>()?.join(" ")).into()

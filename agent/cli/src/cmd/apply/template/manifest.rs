@@ -42,7 +42,7 @@ pub(super) fn replace(
 }
 
 /// The number or boolean that a text is, if nothing of the text is lost: `3` and `TRUE`, but not `01250`, `1.10` or `NO`.
-fn typed(text: &str) -> Option<Value> {
+pub(super) fn typed(text: &str) -> Option<Value> {
     let value: Value = serde_json::from_str(&text.to_lowercase()).ok()?;
     (value.is_boolean() || (value.is_number() && value.to_string().as_str() == text)).then_some(value)
 }
@@ -103,6 +103,14 @@ impl Filler<'_> {
             || last == Some("name")
             || (last == Some("value") && has("env"))
             || self.object.0 == "ConfigMap" && has("data")
+            || self.is_secret(path)
+    }
+
+    /// Whether this path may lead to a value of a Secret, which no plan shows.
+    fn is_secret(&self, path: &[String]) -> bool {
+        let kind = &self.object.0;
+        (kind == "Secret" || kind.ends_with("List"))
+            && path.iter().any(|key| key == "data" || key == "stringData")
     }
 
     /// Reports what looks like a placeholder and is none. Variables of Kubernetes and shells look the same, so it is an
@@ -158,6 +166,7 @@ impl Filler<'_> {
                 // Of a file in a ConfigMap, only the lines that differ by site.
                 let lines = marked.lines().filter(|line| line.contains(&self.marker));
                 let shown = match marked.contains('\n') {
+                    _ if self.is_secret(path) => vec!["(hidden)".into()],
                     true => Vec::from_iter(lines.map(|line| Value::from(self.text(line.trim())))),
                     false => vec![value.clone()],
                 };

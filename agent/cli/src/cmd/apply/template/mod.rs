@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `read` `table` `expand` `manifest` | from files and rows to the description of each site |
 //! | `survey` `open_orders` | what the fleet knows of each site |
-//! | `plan` `settings` | from description and report to steps |
+//! | `plan` `settings` `applications` | from description and report to steps |
 //! | `boxes` | the files that the machines of a new site are shipped with |
 
+mod applications;
 mod boxes;
 mod expand;
 mod manifest;
@@ -248,8 +249,8 @@ fn preview(
     Ok((0..rollout.waves.len()).map(line).collect())
 }
 
-/// Writes the boxes, lists and registers the new sites, and signs the order. Each stage needs the one before it, and
-/// the order comes last, so the same command continues after an interruption.
+/// Uploads bundles, writes the boxes, lists and registers the new sites, and signs the order. Each stage needs the one before
+/// it, and the order comes last, so the same command continues after an interruption.
 async fn send(
     fleet: &mut FleetSession<'_>,
     series: &Name,
@@ -262,6 +263,7 @@ async fn send(
         labels: site.labels.clone(),
     }));
     lists.iter().try_for_each(|list| fleet.check(list).map(drop))?;
+    let parts = Box::pin(applications::complete(fleet, sites)).await?;
     let boxes = Vec::from_iter(
         sites.iter().filter(|site| !site.plan.changes.is_empty()).flat_map(|site| &site.site_box),
     );
@@ -280,9 +282,6 @@ async fn send(
             "Copy the two files of a site's box to /etc/qb on each of its machines. join.token is a secret, and needs mode 0600.{folders}"
         ));
     }
-    let parts = BTreeMap::from_iter(
-        sites.iter().filter(|site| site.has_part).map(|site| (site.id, site.plan.steps.clone())),
-    );
     if parts.is_empty() {
         return Ok(None);
     }

@@ -11,10 +11,11 @@ use qb_model::fleet::bootstrap::Keys;
 use qb_model::fleet::report::{SiteReport, setting_values};
 use qb_model::fleet::step::Step;
 use qb_model::{Digest, HostName, Name, PublicKey, SiteId, Version};
-use qb_orders::site::Addon;
+use qb_orders::site::{Addon, is_application};
 use qb_orders::{Bundle, Catalogue, ErrorKind, Order};
 use serde_json::json;
 
+use super::applications::{self, Unsealed, Wanted};
 use super::settings::Secrets;
 use crate::args::values;
 use crate::cmd::apply::compare::{Change, compare, differing, resolve};
@@ -49,10 +50,21 @@ pub(super) struct Site<'a> {
     pub labels: Values,
     /// The keys of its bootstrap, while it lacks machines.
     pub keys: Option<Keys>,
+    /// What its own log says of its machines.
+    pub members: Members,
+}
+
+/// The machines of a site as its signed log shows them. Its report never decides who gets a secret.
+pub(super) enum Members {
+    /// The log was not read. If the site has started and its plan [needs them](Plan::needs_members), that is only a draft.
+    Unread,
+    Verified(Box<qb_orders::Site>),
+    /// They cannot be verified, for the reason in this sentence.
+    Unverified(String),
 }
 
 /// How a site departs from its description.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Plan {
     /// What is signed.
     pub steps: Vec<Step>,
@@ -64,6 +76,16 @@ pub(super) struct Plan {
     pub extra: Vec<String>,
     /// Whether targets would keep fewer backups.
     pub deletes_backups: bool,
+    /// Whether it depends on the site's [`Members`].
+    pub needs_members: bool,
+    /// The applications, until they are planned.
+    pub applications: Vec<Wanted>,
+    /// Their steps.
+    pub unsealed: Vec<Unsealed>,
+    /// The site after the other steps.
+    pub after: qb_orders::Site,
+    /// The publishers that it accepts then.
+    pub publishers: Vec<PublicKey>,
 }
 
 /// Builds the plan of one site.
@@ -77,13 +99,22 @@ pub(super) struct Planner<'a> {
     publishers: BTreeSet<PublicKey>,
 }
 
-/// A step without what differs between two runs: sealed secrets, and the token of a new site.
+/// A step without what differs between two runs: sealed secrets, the token of a new site, and the bundle of an
+/// application.
 pub(super) fn comparable(step: &Step) -> serde_json::Value {
     match step {
         Step::Authorize { hosts, .. } => json!({"authorize": {"hosts": hosts}}),
         Step::Reseal(action)
         | Step::Do(action @ (Action::BackupTargetSet(_) | Action::AlertChannelSet(_))) => {
             json!({"set": ObjectId::of(action).map(|object| object.to_string()), "values": setting_values(action)})
+        }
+        Step::Do(Action::ClusterAddonSet { cluster, addon, manifest }) => {
+            match Addon::of_lines(manifest).values {
+                values if is_application(&values) => {
+                    json!({"application": {"cluster": cluster, "addon": addon, "values": values}})
+                }
+                _ => json!(step),
+            }
         }
         other => json!(other),
     }
@@ -104,14 +135,14 @@ pub(super) fn missing<'a>(wanted: &'a SiteFile, report: Option<&SiteReport>) -> 
     wanted.machines.iter().map(String::as_str).filter(|name| !is_member(name)).collect()
 }
 
-/// Refuses what only a file for one site can have, and checks the manifests.
-fn check(wanted: &mut SiteFile) -> Result<(), CliError> {
+/// Refuses what only a file for one site can have, takes out the applications, and checks the manifests.
+fn check(wanted: &mut SiteFile) -> Result<Vec<Wanted>, CliError> {
     if wanted.policy.is_some() {
         return Err(
             CliError::failed("`policy` cannot be used with a template.").remedy("qb fleet policy --help")
         );
     }
-    for (name, spec) in &mut wanted.clusters {
+    for (name, spec) in &wanted.clusters {
         let at = |error| wanted.origins.locate(&["clusters", name], error);
         if wanted.machines.is_empty() && !spec.selector.is_empty() {
             return Err(CliError::failed("With a template, `selector` chooses among `machines`: list them."));
@@ -129,23 +160,16 @@ fn check(wanted: &mut SiteFile) -> Result<(), CliError> {
                 "cluster {name}: driver {driver} takes no options, add-ons or grants."
             ))));
         }
-        for (addon, own) in &mut spec.addons {
-            if own.is_application() {
-                let text = format!(
-                    "Add-on {addon} is a chart, a kustomize folder or a large manifest, which a template cannot have."
-                );
-                let remedy = format!(
-                    "set it for many sites with: qb cluster addon set {name} {addon} --sites SELECTOR"
-                );
-                return Err(at(CliError::failed(text).remedy(remedy)));
-            }
-            if !own.manifest.is_empty() {
-                own.manifest =
-                    signable_lines(&own.manifest, &format!("add-on {addon}")).map_err(at)?.join("\n") + "\n";
-            }
+    }
+    let applications = applications::take(wanted)?;
+    for (name, spec) in &mut wanted.clusters {
+        for (addon, own) in spec.addons.iter_mut().filter(|(_, own)| !own.manifest.is_empty()) {
+            let lines = signable_lines(&own.manifest, &format!("add-on {addon}"));
+            own.manifest =
+                lines.map_err(|error| wanted.origins.locate(&["clusters", name], error))?.join("\n") + "\n";
         }
     }
-    Ok(())
+    Ok(applications)
 }
 
 /// When a step runs. Those that wait for machines come after the others; a new site gets its voters before it seals secrets
@@ -181,15 +205,15 @@ fn release_line(action: &Action, site: &qb_orders::Site) -> Option<String> {
     }
 }
 
-/// Plans one site.
+/// Plans one site, except for its applications.
 ///
 /// # Errors
 /// The description is invalid, or names a bundle or a file that is missing.
 pub(super) fn plan(site: &Site<'_>, software: &Software) -> Result<Plan, CliError> {
     let mut wanted = site.wanted.clone();
-    check(&mut wanted)?;
+    let plan = Plan { applications: check(&mut wanted)?, ..Plan::default() };
     let publishers = site.report.iter().flat_map(|report| &report.publishers).copied().collect();
-    let mut planner = Planner { site, software, plan: Plan::default(), steps: Vec::new(), publishers };
+    let mut planner = Planner { site, software, plan, steps: Vec::new(), publishers };
     let (labels, lines) = differing("label", &site.labels, wanted.labels.clone());
     if !labels.is_empty() {
         let (set, remove) = split_labels(&labels);
@@ -278,7 +302,7 @@ impl Planner<'_> {
                     Step::UpdateAddon { cluster, addon, .. } if !is_installed(cluster, addon) => {
                         Step::Do(action.clone())
                     }
-                    _ => self.sealed(step, secrets, known)?,
+                    _ => self.sealed(step, secrets)?,
                 };
                 after.assume(&action);
                 self.accept_publisher_of(&step);
@@ -291,6 +315,7 @@ impl Planner<'_> {
                 self.steps.push((own, step, shown));
             }
         }
+        self.plan.after = after;
         Ok(())
     }
 
@@ -363,6 +388,7 @@ impl Planner<'_> {
                 .extend(lines.is_empty().then(|| format!("+ {}", step.sentence())).into_iter().chain(lines));
             self.plan.steps.push(step);
         }
+        self.plan.publishers.extend(self.publishers);
         Ok(self.plan)
     }
 }

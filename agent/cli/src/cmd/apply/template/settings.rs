@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use qb_model::NodeId;
-use qb_model::action::Action;
+use qb_model::action::{Action, Holder};
 use qb_model::fields::{ObjectId, Values};
 use qb_model::fleet::report::SiteReport;
-use qb_model::fleet::step::Step;
-use qb_orders::{Request, Site};
+use qb_model::fleet::step::{Choice, Step};
+use qb_orders::Request;
 
-use super::plan::Planner;
+use super::plan::{Members, Planner};
 use crate::cmd::alert::channel::ChannelArgs;
 use crate::cmd::apply::compare::{Change, Comparison, key};
 use crate::cmd::apply::registries;
@@ -56,6 +56,13 @@ fn deletes_backups(change: &Change, report: &SiteReport) -> bool {
         && report.settings.get(&key(action)).is_none_or(keeps_fewer)
 }
 
+/// Stands for the voters in a draft, and has no secret. Its key is the base point of ed25519, which passes the checks.
+fn draft_holder() -> Holder {
+    let mut key = [0x66; 32];
+    key[0] = 0x58;
+    Holder { node: NodeId(key), sealed: Vec::new() }
+}
+
 /// Secrets by the key of their setting.
 pub(super) type Secrets = BTreeMap<String, WithSecret>;
 
@@ -86,12 +93,21 @@ impl Planner<'_> {
         for secret in sealed {
             let (subject, before) = (key(&secret.action), comparison.changes.len());
             comparison.setting(secret.action.clone());
-            // An old report could name a voter that was revoked since.
-            if comparison.changes.len() > before && report.is_some_and(|report| !is_fresh(report)) {
-                comparison.changes.pop();
-                self.plan
-                    .conflicts
-                    .push(format!("{subject} has a secret; apply again when the site is online"));
+            if comparison.changes.len() > before {
+                self.plan.needs_members = true;
+                let why = match &self.site.members {
+                    _ if report.is_some_and(|report| !is_fresh(report)) => {
+                        Some("; apply again when the site is online".to_owned())
+                    }
+                    Members::Unverified(why) => {
+                        Some(format!(", and the site's voters cannot be verified. {why}"))
+                    }
+                    _ => None,
+                };
+                if let Some(why) = why {
+                    comparison.changes.pop();
+                    self.plan.conflicts.push(format!("{subject} has a secret{why}"));
+                }
             }
             secrets.insert(subject, secret);
         }
@@ -108,11 +124,16 @@ impl Planner<'_> {
     }
 
     /// The step with its secret, if it has one: sealed to the site's voters, or to its bootstrap key while it has none.
-    pub(super) fn sealed(&self, step: Step, secrets: &Secrets, site: &Site) -> Result<Step, CliError> {
+    pub(super) fn sealed(&self, step: Step, secrets: &Secrets) -> Result<Step, CliError> {
         let Step::Do(action) = &step else { return Ok(step) };
         let Some(secret) = secrets.get(&key(action)) else { return Ok(step) };
-        Ok(if self.site.report.is_some() {
+        Ok(if let Members::Verified(site) = &self.site.members {
             Step::Do(secret.sealed_to(self.site.id, site.holders(&[])?)?)
+        } else if self.site.report.is_some() {
+            Step::Do(
+                Step::Reseal(action.clone())
+                    .complete(Choice { holders: vec![draft_holder()], ..Choice::default() }),
+            )
         } else {
             let founder = Vec::from_iter(self.site.keys.map(|keys| NodeId(keys.founder.0)));
             Step::Reseal(secret.sealed_to(self.site.id, founder)?)

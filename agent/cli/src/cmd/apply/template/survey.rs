@@ -8,9 +8,10 @@ use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Name, PublicKey, SiteId};
 
+use super::applications::{Renderer, own_publisher};
 use super::boxes::SiteBox;
 use super::open_orders::{self, OpenOrder};
-use super::plan::{Plan, Site, Software, missing, plan, split_labels};
+use super::plan::{Members, Plan, Site, Software, missing, plan, split_labels};
 use super::read::Described;
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::addon::catalogue;
@@ -20,6 +21,7 @@ use crate::cmd::planning;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::local::keyfile::Kind;
+use crate::text::clean;
 
 /// A site with its plan.
 pub(super) struct Planned {
@@ -132,7 +134,7 @@ async fn inspect<'a>(
         return Err("it has not reported yet; apply again when it is online".to_owned());
     }
     let labels = planned.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect();
-    Ok(Site { id: planned.id, wanted, report, labels, keys })
+    Ok(Site { id: planned.id, wanted, report, labels, keys, members: Members::Unread })
 }
 
 /// Completes a site's plan with its box, and with what becomes of its unfinished order.
@@ -140,6 +142,7 @@ fn complete(planned: &mut Planned, site: &Site<'_>, open: Option<&OpenOrder>) {
     let (is_new, plan) = (planned.is_new(), &mut planned.plan);
     if let Some(open) = open.filter(|open| open.covers(site, &plan.steps)) {
         (plan.steps, plan.changes, plan.deletes_backups) = (Vec::new(), Vec::new(), false);
+        plan.unsealed.clear();
         planned.pending = Some(open.status(site));
     } else {
         plan.changes.extend(open.map(|open| format!("- the remaining steps of order {}", open.seq)));
@@ -176,8 +179,13 @@ pub(super) async fn plan_all(
         listed.map(|site| (site.id, member_report(&fleet.log, site))).collect(),
     )
     .await?;
-    let (software, mut all) = (software(fleet).await?, Vec::new());
-    for (name, Described { origin, file }) in described {
+    let (software, mut renderer, mut drafts) = (software(fleet).await?, Renderer::default(), Vec::new());
+    let publisher = own_publisher(fleet, &software);
+    let locate = |name: &Name, error: CliError| CliError {
+        text: format!("Site {name} ({}): {}", described[name].origin, error.text),
+        ..error
+    };
+    for (name, Described { file, .. }) in described {
         let listed = by_name.get(name).copied();
         if fleet
             .ctx
@@ -188,12 +196,38 @@ pub(super) async fn plan_all(
         {
             continue;
         }
-        let located =
-            |error: CliError| CliError { text: format!("Site {name} ({origin}): {}", error.text), ..error };
+        let located = |error| locate(name, error);
         let mut planned = identify(fleet, name, file, listed).map_err(located)?;
-        match inspect(fleet, &planned, file, listed).await {
-            Ok(site) => {
-                planned.plan = plan(&site, &software).map_err(located)?;
+        let site = inspect(fleet, &planned, file, listed).await;
+        if let Ok(site) = &site {
+            planned.plan = plan(site, &software).map_err(located)?;
+            renderer.add(fleet, (site, publisher.clone()), &mut planned.plan).await.map_err(located)?;
+        }
+        // Reading a site's log takes some requests, so it is done only where a secret will be sealed.
+        let unverified = site.as_ref().ok().filter(|site| {
+            let is_ordered = open.get(&site.id).is_some_and(|open| open.covers(site, &planned.plan.steps));
+            site.report.is_some() && planned.plan.needs_members && !is_ordered
+        });
+        drafts.push((unverified.and(listed), planned, site));
+    }
+    let unverified = Vec::from_iter(drafts.iter().filter_map(|(listed, ..)| *listed));
+    let (mut verified, mut all) = (fleet.verified_sites(&unverified).await, Vec::new());
+    for (_, mut planned, site) in drafts {
+        let name = planned.name.clone();
+        let located = |error| locate(&name, error);
+        match site {
+            Ok(mut site) => {
+                if let Some(known) = verified.remove(&site.id) {
+                    site.members = match known {
+                        Ok(known) => Members::Verified(Box::new(known)),
+                        Err(error) => Members::Unverified(clean(&error.text)),
+                    };
+                    planned.plan = plan(&site, &software).map_err(located)?;
+                    renderer
+                        .add(fleet, (&site, publisher.clone()), &mut planned.plan)
+                        .await
+                        .map_err(located)?;
+                }
                 complete(&mut planned, &site, open.get(&site.id));
             }
             Err(why) => planned.plan.conflicts.push(why),

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::expand::{expand, file_of};
 use super::open_orders::OpenOrder;
-use super::plan::{Site, Software, plan};
+use super::plan::{Members, Site, Software, plan};
 use super::table;
 use crate::cmd::apply::file::SiteFile;
 
@@ -47,7 +47,14 @@ fn software() -> Software {
 
 fn site<'a>(wanted: &'a SiteFile, report: Option<&'a SiteReport>) -> Site<'a> {
     let keys = Some(Keys { founder: key(3), token: key(4) });
-    Site { id: SiteId(Digest([1; 32])), wanted, report, labels: Default::default(), keys }
+    Site {
+        id: SiteId(Digest([1; 32])),
+        wanted,
+        report,
+        labels: Default::default(),
+        keys,
+        members: Members::Unread,
+    }
 }
 
 /// An old report of a site with the cluster `shop` on `a`, and `b` in the pool.
@@ -89,6 +96,11 @@ fn values_fill_the_template_and_never_change_its_structure() {
             "labels: {a: $(none)}",
             "",
             "$(none) has no value; give one, or a default under `values` in the template",
+        ),
+        (
+            "clusters: {c: {addons: {a: {files: ['my shops/$(site)'], values: {l: [{n: $(n)}, 1, '$(HOME) $(site)'], e: ''}}}}}",
+            "/clusters/c/addons/a",
+            r#"{"files":["my shops/lyon"],"values":{"e":"","l":[{"n":"007"},1,"$(HOME) lyon"]}}"#,
         ),
         ("labels: {a: $(bad)}", "", "`bad` is #N/A; correct the formula"),
         ("machines: [a, A]", "", "the machine a is listed twice"),
@@ -171,7 +183,7 @@ fn an_upgrade_takes_along_the_add_ons_that_hold_it_back() {
     report.clusters[0].addons.insert("calico".parse().unwrap(), serde_json::from_value(calico).unwrap());
     report.clusters[0].settings = Settings::adopted();
     let wanted = yaml("clusters: {shop: {version: 1.36.2}}");
-    let error = plan(&site(&wanted, Some(&report)), &software).unwrap_err();
+    let error = plan(&site(&wanted, Some(&report)), &software).err().unwrap();
     assert_eq!(error.text, "The fleet has no bundle of addon-calico 3.32.1 by a known publisher.");
     let (name, version) = ("addon-calico".parse().unwrap(), "3.32.1".parse().unwrap());
     software.bundles.push((Bundle { name, version, digest: Digest([8; 32]) }, key(1)));

@@ -14,7 +14,7 @@ use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name, SiteId};
 use qb_orders::Site;
 
-use super::addon_secrets::recent;
+use super::addon_secrets::verified;
 use super::destructive::destroyed;
 use super::sign::site_list;
 use crate::change::confirm::Confirm;
@@ -92,8 +92,12 @@ async fn sealed(fleet: &FleetSession<'_>, selector: Selector, work: &Work) -> Re
         return Ok(OrderDraft::new(selector, actions.into_iter().map(Step::Do).collect()));
     }
     let sites = fleet.targets(&selector).await?;
+    let mut known = verified(fleet, &Vec::from_iter(&sites)).await;
     let sites =
-        Vec::from_iter(sites.iter().map(|site| (site.id, site.name.clone(), recent(&fleet.log, site))));
+        sites.into_iter().map(|site| (site.id, site.name, known.remove(&site.id).unwrap_or_default()));
+    // A fleet names machines that only some of its sites have.
+    let sites =
+        Vec::from_iter(sites.map(|(id, name, site)| (id, name, Site { source: Default::default(), ..site })));
     Ok(OrderDraft { parts: parts(fleet.ctx, work, &sites)?, ..OrderDraft::new(selector, Vec::new()) })
 }
 
@@ -114,7 +118,8 @@ fn parts(
             None => left_out.push(name.as_str()),
         }
     }
-    let text = format!("No recent report names the machines of {}.", site_list(&left_out, false));
+    let text =
+        format!("No recent report and signed log name the machines of {}.", site_list(&left_out, false));
     if parts.is_empty() {
         return Err(CliError::refused(text).remedy("qb fleet status"));
     }

@@ -90,7 +90,8 @@ pub(super) async fn set_application(
         Some(Work::Manifest(cluster, addon, own)) if own.has_secrets() => {
             let (lines, secrets) = own.split();
             let sealed =
-                SiteSecrets::seal(fleet, &Vec::from_iter(&sites), (&cluster, &addon), secrets, Some(lines))?;
+                SiteSecrets::seal(fleet, &Vec::from_iter(&sites), (&cluster, &addon), secrets, Some(lines))
+                    .await?;
             return Ok(OrderDraft { parts: sealed.steps(lines), ..OrderDraft::new(selector, Vec::new()) });
         }
         Some(work) => return super::sealed(fleet, selector, &work).await,

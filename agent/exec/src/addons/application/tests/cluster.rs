@@ -159,8 +159,12 @@ impl Cluster {
 
     /// Unpacks a version of the application `shop` in the namespace `default`.
     pub(super) fn version(&self, number: u8, manifest: &str, timeout_s: u32) -> ApplicationVersion {
-        let (contents, bundle) =
-            (Contents::new(parse(manifest, true).unwrap(), "default").unwrap(), Digest([number; 32]));
+        self.version_of(number, &Contents::new(parse(manifest, true).unwrap(), "default").unwrap(), timeout_s)
+    }
+
+    /// The same from its contents.
+    pub(super) fn version_of(&self, number: u8, contents: &Contents, timeout_s: u32) -> ApplicationVersion {
+        let bundle = Digest([number; 32]);
         let dir = self.host.dir.path();
         write(
             &dir.join(ADDONS).join("shop").join(directory_name(&bundle)).join(OBJECTS),

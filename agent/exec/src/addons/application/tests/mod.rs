@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+mod generated;
 
 use serde_json::{Value, json};
 

@@ -30,7 +30,7 @@ pub(super) fn filter(api_versions: &BTreeSet<String>) -> String {
 }
 
 /// The bytes of the string, character or comment with which a part of an action begins; else 1.
-fn token_length(code: &[u8]) -> usize {
+pub(super) fn token_length(code: &[u8]) -> usize {
     let (start, end): (usize, &[u8]) = match code {
         [b'/', b'*', ..] => (2, b"*/"),
         [b'"' | b'\'' | b'`', ..] => (1, &code[..1]),
@@ -61,7 +61,7 @@ fn operand_length(code: &[u8]) -> usize {
 }
 
 /// A template in which each `.APIVersions.Has X` asks for the empty name unless X matches `filter`. Lines keep their numbers.
-fn filtered(template: &[u8], filter: &str) -> Vec<u8> {
+pub(super) fn filtered(template: &[u8], filter: &str) -> Vec<u8> {
     let (mut out, mut rest, mut is_action) = (Vec::new(), template, false);
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix(HAS.as_bytes()).filter(|_| is_action) {
@@ -82,11 +82,15 @@ fn filtered(template: &[u8], filter: &str) -> Vec<u8> {
     out
 }
 
-/// A copy of a chart's archive with filtered templates, also in the archives of its subcharts down to `depth`.
+/// A copy of a chart's archive with each template changed by `rewrite`, also in the archives of its subcharts down to `depth`.
 ///
 /// # Errors
 /// The archive is damaged.
-pub(super) fn filtered_archive(archive: &mut dyn Read, filter: &str, depth: u8) -> io::Result<Vec<u8>> {
+pub(super) fn rewritten_archive(
+    archive: &mut dyn Read,
+    rewrite: &dyn Fn(&[u8]) -> Vec<u8>,
+    depth: u8,
+) -> io::Result<Vec<u8>> {
     let mut copy = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::none()));
     for entry in tar::Archive::new(GzDecoder::new(archive).take(OUTPUT_BYTES)).entries()? {
         let (mut entry, mut bytes) = (entry?, Vec::new());
@@ -101,9 +105,9 @@ pub(super) fn filtered_archive(archive: &mut dyn Read, filter: &str, depth: u8) 
             && parts.len() % 2 == 1
             && parts.iter().skip(1).step_by(2).all(|it| *it == "charts");
         if is_in_charts && path.ends_with(".tgz") && depth > 0 {
-            bytes = filtered_archive(&mut bytes.as_slice(), filter, depth - 1)?;
+            bytes = rewritten_archive(&mut bytes.as_slice(), rewrite, depth - 1)?;
         } else if is_template(&path) {
-            bytes = filtered(&bytes, filter);
+            bytes = rewrite(&bytes);
         }
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);

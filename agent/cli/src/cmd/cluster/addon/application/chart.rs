@@ -13,6 +13,7 @@ use tokio::process::Command;
 
 use super::args::ApplicationArgs;
 use super::capabilities;
+use super::markers::{self, Calls};
 use super::programs::{self, OUTPUT_BYTES, Output};
 use super::values::Values;
 use crate::cmd::bundle::MirrorArgs;
@@ -54,12 +55,15 @@ pub(super) struct Chart {
 }
 
 /// What a chart is rendered for.
+#[derive(Clone, Copy)]
 pub(super) struct Release<'a> {
     pub name: &'a Name,
     pub namespace: &'a str,
     pub kubernetes: &'a Version,
     pub api_versions: &'a BTreeSet<String>,
     pub is_upgrade: bool,
+    /// Whether random functions return [markers], and which.
+    pub markers: Option<Calls>,
 }
 
 /// The program that the variable HELM names, else the one in the PATH. No setting of the user's can lead it to a cluster.
@@ -252,14 +256,18 @@ impl Chart {
         serde_json::json!([self.files, self.values, self.flags])
     }
 
-    /// The archive from which Helm renders the chart for a cluster with these APIs.
-    fn archive_for(&self, api_versions: &BTreeSet<String>) -> Result<PathBuf, CliError> {
-        if !self.asks_for_apis {
+    /// The archive from which Helm renders a release.
+    fn archive_for(&self, release: &Release<'_>) -> Result<PathBuf, CliError> {
+        if !self.asks_for_apis && release.markers.is_none() {
             return Ok(self.archive.clone());
         }
-        let filter = capabilities::filter(api_versions);
+        let filter = capabilities::filter(release.api_versions);
+        let rewrite = |template: &[u8]| {
+            let filtered = capabilities::filtered(template, &filter);
+            release.markers.map(|calls| markers::marked(&filtered, calls)).unwrap_or(filtered)
+        };
         let copy = std::fs::File::open(&self.archive)
-            .and_then(|mut file| capabilities::filtered_archive(&mut file, &filter, DEPTH))
+            .and_then(|mut file| capabilities::rewritten_archive(&mut file, &rewrite, DEPTH))
             .map_err(|e| CliError::file("read", &self.archive, &e))?;
         let path = self.archive.with_extension("filtered.tgz");
         std::fs::write(&path, copy).map_err(|e| CliError::file("write", &path, &e))?;
@@ -276,7 +284,7 @@ impl Chart {
         kubeconfig: Option<&Path>,
     ) -> Result<Output, CliError> {
         let mut command = helm(kubeconfig.unwrap_or(&self.folder.path().join("no-kubeconfig")));
-        command.args(["template", release.name.as_str()]).arg(self.archive_for(release.api_versions)?);
+        command.args(["template", release.name.as_str()]).arg(self.archive_for(release)?);
         command.args(["--include-crds", "--skip-tests", "--values=-"]).args(&self.flags);
         // Helm follows a schema's references to any host or file.
         command.args(rest::allowed_hosts().map(|_| "--skip-schema-validation"));

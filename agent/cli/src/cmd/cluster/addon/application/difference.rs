@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use qb_drivers::addon_sets::application::path::{Part, Path, describe, find};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -12,44 +13,6 @@ use crate::text::clean;
 const FIELDS_SHOWN: usize = 4;
 /// Most characters of a value that a plan shows.
 const VALUE_CHARS: usize = 72;
-
-/// One step into an object.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Part {
-    Field(String),
-    /// The element of a list that has this `name`, as containers and variables do.
-    Named(String),
-    Index(usize),
-}
-
-/// The way to a value in an object.
-pub(super) type Path = Vec<Part>;
-
-/// A path as in `spec.containers[web].image`.
-pub(super) fn describe(path: &[Part]) -> String {
-    let part = |part: &Part| match part {
-        Part::Field(name) => format!(".{name}"),
-        Part::Named(name) => format!("[{name}]"),
-        Part::Index(index) => format!("[{index}]"),
-    };
-    path.iter().map(part).collect::<String>().trim_start_matches('.').to_owned()
-}
-
-pub(super) fn find<'a>(object: &'a Value, path: &[Part]) -> Option<&'a Value> {
-    path.iter().try_fold(object, |at, part| match part {
-        Part::Field(name) => at.get(name),
-        Part::Named(name) => at.as_array()?.iter().find(|one| one["name"] == **name),
-        Part::Index(index) => at.get(index),
-    })
-}
-
-pub(super) fn find_mut<'a>(object: &'a mut Value, path: &[Part]) -> Option<&'a mut Value> {
-    path.iter().try_fold(object, |at, part| match part {
-        Part::Field(name) => at.get_mut(name),
-        Part::Named(name) => at.as_array_mut()?.iter_mut().find(|one| one["name"] == **name),
-        Part::Index(index) => at.get_mut(index),
-    })
-}
 
 fn walk(one: &Value, other: &Value, path: &mut Path, all: &mut Vec<Path>) {
     let mut below = |part: Part, one: &Value, other: &Value| {

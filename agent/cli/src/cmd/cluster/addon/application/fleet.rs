@@ -1,7 +1,7 @@
 //! Sets an application at many sites: it is rendered once, without reading a cluster.
 //!
-//! Without Secrets, all sites get the same step. With Secrets each gets its own, and only if it lacks these inputs, so
-//! that repeating the command changes no generated password.
+//! Without Secrets, all sites get the same step. With Secrets each gets its own, and only if it lacks these inputs.
+//! Generated values are left to the sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Digest, SiteId};
-use sha2::{Digest as _, Sha256};
 
+use super::OLD_AGENTS;
 use super::input::{Input, Source};
 use super::kinds::minor;
 use super::manifests::Manifest;
@@ -57,16 +57,29 @@ async fn load(
     Input::load(ctx, args, files, running.first().map(|addon| &addon.values)).await
 }
 
-/// Seals the Secrets for these sites. Generated values are refused for a site that may have got others since its report.
-fn seal(
+/// Seals the Secrets for these sites. Generated values that sites cannot keep are refused for one that may have got others
+/// since its report.
+async fn seal(
     fleet: &FleetSession<'_>,
     (input, rendered): (&Input, &Rendered),
     sites: &[&SiteInput],
     unfinished: &BTreeMap<SiteId, Vec<Unfinished>>,
 ) -> Result<SiteSecrets, CliError> {
-    let sealed =
-        SiteSecrets::seal(fleet, sites, (&input.cluster, &input.addon), &rendered.contents.secrets, None)?;
-    if rendered.generated.new.is_empty() {
+    let (out, generated) = (&fleet.ctx.out, &rendered.generated);
+    let is_old = |site: &&SiteInput| generated.has_recipe() && recent(&fleet.log, site).has_old_agents;
+    let (old, sites): (Vec<&SiteInput>, Vec<&SiteInput>) = sites.iter().copied().partition(is_old);
+    if !old.is_empty() {
+        let names = site_list(&Vec::from_iter(old.iter().map(|site| site.name.as_str())), false);
+        let text = format!("{} cannot be set at {names}, because {OLD_AGENTS}.", input.addon);
+        if sites.is_empty() {
+            return Err(CliError::refused(text).remedy("qb agent upgrade --help"));
+        }
+        out.print_err(&format!("{text} The order leaves them out."));
+    }
+    let names = (&input.cluster, &input.addon);
+    let sealed = SiteSecrets::seal(fleet, &sites, names, &rendered.contents.secrets, None).await?;
+    generated.sharing().iter().for_each(|warning| out.print_err(warning));
+    if generated.new.is_empty() {
         return Ok(sealed);
     }
     let mut meant = sites.iter().filter(|site| sealed.includes(&site.id));
@@ -80,17 +93,7 @@ fn seal(
             "accept new values with --regenerate, or wait for that order: qb fleet order show {seq}"
         )));
     }
-    fleet.ctx.out.print_err(
-        "All sites of this order get the same generated values. For different ones, set each site with --site.",
-    );
     Ok(sealed)
-}
-
-/// Whether a stored bundle can go with newly sealed Secrets. Its objects may depend on generated values, such as a
-/// certificate, and its own encrypted data has another key.
-fn suits(bundle: &FleetBundle, rendered: &Rendered, sealed: &SiteSecrets) -> bool {
-    let objects = Digest(Sha256::digest(rendered.contents.objects_file()).into());
-    sealed.file.is_none() && bundle.manifest.artifacts.first().is_some_and(|first| first.sha256 == objects)
 }
 
 /// The bundles of unfinished orders with the same inputs. A site may run one already and not have reported it.
@@ -174,11 +177,17 @@ pub(in crate::cmd) async fn order(
     let is_sealable = |site: &SiteInput| !recent(log, site).control_plane(&cluster).is_empty();
     let has_older = |site: &&SiteInput| reported(log, site, args).is_some() && is_sealable(site);
     let is_upgrade = if has_secrets { others.iter().any(has_older) } else { !running.is_empty() };
-    let rendered = input.render(ctx, Place { kubernetes, is_upgrade, api: None }).await?;
+    let rendered = input.render(ctx, Place { kubernetes, is_upgrade, api: None, is_fleet: true }).await?;
     plan::show(ctx, &input, &rendered, &Earlier::default(), false)?;
-    let sealed = (has_secrets || !rendered.contents.secrets.is_empty())
-        .then(|| seal(fleet, (&input, &rendered), &others, &unfinished))
-        .transpose()?;
+    if !rendered.generated.new.is_empty() {
+        ctx.out.print_err(
+            "All sites of this order get the same newly generated values. For different ones, set each site with --site.",
+        );
+    }
+    let sealed = match has_secrets || !rendered.contents.secrets.is_empty() {
+        true => Some(Box::pin(seal(fleet, (&input, &rendered), &others, &unfinished)).await?),
+        false => None,
+    };
     let mut reusable = ordered_bundles(&unfinished, |values| input.is_signed(ctx, kubernetes, values))?;
     if !current.is_empty() {
         reusable.extend(running.iter().filter_map(|addon| addon.bundle));
@@ -186,7 +195,8 @@ pub(in crate::cmd) async fn order(
     let same = trusted.into_iter().find(|bundle| {
         bundle.version == rendered.version
             && reusable.contains(&bundle.digest)
-            && sealed.as_ref().is_none_or(|sealed| suits(bundle, &rendered, sealed))
+            // Encrypted data in a stored bundle has another key, and the recipe names objects by their position.
+            && sealed.as_ref().is_none_or(|sealed| sealed.file.is_none() && rendered.is_in(bundle))
     });
     let file = sealed.as_ref().and_then(|sealed| sealed.file.as_deref());
     let bundle = match same {

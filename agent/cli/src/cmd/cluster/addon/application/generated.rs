@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qb_drivers::addon_sets::application::path::{Path, describe, find, find_mut};
 use serde_json::Value;
 
-use super::difference::{Path, changed_paths, describe, find, find_mut};
+use super::difference::changed_paths;
 use super::kinds::{identity, is_secret, title};
+use crate::text::{clean, names};
 
 /// A field that differs between two renderings.
 pub(super) struct Generated {
@@ -29,6 +31,29 @@ pub(super) struct Outcome {
     pub kept: BTreeSet<String>,
     /// They have a new one.
     pub new: BTreeSet<String>,
+    /// Each site keeps its value, or makes one.
+    pub by_site: BTreeSet<String>,
+    /// Each site keeps its value, and all that have none get the same.
+    pub shared: BTreeSet<String>,
+    /// Those that a site cannot make, and because of which all are shared.
+    pub unexplained: BTreeSet<String>,
+}
+
+impl Outcome {
+    /// Whether sites fill in values.
+    pub(super) fn has_recipe(&self) -> bool {
+        !(self.by_site.is_empty() && self.shared.is_empty())
+    }
+
+    /// The warning that sites will have values in common, with its remedy.
+    pub(super) fn sharing(&self) -> Option<String> {
+        (!self.shared.is_empty()).then(|| {
+            clean(&format!(
+                "A site cannot generate {}, which may depend on other values. So all sites that lack the generated values \
+                 get the same ones. To avoid that, give this with --values, or set each site with --site.",
+                names(&Vec::from_iter(&self.unexplained))))
+        })
+    }
 }
 
 fn decode(value: &Value) -> Option<Value> {

@@ -11,11 +11,12 @@
 //! | `served.rs` | charts for `qb serve`, from its allowed hosts |
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
+//! | `markers.rs`, `recipe.rs` | the same for many sites, each of which makes its own |
 //! | `images.rs` | the images that objects name |
 //! | `capabilities.rs` | keeps a chart from seeing APIs that its cluster lacks |
 //! | `memory.rs` | the values that the portal's form starts with |
 //! | `difference.rs`, `plan.rs` | what changes |
-//! | `site.rs`, `fleet.rs` | the order for one site, and for many |
+//! | `site.rs`, `fleet.rs`, `prepared.rs` | the order for one site, for many, and for those of a template |
 //! | `unfinished.rs` | orders of the fleet that the reports of its sites do not show yet |
 
 mod args;
@@ -29,9 +30,12 @@ mod input;
 mod kinds;
 mod live;
 pub(in crate::cmd) mod manifests;
+mod markers;
 mod memory;
 mod plan;
+mod prepared;
 mod programs;
+mod recipe;
 mod render;
 mod served;
 mod site;
@@ -41,6 +45,7 @@ mod values;
 pub use args::ApplicationArgs;
 pub(in crate::cmd) use chart::is_path;
 pub(in crate::cmd) use input::Input;
+pub(in crate::cmd) use prepared::Prepared;
 pub(in crate::cmd) use qb_orders::site::is_application;
 pub use values::Values as ChartValues;
 
@@ -51,6 +56,10 @@ use crate::cmd::work::{Source, Work};
 use crate::context::session::Session;
 use crate::error::CliError;
 use manifests::Manifest;
+
+/// Why a site cannot get a chart that generates values, and the remedy. It follows "because".
+pub(in crate::cmd) const OLD_AGENTS: &str =
+    "agents of 0.3 cannot generate values: upgrade the agents first, or give the values to the chart";
 
 /// The work for the one manifest that `args` name, if the order itself can carry it and no flag asks for a bundle. An add-on
 /// that `is_application` stays one when its manifest shrinks, and so keeps its namespace and its images.

@@ -46,13 +46,13 @@ impl Input {
         let has_nodes = !site.members(&self.cluster).is_empty();
         let is_upgrade = has_nodes && signed_addon(&site, &self.cluster, &self.addon).is_some();
         if !has_nodes || self.args.offline || !matches!(self.source, Source::Chart(_)) {
-            return self.render(ctx, Place { kubernetes, is_upgrade, api: None }).await;
+            return self.render(ctx, Place { kubernetes, is_upgrade, api: None, is_fleet: false }).await;
         }
         let (api, mut proxy) = Api::open(session, &self.cluster).await?;
         let render = async {
             // After a first version that failed, the cluster runs the hooks of an installation again.
             let is_upgrade = is_upgrade && api.was_ready(&self.addon).await?.unwrap_or(true);
-            self.render(ctx, Place { kubernetes, is_upgrade, api: Some(&api) }).await
+            self.render(ctx, Place { kubernetes, is_upgrade, api: Some(&api), is_fleet: false }).await
         };
         tokio::select! {
             rendered = render => rendered,
